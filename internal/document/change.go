@@ -14,14 +14,14 @@ import (
 // Draft is the content of a document to be written.
 type Draft struct {
 	ContentType string // at most 256 bytes
-	Body        []byte // Put keeps this slice, so do not change it afterwards
-	// TTL is how long the document lives after the write, at least a second. Zero means that it never expires.
+	Body        []byte // retained by Put; must not be modified afterwards
+	// TTL is the document's lifetime from the write, at least one second. Zero means no expiry.
 	TTL time.Duration
 }
 
-// Condition is what a change requires of the stored document. The zero value allows every change.
+// Condition is a precondition on the stored document. The zero value always holds.
 type Condition struct {
-	Version proto.Version // the document must have this version; zero allows any
+	Version proto.Version // required version; zero matches any
 	Exists  bool          // the document must exist
 	Absent  bool          // the document must not exist
 }
@@ -29,15 +29,17 @@ type Condition struct {
 const (
 	maxID          = 1024 // bytes
 	maxContentType = 256  // bytes
-	// The clocks of nodes may differ by up to a second, so a shorter time to live would not be reliable.
+	// Shorter TTLs would be unreliable, given up to one second of clock skew between nodes.
 	minTTL = time.Second
 	maxTTL = 100 * 365 * 24 * time.Hour
 )
 
-// Put writes the document with this id if the condition is met. created is true if the document did not exist before. Put fails
-// with a ConflictError, ErrInvalid, ErrTooLarge, ErrCorrupt, ErrOutcomeUnknown or an error of the store. After ErrOutcomeUnknown
-// the document may have changed. After any other error it has not changed.
-func (m *Manager) Put(ctx context.Context, id string, draft Draft, condition Condition) (written *Document, created bool, err error) {
+// Put writes a document if the condition holds, and reports whether it was created. It returns a ConflictError,
+// ErrInvalid, ErrTooLarge, ErrCorrupt, ErrOutcomeUnknown or a store error. Only after ErrOutcomeUnknown may the write
+// have been applied.
+func (m *Manager) Put(
+	ctx context.Context, id string, draft Draft, condition Condition,
+) (written *Document, created bool, err error) {
 	if err := m.check(id, draft); err != nil {
 		return nil, false, err
 	}
@@ -48,13 +50,15 @@ func (m *Manager) Put(ctx context.Context, id string, draft Draft, condition Con
 	return show(id, saved.record), created, nil
 }
 
-// Delete deletes the document with this id if the condition is met. Without a condition, Delete also succeeds if there is no
-// document. end is the version of the tombstone.
+// Delete deletes a document if the condition holds, and returns the tombstone's version. An unconditional delete of a
+// missing document succeeds.
 //
-// Delete waits up to a second until all live nodes have dropped their copies. It returns the names of the nodes that have not
-// confirmed this. After at most three seconds, these nodes check every read with the store. Delete fails with the same errors as
+// Delete waits up to one second for all live nodes to invalidate their cache entries, and returns the names of those
+// that did not confirm. Within three seconds, such nodes validate every read against the store. The errors are those of
 // Put.
-func (m *Manager) Delete(ctx context.Context, id string, condition Condition) (end proto.Version, unconfirmed []string, err error) {
+func (m *Manager) Delete(
+	ctx context.Context, id string, condition Condition,
+) (end proto.Version, unconfirmed []string, err error) {
 	if err := checkID(id); err != nil {
 		return 0, nil, err
 	}
@@ -68,9 +72,11 @@ func (m *Manager) Delete(ctx context.Context, id string, condition Condition) (e
 	return end, m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Version: end}), nil
 }
 
-// change replaces the newest revision by the draft. If draft is nil, it writes a tombstone instead. It returns the revision that
-// the store has afterwards. created is true if the document did not exist before.
-func (m *Manager) change(ctx context.Context, id string, condition Condition, draft *Draft) (saved *revision, created bool, err error) {
+// change replaces the latest revision with draft, or with a tombstone if draft is nil. It returns the stored revision
+// and whether the document was previously absent.
+func (m *Manager) change(
+	ctx context.Context, id string, condition Condition, draft *Draft,
+) (saved *revision, created bool, err error) {
 	if record.OperationFrom(ctx) != nil {
 		return m.changeInTransaction(ctx, id, condition, draft)
 	}
@@ -95,8 +101,11 @@ func (m *Manager) change(ctx context.Context, id string, condition Condition, dr
 	return saved, created, nil
 }
 
-// changeInTransaction is like change. It also remembers the operation of ctx, and ends read leases.
-func (m *Manager) changeInTransaction(ctx context.Context, id string, condition Condition, draft *Draft) (saved *revision, created bool, err error) {
+// changeInTransaction is like change, but also revokes read leases and writes the idempotency record for the operation
+// in ctx.
+func (m *Manager) changeInTransaction(
+	ctx context.Context, id string, condition Condition, draft *Draft,
+) (saved *revision, created bool, err error) {
 	t, err := m.transact(ctx, []Change{{ID: id, Condition: condition, Draft: draft, Delete: draft == nil}})
 	if err != nil {
 		return nil, false, err
@@ -105,7 +114,7 @@ func (m *Manager) changeInTransaction(ctx context.Context, id string, condition 
 	return t.writes[0].Value, t.written[0].Created, nil
 }
 
-// revise returns the write that replaces old by the draft, or by a tombstone if draft is nil.
+// revise returns the write that replaces old with draft, or with a tombstone if draft is nil.
 func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *record.Write[*revision] {
 	switch {
 	case draft != nil && exists:
@@ -133,7 +142,7 @@ func (c Condition) check(id string, old *revision, exists bool) error {
 	return nil
 }
 
-// expiryWrite returns the write that replaces an expired document by a tombstone. If old has not expired, expiryWrite returns nil.
+// expiryWrite returns the write that replaces an expired document with a tombstone, or nil if old has not expired.
 func (m *Manager) expiryWrite(id string, old *revision) *record.Write[*revision] {
 	if old == nil || !old.Expired(m.records.Now()) {
 		return nil
@@ -141,9 +150,8 @@ func (m *Manager) expiryWrite(id string, old *revision) *record.Write[*revision]
 	return m.next(id, old, proto.Expired, nil)
 }
 
-// rewriteTombstone returns the write of a tombstone for a document that does not exist. It is needed because a write that creates the
-// document may still be on its way to the store. The tombstone makes this write fail. If there is a tombstone already, rewriteTombstone
-// writes the same one, because its new CAS is enough.
+// rewriteTombstone returns a tombstone write for a nonexistent document, which fences off any create that is still in
+// flight. An existing tombstone is rewritten unchanged, since a new CAS is enough.
 func (m *Manager) rewriteTombstone(id string, old *revision) *record.Write[*revision] {
 	if write := m.expiryWrite(id, old); write != nil {
 		return write
@@ -152,12 +160,12 @@ func (m *Manager) rewriteTombstone(id string, old *revision) *record.Write[*revi
 		return &record.Write[*revision]{Value: old, Encoded: old.record.Encode(), TTL: m.ttl(old.record), Durable: true}
 	}
 	write := m.next(id, old, proto.Destroyed, nil)
-	write.Notifications = nil // followers need no event
+	write.Notifications = nil // no event for subscribers
 	return write
 }
 
-// next returns the write for the revision after old. old is nil if the store has no record. The new revision has the content of
-// the draft. If draft is nil, the new revision is a tombstone.
+// next returns the write for the revision that follows old, which is nil if there is no record. The new revision holds
+// draft, or is a tombstone if draft is nil.
 func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft) *record.Write[*revision] {
 	next := &proto.Document{}
 	if old != nil {
@@ -170,13 +178,13 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 		events = append(events, proto.Event{Key: m.key(id), Cause: cause, Version: next.Version, Previous: previous})
 	}
 	if cause == proto.Created && old != nil && old.Expired(m.records.Now()) {
-		addEvent(proto.Expired) // followers do not know yet that the previous document has expired
+		addEvent(proto.Expired) // the previous document's expiry has not been published yet
 	}
 	addEvent(cause)
 	next.ID, next.Deleted, next.ContentType, next.Body, next.Expires = id, draft == nil, "", nil, time.Time{}
 	if draft != nil {
 		next.ContentType, next.Body = draft.ContentType, draft.Body
-		if draft.TTL > 0 { // round up to the whole milliseconds of the record, so that the document does not expire early
+		if draft.TTL > 0 { // round up to the record's millisecond precision, to avoid expiring early
 			next.Expires = m.records.Now().Add(draft.TTL + time.Millisecond - 1).Truncate(time.Millisecond)
 		}
 	}
@@ -187,7 +195,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	}
 }
 
-// ttl returns how long the store must keep a record.
+// ttl returns the record's store TTL.
 func (m *Manager) ttl(d *proto.Document) time.Duration {
 	if !d.Deleted && d.Expires.IsZero() {
 		return store.Forever
@@ -198,9 +206,11 @@ func (m *Manager) ttl(d *proto.Document) time.Duration {
 func (m *Manager) check(id string, draft Draft) error {
 	switch {
 	case len(draft.ContentType) > maxContentType:
-		return fmt.Errorf("%w: content type of %d bytes, at most %d are allowed", ErrInvalid, len(draft.ContentType), maxContentType)
+		return fmt.Errorf("%w: content type of %d bytes, at most %d are allowed",
+			ErrInvalid, len(draft.ContentType), maxContentType)
 	case draft.TTL != 0 && (draft.TTL < minTTL || draft.TTL > maxTTL):
-		return fmt.Errorf("%w: time to live of %s: use %s to %s, or leave it out", ErrInvalid, draft.TTL, minTTL, maxTTL)
+		return fmt.Errorf("%w: time to live of %s: use %s to %s, or leave it out",
+			ErrInvalid, draft.TTL, minTTL, maxTTL)
 	case len(draft.Body) > m.opts.MaxBytes:
 		return fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrTooLarge, len(draft.Body), m.opts.MaxBytes)
 	}

@@ -9,31 +9,30 @@ import (
 )
 
 var (
-	// ErrNotFound means that there is no document with the id. [AbsentError] wraps it.
+	// ErrNotFound means that the document does not exist. [AbsentError] wraps it.
 	ErrNotFound = errors.New("no such document")
 
 	// ErrConflict means that a [Condition] was not met. [ConflictError] wraps it.
 	ErrConflict = errors.New("the condition for the document is not met")
 
-	// ErrTooLarge is returned for a body over the limit. Nothing was changed.
+	// ErrTooLarge is returned when a body exceeds the size limit. The write is not applied.
 	ErrTooLarge = errors.New("the document would be too large")
 
-	// ErrInvalid is returned if the id, the content type or the time to live is not valid. Nothing was changed.
+	// ErrInvalid is returned for an invalid ID, content type or TTL. The write is not applied.
 	ErrInvalid = errors.New("invalid document")
 
-	// ErrCorrupt is returned for a document whose stored record cannot be decoded. To repair it, write or delete the document
-	// without a condition.
-	ErrCorrupt = errors.New("the stored document is damaged")
+	// ErrCorrupt is returned when a document's record cannot be decoded. An unconditional write or delete repairs it.
+	ErrCorrupt = errors.New("the stored document is corrupt")
 
-	// ErrOutcomeUnknown is returned by Put and Delete when the store's answer was lost. The document may or may not have changed:
-	// read it again to find out.
+	// ErrOutcomeUnknown is returned by Put and Delete after an ambiguous write. Read the document to find out whether
+	// it was applied.
 	ErrOutcomeUnknown = record.ErrOutcomeUnknown
 )
 
-// AbsentError says that there is no document with the id.
+// AbsentError reports that a document does not exist.
 type AbsentError struct {
-	// Since is the version at which the last document with this id was deleted or expired. It is zero if this version is not
-	// known. If the client passes Since as ReadOptions.After, it never gets the old document again.
+	// Since is the version at which the document was deleted or expired, or zero if unknown. A client that passes it as
+	// ReadOptions.After never sees the old document again.
 	Since proto.Version
 }
 
@@ -42,11 +41,11 @@ func (e *AbsentError) Error() string { return ErrNotFound.Error() }
 // Unwrap returns ErrNotFound.
 func (e *AbsentError) Unwrap() error { return ErrNotFound }
 
-// ConflictError says that a [Condition] was not met. Nothing was changed.
+// ConflictError reports that a [Condition] was not met. The write was not applied.
 type ConflictError struct {
-	// ID is the id of the document.
+	// ID identifies the document.
 	ID string
-	// Current is the version that the document has now; zero if there is none.
+	// Current is the document's current version, or zero if it does not exist.
 	Current proto.Version
 }
 

@@ -15,35 +15,34 @@ import (
 type Options struct {
 	Records *record.Engine
 	Tenant  string
-	// Peers carries the requests to end read leases. Default: this node is alone.
+	// Peers carries the RPCs that revoke read leases. Default: no peers.
 	Peers    cluster.Caller
 	MaxBytes int // size limit of one body. Default 1 MiB
 }
 
-// Manager keeps the documents of one tenant on one node. It is safe for concurrent use.
+// Manager manages one tenant's documents on one node. It is safe for concurrent use.
 type Manager struct {
 	opts Options
 	*shared
 }
 
-// shared has the parts that the managers of all tenants on one node use together.
+// shared is the state common to all tenants' managers on a node.
 type shared struct {
 	records *record.Engine
 	table   *record.Table[*revision]
 
-	deadlines clock.Deadlines[name] // expiry times of the documents that this node has written
-	working   chan struct{}         // limits how many tasks run at the same time
-	tasks     task.Group            // the tasks that replace expired documents, or get read leases
+	deadlines clock.Deadlines[name] // expiry timers for the documents written by this node
+	working   chan struct{}         // semaphore for tasks
+	tasks     task.Group            // background tasks that expire documents or acquire read leases
 }
 
 // name identifies a document of any tenant.
 type name struct{ tenant, id string }
 
-// maxWorking is how many expired documents a node replaces by tombstones at the same time. Any other expired document is replaced
-// when it is next read.
+// maxWorking limits concurrent background expirations. Any other expired document gets its tombstone on the next read.
 const maxWorking = 256
 
-// New returns a manager. Call Close when you no longer need it.
+// New returns a Manager. The caller must close it.
 func New(opts Options) (*Manager, error) {
 	if opts.Records == nil || opts.Tenant == "" {
 		return nil, fmt.Errorf("%w: Records and Tenant are required", ErrInvalid)
@@ -56,23 +55,23 @@ func New(opts Options) (*Manager, error) {
 	return m, nil
 }
 
-// Tenant returns a manager for another tenant. Both managers share their memory and background tasks, and closing m closes both.
-// name is the storage space of the tenant. If maxBytes is zero, the size limit of m applies.
+// Tenant returns a manager for the tenant with storage space name. It shares its cache and background tasks with m and
+// is closed with it. If maxBytes is zero, it inherits the size limit of m.
 func (m *Manager) Tenant(name string, maxBytes int) *Manager {
 	other := *m
 	other.opts.Tenant, other.opts.MaxBytes = name, cmp.Or(maxBytes, m.opts.MaxBytes)
 	return &other
 }
 
-// Close stops the background tasks of the managers of all tenants.
+// Close stops the background tasks of all tenants' managers.
 func (m *Manager) Close() {
 	m.deadlines.Close()
 	m.tasks.Close()
 }
 
-// Operation returns an operation of this tenant. All parts of the key together identify it. See [record.NewOperation] for answer.
-func (m *Manager) Operation(answer func(result any) *proto.Operation, key ...string) *record.Operation {
-	return record.NewOperation(m.records.Store, proto.OperationKey(m.opts.Tenant, key...), answer)
+// Operation returns the tenant's idempotent operation identified by key. See [record.NewOperation] for respond.
+func (m *Manager) Operation(respond func(result any) *proto.Operation, key ...string) *record.Operation {
+	return record.NewOperation(m.records.Store, proto.OperationKey(m.opts.Tenant, key...), respond)
 }
 
 // MaxBytes returns the size limit of one body.

@@ -19,15 +19,15 @@ type Document struct {
 	Expires     time.Time // the zero time means never
 }
 
-// ReadOptions say how a document is read.
+// ReadOptions configure a read.
 type ReadOptions struct {
-	// Level is the consistency; the zero value is record.Session.
+	// Level is the consistency level. The zero value is record.Session.
 	Level record.Level
-	// After is the version that the client has seen last; see record.Want.
+	// After is the last version the client has seen; see record.Want.
 	After proto.Version
 }
 
-// Get returns the document with that id, or an AbsentError if there is none.
+// Get returns the document with the given ID, or an AbsentError if it does not exist.
 func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Document, error) {
 	if err := checkID(id); err != nil {
 		return nil, err
@@ -48,26 +48,27 @@ func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Docume
 }
 
 func show(id string, record *proto.Document) *Document {
-	return &Document{ID: id, Version: record.Version, ContentType: record.ContentType, Body: record.Body, Expires: record.Expires}
+	return &Document{
+		ID: id, Version: record.Version, ContentType: record.ContentType, Body: record.Body, Expires: record.Expires,
+	}
 }
 
 const (
-	// tombstoneTimeout is how long a reader waits at most until an expired document is replaced by a tombstone.
+	// tombstoneTimeout bounds how long a reader spends writing an expired document's tombstone.
 	tombstoneTimeout = time.Second
-	// expireWithin is the time limit for replacing one document when its timer ends.
+	// expireWithin bounds the same work when an expiry timer fires.
 	expireWithin = 5 * time.Second
 )
 
-// watch sets a timer for the time at which the document expires. So this node can tell followers in time that the document has
-// expired.
+// watch sets the document's expiry timer, so that subscribers are notified promptly.
 func (m *Manager) watch(id string, r *revision) {
 	if expires := r.record.Expires; !expires.IsZero() {
 		m.deadlines.Set(name{m.opts.Tenant, id}, m.records.Now(), expires, m.expire)
 	}
 }
 
-// expire is called when the timer of a document ends. It replaces the expired document by a tombstone. If this node has written
-// the document again since then, expire sets a new timer.
+// expire runs when a document's timer fires. It replaces the document with a tombstone, or rearms the timer if this
+// node has since rewritten it.
 func (m *Manager) expire(ended name) {
 	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
 		r, err := m.find(ctx, ended.id, record.Want{Arrived: m.records.Now()})
@@ -77,9 +78,8 @@ func (m *Manager) expire(ended name) {
 	})
 }
 
-// find returns the revision of a document, or nil if the store has no record. want says how new the revision must be. The
-// revision may be a tombstone. If the document has expired, find replaces it by a tombstone. If this fails, find returns the
-// expired revision, and the next reader tries again.
+// find returns a revision that satisfies want, which may be a tombstone, or nil if there is no record. It replaces an
+// expired document with a tombstone. If that fails, it returns the expired revision and the next reader retries.
 func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revision, error) {
 	var entry *record.Entry[*revision]
 	var err error

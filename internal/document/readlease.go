@@ -15,32 +15,31 @@ import (
 	"klatch/store"
 )
 
-// A read lease lets a node answer reads at the level Latest from memory (Gray and Cheriton, "Leases", 1989). A copy is a lease if its
-// record names this node as a reader, has no mark of a writer, and was read from the store less than leaseTime ago.
-// docs/design/decisions/0023-read-leases.md says why such reads are linearizable.
+// A read lease lets a node serve reads at level Latest from its cache (Gray and Cheriton, "Leases", 1989). A cache
+// entry acts as a lease if its record lists this node as a reader, carries no revocation mark, and was read from the
+// store less than leaseTime ago. docs/design/decisions/0023-read-leases.md explains why such reads are linearizable.
 
 const (
 	leaseTime = 950 * time.Millisecond
-	// revokeTime is how long a writer waits for a reader that does not answer. It is longer than leaseTime, because the clocks of two
-	// machines may run at different speeds.
+	// revokeTime is how long a writer waits for an unresponsive reader. It exceeds leaseTime to allow for clock drift.
 	revokeTime = time.Second
-	// askAgain is how long a writer waits for an answer before it repeats its request.
-	askAgain = 100 * time.Millisecond
+	// resendAfter is the timeout after which a writer resends a revocation.
+	resendAfter = 100 * time.Millisecond
 
-	// A node becomes a reader after hotReads reads of one version, each within hotPause of the one before. A lease costs two writes, so
-	// it does not pay for a document that changes often or is seldom read.
+	// A node becomes a reader after hotReads reads of one version, at most hotPause apart. A lease costs two writes, so
+	// it does not pay off for documents that change often or are rarely read.
 	hotReads = 64
 	hotPause = 100 * time.Millisecond
 
-	// maxReaders limits the list of readers, which keeps nodes that have ended until the next change.
+	// maxReaders limits the reader list, in which dead nodes remain until the next write.
 	maxReaders = 256
-	// abandonedAfter is the age from which a mark belongs to a writer that has died. Then a reader removes the mark.
+	// abandonedAfter is the age at which readers assume that a mark's writer has crashed, and clear the mark.
 	abandonedAfter = 2 * record.WriteTimeout
-	// expiryMargin is how long before its expiry a document has no leases any more. So its tombstone need not wait for readers.
+	// expiryMargin is how long before a document's expiry leases stop, so that its tombstone need not wait for readers.
 	expiryMargin = 10 * time.Second
 )
 
-// revocation is the request to a reader to end its leases on some documents.
+// revocation is the request for a reader to give up its leases on some documents.
 type revocation struct {
 	Reader proto.Sender
 	Keys   []proto.Key
@@ -48,14 +47,14 @@ type revocation struct {
 
 var revokeMethod = cluster.Method[revocation, struct{}]{Name: "document.revoke", Idempotent: true}
 
-// errLeased means that a change must end the leases of its document first.
+// errLeased means that the document's read leases must be revoked before the write.
 var errLeased = errors.New("the document has read leases")
 
 func (m *Manager) self() proto.Sender {
 	return proto.Sender{Node: m.records.Node, Incarnation: m.records.Writer}
 }
 
-// latest returns the newest revision of a record: from memory if this node has a lease, and otherwise from the store.
+// latest returns a record's latest revision, from the cache if this node holds a lease and from the store otherwise.
 func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*record.Entry[*revision], error) {
 	known, ok := m.table.Peek(key)
 	if ok && m.grants(known.Value, now) && known.Age(now) < leaseTime {
@@ -89,10 +88,10 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *record.
 		next.Readers = append(next.Readers, m.self())
 	}
 	next.Revoked = time.Time{}
-	_, _ = m.rewrite(ctx, key, base, next) // after an error, reads go on to use the store
+	_, _ = m.rewrite(ctx, key, base, next) // on error, reads keep going to the store
 }
 
-// rewrite writes a record whose content and version are the same as before.
+// rewrite writes a record without changing its content or version.
 func (m *Manager) rewrite(
 	ctx context.Context, key proto.Key, base *record.Entry[*revision], next *proto.Document,
 ) (*record.Entry[*revision], error) {
@@ -102,13 +101,13 @@ func (m *Manager) rewrite(
 		TTL: m.ttl(next), Durable: true,
 	})
 	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
-		err = store.ErrConflict // the next read shows what has happened
+		err = store.ErrConflict // the next read resolves the outcome
 	}
 	return written, err
 }
 
-// revoke ends all leases on the records of the writes. It marks each record, so that no new lease begins, and makes the marked record
-// the base of its write. Then it waits for the readers. After store.ErrConflict, read the records again.
+// revoke revokes all leases on the records to be written. It marks each record to block new leases, rebases the write
+// on the marked record, and waits for the readers. After store.ErrConflict the caller must reread the records.
 func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) error {
 	held := map[proto.Sender][]proto.Key{}
 	for i := range writes {
@@ -138,18 +137,19 @@ func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) 
 	}
 }
 
-// awaitReaders waits until the leases have ended. If a reader was silent, it then removes the readers from the records. Otherwise each
-// attempt would wait again, so a caller with little time, or a transaction with a busy document, would never succeed.
+// awaitReaders waits until the leases are released or have expired. If a reader did not respond, it then clears the
+// records' reader lists. Otherwise every retry would wait again, and a caller with a short deadline or a transaction on
+// a contended document would never succeed.
 func (m *Manager) awaitReaders(
 	ctx context.Context, held map[proto.Sender][]proto.Key, writes []record.Write[*revision],
 ) (err error) {
 	leases, cancel := context.WithTimeout(ctx, revokeTime)
 	defer cancel()
-	var asking sync.WaitGroup
+	var calls sync.WaitGroup
 	for reader, keys := range held {
-		asking.Go(func() { m.askReader(leases, revocation{Reader: reader, Keys: keys}) })
+		calls.Go(func() { m.revokeReader(leases, revocation{Reader: reader, Keys: keys}) })
 	}
-	if asking.Wait(); leases.Err() == nil {
+	if calls.Wait(); leases.Err() == nil {
 		return nil
 	}
 	ctx, cancel = record.Detach(ctx)
@@ -168,7 +168,7 @@ func leased(w *record.Write[*revision]) bool {
 	return w.Base != nil && len(w.Base.Value.record.Readers) > 0
 }
 
-// stopGrants marks the base of a write. The mark of another writer is just as good.
+// stopGrants marks the base of a write as revoked, unless another writer already has.
 func (m *Manager) stopGrants(ctx context.Context, w *record.Write[*revision]) (err error) {
 	marked := w.Base.Value.record.Clone()
 	if !marked.Revoked.IsZero() {
@@ -179,13 +179,13 @@ func (m *Manager) stopGrants(ctx context.Context, w *record.Write[*revision]) (e
 	return err
 }
 
-// askReader returns when a reader has dropped its copies, or when ctx ends.
-func (m *Manager) askReader(ctx context.Context, r revocation) {
+// revokeReader resends a revocation until the reader confirms it or ctx is done.
+func (m *Manager) revokeReader(ctx context.Context, r revocation) {
 	for confirmed := false; !confirmed && ctx.Err() == nil; {
-		attempt, cancel := context.WithTimeout(ctx, askAgain)
+		attempt, cancel := context.WithTimeout(ctx, resendAfter)
 		_, err := m.callRevoke(attempt, r)
 		if confirmed = err == nil; !confirmed {
-			_ = clock.Sleep(attempt, askAgain/10) // the node may only be busy
+			_ = clock.Sleep(attempt, resendAfter/10) // the node may just be busy
 		}
 		cancel()
 	}
@@ -198,7 +198,7 @@ func (m *Manager) callRevoke(ctx context.Context, r revocation) (struct{}, error
 	return cluster.Call(ctx, m.opts.Peers, r.Reader.Node, revokeMethod, r)
 }
 
-// Register adds the RPC handler that ends read leases to mux.
+// Register adds the lease revocation handler to mux.
 func (m *Manager) Register(mux *cluster.Mux) { cluster.Handle(mux, revokeMethod, m.serveRevoke) }
 
 func (m *Manager) serveRevoke(_ context.Context, r revocation) (struct{}, error) {
@@ -206,7 +206,7 @@ func (m *Manager) serveRevoke(_ context.Context, r revocation) (struct{}, error)
 		return struct{}{}, errors.New("the leases belong to another process with this name, which may still run")
 	}
 	for _, key := range r.Keys {
-		m.table.Invalidate(proto.Invalidate{Key: key, Dead: true}) // reads of the store that are under way keep no copy either
+		m.table.Invalidate(proto.Invalidate{Key: key, Dead: true}) // also keeps in-flight reads from filling the cache
 	}
 	return struct{}{}, nil
 }

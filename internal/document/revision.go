@@ -8,12 +8,12 @@ import (
 	"klatch/proto"
 )
 
-// revision is one decoded record in the near cache. Only reads changes.
+// revision is a decoded record in the near cache. It is immutable except for reads.
 type revision struct {
 	record  *proto.Document
 	size    int
-	corrupt error        // why the record could not be decoded, or nil. A damaged record can only be replaced or deleted
-	reads   atomic.Int32 // of this version at the level Latest, in a row: see hotReads
+	corrupt error        // the decoding error, if any; a corrupt record can only be replaced or deleted
+	reads   atomic.Int32 // consecutive reads of this version at level Latest; see hotReads
 }
 
 var _ record.Tracked = (*revision)(nil)
@@ -34,5 +34,5 @@ func (r *revision) Expired(now time.Time) bool {
 	return !r.record.Expires.IsZero() && !now.Before(r.record.Expires)
 }
 
-// exists reports whether the record holds a document at that time.
+// exists reports whether the record holds a live document at now.
 func (r *revision) exists(now time.Time) bool { return !r.record.Deleted && !r.Expired(now) }

@@ -10,8 +10,7 @@ import (
 	"klatch/store"
 )
 
-// Change is the part of one document in a transaction. Without Draft and Delete, the transaction leaves the document as it is, and
-// only checks the condition.
+// Change is one document's part in a transaction. If neither Draft nor Delete is set, only the condition is checked.
 type Change struct {
 	ID        string
 	Condition Condition
@@ -19,24 +18,24 @@ type Change struct {
 	Delete    bool
 }
 
-// Written is what a change has done to one document.
+// Written is the result of one Change.
 type Written struct {
 	ID      string
 	Version proto.Version // the new version; zero if the document was only checked
 	Created bool
 }
 
-// maxChanges is the maximum number of documents in a transaction. The store needs one more change for the memory of an operation.
+// maxChanges is the maximum number of documents in a transaction. One store change is reserved for the idempotency
+// record.
 const maxChanges = store.PortableChanges - 1
 
-// Transact makes all changes in one step, or none if a condition is not met. The condition is still true when the changes are made.
-// written has the result of each change, at the same index. Each document may occur once. unconfirmed is about the deleted documents,
-// as for Delete.
+// Transact applies all changes atomically, provided that every condition holds at commit time. Each document may appear
+// only once. written[i] is the result of changes[i]. unconfirmed covers the deleted documents, as for Delete.
 //
-// If ctx has an operation, Transact remembers it in the same step: see [record.WithOperation]. It fails with record.ErrApplied if the operation was
-// applied before.
+// If ctx carries an operation (see [record.WithOperation]), its idempotency record is committed in the same
+// transaction. Transact returns record.ErrApplied if the operation was already applied.
 //
-// Transact fails with the same errors as Put. A ConflictError names the document.
+// Other errors are as for Put. A ConflictError identifies the offending document.
 func (m *Manager) Transact(ctx context.Context, changes []Change) (written []Written, unconfirmed []string, err error) {
 	if err := m.checkChanges(changes); err != nil {
 		return nil, nil, err
@@ -76,7 +75,8 @@ func (m *Manager) transact(ctx context.Context, changes []Change) (t *transactio
 
 func (m *Manager) checkChanges(changes []Change) error {
 	if len(changes) > maxChanges {
-		return fmt.Errorf("%w: a transaction with %d documents, at most %d are allowed", ErrInvalid, len(changes), maxChanges)
+		return fmt.Errorf("%w: a transaction with %d documents, at most %d are allowed",
+			ErrInvalid, len(changes), maxChanges)
 	}
 	seen := map[string]bool{}
 	for _, c := range changes {
@@ -95,7 +95,7 @@ func (m *Manager) checkChanges(changes []Change) error {
 	return nil
 }
 
-// transaction has what the store must do for the changes of Transact.
+// transaction holds the store writes and checks for one attempt of Transact.
 type transaction struct {
 	writes  []record.Write[*revision]
 	checks  []store.Change
@@ -132,7 +132,7 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 	return t, nil
 }
 
-// finish sets the timers of documents that expire, and waits for all nodes to drop their copies of deleted documents.
+// finish sets expiry timers and waits for all nodes to invalidate the deleted documents.
 func (m *Manager) finish(ctx context.Context, changes []Change, t *transaction) (unconfirmed []string) {
 	var deleted []proto.Notification
 	for i, c := range changes {

@@ -1,11 +1,12 @@
-// Package keyspace keeps the values of the Redis protocol: strings and hashes under keys that clients choose.
+// Package keyspace implements the Redis data model: strings and hashes under client-chosen keys.
 //
-// All changes go through a [Txn], the unit of work. It has private copies of the values that it uses, and the store gets all its
-// changes in one step. If another client has changed one of the values in the meantime, the unit starts again. So a single
-// command, a pipeline, MULTI and a script are the same for the store.
+// All writes go through a [Txn], an optimistic transaction. It buffers its changes and commits them atomically, and is
+// retried if another client has modified one of its values. To the store, a single command, a pipeline, MULTI and a
+// script all look the same.
 //
-// As with documents, a delete writes a tombstone, because clients use a key again, and versions of one key only grow.
+// As with documents, a delete writes a tombstone, because keys are reused and a key's versions must increase
+// monotonically.
 //
-// Many keys have a secret in their name, because session libraries put the value of the cookie there. So the key of the record has
-// only the prefix of the name and a hash. See [recordID].
+// Key names often contain secrets, since session libraries embed the cookie value in them. A record's key therefore
+// holds only the name's prefix and a hash. See [recordID].
 package keyspace

@@ -1,9 +1,9 @@
 package keyspace
 
-// Match reports whether a text matches a pattern of SCAN and KEYS: *, ?, [a-z], [^a] and \ before a character that means itself. It
-// takes at most as many steps as both lengths multiplied.
+// Match reports whether text matches a SCAN or KEYS glob pattern, which supports *, ?, [a-z], [^a] and backslash
+// escapes. It runs in O(len(pattern) * len(text)).
 func Match(pattern, text []byte) bool {
-	star, retry := -1, 0 // where to go on if the rest does not match: the last star takes one more character
+	star, retry := -1, 0 // backtrack point: on a mismatch, the last star consumes one more byte
 	for p, t := 0, 0; t < len(text) || p < len(pattern); {
 		if p < len(pattern) {
 			if pattern[p] == '*' {
@@ -27,7 +27,7 @@ func Match(pattern, text []byte) bool {
 	return true
 }
 
-// globOne matches one character with the item of the pattern at an index. next is the index behind the item.
+// globOne matches c against the pattern element at index at, and returns the index of the next element.
 func globOne(pattern []byte, at int, c byte) (matched bool, next int) {
 	switch pattern[at] {
 	case '?':

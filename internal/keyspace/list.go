@@ -19,9 +19,9 @@ import (
 	"klatch/store"
 )
 
-// Entry is a key of a database, as [Manager.List] returns it.
+// Entry is a key returned by [Manager.List].
 type Entry struct {
-	// Position is the place of the key in the order of the list. It is never zero, and the same on all nodes.
+	// Position is the key's scan cursor. It is nonzero and the same on all nodes.
 	Position uint64
 	Name     string
 	Type     proto.ValueType
@@ -29,13 +29,13 @@ type Entry struct {
 	expires time.Time
 }
 
-// lists has the last list of each database, because a client reads a long list in many parts.
+// lists caches each database's latest key listing, because clients page through it.
 type lists struct {
 	mu  sync.Mutex // guards all
 	all map[listKey]*list
 
-	slot   chan struct{}                      // held during a read: each one scans a whole database
-	queued singleflight.Group[listKey, *list] // reads that wait for the slot
+	slot   chan struct{}                      // semaphore for reads, each of which scans a whole database
+	queued singleflight.Group[listKey, *list] // reads waiting for the slot
 }
 
 type listKey struct {
@@ -43,18 +43,18 @@ type listKey struct {
 	database int
 }
 
-// list is one read of the keys of a database.
+// list is the result of one scan of a database's keys.
 type list struct {
 	singleflight.Call
 	entries []Entry
 }
 
-// listAge is how long a node keeps a list.
+// listAge is how long a listing stays cached.
 const listAge = time.Minute
 
-// List returns the keys of a database behind a position, in their order. With the position zero it reads the store. Then the list has
-// each key that was there when List was called. With another position it may use an older list, so a key that is added in the meantime
-// may be missing, as in Redis. Some stores cannot list their records: then List returns errors.ErrUnsupported.
+// List returns a database's keys after the given position, in position order. Position zero scans the store, so the
+// result includes every key that existed at the time of the call. Other positions may use a cached listing and, as in
+// Redis, miss keys added since. List returns errors.ErrUnsupported if the store does not support listing.
 func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
 	arrived, key := m.records.Now(), listKey{m.opts.Tenant, database}
 	known := m.lists.get(key)
@@ -64,12 +64,16 @@ func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry
 			return nil, err
 		}
 	}
-	at, found := slices.BinarySearchFunc(known.entries, after, func(e Entry, position uint64) int { return cmp.Compare(e.Position, position) })
+	at, found := slices.BinarySearchFunc(known.entries, after, func(e Entry, position uint64) int {
+		return cmp.Compare(e.Position, position)
+	})
 	if found {
 		at++
 	}
 	now := m.records.Now()
-	return slices.DeleteFunc(slices.Clone(known.entries[at:]), func(e Entry) bool { return !e.expires.IsZero() && !now.Before(e.expires) }), nil
+	return slices.DeleteFunc(slices.Clone(known.entries[at:]), func(e Entry) bool {
+		return !e.expires.IsZero() && !now.Before(e.expires)
+	}), nil
 }
 
 func (l *lists) get(key listKey) *list {
@@ -91,7 +95,7 @@ func (l *lists) set(key listKey, read *list) {
 	})
 }
 
-// awaitList returns a list that is read after the call. Callers share a read until it gets the slot.
+// awaitList returns a listing from a scan that starts after the call. Callers share a scan until it acquires the slot.
 func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*list, error) {
 	l, leader := m.lists.queued.Join(key, singleflight.Cutoff{}, func() *list {
 		return &list{Call: singleflight.Begin(now)}
@@ -103,7 +107,7 @@ func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*l
 		l.Finish(m.readList(tracing.Continue(m.life, ctx), key, l))
 	}
 	if leader && !m.tasks.Go(read) {
-		read() // fails at once, because m.life has ended
+		read() // fails immediately because m.life is canceled
 	}
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	if err := l.Wait(ctx); err != nil {
@@ -139,9 +143,10 @@ func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Va
 	if err != nil {
 		return err
 	}
-	return store.List(ctx, m.records.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+	prefix := m.key(strconv.Itoa(database) + "/")
+	return store.List(ctx, m.records.Store, prefix, func(key proto.Key, record store.Record) error {
 		read, err := proto.DecodeValue(record.Value)
-		if err != nil { // klatch store check shows damaged records
+		if err != nil { // klatch store check reports corrupt records
 			return nil
 		}
 		if v := (&revision{record: read}).value(now, flushed); v != nil {
@@ -151,8 +156,8 @@ func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Va
 	})
 }
 
-// Flush deletes all keys of a database. It takes the same short time for any number of keys: it writes a version, and all values with a
-// lower version count as deleted. If the store can list its records, they are removed afterwards.
+// Flush deletes all keys in a database in constant time, by writing a version below which all values count as deleted.
+// If the store supports listing, the records are then removed in the background.
 func (m *Manager) Flush(ctx context.Context, database int) error {
 	if err := m.setFlushed(ctx, database, m.records.Clock.Next(0)); err != nil {
 		return err
@@ -161,10 +166,10 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 	return nil
 }
 
-// sweepTimeout limits how long a node removes the records of a database that was flushed.
+// sweepTimeout bounds the cleanup after a Flush.
 const sweepTimeout = 10 * time.Minute
 
-// sweep removes the records that Flush has made dead. What it does not remove costs only space.
+// sweep removes flushed records. It is best effort: leftovers only waste space.
 func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
@@ -173,7 +178,8 @@ func (m *Manager) sweep(database int) {
 		return
 	}
 	dead := map[proto.Key]store.CAS{}
-	_ = store.List(ctx, m.records.Store, m.key(strconv.Itoa(database)+"/"), func(key proto.Key, record store.Record) error {
+	prefix := m.key(strconv.Itoa(database) + "/")
+	_ = store.List(ctx, m.records.Store, prefix, func(key proto.Key, record store.Record) error {
 		if read, err := proto.DecodeValue(record.Value); err == nil && read.Version <= flushed {
 			dead[key] = record.CAS
 		}
@@ -186,7 +192,7 @@ func (m *Manager) sweep(database int) {
 	}
 }
 
-// flushDatabase has a value for each database: the version that Flush has written. No client can select it.
+// flushDatabase is an internal database that holds each database's flush version. Clients cannot select it.
 const flushDatabase = -2
 
 func (m *Manager) setFlushed(ctx context.Context, database int, version proto.Version) error {
@@ -195,7 +201,8 @@ func (m *Manager) setFlushed(ctx context.Context, database int, version proto.Ve
 		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
 			return err
 		}
-		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{binary.BigEndian.AppendUint64(nil, uint64(version))}})
+		encoded := binary.BigEndian.AppendUint64(nil, uint64(version))
+		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
 	})
 }
 
@@ -203,10 +210,10 @@ func flushVersion(v *Value) proto.Version {
 	return proto.Version(binary.BigEndian.Uint64(v.Members[0]))
 }
 
-// MaxDatabases is how many databases clients can select, as in Redis.
+// MaxDatabases is the number of selectable databases, as in Redis.
 const MaxDatabases = 16
 
-// flushIDs are the ids of the records with the versions of the last Flush. They are made once, because each read needs one.
+// flushIDs are the record IDs of the flush versions, precomputed because every read needs one.
 var flushIDs = func() (ids [MaxDatabases]string) {
 	for i := range ids {
 		ids[i] = string(recordID(nil, flushDatabase, strconv.AppendInt(nil, int64(i), 10)))
@@ -214,7 +221,7 @@ var flushIDs = func() (ids [MaxDatabases]string) {
 	return ids
 }()
 
-// flushed returns the version that the last Flush has written, or zero.
+// flushed returns the version written by the last Flush, or zero.
 func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (proto.Version, error) {
 	if database < 0 {
 		return 0, nil

@@ -15,10 +15,10 @@ import (
 	"klatch/store"
 )
 
-// ErrTooLarge is returned for a value over the limit. Nothing was changed.
+// ErrTooLarge is returned when a value exceeds the size limit. The write is not applied.
 var ErrTooLarge = errors.New("the value would be too large")
 
-// Value is what a key holds. Values are shared, so do not change one; make a new one instead.
+// Value is the content of a key. Values are shared and must not be modified.
 type Value = proto.Value
 
 // Options configure a [Manager]. Records and Tenant are required.
@@ -29,7 +29,7 @@ type Options struct {
 	Rules    []Rule // see Mode
 }
 
-// Manager keeps the values of one tenant on one node. It is safe for concurrent use.
+// Manager manages one tenant's values on one node. It is safe for concurrent use.
 type Manager struct {
 	opts     Options
 	records  *record.Engine
@@ -38,12 +38,12 @@ type Manager struct {
 	lists    *lists
 	queues   *queues
 
-	life  context.Context // ends with Close
+	life  context.Context // canceled by Close
 	end   context.CancelFunc
 	tasks *task.Group
 }
 
-// New returns a manager. Call Close when you no longer need it.
+// New returns a Manager. The caller must close it.
 func New(opts Options) (*Manager, error) {
 	if opts.Records == nil || opts.Tenant == "" {
 		return nil, errors.New("keyspace: Records and Tenant are required")
@@ -71,15 +71,15 @@ func New(opts Options) (*Manager, error) {
 	return m, nil
 }
 
-// Tenant returns a manager for another tenant. Both managers share their memory, and closing m closes both. name is the storage
-// space of the tenant. If maxBytes is zero, the size limit of m applies.
+// Tenant returns a manager for the tenant with storage space name. It shares its cache with m and is closed with it. If
+// maxBytes is zero, it inherits the size limit of m.
 func (m *Manager) Tenant(name string, maxBytes int) *Manager {
 	other := *m
 	other.opts.Tenant, other.opts.MaxBytes = name, cmp.Or(maxBytes, m.opts.MaxBytes)
 	return &other
 }
 
-// Space returns the storage space of the tenant. It is empty if m is nil.
+// Space returns the tenant's storage space, or "" if m is nil.
 func (m *Manager) Space() string {
 	if m == nil {
 		return ""
@@ -87,7 +87,7 @@ func (m *Manager) Space() string {
 	return m.opts.Tenant
 }
 
-// Close stops the background tasks of the managers of all tenants.
+// Close stops the background tasks of all tenants' managers.
 func (m *Manager) Close() {
 	m.end()
 	m.tasks.Close()
@@ -100,7 +100,8 @@ func decode(_ proto.Key, data []byte) (*revision, error) {
 
 func absent() *revision { return &revision{record: &Value{}} }
 
-// Get returns the value of a key, or nil if there is none. A value in memory costs no allocation. A lock is always read from the store.
+// Get returns the value of a key, or nil if it does not exist. A cache hit does not allocate. Locks are always read
+// from the store.
 func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, error) {
 	now := m.records.Now()
 	flushed, err := m.flushed(ctx, now, database)
@@ -112,7 +113,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	}
 	var buffer [64]byte
 	id := recordID(buffer[:0], database, name)
-	// The key is only valid during this call, so the cache must not keep it.
+	// The key aliases buffer, so the cache must not retain it.
 	if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
 		if v := entry.Value.value(now, flushed); v == nil || !v.Lock {
 			return v, nil
@@ -126,7 +127,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	return entry.Value.value(now, flushed), nil
 }
 
-// latest reads the store.
+// latest reads a value from the store, bypassing the cache.
 func (m *Manager) latest(ctx context.Context, database int, name []byte, flushed proto.Version) (*Value, error) {
 	now := m.records.Now()
 	entry, err := m.read(ctx, string(recordID(nil, database, name)), record.Want{Level: record.Latest, Arrived: now})
@@ -140,7 +141,7 @@ func (m *Manager) key(id string) proto.Key {
 	return proto.Key{Tenant: m.opts.Tenant, Kind: proto.KindValue, ID: id}
 }
 
-// read returns the record with this id, or nil if there is none.
+// read returns the record with the given ID, or nil if it does not exist.
 func (m *Manager) read(ctx context.Context, id string, want record.Want) (*record.Entry[*revision], error) {
 	entry, err := m.table.Get(ctx, m.key(id), want)
 	if errors.Is(err, store.ErrNotFound) {

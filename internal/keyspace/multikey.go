@@ -11,21 +11,21 @@ import (
 	"klatch/store"
 )
 
-// The store commits a multi-key write atomically, but a node learns of its values one by one, so a reader could combine
-// a new value from the store with an old one from memory. To prevent this, each record names its last multi-key write.
-// A unit that finds a recent one runs again, on a snapshot of all its keys.
+// The store commits a multi-key write atomically, but caches are invalidated key by key, so a reader could combine a
+// new value from the store with a stale one from memory. To prevent such torn reads, each record carries the version of
+// its last multi-key write. A transaction that sees a recent one is rerun on a snapshot of all its keys.
 
-// multiKeyAge is the age of a write after which no node uses an older copy. A write takes five seconds at most, its news three, and clocks
-// differ by two.
+// multiKeyAge is how long after a write some node may still serve an older cache entry: up to five seconds for the
+// write, three for its invalidation, and two of clock skew.
 const multiKeyAge = 10 * time.Second
 
-// snapshot holds records that the store had at one moment. A key without a record maps to nil.
+// snapshot is a point-in-time view of some records. A missing record maps to nil.
 type snapshot map[proto.Key]*record.Entry[*revision]
 
-// Join says that the values of the unit belong together. Units that call Join see all changes of each other or none.
+// MultiKey enables atomic visibility: transactions that call it see either all or none of each other's writes.
 func (u *Txn) MultiKey() { u.multiKey = true }
 
-// needsSnapshot reports whether the unit may have seen only a part of a multi-key write.
+// needsSnapshot reports whether the transaction may have seen only part of a multi-key write.
 func (u *Txn) needsSnapshot() bool {
 	if !u.multiKey || len(u.order) < 2 || u.checkedByStore() {
 		return false
@@ -39,8 +39,8 @@ func (u *Txn) needsSnapshot() bool {
 	return recent && outside
 }
 
-// snapshotKeys returns the keys that the unit has used, and those of its snapshot. The set only grows, so a script
-// whose keys depend on the values that it reads does not alternate between two snapshots.
+// snapshotKeys returns the keys used by the transaction plus those in its snapshot. The set only grows, so a script
+// whose keys depend on the values it reads cannot oscillate between two snapshots.
 func (u *Txn) snapshotKeys() []proto.Key {
 	keys := slices.Collect(maps.Keys(u.snapshot))
 	for _, v := range u.order {
@@ -51,7 +51,7 @@ func (u *Txn) snapshotKeys() []proto.Key {
 	return keys
 }
 
-// readSnapshot makes the unit read these keys from one snapshot of the store.
+// readSnapshot loads a store snapshot of keys for the transaction to read from.
 func (u *Txn) readSnapshot(keys []proto.Key) error {
 	if len(keys) == 0 {
 		return nil
@@ -70,7 +70,7 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 	return nil
 }
 
-// checkedByStore reports whether the commit fails if any value of the unit is old.
+// checkedByStore reports whether the commit would fail if any of the transaction's values were stale.
 func (u *Txn) checkedByStore() bool {
 	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) &&
 		!slices.ContainsFunc(u.order, func(v *usedValue) bool { return !v.written && !v.checked })

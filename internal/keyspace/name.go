@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// maxPrefix limits how much of a name is shown outside of its record.
+	// maxPrefix limits how much of a name is exposed outside its record.
 	maxPrefix = 32
-	// hashBytes is how much of the SHA-256 of a name its record's key has. 128 bits are enough to tell all names apart.
+	// hashBytes is the length of the truncated SHA-256 hash in a record key. 128 bits make collisions negligible.
 	hashBytes = 16
 )
 
-// recordID appends the id of the record for a name in a database to dst: the number of the database, the prefix of the name and a
-// hash of the whole name. The prefix ends at the first colon, as in "sess:" and "laravel_cache:".
+// recordID appends the record ID for a key to dst: the database number, the name's prefix and a hash of the full name.
+// The prefix ends at the first colon, as in "sess:" or "laravel_cache:".
 func recordID(dst []byte, database int, name []byte) []byte {
 	dst = strconv.AppendInt(dst, int64(database), 10)
 	dst = append(dst, '/')
@@ -24,8 +24,8 @@ func recordID(dst []byte, database int, name []byte) []byte {
 	return base64.RawURLEncoding.AppendEncode(dst, sum[:hashBytes])
 }
 
-// Prefix returns the part of a name that may be shown in logs and lists: up to the first colon that follows another character. It
-// is empty if there is none, or if the part is long or not printable.
+// Prefix returns the part of a name that is safe to show in logs and listings: everything through the first colon that
+// follows another character. It is empty if there is no such colon, or the prefix is too long or unprintable.
 func Prefix(name []byte) []byte {
 	for i, c := range name[:min(len(name), maxPrefix)] {
 		switch {
@@ -38,7 +38,7 @@ func Prefix(name []byte) []byte {
 	return nil
 }
 
-// Hidden returns a form of a name for logs: its prefix and a part of its hash.
+// Hidden redacts a name for logging, keeping its prefix and part of its hash.
 func Hidden(name []byte) string {
 	return string(recordID(nil, 0, name)[len("0/") : len("0/")+len(Prefix(name))+8])
 }

@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// maxBatch limits the work in one unit, so that no client waits for long.
+	// maxBatch limits the batch size, to bound latency.
 	maxBatch = 200
-	// maxQueued limits the work that waits for one key. Further writers bypass the queue and compete in the store.
+	// maxQueued limits the queue length per key. Further writers bypass the queue and contend in the store.
 	maxQueued = 1 << 16
 )
 
-// queues hold work that changes the same value as a write in flight. Without them, all writers but one would conflict
-// and retry. The oldest waiter leads the next batch: it runs all work in one unit, and commits it in one write.
+// queues implement group commit for writes to a key that already has a write in flight. Without them, all writers but
+// one would conflict and retry. The oldest waiter leads the next batch, running all of its work in one transaction.
 type queues struct {
 	mu  sync.Mutex                          // guards all
-	all map[proto.Key]*batch.Queue[*queued] // has each key that is being written; nil until a second writer arrives
+	all map[proto.Key]*batch.Queue[*queued] // one entry per key being written; nil until a second writer arrives
 }
 
-// queued is work that waits for a value.
+// queued is work waiting for its key.
 type queued struct {
 	batch.Request
 	work  func(*Txn) error
 	err   error
-	leads []*queued // the batch that begins with this work, if Finish was called to make it the leader
+	leads []*queued // the batch to lead, if Finish was called to promote this work to leader
 }
 
-// enter begins to write a value. If that makes the caller the only writer on this node, first is true, and the caller
-// must call leave. Otherwise enter queues the work and returns it, or returns nil if the queue is full.
+// enter registers a write to key. If the caller is the only local writer, first is true and the caller must call leave.
+// Otherwise enter returns the queued work, or nil if the queue is full.
 func (q *queues) enter(key proto.Key, work func(*Txn) error) (w *queued, first bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -54,7 +54,7 @@ func (q *queues) enter(key proto.Key, work func(*Txn) error) (w *queued, first b
 	return w, false
 }
 
-// leave ends the write of a value, and wakes the leader of the next batch.
+// leave completes a write to key and wakes the leader of the next batch.
 func (q *queues) leave(key proto.Key) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,8 +78,8 @@ func (w *queued) wait(ctx context.Context, m *Manager, key proto.Key) error {
 	return <-w.Done()
 }
 
-// errStopped is for work that waited when other work ended by a panic.
-var errStopped = errors.New("other work on the same value has failed, and nothing was changed")
+// errStopped is returned to the rest of a batch when one of its functions panics.
+var errStopped = errors.New("another write to the same key failed; write not applied")
 
 func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) {
 	err := errStopped
@@ -100,7 +100,7 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 	})
 }
 
-// save returns the state of the unit, for restore.
+// save returns a savepoint for restore.
 func (u *Txn) save() []usedValue {
 	saved := make([]usedValue, len(u.order))
 	for i, v := range u.order {
@@ -109,13 +109,13 @@ func (u *Txn) save() []usedValue {
 	return saved
 }
 
-// restore undoes all changes since save. Values that were read since then stay, because reading changes nothing.
+// restore rolls back to a savepoint. Values read since then are kept, as reads have no side effects.
 func (u *Txn) restore(saved []usedValue) {
 	u.bytes = 0
 	for i, v := range u.order {
 		switch {
 		case i < len(saved):
-			decides := v.decides // the error of the work depends on the value too
+			decides := v.decides // the work's error also depends on the value
 			*v = saved[i]
 			v.decides = decides
 			u.bytes += v.bytes

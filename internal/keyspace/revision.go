@@ -8,11 +8,11 @@ import (
 	"klatch/proto"
 )
 
-// revision is one decoded record in the near cache. Only touched changes.
+// revision is a decoded record in the near cache. It is immutable except for touched.
 type revision struct {
 	record *proto.Value
 	size   int
-	// touched is the value with a later deadline, if a client has moved the deadline without a write. See postpones.
+	// touched is the value with an extended deadline that has not been written. See movesDeadline.
 	touched atomic.Pointer[Value]
 }
 
@@ -34,7 +34,7 @@ func (r *revision) Expired(now time.Time) bool {
 	return !r.record.Expires.IsZero() && !now.Before(r.record.Expires.Add(r.record.Slack))
 }
 
-// value returns the value of the record at that time, or nil if there is none. flushed is the version of the last Flush.
+// value returns the record's value as of now, or nil if it has none. flushed is the version of the last Flush.
 func (r *revision) value(now time.Time, flushed proto.Version) *Value {
 	if r.record.Type == 0 || r.record.Version <= flushed || r.Expired(now) {
 		return nil
@@ -45,16 +45,17 @@ func (r *revision) value(now time.Time, flushed proto.Version) *Value {
 	return r.record
 }
 
-// Session libraries send EXPIRE with each request. It would be a write for each request, although it moves the deadline by some seconds
-// of a day. So the store gets such a deadline only after a tenth of the time to live. Until then, this node has it in memory. No other
-// node ends the value too early, because the record has a Slack.
+// Session libraries send EXPIRE on every request, extending a TTL of a day by a few seconds. To avoid a write per
+// request, the new deadline is kept in memory until it has moved by a tenth of the TTL. The record's Slack keeps other
+// nodes from expiring the value early.
 const (
 	slackPart = 10
-	// minSlackTTL is the shortest time to live whose deadline may move without a write.
+	// minSlackTTL is the shortest TTL that may be extended without a write.
 	minSlackTTL = time.Minute
 )
 
-// movesDeadline reports whether the only difference between two values is a slightly later deadline. The deadline of a lock is exact.
+// movesDeadline reports whether next differs from old only by a slightly later deadline. Lock deadlines are always
+// exact.
 func movesDeadline(old, next *Value, now time.Time) bool {
 	moved, ttl := next.Expires.Sub(old.Expires), next.Expires.Sub(now)
 	return len(old.Members) > 0 && len(next.Members) == len(old.Members) && &next.Members[0] == &old.Members[0] &&

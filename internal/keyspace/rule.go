@@ -1,24 +1,25 @@
 package keyspace
 
-// Rule says how the keys that match a pattern are read and written. The first rule that matches a key counts.
+// Rule sets the consistency mode for keys that match a pattern. The first matching rule wins.
 type Rule struct {
 	Pattern string // see Match
 	Mode    Mode
 }
 
-// Mode is how nodes agree on a key.
+// Mode is the consistency mode of a key.
 type Mode uint8
 
 const (
-	// Confirm is the default: a write is answered when the other nodes know of it, so every node may answer reads from its memory.
+	// Confirm, the default, acknowledges a write after peers have confirmed its invalidation, so any node can serve
+	// reads from its cache.
 	Confirm Mode = iota
-	// Latest reads the store for each read.
+	// Latest serves every read from the store.
 	Latest
-	// Async answers a write before the other nodes know of it. For a moment, they may still answer the old value.
+	// Async acknowledges a write without waiting for peers, which may briefly serve the old value.
 	Async
 )
 
-// Modes are the names of the modes in the configuration.
+// Modes maps configuration names to modes.
 var Modes = map[string]Mode{"confirm": Confirm, "latest": Latest, "async": Async}
 
 func (m *Manager) mode(name []byte) Mode {

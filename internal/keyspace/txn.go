@@ -12,10 +12,10 @@ import (
 	"klatch/store"
 )
 
-// Txn is a unit of work: it reads and writes values, and the store gets all changes in one step. A Txn must not be used by several
-// goroutines, or after the function that got it has returned.
+// Txn is an optimistic transaction over values, committed atomically. It is not safe for concurrent use, and is invalid
+// once the function it was passed to has returned.
 type Txn struct {
-	// Now is the time of the unit. All its commands see the same time, and it does not change when the unit runs again.
+	// Now is the time seen by all of the transaction's commands. It does not change across retries.
 	Now time.Time
 
 	ctx      context.Context
@@ -23,37 +23,37 @@ type Txn struct {
 	level    record.Level
 	snapshot snapshot // see needsSnapshot
 	used     map[txnKey]*usedValue
-	order    []*usedValue // in the order of their first use
-	bytes    int          // of the values that it will write
-	multiKey bool         // see Join
+	order    []*usedValue // in order of first use
+	bytes    int          // total size of the values to be written
+	multiKey bool         // see MultiKey
 	writing  bool         // see Writing
 	writer   bool         // Writing was called with true
 }
 
-// txnKey names a value in a unit.
+// txnKey identifies a value within a transaction.
 type txnKey struct {
 	database int
 	name     string
 }
 
-// usedValue is a value that a unit has read or written.
+// usedValue is a value in a transaction's read or write set.
 type usedValue struct {
 	txnKey
 	key     proto.Key
 	base    *record.Entry[*revision] // nil if there is no record
-	now     *Value                   // with the changes of the unit; nil if there is no value
+	now     *Value                   // including uncommitted changes; nil if absent
 	written bool
-	bytes   int  // its part of Txn.bytes
-	touched bool // a client has moved the deadline
+	bytes   int  // its contribution to Txn.bytes
+	touched bool // a client extended the deadline
 	flushed proto.Version
-	checked bool // the changes of the unit are only right if this value has not changed
-	assumed bool // the unit has not read the record: see Put
+	checked bool // the commit requires this value to be unchanged
+	assumed bool // assumed absent without a read; see Put
 	release bool // see Release
-	decides bool // a write command has used the value: see Writing
+	decides bool // used by a write command; see Writing
 	fresh   bool // base was read from the store by this attempt
 }
 
-// Get returns the value of a key, with the changes that the unit has made before. It returns nil if there is no value.
+// Get returns the value of a key, including the transaction's own writes, or nil if it does not exist.
 func (u *Txn) Get(database int, name []byte) (*Value, error) {
 	v, err := u.use(database, name)
 	if err != nil {
@@ -62,7 +62,8 @@ func (u *Txn) Get(database int, name []byte) (*Value, error) {
 	return v.now, nil
 }
 
-// Set gives a key a new value. If value is nil, Set deletes the key. The unit keeps the slices of value, so do not change them later.
+// Set sets the value of a key, or deletes the key if value is nil. It retains the slices in value, which must not be
+// modified afterwards.
 func (u *Txn) Set(database int, name []byte, value *Value) error {
 	v, err := u.use(database, name)
 	switch {
@@ -81,7 +82,8 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 	return u.weigh(v)
 }
 
-// weigh counts a changed value. It returns an error as soon as the store would refuse the unit, so that no script fills the memory.
+// weigh accounts for the size of a modified value. It fails as soon as the transaction exceeds the store's limit, so
+// that a script cannot exhaust memory.
 func (u *Txn) weigh(v *usedValue) error {
 	u.bytes, v.bytes = u.bytes-v.bytes, 0
 	if v.written && v.now != nil {
@@ -93,14 +95,14 @@ func (u *Txn) weigh(v *usedValue) error {
 	return nil
 }
 
-// Changed reports whether the unit has changed a key. Work of several clients may share a unit.
+// Changed reports whether the transaction has modified a key. Several clients may share a transaction.
 func (u *Txn) Changed(database int, name []byte) bool {
 	v := u.used[txnKey{database, string(name)}]
 	return v != nil && v.written
 }
 
-// Put is like Set for a caller that does not need the old value. If this node has no copy of the record, Put does not read the store, but
-// expects that there is no record. If there is one, the write meets a conflict, and Do calls work again.
+// Put is a blind Set, for callers that do not need the old value. On a cache miss it assumes that the record does not
+// exist instead of reading the store. If it does exist, the commit conflicts and Do retries.
 func (u *Txn) Put(database int, name []byte, value *Value) error {
 	key := txnKey{database, string(name)}
 	if u.used[key] != nil || u.level != record.Session || size(value) > u.manager.opts.MaxBytes {
@@ -119,8 +121,8 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	return u.weigh(v)
 }
 
-// Release deletes a lock. If it has a deadline, and the store loses power before the next write, it is there again until its deadline. So
-// the release need not wait for the disk. Release deletes other values as Set does.
+// Release deletes a lock. If the lock has a deadline, the delete skips the fsync: after a power loss, the lock merely
+// reappears until it expires. Other values are deleted as by Set.
 func (u *Txn) Release(database int, name []byte) error {
 	v, err := u.use(database, name)
 	if err == nil && v.now != nil {
@@ -170,12 +172,11 @@ func (u *Txn) add(v *usedValue) {
 	u.order = append(u.order, v)
 }
 
-// Full reports whether the unit has used so many values that the next command should begin a new one.
+// Full reports whether the transaction is so large that the next command should start a new one.
 func (u *Txn) Full() bool { return len(u.order) > store.PortableChanges/2 }
 
-// Isolate makes the changes of the unit depend on all values that it has read until now. Call it after a command that has read one
-// value to write another one, and after MULTI and scripts. Without Isolate, the unit only checks the values that it writes.
-// Isolate includes Join.
+// Isolate makes the commit conditional on every value read so far; by default only written values are checked. Call it
+// after a command that reads one key to write another, and after MULTI and scripts. It implies MultiKey.
 func (u *Txn) Isolate() {
 	u.MultiKey()
 	for _, v := range u.order {
@@ -183,19 +184,20 @@ func (u *Txn) Isolate() {
 	}
 }
 
-// Do calls work, and then writes all changes in one step. If another client has changed one of the values in the meantime, it calls
-// work again. So work must change nothing but the unit, or undo its other changes at its begin. If work returns an error, Do writes
-// nothing and returns this error.
+// Do runs work in a transaction and commits it atomically, retrying if another client has modified one of its values.
+// work must therefore have no other side effects, or reset them when it starts. If work returns an error, Do returns it
+// without writing.
 //
-// When Do returns, the other nodes have dropped their old copies, so the next request of the client finds the changes on any node. Do
-// waits for them for at most a second. A node that does not answer in this time may use an old copy for up to two seconds more.
+// Before returning, Do waits for peers to invalidate their cache entries, which gives the client read-your-writes on
+// any node. It waits at most one second; a peer that has not confirmed by then may serve stale values for up to two
+// more seconds.
 func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	return m.run(ctx, proto.Key{}, work)
 }
 
-// run is like Do. If the caller has entered the queue of a value, held is its key, and run leaves the queue after the write.
+// run is like Do. If the caller has entered a key's queue, held is that key, and run leaves the queue after the write.
 func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error) error {
 	leave := func() {
 		if held != (proto.Key{}) {
@@ -219,7 +221,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		}
 		if err := work(u); err != nil {
 			if errors.Is(err, ErrTooLarge) && tx.Level != record.Latest {
-				return record.ErrStale // the value in the store may be smaller
+				return record.ErrStale // the stored value may be smaller
 			}
 			return err
 		}
@@ -260,7 +262,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 	return nil
 }
 
-// onlyWrite returns the key of the value that the unit writes, if it writes one and depends on no other.
+// onlyWrite returns the written key if the transaction writes exactly one and depends on no other.
 func (u *Txn) onlyWrite() (key proto.Key, only bool) {
 	for _, v := range u.order {
 		switch {
@@ -273,21 +275,24 @@ func (u *Txn) onlyWrite() (key proto.Key, only bool) {
 	return key, only
 }
 
-// confirms reports whether a changed key needs the confirmation of the other nodes.
+// confirms reports whether any written key requires confirmation from peers.
 func (u *Txn) confirms() bool {
-	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written && u.manager.mode([]byte(v.name)) != Async })
+	return slices.ContainsFunc(u.order, func(v *usedValue) bool {
+		return v.written && u.manager.mode([]byte(v.name)) != Async
+	})
 }
 
-// Deleted reports whether a client has deleted the key, and no client has set it since. It is false for a key that has expired.
+// Deleted reports whether the key was deleted and has not been set since. It is false for an expired key.
 func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	v, err := u.use(database, name)
 	if err != nil {
 		return false, err
 	}
-	return v.now == nil && (v.written || v.base == nil || v.base.Value.record.Type == 0 || v.base.Value.record.Version <= v.flushed), nil
+	return v.now == nil &&
+		(v.written || v.base == nil || v.base.Value.record.Type == 0 || v.base.Value.record.Version <= v.flushed), nil
 }
 
-// keepTouches keeps the deadlines in memory that the unit has moved without a write.
+// keepTouches caches the deadlines that were extended without a write.
 func (u *Txn) keepTouches() {
 	for _, v := range u.order {
 		if v.touched && !v.written {
@@ -296,7 +301,7 @@ func (u *Txn) keepTouches() {
 	}
 }
 
-// stage adds the changes of the unit to a transaction, and returns their invalidations.
+// stage adds the buffered writes to tx and returns their invalidations.
 func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
 	if !slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) {
 		return nil
@@ -314,14 +319,15 @@ func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
 	return invalidations
 }
 
-// write returns the write that puts the changed value, or a tombstone, in the place of the old record.
+// write returns the write that replaces the old record with the new value or a tombstone.
 func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write[*revision] {
 	next := &Value{}
 	if v.base != nil {
 		next = v.base.Value.record.Clone()
 	}
-	touched := v.touched || next.Slack > 0 // a session that was touched once will be touched again
-	next.Type, next.Expires, next.Slack, next.Lock, next.Members, next.Changes, next.ChangesAfter = 0, time.Time{}, 0, false, nil, nil, 0
+	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
+	next.Type, next.Expires, next.Slack, next.Lock = 0, time.Time{}, 0, false
+	next.Members, next.Changes, next.ChangesAfter = nil, nil, 0
 	if v.now != nil {
 		next.Type, next.Expires, next.Lock, next.Members = v.now.Type, v.now.Expires, v.now.Lock, v.now.Members
 		next.Changes, next.ChangesAfter = v.now.Changes, v.now.ChangesAfter
@@ -339,7 +345,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	}
 	for i := range next.Changes {
 		if next.Changes[i].Version == 0 {
-			next.Changes = slices.Clone(next.Changes) // the unit may run again
+			next.Changes = slices.Clone(next.Changes) // the transaction may be retried
 			for j := range next.Changes[i:] {
 				next.Changes[i+j].Version = next.Version
 			}
@@ -351,7 +357,8 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		ttl = m.records.Retention(next.Expires.Add(next.Slack), next.Version)
 	}
 	encoded := next.Encode()
-	volatile := v.release && v.now == nil && v.base != nil && v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
+	volatile := v.release && v.now == nil && v.base != nil &&
+		v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
 	return record.Write[*revision]{
 		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
 		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,

@@ -8,16 +8,16 @@ import (
 	"klatch/store"
 )
 
-// Writing says whether the calls that follow belong to a write command. A cache entry cannot prove that such a command has nothing
-// to do, or that it must fail. So each value that it uses and leaves unchanged is validated against the store before Do returns.
-// Values that only read commands use may come from memory.
+// Writing marks the following calls as part of a write command, or not. A cache entry cannot prove that a write is a
+// no-op or must fail, so every value that such a command uses without modifying is validated against the store before
+// Do returns. Values used only by read commands may come from the cache.
 func (u *Txn) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
 
-// cached reports whether a read of the record would come from memory.
+// cached reports whether a read of the record would hit the cache.
 func (m *Manager) cached(id string, now time.Time) bool { return m.table.Usable(m.key(id), now) }
 
-// validate returns store.ErrConflict if a write command has relied on a stale value that the commit does not compare with the
-// store. The barrier must be from before the first read of the unit.
+// validate returns store.ErrConflict if a write command relied on a stale value that the commit does not check. barrier
+// must predate the transaction's first read.
 func (u *Txn) validate(barrier store.Barrier) error {
 	if !u.writer {
 		return nil
@@ -33,7 +33,8 @@ func (u *Txn) validate(barrier store.Barrier) error {
 				return err
 			}
 		}
-		if v.now != nil && v.database >= 0 && !flushChecked[v.database] { // a Flush deletes a value without changing its record
+		// A Flush deletes a value without changing its record.
+		if v.now != nil && v.database >= 0 && !flushChecked[v.database] {
 			flushChecked[v.database] = true
 			if err := u.rereadFlush(v); err != nil {
 				return err
@@ -46,7 +47,7 @@ func (u *Txn) validate(barrier store.Barrier) error {
 	return record.AwaitDurable(u.ctx, barrier)
 }
 
-// reread returns store.ErrConflict if the store has another revision of the value than the unit has used.
+// reread returns store.ErrConflict if the stored revision differs from the one the transaction used.
 func (u *Txn) reread(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, v.key.ID, record.Want{Level: record.Latest})
 	switch {
@@ -58,11 +59,11 @@ func (u *Txn) reread(v *usedValue) error {
 		return store.ErrConflict
 	}
 	latest.Value.touched.CompareAndSwap(nil, v.base.Value.touched.Load())
-	v.base = latest // it has replaced the cache entry
+	v.base = latest // it replaced the cache entry
 	return nil
 }
 
-// rereadFlush returns store.ErrConflict if the database of the value was flushed since the unit has looked.
+// rereadFlush returns store.ErrConflict if the value's database was flushed after the transaction read it.
 func (u *Txn) rereadFlush(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
 	if latest != nil && latest.Value.record.Type != 0 && flushVersion(latest.Value.record) > v.flushed {

@@ -9,15 +9,15 @@ import (
 	"klatch/proto"
 )
 
-// watchers are functions that wait for changes of values.
+// watchers holds the callbacks registered for key changes.
 type watchers struct {
 	start func()                         // starts notifyWhileOutOfSync for the first watcher
-	count atomic.Int64                   // so that a change costs nothing while there are none
+	count atomic.Int64                   // lets notify skip the lock when there are no watchers
 	mu    sync.Mutex                     // guards all
-	all   map[proto.Key]map[*func()]bool // the functions for all keys of a tenant have a key with only the tenant
+	all   map[proto.Key]map[*func()]bool // tenant-wide watchers use a key with only Tenant set
 }
 
-// Watch calls changed after each change of a key, on this node or another one. changed must return at once. Call stop at the end.
+// Watch calls changed whenever the key is modified on any node, until stop is called. changed must not block.
 func (m *Manager) Watch(database int, name []byte, changed func()) (stop func()) {
 	return m.watchers.add(m.key(string(recordID(nil, database, name))), changed)
 }
@@ -30,8 +30,8 @@ func (m *Manager) WatchAll(changed func()) (stop func()) {
 // syncCheckEvery is how often notifyWhileOutOfSync checks whether invalidations may be missing.
 const syncCheckEvery = 250 * time.Millisecond
 
-// notifyWhileOutOfSync calls all watchers repeatedly while invalidations may be missing. Otherwise a client that caches values
-// would keep them for as long as a partition lasts. It returns when the manager is closed.
+// notifyWhileOutOfSync periodically calls all watchers while invalidations may be missing. Otherwise client-side caches
+// would stay stale for the duration of a network partition. It returns when the manager is closed.
 func (m *Manager) notifyWhileOutOfSync() {
 	for clock.Sleep(m.life, syncCheckEvery) == nil {
 		if !m.records.InSync(m.records.Now().Add(syncCheckEvery)) {
@@ -59,7 +59,7 @@ func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
 	}
 }
 
-// notify calls the functions that wait for a change of this key.
+// notify calls the watchers of key.
 func (w *watchers) notify(key proto.Key) {
 	if w.count.Load() == 0 {
 		return
@@ -73,7 +73,7 @@ func (w *watchers) notify(key proto.Key) {
 	}
 }
 
-// notifyAll calls all functions, because changes may have been missed.
+// notifyAll calls every watcher, for when changes may have been missed.
 func (w *watchers) notifyAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -22,11 +22,11 @@ var ErrUnseen = fmt.Errorf("%w: the store does not have it yet", ErrOutcomeUnkno
 const (
 	// WriteTimeout limits a write whose caller has set no deadline.
 	WriteTimeout = 10 * time.Second
-	// RetryPause is the time between two attempts to find out whether a write was applied.
+	// RetryPause is the interval between attempts to resolve an ambiguous write.
 	RetryPause = 50 * time.Millisecond
 	// maxWait limits a commit, including the resolution of an ambiguous outcome.
 	maxWait = 5 * time.Second
-	// maxReads is how often a commit looks for a record with Write.Once before it returns ErrUnseen.
+	// maxReads is how many times a commit reads back a Write.Once record before returning ErrUnseen.
 	maxReads = 4
 )
 
@@ -109,20 +109,20 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 func track[V any](pending *pendingWrites, w *Write[V]) proto.Version {
 	mine := last(w.Value)
 	if w.Base != nil {
-		pending.noteApplied(lastOf(mine.Writer, w.Base.Value).Version) // Value does not list this write any more
+		pending.noteApplied(lastOf(mine.Writer, w.Base.Value).Version) // Value no longer lists this write
 	}
 	pending.begin(mine.Version)
 	return mine.Version
 }
 
-// outcome says whether a write was applied.
+// outcome is the resolution of an ambiguous write.
 type outcome uint8
 
 const (
 	open      outcome = iota // not known yet
 	applied                  // applied, and the record has not changed since
 	overtaken                // applied, and the record has changed again
-	failed                   // not applied, or there is no way to find out
+	failed                   // not applied, or impossible to determine
 )
 
 // readBack reads the record to resolve an ambiguous write. A visible write counts as applied only once it is durable.
@@ -163,12 +163,12 @@ func findWrite[V any](ctx context.Context, records Records[V], w *Write[V]) (*En
 	case last(current.Value) == mine:
 		return current, applied, nil
 	case slices.Contains(writes, mine), records.pending().wasApplied(mine.Version):
-		// Return the value that the caller wrote, not the newer one. The caller does not know the changes in the newer value.
-		// With the newer value as the base, the next write of the caller would undo these changes.
+		// Return the caller's value rather than the newer one. The caller has not seen the newer changes, so a write
+		// based on that revision would revert them.
 		return &Entry[V]{Value: w.Value, CAS: current.CAS}, overtaken, nil
 	case w.Base != nil && current.CAS == w.Base.CAS:
 		return nil, open, nil
-	// If this write had been applied, it would be in the list in place of an earlier write of this node. A full list loses the
+	// Had this write been applied, it would have replaced this node's earlier entry in the list. A full list evicts the
 	// lowest version first.
 	case len(writes) < proto.MaxWrites, writes[0].Version < mine.Version,
 		lastOf(mine.Writer, current.Value) != proto.Write{}:
@@ -213,7 +213,7 @@ func Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), WriteTimeout)
 }
 
-// detach is like Detach, but the new context ends after most at the latest.
+// detach is like Detach, but caps the timeout at most.
 func detach(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
 	end := time.Now().Add(most)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {

@@ -8,13 +8,14 @@ import (
 	"klatch/store"
 )
 
-// Value is a decoded record. All readers share it, so it must not change. Only fields that have their own lock may change.
+// Value is a decoded record. It is shared by all readers and must be immutable, except for fields with their own
+// synchronization.
 type Value interface {
 	// Versions returns the version of the last write and the version of the last change to the content.
 	Versions() (version, changed proto.Version)
 	// Expired reports whether the record's deadline has passed.
 	Expired(now time.Time) bool
-	// Size returns about how many bytes of memory the value needs.
+	// Size returns the value's approximate memory footprint in bytes.
 	Size() int
 }
 

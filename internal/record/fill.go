@@ -20,14 +20,14 @@ type fill[V Value] struct {
 	dead bool          // the record was deleted while the fill was open
 }
 
-// fills holds the open fills by key. It has many shards, so that keys do not wait for each other.
+// fills holds the open fills by key, sharded to reduce lock contention.
 type fills[V Value] struct {
 	seed   maphash.Seed
 	shards [64]shard[V]
 }
 
 type shard[V Value] struct {
-	mu   sync.Mutex // guards open, the fields mark and dead of each fill, and changes to the entries of these keys
+	mu   sync.Mutex // guards open, each fill's mark and dead, and updates to these keys' cache entries
 	open map[proto.Key][]*fill[V]
 	// reads holds the open reads that no invalidation has overtaken.
 	reads singleflight.Group[proto.Key, *fill[V]]

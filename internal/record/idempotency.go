@@ -13,11 +13,11 @@ import (
 const (
 	// operationTTL is how long the store keeps the idempotency record of an operation.
 	operationTTL = 24 * time.Hour
-	// maxOperationKey is the maximum length of the key that a client chooses.
+	// maxOperationKey is the maximum length of a client's idempotency key.
 	maxOperationKey = 1024
 )
 
-// ErrApplied is returned if the operation was applied by another attempt. Nothing was changed.
+// ErrApplied is returned if another attempt has already applied the operation. Nothing was written.
 var ErrApplied = errors.New("the operation was applied before")
 
 // Operation makes a request idempotent across nodes. Its idempotency record is committed atomically with its changes, on
@@ -42,16 +42,16 @@ func NewOperation(records store.Store, key proto.Key, respond func(result any) *
 // Key returns the key of the idempotency record.
 func (o *Operation) Key() proto.Key { return o.key }
 
-// CheckOperationKey returns an error if a client may not use this key.
+// CheckOperationKey validates a client's idempotency key.
 func CheckOperationKey(key string) error {
 	if key == "" || len(key) > maxOperationKey {
-		return fmt.Errorf("the key of the operation has %d bytes: use 1 to %d", len(key), maxOperationKey)
+		return fmt.Errorf("the idempotency key has %d bytes: use 1 to %d", len(key), maxOperationKey)
 	}
 	return nil
 }
 
-// Find returns the idempotency record of the operation, or nil if it was not applied yet. It returns store.ErrAmbiguous if the record is
-// visible, but its durability is not confirmed.
+// Find returns the operation's idempotency record, or nil if it has not been applied. It returns store.ErrAmbiguous if
+// the record is visible but not confirmed durable.
 func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
 	barrier := store.NewBarrier(o.store)
 	stored, err := o.store.Get(ctx, o.key)
@@ -90,7 +90,7 @@ func (o *Operation) Prepare(ctx context.Context, result any) ([]store.Change, er
 
 var conditions = store.PutOptions{CAS: store.Absent, TTL: operationTTL}
 
-// Applied notes that the store has made the changes and the idempotency record.
+// Applied records that the changes and the idempotency record were committed.
 func (o *Operation) Applied() {
 	if o != nil {
 		o.applied = true
@@ -112,7 +112,7 @@ func (o *Operation) Keep(ctx context.Context, record *proto.Operation) error {
 
 type contextKey struct{}
 
-// WithOperation returns a context for the write that applies the operation. If the operation is nil, WithOperation returns ctx.
+// WithOperation returns a context that carries o to the write that applies it. If o is nil, it returns ctx.
 func WithOperation(ctx context.Context, o *Operation) context.Context {
 	if o == nil {
 		return ctx
@@ -120,7 +120,7 @@ func WithOperation(ctx context.Context, o *Operation) context.Context {
 	return context.WithValue(ctx, contextKey{}, o)
 }
 
-// OperationFrom returns the operation that a write applies, or nil.
+// OperationFrom returns the operation carried by ctx, or nil.
 func OperationFrom(ctx context.Context) *Operation {
 	o, _ := ctx.Value(contextKey{}).(*Operation)
 	return o

@@ -7,7 +7,7 @@ import (
 	"klatch/proto"
 )
 
-// Level is the consistency that a read asks for.
+// Level is the consistency level of a read.
 type Level uint8
 
 const (
@@ -34,7 +34,7 @@ func (l Level) String() string {
 	}
 }
 
-// ParseLevel reads the name of a level.
+// ParseLevel parses the name of a level.
 func ParseLevel(s string) (Level, error) {
 	for _, l := range []Level{Session, Local, Latest} {
 		if s == l.String() {

@@ -11,7 +11,7 @@ import (
 // displaces an earlier one from the list first notes here that the earlier one was applied. It is safe for concurrent
 // use.
 type pendingWrites struct {
-	shards [16]pendingShard // so that writes do not wait for each other
+	shards [16]pendingShard // sharded to reduce lock contention
 }
 
 type pendingShard struct {
@@ -21,11 +21,11 @@ type pendingShard struct {
 }
 
 func (p *pendingWrites) shard(version proto.Version) *pendingShard {
-	const step = 2 // a clock makes versions that differ by two
+	const step = 2 // consecutive versions from one clock differ by two
 	return &p.shards[version/step%proto.Version(len(p.shards))]
 }
 
-// begin adds a write. Call it before the write is sent to the store, and end when its outcome is known.
+// begin registers a write. Call it before sending the write, and call end once the outcome is known.
 func (p *pendingWrites) begin(version proto.Version) {
 	s := p.shard(version)
 	s.mu.Lock()
@@ -41,7 +41,7 @@ func (p *pendingWrites) end(version proto.Version) {
 	s.waiting, s.applied = without(s.waiting, version), without(s.applied, version)
 }
 
-// noteApplied says that a write is in the store. It does nothing if the outcome of this write is known.
+// noteApplied marks a pending write as applied. It is a no-op if the write is no longer pending.
 func (p *pendingWrites) noteApplied(version proto.Version) {
 	s := p.shard(version)
 	s.mu.Lock()

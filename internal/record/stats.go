@@ -18,7 +18,7 @@ type Stats struct {
 	Entries     int    // approximate
 }
 
-// Stats returns the counts since the start of the engine.
+// Stats returns a snapshot of the cache statistics.
 func (e *Engine) Stats() Stats {
 	bytes, entries := e.memory.size()
 	return Stats{

@@ -27,7 +27,8 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 			t.engine.stats.hits.Add(1)
 			return entry.found()
 		}
-		if ok && entry.refuted.Load() && t.usable(entry, Want{}, arrived) { // only the reader's token rules the entry out
+		// Only the reader's token rules the entry out.
+		if ok && entry.refuted.Load() && t.usable(entry, Want{}, arrived) {
 			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
 				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
 			}
@@ -35,7 +36,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		}
 	}
 	t.engine.stats.misses.Add(1)
-	// Callers of Get report an outage only if it was known when the request arrived. So decide before the read.
+	// Callers report an outage only if it was known when the request arrived, so decide before the read.
 	stale := t.engine.ServeStale()
 
 	f, joined := t.read(ctx, key, want.Level, began, since)
@@ -43,8 +44,8 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		return nil, err
 	}
 	if joined && want.Level == Session && f.below(want.After) && !f.Began().After(arrived) {
-		// The joined read may have begun before the write that the reader's token names. So read again. The second result is
-		// final, because the second read begins after this call.
+		// The joined read may predate the write in the reader's token, so read again. The second read starts after this
+		// call, which makes its result final.
 		f, _ = t.read(ctx, key, want.Level, t.engine.Now(), arrived)
 		if err := f.await(ctx); err != nil {
 			return nil, err
@@ -126,7 +127,7 @@ func (f *fill[V]) below(after proto.Version) bool {
 	return changed < after
 }
 
-// await waits for the end of the read. The time counts as a wait for the store, also for a request that has joined the read.
+// await waits for the read to finish. It is traced as store wait time, even for a request that joined the read.
 func (f *fill[V]) await(ctx context.Context) error {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	if err := f.Wait(ctx); err != nil {
@@ -202,7 +203,7 @@ func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (en
 		if known, ok := t.Peek(key); ok && known.CAS == record.CAS { // the next write repairs the record
 			return &Entry[V]{Value: known.Value, CAS: known.CAS, began: began}, nil
 		}
-		record.Value, err = nil, nil // Decode says what a corrupt record means
+		record.Value, err = nil, nil // let Decode handle the corruption
 	}
 	if err != nil {
 		return nil, err

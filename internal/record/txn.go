@@ -111,7 +111,7 @@ func (tx *Txn) commit(ctx context.Context) error {
 		case outcome == failed:
 			return err
 		case errors.Is(sent, store.ErrConflict) && !errors.Is(err, store.ErrUnavailable):
-			return sent // another record has changed, so no attempt can be applied any more
+			return sent // another record changed, so no attempt can succeed now
 		case clock.Sleep(ctx, RetryPause) != nil:
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)
 		}

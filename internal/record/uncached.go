@@ -13,7 +13,8 @@ import (
 type Uncached[V any] struct {
 	Store  store.Store
 	Decode func([]byte) (V, error)
-	// Corrupt returns the value to use in place of a corrupt record. The next write replaces the record. If Corrupt is nil, Get fails.
+	// Corrupt returns a substitute for a corrupt record, which the next write replaces. If it is nil, Get returns the
+	// error.
 	Corrupt func() V
 }
 

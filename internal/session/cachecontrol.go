@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// limitCaches sets headers so that a shared cache does not give a personal answer, or an answer with a cookie, to other clients.
-// room is memory for the values of two fields, so that most calls do not allocate.
+// limitCaches sets headers that keep shared caches from serving a personalized response, or one that sets a cookie, to
+// other clients. room backs two header values, so that most calls do not allocate.
 func limitCaches(header http.Header, personal bool, room *[2]string) {
 	if personal && !varies(header) {
 		header["Vary"] = append(append(room[0:0:1], header["Vary"]...), "Cookie")
 	}
 	switch {
-	case len(header["Set-Cookie"]) > 0: // if a shared cache kept the answer, other clients would get this session
-		forBrowserAlone(header)
+	case len(header["Set-Cookie"]) > 0: // a shared cache would leak this session to other clients
+		makePrivate(header)
 	case personal && header.Get("Cache-Control") == "":
 		header["Cache-Control"] = append(room[1:1], "private")
 	}
@@ -31,18 +31,18 @@ func varies(header http.Header) bool {
 	return false
 }
 
-// browserDirectives are the Cache-Control directives that a browser uses for its own cache.
+// browserDirectives are the Cache-Control directives that apply to a browser's private cache.
 var browserDirectives = []string{"no-store", "no-cache", "no-transform", "must-revalidate", "max-age", "immutable"}
 
-// forBrowserAlone makes the answer private, and removes all directives for shared caches. It also removes the headers that some
-// caches read in place of Cache-Control (RFC 9213, nginx).
-func forBrowserAlone(header http.Header) {
+// makePrivate marks the response private and strips all shared-cache directives, along with the headers that some
+// caches honor instead of Cache-Control (RFC 9213, nginx).
+func makePrivate(header http.Header) {
 	directives := []string{"private"}
 	for _, value := range header["Cache-Control"] {
 		for directive := range strings.SplitSeq(value, ",") {
 			directive = strings.ToLower(strings.TrimSpace(directive))
 			name, _, _ := strings.Cut(directive, "=")
-			if name == "no-cache" { // drop a list of fields, so that no-cache applies to the whole answer
+			if name == "no-cache" { // drop the field list so that no-cache covers the whole response
 				directive = name
 			}
 			if slices.Contains(browserDirectives, name) {

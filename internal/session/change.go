@@ -16,16 +16,16 @@ const (
 	maxAttributeName = 256 // bytes
 )
 
-// changes are the unsaved changes of attributes, by name.
+// changes holds unsaved attribute changes by name.
 type changes map[string]change
 
-// change is a change of one attribute. A save applies addNumber and appendItems to the newest revision, so parallel requests lose
-// nothing.
+// change is a modification of one attribute. addNumber and appendItems are applied to the latest revision at save time,
+// so concurrent requests do not lose updates.
 type change struct {
 	kind  changeKind
-	value *Value   // for setValue. Each call of Set has its own pointer, so beyond can tell two calls apart
+	value *Value   // for setValue; unique per Set call, so that beyond can compare pointers
 	sum   int64    // for addNumber
-	items [][]byte // for appendItems: JSON texts
+	items [][]byte // for appendItems; JSON-encoded
 }
 
 type changeKind uint8
@@ -37,8 +37,8 @@ const (
 	appendItems
 )
 
-// apply returns the attribute after the change, and false if it is removed. old is the attribute before the change. had is false
-// if there was none.
+// apply returns the result of applying c to old, or false if c deletes the attribute. had reports whether the attribute
+// existed.
 func (c change) apply(old Value, had bool) (Value, bool) {
 	switch c.kind {
 	case setValue:
@@ -52,21 +52,21 @@ func (c change) apply(old Value, had bool) (Value, bool) {
 	}
 }
 
-// then returns one change that has the same effect as c followed by next.
+// then returns a single change equivalent to c followed by next.
 func (c change) then(next change) change {
 	switch {
 	case next.kind == setValue || next.kind == deleteValue:
 		return next
 	case c.kind == next.kind:
-		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: append(c.items[:len(c.items):len(c.items)], next.items...)}
+		items := append(c.items[:len(c.items):len(c.items)], next.items...)
+		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: items}
 	default:
 		value, _ := next.apply(c.apply(Value{}, false))
 		return change{value: &value}
 	}
 }
 
-// beyond returns the part of c that was added after saved. saved is an earlier state of c. beyond returns false if nothing was
-// added.
+// beyond returns what was added to c since its earlier state saved, or false if nothing was.
 func (c change) beyond(saved change) (change, bool) {
 	switch {
 	case c.kind != saved.kind:
@@ -80,7 +80,7 @@ func (c change) beyond(saved change) (change, bool) {
 	}
 }
 
-// add adds later changes to c.
+// add merges later changes into c.
 func (c changes) add(later changes) {
 	for name, next := range later {
 		if first, ok := c[name]; ok {
@@ -90,7 +90,7 @@ func (c changes) add(later changes) {
 	}
 }
 
-// beyond returns the part of c that was added after saved. saved is an earlier state of c.
+// beyond returns what was added to c since its earlier state saved.
 func (c changes) beyond(saved changes) changes {
 	rest := maps.Clone(c)
 	for name, old := range saved {
@@ -105,14 +105,14 @@ func (c changes) beyond(saved changes) changes {
 	return rest
 }
 
-// applyTo changes the attributes of a record, and reports whether they are different now.
+// applyTo applies c to the record's attributes and reports whether they changed.
 func (c changes) applyTo(record *proto.Session) bool {
 	before := record.Attributes
 	record.Attributes = c.over(before)
 	return !record.Attributes.Equal(before)
 }
 
-// over returns the attributes after the changes.
+// over returns attributes with c applied.
 func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	if len(c) == 0 {
 		return attributes
@@ -128,8 +128,8 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	return attributes.With(set, remove)
 }
 
-// merge applies the changes of s to next, a copy of the newest revision. seen is the revision that the caller had read before it
-// made the changes.
+// merge applies the changes in s to next, a clone of the latest revision. seen is the revision on which the caller
+// based them.
 func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOptions) (changed bool, err error) {
 	if err := m.checkConflict(s, seen, next, opts); err != nil {
 		return false, err
@@ -142,7 +142,7 @@ func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOption
 	return changed, checkAttributes(next.Attributes)
 }
 
-// checkConflict returns a ConflictError if the newest revision does not meet the conditions in opts.
+// checkConflict returns a ConflictError if the latest revision violates the preconditions in opts.
 func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts CommitOptions) error {
 	if opts.IfMatch != 0 && newest.Changed != opts.IfMatch {
 		return &ConflictError{Current: newest.Changed, Precondition: true}
@@ -170,16 +170,17 @@ func checkAttributes(attributes proto.Attributes) error {
 	}
 	for name := range attributes.All() {
 		if len(name) > maxAttributeName {
-			return fmt.Errorf("%w: attribute name of %d bytes, at most %d are allowed", ErrInvalid, len(name), maxAttributeName)
+			return fmt.Errorf("%w: attribute name of %d bytes, at most %d are allowed",
+				ErrInvalid, len(name), maxAttributeName)
 		}
 	}
 	return nil
 }
 
-// number returns a whole number as a value.
+// number encodes n as a JSON value.
 func number(n int64) Value { return JSON(strconv.AppendInt(nil, n, 10)) }
 
-// intOf returns the whole number in v, or 0 if there is none.
+// intOf parses v as an integer. It returns 0 if v is not one.
 func intOf(v Value) int64 {
 	n, err := strconv.ParseInt(string(v.Data), 10, 64)
 	if err != nil {
@@ -188,7 +189,7 @@ func intOf(v Value) int64 {
 	return n
 }
 
-// itemsOf returns the items of the JSON array in v, or none if v is no array.
+// itemsOf returns the elements of v, or nil if v is not a JSON array.
 func itemsOf(v Value) [][]byte {
 	var raw []json.RawMessage
 	if v.Kind != proto.JSON || json.Unmarshal(v.Data, &raw) != nil {
@@ -201,7 +202,7 @@ func itemsOf(v Value) [][]byte {
 	return items
 }
 
-// list returns a JSON array as a value.
+// list encodes items as a JSON array.
 func list(items [][]byte) Value {
 	text := []byte{'['}
 	for i, item := range items {
@@ -213,7 +214,7 @@ func list(items [][]byte) Value {
 	return JSON(append(text, ']'))
 }
 
-// plus adds two numbers. A sum that is too large becomes the largest number, and does not turn negative.
+// plus returns a+b, saturating on overflow.
 func plus(a, b int64) int64 {
 	switch sum := a + b; {
 	case b > 0 && sum < a:

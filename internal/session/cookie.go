@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// Secure says when the cookie has the attribute Secure. Browsers send such a cookie only over TLS.
+// Secure controls the cookie's Secure attribute, which restricts it to TLS connections.
 type Secure uint8
 
 const (
-	// SecureAuto sets the attribute if the client uses TLS, to this process or to a proxy that sets X-Forwarded-Proto. A client
-	// that forges this header harms only itself.
+	// SecureAuto sets the attribute if the client connects over TLS, either directly or through a proxy that sets
+	// X-Forwarded-Proto. A client that forges this header harms only itself.
 	SecureAuto Secure = iota
 	// SecureAlways always sets the attribute.
 	SecureAlways
@@ -21,7 +21,7 @@ const (
 	SecureNever
 )
 
-// CheckCookie returns ErrInvalid if browsers would refuse a cookie with these options.
+// CheckCookie returns ErrInvalid if browsers would reject a cookie with these options.
 func (opts *MiddlewareOptions) CheckCookie() error {
 	full := NewMiddleware(*opts).opts
 	cookie := http.Cookie{Name: full.CookieName, Path: full.Path, Domain: full.Domain}
@@ -29,15 +29,18 @@ func (opts *MiddlewareOptions) CheckCookie() error {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if opts.Secure == SecureNever && full.needsSecure() {
-		return fmt.Errorf("%w: browsers take a cookie %s, or one with SameSite=None, only with Secure: set cookie.secure to auto or always", ErrInvalid, full.CookieName)
+		return fmt.Errorf("%w: cookie %s needs Secure because of its prefix or SameSite=None: "+
+			"set cookie.secure to auto or always", ErrInvalid, full.CookieName)
 	}
 	if hasPrefix(full.CookieName, "__Host-") && (full.Path != "/" || full.Domain != "") {
-		return fmt.Errorf("%w: browsers take a cookie %s only with the path / and without a domain", ErrInvalid, full.CookieName)
+		return fmt.Errorf("%w: cookie %s must have the path / and no domain",
+			ErrInvalid, full.CookieName)
 	}
 	return nil
 }
 
-// Cookie returns the session cookie for the answer to r. If s is nil, the cookie deletes the session cookie in the browser.
+// Cookie returns the session cookie to set in the response to r. If s is nil, it returns a cookie that clears the
+// session cookie.
 func (mw *Middleware) Cookie(r *http.Request, s *Session) *http.Cookie { return mw.opts.cookie(r, s) }
 
 func (opts *MiddlewareOptions) cookie(r *http.Request, s *Session) *http.Cookie {
@@ -56,11 +59,11 @@ func (opts *MiddlewareOptions) cookie(r *http.Request, s *Session) *http.Cookie 
 	return cookie
 }
 
-// maxCookieAge is the longest time for which browsers keep a cookie.
+// maxCookieAge is the cap that browsers put on a cookie's lifetime.
 const maxCookieAge = 400 * 24 * time.Hour
 
-// maxAge returns how many seconds the browser keeps the cookie, or zero if the cookie ends with the browser. It is the time until
-// the absolute timeout. The idle timeout does not count, because requests extend the session without a new cookie.
+// maxAge returns the cookie's Max-Age in seconds, or zero for a non-persistent cookie. It is derived from the absolute
+// timeout only, because requests reset the idle timeout without reissuing the cookie.
 func (s *Session) maxAge(now time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,17 +77,18 @@ func (s *Session) maxAge(now time.Time) int {
 	return max(int(age/time.Second), 1)
 }
 
-// needsSecure reports whether browsers refuse this cookie without Secure.
+// needsSecure reports whether browsers reject this cookie unless it is Secure.
 func (opts *MiddlewareOptions) needsSecure() bool {
-	return opts.SameSite == http.SameSiteNoneMode || hasPrefix(opts.CookieName, "__Host-") || hasPrefix(opts.CookieName, "__Secure-")
+	return opts.SameSite == http.SameSiteNoneMode ||
+		hasPrefix(opts.CookieName, "__Host-") || hasPrefix(opts.CookieName, "__Secure-")
 }
 
-// hasPrefix ignores upper and lower case, as browsers do.
+// hasPrefix is case-insensitive, matching browser behavior.
 func hasPrefix(name, prefix string) bool {
 	return len(name) >= len(prefix) && strings.EqualFold(name[:len(prefix)], prefix)
 }
 
-// secure reports whether the answer to a request sets Secure.
+// secure reports whether the cookie in the response to r should be Secure.
 func (opts *MiddlewareOptions) secure(r *http.Request) bool {
 	if opts.Secure != SecureAuto || opts.needsSecure() {
 		return opts.Secure != SecureNever
@@ -92,15 +96,17 @@ func (opts *MiddlewareOptions) secure(r *http.Request) bool {
 	if OverTLS(r) {
 		return true
 	}
-	if from, err := netip.ParseAddrPort(r.RemoteAddr); opts.OnPlainHTTP != nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if opts.OnPlainHTTP != nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
 		opts.OnPlainHTTP(r)
 	}
 	return false
 }
 
-// OverTLS reports whether the client uses TLS, to this process or to a proxy that sets X-Forwarded-Proto. Clients can forge this
-// header, so use the result only for cookies and links.
+// OverTLS reports whether the client connects over TLS, either directly or through a proxy that sets X-Forwarded-Proto.
+// Clients can forge this header, so use the result only for cookies and links.
 func OverTLS(r *http.Request) bool {
-	client, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",") // the first value is from the proxy nearest to the client
+	// The first value comes from the proxy closest to the client.
+	client, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",")
 	return r.TLS != nil || strings.EqualFold(strings.TrimSpace(client), "https")
 }

@@ -13,17 +13,17 @@ import (
 
 // Draft describes a new session.
 type Draft struct {
-	// Secret gives access to the session. By default it is random. An adapter sets it, if another package has already given a
-	// secret to the client. Such a secret must be as hard to guess as 160 random bits.
+	// Secret is the session's credential. It defaults to a random value. Adapters set it when another package has
+	// already issued a secret to the client; it must have at least 160 bits of entropy.
 	Secret     Secret
 	Attributes map[string]Value
 	Idle       time.Duration // idle timeout: at least a second, or Never. Default Settings.Idle
 	Absolute   time.Duration // absolute timeout: at least a second, or Never. Default Settings.Absolute
-	User       string        // the user, at most 256 bytes; empty for none
-	Label      string        // shown in the user's list of sessions, such as the name of a device; at most 256 bytes
+	User       string        // at most 256 bytes; empty if anonymous
+	Label      string        // shown in the user's session list, e.g. a device name; at most 256 bytes
 }
 
-// Create makes a session and saves it. It fails as Start and Commit do.
+// Create starts a session and saves it. It returns the errors of Start and Commit.
 func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 	s, err := m.Start(draft)
 	if err != nil {
@@ -35,11 +35,11 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 	return s, nil
 }
 
-// Start makes a session without saving it. The first Commit saves the session. Start fails with ErrInvalid if a value of the
-// draft is not allowed.
+// Start returns a new, unsaved session, which the first Commit creates in the store. It returns ErrInvalid if the draft
+// is invalid.
 //
-// Do not show the id or the secret before the first Commit: if the answer of the store is lost, Commit saves the session under
-// another id and secret. If the draft has a Secret, Commit fails with ErrOutcomeUnknown instead.
+// Do not expose the ID or the secret before the first Commit: after an ambiguous write, Commit retries with a new ID
+// and secret. If the draft has a Secret, Commit returns ErrOutcomeUnknown instead.
 func (m *Manager) Start(draft Draft) (*Session, error) {
 	idle, err := resolveTimeout("idle", draft.Idle, m.settings.Idle)
 	if err != nil {
@@ -58,7 +58,7 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 			return nil, err
 		}
 	}
-	now := m.records.Now().Truncate(time.Millisecond) // records store milliseconds
+	now := m.records.Now().Truncate(time.Millisecond) // records have millisecond precision
 	record := &proto.Session{
 		Created:    now,
 		LastAccess: now,
@@ -67,7 +67,9 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 		User:       draft.User,
 		Attributes: proto.Attributes{}.With(draft.Attributes, nil),
 	}
-	return &Session{state: state{id: secret.ID(), secret: secret, given: draft.Secret != "", record: record, label: draft.Label}}, nil
+	return &Session{state: state{
+		id: secret.ID(), secret: secret, given: draft.Secret != "", record: record, label: draft.Label,
+	}}, nil
 }
 
 func checkUser(name, label string) error {
@@ -80,19 +82,19 @@ func checkUser(name, label string) error {
 	return nil
 }
 
-// resolveTimeout returns the timeout for the record, where zero means never. asked is the value in the draft. If asked is zero,
-// it uses fallback, the setting of the manager.
-func resolveTimeout(name string, asked, fallback time.Duration) (time.Duration, error) {
-	if asked = cmp.Or(asked, fallback); asked == Never {
+// resolveTimeout returns the timeout to store, with Never mapped to zero. It uses fallback if requested is zero.
+func resolveTimeout(name string, requested, fallback time.Duration) (time.Duration, error) {
+	if requested = cmp.Or(requested, fallback); requested == Never {
 		return 0, nil
 	}
-	return asked, CheckTimeout(name, asked)
+	return requested, CheckTimeout(name, requested)
 }
 
-// maxTimeout is the longest timeout, apart from Never.
+// maxTimeout is the longest finite timeout.
 const maxTimeout = 100 * 365 * 24 * time.Hour
 
-// CheckTimeout returns ErrInvalid unless timeout is Never or between a second and a hundred years. name stands in the error message.
+// CheckTimeout returns ErrInvalid unless timeout is Never or between one second and 100 years. name is used in the
+// error message.
 func CheckTimeout(name string, timeout time.Duration) error {
 	if timeout != Never && (timeout < time.Second || timeout > maxTimeout) {
 		return fmt.Errorf("%w: %s timeout of %s: use 1s to %s, or never", ErrInvalid, name, timeout, maxTimeout)
@@ -100,18 +102,21 @@ func CheckTimeout(name string, timeout time.Duration) error {
 	return nil
 }
 
-// maxNewIDs limits how many ids saveNew tries for one session. It needs a new id each time that the answer of the store is lost.
+// maxNewIDs limits how many IDs saveNew tries for one session. Each ambiguous write uses one up.
 const maxNewIDs = 3
 
-// saveNew saves a session for the first time, and puts it on the list of its user.
+// saveNew creates a session in the store and adds it to its user's session list.
 func (m *Manager) saveNew(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
 ) (*record.Entry[*revision], error) {
-	b := &binding{name: s.record.User, secret: s.secret, session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created}}
+	b := &binding{
+		name: s.record.User, secret: s.secret,
+		session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created},
+	}
 	for {
 		if b.name != "" {
 			if err := m.Users().bind(ctx, b); err != nil {
-				m.Users().unbind(b, err) // an earlier attempt may have put the session on the list of its user
+				m.Users().unbind(b, err) // an earlier attempt may have listed the session
 				return nil, err
 			}
 			s.record = s.record.Clone()
@@ -133,11 +138,11 @@ func (m *Manager) saveNew(
 	}
 }
 
-// tryNewID handles the error of the first write of a session. After ErrOutcomeUnknown, the store may still apply this write
-// later. If the session kept its id, the late write could bring the session back after a delete. So the session gets a new
-// secret, and with it a new id. tryNewID returns nil if the caller must save the session again.
+// tryNewID handles a failure of a session's first write, and returns nil if the caller should retry. After
+// ErrOutcomeUnknown the store may still apply the write, which could resurrect the session after a delete. The session
+// therefore gets a new secret and ID.
 //
-// tryNewID also makes sure that no session stays under the first id, even if the lost write arrives later.
+// tryNewID also ensures that a delayed write leaves no session under the old ID.
 func (m *Manager) tryNewID(b *binding, err error) error {
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		return err

@@ -15,46 +15,47 @@ import (
 	"klatch/proto"
 )
 
-// saveTimeout limits how long a save may take.
+// saveTimeout bounds the duration of a save.
 const saveTimeout = 10 * time.Second
 
-// Current is the session of one HTTP request. [From] returns it. It is safe for concurrent use, also after the request.
+// Current is the session of one HTTP request, as returned by [From]. It is safe for concurrent use, even after the
+// request has completed.
 //
-// The middleware saves the session before the first byte of the answer leaves. Later changes are not saved: they are reported to
-// MiddlewareOptions.OnLate, and a call that can return an error returns ErrLate.
+// The middleware saves the session before the first byte of the response is written. Later changes are not saved: they
+// are reported to MiddlewareOptions.OnLate, and methods that return an error return ErrLate.
 type Current struct {
 	manager  *Manager // nil without the middleware
-	readOnly bool     // the request may not change the session
+	readOnly bool     // the request must not modify the session
 	request  *http.Request
 	opts     *MiddlewareOptions
-	late     atomic.Bool // the handler has tried to change the session after the answer had begun
+	late     atomic.Bool // the handler tried to modify the session after the response started
 
-	// mu guards the fields below. A save holds mu, so each change by another goroutine comes either before or after the save.
+	// mu guards the fields below. It is held during a save, so concurrent changes are ordered before or after it.
 	mu      sync.Mutex
 	session *Session  // nil if the visitor has none
-	visited *Session  // the session that the request's cookie names
-	ended   *Session  // the session that the next save deletes, after a logout
-	lease   *Lease    // the lock of the session, if the request has it
-	lockErr error     // why the request has lost the lock; the next save fails with it
-	login   *Login    // if set, the next save gives the session a new secret
-	wrote   bool      // the client gets a new cookie
-	used    bool      // the handler has used the session, so its answer may be personal
-	over    bool      // the answer has begun
-	lastUse time.Time // when the request arrived, or a later time at which it was under way
+	visited *Session  // the session identified by the request's cookie
+	ended   *Session  // the logged-out session, to be deleted by the next save
+	lease   *Lease    // the session lock, if held
+	lockErr error     // why the lock was lost; returned by the next save
+	login   *Login    // if set, the next save rotates the secret
+	wrote   bool      // the response needs a new cookie
+	used    bool      // the handler accessed the session, so the response may be personalized
+	over    bool      // the response has started
+	lastUse time.Time // arrival time, advanced while the request is in flight
 
-	part          *inFlightShard // guards before and after, its list of requests under way
+	part          *inFlightShard // its lock guards before and after, the links of the in-flight list
 	before, after *Current
 }
 
 type contextKey struct{}
 
-// From returns the session of a request. It is never nil. If the visitor has no session, the first value that is set begins one.
-// Until then nothing is stored, and no cookie is set.
+// From returns the request's session. It never returns nil. For a visitor without a session, one is created when the
+// first value is set; until then nothing is stored and no cookie is sent.
 //
-// A request that did not pass the middleware has an empty session, which cannot be changed: Set and Save return ErrNoMiddleware.
+// Outside the middleware the session is empty and immutable: Set and Save return ErrNoMiddleware.
 func From(r *http.Request) *Current { return FromContext(r.Context()) }
 
-// FromContext is [From] for code that has only the context of the request, such as a GraphQL resolver.
+// FromContext is like [From] for code that has only the request context, such as a GraphQL resolver.
 func FromContext(ctx context.Context) *Current {
 	if c, ok := ctx.Value(contextKey{}).(*Current); ok {
 		return c
@@ -63,23 +64,23 @@ func FromContext(ctx context.Context) *Current {
 	return &Current{}
 }
 
-// warnNoMiddleware logs a warning once, because methods such as Add return no error. It uses the default logger, because the
-// logger of the node is not known here.
+// warnNoMiddleware logs a one-time warning, because methods such as Add cannot return an error. It uses the default
+// logger since the node's logger is not available here.
 var warnNoMiddleware = sync.OnceFunc(func() {
 	slog.Warn("klatch: session.From called outside the session middleware; changes will not be saved")
 })
 
-// Tenant returns the name of the tenant that the request belongs to.
+// Tenant returns the name of the request's tenant.
 func (c *Current) Tenant() string {
 	if c.manager == nil {
 		return ""
 	}
-	name, _, _ := strings.Cut(c.manager.tenant, "~") // the part after "~" is not in the name; see proto.Tenant.Space
+	name, _, _ := strings.Cut(c.manager.tenant, "~") // strip the suffix; see proto.Tenant.Space
 	return name
 }
 
-// ID returns the id of the session for a [Manager] and the HTTP API, or "" if the session was never saved. The id is no secret:
-// the cookie has another value. A login changes the id.
+// ID returns the session ID used by [Manager] and the HTTP API, or "" if the session has not been saved. The ID is not
+// a credential and differs from the cookie value. It changes on login.
 func (c *Current) ID() string {
 	if s := c.use(); s != nil && s.stored() != nil {
 		return s.ID()
@@ -87,7 +88,7 @@ func (c *Current) ID() string {
 	return ""
 }
 
-// User returns the user that Login was called with, or "" if the visitor is not logged in.
+// User returns the user passed to Login, or "" if the visitor is not logged in.
 func (c *Current) User() string {
 	if s := c.use(); s != nil {
 		return s.User()
@@ -95,8 +96,8 @@ func (c *Current) User() string {
 	return ""
 }
 
-// Version returns the version of the saved values, or zero if there are none. If a client sends this version to the HTTP API, the
-// answer shows no older state.
+// Version returns the version of the saved session, or zero if there is none. A client that passes it to the HTTP API
+// never reads an older state.
 func (c *Current) Version() proto.Version {
 	if s := c.use(); s != nil {
 		return s.Version()
@@ -104,16 +105,16 @@ func (c *Current) Version() proto.Version {
 	return 0
 }
 
-// SetTimeouts sets how long the session lives. idle is the longest time without a request, and absolute is the total time. Zero
-// leaves a limit as it is, and Never removes it. SetTimeouts fails with ErrInvalid if a limit is shorter than a second.
+// SetTimeouts sets the session's idle timeout (the maximum time between requests) and absolute timeout (its total
+// lifetime). Zero leaves a timeout unchanged and Never disables it. A timeout below one second returns ErrInvalid.
 func (c *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
 	late := c.edit(func(s *Session) { err = s.SetTimeouts(idle, absolute) })
 	return cmp.Or(err, late)
 }
 
-// Remember sets whether the browser keeps the session cookie after it is closed, until the absolute timeout of the session or for 400
-// days. By default the cookie ends with the browser. Call it before Login, with the answer to "Remember me". The session itself
-// still ends by its limits: set them with SetTimeouts.
+// Remember implements "Remember me"; call it before Login. By default the cookie is discarded when the browser closes.
+// With Remember it persists until the session's absolute timeout, or for 400 days. The session's own timeouts still
+// apply; see SetTimeouts.
 func (c *Current) Remember(yes bool) error {
 	return c.edit(func(s *Session) {
 		if s.Remember(yes) && s.stored() != nil {
@@ -124,10 +125,10 @@ func (c *Current) Remember(yes bool) error {
 	})
 }
 
-// Login binds the session to a user and saves it. The session gets a new secret. So an attacker who has planted or read the old
-// cookie cannot use the new session. The values stay.
+// Login binds the session to a user and saves it, keeping its values. It rotates the secret, which defeats session
+// fixation and makes a stolen pre-login cookie useless.
 //
-// Set values before you call Login: later changes need a second save.
+// Set values before calling Login to avoid a second save.
 func (c *Current) Login(ctx context.Context, user string) error {
 	if user == "" {
 		return fmt.Errorf("%w: login requires a user name", ErrInvalid)
@@ -141,15 +142,15 @@ func (c *Current) Login(ctx context.Context, user string) error {
 	return c.Save(ctx)
 }
 
-// Logout deletes the session on all nodes, and the cookie. If the browser has sent several session cookies, Logout deletes all of
-// these sessions. Values that are set afterwards begin a new session.
+// Logout deletes the session on all nodes and clears the cookie. If the browser sent several session cookies, all of
+// their sessions are deleted. Setting a value afterwards starts a new session.
 func (c *Current) Logout(ctx context.Context) error {
 	gone := false
 	err := c.beforeResponse(func() {
 		gone = c.manager != nil && c.visited == nil
 		c.end()
 	})
-	if err == nil && gone { // this may be the retry of a logout with an unknown outcome
+	if err == nil && gone { // possibly a retry of a logout with an unknown outcome
 		err = c.deleteCookies(ctx, "")
 	}
 	if err != nil {
@@ -158,37 +159,36 @@ func (c *Current) Logout(ctx context.Context) error {
 	return c.Save(ctx)
 }
 
-// LogoutEverywhere deletes all sessions of the user, on all devices. If the visitor is not logged in, it does the same as Logout.
+// LogoutEverywhere deletes all of the user's sessions on all devices. For an anonymous visitor it is equivalent to
+// Logout.
 func (c *Current) LogoutEverywhere(ctx context.Context) error {
 	if user := c.User(); user != "" && !c.readOnly {
 		if err := c.edit(func(*Session) {}); err != nil {
 			return err
 		}
-		// The names of unconfirmed nodes are not needed: after three seconds at the latest, these nodes check each read with the
-		// store.
+		// Unconfirmed nodes can be ignored: within three seconds they validate every read against the store.
 		if _, err := c.manager.Users().RevokeAll(ctx, user); err != nil {
 			return err
 		}
 	}
-	return c.Logout(ctx) // last, because a second call after an error of RevokeAll needs the user
+	return c.Logout(ctx) // last, because a retry after a RevokeAll error needs the user
 }
 
-// Lock locks the session. No other request on any node can change the session until Save or the first byte of the answer. Lock
-// waits while another request has the lock. Then the session shows the newest saved state, with the changes of this request on
-// top.
+// Lock locks the session across the cluster until Save is called or the response starts. It blocks while another
+// request holds the lock. On return the session reflects the latest saved state plus this request's changes.
 //
-// Read the body of the request before you call Lock. Otherwise a slow client keeps the lock.
+// Read the request body before calling Lock, or a slow client will hold the lock.
 //
-// A second call does nothing. A session that was never saved needs no lock, because no other request has its cookie: Lock returns
-// nil and does not ask the store.
+// Lock is a no-op if the lock is already held. It also returns nil without contacting the store if the session has
+// never been saved, since no other request can have its cookie.
 //
-// After an error, the request does not have the lock. Lock returns an error of the store, or one of these:
+// On error the lock is not held. Lock returns a store error or one of:
 //
-//   - ErrLocked: another request has kept the lock for longer than Settings.LeaseWait.
-//   - ErrGone: the session has ended.
-//   - ErrReadOnly: the request may not change the session.
-//   - ErrLate: the answer has begun.
-//   - ErrNoMiddleware: the request did not pass the middleware.
+//   - ErrLocked: another request held the lock for longer than Settings.LeaseWait.
+//   - ErrGone: the session has expired or was deleted.
+//   - ErrReadOnly: the request is read-only.
+//   - ErrLate: the response has started.
+//   - ErrNoMiddleware: the handler is not wrapped in the middleware.
 func (c *Current) Lock(ctx context.Context) (err error) {
 	if c.manager == nil {
 		return ErrNoMiddleware
@@ -210,11 +210,12 @@ func (c *Current) Lock(ctx context.Context) (err error) {
 	return nil
 }
 
-// Save saves the session now, and releases its lock. Without this call the middleware saves before the answer leaves. Call Save
-// to handle an error yourself. If the save fails, the unsaved changes are dropped.
+// Save saves the session immediately and releases its lock. The middleware saves automatically before the response
+// starts; call Save to handle errors yourself. On failure the unsaved changes are discarded.
 //
-// Save fails with ErrLate if the handler has changed the session, logged in or logged out after the answer had begun. To change a
-// session during a stream, use [Manager.Update]. The save goes on if ctx ends, so no change is lost when the client disconnects.
+// Save returns ErrLate if the handler modified the session, logged in or logged out after the response started. To
+// modify a session while streaming, use [Manager.Update]. Save ignores cancellation of ctx, so a client disconnect does
+// not lose changes.
 func (c *Current) Save(ctx context.Context) error {
 	if c.manager == nil {
 		return ErrNoMiddleware
@@ -229,7 +230,7 @@ func (c *Current) Save(ctx context.Context) error {
 	return err
 }
 
-// use returns the session, or nil if the visitor has none. It also notes that the answer may be personal.
+// use returns the session, or nil if the visitor has none, and marks the response as personalized.
 func (c *Current) use() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -237,7 +238,7 @@ func (c *Current) use() *Session {
 	return c.session
 }
 
-// edit changes the session. If the visitor has no session, edit begins one.
+// edit applies change to the session, starting one if necessary.
 func (c *Current) edit(change func(*Session)) error {
 	if c.manager == nil {
 		return ErrNoMiddleware
@@ -263,7 +264,8 @@ func (c *Current) edit(change func(*Session)) error {
 	return nil
 }
 
-// begin returns a new session. Until the visitor comes back with the cookie, its idle timeout is at most Settings.FirstIdle.
+// begin returns a new session. Its idle timeout is capped at Settings.FirstIdle until the visitor returns with the
+// cookie.
 func (c *Current) begin(draft Draft) (*Session, error) {
 	s, err := c.manager.Start(draft)
 	if err == nil {
@@ -272,7 +274,7 @@ func (c *Current) begin(draft Draft) (*Session, error) {
 	return s, err
 }
 
-// rotate makes the next save give the session a new secret.
+// rotate schedules a rotation of the secret for the next save.
 func (c *Current) rotate(login Login) error {
 	return c.beforeResponse(func() {
 		if c.session != nil {
@@ -281,7 +283,7 @@ func (c *Current) rotate(login Login) error {
 	})
 }
 
-// end makes the next save delete the session. The caller holds c.mu.
+// end schedules the session for deletion by the next save. The caller must hold c.mu.
 func (c *Current) end() {
 	if c.session != nil && c.session.stored() != nil {
 		c.ended = c.session
@@ -289,7 +291,7 @@ func (c *Current) end() {
 	c.session, c.login = nil, nil
 }
 
-// beforeResponse calls do under c.mu. It fails with ErrLate if the answer has begun.
+// beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.
 func (c *Current) beforeResponse(do func()) error {
 	c.mu.Lock()
 	c.used = true
@@ -311,14 +313,14 @@ func (c *Current) reportLate() {
 	}
 }
 
-// outcome says which cookie and which cache headers the answer gets.
+// outcome determines the response's cookie and cache headers.
 type outcome struct {
 	setCookie bool
-	session   *Session // the session in the cookie, or nil to delete the cookie
-	personal  bool     // the answer may depend on the session
+	session   *Session // nil clears the cookie
+	personal  bool     // the response may depend on the session
 }
 
-// saveLast saves the session for the last time in this request. It is called when the answer begins.
+// saveLast performs the request's final save when the response starts.
 func (c *Current) saveLast(ctx context.Context) (outcome, error) {
 	c.mu.Lock()
 	err := c.save(ctx)
@@ -344,15 +346,15 @@ func (c *Current) close() {
 	}
 }
 
-// finish ends saving for this request. It releases the lock, because the answer may be a stream without end. It returns true if
-// another goroutine has changed the session since the last save.
+// finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether
+// another goroutine has modified the session since the last save.
 func (c *Current) finish() (missed bool) {
 	c.over = true
 	c.removeInFlight()
 	c.unlock()
-	if c.session != nil && c.session == c.visited { // after the save, which has perhaps written the access already
-		copy := c.session.stored()
-		c.manager.touch(copy.Value.key, copy, c.lastUse)
+	if c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
+		entry := c.session.stored()
+		c.manager.touch(entry.Value.key, entry, c.lastUse)
 	}
 	return c.session != nil && c.session.seal(c)
 }
@@ -390,8 +392,8 @@ func (c *Current) save(ctx context.Context) error {
 	return nil
 }
 
-// deleteAll deletes the session that a logout ends, and the sessions of the other cookies in the request. A browser has several
-// cookies if a site has set them for several paths or domains. Otherwise the next request would be logged in by another cookie.
+// deleteAll deletes the logged-out session and the sessions of any other cookies in the request, which would otherwise
+// log the next request back in. A browser sends several cookies if the site set them for different paths or domains.
 func (c *Current) deleteAll(ctx context.Context, ended *Session) error {
 	if _, err := c.manager.DeleteLoaded(ctx, ended); err != nil {
 		return err
@@ -431,19 +433,19 @@ func (c *Current) commit(ctx context.Context, s *Session) error {
 	return c.manager.Commit(ctx, s, CommitOptions{Release: true, visited: s == c.visited})
 }
 
-// unlock releases the lock, unless the save has released it.
+// unlock releases the lock unless the save already did.
 func (c *Current) unlock() {
 	if c.lease == nil {
 		return
 	}
-	_ = c.lease.Release(context.Background()) // if it fails, the lease expires
+	_ = c.lease.Release(context.Background()) // on failure the lease expires
 	if c.session != nil {
 		c.session.dropLease()
 	}
 	c.lease = nil
 }
 
-// unsaved reports whether there is something to save.
+// unsaved reports whether there is anything to save.
 func (c *Current) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
 
 func (c *Current) sessionUnsaved() bool {

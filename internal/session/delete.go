@@ -12,10 +12,10 @@ import (
 	"klatch/store"
 )
 
-// Delete ends a session on all nodes. It also succeeds if there is no such session.
+// Delete destroys a session on all nodes. Deleting a nonexistent session is not an error.
 //
-// Delete waits at most one second for all live nodes to drop their copies. It returns the names of the nodes that have not
-// confirmed this. After three seconds at the latest, these nodes compare their copies with the store.
+// Delete waits up to one second for all live nodes to invalidate their cache entries, and returns the names of those
+// that did not confirm. Within three seconds, such nodes revalidate their entries against the store.
 func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
 	unconfirmed, err = m.delete(ctx, id, nil)
 	if errors.Is(err, ErrNotFound) {
@@ -24,9 +24,11 @@ func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, 
 	return unconfirmed, err
 }
 
-// DeleteIfMatch deletes a session only if it has the given version. Otherwise it returns a ConflictError. It fails with
-// ErrNotFound if there is no such session.
-func (m *Manager) DeleteIfMatch(ctx context.Context, id string, version proto.Version) (unconfirmed []string, err error) {
+// DeleteIfMatch deletes a session only if it is at the given version. It returns a ConflictError on a mismatch and
+// ErrNotFound if the session does not exist.
+func (m *Manager) DeleteIfMatch(
+	ctx context.Context, id string, version proto.Version,
+) (unconfirmed []string, err error) {
 	return m.delete(ctx, id, func(newest *proto.Session) error {
 		if newest.Changed != version {
 			return &ConflictError{Current: newest.Changed, Precondition: true}
@@ -35,8 +37,8 @@ func (m *Manager) DeleteIfMatch(ctx context.Context, id string, version proto.Ve
 	})
 }
 
-// DeleteLoaded deletes a session that the request has loaded. If the session has got a new id since, DeleteLoaded finds it there.
-// If the id was already replaced when the request loaded the session, DeleteLoaded does nothing.
+// DeleteLoaded deletes a previously loaded session, following any rotation since the load. It is a no-op if the ID had
+// already been rotated at load time.
 func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []string, err error) {
 	s = s.fork()
 	if s.base == nil || s.record.Successor != nil && s.lease == nil {
@@ -48,15 +50,15 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 	switch newest, err := m.newest(ctx, key); {
 	case err == nil:
 		key = newest.Value.key
-	case errors.Is(err, store.ErrUnavailable): // the session may live on under a new id
+	case errors.Is(err, store.ErrUnavailable): // the session may still exist under a new ID
 		return nil, err
 	}
 	return m.Delete(ctx, key.ID)
 }
 
-// DeleteCookie deletes the session that a cookie names, as Load and DeleteLoaded do. It also succeeds if there is no
-// such session. An earlier attempt with an unknown outcome may have deleted it, so DeleteCookie then confirms that the
-// deletion is durable, and invalidates the session on all nodes. The results are as for Delete.
+// DeleteCookie deletes the session identified by a cookie, like Load followed by DeleteLoaded. If the session does not
+// exist, an earlier attempt with an unknown outcome may have deleted it, so DeleteCookie confirms that the deletion is
+// durable and invalidates the session on all nodes. The results are as for Delete.
 func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed []string, err error) {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
@@ -74,24 +76,26 @@ func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed [
 	return m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Dead: true}), nil
 }
 
-// delete removes the record of a session from the store, and sends the news to all nodes. If check is set, delete calls it with
-// the newest revision. If check returns an error, delete stops. If the answer of the store is lost, delete tries again. This is
-// safe, because ids are never used again.
-func (m *Manager) delete(ctx context.Context, id string, check func(newest *proto.Session) error) (unconfirmed []string, err error) {
+// delete removes a session's record from the store and notifies all nodes. A non-nil check is called with the latest
+// revision and aborts the delete by returning an error. Ambiguous deletes are retried, which is safe because IDs are
+// never reused.
+func (m *Manager) delete(
+	ctx context.Context, id string, check func(newest *proto.Session) error,
+) (unconfirmed []string, err error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	key, cas := m.key(id), store.Any
-	var known *revision // nil if the record cannot be read; the record is deleted all the same
+	var known *revision // nil if the record is unreadable; it is deleted regardless
 	if check == nil {
-		if copy, err := m.table.Get(ctx, key, record.Want{Level: record.Local}); err == nil {
-			known = copy.Value
+		if entry, err := m.table.Get(ctx, key, record.Want{Level: record.Local}); err == nil {
+			known = entry.Value
 		}
 	}
 	operation := record.OperationFrom(ctx)
-	var lost error // the first lost answer: the session may be gone, even if a later attempt fails
+	var lost error // set after an ambiguous attempt: the session may be gone even if a retry fails
 	err = record.Retry(ctx, func(record.Level) (err error) {
 		if check != nil {
 			var newest *record.Entry[*revision]
@@ -102,33 +106,34 @@ func (m *Manager) delete(ctx context.Context, id string, check func(newest *prot
 				err = cmp.Or(barrier.Wait(ctx), err)
 			}
 		}
-		var news proto.Notification = proto.Invalidate{Key: key, Dead: true}
+		var notification proto.Notification = proto.Invalidate{Key: key, Dead: true}
 		if known != nil {
-			news = known.endEvent(true)
+			notification = known.endEvent(true)
 		}
-		var memory []store.Change
+		var idempotency []store.Change
 		if err == nil {
-			memory, err = operation.Prepare(ctx, nil)
+			idempotency, err = operation.Prepare(ctx, nil)
 		}
 		if err == nil {
 			m.deadlines.Yield(key)
-			unconfirmed, err = m.table.DeleteConfirmed(ctx, key, cas, news, memory...)
+			unconfirmed, err = m.table.DeleteConfirmed(ctx, key, cas, notification, idempotency...)
 		}
 		if err == nil {
 			operation.Applied()
 		}
-		notFound := errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, record.ErrApplied)
+		notFound := errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrNotFound) ||
+			errors.Is(err, record.ErrApplied)
 		switch {
 		case err == nil || notFound:
-			m.locks.queues.wake(key) // requests that wait for the lease of this session fail now
-			if known != nil {        // otherwise the next check of the user's list removes the session
+			m.locks.queues.wake(key) // fail the requests waiting for this session's lease
+			if known != nil {        // otherwise it is pruned from the user's list later
 				m.Users().unlistLater(known)
 			}
 			if notFound && lost == nil {
 				return ErrNotFound
 			}
-			if notFound { // an earlier attempt has deleted the session, but its news was not sent
-				unconfirmed = m.records.Confirm(ctx, news)
+			if notFound { // an earlier attempt deleted the session without publishing the event
+				unconfirmed = m.records.Confirm(ctx, notification)
 			}
 			return nil
 		case errors.Is(err, store.ErrAmbiguous):

@@ -21,38 +21,38 @@ type Options struct {
 
 	Settings // the settings of the default tenant
 
-	// Serving reports whether a node takes requests. If it returns false, another node may take over the sessions of that node.
-	// By default, all nodes take requests.
+	// Serving reports whether a node is accepting requests. If it is not, another node may adopt its sessions. Default:
+	// always true.
 	Serving func(node string) bool
-	// Gone reports whether a node has certainly stopped or left. The leases of such a node are free at once. By default no node
-	// counts as gone, and its leases end by their time to live.
+	// Gone reports whether a node is known to have exited or left, in which case its leases can be taken over
+	// immediately. Default: always false, so leases expire only by TTL.
 	Gone func(proto.Sender) bool
 
-	Rand io.Reader // makes the secrets. Default crypto/rand
+	Rand io.Reader // source of secrets. Default crypto/rand
 }
 
-// shared is the part that the managers of all tenants on one node share. The key of each record names its tenant.
+// shared is the state common to all tenants' managers on a node. Record keys include the tenant.
 type shared struct {
 	opts   Options
-	others sync.Map // the managers that Tenant has made, by tenant
+	others sync.Map // managers created by Tenant, by tenant name
 
 	records *record.Engine
 	table   *record.Table[*revision]
 	users   *record.Table[*userRecord]
 
-	working chan struct{} // limits how many background tasks run
-	tasks   task.Group    // the background tasks
+	working chan struct{} // semaphore for background tasks
+	tasks   task.Group
 
 	writeBehind    writeBehind
 	pendingTouches pendingTouches
 	inFlight       inFlight
 	locks          lockTable
-	deadlines      clock.Deadlines[proto.Key] // expiry times of the sessions that this node has written
+	deadlines      clock.Deadlines[proto.Key] // expiry timers for the sessions written by this node
 	created        atomic.Uint64
-	corrupt        atomic.Uint64 // reads of records that cannot be decoded
+	corrupt        atomic.Uint64 // reads of undecodable records
 }
 
-// New returns the Manager of one node. The caller must close it. New fails with ErrInvalid if a required option is missing.
+// New returns a node's Manager, or ErrInvalid if a required option is missing. The caller must close it.
 func New(opts Options) (*Manager, error) {
 	if opts.Records == nil || opts.Records.Node == "" || opts.Records.Writer == 0 {
 		return nil, fmt.Errorf("%w: Records, with Node and Writer, is required", ErrInvalid)
@@ -79,16 +79,15 @@ func New(opts Options) (*Manager, error) {
 	return m, nil
 }
 
-// Close writes the changes and last accesses that the store does not have yet. Then it ends the managers of all tenants. The
-// error says how many changes are lost. It also says how many sessions may expire early, because their last access could not be
-// written.
+// Close flushes pending changes and access times, and shuts down the managers of all tenants. The error reports how
+// many changes were lost, and how many sessions may expire early because their access time could not be written.
 func (m *Manager) Close() error {
 	m.deadlines.Close()
 	m.writeBehind.close()
 	m.tasks.Close()
 	var err error
 	if _, lost := m.writeBehind.count(); lost > 0 {
-		err = fmt.Errorf("acknowledged changes were lost %d times, because the store did not take them", lost)
+		err = fmt.Errorf("acknowledged changes were lost %d times, because the store writes failed", lost)
 	}
 	return errors.Join(err, m.flush())
 }
@@ -96,7 +95,7 @@ func (m *Manager) Close() error {
 // MaxBytes returns the size limit of one stored session.
 func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
 
-// LeaseWait returns how long a request waits for a lease by default.
+// LeaseWait returns the default timeout for acquiring a lease.
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
 // onNotification updates the expiry timers and lock queues after a peer's notification about a session of any tenant.
@@ -119,7 +118,7 @@ func (m *Manager) onNotification(from proto.Sender, notification proto.Notificat
 		}
 	case proto.LeaseFreed:
 		if !m.locks.queues.wake(n.Key) && n.Heir == m.records.Writer {
-			m.of(n.Key).Locker().handOff(n.Key, proto.Sender{}) // no request waits here any more
+			m.of(n.Key).Locker().handOff(n.Key, proto.Sender{}) // no local waiter is left
 		}
 	case proto.Waiting:
 		if n.Holder == m.records.Node {
@@ -128,17 +127,17 @@ func (m *Manager) onNotification(from proto.Sender, notification proto.Notificat
 	}
 }
 
-// Tenant returns the manager of another tenant. To change the settings of a tenant, call Tenant again. The new manager shares
-// memory and background tasks with m, and ends when m is closed. A manager takes a few hundred bytes, so a node can have many
-// thousands.
+// Tenant returns a manager for another tenant; call it again to change the tenant's settings. The manager shares its
+// cache and background tasks with m and is closed with it. It takes a few hundred bytes, so a node can host many
+// thousands of tenants.
 //
-// name is the prefix of the tenant's keys in the store. Never use the name of a removed tenant again: the new tenant would see
-// the old records.
+// name is the tenant's key prefix in the store. Never reuse the name of a removed tenant: the new tenant would see the
+// old records.
 func (m *Manager) Tenant(name string, settings Settings) *Manager {
 	other := &Manager{m.shared, name, settings.withDefaults()}
 	m.others.Store(name, other)
 	return other
 }
 
-// Forget releases the manager of a removed tenant. Requests that still use it can continue.
+// Forget unregisters the manager of a removed tenant. In-flight requests can keep using it.
 func (m *Manager) Forget() { m.others.Delete(m.tenant) }

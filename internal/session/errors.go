@@ -30,14 +30,14 @@ var (
 // session. Deleting the session removes the record.
 var ErrCorrupt = fmt.Errorf("%w: the stored record is corrupt", ErrNotFound)
 
-// ConflictError is returned if the condition of a commit or a delete is not met. Nothing was written.
+// ConflictError is returned when the precondition of a commit or delete fails. Nothing was written.
 type ConflictError struct {
-	// Current is the version that the session has now.
+	// Current is the session's current version.
 	Current proto.Version
-	// Precondition is true if the session does not have the version that the caller asked for. It is false if another request has
-	// changed an attribute that a Strict commit changes too.
+	// Precondition is true for a version mismatch, and false if a Strict commit and a concurrent request modified the
+	// same attribute.
 	Precondition bool
-	// Attribute is the name of the attribute that both have changed. It is empty if Precondition is true.
+	// Attribute names the conflicting attribute. It is empty if Precondition is true.
 	Attribute string
 }
 
@@ -51,7 +51,7 @@ func (e *ConflictError) Error() string {
 // Unwrap returns ErrConflict.
 func (e *ConflictError) Unwrap() error { return ErrConflict }
 
-// Status returns the HTTP status for an error of this package. For an unknown error it is 503.
+// Status maps an error from this package to an HTTP status code. Unknown errors map to 503.
 func Status(err error) int {
 	switch {
 	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate):

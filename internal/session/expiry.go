@@ -8,26 +8,26 @@ import (
 	"klatch/proto"
 )
 
-// expireWithin limits how long expire may take for one session.
+// expireWithin is the timeout for expiring one session.
 const expireWithin = 5 * time.Second
 
-// watch sets a timer for the deadline of a session that this node has written. When the session expires, the node sends the event
-// to clients that follow the session, even if no request reads the session any more.
+// watch sets an expiry timer for a session written by this node, so that subscribers get the expiry event even if the
+// session is never read again.
 func (m *Manager) watch(r *revision) {
 	if deadline, ok := r.deadline(); ok {
 		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
 	}
-	if r.record.Successor != nil { // the session goes on under another id
+	if r.record.Successor != nil { // the session continues under a new ID
 		m.deadlines.Yield(r.key)
 	}
 }
 
-// expire deletes the session if its deadline has passed. If the session was used since, it sets the timer again.
+// expire deletes the session if its deadline has passed, and otherwise rearms the timer.
 func (m *Manager) expire(key proto.Key) {
 	m.background(expireWithin, func(ctx context.Context) {
-		copy, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
-		if err == nil && copy.Value.record.Writer == m.records.Writer { // otherwise the node that wrote it last has the timer
-			m.watch(copy.Value)
+		entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
+		if err == nil && entry.Value.record.Writer == m.records.Writer { // otherwise the last writer owns the timer
+			m.watch(entry.Value)
 		}
 	})
 }

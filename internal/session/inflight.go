@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// checkEvery is how often the node looks after the sessions of requests that are under way. It is well below the shortest idle
-// limit, which is a second.
+// checkEvery is the keep-alive interval for the sessions of in-flight requests. It is well below the minimum idle
+// timeout of one second.
 const checkEvery = 500 * time.Millisecond
 
-// inFlight lists the requests whose answers have not begun. It keeps their sessions alive, so that a request can take longer than
-// the idle timeout. Nearly all requests end before the first check, so adding and removing a request is cheap. The zero value is
-// ready to use.
+// inFlight tracks requests whose responses have not started and keeps their sessions alive, so that a request can
+// outlast the idle timeout. Nearly all requests finish before the first check, so adding and removing are kept cheap.
+// The zero value is ready to use.
 type inFlight struct {
-	parts [16]inFlightShard // each request is in a random part, so that requests do not wait for one lock
+	parts [16]inFlightShard // requests pick a shard at random to reduce lock contention
 }
 
 type inFlightShard struct {
-	mu      sync.Mutex // guards the fields below, and before and after of the requests
+	mu      sync.Mutex // guards the fields below and the requests' list links
 	first   *Current
 	timer   *time.Timer // calls check; nil before the first request
-	running bool        // timer is set
+	running bool        // timer is armed
 
-	_ [32]byte // fills a cache line, so that two processors do not share it
+	_ [32]byte // padding against false sharing
 }
 
 func (u *inFlight) add(c *Current) {
@@ -56,7 +56,7 @@ func (c *Current) removeInFlight() {
 	c.before, c.after = nil, nil
 }
 
-// wait sets the timer for the next check. The caller holds p.mu.
+// wait schedules the next check. The caller must hold p.mu.
 func (p *inFlightShard) wait() {
 	p.running = true
 	if p.timer == nil {
@@ -70,7 +70,7 @@ func (p *inFlightShard) check() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := p.first; c != nil; c = c.after {
-		// If another goroutine holds c.mu, the request is saving or waits for a lock. Then the next check looks again.
+		// If c.mu is held, the request is saving or waiting for a lock. Skip it until the next check.
 		if c.mu.TryLock() {
 			c.keepAlive(c.manager.records.Now())
 			c.mu.Unlock()
@@ -81,14 +81,15 @@ func (p *inFlightShard) check() {
 	}
 }
 
-// keepAlive records an access if the session of the cookie would soon end. The caller holds c.mu, or no other goroutine has c yet.
+// keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu, unless c is not yet
+// shared.
 func (c *Current) keepAlive(now time.Time) {
 	if c.visited == nil || c.session != c.visited {
 		return
 	}
 	c.lastUse = now
-	copy := c.session.stored()
-	if end, ok := copy.Value.deadline(); ok && end.Sub(now) < copy.Value.idle()/4+2*checkEvery {
-		c.manager.touch(copy.Value.key, copy, now)
+	entry := c.session.stored()
+	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*checkEvery {
+		c.manager.touch(entry.Value.key, entry, now)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"klatch/store"
 )
 
-// List calls visit for every live session, in any order. If visit returns an error, List stops and returns this error. List reads
-// the whole store and skips damaged records. It fails with errors.ErrUnsupported if the store cannot list its records.
+// List calls visit for every live session in unspecified order, stopping at the first error, which it returns. It scans
+// the whole store and skips corrupt records. It returns errors.ErrUnsupported if the store does not support listing.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 	return store.List(ctx, m.records.Store, m.key(""), func(key proto.Key, rec store.Record) error {
 		found, err := m.table.Decode(key, rec.Value)

@@ -11,53 +11,54 @@ import (
 )
 
 const (
-	// ownLease is the time to live of a lease that a node holds for its own requests. A node that receives no messages from
-	// another node checks each copy in the store after three seconds. The lease must not be shorter than this time. Otherwise a
-	// request could continue with a lease that another node has taken over.
+	// ownLease is the TTL of a lease that a node holds for its own requests. A node that loses contact with a peer
+	// starts revalidating its cache entries after three seconds. With a shorter TTL, a request could proceed under a
+	// lease that another node has taken over.
 	ownLease = 3 * time.Second
-	// renewEvery is how often the lease of a running request is renewed.
+	// renewEvery is the lease renewal interval for a running request.
 	renewEvery = ownLease / 3
-	// pollEvery is how often a waiting request reads the lease in the store if no news arrives.
+	// pollEvery is how often a waiter polls the store for the lease when no notification arrives.
 	pollEvery = time.Second
-	// MaxLeaseWait is the longest time that a request may wait for a lease.
+	// MaxLeaseWait is the maximum time a request may wait for a lease.
 	MaxLeaseWait = time.Minute
 
 	defaultClientLease = 30 * time.Second
 	minClientLease     = 100 * time.Millisecond
-	// MaxLease is the longest time to live of a client's lease.
+	// MaxLease is the maximum TTL of a client lease.
 	MaxLease = 10 * time.Minute
 )
 
-// LeaseOptions say how a lease is acquired. The zero value is a good default.
+// LeaseOptions configure lease acquisition. The zero value is a sensible default.
 type LeaseOptions struct {
-	// Wait is how long to wait while another request has the lease. Zero means Settings.LeaseWait. A negative value means no
-	// wait.
+	// Wait is how long to wait for a lease held by another request. Zero means Settings.LeaseWait; a negative value
+	// means do not wait.
 	Wait time.Duration
-	// TTL is how long a client's lease lives without a renewal. Default 30 s. [Locker.Acquire] ignores TTL, because the node
-	// renews the lease.
+	// TTL is how long a client lease lasts without renewal. Default 30 s. [Locker.Acquire] ignores it, because the node
+	// renews its own leases.
 	TTL time.Duration
-	// After is the version that the client has seen last. If the copy in memory is older, the node reads the store first. This
-	// avoids a write that the store would refuse.
+	// After is the last version the client has seen. If the cached record is older, the node reads the store first to
+	// avoid a certain CAS failure.
 	After proto.Version
-	// Passive leases do not extend the life of the session.
+	// Passive leases do not reset the idle timeout.
 	Passive bool
 
-	loaded bool // the request has loaded the session before, so it may follow the session to a new id
-	saving bool // the lease is for a save. acquire skips catchUp, because the save has called it or writes the queue itself
-	behind bool // the lease is for a write-behind save, which StopWaiting must not end
+	loaded bool // the request has already loaded the session, so it may follow a rotation
+	saving bool // acquired for a save, which calls catchUp or drains the queue itself
+	behind bool // acquired for a write-behind save, which StopWaiting must not abort
 }
 
-// Lease is a lock on one session: while it lasts, no other request changes the session. Its methods are safe for concurrent use.
+// Lease is an exclusive lock on one session: no other request can modify the session while it is held. It is safe for
+// concurrent use.
 type Lease struct {
 	locker  Locker
 	token   proto.Version
 	session *Session
 	passive bool // see LeaseOptions.Passive
 
-	busy   chan struct{} // holds an element during a save, a renewal or the release, so that these do not overlap
-	lost   chan struct{} // see Lost; only an operation that holds busy closes it
+	busy   chan struct{} // semaphore that serializes saves, renewals and the release
+	lost   chan struct{} // see Lost; closed only while busy is held
 	waiter *waiter       // guarded by busy
-	next   proto.Sender  // guarded by busy: the node that gets the lease after this request, if any
+	next   proto.Sender  // guarded by busy; the next holder, if any
 
 	mu      sync.Mutex // guards the fields below
 	over    bool
@@ -67,14 +68,14 @@ type Lease struct {
 // Session returns the locked session. Commit saves it under the lease.
 func (l *Lease) Session() *Session { return l.session }
 
-// Lost returns a channel that is closed when the lease is lost. This happens if the session has ended. It also happens if this
-// node was cut off or frozen, and another node has taken over the lease. The store refuses all later saves under the lease.
+// Lost returns a channel that is closed when the lease is lost, either because the session is gone or because another
+// node took over while this one was partitioned or paused. Later saves under the lease are rejected.
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
-// Release unlocks the session. Changes that were not committed are not saved. It is safe to call twice, and after a commit with
+// Release unlocks the session without saving uncommitted changes. It is idempotent, and may follow a commit with
 // CommitOptions.Release.
 //
-// If ctx ends first, Release returns at once with the reason, and the session is unlocked in the background.
+// If ctx is done first, Release returns its cause and the unlock completes in the background.
 func (l *Lease) Release(ctx context.Context) error {
 	l.mu.Lock()
 	over := l.over
@@ -84,8 +85,8 @@ func (l *Lease) Release(ctx context.Context) error {
 	}
 	released := make(chan error, 1)
 	release := func(ctx context.Context) { released <- l.release(ctx) }
-	// Wait here if ctx cannot end. Also wait here if no background task can start, because the manager is closed or the store is
-	// very slow.
+	// Release synchronously if ctx cannot be canceled, or if no background task can start because the manager is closed
+	// or the store is very slow.
 	if ctx.Done() == nil || !l.locker.m.background(saveTimeout, release) {
 		limited, cancel := context.WithTimeout(ctx, saveTimeout)
 		defer cancel()
@@ -110,13 +111,13 @@ func (l *Lease) release(ctx context.Context) error {
 	}
 	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.passTo(next))
 	if errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrNotFound) {
-		return nil // there is no lease to release
+		return nil // nothing to release
 	}
 	return err
 }
 
-// handOver decides whether this node keeps the lease, or which node gets it next. If a save fails after the decision, the next
-// call returns the same node.
+// handOver decides whether this node keeps the lease, or else which node gets it. The choice of node is remembered, so
+// a call after a failed save returns the same one.
 func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	if l.next.Incarnation != 0 {
 		return false, l.next
@@ -125,14 +126,14 @@ func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	return keep, l.next
 }
 
-// heldLease is the lease under which a record is written. release says that the same write releases the lease.
+// heldLease identifies the lease under which a record is written. If release is set, the write also releases it.
 type heldLease struct {
 	token      proto.Version // zero for none
 	release    bool
-	nextHolder proto.Sender // the node that gets the released lease, if any
+	nextHolder proto.Sender // the node to hand the lease to, if any
 }
 
-// beginSave starts a save under the lease. It returns the lease data for the write. The caller must call endSave.
+// beginSave starts a save under the lease. The caller must call endSave.
 func (l *Lease) beginSave(release bool) (heldLease, error) {
 	if !l.begin() {
 		return heldLease{}, ErrLeaseLost
@@ -145,7 +146,7 @@ func (l *Lease) beginSave(release bool) (heldLease, error) {
 	return held, nil
 }
 
-// endSave ends a save that has returned err. released is true if the save has released the lease.
+// endSave completes a save that returned err. released reports whether the save released the lease.
 func (l *Lease) endSave(released bool, err error) {
 	if errors.Is(err, ErrLeaseLost) {
 		l.lose()
@@ -153,8 +154,8 @@ func (l *Lease) endSave(released bool, err error) {
 	l.finish(released)
 }
 
-// begin waits until no save, renewal or release of this lease is running. Then the caller can start its own operation, and must
-// call finish at the end. If the lease has ended, begin returns false, and the caller must do neither.
+// begin waits for any running save, renewal or release, and starts an operation that the caller must end with finish.
+// If the lease is no longer held, begin returns false and the caller must not proceed or call finish.
 func (l *Lease) begin() bool {
 	l.busy <- struct{}{}
 	l.mu.Lock()
@@ -165,7 +166,7 @@ func (l *Lease) begin() bool {
 	return !l.over
 }
 
-// finish ends an operation. If over is set, the lease has ended, and the next waiter gets its turn.
+// finish completes an operation. If over is set, it gives up the lease and promotes the next waiter.
 func (l *Lease) finish(over bool) {
 	l.mu.Lock()
 	l.over = over
@@ -179,8 +180,8 @@ func (l *Lease) finish(over bool) {
 	}
 }
 
-// moveTo moves the lease to the new id of the session. No other request knows this id yet, so the lease has the turn in the new
-// queue at once.
+// moveTo moves the lease to the session's new ID. No other request knows that ID yet, so the lease is immediately at
+// the head of the new queue.
 func (l *Lease) moveTo(key proto.Key) {
 	if l.begin() {
 		old := l.waiter
@@ -190,7 +191,7 @@ func (l *Lease) moveTo(key proto.Key) {
 	}
 }
 
-// renew renews the lease in the store, and sets the timer for the next renewal.
+// renew renews the lease in the store and schedules the next renewal.
 func (l *Lease) renew() {
 	l.locker.m.background(renewEvery, func(ctx context.Context) {
 		if !l.begin() {
@@ -209,7 +210,7 @@ func (l *Lease) renew() {
 	}
 }
 
-// lose closes l.lost, once.
+// lose closes l.lost unless it is already closed.
 func (l *Lease) lose() {
 	select {
 	case <-l.lost:

@@ -11,30 +11,30 @@ import (
 	"klatch/store"
 )
 
-// Level says how new a session must be when a request reads it. By default, no client sees an older state than it has seen
-// before, on any node.
+// Level is the consistency level of a read. The default gives each client monotonic reads across all nodes.
 type Level = record.Level
 
 const (
-	// Local accepts the copy in the memory of this node. It may miss changes that another node has just saved.
+	// Local accepts this node's cached record, which may lack recent writes by other nodes.
 	Local = record.Local
-	// Latest always asks the store.
+	// Latest always reads from the store.
 	Latest = record.Latest
 )
 
-// LoadOptions say how a session is read.
+// LoadOptions configure a read.
 type LoadOptions struct {
-	// Level says how new the session must be.
+	// Level is the consistency level.
 	Level Level
-	// After is the version that the client has seen last. At the default level, Load returns no older version.
+	// After is the last version the client has seen. At the default level, Load never returns an older one.
 	After proto.Version
-	// Passive reads, such as polling, do not extend the session.
+	// Passive reads, such as polling, do not reset the idle timeout.
 	Passive bool
 
-	lease proto.Version // the token of a client's lease. With this token, the client can load the session by an old id
+	lease proto.Version // a client's lease token, which lets it load the session by a rotated ID
 }
 
-// Load returns a session. It fails with ErrNotFound if the session does not exist or has expired, or with an error of the store.
+// Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has expired, or a
+// store error.
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
 	return m.loadInto(ctx, new(Session), id, opts)
 }
@@ -52,20 +52,20 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if m.settings.WriteBehind {
 		queued = m.writeBehind.unsaved(key)
 	}
-	copy, err := m.get(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	entry, err := m.get(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
-	if lease := copy.Value.record.Lease; !copy.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
+	if lease := entry.Value.record.Lease; !entry.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
 		return nil, ErrNotFound
 	}
-	if err := m.checkSuccessor(ctx, copy, record.Want{Level: opts.Level, Arrived: now}); err != nil {
+	if err := m.checkSuccessor(ctx, entry, record.Want{Level: opts.Level, Arrived: now}); err != nil {
 		return nil, err
 	}
 	if !opts.Passive {
-		m.touch(key, copy, now)
+		m.touch(key, entry, now)
 	}
-	s.state = view(id, copy).state
+	s.state = view(id, entry).state
 	if m.settings.WriteBehind {
 		m.writeBehind.show(s, queued)
 	}
@@ -119,22 +119,22 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 	return live, err
 }
 
-// newest returns the latest revision of a session that the request has loaded before. If the session has got a new id since,
-// newest finds it there. It fails with ErrGone if the session has ended.
+// newest returns the latest revision of a previously loaded session, following any rotations. It returns ErrGone if the
+// session has expired or was deleted.
 func (m *Manager) newest(ctx context.Context, key proto.Key) (*record.Entry[*revision], error) {
 	for {
-		copy, err := m.get(ctx, key, m.latest())
+		entry, err := m.get(ctx, key, m.latest())
 		if errors.Is(err, ErrNotFound) {
 			return nil, ErrGone
 		}
-		if err != nil || copy.Value.record.Successor == nil {
-			return copy, err
+		if err != nil || entry.Value.record.Successor == nil {
+			return entry, err
 		}
-		key = m.key(copy.Value.record.Successor.ID)
+		key = m.key(entry.Value.record.Successor.ID)
 	}
 }
 
-// latest returns the options for a read that must come from the store.
+// latest returns the options for a read that bypasses the cache.
 func (m *Manager) latest() record.Want {
 	return record.Want{Level: record.Latest, Arrived: m.records.Now()}
 }

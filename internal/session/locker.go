@@ -43,16 +43,16 @@ func (k Locker) StopWaiting() { k.queues.stop() }
 // Queued returns how many requests on this node hold the lock of a session or wait for it.
 func (k Locker) Queued(id string) int { return k.queues.length(k.m.key(id)) }
 
-// Acquire locks a session and returns its newest state. It waits while another request has the lock, on this node or another.
-// Requests of one node get the lock in the order in which they came. The caller must call Release. Until then, the node renews
-// the lease.
+// Acquire locks a session and returns its latest state, blocking while a request on any node holds the lock. Requests
+// on the same node acquire it in FIFO order. The node renews the lease until the caller calls Release.
 //
-// If a login gives the session a new id while Acquire waits, the lease is on the new id. Its session shows the state from before
-// the login, and Commit saves changes into the session of the login.
+// If a login rotates the ID while Acquire is waiting, the lease is taken on the new ID. Its session shows the pre-login
+// state, and Commit saves changes to the post-login session.
 //
-// It fails with ErrLocked after LeaseOptions.Wait, with ErrNotFound if there is no such session, or with an error of the store.
+// Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, or a store error.
 func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
-	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease})
+	own := proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease}
+	w, locked, err := k.acquire(ctx, id, opts, own)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	if w.key.ID != id && !opts.saving {
 		before, err := k.m.loadReplaced(ctx, id)
 		if err != nil {
-			_ = l.Release(ctx) // if it fails, the lease expires
+			_ = l.Release(ctx) // on failure the lease expires
 			return nil, err
 		}
 		l.session.record = before.Value.record
@@ -78,10 +78,10 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	return l, nil
 }
 
-// lock locks the session of a view. The view then shows the newest revision, with its own changes on top.
+// lock locks the session behind s and rebases s onto the latest revision.
 func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
 	before := s.fork()
-	// A login has replaced the id that this view was loaded by. The old id must not give access to the session after the login.
+	// The view was loaded by a pre-login ID, which must not grant access to the post-login session.
 	if before.record.Successor != nil {
 		return nil, ErrGone
 	}
@@ -94,7 +94,7 @@ func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
 	}
 	locked := lease.session
 	if err := k.m.checkConflict(before, before.record, locked.record, CommitOptions{}); err != nil {
-		_ = lease.Release(ctx) // if it fails, the lease expires
+		_ = lease.Release(ctx) // on failure the lease expires
 		return nil, err
 	}
 	s.mu.Lock()
@@ -103,10 +103,12 @@ func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
 	return lease, nil
 }
 
-// AcquireForClient locks a session for a client of the HTTP API. It returns the token of the lease. The client sends this token
-// with each change, to any node; see CommitOptions.Lease. The client renews its lease with Renew. AcquireForClient fails as
-// Acquire does.
-func (k Locker) AcquireForClient(ctx context.Context, id string, opts LeaseOptions) (token proto.Version, s *Session, err error) {
+// AcquireForClient locks a session on behalf of an HTTP API client and returns the lease token. The client sends the
+// token with each write, to any node (see CommitOptions.Lease), and extends the lease with Renew. The errors are those
+// of Acquire.
+func (k Locker) AcquireForClient(
+	ctx context.Context, id string, opts LeaseOptions,
+) (token proto.Version, s *Session, err error) {
 	ttl, err := clientTTL(opts.TTL)
 	if err != nil {
 		return 0, nil, err
@@ -119,15 +121,15 @@ func (k Locker) AcquireForClient(ctx context.Context, id string, opts LeaseOptio
 	token = locked.Value.record.Lease.Token
 	if w.key.ID != id {
 		if locked, err = k.lendUnderOldID(ctx, id, locked.Value.record.Lease); err != nil {
-			_ = k.Release(ctx, w.key.ID, token) // if it fails, the lease expires
+			_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
 			return 0, nil, err
 		}
 	}
 	return token, view(id, locked), nil
 }
 
-// Renew lets a client's lease live for ttl from now, or for 30 s if ttl is zero. It fails with ErrLeaseLost if the lease has
-// ended.
+// Renew extends a client lease to ttl from now, or 30 s if ttl is zero. It returns ErrLeaseLost if the lease is no
+// longer held.
 func (k Locker) Renew(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
 	ttl, err := clientTTL(ttl)
 	if err != nil {
@@ -139,7 +141,7 @@ func (k Locker) Renew(ctx context.Context, id string, token proto.Version, ttl t
 	return k.changeLease(ctx, k.m.key(id), token, k.renewal(ttl, false))
 }
 
-// Release ends a client's lease. It fails with ErrLeaseLost if the lease has ended before.
+// Release releases a client lease. It returns ErrLeaseLost if the lease is no longer held.
 func (k Locker) Release(ctx context.Context, id string, token proto.Version) error {
 	if !ValidID(id) {
 		return ErrNotFound
@@ -147,12 +149,13 @@ func (k Locker) Release(ctx context.Context, id string, token proto.Version) err
 	return k.changeLease(ctx, k.m.key(id), token, k.passTo(proto.Sender{}))
 }
 
-func clientTTL(asked time.Duration) (time.Duration, error) {
-	if asked == 0 {
+func clientTTL(requested time.Duration) (time.Duration, error) {
+	if requested == 0 {
 		return defaultClientLease, nil
 	}
-	if asked < minClientLease || asked > MaxLease {
-		return 0, fmt.Errorf("%w: time to live %s of a lease: use %s to %s", ErrInvalid, asked, minClientLease, MaxLease)
+	if requested < minClientLease || requested > MaxLease {
+		return 0, fmt.Errorf("%w: lease TTL of %s: use %s to %s",
+			ErrInvalid, requested, minClientLease, MaxLease)
 	}
-	return asked, nil
+	return requested, nil
 }

@@ -8,31 +8,33 @@ import (
 	"klatch/proto"
 )
 
-// A node asks the holder of a lease for it by a message. If messages are lost, it asks through the store instead: it writes the
-// record again without a change. The holder finds this write in the list of the last writes, and passes the lease to its writer.
+// A node normally requests a lease by sending a message to the holder. When messages are being lost, it falls back to
+// the store and rewrites the record unchanged. The holder sees this write in the record's list of recent writes and
+// hands the lease to its author.
 
-// inSync reports whether this node hears all live nodes.
+// inSync reports whether this node is receiving messages from all live peers.
 func (k Locker) inSync() bool {
 	return k.m.records.InSync(k.m.records.Now())
 }
 
-// requestViaStore asks the holder of a lease for it through the store. If another write comes first, the caller asks again after a while.
+// requestViaStore requests a lease from its holder through the store. After a CAS conflict, the caller retries later.
 func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
-	copy, err := k.m.get(ctx, key, k.m.latest())
+	entry, err := k.m.get(ctx, key, k.m.latest())
 	if err != nil {
 		return
 	}
-	lease := copy.Value.record.Lease
-	if lease == nil || lease.Writer == 0 || k.holds(lease) || slices.ContainsFunc(copy.Value.record.Writes, func(w proto.Write) bool {
-		return w.Writer == k.m.records.Writer && w.Version > lease.Token
-	}) {
+	lease := entry.Value.record.Lease
+	if lease == nil || lease.Writer == 0 || k.holds(lease) ||
+		slices.ContainsFunc(entry.Value.record.Writes, func(w proto.Write) bool {
+			return w.Writer == k.m.records.Writer && w.Version > lease.Token
+		}) {
 		return
 	}
-	_, _ = k.m.write(ctx, key, copy, k.m.nextRecord(copy), proto.Touched{Key: key})
+	_, _ = k.m.write(ctx, key, entry, k.m.nextRecord(entry), proto.Touched{Key: key})
 }
 
-// requesterInStore returns the node that has asked for a lease of this node through the store. The result has no name, because the
-// record lists only the boots of writers. It is zero if no node has asked.
+// requesterInStore returns the node that has requested this node's lease through the store, or the zero value if there
+// is none. The result has no name, because the record lists writers by incarnation only.
 func (k Locker) requesterInStore(record *proto.Session) (waiting proto.Sender) {
 	if !k.holds(record.Lease) {
 		return waiting
@@ -45,13 +47,13 @@ func (k Locker) requesterInStore(record *proto.Session) (waiting proto.Sender) {
 			waiting.Incarnation = w.Writer
 		}
 	}
-	if waiting.Incarnation != 0 && k.inSync() { // then the write has recorded an access
+	if waiting.Incarnation != 0 && k.inSync() { // the write was a touch, not a request
 		return proto.Sender{}
 	}
 	return waiting
 }
 
-// pollInterval returns how long a request waits for the lease before it reads the lease in the store again.
+// pollInterval returns how long a waiter sleeps before rereading the lease from the store.
 func (k Locker) pollInterval() time.Duration {
 	if k.inSync() {
 		return pollEvery

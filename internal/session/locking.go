@@ -5,27 +5,27 @@ import (
 	"net/http"
 )
 
-// Locking says whether requests that change one session run in parallel.
+// Locking controls whether requests that modify the same session run concurrently.
 type Locking uint8
 
 const (
-	// DefaultLocking uses the setting of the manager.
+	// DefaultLocking uses the manager's setting.
 	DefaultLocking Locking = iota
-	// Optimistic lets requests run in parallel. Each save merges its changes.
+	// Optimistic runs requests concurrently and merges their changes on save.
 	Optimistic
-	// Exclusive lets only one request of a session run at a time, on all nodes. See [Lease].
+	// Exclusive serializes a session's requests across all nodes. See [Lease].
 	Exclusive
 )
 
-// Patterns match requests as [http.ServeMux] does: "/cart/", "GET /", "POST /checkout/{step}".
+// Patterns match requests using [http.ServeMux] syntax: "/cart/", "GET /", "POST /checkout/{step}".
 //
-// A client can write one path in several ways, and some programs read /order%2F7 as /order/7. So each path is compared twice: in
-// its original form, and decoded. Then a client cannot avoid a lock by another spelling.
+// A path has several encodings, and some applications treat /order%2F7 as /order/7. Both the raw and the decoded path
+// are therefore matched, so that a client cannot bypass a lock by escaping the path.
 type Patterns []*http.ServeMux
 
-// ParsePatterns reads patterns. It fails with ErrInvalid for a malformed one.
+// ParsePatterns parses patterns. It returns ErrInvalid if one is malformed.
 func ParsePatterns(patterns ...string) (Patterns, error) {
-	// Each pattern has its own mux, because one mux for all would refuse patterns that overlap.
+	// Use one mux per pattern, because a single mux rejects overlapping patterns.
 	muxes := make(Patterns, len(patterns))
 	for i, pattern := range patterns {
 		muxes[i] = http.NewServeMux()
@@ -36,14 +36,12 @@ func ParsePatterns(patterns ...string) (Patterns, error) {
 	return muxes, nil
 }
 
-// MayMatch reports whether at least one form of the path matches: the original or the decoded one. Use it for
-// [MiddlewareOptions.Exclusive].
+// MayMatch reports whether the raw or the decoded path matches. Use it for [MiddlewareOptions.Exclusive].
 func (p Patterns) MayMatch(r *http.Request) bool {
 	return p.match(r) || r.URL.RawPath != "" && p.match(decoded(r))
 }
 
-// MustMatch reports whether both forms of the path match: the original and the decoded one. Use it for
-// [MiddlewareOptions.ReadOnly].
+// MustMatch reports whether both the raw and the decoded path match. Use it for [MiddlewareOptions.ReadOnly].
 func (p Patterns) MustMatch(r *http.Request) bool {
 	return p.match(r) && (r.URL.RawPath == "" || p.match(decoded(r)))
 }
@@ -65,11 +63,11 @@ func decoded(r *http.Request) *http.Request {
 	return &again
 }
 
-// handle registers a pattern. For a malformed pattern it returns an error, although http.ServeMux panics.
+// handle registers a pattern, converting the panic of http.ServeMux on a malformed pattern into an error.
 func handle(mux *http.ServeMux, pattern string) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: pattern of requests %.100q: use such as /cart/ or GET /: %v", ErrInvalid, pattern, p)
+			err = fmt.Errorf("%w: request pattern %.100q (examples: /cart/, GET /): %v", ErrInvalid, pattern, p)
 		}
 	}()
 	mux.Handle(pattern, http.NotFoundHandler())

@@ -12,23 +12,23 @@ import (
 )
 
 const (
-	// maxWaiting limits how many requests of one node wait for one session. Further requests are refused at once.
+	// maxWaiting limits the local queue length per session. Further requests are rejected immediately.
 	maxWaiting = 1000
-	// While another node waits, this node keeps the lease for at most maxServed requests and at most maxServing. Then it passes
-	// the lease on.
+	// While another node is waiting, this node hands off the lease after maxServed requests or maxServing, whichever
+	// comes first.
 	maxServed  = 8
 	maxServing = 50 * time.Millisecond
-	// maxRemote limits how many waiting nodes a queue remembers. Further nodes are not remembered, and ask again later.
+	// maxRemote limits the waiting nodes recorded per queue. Others have to repeat their request.
 	maxRemote = 64
 )
 
-// errLeaving is returned to a request that would have to wait on a node that is about to stop.
+// errLeaving is returned instead of waiting on a node that is shutting down.
 var errLeaving = fmt.Errorf("%w, and this node is shutting down", ErrLocked)
 
-// lockQueues order the requests of this node that want to lock the same session. There is one queue for each session.
+// lockQueues holds this node's lock waiters, in one queue per session.
 type lockQueues struct {
-	stopped chan struct{} // closed when no request may wait any more
-	stop    func()        // closes stopped; safe to call twice
+	stopped chan struct{} // closed when waiting is no longer allowed
+	stop    func()        // closes stopped; idempotent
 
 	mu     sync.Mutex // guards all queues and waiters
 	queues map[proto.Key]*lockQueue
@@ -36,30 +36,34 @@ type lockQueues struct {
 
 func newLockQueues() lockQueues {
 	stopped := make(chan struct{})
-	return lockQueues{stopped: stopped, stop: sync.OnceFunc(func() { close(stopped) }), queues: map[proto.Key]*lockQueue{}}
+	return lockQueues{
+		stopped: stopped, stop: sync.OnceFunc(func() { close(stopped) }), queues: map[proto.Key]*lockQueue{},
+	}
 }
 
-// lockQueue serves requests in the order in which they came. The first waiter has the turn: only this waiter asks the store for
-// the lease, or holds the lease.
+// lockQueue is a FIFO queue of waiters. Only the head contends for the lease in the store, or holds it.
 type lockQueue struct {
 	waiters  []*waiter
-	released chan struct{} // gets an element when the lease may have become free, to wake the first waiter
+	released chan struct{} // wakes the head when the lease may have become free
 
-	remote []proto.Sender // other nodes whose requests wait for the lease, in the order in which they asked
-	served int            // how many requests have had the lease while another node waits
-	since  time.Time      // when the first of these requests ended
+	remote []proto.Sender // peers waiting for the lease, in request order
+	served int            // local requests served while a peer is waiting
+	since  time.Time      // when the first of them finished
 }
 
 // waiter is one request in a queue.
 type waiter struct {
 	key     proto.Key
 	queue   *lockQueue
-	turn    chan struct{} // closed when the request has the turn
-	leaving bool          // handOver has decided which node gets the lease
+	head    chan struct{} // closed when the waiter reaches the head
+	leaving bool          // handOver has chosen the next holder
 }
 
-// acquire queues a request and returns when it has the turn. It fails with ErrLocked after maxWait, or when stopped is closed.
-func (q *lockQueues) acquire(ctx context.Context, key proto.Key, maxWait time.Duration, stopped <-chan struct{}) (*waiter, error) {
+// acquire enqueues a request and blocks until it reaches the head. It returns ErrLocked after maxWait or when stopped
+// is closed.
+func (q *lockQueues) acquire(
+	ctx context.Context, key proto.Key, maxWait time.Duration, stopped <-chan struct{},
+) (*waiter, error) {
 	w := q.enqueue(key)
 	if w == nil {
 		return nil, ErrLocked
@@ -67,9 +71,9 @@ func (q *lockQueues) acquire(ctx context.Context, key proto.Key, maxWait time.Du
 	return w, q.await(ctx, w, maxWait, stopped)
 }
 
-// await returns when w has the turn. If it fails, it removes w from its queue. The errors are those of acquire.
+// await blocks until w is at the head of its queue. On failure it dequeues w and returns the same errors as acquire.
 func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration, stopped <-chan struct{}) error {
-	if w.hasTurn() { // usually the queue is empty, and no timer is needed
+	if w.isHead() { // uncontended fast path; no timer needed
 		return nil
 	}
 	defer tracing.WaitFor(ctx, tracing.Lock).End()
@@ -77,7 +81,7 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 	defer timeout.Stop()
 	var err error
 	select {
-	case <-w.turn:
+	case <-w.head:
 		return nil
 	case <-timeout.C:
 		err = ErrLocked
@@ -90,9 +94,9 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 	return err
 }
 
-func (w *waiter) hasTurn() bool {
+func (w *waiter) isHead() bool {
 	select {
-	case <-w.turn:
+	case <-w.head:
 		return true
 	default:
 		return false
@@ -111,15 +115,15 @@ func (q *lockQueues) enqueue(key proto.Key) *waiter {
 	if len(queue.waiters) >= maxWaiting {
 		return nil
 	}
-	w := &waiter{key: key, queue: queue, turn: make(chan struct{})}
+	w := &waiter{key: key, queue: queue, head: make(chan struct{})}
 	queue.waiters = append(queue.waiters, w)
 	if len(queue.waiters) == 1 {
-		close(w.turn)
+		close(w.head)
 	}
 	return w
 }
 
-// remove removes a waiter from its queue. If this waiter had the turn, the next waiter gets it.
+// remove dequeues w. If w was the head, the next waiter is promoted.
 func (q *lockQueues) remove(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -130,13 +134,13 @@ func (q *lockQueues) remove(w *waiter) {
 	case len(queue.waiters) == 0:
 		delete(q.queues, w.key)
 	case i == 0:
-		close(queue.waiters[0].turn)
+		close(queue.waiters[0].head)
 	}
 }
 
-// handOver decides which node gets the lease after the turn of w. This node keeps the lease for its next waiter. With sticky,
-// this node also keeps the lease when no request waits. If another node has waited long enough, that node gets the lease. The
-// other waiting nodes then ask the new holder.
+// handOver decides which node gets the lease after w. This node keeps it if there is another local waiter or sticky is
+// set, unless a peer has waited long enough. After a handoff, the remaining peers request the lease from its new
+// holder.
 func (q *lockQueues) handOver(w *waiter, sticky bool, now time.Time) (keep bool, next proto.Sender) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -158,8 +162,8 @@ func (q *lockQueues) handOver(w *waiter, sticky bool, now time.Time) (keep bool,
 	return false, next
 }
 
-// addRemote notes that another node waits for the lease. It returns false if no request of this node will call handOver. Then the
-// caller must pass the lease on itself.
+// addRemote records that a peer is waiting for the lease. It returns false if no local request will call handOver, in
+// which case the caller must hand off the lease itself.
 func (q *lockQueues) addRemote(key proto.Key, node proto.Sender) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -173,7 +177,7 @@ func (q *lockQueues) addRemote(key proto.Key, node proto.Sender) bool {
 	return true
 }
 
-// wake signals to the first waiter that the lease may be free. It returns false if there is no waiter.
+// wake signals the head of the queue that the lease may be free. It returns false if there is no waiter.
 func (q *lockQueues) wake(key proto.Key) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -188,7 +192,7 @@ func (q *lockQueues) wake(key proto.Key) bool {
 	return true
 }
 
-// clearWake drops the signal of an earlier wake.
+// clearWake discards a pending wake signal.
 func (w *waiter) clearWake() {
 	select {
 	case <-w.queue.released:
@@ -196,7 +200,7 @@ func (w *waiter) clearWake() {
 	}
 }
 
-// waiting returns how many requests wait for their turn.
+// waiting returns the number of queued requests, excluding the head of each queue.
 func (q *lockQueues) waiting() (n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -206,7 +210,7 @@ func (q *lockQueues) waiting() (n int) {
 	return n
 }
 
-// length returns how many requests are in the queue of a session, including the request that has the turn.
+// length returns the length of a session's queue, including the head.
 func (q *lockQueues) length(key proto.Key) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

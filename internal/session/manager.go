@@ -6,16 +6,16 @@ import (
 	"klatch/proto"
 )
 
-// Manager keeps the sessions of one tenant on one node. It is safe for concurrent use.
+// Manager manages one tenant's sessions on one node. It is safe for concurrent use.
 type Manager struct {
-	// A node may have many thousand managers, one for each tenant. The struct is small, so that more managers fit into the
-	// processor's cache. All data that the tenants share is behind one pointer.
+	// A node may have thousands of managers, one per tenant. Keeping the shared state behind one pointer lets more of
+	// them fit in the CPU cache.
 	*shared
 	tenant   string
 	settings Settings
 }
 
-// of returns the manager of the tenant in key. If this node does not know the tenant, the manager has the settings of m.
+// of returns the manager for key's tenant. An unknown tenant gets the settings of m.
 func (m *Manager) of(key proto.Key) *Manager {
 	if known, ok := m.others.Load(key.Tenant); ok {
 		return known.(*Manager)

@@ -20,43 +20,43 @@ type MiddlewareOptions struct {
 	SameSite   http.SameSite // default Lax
 	Secure     Secure        // default SecureAuto
 
-	// Level says how new the session must be.
+	// Level is the consistency level for loading the session.
 	Level Level
 
-	// Locking says whether requests of one session run in parallel. Default: the setting of the manager. An exclusive request
-	// locks its session before the handler runs. [Current.Save] and the first byte of the answer release the lock. While the client
-	// sends nothing of a large body, the request does not have the lock either.
+	// Locking controls whether a session's requests run concurrently. It defaults to the manager's setting. An
+	// exclusive request locks its session before the handler runs, and unlocks it on [Current.Save] or when the
+	// response starts. The lock is also released while the upload of a large body is stalled.
 	Locking Locking
-	// Exclusive reports whether a request locks its session. If this function is set, Locking is ignored. Use it to lock only
+	// Exclusive reports whether a request should lock its session. If set, it overrides Locking. Use it to lock only
 	// some paths.
 	Exclusive func(*http.Request) bool
-	// ReadOnly reports whether a request may not change its session. Such a request waits for no lock. If it changes its session,
-	// the save fails with ErrReadOnly.
+	// ReadOnly reports whether a request is forbidden to modify its session. Read-only requests never wait for the
+	// lock; saving a change fails with ErrReadOnly.
 	ReadOnly func(*http.Request) bool
 
-	// OnError writes the whole answer if the session cannot be loaded or saved. The default answers with the status from [Status]
-	// and a short text.
+	// OnError writes the entire response when the session cannot be loaded or saved. The default sends the code from
+	// [Status] with a short message.
 	OnError func(http.ResponseWriter, *http.Request, error)
 
-	// OnPlainHTTP is called when SecureAuto sends a cookie without Secure to another machine.
+	// OnPlainHTTP is called when SecureAuto sends a non-Secure cookie to a non-loopback client.
 	OnPlainHTTP func(*http.Request)
 
-	// OnLate is called when a handler changes its session after the first byte of the answer has left. Such changes are not
-	// saved. OnLate is called at most once for each request. The goroutine that has made the change calls it, perhaps long after
-	// the handler has returned.
+	// OnLate is called when a handler modifies its session after the response has started. Such changes are not saved.
+	// It is called at most once per request, on the goroutine that made the change, possibly long after the handler has
+	// returned.
 	OnLate func(*http.Request)
 }
 
-// maxCookies limits how many session cookies of one request are tried. A browser sends several if a site has set them for several
-// paths or domains. Each cookie may cost a read of the store.
+// maxCookies limits the session cookies tried per request, since each may cost a store read. A browser sends several if
+// the site set them for different paths or domains.
 const maxCookies = 4
 
-// Middleware gives each request the session of its cookie. Handlers get this session from [From]. Middleware saves the session
-// before the first byte of the answer leaves. If the save fails, the client gets an error page instead of the handler's answer.
-// If nothing has changed, nothing is written. If the handler panics, nothing is saved.
+// Middleware loads the session identified by each request's cookie and makes it available through [From]. A modified
+// session is saved before the first byte of the response is written; if the save fails, an error page replaces the
+// handler's response. Nothing is saved if the handler panics.
 //
-// A handler may use its session and its ResponseWriter from several goroutines, also after the handler has returned. Only the map
-// from ResponseWriter.Header needs a lock, like any map.
+// A handler may use its session and ResponseWriter from multiple goroutines, even after it has returned. Only the map
+// returned by ResponseWriter.Header needs external synchronization.
 func (m *Manager) Middleware(opts MiddlewareOptions) func(http.Handler) http.Handler {
 	mw := NewMiddleware(opts)
 	return func(next http.Handler) http.Handler {
@@ -88,8 +88,8 @@ func NewMiddleware(opts MiddlewareOptions) *Middleware {
 	return &Middleware{opts}
 }
 
-// exchange has what the middleware needs for one request, in one allocation. It cannot come from a pool, because handlers may use its
-// parts after the request. It is also the context that handlers get.
+// exchange holds all per-request state in a single allocation, and doubles as the handler's context. It cannot be
+// pooled, because handlers may retain its fields after the request.
 type exchange struct {
 	context.Context
 	request http.Request // with the exchange as its context
@@ -106,7 +106,7 @@ func (e *exchange) Value(key any) any {
 	return e.Context.Value(key)
 }
 
-// String keeps the cookie out of the log if a program prints its context.
+// String keeps the cookie out of logs when the context is printed.
 func (e *exchange) String() string { return "context with a klatch session" }
 
 // GoString is like String, for %#v.
@@ -127,12 +127,12 @@ func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter
 	if len(w.Header()) > 0 {
 		a.header = maps.Clone(w.Header())
 	}
-	defer a.close() // also if the handler panics
+	defer a.close() // runs even if the handler panics
 	next.ServeHTTP(a, &e.request)
-	_ = a.send(func() error { return nil }) // after an error, send has already sent the error page
+	_ = a.send(func() error { return nil }) // on error, send has already written the error page
 }
 
-// fail answers a request whose session could not be loaded or saved. Shared caches must not keep the answer for other visitors.
+// fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.
 func (opts *MiddlewareOptions) fail(w http.ResponseWriter, r *http.Request, err error) {
 	limitCaches(w.Header(), true, new([2]string))
 	opts.OnError(w, r, err)
@@ -150,7 +150,8 @@ func (m *Manager) exclusive(r *http.Request, opts *MiddlewareOptions) bool {
 	}
 }
 
-// tokens appends the session cookies of a request to found: at most maxCookies. Unlike Request.CookiesNamed, it does not allocate.
+// tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
+// allocate.
 func (opts *MiddlewareOptions) tokens(found []Token, r *http.Request) []Token {
 	for _, line := range r.Header["Cookie"] {
 		for pair := range strings.SplitSeq(line, ";") {
@@ -166,9 +167,9 @@ func (opts *MiddlewareOptions) tokens(found []Token, r *http.Request) []Token {
 	return found
 }
 
-// load loads the session of the cookie. If the browser has sent several cookies, load takes the first with a live session. An
-// id that a login has replaced comes last: the login may have set its cookie for another path, and the browser sends both. spare is
-// an empty session that load may use.
+// load loads the first live session among the request's cookies. A rotated ID is used only as a last resort: the login
+// may have set its cookie for another path, in which case the browser sends both. spare is an empty Session that load
+// may use.
 func (c *Current) load(spare *Session) error {
 	m, r, opts := c.manager, c.request, c.opts
 	exclusive := !c.readOnly && m.exclusive(r, opts)
@@ -186,8 +187,8 @@ func (c *Current) load(spare *Session) error {
 				c.watchUpload(r)
 			}
 			m.adopt(r.Context(), s)
-			// The new cookie may have a lower version than the client has seen. At worst, the client reads an older state once
-			// after each change of the owner.
+			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
+			// read per change of owner.
 			c.wrote = m.outdated(s, token, opts.Level)
 			c.session, c.visited = s, s
 			return nil
@@ -207,23 +208,24 @@ func (c *Current) visit(spare *Session, token Token, exclusive bool) (s *Session
 			lease.session.secret, lease.session.remember = token.Secret, token.Remember
 			return lease.session, nil
 		}
-		if !errors.Is(err, ErrGone) { // a login has replaced the id: the old id can only read the session
+		if !errors.Is(err, ErrGone) { // on ErrGone the ID was rotated, and grants only read access
 			return nil, err
 		}
 	}
-	// The load is passive, because Current.finish records the access.
-	if s, err = m.loadInto(r.Context(), spare, id, LoadOptions{Level: c.opts.Level, After: token.Version, Passive: true}); err != nil {
+	// Load passively; Current.finish records the access.
+	opts := LoadOptions{Level: c.opts.Level, After: token.Version, Passive: true}
+	if s, err = m.loadInto(r.Context(), spare, id, opts); err != nil {
 		return nil, err
 	}
 	s.secret, s.remember = token.Secret, token.Remember
 	return s, nil
 }
 
-// adopt takes over a sticky session if its owner has stopped. The owner is the node to which the balancer sends all requests of
-// the session. adopt makes this node the owner, so that the balancer sends further requests here. If adopt fails, the next
-// request tries again.
+// adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
+// further requests to this node. On failure, the next request tries again.
 func (m *Manager) adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil || s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
+	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil ||
+		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
 		return
 	}
 	next := m.nextRecord(s.base)
@@ -235,9 +237,8 @@ func (m *Manager) adopt(ctx context.Context, s *Session) {
 	}
 }
 
-// outdated reports whether the client needs a new cookie. One reason is that the old cookie names another node as the owner of
-// the session. The other reason is that the old cookie has a higher version than the store. Each request with such a cookie would
-// have to read the store.
+// outdated reports whether the client needs a new cookie: either the cookie names another node as the session's owner,
+// or its version is ahead of the store's and would force a store read on every request.
 func (m *Manager) outdated(s *Session, token Token, level Level) bool {
 	moved := m.settings.Sticky && s.Route() == m.records.Node && token.Route != m.records.Node
 	return moved || level != Local && token.Version > s.Version()

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// maxPendingTouches limits the last accesses that are kept for a later write. Further accesses are dropped: such a session
-	// may expire early if no request reads it again.
+	// maxPendingTouches limits the access times buffered for a retry. Further ones are dropped, so their sessions may
+	// expire early unless they are read again.
 	maxPendingTouches = 1 << 16
-	// flushTimeout limits the last attempt to write the pending accesses when the manager closes.
+	// flushTimeout bounds the final flush of pending access times on Close.
 	flushTimeout = 2 * time.Second
 )
 
-// pendingTouches are the last accesses to sessions that could not be written yet. The zero value is ready to use.
+// pendingTouches buffers access times that could not be written yet. The zero value is ready to use.
 type pendingTouches struct {
 	mu sync.Mutex // guards at
 	at map[proto.Key]time.Time
@@ -48,24 +48,25 @@ func (p *pendingTouches) all() map[proto.Key]time.Time {
 	return maps.Clone(p.at)
 }
 
-// flush tries once more to write the pending last accesses. It gives up at the first error.
+// flush makes a final attempt to write the pending access times, stopping at the first error.
 func (m *Manager) flush() error {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	for key, at := range m.pendingTouches.all() {
 		if err := m.of(key).writeLateTouch(ctx, key, at); err != nil {
-			return fmt.Errorf("%d sessions may expire early, because their last access could not be written: %w", len(m.pendingTouches.all()), err)
+			return fmt.Errorf("%d sessions may expire early, because their last access could not be written: %w",
+				len(m.pendingTouches.all()), err)
 		}
 	}
 	return nil
 }
 
-// writeLateTouch writes an access that could not be written before, unless the store has a later one or the session has ended.
+// writeLateTouch writes a pending access time, unless the store has a later one or the session is gone.
 func (m *Manager) writeLateTouch(ctx context.Context, key proto.Key, at time.Time) error {
-	copy, err := m.get(ctx, key, m.latest())
+	entry, err := m.get(ctx, key, m.latest())
 	if err == nil {
-		if unclaim, due := copy.Value.claimTouch(at); due {
-			return m.writeTouch(ctx, key, copy, unclaim, at)
+		if unclaim, due := entry.Value.claimTouch(at); due {
+			return m.writeTouch(ctx, key, entry, unclaim, at)
 		}
 	} else if !errors.Is(err, ErrNotFound) {
 		return err

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// responseWriter is the ResponseWriter of a handler. It saves the session when the answer begins.
+// responseWriter wraps a handler's ResponseWriter to save the session when the response starts.
 //
-// Several goroutines may use an answer, also after the handler has returned. The ResponseWriter of net/http does not allow this:
-// it may panic and end the process. It may also write into the next answer on the same connection. Behind a balancer, that answer
-// can be for another user.
+// It is safe for concurrent use, even after the handler has returned. The ResponseWriter of net/http is not: it may
+// crash the process, or write into the next response on the connection, which behind a load balancer may belong to
+// another user.
 type responseWriter struct {
 	to      http.ResponseWriter
 	request *http.Request
@@ -23,20 +23,20 @@ type responseWriter struct {
 	current *Current
 	room    [2]string // for limitCaches
 
-	sending sync.Mutex // guards begun and err. A write to the client holds sending, so that only one call writes at a time
+	sending sync.Mutex // guards begun and err, and serializes writes to the client
 	begun   bool
-	err     error // the error of the save. If it is set, the output of the handler is not sent
+	err     error // the save error; if set, the handler's output is discarded
 
-	mu       sync.Mutex  // guards the fields below. To change ended, hold sending too
-	header   http.Header // what the handler sets; sent when the answer begins. Nil while it is empty and unused
-	personal bool        // the answer has begun, and may depend on the session
+	mu       sync.Mutex  // guards the fields below; writing ended also requires sending
+	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
+	personal bool        // the response has started and may depend on the session
 	ended    bool        // the handler has returned
 }
 
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
 
-// send calls do, which sends something to the client. Before the first call of do, it saves the session. If the save fails, send
-// writes an error page instead, and returns the error. All later calls return the same error.
+// send calls do to write to the client, saving the session before the first such write. If the save fails, send writes
+// an error page instead, and this and all later calls return the error.
 func (w *responseWriter) send(do func() error) error {
 	w.sending.Lock()
 	defer w.sending.Unlock()
@@ -73,14 +73,14 @@ func (w *responseWriter) begin() error {
 	return nil
 }
 
-// publish copies the headers of the handler into the answer. The caller holds w.mu.
+// publish copies the handler's headers to the underlying response. The caller must hold w.mu.
 func (w *responseWriter) publish() {
 	clear(w.to.Header())
 	maps.Copy(w.to.Header(), w.header)
 }
 
-// publishTrailers copies only the trailers. The other headers are already sent, or another middleware has set them. The caller
-// holds w.mu.
+// publishTrailers copies only the trailers; the other headers have been sent or belong to another middleware. The
+// caller must hold w.mu.
 func (w *responseWriter) publishTrailers() {
 	for _, names := range w.header["Trailer"] {
 		for name := range strings.SplitSeq(names, ",") {
@@ -97,7 +97,7 @@ func (w *responseWriter) publishTrailers() {
 	}
 }
 
-// close is called when the handler has returned. It waits until no other goroutine is sending.
+// close is called when the handler returns. It waits for any write in progress.
 func (w *responseWriter) close() {
 	w.sending.Lock()
 	defer w.sending.Unlock()
@@ -110,7 +110,7 @@ func (w *responseWriter) close() {
 	w.ended = true
 }
 
-// Header implements http.ResponseWriter. After the handler has returned, changes of the result are not sent.
+// Header implements http.ResponseWriter. Changes made after the handler has returned have no effect.
 func (w *responseWriter) Header() http.Header {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,14 +119,14 @@ func (w *responseWriter) Header() http.Header {
 	}
 	if w.header == nil {
 		w.header = http.Header{}
-		if w.personal { // a cache inside this middleware must see what was sent
+		if w.personal { // a cache wrapped by this middleware must see the headers as sent
 			limitCaches(w.header, true, new([2]string))
 		}
 	}
 	return w.header
 }
 
-// WriteHeader saves the session, then sends the header. Informational answers (1xx) do not save.
+// WriteHeader saves the session and sends the header. Informational (1xx) responses do not trigger a save.
 func (w *responseWriter) WriteHeader(status int) {
 	if status >= 100 && status < 200 && status != http.StatusSwitchingProtocols {
 		w.inform(status)
@@ -144,7 +144,7 @@ func (w *responseWriter) inform(status int) {
 	if w.ended || w.begun {
 		return
 	}
-	before := maps.Clone(w.to.Header()) // an error page must not have headers of the handler
+	before := maps.Clone(w.to.Header()) // keep the handler's headers out of a later error page
 	w.mu.Lock()
 	w.publish()
 	w.mu.Unlock()
@@ -177,18 +177,18 @@ func (w *responseWriter) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err erro
 	return conn, rw, err
 }
 
-// SetReadDeadline is for http.ResponseController, like the next two methods. There is no method Unwrap, because a handler could
-// use it to write to the client after close.
+// SetReadDeadline and the next two methods support http.ResponseController. Unwrap is deliberately missing, because it
+// would let a handler write to the client after close.
 func (w *responseWriter) SetReadDeadline(deadline time.Time) error {
 	return w.control(func(c *http.ResponseController) error { return c.SetReadDeadline(deadline) })
 }
 
-// SetWriteDeadline also ends a write that is blocked.
+// SetWriteDeadline also interrupts a blocked write.
 func (w *responseWriter) SetWriteDeadline(deadline time.Time) error {
 	return w.control(func(c *http.ResponseController) error { return c.SetWriteDeadline(deadline) })
 }
 
-// EnableFullDuplex lets the handler read the request while it answers.
+// EnableFullDuplex lets the handler read the request body while writing the response.
 func (w *responseWriter) EnableFullDuplex() error {
 	return w.control((*http.ResponseController).EnableFullDuplex)
 }

@@ -8,24 +8,24 @@ import (
 	"klatch/proto"
 )
 
-// idleTolerance sets how late a session may expire: by one tenth of its idle timeout. Accesses within this tenth are not written to
-// the store.
+// idleTolerance lets a session expire late by one tenth of its idle timeout. Accesses within that window are not
+// written to the store.
 const idleTolerance = 10
 
 var _ record.Tracked = (*revision)(nil)
 
-// revision is one decoded record in memory. Requests share it, so only touched and recorded may change.
+// revision is a decoded session record. It is shared between requests and immutable, except for touched and recorded.
 type revision struct {
-	key    proto.Key // after a rotation, the client may know the session by another id
+	key    proto.Key // after a rotation, may differ from the ID known to the client
 	record *proto.Session
 
-	// superseded is true if another writer had already replaced this revision when the store's answer arrived. The next save must
-	// read a newer revision first. No cache has a superseded revision.
+	// superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
+	// next save must reload first. Superseded revisions are never cached.
 	superseded bool
 
-	// recorded is true if another node has sent the news that it has written a later access.
+	// recorded is set when a peer announces that it has written a later access time.
 	recorded atomic.Bool
-	// touched is the last access, in Unix milliseconds, that the store has or that this node is writing.
+	// touched is the last access time that is stored or being written by this node, in Unix milliseconds.
 	touched atomic.Int64
 }
 
@@ -46,7 +46,8 @@ func (r *revision) Writes() []proto.Write { return r.record.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int {
 	const structs, perWrite = 304, 16 // TestMemoryOfACachedSession compares the result with the heap
-	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) + len(r.record.User) + len(r.record.Route)
+	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) +
+		len(r.record.User) + len(r.record.Route)
 }
 
 // Expired implements record.Value.
@@ -55,26 +56,24 @@ func (r *revision) Expired(now time.Time) bool {
 	return ok && !now.Before(deadline)
 }
 
-// deadline returns when the record ends if no request uses it, and false if it never ends. After a rotation, a client may still
-// have a lease under the old id. The old record stays as long as this lease, because the client finds the session through the old
-// record.
+// deadline returns when the record expires if left idle, or false if it never does. A rotated record is retained while
+// a client holds a lease under the old ID, because the client reaches the session through it.
 func (r *revision) deadline() (time.Time, bool) {
 	end, ok := r.shownUntil()
 	if lease := r.record.Lease; r.record.Successor != nil && lease != nil {
-		// Other nodes count the time to live from the moment when they first saw the lease. So the lease may live twice as long.
+		// Peers measure the TTL from when they first saw the lease, so it may last twice as long.
 		end = later(end, lease.Renewed.Time().Add(2*lease.TTL))
 	}
 	return end, ok
 }
 
-// shows reports whether requests may still read the record. After a rotation, the record of the old id can be read only for a
-// short time.
+// shows reports whether the record is still readable. A rotated record is readable only for a grace period.
 func (r *revision) shows(now time.Time) bool {
 	end, _ := r.shownUntil()
 	return r.record.Successor == nil || now.Before(end)
 }
 
-// shownUntil returns until when requests may read the record, and false if there is no limit.
+// shownUntil returns when the record stops being readable, or false if it never does.
 func (r *revision) shownUntil() (time.Time, bool) {
 	var deadline time.Time
 	if idle := r.idle(); idle > 0 {
@@ -92,7 +91,7 @@ func (r *revision) shownUntil() (time.Time, bool) {
 	return deadline, !deadline.IsZero()
 }
 
-// idle returns the idle timeout that applies now. Zero means never.
+// idle returns the effective idle timeout, or zero for none.
 func (r *revision) idle() time.Duration {
 	if first := r.record.FirstIdle; r.unvisited() && (r.record.Idle == 0 || first < r.record.Idle) {
 		return first
@@ -100,13 +99,13 @@ func (r *revision) idle() time.Duration {
 	return r.record.Idle
 }
 
-// unvisited reports whether the visitor has neither come back with the cookie nor logged in. Robots never come back, so such a
-// session has a shorter idle timeout.
+// unvisited reports whether the visitor has neither returned with the cookie nor logged in. Such sessions get a shorter
+// idle timeout, because bots never return.
 func (r *revision) unvisited() bool {
 	return r.record.FirstIdle > 0 && r.record.User == "" && r.record.Successor == nil
 }
 
-// endEvent returns the event for the end of the session. deleted is false if the session has expired.
+// endEvent returns the session's Destroyed event if deleted is set, and its Expired event otherwise.
 func (r *revision) endEvent(deleted bool) proto.Event {
 	cause := proto.Expired
 	if deleted {
@@ -115,13 +114,13 @@ func (r *revision) endEvent(deleted bool) proto.Event {
 	return proto.Event{Key: r.key, Cause: cause, Previous: r.record.Changed, User: r.record.User}
 }
 
-// claimTouch reports whether the caller must write an access at now to the store. Only one of several callers gets true. If this
-// caller cannot write the access, it must call unclaim, so that another caller can write it.
+// claimTouch reports whether the caller should write now as the access time. Only one concurrent caller wins the claim.
+// If its write fails, it must call unclaim so that another caller can retry.
 func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
 	idle := r.record.Idle
 	known := r.touched.Load()
 	ms := now.UnixMilli()
-	if r.unvisited() && known == r.record.LastAccess.UnixMilli() { // if they differ, another caller writes this access
+	if r.unvisited() && known == r.record.LastAccess.UnixMilli() { // otherwise already claimed
 		ms = max(ms, known+1)
 	} else if idle == 0 || r.record.Successor != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
 		return nil, false
@@ -132,8 +131,7 @@ func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
 	return func() { r.touched.CompareAndSwap(ms, known) }, true
 }
 
-// later returns the later of two times. It keeps the last access of a session from moving back if the clock of this node is
-// behind.
+// later returns the later of two times. It keeps access times monotonic when this node's clock lags.
 func later(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a

@@ -12,31 +12,30 @@ import (
 	"klatch/store"
 )
 
-// rotateGrace is how long requests can still read a session under its old id.
+// rotateGrace is how long a rotated session stays readable under its old ID.
 const rotateGrace = 10 * time.Second
 
-// Login names the user of a session that gets a new id. The zero value leaves the user as it is.
+// Login identifies the user of a session being rotated. The zero value keeps the current user.
 type Login struct {
-	User  string // the user, at most 256 bytes
+	User  string // at most 256 bytes
 	Label string // as in Draft
-	// Unnamed says that a user has logged in although User is empty, because the program keeps the name to itself.
+	// Unnamed marks a login with an empty User, for applications that do not disclose the user name.
 	Unnamed bool
 }
 
-// Rotate saves the changes of s and gives the session a new secret, and so a new id. Call it at every login: an attacker who has
-// planted or read the old secret cannot use it afterwards. unconfirmed is as for Delete.
+// Rotate saves s under a new secret and ID. Call it on every login to prevent session fixation and invalidate a stolen
+// secret. unconfirmed is as for Delete.
 //
-// A request that has loaded the session before can still save its changes. The changes go to the session under the new id, but
-// the request does not get the new id or secret. For ten seconds, a load by the old id returns the old state, which cannot be
-// changed. After that, or when the session ends, the old id is invalid.
+// Requests that loaded the session earlier can still save: their changes go to the new ID, but they never learn it or
+// the new secret. For ten seconds, loading the old ID returns a read-only view of the old state. After that, or once
+// the session is gone, the old ID is invalid.
 //
-// If another request has rotated the session first, s never gets the session under the new id: the old secret may be in the hands
-// of an attacker. A login then makes a separate session from the state that the old id still shows, with the changes of s. So a
-// user who sends a login twice, because the first answer was lost, is logged in and keeps the values. If no user has logged in,
-// Rotate fails with ErrReplaced.
+// If another request rotated the session first, s never gains access to the result, because the old secret may be
+// compromised. A login then creates a separate session from the old state plus the changes in s, so a user who repeats
+// a login after a lost response is logged in and keeps their values. Without a login, Rotate returns ErrReplaced.
 //
-// Rotate fails with ErrInvalid if s has no secret, because it was loaded by its id alone; see [Session.Authenticate]. Otherwise it
-// fails as Commit does.
+// Rotate returns ErrInvalid if s was loaded by ID and has no secret; see [Session.Authenticate]. Other errors are as
+// for Commit.
 func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
 	if err := checkUser(login.User, login.Label); err != nil {
 		return nil, err
@@ -68,7 +67,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	}}
 	err = m.moveToNewID(ctx, r)
 	if r.lease != nil && fork.lease == nil {
-		defer r.lease.Release(ctx) // if it fails, the lease ends by its time to live
+		defer r.lease.Release(ctx) // on failure the lease expires
 	}
 	if err != nil {
 		if err = m.undoRotation(ctx, r, err); errors.Is(err, ErrGone) {
@@ -79,27 +78,29 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	if r.lease != nil {
 		r.lease.moveTo(r.next.Value.key)
 	}
-	fork.state = state{id: r.binding.session.ID, secret: r.binding.secret, record: r.next.Value.record, base: r.next, lease: fork.lease}
+	fork.state = state{
+		id: r.binding.session.ID, secret: r.binding.secret,
+		record: r.next.Value.record, base: r.next, lease: fork.lease,
+	}
 	return m.records.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.record.Version}), nil
 }
 
-// rotation is a session that is getting a new id.
+// rotation holds the state of an ID rotation in progress.
 type rotation struct {
-	session *Session // a fork, with the changes of the request
+	session *Session // a fork with the request's changes
 	login   Login
-	binding *binding                 // the new id and secret, and the change of the user's list
+	binding *binding                 // the new ID and secret, and the edit to the user's list
 	old     *record.Entry[*revision] // the record under the old id
 	next    *record.Entry[*revision] // the record under the new id; nil until it is written
-	lease   *Lease                   // the lease of the request, or a lease that the rotation has acquired; nil for none
+	lease   *Lease                   // held by the request or acquired by the rotation; may be nil
 }
 
-// maxLostRotations is how often a rotation starts again because another writer came first. After that, the rotation acquires the
-// lease, and the other writers wait. A rotation needs more writes than a save, so without a lease a few busy writers could delay
-// it for ever.
+// maxLostRotations is the number of CAS conflicts after which a rotation acquires the lease. A rotation needs more
+// writes than a save, so a few busy writers could otherwise starve it.
 const maxLostRotations = 3
 
-// moveToNewID writes the session under its new id. Then it makes the old record point to the new one. If another writer changes
-// the old record in between, moveToNewID repeats both steps.
+// moveToNewID writes the session under its new ID and then points the old record at it. It repeats both steps if the
+// old record changes in between.
 func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 	for attempt := 1; ; attempt++ {
 		overtaken := false
@@ -126,31 +127,31 @@ func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 	}
 }
 
-// undoRotation cleans up after a rotation has failed with err: it removes the record under the new id, and corrects the list of
-// the user. It returns the error for the caller.
+// undoRotation rolls back a rotation that failed with err: it deletes the new record and restores the user's session
+// list. It returns the error to report.
 func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) error {
 	if r.next != nil && !errors.Is(err, ErrOutcomeUnknown) {
-		// If the delete fails too, the record stays until it expires. This is safe, because no client has the secret.
+		// If the delete fails, the record lingers until it expires. That is harmless, since no client has its secret.
 		_ = m.table.Delete(ctx, r.next.Value.key, store.Any, nil)
 	}
 	if errors.Is(err, ErrNotFound) {
 		err = ErrGone
 	}
 	if undone := m.Users().unbind(r.binding, err); errors.Is(err, ErrGone) {
-		<-undone // loginAgain changes the same list
+		<-undone // loginAgain updates the same list
 	}
 	return err
 }
 
-// writeSuccessor writes the session, with the changes of the request, under the new id.
+// writeSuccessor writes the session, including the request's changes, under the new ID.
 func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	for {
 		record := r.old.Value.record.Clone()
 		if record.Successor != nil {
 			return fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
 		}
-		// If there is nothing to save, a client may keep its lease: the new record contains this lease too. The lease of a node must
-		// end first. Otherwise a request by the new id would use it on that node, beside the request that has it.
+		// With nothing to save, a client lease can carry over to the new record. A node's lease must be released first,
+		// or a request for the new ID on that node would use it concurrently with its holder.
 		if r.lease != nil || r.session.hasChanges() || record.Lease != nil && record.Lease.Writer != 0 {
 			var lease heldLease
 			if r.lease != nil {
@@ -182,14 +183,16 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	}
 }
 
-// writeAlias makes the record under the old id point to the new one.
+// writeAlias points the old record at the new one.
 func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	key, alias := r.old.Value.key, m.nextRecord(r.old)
 	if alias.Lease = r.next.Value.record.Lease; alias.Lease != nil && alias.Lease.Writer != 0 {
-		alias.Lease = nil // only clients look for a lease under the old id; nodes use the new record
+		alias.Lease = nil // only clients look up a lease under the old ID
 	}
 	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
-	event := proto.Event{Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User}
+	event := proto.Event{
+		Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User,
+	}
 	old, err := m.write(ctx, key, r.old, alias, event)
 	if err != nil {
 		return err
@@ -202,8 +205,8 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	return nil
 }
 
-// rebind puts the session under its new id on the list of its user. A login gives the session the current epoch of the user.
-// Without a login the session keeps its old epoch, so that an earlier RevokeAll still ends the session.
+// rebind adds the new ID to the user's session list. A login adopts the user's current epoch. Any other rotation keeps
+// the old epoch, so that an earlier RevokeAll still applies.
 func (u UserIndex) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
 	if b.name = cmp.Or(login.User, record.User); b.name == "" {
 		return nil
@@ -217,19 +220,19 @@ func (u UserIndex) rebind(ctx context.Context, b *binding, record *proto.Session
 	return nil
 }
 
-// replaced reports whether s was loaded by an id that a rotation has replaced. This includes a view whose save has followed the
-// session to its new id: the request still knows only the old secret.
+// replaced reports whether s was loaded by an ID that has been rotated. This includes a view whose save followed the
+// rotation, since the request still knows only the old secret.
 func (s *Session) replaced() bool {
 	return s.record.Successor != nil || s.base != nil && s.base.Value.key.ID != s.id
 }
 
-// loginAgain logs a user in by an id that a rotation has replaced. It makes a new session from the state that the old id still
-// shows, and puts it into s. It fails with ErrGone if the old id shows nothing any more.
+// loginAgain handles a login on a rotated ID by replacing s with a new session seeded from the old record. It returns
+// ErrGone if that record is no longer readable.
 func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error {
 	if login.User == "" && !login.Unnamed {
 		return ErrReplaced
 	}
-	// The session under the new id may have ended: if users may have one session only, the second of three logins ends the first.
+	// The successor may be gone: with a limit of one session per user, the second of three logins evicts the first.
 	old, err := m.get(ctx, m.key(s.id), m.latest())
 	if errors.Is(err, ErrNotFound) || err == nil && !old.Value.shows(m.records.Now()) {
 		return ErrGone
@@ -251,23 +254,24 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	return nil
 }
 
-// Rotated reports whether the session has got a new secret since s was loaded. If so, do not send the client a cookie for s. This
-// cookie would have the old secret. It would replace the new cookie, and the user would lose the login. Rotated also returns true
-// if the session has ended.
+// Rotated reports whether the session has been rotated, or has ceased to exist, since s was loaded. If so, do not send
+// a cookie for s: its old secret would overwrite the new cookie and log the user out.
 //
-// Rotated asks the store only if another node has just changed the session. It returns false if the store does not answer.
+// Rotated reads the store only if another node has just modified the session. It returns false if the store is
+// unavailable.
 func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
 	s = s.fork()
 	if s.base == nil || s.replaced() {
 		return s.base != nil
 	}
-	copy, ok := m.table.Peek(s.base.Value.key)
-	if !ok || copy.Value.record.Version < s.record.Version {
-		newest, err := m.get(ctx, s.base.Value.key, record.Want{Level: record.Session, After: s.record.Changed, Arrived: m.records.Now()})
+	entry, ok := m.table.Peek(s.base.Value.key)
+	if !ok || entry.Value.record.Version < s.record.Version {
+		want := record.Want{Level: record.Session, After: s.record.Changed, Arrived: m.records.Now()}
+		newest, err := m.get(ctx, s.base.Value.key, want)
 		if err != nil {
 			return errors.Is(err, ErrNotFound)
 		}
-		copy = newest
+		entry = newest
 	}
-	return copy.Value.record.Successor != nil
+	return entry.Value.record.Successor != nil
 }

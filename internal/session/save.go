@@ -13,35 +13,35 @@ import (
 	"klatch/store"
 )
 
-// CommitOptions are the conditions of a save.
+// CommitOptions configure a save.
 type CommitOptions struct {
-	// IfMatch is the version that the session must have. Zero accepts any version.
+	// IfMatch is the required session version. Zero matches any version.
 	IfMatch proto.Version
-	// Conflict overrides the setting of the manager.
+	// Conflict overrides the manager's setting.
 	Conflict Conflict
-	// Passive saves do not extend the session.
+	// Passive saves do not reset the idle timeout.
 	Passive bool
-	// Wait limits how long the save waits if another request has locked the session; see LeaseOptions.
+	// Wait is how long to wait if another request holds the lock; see LeaseOptions.
 	Wait time.Duration
-	// Lease is the token of a client's lease, from [Locker.AcquireForClient]. Leave it zero for the session of a [Lease].
+	// Lease is a client lease token from [Locker.AcquireForClient]. Leave it zero for a session obtained from a
+	// [Lease].
 	Lease proto.Version
 	// Release releases the lease in the same write.
 	Release bool
 
 	behind  bool // as in LeaseOptions
-	visited bool // the request's cookie names this session
+	visited bool // the request's cookie identifies this session
 
-	operation *record.Operation                             // what the save must apply only once; nil for none
-	show      func(saved *record.Entry[*revision]) *Session // makes the result of the operation
+	operation *record.Operation                             // makes the save idempotent; may be nil
+	show      func(saved *record.Entry[*revision]) *Session // builds the operation's result
 }
 
-// Commit saves the changes of s. It merges them into the newest revision, so that changes of other requests are kept. Then s
-// shows the result. If the session comes from Start, the first Commit creates it in the store. If nothing has changed, Commit
-// writes nothing.
+// Commit merges the changes in s into the latest revision, preserving concurrent changes, and updates s with the
+// result. The first Commit of a session returned by Start creates it. Nothing is written if nothing has changed.
 //
-// Commit fails with a ConflictError, ErrGone, ErrLocked, ErrLeaseLost, ErrTooLarge, ErrTooMany, ErrInvalid or an error of the
-// store. Nothing was written then, except perhaps after ErrOutcomeUnknown: load the session again to see whether the change was
-// saved.
+// Commit returns a ConflictError, ErrGone, ErrLocked, ErrLeaseLost, ErrTooLarge, ErrTooMany, ErrInvalid or a store
+// error, in which case nothing was written. After ErrOutcomeUnknown, reload the session to find out whether the write
+// was applied.
 func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) error {
 	fork := s.fork()
 	defer s.join(fork, fork.state)
@@ -69,17 +69,21 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 	if err != nil {
 		return fmt.Errorf("saving the session: %w", err)
 	}
-	fork.state = state{id: fork.id, secret: fork.secret, record: fork.recordAfter(saved), base: saved, lease: fork.lease}
+	fork.state = state{
+		id: fork.id, secret: fork.secret, record: fork.recordAfter(saved), base: saved, lease: fork.lease,
+	}
 	if opts.Release {
 		fork.dropLease()
 	}
 	return nil
 }
 
-// Update loads a session, calls change, and saves the changes that this function has made. If another writer comes first, Update
-// calls change again on the newest revision. If change returns an error for the newest revision, Update writes nothing and
-// returns this error. Other errors are as for Load and Commit.
-func (m *Manager) Update(ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error) (*Session, error) {
+// Update loads a session, calls change, and saves the result. On a CAS conflict it calls change again with the latest
+// revision. If change fails on the latest revision, Update returns that error without writing. Other errors are as for
+// Load and Commit.
+func (m *Manager) Update(
+	ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error,
+) (*Session, error) {
 	if opts.Lease == 0 {
 		if err := m.catchUp(ctx, m.key(id), opts.Wait); err != nil {
 			return nil, err
@@ -99,7 +103,7 @@ func (m *Manager) Update(ctx context.Context, id string, load LoadOptions, opts 
 	}
 	opts.operation, opts.show = record.OperationFrom(ctx), show
 	saved, err := m.save(ctx, loaded, opts, func(next *proto.Session) (bool, error) {
-		// change gets a clone of the record, because it may keep the session after it has returned.
+		// Clone the record, because change may retain the session.
 		attempt := &Session{state: state{id: id, record: next.Clone(), base: loaded.base}}
 		if err := change(attempt); err != nil {
 			return false, err
@@ -113,16 +117,16 @@ func (m *Manager) Update(ctx context.Context, id string, load LoadOptions, opts 
 	return show(saved), nil
 }
 
-// mutation changes a copy of a record and reports whether its content is different now.
+// mutation modifies a cloned record and reports whether its content changed.
 type mutation func(next *proto.Session) (changed bool, err error)
 
-// save writes a change of a session to the store:
+// save applies mutate to a session in a compare-and-swap loop:
 //
-//   - Make the change on a copy of the revision that the request has loaded.
-//   - Write the copy, if the store still has that revision. This updates the memory of this node and sends news to the others.
-//   - If another writer came first, start again with the newest revision.
+//   - Mutate a clone of the revision that the request loaded.
+//   - Write it if the store still has that revision, updating the near cache and notifying peers.
+//   - On conflict, retry with the latest revision.
 //
-// It returns the revision that is then in the store. If another request has locked the session, save waits for the lock.
+// It returns the stored revision. If another request holds the lock, save waits for it.
 func (m *Manager) save(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
 ) (saved *record.Entry[*revision], err error) {
@@ -136,13 +140,13 @@ func (m *Manager) save(
 		if lease, err = s.lease.beginSave(opts.Release); err != nil {
 			return nil, err
 		}
-		defer func() { s.lease.endSave(opts.Release && saved != nil, err) }() // also if mutate panics
+		defer func() { s.lease.endSave(opts.Release && saved != nil, err) }() // even if mutate panics
 	}
 	base, key := s.base, s.key(m)
 	outdated := base != nil && (base.Value.superseded || s.record.Successor != nil)
 	keptOldID := false
 	barrier := store.NewBarrier(m.records.Store)
-	var refusal error // of mutate. It may come from the application, so Retry must not interpret it
+	var refusal error // from mutate; may be an application error, so Retry must not interpret it
 	err = record.Retry(ctx, func(level record.Level) (err error) {
 		reload := outdated || level == record.Latest
 		if reload {
@@ -156,8 +160,8 @@ func (m *Manager) save(
 		// A lease does not prove that base is current: another node may have taken it over.
 		switch isNewest := reload || base == nil || s.lease != nil && !s.hasChanges(); {
 		case next != nil:
-			// If a login has replaced the ID, write there first: the write below may pass the lease to a request that
-			// reads it.
+			// After a rotation, write under the old ID first: the write below may pass the lease to a request that
+			// reads that record.
 			if key.ID != s.id && lease.token != 0 && !keptOldID {
 				keptOldID = true
 				m.saveUnderOldID(ctx, s.id, mutate)
@@ -185,21 +189,23 @@ func (m *Manager) save(
 	return saved, cmp.Or(err, refusal)
 }
 
-// saveLocked saves a session that another request has locked. It waits for the lease, and releases it with the save.
+// saveLocked saves a session locked by another request. It waits for the lease and releases it in the same write.
 func (m *Manager) saveLocked(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
 ) (*record.Entry[*revision], error) {
-	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind})
+	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{
+		saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind,
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer lease.Release(ctx) // needed only if the save fails; otherwise the save releases the lease
+	defer lease.Release(ctx) // a no-op unless the save fails
 	opts.Release = true
 	return m.save(ctx, lease.session, opts, mutate)
 }
 
-// revise makes a change on a copy of base. If base is nil, it uses the record of a new session. It returns the changed copy and
-// the news for the other nodes, or nil if there is nothing to write.
+// revise applies mutate to a clone of base, or of the new session's record if base is nil. It returns the result and
+// the notifications to publish, or nil if there is nothing to write.
 func (m *Manager) revise(
 	s *Session, base *record.Entry[*revision], passive bool, lease heldLease, mutate mutation,
 ) (*proto.Session, []proto.Notification, error) {
@@ -219,9 +225,9 @@ func (m *Manager) revise(
 	if err != nil || !changed && !lease.release {
 		return nil, nil, err
 	}
-	var news []proto.Notification
+	var notifications []proto.Notification
 	if changed {
-		news = append(news, m.stampChange(key, next, base == nil))
+		notifications = append(notifications, m.stampChange(key, next, base == nil))
 	} else {
 		m.stamp(next)
 	}
@@ -231,17 +237,17 @@ func (m *Manager) revise(
 	if lease.release {
 		had := next.Lease
 		m.Locker().passTo(lease.nextHolder)(next)
-		news = append(news, leaseNews(key, had, next))
+		notifications = append(notifications, leaseNotification(key, had, next))
 	}
-	return next, news, nil
+	return next, notifications, nil
 }
 
-// stamp makes record a new revision, written by this node.
+// stamp assigns record a new version written by this node.
 func (m *Manager) stamp(record *proto.Session) {
 	record.Stamp(m.records.Clock.Next(record.Version), m.records.Writer)
 }
 
-// stampChange makes record a new revision with changed content. It returns the event for clients that follow the session.
+// stampChange is like stamp for a content change. It returns the event for the session's subscribers.
 func (m *Manager) stampChange(key proto.Key, record *proto.Session, isNew bool) proto.Event {
 	event := proto.Event{Key: key, Cause: proto.Changed, Previous: record.Changed, User: record.User}
 	if isNew {
@@ -253,50 +259,53 @@ func (m *Manager) stampChange(key proto.Key, record *proto.Session, isNew bool) 
 	return event
 }
 
-// dependsOnRevision reports whether a change that has failed with err may succeed on a newer revision.
+// dependsOnRevision reports whether a change that failed with err may succeed on a newer revision.
 func dependsOnRevision(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrLocked) || errors.Is(err, ErrLeaseLost)
 }
 
-// writeOnce is like write. If the save must be applied only once, it writes the memory of the operation in the same step.
+// writeOnce is like write, but commits the idempotency record of opts.operation, if any, atomically with the session.
 func (m *Manager) writeOnce(
-	ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification,
+	ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision],
+	rec *proto.Session, notifications ...proto.Notification,
 ) (*record.Entry[*revision], error) {
 	if opts.operation == nil {
-		return m.write(ctx, key, base, rec, news...)
+		return m.write(ctx, key, base, rec, notifications...)
 	}
-	memory, err := opts.operation.Prepare(ctx, opts.show(&record.Entry[*revision]{Value: newRevision(key, rec)}))
+	idempotency, err := opts.operation.Prepare(ctx, opts.show(&record.Entry[*revision]{Value: newRevision(key, rec)}))
 	if err != nil {
 		return nil, err
 	}
-	saved, err := m.writeWith(ctx, memory, key, base, rec, news...)
+	saved, err := m.writeWith(ctx, idempotency, key, base, rec, notifications...)
 	if err == nil {
 		opts.operation.Applied()
 	}
 	return saved, err
 }
 
-// write writes a stamped record to the store. The record replaces base, or is new if base is nil. write keeps a copy in memory
-// and sends news to the other nodes. It fails with store.ErrConflict if the store has another revision than base.
+// write stores a versioned record in place of base, or creates it if base is nil. It then caches the record and
+// notifies peers. It returns store.ErrConflict if base is no longer current.
 func (m *Manager) write(
-	ctx context.Context, key proto.Key, base *record.Entry[*revision], record *proto.Session, news ...proto.Notification,
+	ctx context.Context, key proto.Key, base *record.Entry[*revision],
+	record *proto.Session, notifications ...proto.Notification,
 ) (*record.Entry[*revision], error) {
-	return m.writeWith(ctx, nil, key, base, record, news...)
+	return m.writeWith(ctx, nil, key, base, record, notifications...)
 }
 
-// writeWith is like write. The store makes the other changes in the same step.
+// writeWith is like write, but commits others in the same transaction.
 func (m *Manager) writeWith(
-	ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision], rec *proto.Session, news ...proto.Notification,
+	ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision],
+	rec *proto.Session, notifications ...proto.Notification,
 ) (*record.Entry[*revision], error) {
 	encoded := rec.Encode()
-	if rec.Changed == rec.Version { // an access or a lease is written even if MaxBytes is lower now
+	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
 		if err := m.checkSize(len(encoded)); err != nil {
 			return nil, err
 		}
 	}
 	next := newRevision(key, rec)
 	write := record.Write[*revision]{
-		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: news, Once: true,
+		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
 		TTL:     m.ttl(next),
 		Durable: rec.Lease != nil || base != nil && base.Value.record.Lease != nil,
 	}
@@ -328,11 +337,10 @@ func (m *Manager) checkSize(encoded int) error {
 	return nil
 }
 
-// ttlSlack is how long the store keeps the record of a session after the session has expired. In this time, a node can still send
-// the news of the end.
+// ttlSlack is how long the store retains an expired session, giving a node time to publish the expiry event.
 const ttlSlack = time.Minute
 
-// ttl returns after which time the store may remove the record, if no node has deleted it. The session itself ends by the limits
+// ttl returns the record's store TTL, a backstop in case no node deletes it. The session itself expires by the timeouts
 // in its record.
 func (m *Manager) ttl(r *revision) time.Duration {
 	deadline, ok := r.deadline()
@@ -342,9 +350,9 @@ func (m *Manager) ttl(r *revision) time.Duration {
 	return max(deadline.Sub(m.records.Now()), 0) + ttlSlack
 }
 
-// nextRecord returns a copy of a record, stamped as the next write of this node.
-func (m *Manager) nextRecord(copy *record.Entry[*revision]) *proto.Session {
-	next := copy.Value.record.Clone()
+// nextRecord returns a clone of a record with a new version written by this node.
+func (m *Manager) nextRecord(entry *record.Entry[*revision]) *proto.Session {
+	next := entry.Value.record.Clone()
 	m.stamp(next)
 	return next
 }

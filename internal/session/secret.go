@@ -8,26 +8,26 @@ import (
 	"strconv"
 )
 
-// Secret gives access to a session. Only the client has it, in its cookie. The store, logs and URLs have the id of the session
-// instead, which gives no access. A Secret prints masked, so that it does not get into a log by mistake. Convert it to a string
-// to see it.
+// Secret is a session's credential. Only the client holds it, in its cookie; the store, logs and URLs use the session
+// ID, which grants no access. A Secret is masked when printed to keep it out of logs. Convert it to a string to reveal
+// it.
 type Secret string
 
 const (
-	idBytes = 20 // the length of ids and secrets: 160 bits
-	idChars = 27 // the length of ids and secrets as base64url text
+	idBytes = 20 // length of IDs and secrets (160 bits)
+	idChars = 27 // their length in base64url
 )
 
 // newSecret returns a random secret.
 func newSecret(random io.Reader) (Secret, error) {
 	var raw [idBytes]byte
 	if _, err := io.ReadFull(random, raw[:]); err != nil {
-		return "", fmt.Errorf("making the secret of a session: %w", err)
+		return "", fmt.Errorf("generating a session secret: %w", err)
 	}
 	return Secret(base64.RawURLEncoding.EncodeToString(raw[:])), nil
 }
 
-// ID returns the id of the session: the first 160 bits of the SHA-256 of the secret, in base64url.
+// ID returns the session ID: the first 160 bits of the secret's SHA-256 hash, in base64url.
 func (s Secret) ID() string {
 	sum := sha256.Sum256([]byte(s))
 	var id [idChars]byte
@@ -49,7 +49,7 @@ func (s Secret) GoString() string { return strconv.Quote(s.String()) }
 // MarshalText masks the secret in JSON.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// ValidID reports whether s has the form of a session id. Secrets have the same form.
+// ValidID reports whether s is a well-formed session ID. Secrets have the same format.
 func ValidID(s string) bool {
 	if len(s) != idChars {
 		return false
@@ -62,7 +62,7 @@ func ValidID(s string) bool {
 	return true
 }
 
-// idLetter is the alphabet of base64url. It is a table for speed, because every load of a session checks 27 letters.
+// idLetter is a lookup table for the base64url alphabet. Every session load validates 27 characters, so speed matters.
 var idLetter = func() (table [256]bool) {
 	for _, c := range []byte("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_") {
 		table[c] = true

@@ -14,47 +14,47 @@ import (
 	"klatch/proto"
 )
 
-// Value is the content of one attribute: its bytes, and whether they are JSON.
+// Value is an attribute value: its bytes, and whether they are JSON.
 type Value = proto.Attribute
 
-// Bytes returns a value of any bytes.
+// Bytes returns an opaque value holding p.
 func Bytes(p []byte) Value { return Value{Kind: proto.Opaque, Data: p} }
 
-// JSON returns a value that holds a JSON text. The text is not checked.
+// JSON returns a JSON value. text is not validated.
 func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 
-// Session is one request's view of a session. Changes stay in the view until [Manager.Commit] saves them. A Session is safe for
-// concurrent use, also while it is saved.
+// Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
+// Session is safe for concurrent use, even during a save.
 type Session struct {
-	mu   sync.Mutex // guards the fields below. A save does not hold mu, because it works on a fork
-	late *Current   // set after the last save of the request, to report changes that come too late
-	// remember says that the cookie outlives the browser. Only the cookie stores it, because it does not concern the session.
+	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
+	late *Current   // set after the request's final save, to report late changes
+	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.
 	remember bool
 	state
 }
 
 type state struct {
 	id       string
-	secret   Secret                   // empty if the session was loaded by its id alone
-	given    bool                     // the secret comes from Draft.Secret, so a save must not replace it
-	record   *proto.Session           // the revision that the view shows. Other requests use it too, so never modify it
-	base     *record.Entry[*revision] // the stored copy of this revision; nil if the session was never saved
+	secret   Secret                   // empty if the session was loaded by ID
+	given    bool                     // the secret came from Draft.Secret and must not be replaced
+	record   *proto.Session           // the visible revision; shared and immutable
+	base     *record.Entry[*revision] // the stored revision; nil if never saved
 	changes  changes
 	timeouts timeouts
-	lease    *Lease // the lease of the request; nil if it has none
+	lease    *Lease // the request's lease, or nil
 
-	label    string // the label of a new session; see Draft.Label
-	reverted bool   // changes of earlier requests were lost; see Reverted
+	label    string // see Draft.Label
+	reverted bool   // earlier requests' changes were lost; see Reverted
 }
 
-// timeouts are the timeouts that SetTimeouts has set in the view. Zero leaves the stored limit as it is.
+// timeouts holds the unsaved arguments of SetTimeouts. Zero leaves the stored timeout unchanged.
 type timeouts struct{ idle, absolute time.Duration }
 
-func view(id string, copy *record.Entry[*revision]) *Session {
-	return &Session{state: state{id: id, record: copy.Value.record, base: copy}}
+func view(id string, entry *record.Entry[*revision]) *Session {
+	return &Session{state: state{id: id, record: entry.Value.record, base: entry}}
 }
 
-// fork returns a copy of the view for a save, so that other goroutines can use the view during the save.
+// fork returns a snapshot of the view to save, so that other goroutines can keep using s in the meantime.
 func (s *Session) fork() *Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,14 +63,14 @@ func (s *Session) fork() *Session {
 	return forked
 }
 
-// join makes the view show the result of a save. fork is the copy of the view that was saved. before is the state of fork when
-// the save began. Changes that other goroutines have made during the save stay in the view, and are not saved yet.
+// join updates s with the result of saving fork, whose state was before when the save started. Changes made to s during
+// the save are kept and remain unsaved.
 func (s *Session) join(fork *Session, before state) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes, timeouts := s.changes, s.timeouts
 	s.state = fork.state
-	if s.changes == nil { // the changes of the fork are saved
+	if s.changes == nil { // the fork's changes were saved
 		changes = changes.beyond(before.changes)
 	}
 	s.changes = changes
@@ -79,7 +79,8 @@ func (s *Session) join(fork *Session, before state) {
 	}
 }
 
-// loginBeforeSave binds a session that was never saved to its user. It returns false, and does nothing, if the session was saved.
+// loginBeforeSave binds an unsaved session to its user. If the session has been saved, it does nothing and returns
+// false.
 func (s *Session) loginBeforeSave(login Login) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,8 +95,8 @@ func (s *Session) loginBeforeSave(login Login) bool {
 	return true
 }
 
-// seal is called after the last save of a request. From then on, the view reports each change to late, because the change is not
-// saved. seal returns true if the view has unsaved changes already.
+// seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
+// seal reports whether the view already has unsaved changes.
 func (s *Session) seal(late *Current) (unsaved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,8 +111,8 @@ func (s *Session) pending() bool {
 	return s.worthSaving()
 }
 
-// worthSaving reports whether the view has something to save. It returns false for a new session without values, because robots
-// would fill the store with such sessions.
+// worthSaving reports whether the view has anything to save. New, empty sessions are not saved, or bots would fill the
+// store with them.
 func (s *Session) worthSaving() bool {
 	if s.base == nil {
 		return s.record.User != "" || s.count() > 0
@@ -119,7 +120,7 @@ func (s *Session) worthSaving() bool {
 	return s.hasChanges()
 }
 
-// discard drops the changes that are not saved. It returns false if the session was never saved.
+// discard drops the unsaved changes. It returns false if the session was never saved.
 func (s *Session) discard() (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,8 +135,8 @@ func (s *Session) stored() *record.Entry[*revision] {
 	return s.base
 }
 
-// dropLease makes the view forget its lease, after the lease has ended. If the request has waited for the lease while a login
-// replaced the id, it may still save changes without the lease.
+// dropLease detaches a released lease from the view. A request that waited for the lease across a rotation may still
+// save without it.
 func (s *Session) dropLease() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +148,7 @@ func (s *Session) dropLease() {
 	s.lease = nil
 }
 
-// modify calls change under the lock of the view. After the last save of the request, it also reports the late change.
+// modify calls change with s.mu held. If the view is sealed, it also reports the late change.
 func (s *Session) modify(change func()) {
 	s.mu.Lock()
 	change()
@@ -158,7 +159,7 @@ func (s *Session) modify(change func()) {
 	}
 }
 
-// key returns the key of the record in the store. After a rotation, the id in this key differs from the id that the client knows.
+// key returns the record's store key. After a rotation, its ID differs from the one known to the client.
 func (s *Session) key(m *Manager) proto.Key {
 	if s.base == nil {
 		return m.key(s.id)
@@ -166,19 +167,19 @@ func (s *Session) key(m *Manager) proto.Key {
 	return s.base.Value.key
 }
 
-// ID returns the id of the session. The id gives no access to the session, so it may appear in logs and URLs. Before the first
-// save the id may still change; see [Manager.Start].
+// ID returns the session ID. It grants no access, so it is safe to use in logs and URLs. It may change until the first
+// save; see [Manager.Start].
 func (s *Session) ID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.id
 }
 
-// Format prints the id for every verb, so that the secret does not get into a log.
+// Format prints the ID for every verb, to keep the secret out of logs.
 func (s *Session) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.ID()) }
 
-// Authenticate checks the secret that the client has shown, and keeps it in s. Call it for a session that was loaded by its id
-// alone, because Token and [Manager.Rotate] need the secret. It returns false if the secret belongs to another session.
+// Authenticate reports whether the secret presented by the client belongs to this session, and if so stores it in s.
+// Token and [Manager.Rotate] need the secret, so call it first on a session loaded by ID.
 func (s *Session) Authenticate(shown Secret) bool {
 	id := shown.ID()
 	s.mu.Lock()
@@ -190,14 +191,14 @@ func (s *Session) Authenticate(shown Secret) bool {
 	return true
 }
 
-// Version returns the version that the session had when it was loaded or saved last. It is zero before the first save.
+// Version returns the session's version as of the last load or save. It is zero before the first save.
 func (s *Session) Version() proto.Version { return s.shown().Changed }
 
-// Created returns when the session was made.
+// Created returns the session's creation time.
 func (s *Session) Created() time.Time { return s.shown().Created }
 
-// LastAccess returns when the session was used last. The result may be too early by up to a tenth of the idle timeout, because the
-// node does not store each access.
+// LastAccess returns when the session was last used. Not every access is stored, so it may lag by up to a tenth of the
+// idle timeout.
 func (s *Session) LastAccess() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,8 +222,8 @@ func (s *Session) Absolute() time.Duration {
 	return effectiveTimeout(s.record.Absolute, s.timeouts.absolute)
 }
 
-// SetTimeouts changes the idle and the absolute timeout. Zero leaves a limit as it is, and Never removes it. Any other limit must be
-// between a second and a hundred years, or SetTimeouts fails with ErrInvalid.
+// SetTimeouts changes the idle and absolute timeouts. Zero leaves a timeout unchanged and Never disables it. Any other
+// value must be between one second and 100 years, or SetTimeouts returns ErrInvalid.
 func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 	if err := CheckTimeout("idle", cmp.Or(idle, Never)); err != nil {
 		return err
@@ -236,32 +237,32 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 	return nil
 }
 
-// User returns the user of the session, or the empty string.
+// User returns the session's user, or "" if it has none.
 func (s *Session) User() string { return s.shown().User }
 
 // Lease returns the lease that the session had when it was loaded, or nil. It may have expired. Do not modify it.
 func (s *Session) Lease() *proto.Lease { return s.shown().Lease }
 
-// Route returns the name of the node that saved the session last.
+// Route returns the name of the node that last saved the session.
 func (s *Session) Route() string { return s.shown().Route }
 
-// Reverted reports whether changes of earlier requests were lost, although their commits had succeeded. This can happen under
-// Settings.WriteBehind. Only one later request gets true.
+// Reverted reports whether acknowledged commits of earlier requests were lost, which can happen with
+// Settings.WriteBehind. The loss is reported to one request only.
 func (s *Session) Reverted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reverted
 }
 
-// Token returns the content of the cookie. It has a secret only if the session is new or was authenticated. If [Manager.Rotated]
-// returns true, do not send this cookie, because the client already has a newer one.
+// Token returns the cookie's content. It includes the secret only if the session is new or authenticated. Do not send
+// the cookie if [Manager.Rotated] returns true, because the client already has a newer one.
 func (s *Session) Token() Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return Token{Secret: s.secret, Version: s.record.Changed, Route: s.record.Route, Remember: s.remember}
 }
 
-// Remember sets whether the browser keeps the cookie after it is closed. It returns true if this is a change.
+// Remember sets whether the cookie persists across browser restarts, and reports whether the setting changed.
 func (s *Session) Remember(yes bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -277,7 +278,7 @@ func (s *Session) shown() *proto.Session {
 	return s.record
 }
 
-// Get returns the attribute with this name, and false if there is none. The caller may modify Data of the result.
+// Get returns the named attribute and whether it exists. The caller may modify the returned Data.
 func (s *Session) Get(name string) (Value, bool) {
 	v, ok := s.find(name)
 	return clone(v), ok
@@ -293,7 +294,7 @@ func (s *Session) find(name string) (Value, bool) {
 	return v, ok
 }
 
-// clone returns a value with a copy of the data, because other requests read the same bytes.
+// clone returns a deep copy of v, whose bytes may be shared with other requests.
 func clone(v Value) Value {
 	v.Data = bytes.Clone(v.Data)
 	return v
@@ -308,18 +309,17 @@ func (s *Session) Set(name string, v Value) {
 // Delete removes an attribute, if there is one.
 func (s *Session) Delete(name string) { s.change(name, change{kind: deleteValue}) }
 
-// Add adds n to an attribute that is a whole number. The commit adds n to the newest value, so no addition of a parallel request
-// is lost, also under [Strict]. If the attribute is missing or no whole number, it counts as 0.
+// Add adds n to an integer attribute. The commit applies the delta to the latest value, so concurrent additions are
+// never lost, even under [Strict]. A missing or non-integer attribute counts as 0.
 func (s *Session) Add(name string, n int64) { s.change(name, change{kind: addNumber, sum: n}) }
 
-// Append adds an item to the end of an attribute that is a JSON array. item must be a JSON text. The commit appends it to the
-// newest array, so no item of a parallel request is lost, also under [Strict]. If the attribute is missing or no JSON array, it
-// counts as an empty array.
+// Append appends item, which must be valid JSON, to a JSON array attribute. The commit appends to the latest value, so
+// concurrent appends are never lost, even under [Strict]. A missing or non-array attribute counts as an empty array.
 func (s *Session) Append(name string, item []byte) {
 	s.change(name, change{kind: appendItems, items: [][]byte{bytes.Clone(item)}})
 }
 
-// change changes one attribute.
+// change records a change to one attribute.
 func (s *Session) change(name string, made change) { s.modify(func() { s.addChange(name, made) }) }
 
 // Replace sets the given attributes and removes all others.
@@ -338,7 +338,7 @@ func (s *Session) Replace(attributes map[string]Value) {
 	})
 }
 
-// hasChanges reports whether the view has changes that are not saved.
+// hasChanges reports whether the view has unsaved changes.
 func (s *Session) hasChanges() bool { return len(s.changes) > 0 || s.timeouts != timeouts{} }
 
 func (s *Session) addChange(name string, made change) {
@@ -369,8 +369,7 @@ func (s *Session) count() int {
 	return n
 }
 
-// All returns the attributes in the order of their names. Changes during the loop do not affect it. The caller may modify Data of
-// each value.
+// All iterates over a snapshot of the attributes, sorted by name. The caller may modify each value's Data.
 func (s *Session) All() iter.Seq2[string, Value] {
 	return func(yield func(string, Value) bool) {
 		for name, v := range s.attributes().All() {
@@ -381,14 +380,14 @@ func (s *Session) All() iter.Seq2[string, Value] {
 	}
 }
 
-// attributes returns all attributes, with the unsaved changes.
+// attributes returns all attributes with the unsaved changes applied.
 func (s *Session) attributes() proto.Attributes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changes.over(s.record.Attributes)
 }
 
-// applyTo sets the limits of a record, and reports whether they were different.
+// applyTo sets the record's timeouts and reports whether they changed.
 func (t timeouts) applyTo(record *proto.Session) bool {
 	idle, absolute := effectiveTimeout(record.Idle, t.idle), effectiveTimeout(record.Absolute, t.absolute)
 	if idle == record.Idle && absolute == record.Absolute {
@@ -398,13 +397,13 @@ func (t timeouts) applyTo(record *proto.Session) bool {
 	return true
 }
 
-// effectiveTimeout returns the new limit of a session. recorded is the limit in the record, and asked is the argument of SetTimeouts. In
-// the result, zero means never.
-func effectiveTimeout(recorded, asked time.Duration) time.Duration {
-	if asked == 0 {
+// effectiveTimeout returns the timeout that results from applying the SetTimeouts argument requested to the stored value
+// recorded. A zero result means never.
+func effectiveTimeout(recorded, requested time.Duration) time.Duration {
+	if requested == 0 {
 		return recorded
 	}
-	return max(asked, 0)
+	return max(requested, 0)
 }
 
 func same(a, b Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Data, b.Data) }

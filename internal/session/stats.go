@@ -4,27 +4,27 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Stats count what a manager has done since its start.
+// Stats holds a manager's counters and gauges.
 type Stats struct {
-	LeasesTaken   uint64 // leases taken in the store
-	LeaseWaits    uint64 // waits for a lease of another node or a client
+	LeasesTaken   uint64 // leases acquired in the store
+	LeaseWaits    uint64 // waits for a lease held by a peer or a client
 	LeasesRefused uint64 // requests that gave up waiting
-	LeasesLost    uint64 // leases that ended before their requests released them
-	Waiting       int    // requests that wait now until another request of this node unlocks a session
+	LeasesLost    uint64 // leases lost before they were released
+	Waiting       int    // requests currently queued behind a local lock holder
 
-	WaitedForTurn  metrics.Distribution // how long requests have waited for other requests of this node
-	WaitedForLease metrics.Distribution // how long requests have waited for another node or a client
+	WaitedForTurn  metrics.Distribution // time spent in the local lock queue
+	WaitedForLease metrics.Distribution // time spent waiting for a peer or a client
 
-	Created uint64 // new sessions
-	Alive   int    // sessions that have not ended and were last written by this node, at most 262,144
+	Created uint64 // sessions created
+	Alive   int    // live sessions last written by this node, capped at 262,144
 
-	Corrupt uint64 // reads of damaged records
+	Corrupt uint64 // reads of corrupt records
 
-	Unsaved  int // sessions whose write-behind changes are not in the store yet
-	Reverted int // write-behind saves that the node has given up; their changes are lost
+	Unsaved  int // sessions with pending write-behind changes
+	Reverted int // write-behind saves that were abandoned, losing their changes
 }
 
-// Stats returns the counts so far.
+// Stats returns a snapshot of the statistics.
 func (m *Manager) Stats() Stats {
 	unsaved, reverted := m.writeBehind.count()
 	return Stats{

@@ -15,10 +15,10 @@ import (
 	"klatch/store"
 )
 
-// This file reads and writes the lease in the record of a session.
+// This file manages the lease stored in a session's record.
 
-// acquire waits until the request has the turn on this node. Then it waits for the lease in the store. The caller removes the
-// waiter from its queue when the lease has ended.
+// acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
+// when it is done with the lease.
 func (k Locker) acquire(
 	ctx context.Context, id string, opts LeaseOptions, lease proto.Lease,
 ) (_ *waiter, locked *record.Entry[*revision], err error) {
@@ -27,7 +27,7 @@ func (k Locker) acquire(
 	}
 	wait := cmp.Or(opts.Wait, k.m.settings.LeaseWait)
 	if wait > MaxLeaseWait {
-		return nil, nil, fmt.Errorf("%w: a wait of %s for a lease: use at most %s", ErrInvalid, wait, MaxLeaseWait)
+		return nil, nil, fmt.Errorf("%w: lease wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
 	until := k.m.records.Now().Add(max(wait, 0))
 	if !opts.saving {
@@ -44,7 +44,7 @@ func (k Locker) acquire(
 		return nil, nil, err
 	}
 	known = known || opts.loaded
-	var waits time.Time // when the request began to wait for the lease; zero: it has not waited
+	var waits time.Time // when the request started waiting for the lease; zero if it has not
 	var span tracing.Span
 	defer func() {
 		if !waits.IsZero() {
@@ -56,8 +56,9 @@ func (k Locker) acquire(
 		}
 	}()
 	woken := true
-	for want := (record.Want{Level: record.Session, After: opts.After, Arrived: k.m.records.Now()}); ; want = k.m.latest() {
-		w.clearWake() // drop older signals, because tryAcquire reads the lease after them
+	want := record.Want{Level: record.Session, After: opts.After, Arrived: k.m.records.Now()}
+	for ; ; want = k.m.latest() {
+		w.clearWake() // earlier signals are covered by the read in tryAcquire
 		locked, held, err := k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
 		if errors.Is(err, ErrGone) && known {
 			if w, err = k.follow(ctx, w, until.Sub(k.m.records.Now()), stopped); err == nil {
@@ -68,7 +69,7 @@ func (k Locker) acquire(
 			return w, locked, err
 		}
 		known = true
-		if held == nil || want.Level != record.Latest { // the copy may be old, so ask the store before waiting
+		if held == nil || want.Level != record.Latest { // the cache may be stale, so read the store before waiting
 			continue
 		}
 		if waits.IsZero() {
@@ -81,20 +82,22 @@ func (k Locker) acquire(
 	}
 }
 
-// awaitHead returns when the request has the turn on this node. known is true if the session had this id when the request came.
-// If a login replaces the id while the request waits, the request may follow the session to its new id.
-func (k Locker) awaitHead(ctx context.Context, key proto.Key, wait time.Duration, stopped <-chan struct{}) (w *waiter, known bool, err error) {
+// awaitHead blocks until the request is at the head of the local queue. known reports whether the ID was current when
+// the request arrived, which entitles it to follow a rotation that happens while it waits.
+func (k Locker) awaitHead(
+	ctx context.Context, key proto.Key, wait time.Duration, stopped <-chan struct{},
+) (w *waiter, known bool, err error) {
 	if w = k.queues.enqueue(key); w == nil {
 		err = ErrLocked
-	} else if !w.hasTurn() {
+	} else if !w.isHead() {
 		_, span := tracing.Start(ctx, "wait for a lock")
 		began := k.m.records.Now()
 		defer func() {
 			k.queueWaits.Observe(k.m.records.Now().Sub(began))
 			span.End()
 		}()
-		copy, failed := k.m.get(ctx, key, record.Want{Level: record.Local, Arrived: k.m.records.Now()})
-		known = failed == nil && copy.Value.record.Successor == nil
+		entry, failed := k.m.get(ctx, key, record.Want{Level: record.Local, Arrived: k.m.records.Now()})
+		known = failed == nil && entry.Value.record.Successor == nil
 		err = k.queues.await(ctx, w, wait, stopped)
 	}
 	if err != nil {
@@ -104,7 +107,7 @@ func (k Locker) awaitHead(ctx context.Context, key proto.Key, wait time.Duration
 	return w, known, nil
 }
 
-// follow lets a request wait for the lock under the new id of its session.
+// follow moves a waiter to the queue for its session's new ID.
 func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopped <-chan struct{}) (*waiter, error) {
 	newest, err := k.m.newest(ctx, w.key)
 	k.queues.remove(w)
@@ -115,44 +118,44 @@ func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopp
 	return w, err
 }
 
-// tryAcquire acquires the lease if it is free, and returns the locked session. If another holder has the lease, it returns that
-// lease. If another write came first, it returns nil for both, and the caller must try again.
+// tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
+// After a CAS conflict both results are nil, and the caller must retry.
 //
-// If this node still holds the lease from an earlier request, the request uses that lease. This is safe: the caller has the turn,
-// so no other request of this node uses the lease. A lease without a holder's name was passed to this node through the store: it must
-// be written again, so that other nodes know whom to ask.
+// A lease that this node still holds from an earlier request is reused. That is safe because the caller is at the head
+// of the queue, so no other local request is using it. A lease without a holder name was handed over through the store,
+// and is rewritten so that peers know where to send their requests.
 func (k Locker) tryAcquire(
 	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
 ) (locked *record.Entry[*revision], held *proto.Lease, err error) {
-	copy, err := k.m.get(ctx, key, want)
+	entry, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
 	}
-	held = copy.Value.record.Lease
+	held = entry.Value.record.Lease
 	own := k.holds(held)
 	switch {
-	case copy.Value.record.Successor != nil:
+	case entry.Value.record.Successor != nil:
 		return nil, nil, ErrGone
 	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
-			k.m.touch(key, copy, want.Arrived)
+			k.m.touch(key, entry, want.Arrived)
 		}
-		return copy, nil, nil
+		return entry, nil, nil
 	case !own && held != nil && !k.expired(key, held):
 		return nil, held, nil
 	}
-	locked, err = k.writeLease(ctx, key, copy, passive, lease)
+	locked, err = k.writeLease(ctx, key, entry, passive, lease)
 	if errors.Is(err, store.ErrConflict) {
 		return nil, nil, nil
 	}
 	return locked, nil, err
 }
 
-// writeLease writes a new lease into a record. The caller has checked that no other holder has a valid lease.
+// writeLease writes a new lease to the record. The caller must have checked that no other valid lease exists.
 func (k Locker) writeLease(
-	ctx context.Context, key proto.Key, copy *record.Entry[*revision], passive bool, lease proto.Lease,
+	ctx context.Context, key proto.Key, entry *record.Entry[*revision], passive bool, lease proto.Lease,
 ) (*record.Entry[*revision], error) {
-	next := k.m.nextRecord(copy)
+	next := k.m.nextRecord(entry)
 	if !passive {
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.records.Now()), 0
 	}
@@ -161,11 +164,11 @@ func (k Locker) writeLease(
 	if lease.Writer != 0 && k.m.settings.Sticky {
 		next.Route = k.m.records.Node
 	}
-	var news proto.Notification = proto.Touched{Key: key}
-	if copy.Value.record.Lease != nil {
-		news = proto.Invalidate{Key: key, Version: next.Version} // tells the previous holder that its copy is old
+	var notification proto.Notification = proto.Touched{Key: key}
+	if entry.Value.record.Lease != nil {
+		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
 	}
-	locked, err := k.m.write(ctx, key, copy, next, news)
+	locked, err := k.m.write(ctx, key, entry, next, notification)
 	if err == nil {
 		k.observed.forget(key)
 		k.counts.taken.Add(1)
@@ -173,12 +176,14 @@ func (k Locker) writeLease(
 	return locked, err
 }
 
-// awaitRelease asks the holder for the lease, and waits for news that the lease is free. It returns without an error when the caller
-// must read the lease again: after the news, when the lease expires, or after pollInterval. woken is true after the news. At until,
-// awaitRelease fails with ErrLocked.
-func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{}) (woken bool, err error) {
-	// Send this news even if the request gives up now. The holder may serve requests from memory without renewing its lease.
-	// It must learn that another node waits, before that node takes over the expired lease.
+// awaitRelease requests the lease from its holder and waits for it to be freed. It returns a nil error when the caller
+// should reread the lease: on a notification (woken is true), on lease expiry, or after pollInterval. It returns
+// ErrLocked once until has passed.
+func (k Locker) awaitRelease(
+	ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{},
+) (woken bool, err error) {
+	// Publish even if this request is about to give up. The holder may be serving from its cache without renewing, and
+	// must learn of the waiter before the expired lease is taken over.
 	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
 	if !k.m.records.Now().Before(until) {
 		k.counts.refused.Add(1)
@@ -204,13 +209,13 @@ func (k Locker) awaitRelease(ctx context.Context, w *waiter, held *proto.Lease, 
 	}
 }
 
-// holds reports whether this node has the lease for its own requests.
+// holds reports whether this node holds the lease for its own requests.
 func (k Locker) holds(lease *proto.Lease) bool {
 	return lease != nil && lease.Writer == k.m.records.Writer
 }
 
-// expired reports whether another node may take over the lease. The lease has expired if its holder has left or restarted, or has
-// not renewed the lease in time.
+// expired reports whether the lease can be taken over, because its holder has left, restarted or failed to renew it in
+// time.
 func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
 	if lease.Writer != 0 && k.m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
 		return true
@@ -218,9 +223,9 @@ func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
 	return k.observed.age(key, lease, k.m.records.Now()) >= lease.TTL
 }
 
-// noteAmbiguousWrite remembers a write of this node whose outcome is unknown. The store may still apply this write later, between
-// the read and the save of another request. So no request continues with a lease from before the write. The node must write a new
-// lease first: this changes the record, and the store then refuses the late write.
+// noteAmbiguousWrite records a local write with an unknown outcome. The store may still apply it between another
+// request's read and save, so leases older than the write are no longer reused. Writing a new lease changes the
+// record's CAS, which fences off the delayed write.
 func (k Locker) noteAmbiguousWrite(version proto.Version) {
 	for {
 		known := k.ambiguous.Load()
@@ -230,8 +235,8 @@ func (k Locker) noteAmbiguousWrite(version proto.Version) {
 	}
 }
 
-// checkLease returns an error if the lease in next forbids the change. It removes an expired lease from next, so that the late
-// holder cannot save any more.
+// checkLease returns an error if the lease in next forbids the change. It clears an expired lease from next, so that
+// its former holder can no longer save.
 func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) error {
 	switch lease := next.Lease; {
 	case under.token != 0 && (lease == nil || lease.Token != under.token):
@@ -245,29 +250,31 @@ func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) 
 	return nil
 }
 
-// changeLease applies change to the lease in the record. The content stays the same. It fails with
-// ErrLeaseLost if the record has no lease with this token.
-func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session)) error {
+// changeLease applies change to the record's lease without modifying its content. It returns ErrLeaseLost if the record
+// has no lease with this token.
+func (k Locker) changeLease(
+	ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session),
+) error {
 	return record.Retry(ctx, func(level record.Level) error {
-		copy, err := k.m.get(ctx, key, record.Want{Level: level, Arrived: k.m.records.Now()})
+		entry, err := k.m.get(ctx, key, record.Want{Level: level, Arrived: k.m.records.Now()})
 		if err != nil {
 			return err
 		}
-		lease := copy.Value.record.Lease
+		lease := entry.Value.record.Lease
 		held := lease != nil && lease.Token == token
 		switch {
-		case copy.Value.record.Successor != nil: // the session has a new id, and its record there has the lease
-			err := k.changeLease(ctx, k.m.key(copy.Value.record.Successor.ID), token, change)
+		case entry.Value.record.Successor != nil: // rotated: the lease is in the successor's record
+			err := k.changeLease(ctx, k.m.key(entry.Value.record.Successor.ID), token, change)
 			if err == nil && held {
-				next := k.m.nextRecord(copy)
+				next := k.m.nextRecord(entry)
 				change(next)
-				_, _ = k.m.write(ctx, key, copy, next) // if this write fails, the next renewal repeats it
+				_, _ = k.m.write(ctx, key, entry, next) // best effort; the next renewal retries
 			}
 			return err
 		case held:
-			next := k.m.nextRecord(copy)
+			next := k.m.nextRecord(entry)
 			change(next)
-			_, err := k.m.write(ctx, key, copy, next, leaseNews(key, lease, next))
+			_, err := k.m.write(ctx, key, entry, next, leaseNotification(key, lease, next))
 			return err
 		case level == record.Latest:
 			return ErrLeaseLost
@@ -276,8 +283,8 @@ func (k Locker) changeLease(ctx context.Context, key proto.Key, token proto.Vers
 	})
 }
 
-// renewal returns a change that renews the lease, with a new time to live unless ttl is zero. Unless passive is set, it also records
-// an access: the holder uses the session, so the session must not expire.
+// renewal returns a change that renews the lease, replacing its TTL unless ttl is zero. Unless passive is set, it also
+// records an access, so that the session does not expire while in use.
 func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
@@ -289,8 +296,8 @@ func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	}
 }
 
-// passTo returns a change that gives the lease to another node, or releases it if node is zero. Giving the lease directly saves a
-// write, because the other node does not have to acquire it.
+// passTo returns a change that hands the lease to node, or releases it if node is zero. A direct handoff saves the
+// write that the peer would need to acquire it.
 func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if waiting := k.requesterInStore(next); waiting.Incarnation != 0 {
@@ -300,32 +307,33 @@ func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
 		if node.Incarnation == 0 {
 			return
 		}
-		next.Lease = &proto.Lease{Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version}
+		next.Lease = &proto.Lease{
+			Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version,
+		}
 		if k.m.settings.Sticky && node.Node != "" {
 			next.Route = node.Node
 		}
 	}
 }
 
-// leaseNews returns the news for the other nodes after a write that has changed only the lease. had is the lease before the
-// write, or nil.
-func leaseNews(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
-	news := proto.LeaseFreed{Key: key, Version: written.Changed}
+// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or nil.
+func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
+	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
 	switch lease := written.Lease; {
 	case lease == nil:
-		news.Awaited = had == nil || had.Writer == 0 // this node does not know which nodes wait for a client's lease
+		notification.Awaited = had == nil || had.Writer == 0 // waiters for a client lease are not tracked
 	case lease.Token != had.Token:
-		news.Heir, news.Awaited = lease.Writer, true
+		notification.Heir, notification.Awaited = lease.Writer, true
 	default:
 		return proto.Touched{Key: key}
 	}
-	return news
+	return notification
 }
 
-// handOff passes a lease of this node to another node that waits for it, as soon as no request on this node needs the lease.
+// handOff passes this node's lease to a waiting peer as soon as no local request needs it.
 //
-// If node is zero, handOff releases the lease. This happens after another node has passed its lease to this node, when no request
-// here waits for it any more.
+// If node is zero, it releases the lease instead. That happens when a peer hands a lease to this node after the last
+// local waiter has left.
 func (k Locker) handOff(key proto.Key, node proto.Sender) {
 	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
 		return
@@ -336,28 +344,28 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 			return
 		}
 		defer k.queues.remove(w)
-		copy, err := k.m.get(ctx, key, record.Want{Level: record.Session, Arrived: k.m.records.Now()})
+		entry, err := k.m.get(ctx, key, record.Want{Level: record.Session, Arrived: k.m.records.Now()})
 		if err != nil {
 			return
 		}
-		switch lease := copy.Value.record.Lease; {
-		case lease == nil: // the lease is free, but the other node did not know it yet
-			k.m.records.Publish(leaseNews(key, nil, copy.Value.record))
+		switch lease := entry.Value.record.Lease; {
+		case lease == nil: // already free, but the peer missed the notification
+			k.m.records.Publish(leaseNotification(key, nil, entry.Value.record))
 		case k.holds(lease):
-			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // if it fails, the other node asks again
+			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // on failure the peer repeats its request
 		}
 	})
 }
 
-// maxObserved limits how many leases a node observes. If the node drops a lease, it later measures the age of this lease from
-// zero again. So the node may take over an expired lease late, but never early.
+// maxObserved limits the number of leases a node tracks. Evicting one resets its measured age, so a takeover may happen
+// late but never early.
 const maxObserved = 1 << 16
 
-// observedLeases measure how long other holders have not renewed their leases. A lease expires when this node has seen no renewal
-// for the time to live of the lease. So nodes need not compare their clocks. The zero value is ready to use.
+// observedLeases tracks the time since other holders last renewed their leases. A lease expires once this node has seen
+// no renewal for a full TTL, so clocks need not be synchronized. The zero value is ready to use.
 type observedLeases struct {
 	mu     sync.Mutex                                  // guards leases
-	leases map[proto.Key]clock.Observed[proto.Version] // the last Lease.Renewed of each lease; each renewal changes it
+	leases map[proto.Key]clock.Observed[proto.Version] // the last Lease.Renewed seen for each session
 }
 
 // age returns how long the lease has been unchanged. now is the time when its record was read.

@@ -6,19 +6,19 @@ import (
 	"klatch/proto"
 )
 
-// Token is the content of a session cookie: <secret>~<version>.<route>. HAProxy, Apache and nginx can choose the node by the part
-// after the dot. Everything but the secret may be missing or forged without harm. A wrong version costs at most one read of the
-// store a second, and the route is only a hint to the balancer.
+// Token is the content of a session cookie: <secret>~<version>.<route>. HAProxy, Apache and nginx can route on the part
+// after the dot. Everything but the secret can safely be missing or forged: a wrong version costs at most one store
+// read per second, and the route is only a hint for the load balancer.
 type Token struct {
 	Secret   Secret
-	Version  proto.Version // the version of the session that the client has seen last
+	Version  proto.Version // the last session version seen by the client
 	Route    string        // the node that serves the session
-	Remember bool          // the cookie outlives the browser; shown by a "p" for persistent after the version
+	Remember bool          // the cookie is persistent; encoded as "p" after the version
 }
 
 const persistent = "p"
 
-// Cookie returns the value of the cookie. It contains the secret in clear.
+// Cookie returns the cookie value, which contains the secret in plaintext.
 func (t Token) Cookie() string {
 	mark := ""
 	if t.Remember {
@@ -27,8 +27,8 @@ func (t Token) Cookie() string {
 	return string(t.Secret) + "~" + t.Version.String() + mark + "." + t.Route
 }
 
-// ParseToken reads the value of a cookie. It returns false if the cookie has no secret. If the version is missing or malformed,
-// Token.Version is zero.
+// ParseToken parses a cookie value. It returns false if the value has no valid secret. A missing or malformed version
+// is parsed as zero.
 func ParseToken(s string) (Token, bool) {
 	var t Token
 	s, t.Route, _ = strings.Cut(s, ".")

@@ -10,16 +10,16 @@ import (
 	"klatch/store"
 )
 
-// A tombstone is a record without a session. It keeps an id occupied, so that the first write of a session, whose answer was lost,
-// cannot be applied after the session has got another id. Older releases take a tombstone for an expired session.
+// A tombstone is a record without a session. It occupies an abandoned ID, so that an ambiguous first write cannot be
+// applied after the session has moved to a new one. Older releases treat a tombstone as an expired session.
 
-// tombstoneTTL is how long a tombstone stays in the store. No write takes so long.
+// tombstoneTTL is the store TTL of a tombstone. It exceeds the duration of any write.
 const tombstoneTTL = time.Minute
 
-// isTombstone reports whether the record is a tombstone. Every session has a version of its content.
+// isTombstone reports whether the record is a tombstone. Real sessions always have a content version.
 func (r *revision) isTombstone() bool { return r.record.Changed == 0 }
 
-// writeTombstone writes a tombstone in place of any record.
+// writeTombstone unconditionally overwrites key with a tombstone.
 func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
 	now := m.records.Now()
 	tombstone := &proto.Session{Created: now.Add(-time.Second), LastAccess: now, Absolute: time.Millisecond}
@@ -31,7 +31,7 @@ func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
 	return err
 }
 
-// abandon gives up an id whose first write may still be applied.
+// abandon retires an ID whose first write may still be applied.
 func (m *Manager) abandon(key proto.Key) {
 	m.background(tombstoneTTL, func(ctx context.Context) {
 		for m.writeTombstone(ctx, key) != nil && clock.Sleep(ctx, time.Second) == nil {

@@ -10,24 +10,23 @@ import (
 )
 
 const (
-	// touchTimeout limits how long the write of one last access may take.
+	// touchTimeout bounds the write of an access time.
 	touchTimeout = time.Second
-	// maxWorking limits the background tasks. Only a very slow store leads to so many. Further tasks are then skipped. For
-	// example, the next read of a session writes its last access instead.
+	// maxWorking limits concurrent background tasks, and is reached only when the store is very slow. Excess tasks are
+	// skipped; a skipped touch, for example, is retried by the session's next read.
 	maxWorking = 1024
 )
 
-// touch records that a request has used the session at now. It writes in the background, and only if the store has no recent
-// access.
-func (m *Manager) touch(key proto.Key, copy *record.Entry[*revision], now time.Time) {
-	unclaim, due := copy.Value.claimTouch(now)
+// touch records an access at now. It writes asynchronously, and only if the stored access time is not recent.
+func (m *Manager) touch(key proto.Key, entry *record.Entry[*revision], now time.Time) {
+	unclaim, due := entry.Value.claimTouch(now)
 	if !due {
 		return
 	}
 	if !m.background(touchTimeout, func(ctx context.Context) {
-		// If the write fails, the next read of the session or Close tries again.
-		if m.writeTouch(ctx, key, copy, unclaim, now) == nil {
-			m.Users().repair(ctx, copy.Value)
+		// On failure, the next read or Close retries.
+		if m.writeTouch(ctx, key, entry, unclaim, now) == nil {
+			m.Users().repair(ctx, entry.Value)
 		}
 	}) {
 		unclaim()
@@ -35,16 +34,15 @@ func (m *Manager) touch(key proto.Key, copy *record.Entry[*revision], now time.T
 	}
 }
 
-// background runs a task that no request waits for. It returns false if too many are running or the manager is closed.
+// background runs do asynchronously. It returns false if too many tasks are running or the manager is closed.
 func (m *Manager) background(within time.Duration, do func(context.Context)) bool {
 	return m.tasks.Try(m.working, within, do)
 }
 
-// writeTouch writes that a session was used at now. The caller gets unclaim from claimTouch. If another writer comes first,
-// writeTouch tries again, unless the other writer has recorded an access too. If the store fails, writeTouch calls unclaim, so
-// that the next read tries again.
+// writeTouch stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
+// access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries.
 func (m *Manager) writeTouch(
-	ctx context.Context, key proto.Key, copy *record.Entry[*revision], unclaim func(), now time.Time,
+	ctx context.Context, key proto.Key, entry *record.Entry[*revision], unclaim func(), now time.Time,
 ) (failed error) {
 	defer func() {
 		if failed == nil {
@@ -55,19 +53,19 @@ func (m *Manager) writeTouch(
 	}()
 	err := record.Retry(ctx, func(level record.Level) (err error) {
 		if level == record.Latest {
-			if copy, err = m.get(ctx, key, m.latest()); err != nil {
+			if entry, err = m.get(ctx, key, m.latest()); err != nil {
 				return err
 			}
 			var due bool
-			if unclaim, due = copy.Value.claimTouch(now); !due {
+			if unclaim, due = entry.Value.claimTouch(now); !due {
 				return nil
 			}
-		} else if copy.Value.recorded.Load() {
+		} else if entry.Value.recorded.Load() {
 			return record.ErrStale
 		}
-		next := m.nextRecord(copy)
+		next := m.nextRecord(entry)
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
-		_, err = m.write(ctx, key, copy, next, proto.Touched{Key: key})
+		_, err = m.write(ctx, key, entry, next, proto.Touched{Key: key})
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {

@@ -12,18 +12,18 @@ import (
 	"klatch/proto"
 )
 
-// This file keeps slow uploads from locking a session. A client may stop sending in the middle of a request, for example in a
-// tunnel. Other requests of the session must not wait for it.
+// This file keeps slow uploads from holding a session lock. A client may stall in the middle of a request, in a tunnel
+// for example, and must not block the session's other requests.
 
 const (
-	// earlyBody is the size in bytes up to which the middleware reads the body of a request before it locks the session.
+	// earlyBody is the largest request body, in bytes, that the middleware buffers before locking the session.
 	earlyBody = 64 << 10
-	// maxStall is how long a client may send nothing before its request gives back the lock.
+	// maxStall is how long an upload may stall before its request releases the lock.
 	maxStall = time.Second
 )
 
-// readEarly reads a small body. The handler then gets it from memory. A body of unknown length may be a dialogue, in which the
-// client waits for an answer before it goes on, so readEarly does not read it.
+// readEarly buffers a small request body in memory. Bodies of unknown length are left alone, because the client may be
+// waiting for a response before it sends more.
 func readEarly(r *http.Request) {
 	if _, done := r.Body.(*readBody); done || r.ContentLength <= 0 || r.ContentLength > earlyBody {
 		return
@@ -35,11 +35,11 @@ func readEarly(r *http.Request) {
 	r.Body = &readBody{Reader: bytes.NewReader(text), Closer: r.Body, err: err}
 }
 
-// readBody is a body that was read early.
+// readBody is a request body buffered by readEarly.
 type readBody struct {
 	*bytes.Reader
 	io.Closer
-	err error // what the handler gets after the last byte
+	err error // returned after the last byte
 }
 
 // Read implements io.Reader.
@@ -60,18 +60,18 @@ func (b *readBody) WriteTo(w io.Writer) (int64, error) {
 	return n, err
 }
 
-// lockedUpload is the body of a request that has locked its session. While the client sends nothing, the request does not have the
-// lock.
+// lockedUpload wraps the body of a request that holds its session lock, and releases the lock while the client is
+// stalled.
 type lockedUpload struct {
 	io.ReadCloser
 	ctx     context.Context
 	current *Current
 
 	reading bool          // guarded by current.mu, like the next field
-	yielded proto.Version // the version that the session had when the request gave back the lock; zero if it has the lock
+	yielded proto.Version // the session version when the lock was released; zero while it is held
 }
 
-// watchUpload makes the request give back its lock while the client sends nothing. A small body has arrived already.
+// watchUpload makes the request release its lock whenever the upload stalls. Small bodies are already buffered.
 func (c *Current) watchUpload(r *http.Request) {
 	if r.ContentLength < 0 || r.ContentLength > earlyBody {
 		r.Body = &lockedUpload{ReadCloser: r.Body, ctx: r.Context(), current: c}
@@ -99,7 +99,7 @@ func (u *lockedUpload) setReading(reading bool) {
 	}
 }
 
-// yield gives back the lock if the client still sends nothing.
+// yield releases the lock if the upload is still stalled.
 func (u *lockedUpload) yield() {
 	c := u.current
 	c.mu.Lock()
@@ -110,18 +110,19 @@ func (u *lockedUpload) yield() {
 	}
 }
 
-// lockAgain gets the lock back when the client goes on. If the handler has read the session before, and another request has changed
-// it since, the handler must not save: its changes may depend on old values.
+// lockAgain reacquires the lock when the upload resumes. It fails if the handler has read the session and another
+// request has since modified it, because the handler's changes may be based on stale values.
 func (u *lockedUpload) lockAgain() (err error) {
 	c := u.current
 	if c.over || c.session == nil {
 		return nil
 	}
 	if c.lease, err = c.manager.Locker().lock(u.ctx, c.session); err != nil {
-		return fmt.Errorf("locking the session again after the client had sent nothing for %s: %w", maxStall, err)
+		return fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
 	}
 	if c.used && c.session.Version() != u.yielded {
-		return fmt.Errorf("%w: the client sent nothing for %s, and another request has changed the session meanwhile", ErrLeaseLost, maxStall)
+		return fmt.Errorf("%w: the upload stalled for %s and another request modified the session",
+			ErrLeaseLost, maxStall)
 	}
 	return nil
 }

@@ -14,32 +14,32 @@ import (
 	"klatch/store"
 )
 
-// OverLimit says what a login does if the user has Settings.MaxSessions sessions already.
+// OverLimit is the policy for a login by a user who already has Settings.MaxSessions sessions.
 type OverLimit uint8
 
 const (
-	// DropOldest ends the oldest session.
+	// DropOldest evicts the oldest session.
 	DropOldest OverLimit = iota
-	// Refuse lets the login fail with ErrTooMany.
+	// Refuse fails the login with ErrTooMany.
 	Refuse
 )
 
 const (
 	maxUserBytes  = 256
 	maxLabelBytes = 256
-	// maxListed is the highest value of Settings.MaxSessions, because one record lists all sessions of a user.
+	// maxListed caps Settings.MaxSessions, because a single record lists all of a user's sessions.
 	defaultMaxSessions = 1000
 	maxListed          = 10_000
-	// checkedPerLogin is how many listed sessions a login checks, to remove the expired ones from the list. A login adds one
-	// session and can remove four, so the list does not fill with expired sessions.
+	// checkedPerLogin is how many listed sessions a login checks for expiry. Each login adds one entry and prunes up to
+	// four, so expired sessions do not accumulate.
 	checkedPerLogin = 4
-	// checkedWhenFull is how many sessions a login checks if the list is full. If the login finds an expired session, it removes
-	// this session from the list and does not have to end a live one.
+	// checkedWhenFull replaces checkedPerLogin when the list is full. Finding an expired session avoids evicting a live
+	// one.
 	checkedWhenFull = 100
-	// clearTimeout limits how long the node may take to remove revoked sessions from the store.
+	// clearTimeout bounds the deletion of revoked sessions from the store.
 	clearTimeout = time.Minute
-	// bindingTime is how long a listed session may be missing in the store. A login lists a session first, and saves it after
-	// that.
+	// bindingTime is the grace period during which a listed session may be missing from the store, since a login lists
+	// a session before saving it.
 	bindingTime = time.Minute
 )
 
@@ -52,11 +52,11 @@ type UserIndex struct{ m *Manager }
 // Users returns the user index for the sessions of m.
 func (m *Manager) Users() UserIndex { return UserIndex{m} }
 
-// userRecord is the record of one user in the near cache. It lists the sessions of the user.
+// userRecord is a cached user record, which lists the user's sessions.
 type userRecord struct {
 	record  *proto.User
 	size    int
-	damaged bool // the stored record cannot be decoded
+	corrupt bool // the stored record cannot be decoded
 }
 
 var _ record.Value = (*userRecord)(nil)
@@ -69,7 +69,7 @@ func (p *userRecord) Versions() (version, changed proto.Version) {
 // Size implements record.Value.
 func (p *userRecord) Size() int { return 2*p.size + 100 }
 
-// Expired implements record.Value. The record never expires: it says which sessions are revoked.
+// Expired implements record.Value. User records never expire, because they determine which sessions are revoked.
 func (p *userRecord) Expired(time.Time) bool { return false }
 
 func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
@@ -81,7 +81,7 @@ func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
 // them. The next login replaces it.
 func (m *Manager) corruptUser(error) (*userRecord, error) {
 	m.corrupt.Add(1)
-	return &userRecord{record: &proto.User{}, damaged: true}, nil
+	return &userRecord{record: &proto.User{}, corrupt: true}, nil
 }
 
 // Device is one live session of a user.
@@ -90,10 +90,10 @@ type Device struct {
 	Label      string
 	LoggedIn   time.Time // when the user logged in
 	LastAccess time.Time // see Session.LastAccess
-	Route      string    // the node that saved it last
+	Route      string    // the node that last saved the session
 }
 
-// Devices returns the live sessions of a user, oldest first. Devices also removes expired sessions from the list.
+// Devices returns a user's live sessions, oldest first, and prunes expired ones from the list.
 func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	known, err := u.get(ctx, name, u.m.latest())
 	if err != nil {
@@ -104,17 +104,22 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	for _, listed := range known.Sessions {
 		s, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
 		switch {
-		case errors.Is(err, ErrCorrupt): // one damaged session must not hide the others
-			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound})
+		case errors.Is(err, ErrCorrupt): // one corrupt session must not hide the others
+			devices = append(devices, Device{
+				ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound,
+			})
 		case errors.Is(err, ErrNotFound):
 			if u.m.records.Now().Sub(listed.Bound) > bindingTime {
 				dead = append(dead, listed.ID)
 			}
 		case err != nil:
 			return nil, err
-		case s.record.Successor != nil: // skip the old id, because the session is also listed under its new id
+		case s.record.Successor != nil: // rotated; also listed under its new ID
 		default:
-			devices = append(devices, Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: s.LastAccess(), Route: s.Route()})
+			devices = append(devices, Device{
+				ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound,
+				LastAccess: s.LastAccess(), Route: s.Route(),
+			})
 		}
 	}
 	if len(dead) > 0 {
@@ -123,14 +128,14 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	return devices, err
 }
 
-// RevokeAll ends all sessions of a user on all nodes, with one write. Later logins are not affected. RevokeAll waits at most one
-// second for all live nodes to confirm. It returns the names of the nodes that have not confirmed; see Delete.
+// RevokeAll revokes all of a user's sessions across the cluster with a single write. Later logins are not affected. It
+// waits up to one second for all live nodes to confirm, and returns the names of those that did not; see Delete.
 func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
 	var ended []proto.UserSession
 	revoked, err := u.update(ctx, name, func(p *proto.User) error {
-		ended = append(ended, p.Sessions...) // append, because the store may have applied an earlier attempt
+		ended = append(ended, p.Sessions...) // append, because an earlier attempt may have been applied
 		p.Epoch++
 		p.Sessions = nil
 		return nil
@@ -142,8 +147,8 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 	return u.m.records.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }
 
-// clear deletes the records of revoked sessions. It reads each session with get, which deletes a revoked session and sends the
-// event. If clear misses a record, the session is still invalid: the next read deletes the record, or the record expires.
+// clear deletes the records of revoked sessions by reading them: get deletes a revoked session and publishes the event.
+// It is best effort. A missed session is still invalid, and is removed on its next read or when it expires.
 func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 	for _, s := range ended {
 		select {
@@ -151,28 +156,30 @@ func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 			return
 		default:
 		}
-		if _, err := u.m.get(ctx, u.m.key(s.ID), record.Want{Level: record.Session, Arrived: u.m.records.Now()}); errors.Is(err, store.ErrUnavailable) {
+		want := record.Want{Level: record.Session, Arrived: u.m.records.Now()}
+		if _, err := u.m.get(ctx, u.m.key(s.ID), want); errors.Is(err, store.ErrUnavailable) {
 			return
 		}
 	}
 }
 
-// binding is a session that a login adds to the list of a user.
+// binding is a session that a login is adding to its user's list.
 type binding struct {
 	name    string
-	secret  Secret // the secret of the session
+	secret  Secret
 	session proto.UserSession
-	epoch   uint64 // the epoch of the user when the session was added
+	epoch   uint64 // the user's epoch when the session was added
 	listed  bool
 
-	replaces string // the id of the session before the login, if any
-	// replaced and overLimit are sessions that bind has removed from the list. They end only after the new session is saved.
+	replaces string // the pre-login session ID, if any
+	// replaced and overLimit are the sessions that bind removed from the list. They stay valid until the new session is
+	// saved.
 	replaced, overLimit []proto.UserSession
-	abandoned           []string // the ids that the session had in earlier attempts to save it
+	abandoned           []string // IDs used by earlier save attempts
 }
 
-// bind adds a session to the list. After the session is saved, the caller must call bound. If the save fails, the caller must
-// call unbind.
+// bind adds a session to its user's list. The caller must then save the session, and call bound on success or unbind on
+// failure.
 func (u UserIndex) bind(ctx context.Context, b *binding) error {
 	known, err := u.get(ctx, b.name, record.Want{Level: record.Session, Arrived: u.m.records.Now()})
 	if err != nil {
@@ -183,7 +190,8 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 		gone[id] = true
 	}
 	for _, listed := range u.sample(known.Sessions) {
-		if _, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true}); errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
+		_, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
+		if errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
 			gone[listed.ID] = true
 		}
 	}
@@ -199,7 +207,7 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 			if u.m.settings.OverLimit == Refuse {
 				return fmt.Errorf("%w: %d are allowed", ErrTooMany, u.m.settings.MaxSessions)
 			}
-			// Append, because an earlier attempt may have removed other sessions before the answer of the store was lost.
+			// Append, because an earlier ambiguous attempt may have removed other sessions.
 			b.overLimit = append(b.overLimit, p.Sessions[:over]...)
 			p.Sessions = slices.Clone(p.Sessions[over:])
 		}
@@ -214,8 +222,8 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 	return nil
 }
 
-// sample returns the listed sessions that a login checks for expiry. sample chooses sessions at random. If the list is full, it
-// returns more sessions. If the login would otherwise be refused, it returns all sessions.
+// sample picks random listed sessions for a login to check for expiry. It picks more if the list is full, and all of
+// them if the login would otherwise be rejected.
 func (u UserIndex) sample(all []proto.UserSession) []proto.UserSession {
 	some := checkedPerLogin
 	if len(all) >= u.m.settings.MaxSessions {
@@ -238,8 +246,8 @@ func lists(p *proto.User, id string) bool {
 	return slices.ContainsFunc(p.Sessions, func(s proto.UserSession) bool { return s.ID == id })
 }
 
-// bound ends the sessions that are over the limit. Call it after the new session is saved. If a delete fails, bound puts the
-// remaining sessions back on the list, and the next login ends them.
+// bound evicts the sessions over the limit once the new session is saved. If a delete fails, the remaining sessions are
+// relisted for the next login to evict.
 func (u UserIndex) bound(ctx context.Context, b *binding) {
 	for i, s := range b.overLimit {
 		if _, err := u.m.Delete(ctx, s.ID); err != nil {
@@ -249,8 +257,8 @@ func (u UserIndex) bound(ctx context.Context, b *binding) {
 	}
 }
 
-// unbind undoes bind after the save has failed with err, because a failed login must not end another session. It works in the
-// background, and closes undone at its end.
+// unbind reverts bind after the save failed with err, so that a failed login evicts no session. It runs in the
+// background and closes undone when finished.
 func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
 	if !b.listed {
 		nothing := make(chan struct{})
@@ -267,14 +275,13 @@ func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
 	return u.relist(b, back, unsaved)
 }
 
-// relist corrects the list of a user after a login. off is the id of a session to remove, or empty. back are sessions to put on
-// the list again. They stay off the list if RevokeAll has ended them since. relist works in the background, and closes done at its
-// end.
+// relist fixes up a user's list after a login. It removes the session with ID off, if any, and restores the sessions in
+// back unless they have since been revoked. It runs in the background and closes the returned channel when finished.
 func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
 	done := make(chan struct{})
 	if !u.m.background(record.WriteTimeout, func(ctx context.Context) {
 		defer close(done)
-		// If the update fails, the list may miss a live session, or keep an ended session until the next check.
+		// On failure, the list may omit a live session, or keep a dead one until it is next pruned.
 		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
 			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
 				return s.ID == off || slices.Contains(b.abandoned, s.ID)
@@ -293,7 +300,7 @@ func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-ch
 	return done
 }
 
-// unlist removes sessions from the list of a user.
+// unlist removes sessions from a user's list.
 func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error {
 	_, err := u.update(ctx, name, func(p *proto.User) error {
 		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
@@ -302,19 +309,18 @@ func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error
 	return err
 }
 
-// unlistLater removes an ended session from the list in the background. If this fails, the next check of the list removes the
-// session.
+// unlistLater asynchronously removes a dead session from its user's list. On failure, the session is pruned later.
 func (u UserIndex) unlistLater(ended *revision) {
 	if name := ended.record.User; name != "" {
 		u.m.background(record.WriteTimeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
 	}
 }
 
-// errListed stops an update that has nothing to add to the list.
+// errListed aborts an update that has nothing to add.
 var errListed = errors.New("the session is listed, or was revoked")
 
-// repair puts a live session back on the list of its user. A login takes the sessions that it replaces off the list before it
-// saves the new one. If its node dies in between, they live on.
+// repair restores a live session to its user's list. A login unlists the sessions it replaces before saving the new
+// one, so a crash in between leaves them alive but unlisted.
 func (u UserIndex) repair(ctx context.Context, live *revision) {
 	name, id := live.record.User, live.key.ID
 	if name == "" {
@@ -324,9 +330,9 @@ func (u UserIndex) repair(ctx context.Context, live *revision) {
 		return
 	}
 	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.record.Successor != nil {
-		return // the session has ended, or has a new id
+		return // gone or rotated
 	}
-	_, _ = u.update(ctx, name, func(p *proto.User) error { // if it fails, the next recorded access tries again
+	_, _ = u.update(ctx, name, func(p *proto.User) error { // on failure the next touch retries
 		if lists(p, id) || p.Epoch > live.record.UserEpoch {
 			return errListed
 		}
@@ -336,20 +342,20 @@ func (u UserIndex) repair(ctx context.Context, live *revision) {
 	})
 }
 
-// sortByLogin puts the oldest session first.
+// sortByLogin sorts the sessions by login time, oldest first.
 func sortByLogin(p *proto.User) {
 	slices.SortStableFunc(p.Sessions, func(a, b proto.UserSession) int { return a.Bound.Compare(b.Bound) })
 }
 
-// update changes the record of a user. It may call change again although the store has applied the first call, so change must
-// be safe to repeat.
+// update modifies a user record. change must be idempotent, because it may be called again after its result was
+// applied.
 func (u UserIndex) update(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
 	saved, err := u.m.users.Update(ctx, u.key(name), func(old *userRecord) (*record.Write[*userRecord], error) {
 		next := &proto.User{}
 		if old != nil {
 			next = old.record.Clone()
 		}
-		if old != nil && old.damaged { // the epoch is lost. A version is higher than any epoch, so all old sessions end
+		if old != nil && old.corrupt { // the epoch is lost; a version exceeds any epoch, so this revokes all sessions
 			next.Epoch = uint64(u.m.records.Clock.Next(0))
 		}
 		if err := change(next); err != nil {
@@ -367,26 +373,26 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 	return saved.record, nil
 }
 
-// get returns the record of a user. It is empty for a user without sessions.
+// get returns a user's record, which is empty if the user has no sessions.
 func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*proto.User, error) {
-	copy, err := u.m.users.Get(ctx, u.key(name), want)
+	entry, err := u.m.users.Get(ctx, u.key(name), want)
 	if errors.Is(err, store.ErrNotFound) {
 		return &proto.User{}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return copy.Value.record, nil
+	return entry.Value.record, nil
 }
 
-// revoked reports whether the session was ended by RevokeAll.
+// revoked reports whether the session was revoked by RevokeAll.
 func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (bool, error) {
 	if r.record.User == "" {
 		return false, nil
 	}
 	key := u.key(r.record.User)
 	known, err := u.m.users.Get(ctx, key, record.Want{Level: want.Level, Arrived: want.Arrived})
-	if err == nil && known.Value.damaged { // a login may have replaced the damaged record since
+	if err == nil && known.Value.corrupt { // a login may have replaced the corrupt record since
 		known, err = u.m.users.Get(ctx, key, u.m.latest())
 	}
 	if errors.Is(err, store.ErrNotFound) {
@@ -395,7 +401,7 @@ func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (
 	if err != nil {
 		return false, err
 	}
-	return known.Value.damaged || known.Value.record.Epoch > r.record.UserEpoch, nil
+	return known.Value.corrupt || known.Value.record.Epoch > r.record.UserEpoch, nil
 }
 
 func (u UserIndex) key(name string) proto.Key {

@@ -22,8 +22,8 @@ func Encode(name string, value any) (Value, error) {
 	return JSON(text), nil
 }
 
-// Get returns a value as a T, or the zero value if it is missing. If the value cannot be decoded into a T, Get returns the zero
-// value and ErrInvalid. Values are stored as JSON.
+// Get decodes the named JSON value into a T. It returns the zero value if the value is missing, and the zero value and
+// ErrInvalid if it cannot be decoded.
 func Get[T any](s source, name string) (T, error) {
 	var value T
 	stored, ok := s.find(name)
@@ -35,7 +35,7 @@ func Get[T any](s source, name string) (T, error) {
 		return value, nil
 	}
 	if err := json.Unmarshal(stored.Data, &value); err != nil {
-		var zero T // Unmarshal may have set a part of value
+		var zero T // Unmarshal may have partially filled value
 		return zero, fmt.Errorf("%w: value %.64q is not a valid %T: %w", ErrInvalid, name, zero, err)
 	}
 	return value, nil
@@ -47,19 +47,19 @@ func get[T any](c *Current, name string) T {
 	return value
 }
 
-// String returns a text, or "" if the value is missing or no text.
+// String returns the named string, or "" if the value is missing or not a string.
 func (c *Current) String(name string) string { return get[string](c, name) }
 
-// Int returns a whole number, or 0 if the value is missing or no whole number.
+// Int returns the named integer, or 0 if the value is missing or not an integer.
 func (c *Current) Int(name string) int { return get[int](c, name) }
 
-// Bool returns a boolean, or false if the value is missing or no boolean.
+// Bool returns the named boolean, or false if the value is missing or not a boolean.
 func (c *Current) Bool(name string) bool { return get[bool](c, name) }
 
-// Time returns a time, or the zero time if the value is missing or no time.
+// Time returns the named time, or the zero time if the value is missing or not a time.
 func (c *Current) Time(name string) time.Time { return get[time.Time](c, name) }
 
-// Has reports whether there is a value with this name.
+// Has reports whether the named value exists.
 func (c *Current) Has(name string) bool {
 	_, ok := c.find(name)
 	return ok
@@ -83,7 +83,7 @@ func (s *Session) Keys() []string {
 	return names
 }
 
-// Set sets a value of any type that encoding/json can write. It fails with ErrInvalid for other types.
+// Set stores value as JSON. It returns ErrInvalid if encoding/json cannot marshal it.
 func (c *Current) Set(name string, value any) error {
 	encoded, err := Encode(name, value)
 	if err != nil {
@@ -99,15 +99,15 @@ func (c *Current) Delete(name string) {
 	}
 }
 
-// Add adds n to a whole number and returns the sum as this request sees it. The save adds n to the newest value, so no addition
-// of a parallel request is lost, on any node. If the value is missing or no whole number, it counts as 0.
+// Add adds n to an integer and returns the sum as seen by this request. The save applies the delta to the latest value,
+// so concurrent additions on any node are never lost. A missing or non-integer value counts as 0.
 func (c *Current) Add(name string, n int) int {
 	_ = c.edit(func(s *Session) { s.Add(name, int64(n)) }) // the next Save returns the same error
 	return c.Int(name)
 }
 
-// Append adds an item to the end of a list. Like Add, it loses no items of parallel requests. Read the list with [Get]. If the
-// value is no list, Append replaces it.
+// Append appends item to a list, which can be read with [Get]. As with Add, concurrent appends are never lost. A value
+// that is not a list is replaced.
 func (c *Current) Append(name string, item any) error {
 	encoded, err := Encode(name, item)
 	if err != nil {
@@ -116,10 +116,10 @@ func (c *Current) Append(name string, item any) error {
 	return c.edit(func(s *Session) { s.Append(name, encoded.Data) })
 }
 
-// Pop returns a text and removes it. Use it for a message that the next page shows once.
+// Pop returns the named string and deletes it. Use it for flash messages.
 func (c *Current) Pop(name string) string {
 	text := c.String(name)
-	if c.Has(name) { // deleting a missing value could remove one that a parallel request sets
+	if c.Has(name) { // a blind delete could remove a value set by a concurrent request
 		c.Delete(name)
 	}
 	return text

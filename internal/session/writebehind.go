@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// maxWriteBehind limits the sessions with changes that are not written yet. If there are more, commits wait for the store.
+	// maxWriteBehind limits the number of sessions with pending changes. Beyond it, commits are synchronous.
 	maxWriteBehind = 4096
-	// savePause is the time between two attempts while the store does not answer.
+	// savePause is the retry interval while the store is unavailable.
 	savePause = 250 * time.Millisecond
 )
 
-// writeBehind holds the changes of write-behind commits that the store does not have yet.
+// writeBehind holds committed changes that have not been written to the store yet.
 type writeBehind struct {
-	closing chan struct{} // closed when the node stops; then each change has one last attempt
-	close   func()        // closes closing; safe to call twice
+	closing chan struct{} // closed on shutdown, after which each change gets one final attempt
+	close   func()        // closes closing; idempotent
 
 	mu       sync.Mutex // guards the fields below
 	sessions map[proto.Key]*backlog
-	reverted map[proto.Key]bool // sessions that have lost changes; the next load reports the loss and removes the entry
-	lost     int                // how often changes were lost
+	reverted map[proto.Key]bool // sessions that lost changes; reported and cleared by the next load
+	lost     int                // number of lost batches
 }
 
 func newWriteBehind() writeBehind {
@@ -41,24 +41,24 @@ func newWriteBehind() writeBehind {
 	}
 }
 
-// backlog holds the changes of one session. One goroutine writes them, so they are saved in their order.
+// backlog holds one session's pending changes. A single goroutine writes them, preserving their order.
 type backlog struct {
-	saving  *batch // the batch that is being written; nil before the first write
-	waiting *batch // the batch that is written next; commits add their changes to it
+	saving  *batch // being written; nil before the first write
+	waiting *batch // written next; accumulates new commits
 }
 
 // batch is a set of changes that are saved in one write.
 type batch struct {
 	changes changes
-	extends bool          // a commit was not passive, so the save extends the life of the session
+	extends bool          // at least one commit was not passive, so the save resets the idle timeout
 	done    chan struct{} // closed when the changes are saved or lost
-	version proto.Version // the version of the session with these changes; set before done is closed
-	dropped atomic.Bool   // the changes must be neither saved nor shown
+	version proto.Version // the session version that includes these changes; set before done is closed
+	dropped atomic.Bool   // the changes must not be saved or made visible
 }
 
 func newBatch() *batch { return &batch{changes: changes{}, done: make(chan struct{})} }
 
-// all returns the batches that are not saved yet, in their order.
+// all returns the pending batches in order.
 func (b *backlog) all() []*batch {
 	if b.saving == nil {
 		return []*batch{b.waiting}
@@ -66,8 +66,8 @@ func (b *backlog) all() []*batch {
 	return []*batch{b.saving, b.waiting}
 }
 
-// settledIn reports whether a view of this version must skip the batch: the version already has the changes, or the changes are
-// lost.
+// settledIn reports whether a view at version should skip the batch, because it already includes the changes or they
+// were lost.
 func (b *batch) settledIn(version proto.Version) bool {
 	select {
 	case <-b.done:
@@ -85,16 +85,17 @@ func (b *backlog) last() *batch {
 	return b.waiting
 }
 
-// enqueueCommit queues the changes of a view for write-behind, and shows them in the view. It returns false if the commit has to
-// write the changes itself.
+// enqueueCommit queues a view's changes for write-behind and applies them to the view. It returns false if the commit
+// must be synchronous.
 func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, err error) {
 	if !m.settings.WriteBehind || s.base == nil || s.lease != nil || s.record.Successor != nil ||
-		s.timeouts != (timeouts{}) || opts.IfMatch != 0 || opts.Lease != 0 || cmp.Or(opts.Conflict, m.settings.Conflict) != Merge {
+		s.timeouts != (timeouts{}) || opts.IfMatch != 0 || opts.Lease != 0 ||
+		cmp.Or(opts.Conflict, m.settings.Conflict) != Merge {
 		return false, nil
 	}
 	next := s.record.Clone()
 	if !s.changes.applyTo(next) {
-		return false, nil // the copy in memory has these values already; Commit must compare with the store
+		return false, nil // a no-op against the cache; Commit must compare with the store
 	}
 	if err := checkAttributes(next.Attributes); err != nil {
 		return false, err
@@ -119,9 +120,9 @@ func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, er
 	return true, nil
 }
 
-// catchUp waits until the queued changes of a session are written. Call catchUp before each write that does not use the queue.
-// Otherwise the node would write the older queued changes later, and they would replace the newer ones. catchUp does not wait for
-// changes that are queued after the call. The holder of a lease must not call catchUp, because write-behind waits for the lease.
+// catchUp waits until the changes currently queued for a session are written. It must precede any write that bypasses
+// the queue, or the older queued changes would overwrite it. A lease holder must not call catchUp, because write-behind
+// waits for the lease.
 func (m *Manager) catchUp(ctx context.Context, key proto.Key, wait time.Duration) error {
 	if !m.settings.WriteBehind {
 		return nil
@@ -134,22 +135,24 @@ func (m *Manager) catchUp(ctx context.Context, key proto.Key, wait time.Duration
 	}
 	last := b.last()
 	m.writeBehind.mu.Unlock()
-	// A negative wait means that the request does not wait for a lock. It must still wait a moment for its own earlier changes.
+	// A negative wait means not to wait for a lock, but the request must still wait briefly for its own earlier
+	// changes.
 	timeout := time.NewTimer(max(cmp.Or(wait, m.settings.LeaseWait), savePause))
 	defer timeout.Stop()
 	select {
 	case <-last.done:
 		return nil
 	case <-timeout.C:
-		return fmt.Errorf("%w: earlier changes of it are not saved yet", ErrLocked)
+		return fmt.Errorf("%w: earlier changes are not saved yet", ErrLocked)
 	case <-m.locks.queues.stopped:
 		return errLeaving
 	case <-ctx.Done():
-		return fmt.Errorf("%w: earlier changes of the session wait for the store: %w", store.ErrUnavailable, context.Cause(ctx))
+		return fmt.Errorf("%w: waiting to flush earlier session changes: %w",
+			store.ErrUnavailable, context.Cause(ctx))
 	}
 }
 
-// saveBacklog writes the changes of one session until none are left.
+// saveBacklog drains one session's backlog.
 func (m *Manager) saveBacklog(key proto.Key, b *backlog) {
 	for {
 		made := m.writeBehind.next(key, b)
@@ -177,8 +180,8 @@ func (w *writeBehind) next(key proto.Key, b *backlog) *batch {
 	return b.saving
 }
 
-// DiscardUnsaved drops the changes of write-behind commits that the store does not have yet, for all tenants. Call it after a
-// restore: the changes belong to the replaced records.
+// DiscardUnsaved drops the pending write-behind changes of all tenants. Call it after a restore, since they apply to
+// the replaced records.
 func (m *Manager) DiscardUnsaved() {
 	w := &m.writeBehind
 	w.mu.Lock()
@@ -194,7 +197,7 @@ func (m *Manager) DiscardUnsaved() {
 	}
 }
 
-// lose notes that changes of a session could not be saved.
+// lose records that a session's changes could not be saved.
 func (w *writeBehind) lose(key proto.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -204,8 +207,8 @@ func (w *writeBehind) lose(key proto.Key) {
 	}
 }
 
-// unsaved returns the changes of a session that are not saved yet. A reader calls it before it reads the session, and passes the
-// result to show. Otherwise the reader could miss changes that are saved during the read.
+// unsaved returns a session's pending batches. A reader must call it before reading the session and pass the result to
+// show, or it could miss changes that are flushed during the read.
 func (w *writeBehind) unsaved(key proto.Key) []*batch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -215,8 +218,7 @@ func (w *writeBehind) unsaved(key proto.Key) []*batch {
 	return nil
 }
 
-// show applies changes that are not saved yet to a view. before is the result of unsaved. show also marks the view as reverted if
-// changes of the session were lost.
+// show overlays pending changes on a view, and marks it reverted if changes were lost. before is the result of unsaved.
 func (w *writeBehind) show(s *Session, before []*batch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -242,26 +244,26 @@ func (w *writeBehind) show(s *Session, before []*batch) {
 	}
 }
 
-// count returns how many sessions have changes that are not saved yet, and how often changes were lost.
+// count returns the number of sessions with pending changes and the number of lost batches.
 func (w *writeBehind) count() (waiting, lost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.sessions), w.lost
 }
 
-// saveChanges merges queued changes into the newest revision. If the store does not answer or another request has locked the
-// session, it tries again.
+// saveChanges merges a batch into the latest revision. It retries while the store is unavailable or the session is
+// locked.
 func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, err error) {
-	var attempt *proto.Session // the record of the latest attempt
-	var base proto.Version     // the version of that record before the write
-	var lost []proto.Write     // writes whose answers were lost
+	var attempt *proto.Session // the record from the last attempt
+	var base proto.Version     // its version before the write
+	var lost []proto.Write     // ambiguous writes
 	mutate := func(next *proto.Session) (bool, error) {
 		if made.dropped.Load() {
 			return false, ErrGone
 		}
 		for _, write := range lost {
 			if slices.Contains(next.Writes, write) {
-				return false, nil // an earlier attempt was applied: an addition must not count twice
+				return false, nil // an earlier attempt was applied; do not repeat additions
 			}
 		}
 		attempt, base = next, next.Version
@@ -273,7 +275,7 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 			lost = append(lost, proto.Write{Version: attempt.Version, Writer: attempt.Writer})
 		}
 		if evenLocked && errors.Is(err, ErrLeaseLost) {
-			continue // the holder has released the lock since saveOnce read the session
+			continue // the lock was released after saveOnce read the session
 		}
 		if !errors.Is(err, store.ErrUnavailable) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrLocked) {
 			return saved, err
@@ -281,7 +283,7 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 		select {
 		case <-m.writeBehind.closing:
 			if errors.Is(err, store.ErrReplaced) && !repinned {
-				repinned = true // a node that leaves a moved store may write again by now
+				repinned = true // a node leaving a moved store may be able to write again by now
 				continue
 			}
 			if evenLocked || !errors.Is(err, ErrLocked) {
@@ -293,9 +295,9 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 	}
 }
 
-// saveOnce is one attempt of saveChanges. With evenLocked, it saves although another request has locked the session. The node does so
-// when it stops: the change was acknowledged, and the holder may keep the lock for minutes. The lock stays, and the next save of its
-// holder merges both changes.
+// saveOnce is one attempt of saveChanges. With evenLocked it overrides another request's lock. That is needed on
+// shutdown, because the change was acknowledged and the lock may be held for minutes. The lock stays in place, and its
+// holder's next save merges both changes.
 func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutation) (saved proto.Version, err error) {
 	within := saveTimeout
 	select {
@@ -305,22 +307,22 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	copy, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
-	if err == nil && copy.Value.record.Successor != nil { // a login has given the session a new id since the change
-		copy, err = m.newest(ctx, key)
+	entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
+	if err == nil && entry.Value.record.Successor != nil { // rotated since the change was queued
+		entry, err = m.newest(ctx, key)
 	}
 	if err != nil {
 		return 0, err
 	}
-	s := view(copy.Value.key.ID, copy)
-	// The wait must end before ctx, because the error then says that the session is locked.
+	s := view(entry.Value.key.ID, entry)
+	// Time out before ctx does, so that the error is ErrLocked.
 	opts := CommitOptions{Passive: passive, Wait: within / 2, behind: true}
-	if lease := copy.Value.record.Lease; evenLocked && lease != nil {
+	if lease := entry.Value.record.Lease; evenLocked && lease != nil {
 		opts.Lease = lease.Token
 	}
-	copy, err = m.save(ctx, s, opts, mutate)
+	entry, err = m.save(ctx, s, opts, mutate)
 	if err != nil {
 		return 0, err
 	}
-	return copy.Value.record.Version, nil
+	return entry.Value.record.Version, nil
 }

@@ -14,23 +14,22 @@ import (
 	"klatch/proto"
 )
 
-// Plan says how many copies a check looks at, and when.
+// Plan specifies how many cache entries a check samples, and when it inspects them.
 type Plan struct {
-	Samples int             `json:"samples"` // copies on each node
-	After   []time.Duration `json:"after"`   // when to look at the copies: times since the start of the check, ascending
-	// UntilFresh ends the check of a node after a look that finds no stale copy. It is set if After is left to its default. Background
-	// checks always look at all times.
+	Samples int             `json:"samples"` // cache entries per node
+	After   []time.Duration `json:"after"`   // inspection times, as ascending offsets from the start
+	// UntilFresh stops a node's check at the first inspection that finds no stale entry. It is implied by the default
+	// After. Background checks always run every inspection.
 	UntilFresh bool `json:"until_fresh,omitempty"`
 }
 
-// The defaults of a plan.
+// defaultSamples is the default for Plan.Samples.
 const defaultSamples = 1000
 
-// The last look must come within the maximum age of a copy (near.max-age, by default a minute). Later there are no copies from
-// before the check.
+// The last inspection must fall within near.max-age (default one minute), after which no entry predates the check.
 var defaultAfter = []time.Duration{time.Second, 10 * time.Second, 50 * time.Second}
 
-// The bounds of a plan.
+// Limits on a Plan.
 const (
 	maxSamples = 100_000
 	maxLooks   = 8
@@ -57,32 +56,32 @@ func (p Plan) complete() (Plan, error) {
 	return p, nil
 }
 
-// lasts returns how long a check takes at most, without the time for reading the store.
+// lasts returns the maximum duration of a check, excluding store reads.
 func (p Plan) lasts() time.Duration { return p.After[len(p.After)-1] }
 
-// Look is the result of one look at the copies, some time after the start of the check.
+// Look is the result of one inspection of the sampled cache entries.
 type Look struct {
 	After  time.Duration `json:"after"`
-	Served int           `json:"served"` // copies that the node would serve from memory
-	Stale  int           `json:"stale"`  // copies older than the record that the store had at the start of the check
+	Served int           `json:"served"` // entries that the node would serve
+	Stale  int           `json:"stale"`  // entries older than the baseline read from the store
 }
 
 // Result is the result of a check on one node.
 type Result struct {
-	Sampled int    `json:"sampled"` // copies that the check compares with the store
-	Looks   []Look `json:"looks"`   // the results of all looks so far
+	Sampled int    `json:"sampled"` // entries compared with the store
+	Looks   []Look `json:"looks"`   // the inspections so far
 	Done    bool   `json:"done"`
-	Error   string `json:"error,omitempty"` // why the check ended early
+	Error   string `json:"error,omitempty"` // why the check was aborted
 }
 
-// stored is what the store had for a sampled key at the start of the check.
+// stored is a sampled key's state in the store at the start of the check.
 type stored struct {
 	key     proto.Key
 	content proto.Version
 	deleted bool
 }
 
-// check runs one check, and calls report after each look.
+// check runs one check and calls report after each inspection.
 func (c *Checker) check(ctx context.Context, plan Plan, report func(Result)) {
 	sample, err := c.baseline(ctx, plan.Samples)
 	began := c.opts.Now()
@@ -132,8 +131,8 @@ func (c *Checker) stale(ctx context.Context, s stored, held proto.Version) bool 
 	return s.deleted && held != 0 || held < s.content
 }
 
-// look counts the copies that the node would serve now. A copy is stale if the store had a newer record, or no record, at the
-// start of the check.
+// look counts the sampled entries that the node would serve now. An entry is stale if the store had a newer record, or
+// none, at the start of the check.
 func (c *Checker) look(ctx context.Context, sample []stored, after time.Duration) Look {
 	l := Look{After: after}
 	for _, s := range sample {
@@ -145,7 +144,8 @@ func (c *Checker) look(ctx context.Context, sample []stored, after time.Duration
 		if c.stale(ctx, s, held) {
 			l.Stale++
 			if l.Stale <= maxLogged {
-				c.opts.Logger.Warn("a stale copy is served", zap.Stringer("key", s.key), zap.Duration("for at least", after),
+				c.opts.Logger.Warn("serving a stale cache entry",
+					zap.Stringer("key", s.key), zap.Duration("for at least", after),
 					zap.Stringer("copy", held), zap.Stringer("store", s.content))
 			}
 		}
@@ -154,5 +154,5 @@ func (c *Checker) look(ctx context.Context, sample []stored, after time.Duration
 	return l
 }
 
-// maxLogged is how many stale copies are logged for each look.
+// maxLogged limits the stale entries logged per inspection.
 const maxLogged = 5

@@ -22,45 +22,45 @@ import (
 type Options struct {
 	Records *record.Engine
 	Peers   cluster.Peers
-	// Rate is how many copies per second the background checks examine. They use the default plan. Default: no background checks.
+	// Rate is the number of cache entries per second sampled by background checks, which use the default plan. Zero
+	// disables them.
 	Rate int
 
 	Logger *zap.Logger      // default: nothing is logged
 	Now    func() time.Time // default time.Now
 }
 
-// Checker runs checks on this node, and can start a check on all nodes and collect their results. It is safe for concurrent use.
+// Checker runs checks on this node and coordinates cluster-wide ones. It is safe for concurrent use.
 type Checker struct {
 	opts Options
 
-	ctx   context.Context // ends with Close
+	ctx   context.Context // canceled by Close
 	end   context.CancelFunc
 	tasks task.Group
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	checks map[string]*running
 	counts map[time.Duration]Look // see Stats
 }
 
-// running is a check on this node. It is kept for some time after the check has ended, so that its result can be read.
+// running is a local check. It is retained after completion so that its result can be fetched.
 type running struct {
 	result Result
 	ended  time.Time
 }
 
 const (
-	// maxRunning is how many checks may run at the same time. Their results are kept for keptFor.
+	// maxRunning limits concurrent checks. Results are retained for keptFor.
 	maxRunning = 4
 	keptFor    = 10 * time.Minute
-	// callTimeout is the time limit for one request to all nodes.
+	// callTimeout bounds an RPC to all nodes.
 	callTimeout = 3 * time.Second
-	// continuously is the time between the starts of two background checks. More checks would cost too much, because each check
-	// visits all keys to draw its sample.
+	// continuously is the interval between background checks. A shorter one would be too expensive, since sampling
+	// visits every key.
 	continuously = 10 * time.Second
 )
 
-// New returns a checker. If Options.Rate is set, it also starts the background checks. Call Close when you no longer need the
-// checker.
+// New returns a Checker and, if Options.Rate is set, starts the background checks. The caller must close it.
 func New(opts Options) *Checker {
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	if opts.Now == nil {
@@ -74,7 +74,7 @@ func New(opts Options) *Checker {
 	return c
 }
 
-// Close stops all checks of this node.
+// Close cancels all local checks.
 func (c *Checker) Close() {
 	c.end()
 	c.tasks.Close()
@@ -87,14 +87,14 @@ func (c *Checker) runAlways() {
 		c.tasks.Go(func() {
 			c.check(c.ctx, plan, func(r Result) {
 				if r.Error != "" && c.ctx.Err() == nil {
-					c.opts.Logger.Info("a coherence check has ended early", zap.String("error", r.Error))
+					c.opts.Logger.Info("coherence check aborted", zap.String("error", r.Error))
 				}
 			})
 		})
 	}
 }
 
-// Stats returns the sums of all looks on this node. The key is the time between the start of a check and the look.
+// Stats returns this node's inspection totals, keyed by offset from the start of the check.
 func (c *Checker) Stats() map[time.Duration]Look {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,8 +114,8 @@ type NodeResult struct {
 	Result
 }
 
-// Begin starts a check on all live nodes. It returns the id of the check and how long the check will take. It fails with
-// ErrInvalid, or with the errors of the nodes that cannot run the check.
+// Begin starts a check on all live nodes and returns its ID and expected duration. It returns ErrInvalid, or the errors
+// of the nodes that cannot run it.
 func (c *Checker) Begin(ctx context.Context, plan Plan) (id string, lasts time.Duration, err error) {
 	if plan, err = plan.complete(); err != nil {
 		return "", 0, err
@@ -198,9 +198,11 @@ func (c *Checker) note(r *running, result Result) {
 	}
 }
 
-// forget drops old results. The caller holds the lock.
+// forget drops expired results. The caller must hold c.mu.
 func (c *Checker) forget() {
-	maps.DeleteFunc(c.checks, func(_ string, r *running) bool { return r.result.Done && c.opts.Now().Sub(r.ended) > keptFor })
+	maps.DeleteFunc(c.checks, func(_ string, r *running) bool {
+		return r.result.Done && c.opts.Now().Sub(r.ended) > keptFor
+	})
 }
 
 func (c *Checker) result(_ context.Context, id string) (Result, error) {

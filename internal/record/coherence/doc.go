@@ -1,7 +1,6 @@
-// Package coherence checks that nodes do not serve stale copies from memory.
+// Package coherence verifies that nodes do not serve stale cache entries.
 //
-// A check reads some records from the store, waits, and then looks at the copies of these records in memory. If a copy is older
-// than the record that the check has read, the copy was stale during the whole wait. The check covers everything that keeps
-// copies up to date: messages between nodes, their repair, and fences. It does not depend on how these parts work, and it can run
-// in production.
+// A check reads a sample of records from the store, waits, and then inspects their cache entries. An entry older than
+// the record that was read has been stale for the entire wait. This is a black-box test of invalidations, their repair
+// and staleness barriers, and it is safe to run in production.
 package coherence

@@ -1,5 +1,5 @@
-// Package corruption notices records that cannot be read. It counts and logs them, and copies their bytes to another key. So the package
-// that owns such a record can write a new one in its place, and an operator can still look at the old bytes.
+// Package corruption detects unreadable records. It counts and logs them, and quarantines their bytes under another
+// key, so that the owning package can overwrite the record and an operator can still inspect it.
 package corruption
 
 import (
@@ -18,31 +18,31 @@ import (
 )
 
 const (
-	// kept is how long the bytes of a damaged record stay in the store.
+	// kept is the store TTL of a quarantined record.
 	kept = 7 * 24 * time.Hour
-	// quiet is how long no damaged record must be found until the problem counts as over.
+	// quiet is how long after the last corrupt record the problem is cleared.
 	quiet = 10 * time.Minute
-	// maxKnown limits how many damaged records are remembered, so that each is logged and copied once.
+	// maxKnown limits the set of keys used to log and quarantine each corrupt record only once.
 	maxKnown = 10_000
-	// maxWaiting is how many records can wait to be copied. If there are more, their next read reports them again.
+	// maxWaiting is the capacity of the quarantine queue. Dropped records are reported again on their next read.
 	maxWaiting = 256
-	// copyTimeout limits one copy.
+	// copyTimeout bounds the write of one quarantined record.
 	copyTimeout = 5 * time.Second
 )
 
 // Options configure a [Store]. All fields are required.
 type Options struct {
 	Store    store.Store
-	Problems *health.Problems // gets health.StoreCorrupt
+	Problems *health.Problems // receives health.StoreCorrupt
 	Logger   *zap.Logger
 }
 
-// Store passes all operations to another store, and notices damaged records. It is safe for concurrent use.
+// Store wraps a store and detects corrupt records. It is safe for concurrent use.
 type Store struct {
 	store.Store
 	opts   Options
 	found  chan record
-	counts sync.Map // reads and writes that have met damage, as *atomic.Uint64 by proto.Kind
+	counts sync.Map // *atomic.Uint64 by proto.Kind: operations that hit a corrupt record
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -50,14 +50,14 @@ type Store struct {
 
 var _ store.Lister = (*Store)(nil)
 
-// record is a damaged record.
+// record is a corrupt record.
 type record struct {
 	key   proto.Key
-	value []byte // empty if not even the damaged bytes can be read
+	value []byte // empty if even the raw bytes are unreadable
 	cause error
 }
 
-// New wraps a store. Call Close at the end; Close does not close the wrapped store.
+// New wraps a store. The caller must call Close, which leaves the wrapped store open.
 func New(opts Options) *Store {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Store{Store: opts.Store, opts: opts, found: make(chan record, maxWaiting), stop: stop}
@@ -65,7 +65,7 @@ func New(opts Options) *Store {
 	return s
 }
 
-// Close stops the copying of damaged records.
+// Close stops quarantining records.
 func (s *Store) Close() {
 	s.stop()
 	s.running.Wait()
@@ -106,8 +106,8 @@ func (s *Store) check(key proto.Key, value []byte, err error) {
 	}
 }
 
-// Report tells a [Store] about a record that cannot be decoded. Other stores ignore it. An empty value is ignored too, because Get
-// has reported it.
+// Report reports an undecodable record to s if it is a [Store]. An empty value is ignored, because Get has already
+// reported it.
 func Report(s store.Store, key proto.Key, value []byte, cause error) {
 	if s, ok := s.(*Store); ok && len(value) > 0 {
 		s.report(record{key, value, cause})
@@ -138,7 +138,7 @@ func (s *Store) run(ctx context.Context) {
 			}
 			known[r.key] = true
 			s.setAside(ctx, r)
-			s.opts.Problems.Set(health.StoreCorrupt, fmt.Sprintf("%d records of the store are damaged, such as %s: "+
+			s.opts.Problems.Set(health.StoreCorrupt, fmt.Sprintf("%d stored records are corrupt, such as %s: "+
 				"run klatch store check to see all, and restore a backup if you need them", len(known), r.key))
 		case <-over.C:
 			clear(known)
@@ -149,20 +149,23 @@ func (s *Store) run(ctx context.Context) {
 	}
 }
 
-// setAside copies the bytes of a damaged record to another key, and logs both keys.
+// setAside quarantines a corrupt record's bytes under another key and logs both keys.
 func (s *Store) setAside(ctx context.Context, r record) {
 	if len(r.value) == 0 {
-		s.opts.Logger.Error("a part of the store cannot be read", zap.Stringer("key", r.key), zap.Error(r.cause))
+		s.opts.Logger.Error("part of the store is unreadable", zap.Stringer("key", r.key), zap.Error(r.cause))
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	// Each node that reads the record makes the same key.
-	copied := proto.NewKey(r.key.Tenant, proto.KindDamaged, fmt.Sprintf("%c/%s/%08x", r.key.Kind, r.key.ID, crc32.ChecksumIEEE(r.value)))
+	// The key is deterministic, so all nodes quarantine the record in the same place.
+	id := fmt.Sprintf("%c/%s/%08x", r.key.Kind, r.key.ID, crc32.ChecksumIEEE(r.value))
+	copied := proto.NewKey(r.key.Tenant, proto.KindDamaged, id)
 	_, err := s.Store.Put(ctx, copied, r.value, store.PutOptions{CAS: store.Absent, TTL: kept})
 	if err != nil && !errors.Is(err, store.ErrConflict) {
-		s.opts.Logger.Error("a record is damaged, and its bytes could not be copied", zap.Stringer("key", r.key), zap.Error(errors.Join(r.cause, err)))
+		s.opts.Logger.Error("corrupt record could not be quarantined",
+			zap.Stringer("key", r.key), zap.Error(errors.Join(r.cause, err)))
 		return
 	}
-	s.opts.Logger.Error("a record is damaged; its bytes stay under another key for a week", zap.Stringer("key", r.key), zap.Stringer("copy", copied), zap.Error(r.cause))
+	s.opts.Logger.Error("corrupt record quarantined for a week",
+		zap.Stringer("key", r.key), zap.Stringer("copy", copied), zap.Error(r.cause))
 }

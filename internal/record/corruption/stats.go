@@ -14,7 +14,7 @@ func (s *Store) count(kind proto.Kind) {
 	count.(*atomic.Uint64).Add(1)
 }
 
-// Counts returns how often an operation has met a damaged record, by kind of record.
+// Counts returns the number of operations that hit a corrupt record, by record kind.
 func (s *Store) Counts() map[proto.Kind]uint64 {
 	counts := map[proto.Kind]uint64{}
 	s.counts.Range(func(kind, count any) bool {
