@@ -18,22 +18,23 @@ import (
 	"klatch/store"
 )
 
-func TestADocumentIsTheSameOnEveryNode(t *testing.T) {
+func TestPutIsVisibleOnEveryNode(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, id := range []string{"a", "with/slash", "#hash", "\xff", strings.Repeat("long", 256)} {
 			draft := Draft{ContentType: "text/plain", Body: []byte("first")}
 			written, created, err := n.all[0].Put(t.Context(), id, draft, Condition{})
 			if err != nil || !created {
-				t.Fatalf("%.20q: created %t, %v", id, created, err)
+				t.Fatalf("Put(%.20q): created = %t, err = %v; want true, nil", id, created, err)
 			}
 			for i, m := range n.all {
 				got, err := m.Get(t.Context(), id, ReadOptions{})
-				if err != nil || got.ID != id || got.Version != written.Version || got.ContentType != "text/plain" || string(got.Body) != "first" {
-					t.Errorf("%.20q on node %d: %+v, %v", id, i, got, err)
+				if err != nil || got.ID != id || got.Version != written.Version || got.ContentType != "text/plain" ||
+					string(got.Body) != "first" {
+					t.Errorf("Get(%.20q) on node %d = %+v, %v; want the written document", id, i, got, err)
 				}
 			}
 			if _, created, err = n.all[1].Put(t.Context(), id, Draft{Body: []byte("second")}, Condition{}); err != nil || created {
-				t.Errorf("%.20q: created again %t, %v", id, created, err)
+				t.Errorf("second Put(%.20q): created = %t, err = %v; want false, nil", id, created, err)
 			}
 			for i := range n.all {
 				n.expect(i, id, "second")
@@ -42,7 +43,7 @@ func TestADocumentIsTheSameOnEveryNode(t *testing.T) {
 	})
 }
 
-func TestWarmReadsAskTheStoreNothingAlsoForWhatWasDeleted(t *testing.T) {
+func TestGetServesDocumentsAndTombstonesFromCache(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "live", "x")
 		n.put(0, "dead", "x")
@@ -55,18 +56,18 @@ func TestWarmReadsAskTheStoreNothingAlsoForWhatWasDeleted(t *testing.T) {
 			t.Error(err)
 		}
 		if asked := n.store.Calls(fake.Get) - gets; asked != 0 {
-			t.Errorf("%d reads of the store", asked)
+			t.Errorf("got %d store reads, want 0", asked)
 		}
 	})
 }
 
-func TestADeletedDocumentMadeAnewIsNeverSeenAsItWas(t *testing.T) {
+func TestRecreatedDocumentNeverRegresses(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		last := proto.Version(0)
 		grown := func(what string, v proto.Version) {
 			t.Helper()
 			if v <= last {
-				t.Fatalf("%s has version %d after %d", what, v, last)
+				t.Fatalf("%s has version %d, want above %d", what, v, last)
 			}
 			last = v
 		}
@@ -80,18 +81,18 @@ func TestADeletedDocumentMadeAnewIsNeverSeenAsItWas(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			grown("its end", end)
+			grown("the tombstone", end)
 			if since := n.expectNone("a"); since != end {
 				t.Errorf("the delete returned version %d, but readers get version %d", end, since)
 			}
 			if again, _, err := n.all[round%3].Delete(t.Context(), "a", Condition{}); err != nil || again != end {
-				t.Errorf("deleted again: version %d after %d, %v", again, end, err)
+				t.Errorf("second Delete() = version %d, want %d; err = %v", again, end, err)
 			}
 		}
 	})
 }
 
-func TestATokenOfAnEndOrANewBeginningWorksWithoutAnyNews(t *testing.T) {
+func TestGetHonorsTokenWithoutInvalidations(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "old")
 		n.expect(1, "a", "old")
@@ -101,18 +102,19 @@ func TestATokenOfAnEndOrANewBeginningWorksWithoutAnyNews(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := n.all[1].Get(t.Context(), "a", ReadOptions{After: end}); !errors.Is(err, ErrNotFound) {
-			t.Errorf("after the end: %v", err)
+			t.Errorf("Get() after Delete = %v, want ErrNotFound", err)
 		}
 		made := n.put(0, "a", "new")
-		if got, err := n.all[1].Get(t.Context(), "a", ReadOptions{After: made.Version}); err != nil || string(got.Body) != "new" {
-			t.Errorf("after the new beginning: %+v, %v", got, err)
+		if got, err := n.all[1].Get(t.Context(), "a", ReadOptions{After: made.Version}); err != nil ||
+			string(got.Body) != "new" {
+			t.Errorf("Get() after recreating = %+v, %v; want the new body", got, err)
 		}
 	})
 }
 
-// A node that has missed news may have an old copy of a document. This copy must not decide whether a delete or a condition
-// succeeds.
-func TestAnOldCopyDecidesNothing(t *testing.T) {
+// A node that missed an invalidation may hold a stale cache entry, which must not decide the outcome of a delete or a
+// condition.
+func TestWritesIgnoreStaleCacheEntry(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "x")
 		if _, _, err := n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
@@ -121,14 +123,14 @@ func TestAnOldCopyDecidesNothing(t *testing.T) {
 		n.cut.Store(true)
 		made := n.put(0, "a", "y")
 		if _, _, err := n.all[1].Put(t.Context(), "a", Draft{Body: []byte("z")}, Condition{Version: made.Version}); err != nil {
-			t.Errorf("a met condition was refused: %v", err)
+			t.Errorf("Put() with the current version = %v, want nil", err)
 		}
 		n.put(2, "a", "w")
 		if _, _, err := n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.all[0].Get(t.Context(), "a", ReadOptions{Level: record.Latest}); !errors.Is(err, ErrNotFound) {
-			t.Errorf("the delete was not carried out: %v", err)
+			t.Errorf("Get() after Delete = %v, want ErrNotFound", err)
 		}
 	})
 }
@@ -138,21 +140,23 @@ func TestConditions(t *testing.T) {
 		for round, name := range []string{"never there", "deleted"} {
 			for _, c := range []Condition{{Exists: true}, {Version: 7}, {Version: 7, Exists: true}} {
 				var conflict *ConflictError
-				if _, _, err := n.all[1].Put(t.Context(), "a", Draft{}, c); !errors.As(err, &conflict) || conflict.Current != 0 {
-					t.Errorf("%s, %+v: %v", name, c, err)
+				if _, _, err := n.all[1].Put(t.Context(), "a", Draft{}, c); !errors.As(err, &conflict) ||
+					conflict.Current != 0 {
+					t.Errorf("%s: Put(%+v) = %v, want a conflict at version 0", name, c, err)
 				}
 				if _, _, err := n.all[1].Delete(t.Context(), "a", c); !errors.Is(err, ErrConflict) {
-					t.Errorf("%s, %+v: %v", name, c, err)
+					t.Errorf("%s: Delete(%+v) = %v, want ErrConflict", name, c, err)
 				}
 			}
 			made, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{Absent: true})
 			if err != nil || !created {
-				t.Fatalf("%s: created %t, %v", name, created, err)
+				t.Fatalf("%s: Put(): created = %t, err = %v; want true, nil", name, created, err)
 			}
 			for _, c := range []Condition{{Absent: true}, {Version: made.Version - 1}, {Version: made.Version + 1}} {
 				var conflict *ConflictError
-				if _, _, err := n.all[1].Put(t.Context(), "a", Draft{}, c); !errors.As(err, &conflict) || conflict.Current != made.Version {
-					t.Errorf("there at %d, %+v: %v", made.Version, c, err)
+				if _, _, err := n.all[1].Put(t.Context(), "a", Draft{}, c); !errors.As(err, &conflict) ||
+					conflict.Current != made.Version {
+					t.Errorf("at version %d: Put(%+v) = %v, want a conflict at that version", made.Version, c, err)
 				}
 			}
 			n.expect(2, "a", "x")
@@ -163,7 +167,7 @@ func TestConditions(t *testing.T) {
 	})
 }
 
-func TestOfManyWhoWriteAtOnceUnderOneConditionOneWins(t *testing.T) {
+func TestConcurrentConditionalPutsHaveOneWinner(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		condition := Condition{Absent: true}
 		for round := range 10 {
@@ -174,7 +178,7 @@ func TestOfManyWhoWriteAtOnceUnderOneConditionOneWins(t *testing.T) {
 					written, _, err := n.all[i%3].Put(t.Context(), "a", Draft{Body: []byte(strconv.Itoa(i))}, condition)
 					switch {
 					case err == nil && !won.CompareAndSwap(nil, written):
-						t.Errorf("round %d: a second request has succeeded", round)
+						t.Errorf("round %d: several Puts succeeded, want one", round)
 					case err != nil && !errors.Is(err, ErrConflict):
 						t.Error(err)
 					}
@@ -182,7 +186,7 @@ func TestOfManyWhoWriteAtOnceUnderOneConditionOneWins(t *testing.T) {
 			}
 			writers.Wait()
 			if won.Load() == nil {
-				t.Fatalf("round %d: no request has succeeded", round)
+				t.Fatalf("round %d: no Put succeeded, want one", round)
 			}
 			for i := range n.all {
 				n.expect(i, "a", string(won.Load().Body))
@@ -192,9 +196,9 @@ func TestOfManyWhoWriteAtOnceUnderOneConditionOneWins(t *testing.T) {
 	})
 }
 
-// Each increment by compare-and-swap counts exactly once, even if requests and answers are lost.
-func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
-	for _, lost := range []string{"answers", "requests"} {
+// Each CAS increment is applied exactly once, even if store requests and responses are lost.
+func TestPutAppliesOnceDespiteAmbiguousWrites(t *testing.T) {
+	for _, lost := range []string{"responses", "requests"} {
 		t.Run(lost, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, n *nodes) {
 				n.put(0, "n", "0")
@@ -206,7 +210,7 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 					}
 					err := op.Apply()
 					if lose {
-						return fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
+						return fmt.Errorf("%w: response lost", store.ErrAmbiguous)
 					}
 					return err
 				})
@@ -222,7 +226,8 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 								return
 							}
 							count, _ := strconv.Atoi(string(got.Body))
-							_, _, err = m.Put(t.Context(), "n", Draft{Body: []byte(strconv.Itoa(count + 1))}, Condition{Version: got.Version})
+							_, _, err = m.Put(t.Context(), "n", Draft{Body: []byte(strconv.Itoa(count + 1))},
+								Condition{Version: got.Version})
 							switch {
 							case err == nil:
 								acknowledged.Add(1)
@@ -243,15 +248,17 @@ func TestLostAnswersLoseAndRepeatNothing(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if count, _ := strconv.ParseInt(string(got.Body), 10, 64); count < acknowledged.Load() || count > acknowledged.Load()+unknown.Load() {
-					t.Errorf("the counter is %d after %d acknowledged and %d unknown increments", count, acknowledged.Load(), unknown.Load())
+				if count, _ := strconv.ParseInt(string(got.Body), 10, 64); count < acknowledged.Load() ||
+					count > acknowledged.Load()+unknown.Load() {
+					t.Errorf("the counter is %d after %d acknowledged and %d unknown increments", count,
+						acknowledged.Load(), unknown.Load())
 				}
 			})
 		})
 	}
 }
 
-func TestACreateAndADeleteWhoseAnswersAreLostAreFollowedToTheirEnd(t *testing.T) {
+func TestPutAndDeleteResolveAmbiguousWrites(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var calls atomic.Int64
 		n.store.Inject(writes, func(op *fake.Op) error {
@@ -262,7 +269,7 @@ func TestACreateAndADeleteWhoseAnswersAreLostAreFollowedToTheirEnd(t *testing.T)
 			return store.ErrAmbiguous
 		})
 		if _, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{Absent: true}); err != nil || !created {
-			t.Errorf("created %t, %v", created, err)
+			t.Errorf("Put(): created = %t, err = %v; want true, nil", created, err)
 		}
 		n.expect(1, "a", "x")
 		calls.Store(0)
@@ -273,8 +280,8 @@ func TestACreateAndADeleteWhoseAnswersAreLostAreFollowedToTheirEnd(t *testing.T)
 	})
 }
 
-// The request to create a document is lost. Then another client creates the document. The first create must fail.
-func TestACreateThatWasLostAndOvertakenIsRefused(t *testing.T) {
+// A create request is lost and another client creates the document. The first create must fail.
+func TestLostCreateConflictsWithLaterCreate(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var first atomic.Bool
 		n.store.Inject(writes, func(op *fake.Op) error {
@@ -291,12 +298,12 @@ func TestACreateThatWasLostAndOvertakenIsRefused(t *testing.T) {
 	})
 }
 
-func TestTheTimeToLiveIsExact(t *testing.T) {
+func TestTTLIsExact(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, ttl := range []time.Duration{time.Second, 31 * 24 * time.Hour, 400 * 24 * time.Hour} {
 			written, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x"), TTL: ttl}, Condition{})
 			if err != nil || !created {
-				t.Fatalf("%s: created %t, %v", ttl, created, err)
+				t.Fatalf("Put() with TTL %s: created = %t, err = %v; want true, nil", ttl, created, err)
 			}
 			time.Sleep(ttl - time.Millisecond)
 			for i := range n.all {
@@ -304,13 +311,13 @@ func TestTheTimeToLiveIsExact(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 			if end := n.expectNone("a"); end <= written.Version {
-				t.Errorf("%s: the document ended at version %d, but was written at %d", ttl, end, written.Version)
+				t.Errorf("TTL %s: tombstone version = %d, want above %d", ttl, end, written.Version)
 			}
 		}
 	})
 }
 
-func TestAWriteWithoutATimeToLiveTakesTheDeadlineAway(t *testing.T) {
+func TestPutWithoutTTLClearsExpiry(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		if _, _, err := n.all[0].Put(t.Context(), "a", Draft{TTL: time.Second}, Condition{}); err != nil {
 			t.Fatal(err)
@@ -321,7 +328,7 @@ func TestAWriteWithoutATimeToLiveTakesTheDeadlineAway(t *testing.T) {
 	})
 }
 
-func TestEventsTellEachChangeOnceAndChainTheVersions(t *testing.T) {
+func TestEventsArePublishedOnceInVersionOrder(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "1")
 		n.put(1, "a", "2")
@@ -345,7 +352,8 @@ func TestEventsTellEachChangeOnceAndChainTheVersions(t *testing.T) {
 		for _, e := range n.events {
 			causes = append(causes, e.Cause.String())
 			if e.Previous != last || e.Version <= last || e.Dead() {
-				t.Errorf("%s: version %d after %d, the last was %d", e.Cause, e.Version, e.Previous, last)
+				t.Errorf("%s event has Version %d and Previous %d, want it to follow %d", e.Cause, e.Version,
+					e.Previous, last)
 			}
 			last = e.Version
 		}
@@ -355,7 +363,7 @@ func TestEventsTellEachChangeOnceAndChainTheVersions(t *testing.T) {
 	})
 }
 
-func TestADocumentThatNobodyReadsExpiresInTime(t *testing.T) {
+func TestUnreadDocumentExpiresOnTime(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var deadline time.Time
 		for node, ttl := range []time.Duration{time.Hour, time.Minute, time.Second} { // each write has an earlier deadline
@@ -367,22 +375,22 @@ func TestADocumentThatNobodyReadsExpiresInTime(t *testing.T) {
 		time.Sleep(time.Until(deadline) - time.Millisecond)
 		synctest.Wait()
 		if last := n.last(); last.Cause != proto.Changed {
-			t.Errorf("%s before its deadline", last.Cause)
+			t.Errorf("last event before the deadline = %s, want changed", last.Cause)
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if last := n.last(); last.Cause != proto.Expired {
-			t.Errorf("%s at its deadline", last.Cause)
+			t.Errorf("last event at the deadline = %s, want expired", last.Cause)
 		}
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if len(n.events) != 4 {
-			t.Errorf("events %+v", n.events)
+			t.Errorf("got events %+v, want 4", n.events)
 		}
 	})
 }
 
-func TestWhatNoDocumentCanBeIsRefusedAndChangesNothing(t *testing.T) {
+func TestPutRejectsInvalidDocument(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "x")
 		puts := n.store.Calls(writes)
@@ -395,22 +403,22 @@ func TestWhatNoDocumentCanBeIsRefusedAndChangesNothing(t *testing.T) {
 			"id too long":           {strings.Repeat("i", 1025), Draft{}, ErrInvalid},
 			"body too large":        {"a", Draft{Body: make([]byte, 1001)}, ErrTooLarge},
 			"content type too long": {"a", Draft{ContentType: strings.Repeat("t", 257)}, ErrInvalid},
-			"lives too short":       {"a", Draft{TTL: time.Millisecond}, ErrInvalid},
-			"lives too long":        {"a", Draft{TTL: 1 << 62}, ErrInvalid},
-			"lives backwards":       {"a", Draft{TTL: -time.Hour}, ErrInvalid},
+			"TTL too short":         {"a", Draft{TTL: time.Millisecond}, ErrInvalid},
+			"TTL too long":          {"a", Draft{TTL: 1 << 62}, ErrInvalid},
+			"negative TTL":          {"a", Draft{TTL: -time.Hour}, ErrInvalid},
 		} {
 			if _, _, err := n.all[1].Put(t.Context(), c.id, c.draft, Condition{}); !errors.Is(err, c.want) {
 				t.Errorf("%s: %v, want %v", name, err, c.want)
 			}
 		}
 		if n.store.Calls(writes) != puts {
-			t.Error("something was written")
+			t.Error("an invalid Put wrote to the store")
 		}
 		n.expect(2, "a", "x")
 	})
 }
 
-func TestADamagedRecordIsReportedAndCanBeWrittenOver(t *testing.T) {
+func TestCorruptRecordIsReportedAndOverwritable(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "sound", "x")
 		for _, id := range []string{"a", "b"} {
@@ -418,10 +426,10 @@ func TestADamagedRecordIsReportedAndCanBeWrittenOver(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := n.all[1].Get(t.Context(), id, ReadOptions{}); !errors.Is(err, ErrCorrupt) {
-				t.Errorf("reading: %v", err)
+				t.Errorf("Get() = %v, want ErrCorrupt", err)
 			}
 			if _, _, err := n.all[1].Put(t.Context(), id, Draft{}, Condition{Version: 7}); !errors.Is(err, ErrCorrupt) {
-				t.Errorf("writing under a condition: %v", err)
+				t.Errorf("conditional Put() = %v, want ErrCorrupt", err)
 			}
 		}
 		n.put(2, "a", "y")
@@ -434,9 +442,9 @@ func TestADamagedRecordIsReportedAndCanBeWrittenOver(t *testing.T) {
 	})
 }
 
-// Because of a wrong clock, a document has a version from the future. Later versions must still be higher, even if the store has
-// deleted the record.
-func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
+// Clock skew gives a document a version in the future. Later versions must still be higher, even after the store has
+// collected the record.
+func TestVersionsIncreaseDespiteClockSkew(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		ahead := proto.NewClock(func() time.Time { return time.Now().Add(time.Hour) })
 		engine := record.New(record.Options{Store: n.store, Publisher: n.publisher(2), Writer: 9, Clock: ahead})
@@ -456,7 +464,7 @@ func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
 			time.Sleep(pause)
 			n.put(1, "other", "so that the store collects")
 			if made := n.put(0, "a", "x").Version; made <= end {
-				t.Fatalf("version %d after %d", made, end)
+				t.Fatalf("version = %d, want above %d", made, end)
 			}
 			if end, _, err = n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
 				t.Fatal(err)
@@ -465,7 +473,7 @@ func TestVersionsGrowAlsoPastOneFromTheFuture(t *testing.T) {
 	})
 }
 
-func TestALateFirstWriteCreatesNoDocument(t *testing.T) {
+func TestDelayedCreateIsFencedByDelete(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, state := range []string{"never existed", "deleted before"} {
 			var late func() error
@@ -474,14 +482,14 @@ func TestALateFirstWriteCreatesNoDocument(t *testing.T) {
 				return store.ErrAmbiguous
 			})
 			if _, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{}); !errors.Is(err, ErrOutcomeUnknown) {
-				t.Errorf("%s: %v", state, err)
+				t.Errorf("%s: Put() = %v, want ErrOutcomeUnknown", state, err)
 			}
 			n.store.Inject(writes, nil)
 			if _, _, err := n.all[1].Delete(t.Context(), "a", Condition{}); err != nil {
 				t.Error(err)
 			}
 			if err := late(); !errors.Is(err, store.ErrConflict) {
-				t.Errorf("%s: the late write: %v", state, err)
+				t.Errorf("%s: delayed write = %v, want ErrConflict", state, err)
 			}
 			n.expectNone("a")
 		}

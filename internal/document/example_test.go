@@ -11,7 +11,8 @@ import (
 	"klatch/store/memory"
 )
 
-// The client passes the version that it has read. If another client has changed the document since then, the write fails.
+// This example uses optimistic concurrency: a write conditioned on the version that was read fails if another client
+// has modified the document since.
 func ExampleManager() {
 	engine := record.New(record.Options{Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Writer: 1})
 	defer engine.Close()

@@ -21,21 +21,21 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// writes are the store methods that a manager writes with.
+// writes are the store methods that a manager uses for writing.
 const writes = fake.Put | fake.Transact
 
-// nodes are three managers on one store. A test can make them lose the news that they send each other.
+// nodes is a cluster of three managers on one store. Tests can drop the notifications between them.
 type nodes struct {
 	t     *testing.T
 	store *fake.Store
 	all   []*Manager
-	cut   atomic.Bool // all news is lost
+	cut   atomic.Bool // drops all notifications and RPCs
 
 	mu     sync.Mutex // guards events
 	events []proto.Event
 }
 
-// publisher returns the bus of node self. It records events, and delivers synchronously.
+// publisher returns the publisher for node self, which records events and delivers synchronously.
 func (n *nodes) publisher(self int) fake.Publisher {
 	return fake.Publisher{Deliver: func(item proto.Notification) {
 		if event, ok := item.(proto.Event); ok {
@@ -53,7 +53,7 @@ func (n *nodes) publisher(self int) fake.Publisher {
 
 func (n *nodes) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
 	if n.cut.Load() {
-		return nil, errors.New("cut off")
+		return nil, errors.New("partitioned")
 	}
 	i, _ := strconv.Atoi(node)
 	return serveRPC(ctx, n.all[i], method, body)
@@ -65,8 +65,8 @@ func serveRPC(ctx context.Context, m *Manager, method cluster.MethodSpec, body [
 	return mux.Serve(ctx, method.Name, body)
 }
 
-// onVirtualTime runs a test with three nodes in virtual time. At the end, every copy in memory must have the same version as the
-// store. This is not checked if the test made nodes lose news.
+// onVirtualTime runs a three-node test in virtual time. Unless the test partitioned the nodes, it then checks that
+// every cache entry matches the store.
 func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -83,7 +83,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 		}
 		test(t, n)
 		if !n.cut.Load() {
-			n.checkCopies()
+			n.checkCaches()
 		}
 		for _, m := range n.all {
 			m.Close()
@@ -95,14 +95,14 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	})
 }
 
-// last returns the event that was published last.
+// last returns the most recently published event.
 func (n *nodes) last() proto.Event {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.events[len(n.events)-1]
 }
 
-func (n *nodes) checkCopies() {
+func (n *nodes) checkCaches() {
 	for i, m := range n.all {
 		for _, key := range m.records.Sample(100) {
 			served, ok := m.records.Served(key)
@@ -134,7 +134,7 @@ func (n *nodes) expect(node int, id, body string) {
 	}
 }
 
-// expectNone checks that no node returns the document, at any consistency level. end is the version at which the document ended.
+// expectNone checks that no node returns the document at any consistency level, and returns its tombstone version.
 func (n *nodes) expectNone(id string) (end proto.Version) {
 	n.t.Helper()
 	for i, m := range n.all {

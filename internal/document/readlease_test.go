@@ -24,38 +24,39 @@ import (
 	"klatch/store/memory"
 )
 
-// readOften reads the newest document many times, and returns how many reads the store has got.
+// readOften reads the document repeatedly at level Latest and returns the number of store reads.
 func (n *nodes) readOften(node int, want string) (fromStore int64) {
 	n.t.Helper()
 	before := n.store.Calls(fake.Get)
 	for range 2 * hotReads {
 		time.Sleep(time.Millisecond)
-		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: record.Latest}); err != nil || string(got.Body) != want {
-			n.t.Fatalf("%+v, %v, want %q", got, err, want)
+		if got, err := n.all[node].Get(n.t.Context(), "a", ReadOptions{Level: record.Latest}); err != nil ||
+			string(got.Body) != want {
+			n.t.Fatalf("Get() = %+v, %v, want %q", got, err, want)
 		}
 	}
 	return n.store.Calls(fake.Get) - before
 }
 
-func TestAWriterWaitsOnlyForReadersThatDoNotAnswer(t *testing.T) {
+func TestWriterWaitsOnlyForUnresponsiveReaders(t *testing.T) {
 	for cut, want := range map[bool]time.Duration{false: 0, true: revokeTime} {
 		onVirtualTime(t, func(t *testing.T, n *nodes) {
 			n.put(0, "a", "old")
 			n.readOften(1, "old")
 			if reads := n.readOften(1, "old"); reads > 0 {
-				t.Errorf("%d reads of the store with a lease", reads)
+				t.Errorf("got %d store reads under a lease, want 0", reads)
 			}
 			n.cut.Store(cut)
 			began := time.Now()
 			if n.put(0, "a", "new"); time.Since(began) != want {
-				t.Errorf("cut off: %v; the write took %v, want %v", cut, time.Since(began), want)
+				t.Errorf("partitioned = %v: Put() took %v, want %v", cut, time.Since(began), want)
 			}
 			n.readOften(1, "new")
 		})
 	}
 }
 
-func TestAWriterWithLittleTimeSucceedsAfterTheEndOfAReader(t *testing.T) {
+func TestShortDeadlineWriteSucceedsAfterLeaseExpiry(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "old")
 		n.readOften(1, "old")
@@ -63,7 +64,7 @@ func TestAWriterWithLittleTimeSucceedsAfterTheEndOfAReader(t *testing.T) {
 		for _, want := range []error{store.ErrUnavailable, nil} {
 			ctx, cancel := context.WithTimeout(t.Context(), revokeTime/2)
 			if _, _, err := n.all[0].Put(ctx, "a", Draft{}, Condition{}); !errors.Is(err, want) {
-				t.Errorf("%v, want %v", err, want)
+				t.Errorf("Put() = %v, want %v", err, want)
 			}
 			cancel()
 			time.Sleep(revokeTime)
@@ -71,26 +72,28 @@ func TestAWriterWithLittleTimeSucceedsAfterTheEndOfAReader(t *testing.T) {
 	})
 }
 
-func TestLeasesComeBackAfterAWriterHasDied(t *testing.T) {
+func TestReadLeasesResumeAfterWriterCrash(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "a", "old")
 		n.readOften(1, "old")
-		begun, err := n.all[0].prepare(t.Context(), []Change{{ID: "a", Delete: true}}, record.Want{Level: record.Latest})
+		begun, err := n.all[0].prepare(t.Context(), []Change{{ID: "a", Delete: true}},
+			record.Want{Level: record.Latest})
 		if err != nil || n.all[0].stopGrants(t.Context(), &begun.writes[0]) != nil {
-			t.Fatal("no mark", err)
+			t.Fatal("could not mark the record as revoked:", err)
 		}
 		time.Sleep(abandonedAfter)
 		n.readOften(1, "old")
 		if reads := n.readOften(1, "old"); reads > 0 {
-			t.Errorf("%d reads of the store", reads)
+			t.Errorf("got %d store reads, want 0", reads)
 		}
 	})
 }
 
 var chaosRuns = flag.Int("chaos.runs", 10, "how many seeds TestChaos tries")
 
-// TestChaos checks that reads at the level Latest are linearizable. Processes are killed, frozen for longer than a lease, replaced while
-// they still run, and cut off in one direction. Their clocks drift, the store loses answers, and no news arrives.
+// TestChaos checks that reads at level Latest are linearizable. Processes are killed, paused for longer than a lease,
+// replaced while still running, and partitioned asymmetrically. Clocks drift, store responses are lost, and no
+// invalidations are delivered.
 func TestChaos(t *testing.T) {
 	testkit.Integration(t)
 	var operations, fromMemory int
@@ -98,17 +101,17 @@ func TestChaos(t *testing.T) {
 		s := &simulation{random: rand.New(rand.NewPCG(uint64(seed), 0))}
 		synctest.Test(t, s.run)
 		if !porcupine.CheckOperations(register, s.history) {
-			t.Fatalf("seed %d broke a promise, found by porcupine", seed)
+			t.Fatalf("seed %d: history is not linearizable", seed)
 		}
 		operations, fromMemory = operations+len(s.history), fromMemory+s.fromMemory
 	}
 	t.Logf("%d operations, %d of them reads from memory", operations, fromMemory)
 	if fromMemory < operations/10 {
-		t.Error("too few reads had a lease to show anything")
+		t.Error("too few reads were served under a lease for the test to be meaningful")
 	}
 }
 
-// register is one document. The input of a write is its body, and a read has none.
+// register models one document. A write's input is its body; a read has no input.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -123,7 +126,7 @@ type simulation struct {
 	store     *memory.Store
 	end       time.Time
 	processes [3]atomic.Pointer[process]
-	numbers   atomic.Int64 // for boots, bodies, and the order of calls and returns
+	numbers   atomic.Int64 // source of incarnations, bodies and logical timestamps
 	running   sync.WaitGroup
 
 	mu         sync.Mutex // guards the fields below
@@ -165,18 +168,18 @@ func (s *simulation) run(*testing.T) {
 	s.running.Wait()
 }
 
-// process is one start of a node. It is also the store and the network of its manager.
+// process is one incarnation of a node. It also acts as its manager's store and network.
 type process struct {
 	store.Store
 	sim                *simulation
 	manager            *Manager
 	killed             atomic.Bool
-	frozen, deaf, mute atomic.Int64 // until when
+	frozen, deaf, mute atomic.Int64 // end of each fault, in Unix nanoseconds
 }
 
 func (s *simulation) start(node int) {
 	p := &process{Store: s.store, sim: s}
-	// Timers cannot drift here. So the clock of a reader has the drift of the writer too: twice 1 %.
+	// Timers cannot drift in virtual time, so the reader's clock includes the writer's drift: 2 × 1%.
 	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
 	var err error
 	engine := record.New(record.Options{
@@ -243,14 +246,15 @@ func (p *process) write(op *porcupine.Operation) (err error) {
 	return err
 }
 
-// step lets some time pass, and waits while the process is frozen. It reports whether the process still lives.
+// step sleeps for a random time, and for as long as the process is paused. It reports whether the process is still
+// alive.
 func (p *process) step(most time.Duration) bool {
 	p.sim.sleepUpTo(most)
 	time.Sleep(time.Until(time.Unix(0, p.frozen.Load())))
 	return !p.killed.Load()
 }
 
-// travel is the way of a message to or from the process. Some messages are slow, so that others overtake them.
+// travel simulates network latency. Some messages are slow, which causes reordering.
 func (p *process) travel() bool {
 	if p.sim.draw(30) == 0 {
 		return p.step(30 * time.Millisecond)
@@ -258,7 +262,7 @@ func (p *process) travel() bool {
 	return p.step(time.Millisecond)
 }
 
-// useStore does an operation of the store. lost is the error for a lost answer.
+// useStore runs a store operation over the simulated network. It returns lost if the response is dropped.
 func useStore[T any](p *process, lost error, operation func() (T, error)) (none T, err error) {
 	if !p.travel() {
 		return none, store.ErrUnavailable

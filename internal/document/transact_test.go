@@ -14,10 +14,10 @@ import (
 
 func draft(body string) *Draft { return &Draft{Body: []byte(body)} }
 
-func TestATransactionChangesAllDocumentsOnAllNodesOrNone(t *testing.T) {
+func TestTransactIsAtomic(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		rate, a, old := n.put(0, "rate", "2"), n.put(0, "a", "1"), n.put(0, "old", "x")
-		for i := range n.all { // all nodes have copies
+		for i := range n.all { // warm every cache
 			n.expect(i, "a", "1")
 			n.expect(i, "old", "x")
 		}
@@ -37,28 +37,30 @@ func TestATransactionChangesAllDocumentsOnAllNodesOrNone(t *testing.T) {
 			n.expect(i, "new", "3")
 		}
 		if end := n.expectNone("old"); end != written[3].Version || written[0].Version != 0 || written[4].Version == 0 {
-			t.Errorf("written %v, and the document ended at %s", written, end)
+			t.Errorf("Transact() = %v, want only writes to have versions, and the tombstone at %s", written, end)
 		}
 		causes := map[string]proto.Cause{}
 		for _, event := range n.events[3:] {
 			causes[event.Key.ID] = event.Cause
 		}
-		if len(causes) != 3 || causes["a"] != proto.Changed || causes["new"] != proto.Created || causes["old"] != proto.Destroyed {
-			t.Errorf("followers got %v", causes)
+		if len(causes) != 3 || causes["a"] != proto.Changed || causes["new"] != proto.Created ||
+			causes["old"] != proto.Destroyed {
+			t.Errorf("subscribers got %v, want a changed, new created and old destroyed", causes)
 		}
 
 		changes[2] = Change{ID: "another", Draft: draft("x")}
 		changes[3] = Change{ID: "yet another", Draft: draft("x")}
 		var conflict *ConflictError
-		if _, _, err := n.all[2].Transact(t.Context(), changes); !errors.As(err, &conflict) || conflict.ID != "a" || conflict.Current != written[1].Version {
-			t.Errorf("with an old version of a: %v", err)
+		if _, _, err := n.all[2].Transact(t.Context(), changes); !errors.As(err, &conflict) || conflict.ID != "a" ||
+			conflict.Current != written[1].Version {
+			t.Errorf("Transact() with a stale version = %v, want a conflict on a", err)
 		}
 		n.expectNone("another")
 		n.expectNone("yet another")
 	})
 }
 
-func TestWhatATransactionHasCheckedIsTrueWhenItWrites(t *testing.T) {
+func TestTransactPreventsWriteSkew(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for round := range 20 {
 			a, b := "a"+strconv.Itoa(round), "b"+strconv.Itoa(round)
@@ -84,15 +86,15 @@ func TestWhatATransactionHasCheckedIsTrueWhenItWrites(t *testing.T) {
 			}
 			running.Wait()
 			if won.Load() != 1 {
-				t.Fatalf("round %d: %d transactions succeeded", round, won.Load())
+				t.Fatalf("round %d: %d transactions succeeded, want 1", round, won.Load())
 			}
 		}
 	})
 }
 
-// Each transaction adds one to two documents. If an answer or a request is lost, the transaction must still count exactly once.
-func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
-	for _, lost := range []string{"answers", "requests"} {
+// Each transaction increments two documents, and must be applied exactly once even if a request or response is lost.
+func TestTransactAppliesOnceDespiteAmbiguousWrites(t *testing.T) {
+	for _, lost := range []string{"responses", "requests"} {
 		t.Run(lost, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, n *nodes) {
 				n.put(0, "a", "0")
@@ -102,7 +104,7 @@ func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
 					if calls.Add(1)%3 != 0 {
 						return op.Apply()
 					}
-					if lost == "answers" {
+					if lost == "responses" {
 						_ = op.Apply()
 					}
 					return store.ErrAmbiguous
@@ -119,7 +121,9 @@ func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
 									return
 								}
 								count, _ := strconv.Atoi(string(d.Body))
-								changes = append(changes, Change{ID: id, Condition: Condition{Version: d.Version}, Draft: draft(strconv.Itoa(count + 1))})
+								changes = append(changes,
+									Change{ID: id, Condition: Condition{Version: d.Version},
+										Draft: draft(strconv.Itoa(count + 1))})
 							}
 							_, _, err := n.all[i%3].Transact(t.Context(), changes)
 							switch {
@@ -143,7 +147,7 @@ func TestATransactionCountsOnceAlthoughAnswersAreLost(t *testing.T) {
 	}
 }
 
-func TestBadTransactionsChangeNothing(t *testing.T) {
+func TestTransactRejectsInvalidChanges(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		fine := Change{ID: "a", Draft: draft("x")}
 		many := []Change{fine}
@@ -160,7 +164,7 @@ func TestBadTransactionsChangeNothing(t *testing.T) {
 			"too long": {[]Change{fine, {ID: "b", Draft: &Draft{Body: make([]byte, 1001)}}}, ErrTooLarge},
 		} {
 			if _, _, err := n.all[0].Transact(t.Context(), c.changes); !errors.Is(err, c.want) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Transact() = %v, want %v", name, err, c.want)
 			}
 		}
 		n.expectNone("a")

@@ -29,7 +29,7 @@ func (n *nodes) setBoth(text string) {
 	})
 }
 
-func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
+func TestMultiKeyWriteIsAtomicallyVisible(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.setBoth("1")
 		var got string
@@ -55,7 +55,7 @@ func TestAReaderSeesAllOfAJointWriteOrNothing(t *testing.T) {
 		time.Sleep(multiKeyAge)
 		before := n.store.Calls(fake.Get)
 		if n.do(1, read); n.store.Calls(fake.Get) != before {
-			t.Error("old values were not read from memory")
+			t.Error("read hit the store after multiKeyAge, want a cache hit")
 		}
 	})
 }
@@ -77,12 +77,13 @@ func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 		})
 		const wantReads = 4 // the flush marker, two keys, and the snapshot
 		if reads := n.store.Calls(fake.Get) - before; got != "1 1" || attempts != 2 || reads != wantReads {
-			t.Errorf("read %q in %d attempts and %d store reads, want %q, 2 and %d", got, attempts, reads, "1 1", wantReads)
+			t.Errorf("read %q in %d attempts and %d store reads, want %q, 2 and %d", got, attempts, reads, "1 1",
+				wantReads)
 		}
 	})
 }
 
-func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
+func TestIsolateCoversTouchedValue(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		touch := func(u *Txn) error {
 			a, err := u.Get(0, []byte("a"))
@@ -91,7 +92,7 @@ func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
 			return errors.Join(err, u.Set(0, []byte("a"), &moved))
 		}
 		n.setBoth("1")
-		n.do(1, touch) // the next one needs no write
+		n.do(1, touch) // so that the next touch needs no write
 		runs := 0
 		n.do(1, func(u *Txn) error {
 			defer u.Isolate()
@@ -102,7 +103,7 @@ func TestAUnitDependsOnAValueWhoseDeadlineItHasMoved(t *testing.T) {
 			return err
 		})
 		if runs != 2 {
-			t.Errorf("the unit ran %d times", runs)
+			t.Errorf("the transaction ran %d times, want 2", runs)
 		}
 	})
 }

@@ -23,17 +23,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// writeMethods are the store methods that a manager writes with.
+// writeMethods are the store methods that a manager uses for writing.
 const writeMethods = fake.Put | fake.Transact
 
-// nodes are three managers on one store.
+// nodes is a cluster of three managers on one store.
 type nodes struct {
 	t     *testing.T
 	store *fake.Store
 	all   []*Manager
 }
 
-// publisher returns the bus of node self. It delivers synchronously.
+// publisher returns the publisher for node self, which delivers synchronously.
 func (n *nodes) publisher(self int) fake.Publisher {
 	return fake.Publisher{Deliver: func(item proto.Notification) {
 		for i, m := range n.all {
@@ -76,7 +76,7 @@ func (n *nodes) set(node int, key string, v *Value) {
 	}
 }
 
-// expect checks the value of a key on all nodes. The word none stands for no value.
+// expect checks the value of a key on all nodes. "none" means that the key does not exist.
 func (n *nodes) expect(key, want string) {
 	n.t.Helper()
 	for i, m := range n.all {
@@ -91,7 +91,7 @@ func (n *nodes) expect(key, want string) {
 	}
 }
 
-func TestEachNodeSeesAChangeAtOnce(t *testing.T) {
+func TestWriteIsImmediatelyVisibleOnAllNodes(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.expect("a", "none")
 		for i := range 9 {
@@ -105,8 +105,8 @@ func TestEachNodeSeesAChangeAtOnce(t *testing.T) {
 	})
 }
 
-// Most keys that a client sets without a look at the old value are new, or in memory.
-func TestANewKeyIsSetWithoutARead(t *testing.T) {
+// Most keys that clients write blindly are either new or cached.
+func TestPutSkipsReadForNewKey(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		put := func(node int, keys ...string) {
 			t.Helper()
@@ -126,17 +126,17 @@ func TestANewKeyIsSetWithoutARead(t *testing.T) {
 		before := n.store.Calls(fake.Get)
 		put(0, "a", "b", "c")
 		if read := n.store.Calls(fake.Get) - before; read > 0 {
-			t.Errorf("%d reads", read)
+			t.Errorf("got %d store reads, want 0", read)
 		}
-		put(1, "a", "d") // this node does not know that a exists
+		put(1, "a", "d") // node 1 has not cached a
 		n.expect("a", "a1")
 		n.expect("b", "b0")
 		n.expect("d", "d1")
 	})
 }
 
-// Work that fails must leave nothing for the work that shares its unit.
-func TestAFailedPutLeavesNoTrace(t *testing.T) {
+// Failed work must not affect other work in the same transaction.
+func TestRestoreUndoesPut(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "a", text("old"))
 		failed := errors.New("failed")
@@ -147,7 +147,7 @@ func TestAFailedPutLeavesNoTrace(t *testing.T) {
 			}
 			u.restore(before)
 			if v, err := u.Get(0, []byte("a")); err != nil || v == nil || string(v.Members[0]) != "old" {
-				t.Errorf("%v, %v", v, err)
+				t.Errorf("Get() after restore = %v, %v; want old", v, err)
 			}
 			return failed
 		})
@@ -158,8 +158,8 @@ func TestAFailedPutLeavesNoTrace(t *testing.T) {
 	})
 }
 
-// The store may forget that a lock was released, because the lock then ends at its deadline. It may forget nothing else.
-func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
+// The release of a lock need not be durable, because the lock expires anyway. Every other write must be.
+func TestReleaseIsVolatileOnlyForExpiringLock(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var volatile atomic.Int64
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
@@ -181,14 +181,14 @@ func TestOnlyTheReleaseOfALockWithADeadlineIsVolatile(t *testing.T) {
 			}
 			n.expect(key, "none")
 			if volatile.Load() != 1 {
-				t.Errorf("%v: %d volatile writes", held, volatile.Load())
+				t.Errorf("after releasing %v: %d volatile writes, want 1", held, volatile.Load())
 			}
 		}
 	})
 }
 
-// Several clients move coins between keys on all nodes while answers of the store are lost. No coin appears or disappears.
-func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
+// Clients on all nodes transfer coins between keys while store responses are being lost. The total must be conserved.
+func TestTxnIsAtomicAndAppliedOnce(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		const keys, coins = 4, 10
 		for k := range keys {
@@ -243,7 +243,7 @@ func TestUnitsAreAppliedOnceAndTogether(t *testing.T) {
 	})
 }
 
-func TestADeadlineIsExactToTheMillisecond(t *testing.T) {
+func TestExpiryHasMillisecondPrecision(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, ttl := range []time.Duration{time.Millisecond, time.Second, 400 * 24 * time.Hour} {
 			v := text("x")
@@ -257,8 +257,8 @@ func TestADeadlineIsExactToTheMillisecond(t *testing.T) {
 	})
 }
 
-// A session library sends EXPIRE with each request.
-func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T) {
+// Session libraries send EXPIRE on every request.
+func TestSmallTTLExtensionsAreCoalesced(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		const ttl = 24 * time.Hour
 		touch := func(node int) {
@@ -266,7 +266,7 @@ func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T
 			err := n.all[node].Do(t.Context(), func(u *Txn) error {
 				old, err := u.Get(0, []byte("a"))
 				if err != nil || old == nil {
-					return fmt.Errorf("%v, %w", old, err)
+					return fmt.Errorf("Get() = %v, %w", old, err)
 				}
 				next := old.Clone()
 				next.Expires = u.Now.Add(ttl)
@@ -275,8 +275,9 @@ func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T
 			if err != nil {
 				t.Error(err)
 			}
-			if v, err := n.all[node].Get(t.Context(), 0, []byte("a")); err != nil || !v.Expires.Equal(time.Now().Add(ttl)) {
-				t.Errorf("%v, %v: the node that has moved the deadline does not know it", v, err)
+			if v, err := n.all[node].Get(t.Context(), 0, []byte("a")); err != nil ||
+				!v.Expires.Equal(time.Now().Add(ttl)) {
+				t.Errorf("Get() = %v, %v; want the extended deadline", v, err)
 			}
 		}
 		v := text("x")
@@ -297,7 +298,7 @@ func TestADeadlineThatMovesALittleIsWrittenOnlyAfterATenthOfTheTime(t *testing.T
 	})
 }
 
-func TestAFlushedDatabaseIsEmptyOnAllNodes(t *testing.T) {
+func TestFlushEmptiesDatabaseOnAllNodes(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		names := func(node int) (all []string) {
 			t.Helper()
@@ -310,14 +311,14 @@ func TestAFlushedDatabaseIsEmptyOnAllNodes(t *testing.T) {
 					slices.Sort(all)
 					return all
 				}
-				all, after = append(all, page[0].Name), page[0].Position // another node could go on here
+				all, after = append(all, page[0].Name), page[0].Position // continue the scan on another node
 				node = (node + 1) % 3
 			}
 		}
 		n.set(0, "a", text("1"))
 		n.set(1, "b", text("2"))
 		if got := names(2); !slices.Equal(got, []string{"a", "b"}) {
-			t.Errorf("keys %v", got)
+			t.Errorf("List() = %v, want [a b]", got)
 		}
 		if err := n.all[2].Flush(t.Context(), 0); err != nil {
 			t.Fatal(err)
@@ -329,18 +330,21 @@ func TestAFlushedDatabaseIsEmptyOnAllNodes(t *testing.T) {
 		synctest.Wait()
 		time.Sleep(2 * listAge)
 		if got := names(0); !slices.Equal(got, []string{"a"}) {
-			t.Errorf("keys %v after Flush", got)
+			t.Errorf("List() after Flush = %v, want [a]", got)
 		}
 		records := 0
-		err := n.store.List(t.Context(), n.all[0].key("0/"), func(proto.Key, store.Record) error { records++; return nil })
+		err := n.store.List(t.Context(), n.all[0].key("0/"), func(proto.Key, store.Record) error {
+			records++
+			return nil
+		})
 		if err != nil || records != 1 {
-			t.Errorf("the store still has %d records, %v", records, err)
+			t.Errorf("the store has %d records, %v; want 1", records, err)
 		}
 	})
 }
 
-// A hot key is written once for many clients. Work that fails changes nothing, and no other work fails with it.
-func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
+// Concurrent writes to a hot key are batched. Failed work has no effect and does not fail the rest of its batch.
+func TestWritesToHotKeyAreBatched(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.store.Inject(fake.Put, fake.Delay(time.Millisecond))
 		before, refused := n.store.Calls(writeMethods), errors.New("refused")
@@ -362,19 +366,19 @@ func TestClientsOfOneNodeWriteAKeyTogether(t *testing.T) {
 					return refused
 				})
 				if i%10 == 0 != errors.Is(err, refused) {
-					t.Errorf("%d: %v", i, err)
+					t.Errorf("client %d: Do() = %v, want only every tenth to fail", i, err)
 				}
 			})
 		}
 		clients.Wait()
 		n.expect("n", strings.Repeat("x", 270))
 		if writes := n.store.Calls(writeMethods) - before; writes > 200 {
-			t.Errorf("%d writes for 270 changes on 3 nodes", writes)
+			t.Errorf("got %d writes for 270 changes on 3 nodes, want at most 200", writes)
 		}
 	})
 }
 
-func TestADeadlineOfANewValueCanMoveAtOnce(t *testing.T) {
+func TestTxnExtendsDeadlineOfNewValue(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		err := n.all[0].Do(t.Context(), func(u *Txn) error {
 			v := text("x")
@@ -390,7 +394,7 @@ func TestADeadlineOfANewValueCanMoveAtOnce(t *testing.T) {
 	})
 }
 
-func TestAnIsolatedUnitFailsIfWhatItHasReadChanges(t *testing.T) {
+func TestIsolatedTxnRetriesWhenReadSetChanges(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "read", text("1"))
 		runs := 0
@@ -407,13 +411,13 @@ func TestAnIsolatedUnitFailsIfWhatItHasReadChanges(t *testing.T) {
 			return u.Set(0, []byte("written"), v)
 		})
 		if err != nil || runs != 2 {
-			t.Errorf("%d runs, %v", runs, err)
+			t.Errorf("Do() ran %d times and returned %v, want 2 and nil", runs, err)
 		}
 		n.expect("written", "2")
 	})
 }
 
-func TestWhatIsTooLargeChangesNothing(t *testing.T) {
+func TestOversizedValueAbortsTxn(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(0, "a", text("x"))
 		err := n.all[0].Do(t.Context(), func(u *Txn) error {
@@ -426,8 +430,8 @@ func TestWhatIsTooLargeChangesNothing(t *testing.T) {
 	})
 }
 
-// Session libraries put the secret of the cookie into the name of a key. Keys of records appear in logs and messages.
-func TestTheKeyOfARecordDoesNotShowTheName(t *testing.T) {
+// Session libraries embed the cookie's secret in key names, and record keys appear in logs and messages.
+func TestRecordIDHidesName(t *testing.T) {
 	for name, prefix := range map[string]string{
 		"sess:Xy12": "sess:", ":1:django.contrib.sessions.cacheabc": ":1:", "PHPREDIS_SESSION:abc": "PHPREDIS_SESSION:",
 		"secret": "", "": "", "::": "", "\x00a:b": "", strings.Repeat("s", 40) + ":": "",
@@ -439,7 +443,7 @@ func TestTheKeyOfARecordDoesNotShowTheName(t *testing.T) {
 	}
 }
 
-func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
+func TestCacheHitDoesNotAllocate(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
 	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
@@ -454,9 +458,9 @@ func TestAReadFromMemoryAllocatesNothing(t *testing.T) {
 	}
 	if allocated := testing.AllocsPerRun(100, func() {
 		if v, err := m.Get(t.Context(), 0, key); v == nil || err != nil {
-			t.Error(fmt.Sprint(v, err))
+			t.Errorf("Get() = %v, %v; want the value", v, err)
 		}
 	}); allocated > 0 {
-		t.Errorf("%v allocations", allocated)
+		t.Errorf("Get() made %v allocations, want 0", allocated)
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// note is the type of the records in these tests.
+// note is the record type used in these tests.
 type note struct {
 	Version, Changed proto.Version
 	Text             string
@@ -88,10 +88,10 @@ type fixture struct {
 	mu        sync.Mutex // guards published
 	published []proto.Notification
 
-	distrusted, down atomic.Bool
+	outOfSync, down atomic.Bool
 }
 
-// run runs a test in virtual time. The store has one record, with version 1.
+// run runs a test in virtual time, with one record at version 1 in the store.
 func run(t *testing.T, test func(f *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -99,7 +99,7 @@ func run(t *testing.T, test func(f *fixture)) {
 		f := &fixture{t: t, store: fake.NewStore(backing), key: proto.NewKey("t", proto.KindDocument, "k")}
 		f.cache = newNotes(Options{
 			Store: f.store, Publisher: fake.Publisher{Deliver: f.record, Unconfirmed: []string{"n2"}},
-			InSync:     func(time.Time) bool { return !f.distrusted.Load() },
+			InSync:     func(time.Time) bool { return !f.outOfSync.Load() },
 			ServeStale: f.down.Load,
 		})
 		f.storeWrite(at(1, "one"))
@@ -111,7 +111,7 @@ func run(t *testing.T, test func(f *fixture)) {
 	})
 }
 
-// storeWrite writes to the store without the cache, as another node would do.
+// storeWrite writes directly to the store, as another node would.
 func (f *fixture) storeWrite(n *note) store.CAS {
 	f.t.Helper()
 	cas, err := f.store.Store.Put(f.t.Context(), f.key, n.encode(), store.PutOptions{TTL: store.Forever})
@@ -130,7 +130,7 @@ func (f *fixture) get(want Want) string {
 	return entry.Value.Text
 }
 
-// goGet starts a read in the background, and returns when this read waits for the store.
+// goGet starts a read in the background and returns once it is blocked on the store.
 func (f *fixture) goGet(want Want) (result <-chan string) {
 	f.t.Helper()
 	out := make(chan string, 1)

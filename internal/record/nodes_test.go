@@ -15,13 +15,13 @@ import (
 	"klatch/store/memory"
 )
 
-// wire is a simulated network. It delivers the news of one cache to the other caches, with random delays and in any order.
+// wire is a simulated network that delivers invalidations between caches with random delays, in any order.
 type wire struct {
 	peers   []*Table[*note]
 	pending sync.WaitGroup
 }
 
-// publisher returns the bus of node self.
+// publisher returns the publisher for node self.
 func (w *wire) publisher(self int) fake.Publisher {
 	return fake.Publisher{Deliver: func(item proto.Notification) {
 		for i, peer := range w.peers {
@@ -35,7 +35,7 @@ func (w *wire) publisher(self int) fake.Publisher {
 	}}
 }
 
-func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
+func TestCachesConvergeWithStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		network := &wire{peers: make([]*Table[*note], 3)}
@@ -60,7 +60,8 @@ func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
 					}
 					if rand.IntN(2) == 0 {
 						next := at(clock.Next(previous), "x")
-						if _, err := node.Put(t.Context(), next.write(key, opts.CAS)); err != nil && !errors.Is(err, store.ErrConflict) {
+						if _, err := node.Put(t.Context(), next.write(key, opts.CAS)); err != nil &&
+							!errors.Is(err, store.ErrConflict) {
 							t.Errorf("put: %v", err)
 						}
 					}
@@ -81,7 +82,8 @@ func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
 			}
 			for i, node := range network.peers {
 				if entry, ok := node.Peek(key); ok && entry.Value.Version != truth.Version {
-					t.Errorf("node %d keeps version %d of %s, the store has %d", i, entry.Value.Version, key, truth.Version)
+					t.Errorf("node %d keeps version %d of %s, the store has %d", i, entry.Value.Version, key,
+						truth.Version)
 				}
 			}
 		}
@@ -94,7 +96,7 @@ func TestCopiesOfAllNodesEqualTheStoreOnceNewsHasArrived(t *testing.T) {
 	})
 }
 
-// jittered wraps s so that it sleeps for a random time before and after each operation, and many operations overlap.
+// jittered adds random latency before and after each operation on s, so that operations overlap.
 func jittered(s store.Store) store.Store {
 	slow := fake.NewStore(s)
 	slow.Inject(fake.Get|fake.Put, func(op *fake.Op) error {

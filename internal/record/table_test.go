@@ -15,7 +15,7 @@ import (
 	"klatch/store/memory"
 )
 
-func TestASecondReadDoesNotUseTheStore(t *testing.T) {
+func TestGetServesSecondReadFromCache(t *testing.T) {
 	run(t, func(f *fixture) {
 		for range 5 {
 			f.expect("read", f.get(Want{}), "one")
@@ -24,14 +24,15 @@ func TestASecondReadDoesNotUseTheStore(t *testing.T) {
 	})
 }
 
-func TestAMissingRecordIsRememberedUntilItIsCreated(t *testing.T) {
+func TestGetCachesAbsenceUntilCreated(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.cache.kind.Missing = func() *note { return &note{} }
 		f.key = proto.NewKey("t", proto.KindDocument, "missing")
 		missing := func() {
 			f.t.Helper()
-			if entry, err := f.cache.Get(f.t.Context(), f.key, Want{}); entry != nil || !errors.Is(err, store.ErrNotFound) {
-				f.t.Errorf("%v, %v", entry, err)
+			if entry, err := f.cache.Get(f.t.Context(), f.key, Want{}); entry != nil ||
+				!errors.Is(err, store.ErrNotFound) {
+				f.t.Errorf("Get() = %v, %v; want ErrNotFound", entry, err)
 			}
 		}
 		missing()
@@ -44,18 +45,18 @@ func TestAMissingRecordIsRememberedUntilItIsCreated(t *testing.T) {
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
 		release()
 		f.expect("a reader that came before the record", <-waiting, "error: "+store.ErrNotFound.Error())
-		f.expect("a reader that came after the news", f.get(Want{}), "two")
+		f.expect("a reader that came after the invalidation", f.get(Want{}), "two")
 		if err := f.store.Delete(f.t.Context(), f.key, store.Any); err != nil {
 			f.t.Fatal(err)
 		}
-		time.Sleep(2 * time.Minute) // the copy is too old
+		time.Sleep(2 * time.Minute) // exceed MaxAge
 		missing()
 		missing()
 		f.expectReads(4)
 	})
 }
 
-func TestColdReadersShareOneStoreRead(t *testing.T) {
+func TestGetCoalescesConcurrentMisses(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		var results []<-chan string
@@ -70,7 +71,7 @@ func TestColdReadersShareOneStoreRead(t *testing.T) {
 	})
 }
 
-func TestNewsDuringAReadKeepsTheOldResultOutOfTheCache(t *testing.T) {
+func TestInvalidationDuringReadDiscardsResult(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		waiting := f.goGet(Want{})
@@ -78,14 +79,14 @@ func TestNewsDuringAReadKeepsTheOldResultOutOfTheCache(t *testing.T) {
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
 		f.store.Inject(fake.Get, nil)
 
-		f.expect("a reader that came after the news", f.get(Want{}), "two")
+		f.expect("a reader that came after the invalidation", f.get(Want{}), "two")
 		release()
 		f.expect("the reader that was waiting", <-waiting, "one")
 		f.expect("a later reader", f.get(Want{}), "two")
 	})
 }
 
-func TestAResultAtTheMarkIsKept(t *testing.T) {
+func TestFillAtInvalidatedVersionIsCached(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.storeWrite(at(2, "two"))
 		release := f.holdReads()
@@ -98,7 +99,7 @@ func TestAResultAtTheMarkIsKept(t *testing.T) {
 	})
 }
 
-func TestADeleteDuringAReadKeepsTheResultOutOfTheCache(t *testing.T) {
+func TestDeleteDuringReadDiscardsResult(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		waiting := f.goGet(Want{})
@@ -108,12 +109,12 @@ func TestADeleteDuringAReadKeepsTheResultOutOfTheCache(t *testing.T) {
 		release()
 		<-waiting
 		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("after the delete: %v", err)
+			t.Errorf("Get() after Delete = %v, want ErrNotFound", err)
 		}
 	})
 }
 
-func TestAnOwnWriteDuringAReadIsNotUndone(t *testing.T) {
+func TestReadDoesNotOverwriteConcurrentPut(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		waiting := f.goGet(Want{})
@@ -126,7 +127,7 @@ func TestAnOwnWriteDuringAReadIsNotUndone(t *testing.T) {
 	})
 }
 
-func TestNewsDuringAWriteKeepsTheResultOutOfTheCache(t *testing.T) {
+func TestInvalidationDuringWriteDiscardsResult(t *testing.T) {
 	run(t, func(f *fixture) {
 		hold := make(chan struct{})
 		f.store.Inject(fake.Put, func(op *fake.Op) error {
@@ -147,7 +148,7 @@ func TestNewsDuringAWriteKeepsTheResultOutOfTheCache(t *testing.T) {
 	})
 }
 
-func TestAReaderDoesNotJoinAReadFromBeforeTheFence(t *testing.T) {
+func TestGetDoesNotJoinReadBeforeBarrier(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		waiting := f.goGet(Want{})
@@ -156,28 +157,28 @@ func TestAReaderDoesNotJoinAReadFromBeforeTheFence(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		f.storeWrite(at(2, "two"))
 		f.store.Inject(fake.Get, nil)
-		f.expect("a reader that came after the fence", f.get(Want{}), "two")
+		f.expect("a reader that came after the barrier", f.get(Want{}), "two")
 		release()
 		f.expect("the reader that was waiting", <-waiting, "one")
 		f.expect("a later reader", f.get(Want{}), "two")
 	})
 }
 
-func TestACopyBehindTheFenceIsCheckedOnce(t *testing.T) {
+func TestEntryBehindBarrierIsRevalidatedOnce(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		f.storeWrite(at(2, "two")) // the news is lost
-		f.expect("before the fence", f.get(Want{}), "one")
+		f.storeWrite(at(2, "two")) // the invalidation is lost
+		f.expect("before the barrier", f.get(Want{}), "one")
 		time.Sleep(time.Millisecond)
 		f.cache.engine.RaiseBarrier()
 		time.Sleep(time.Millisecond)
-		f.expect("after the fence", f.get(Want{}), "two")
+		f.expect("after the barrier", f.get(Want{}), "two")
 		f.get(Want{})
 		f.expectReads(2)
 	})
 }
 
-func TestATokenAboveTheCopyAsksTheStore(t *testing.T) {
+func TestNewerTokenForcesStoreRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		f.storeWrite(at(2, "two"))
@@ -186,7 +187,7 @@ func TestATokenAboveTheCopyAsksTheStore(t *testing.T) {
 	})
 }
 
-func TestAForgedTokenCostsOneRead(t *testing.T) {
+func TestForgedTokenCostsOneRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		f.expect("forged", f.get(Want{After: proto.MaxVersion}), "one")
@@ -196,28 +197,28 @@ func TestAForgedTokenCostsOneRead(t *testing.T) {
 	})
 }
 
-// A client may send forged tokens in many requests at the same time.
-func TestForgedTokensCostOneReadASecond(t *testing.T) {
+// A client may send forged tokens in many concurrent requests.
+func TestForgedTokensAreRateLimited(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		const seconds = 5
 		var results []<-chan string
 		for begun := time.Now(); time.Since(begun) < seconds*time.Second; {
 			results = append(results, f.goGet(Want{After: proto.Version(100 + len(results))}))
-			time.Sleep(19 * time.Millisecond) // not a divisor of a second, so no request arrives exactly when a read begins
+			time.Sleep(19 * time.Millisecond) // not a divisor of 1s, so no request coincides with a read
 		}
 		for _, result := range results {
 			f.expect("forged", <-result, "one")
 		}
 		if reads := int(f.store.Calls(fake.Get)) - 1; reads > seconds+2 {
-			t.Errorf("%d reads of the store in %d seconds", reads, seconds)
+			t.Errorf("got %d store reads in %d seconds, want about one per second", reads, seconds)
 		}
-		f.storeWrite(at(1000, "two")) // the news of this write is lost
-		f.expect("right after all", f.get(Want{After: 1000}), "two")
+		f.storeWrite(at(1000, "two")) // the invalidation is lost
+		f.expect("token now valid", f.get(Want{After: 1000}), "two")
 	})
 }
 
-func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
+func TestForgedTokensDuringReadCostOneMoreRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		release := f.holdReads()
@@ -231,16 +232,16 @@ func TestForgedTokensDuringAReadCostOneMoreRead(t *testing.T) {
 			f.expect("forged", <-result, "one")
 		}
 		if reads := int(f.store.Calls(fake.Get)); reads > 3 {
-			t.Errorf("%d reads of the store", reads)
+			t.Errorf("got %d store reads, want at most 3", reads)
 		}
 	})
 }
 
-func TestAJoinedReadBelowTheTokenIsReadAgain(t *testing.T) {
+func TestJoinedReadBelowTokenIsRepeated(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		first := f.goGet(Want{})
-		f.storeWrite(at(2, "two")) // the news of this write has not arrived
+		f.storeWrite(at(2, "two")) // the invalidation has not arrived yet
 		second := f.goGet(Want{After: 2})
 		release()
 		f.expect("without a token", <-first, "one")
@@ -248,7 +249,7 @@ func TestAJoinedReadBelowTheTokenIsReadAgain(t *testing.T) {
 	})
 }
 
-func TestAJoinedReadThatFoundNothingIsReadAgainForAToken(t *testing.T) {
+func TestJoinedMissIsRepeatedForToken(t *testing.T) {
 	run(t, func(f *fixture) {
 		if err := f.store.Store.Delete(f.t.Context(), f.key, store.Any); err != nil {
 			t.Fatal(err)
@@ -262,18 +263,18 @@ func TestAJoinedReadThatFoundNothingIsReadAgainForAToken(t *testing.T) {
 	})
 }
 
-func TestWithoutTrustAReaderJoinsOnlyAReadThatHasJustBegun(t *testing.T) {
+func TestOutOfSyncGetJoinsOnlyRecentRead(t *testing.T) {
 	for _, tt := range []struct {
-		distrusted bool
-		after      time.Duration
-		reads      int
+		outOfSync bool
+		after     time.Duration
+		reads     int
 	}{
-		{false, readTimeout - 1, 1}, // the node has received all news, so a reader may join an older read
+		{false, readTimeout - 1, 1}, // in sync, so any open read may be joined
 		{true, joinWithin, 1},
 		{true, joinWithin + 1, 2},
 	} {
 		run(t, func(f *fixture) {
-			f.distrusted.Store(tt.distrusted)
+			f.outOfSync.Store(tt.outOfSync)
 			release := f.holdReads()
 			f.goGet(Want{})
 			time.Sleep(tt.after)
@@ -298,7 +299,7 @@ func TestLatestAlwaysReadsTheStore(t *testing.T) {
 	})
 }
 
-func TestACopyOverTheMaximumAgeIsChecked(t *testing.T) {
+func TestEntryOverMaxAgeIsRevalidated(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		time.Sleep(time.Minute)
@@ -310,7 +311,7 @@ func TestACopyOverTheMaximumAgeIsChecked(t *testing.T) {
 	})
 }
 
-func TestDuringAnOutageACopyIsUsedForALimitedTime(t *testing.T) {
+func TestStaleIfErrorIsBounded(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		f.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
@@ -318,24 +319,24 @@ func TestDuringAnOutageACopyIsUsedForALimitedTime(t *testing.T) {
 		f.expect("in the outage", f.get(Want{After: 1}), "one")
 		for what, want := range map[string]Want{"a newer token": {After: 2}, "latest": {Level: Latest}} {
 			if _, err := f.cache.Get(f.t.Context(), f.key, want); !errors.Is(err, store.ErrUnavailable) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("Get() with %s = %v, want ErrUnavailable", what, err)
 			}
 		}
 		other := proto.NewKey("t", proto.KindDocument, "unknown")
 		if _, err := f.cache.Get(f.t.Context(), other, Want{}); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("an unknown record: %v", err)
+			t.Errorf("Get() of an uncached record = %v, want ErrUnavailable", err)
 		}
 		time.Sleep(time.Minute + time.Millisecond)
 		if _, err := f.cache.Get(f.t.Context(), f.key, Want{}); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("after the bound: %v", err)
+			t.Errorf("Get() after StaleIfError = %v, want ErrUnavailable", err)
 		}
 	})
 }
 
-func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
+func TestSuspectEntryRequiresServeStale(t *testing.T) {
 	for name, uninformed := range map[string]func(f *fixture){
-		"behind the fence": func(f *fixture) { f.cache.engine.RaiseBarrier() },
-		"without trust":    func(f *fixture) { f.distrusted.Store(true) },
+		"behind the barrier": func(f *fixture) { f.cache.engine.RaiseBarrier() },
+		"out of sync":        func(f *fixture) { f.outOfSync.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(f *fixture) {
@@ -346,7 +347,7 @@ func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
 				refused := func(what string, want Want) {
 					t.Helper()
 					if _, err := f.cache.Get(f.t.Context(), f.key, want); !errors.Is(err, store.ErrUnavailable) {
-						t.Errorf("%s: %v", what, err)
+						t.Errorf("%s: Get() = %v, want ErrUnavailable", what, err)
 					}
 				}
 				refused("a read that failed", Want{})
@@ -360,7 +361,7 @@ func TestACopyWithMissingNewsIsUsedOnlyInAKnownOutage(t *testing.T) {
 	}
 }
 
-func TestAgeCountsFromTheStartOfTheRead(t *testing.T) {
+func TestEntryAgeCountsFromStartOfRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		waiting := f.goGet(Want{})
@@ -374,7 +375,7 @@ func TestAgeCountsFromTheStartOfTheRead(t *testing.T) {
 	})
 }
 
-func TestAnExpiredCopyIsNotUsed(t *testing.T) {
+func TestExpiredEntryIsNotServed(t *testing.T) {
 	run(t, func(f *fixture) {
 		mortal := at(2, "two")
 		mortal.Deadline = time.Now().Add(time.Second)
@@ -386,7 +387,7 @@ func TestAnExpiredCopyIsNotUsed(t *testing.T) {
 	})
 }
 
-func TestNewsOfTheVersionInMemoryDropsNothing(t *testing.T) {
+func TestInvalidateKeepsCurrentVersion(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 1})
@@ -395,7 +396,7 @@ func TestNewsOfTheVersionInMemoryDropsNothing(t *testing.T) {
 	})
 }
 
-func TestAReaderThatLeavesDoesNotEndTheReadOfOthers(t *testing.T) {
+func TestCanceledReaderDoesNotCancelSharedRead(t *testing.T) {
 	run(t, func(f *fixture) {
 		release := f.holdReads()
 		ctx, cancel := context.WithCancel(f.t.Context())
@@ -408,20 +409,20 @@ func TestAReaderThatLeavesDoesNotEndTheReadOfOthers(t *testing.T) {
 		stays := f.goGet(Want{})
 		cancel()
 		if err := <-left; !errors.Is(err, store.ErrUnavailable) || !errors.Is(err, context.Canceled) {
-			t.Errorf("the reader that left: %v", err)
+			t.Errorf("canceled Get() = %v, want ErrUnavailable and context.Canceled", err)
 		}
 		release()
 		f.expect("the reader that stayed", <-stays, "one")
 	})
 }
 
-func TestCloseEndsReadsUnderWay(t *testing.T) {
+func TestCloseCancelsReadsInFlight(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.holdReads()
 		waiting := f.goGet(Want{})
 		f.cache.engine.Close()
 		if got := <-waiting; !strings.Contains(got, "unavailable") {
-			t.Errorf("got %q", got)
+			t.Errorf("Get() = %q, want an unavailable error", got)
 		}
 	})
 }
@@ -450,7 +451,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	for i := range 10 {
 		if _, ok := cache.Peek(proto.NewKey("quiet", proto.KindDocument, fmt.Sprint(i))); !ok {
-			t.Errorf("copy %d of another tenant was evicted", i)
+			t.Errorf("entry %d of another tenant was evicted", i)
 		}
 	}
 	fill("quiet", 10_000)
@@ -464,8 +465,8 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// A tenant gets a share and later loses it. Between these two changes, one of its records is written.
-func TestOldCopiesInTheCommonMemoryAreNotUsedAgain(t *testing.T) {
+// A tenant's record is written while the tenant temporarily has its own share.
+func TestSetShareDropsStaleCommonEntries(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
 		for _, share := range []uint64{1 << 20, 1 << 19, 0} {
@@ -475,13 +476,13 @@ func TestOldCopiesInTheCommonMemoryAreNotUsedAgain(t *testing.T) {
 				f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
 			}
 			if got := f.get(Want{}); got != "two" {
-				t.Errorf("with a share of %d the reader gets %q", share, got)
+				t.Errorf("with a share of %d: Get() = %q, want two", share, got)
 			}
 		}
 	})
 }
 
-func TestResetKeepsNothingFromBeforeARollback(t *testing.T) {
+func TestResetDropsEntriesFromBeforeRollback(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.storeWrite(at(3, "lost"))
 		f.get(Want{})

@@ -12,7 +12,7 @@ import (
 	"klatch/store/memory"
 )
 
-// otherKind has the encoding of a document, but is a value type of its own.
+// otherKind is a distinct value type with the same encoding as document.
 type otherKind struct{ document }
 
 func TestTxnCommitsSeveralKindsAtomically(t *testing.T) {
@@ -73,7 +73,8 @@ func TestRetryBacksOffAndEndsWithItsContext(t *testing.T) {
 				return failure
 			})
 			if !errors.Is(err, store.ErrUnavailable) {
-				t.Errorf("Retry(%q) = %v after %d attempts, want ErrUnavailable within %d", failure, err, attempts, limit)
+				t.Errorf("Retry(%q) = %v after %d attempts, want ErrUnavailable within %d", failure, err, attempts,
+					limit)
 			}
 		})
 	}

@@ -54,7 +54,7 @@ func newCache(s store.Store) *Table[document] {
 	return NewTable(engine, Kind[document]{ID: proto.KindDocument, Decode: decodeDocument})
 }
 
-func TestEachUpdateIsAppliedOnce(t *testing.T) {
+func TestUpdateAppliesExactlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lossy := lossyStore()
 		defer lossy.Close()
@@ -101,7 +101,7 @@ func texts(s store.Store) Uncached[string] {
 	return Uncached[string]{Store: s, Decode: func(b []byte) (string, error) { return string(b), nil }}
 }
 
-// add returns a change that adds a word, if the record does not have it yet.
+// add returns an idempotent change that adds word to the record.
 func add(word string) func(string) (*Write[string], error) {
 	return func(old string) (*Write[string], error) {
 		if slices.Contains(strings.Fields(old), word) {
@@ -112,7 +112,7 @@ func add(word string) func(string) (*Write[string], error) {
 	}
 }
 
-func TestAnUpdateOfAnUncachedRecordIsRepeatedWhenItsAnswerIsLost(t *testing.T) {
+func TestUncachedUpdateRetriesAmbiguousWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lossy := lossyStore()
 		defer lossy.Close()
@@ -123,12 +123,12 @@ func TestAnUpdateOfAnUncachedRecordIsRepeatedWhenItsAnswerIsLost(t *testing.T) {
 		}
 		got, err := texts(lossy).Get(t.Context(), key, Want{})
 		if err != nil || len(strings.Fields(got.Value)) != 20 {
-			t.Errorf("%v, %v, want 20 words", got, err)
+			t.Errorf("Get() = %v, %v, want 20 words", got, err)
 		}
 	})
 }
 
-func TestAChangeIsNotRefusedBecauseOfAnOldCopy(t *testing.T) {
+func TestUpdateRetriesErrorOnStaleEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		defer s.Close()
@@ -160,18 +160,18 @@ func TestAChangeIsNotRefusedBecauseOfAnOldCopy(t *testing.T) {
 	})
 }
 
-func TestAnUpdateEndsWithItsContext(t *testing.T) {
+func TestUpdateStopsAtDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		defer s.Close()
-		for want, answer := range map[error]error{ErrOutcomeUnknown: store.ErrAmbiguous, store.ErrUnavailable: store.ErrConflict} {
+		for want, failure := range map[error]error{ErrOutcomeUnknown: store.ErrAmbiguous, store.ErrUnavailable: store.ErrConflict} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			failing := fake.NewStore(s)
-			failing.Inject(fake.Put, fake.Fail(answer))
+			failing.Inject(fake.Put, fake.Fail(failure))
 			_, err := Update(ctx, texts(failing), key, add("word"))
 			cancel()
 			if !errors.Is(err, want) {
-				t.Errorf("while writes fail with %q: %v, want %v", answer, err, want)
+				t.Errorf("while writes fail with %q: %v, want %v", failure, err, want)
 			}
 		}
 	})

@@ -35,7 +35,7 @@ func BenchmarkLoadFromNearCache(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "loads/s")
 }
 
-// The handler reads two attributes. It sets one of them to the value that it already has, so nothing is written.
+// The handler reads two attributes and sets one to its current value, so nothing is written.
 func BenchmarkRequest(b *testing.B) {
 	m := benchManager(b, memory.New(memory.Options{}))
 	cookie := "klatch=" + benchSession(b, m).Token().Cookie()
@@ -51,15 +51,15 @@ func BenchmarkRequest(b *testing.B) {
 		request := httptest.NewRequest(http.MethodGet, "/", nil)
 		request.Header.Set("Cookie", cookie)
 		for pb.Next() {
-			answer := httptest.NewRecorder()
-			if handler.ServeHTTP(answer, request); answer.Code != http.StatusNoContent {
-				b.Fatal(answer.Code)
+			resp := httptest.NewRecorder()
+			if handler.ServeHTTP(resp, request); resp.Code != http.StatusNoContent {
+				b.Fatal(resp.Code)
 			}
 		}
 	})
 }
 
-// Each of 64 writers changes its own session. Each save is synced to the disk.
+// Each of 64 writers updates its own session, and every save is synced to disk.
 func BenchmarkDurableUpdate64Writers(b *testing.B) {
 	disk, err := sqlite.Open(b.Context(), sqlite.Options{Path: filepath.Join(b.TempDir(), "klatch.db")})
 	if err != nil {

@@ -21,17 +21,18 @@ func TestCookieSecureAuto(t *testing.T) {
 		want      bool
 		warned    int
 	}{
-		"by TLS":                           {tls: true, want: true},
-		"by a proxy that ends TLS":         {forwarded: "https", from: "10.0.0.1:1", want: true},
-		"by two proxies":                   {forwarded: "HTTPS , http", from: "10.0.0.1:1", want: true},
-		"by plain HTTP before a proxy":     {forwarded: "http, https", from: "10.0.0.1:1", warned: 1},
-		"by plain HTTP":                    {from: "10.0.0.1:1", warned: 1},
-		"by plain HTTP on this machine":    {from: "[::1]:1"},
-		"always":                           {opts: MiddlewareOptions{Secure: SecureAlways}, from: "10.0.0.1:1", want: true},
-		"never":                            {opts: MiddlewareOptions{Secure: SecureNever}, tls: true},
-		"where browsers ask for it":        {opts: MiddlewareOptions{CookieName: "__Host-id"}, from: "10.0.0.1:1", want: true},
-		"where browsers ask for it, too":   {opts: MiddlewareOptions{SameSite: http.SameSiteNoneMode}, from: "10.0.0.1:1", want: true},
-		"where browsers ask for it, again": {opts: MiddlewareOptions{CookieName: "__secure-id"}, from: "10.0.0.1:1", want: true},
+		"TLS":                    {tls: true, want: true},
+		"TLS-terminating proxy":  {forwarded: "https", from: "10.0.0.1:1", want: true},
+		"two proxies":            {forwarded: "HTTPS , http", from: "10.0.0.1:1", want: true},
+		"plain HTTP to a proxy":  {forwarded: "http, https", from: "10.0.0.1:1", warned: 1},
+		"plain HTTP":             {from: "10.0.0.1:1", warned: 1},
+		"plain HTTP on loopback": {from: "[::1]:1"},
+		"always":                 {opts: MiddlewareOptions{Secure: SecureAlways}, from: "10.0.0.1:1", want: true},
+		"never":                  {opts: MiddlewareOptions{Secure: SecureNever}, tls: true},
+		"__Host- prefix":         {opts: MiddlewareOptions{CookieName: "__Host-id"}, from: "10.0.0.1:1", want: true},
+		"SameSite=None": {opts: MiddlewareOptions{SameSite: http.SameSiteNoneMode}, from: "10.0.0.1:1",
+			want: true},
+		"__Secure- prefix": {opts: MiddlewareOptions{CookieName: "__secure-id"}, from: "10.0.0.1:1", want: true},
 	} {
 		warned := 0
 		test.opts.OnPlainHTTP = func(*http.Request) { warned++ }
@@ -41,10 +42,12 @@ func TestCookieSecureAuto(t *testing.T) {
 		if test.tls {
 			request.TLS = &tls.ConnectionState{}
 		}
-		answer := httptest.NewRecorder()
-		n.all[0].Middleware(test.opts)(set).ServeHTTP(answer, request)
-		if cookies := answer.Result().Cookies(); len(cookies) != 1 || cookies[0].Secure != test.want || warned != test.warned {
-			t.Errorf("%s: cookies %v, %d warnings", name, cookies, warned)
+		resp := httptest.NewRecorder()
+		n.all[0].Middleware(test.opts)(set).ServeHTTP(resp, request)
+		if cookies := resp.Result().Cookies(); len(cookies) != 1 || cookies[0].Secure != test.want ||
+			warned != test.warned {
+			t.Errorf("%s: got cookies %v and %d warnings, want Secure = %t and %d",
+				name, cookies, warned, test.want, test.warned)
 		}
 	}
 }
@@ -54,29 +57,31 @@ func TestCheckCookieRejectsInvalid(t *testing.T) {
 		opts MiddlewareOptions
 		good bool
 	}{
-		"the default":                  {MiddlewareOptions{}, true},
-		"__Host-":                      {MiddlewareOptions{CookieName: "__Host-id"}, true},
-		"__Host- with a path":          {MiddlewareOptions{CookieName: "__Host-id", Path: "/shop"}, false},
-		"__Host- with a domain":        {MiddlewareOptions{CookieName: "__host-id", Domain: "shop.example"}, false},
-		"__Host- without Secure":       {MiddlewareOptions{CookieName: "__Host-id", Secure: SecureNever}, false},
-		"__Secure-":                    {MiddlewareOptions{CookieName: "__Secure-id", Path: "/shop", Domain: "shop.example"}, true},
-		"__Secure- without Secure":     {MiddlewareOptions{CookieName: "__Secure-id", Secure: SecureNever}, false},
-		"SameSite=None without Secure": {MiddlewareOptions{SameSite: http.SameSiteNoneMode, Secure: SecureNever}, false},
-		"a name that is none":          {MiddlewareOptions{CookieName: "a b"}, false},
+		"the default":            {MiddlewareOptions{}, true},
+		"__Host-":                {MiddlewareOptions{CookieName: "__Host-id"}, true},
+		"__Host- with a path":    {MiddlewareOptions{CookieName: "__Host-id", Path: "/shop"}, false},
+		"__Host- with a domain":  {MiddlewareOptions{CookieName: "__host-id", Domain: "shop.example"}, false},
+		"__Host- without Secure": {MiddlewareOptions{CookieName: "__Host-id", Secure: SecureNever}, false},
+		"__Secure-": {MiddlewareOptions{CookieName: "__Secure-id", Path: "/shop",
+			Domain: "shop.example"}, true},
+		"__Secure- without Secure": {MiddlewareOptions{CookieName: "__Secure-id", Secure: SecureNever}, false},
+		"SameSite=None without Secure": {MiddlewareOptions{SameSite: http.SameSiteNoneMode, Secure: SecureNever},
+			false},
+		"invalid name": {MiddlewareOptions{CookieName: "a b"}, false},
 	} {
 		if err := test.opts.CheckCookie(); (err == nil) != test.good || err != nil && !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: CheckCookie() = %v, want valid = %t", name, err, test.good)
 		}
 	}
 }
 
-// The next answers must not turn the cookie into one that ends with the browser.
+// Later responses must keep the cookie persistent.
 func TestRememberSetsPersistentCookie(t *testing.T) {
 	const day = 24 * 60 * 60
 	for name, tt := range map[string]struct {
 		remember bool
 		absolute time.Duration
-		want     int // the days of Max-Age
+		want     int // Max-Age in days
 	}{
 		"not remembered":           {absolute: 30 * day * time.Second},
 		"for the absolute timeout": {remember: true, absolute: 30 * day * time.Second, want: 30},
@@ -84,7 +89,7 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 	} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			visit := func(cookie *http.Cookie, do func(*Current, *http.Request) error) *http.Cookie {
-				request, answer := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
+				request, resp := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
 				if cookie != nil {
 					request.AddCookie(&http.Cookie{Name: cookie.Name, Value: cookie.Value})
 				}
@@ -92,28 +97,32 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 					if err := do(From(r), r); err != nil {
 						t.Error(err)
 					}
-				})).ServeHTTP(answer, request)
-				cookies := answer.Result().Cookies()
+				})).ServeHTTP(resp, request)
+				cookies := resp.Result().Cookies()
 				if len(cookies) != 1 {
-					t.Fatalf("%s: cookies %v", name, cookies)
+					t.Fatalf("%s: got cookies %v, want one", name, cookies)
 				}
 				return cookies[0]
 			}
 			cookie := visit(nil, func(c *Current, _ *http.Request) error { return c.Set("cart", "book") })
 			if cookie.MaxAge != 0 {
-				t.Errorf("%s: Max-Age %d before the login", name, cookie.MaxAge)
+				t.Errorf("%s: Max-Age before login = %d, want 0", name, cookie.MaxAge)
 			}
 			login := visit(cookie, func(c *Current, r *http.Request) error {
-				return errors.Join(c.SetTimeouts(Never, tt.absolute), c.Remember(tt.remember), c.Login(r.Context(), "ann"))
+				return errors.Join(c.SetTimeouts(Never, tt.absolute), c.Remember(tt.remember),
+					c.Login(r.Context(), "ann"))
 			})
 			time.Sleep(time.Hour)
 			later := visit(login, func(c *Current, _ *http.Request) error { return c.Set("x", 1) })
-			// After an hour, an absolute timeout is an hour nearer.
+			// An hour later, Max-Age is an hour shorter if there is an absolute timeout.
 			if login.MaxAge != tt.want*day || (later.MaxAge+3600)/day != tt.want {
 				t.Errorf("%s: Max-Age %d and %d, want %d days", name, login.MaxAge, later.MaxAge, tt.want)
 			}
-			if forgotten := visit(later, func(c *Current, _ *http.Request) error { return errors.Join(c.Set("x", 2), c.Remember(false)) }); forgotten.MaxAge != 0 {
-				t.Errorf("%s: Max-Age %d after Remember(false)", name, forgotten.MaxAge)
+			forgotten := visit(later, func(c *Current, _ *http.Request) error {
+				return errors.Join(c.Set("x", 2), c.Remember(false))
+			})
+			if forgotten.MaxAge != 0 {
+				t.Errorf("%s: Max-Age after Remember(false) = %d, want 0", name, forgotten.MaxAge)
 			}
 		})
 	}

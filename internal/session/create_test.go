@@ -12,8 +12,7 @@ import (
 	"klatch/store"
 )
 
-// losePut delays one write and loses its answer. which is the number of this write, counted from 1 after the call. Call arrive to
-// let the store apply the write.
+// losePut makes write number which (1-based, from now) ambiguous, and holds it back until arrive is called.
 func (n *nodes) losePut(which int64) (arrive func()) {
 	var calls atomic.Int64
 	var late func() error
@@ -24,12 +23,14 @@ func (n *nodes) losePut(which int64) (arrive func()) {
 		}
 		return op.Apply()
 	})
-	return func() { _ = late() } // the store may refuse the late write
+	return func() { _ = late() } // the store may reject the delayed write
 }
 
 func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
 	for name, save := range map[string]func(*testing.T, *Manager, *Session) error{
-		"of a new session": func(t *testing.T, m *Manager, s *Session) error { return m.Commit(t.Context(), s, CommitOptions{}) },
+		"of a new session": func(t *testing.T, m *Manager, s *Session) error {
+			return m.Commit(t.Context(), s, CommitOptions{})
+		},
 		"at a login": func(t *testing.T, m *Manager, s *Session) error {
 			_, err := m.Rotate(t.Context(), s, Login{})
 			return err
@@ -73,10 +74,10 @@ func TestCreateWithGivenSecretIsNotRetried(t *testing.T) {
 	})
 }
 
-// The first id must not stay in the list of the user. Otherwise it would count towards the limit.
+// The abandoned ID must be removed from the user's list, or it would count toward the limit.
 func TestCreateRetryIsIndexedOnce(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
-		n.losePut(2) // the first write is the list, the second is the session
+		n.losePut(2) // write 1 is the user's list, write 2 the session
 		s := n.login(0, "anna", "phone")
 		if got := n.devices(1, "anna"); len(got) != 1 || got[0] != s.ID() || n.listed("anna") != 1 {
 			t.Errorf("%d sessions are listed, and %v are alive, want only %s", n.listed("anna"), got, s.ID())
@@ -84,8 +85,8 @@ func TestCreateRetryIsIndexedOnce(t *testing.T) {
 	})
 }
 
-// To make room, the first attempt removes the oldest session from the list. The second attempt fails. Then the oldest session
-// must be on the list again.
+// The first attempt unlists the oldest session to make room. When the second attempt fails, that session must be
+// relisted.
 func TestCreateFailureEvictsNoSession(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "phone")

@@ -1,6 +1,6 @@
 package session
 
-// start replaces the session of the request by a new session from draft.
+// start replaces the request's session with a new one created from draft.
 func (c *Current) start(draft Draft) (*Session, error) {
 	if c.manager == nil {
 		return nil, ErrNoMiddleware

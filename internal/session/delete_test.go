@@ -17,7 +17,7 @@ func TestLogoutRetryInvalidatesOnAllNodes(t *testing.T) {
 	})
 	for _, others := range []string{"", "; klatch=" + s.session(t).Token().Cookie()} {
 		login := s.nodes.create(1, nil)
-		// The delete of the first attempt reaches the store, and its invalidation is lost.
+		// Simulate a first attempt that deleted the record but whose invalidation was lost.
 		if err := s.nodes.store.Delete(t.Context(), s.nodes.all[1].key(login.ID()), store.Any); err != nil {
 			t.Fatal(err)
 		}
@@ -26,7 +26,7 @@ func TestLogoutRetryInvalidatesOnAllNodes(t *testing.T) {
 	}
 }
 
-func TestDeleteLoadedFailsIfItCannotLookForANewID(t *testing.T) {
+func TestDeleteLoadedFailsIfSuccessorLookupFails(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		login := n.create(0, nil)
 		logout := n.load(1, login.ID())

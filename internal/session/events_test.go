@@ -13,11 +13,11 @@ import (
 	"klatch/store"
 )
 
-// told collects the causes of all events that are sent after this call.
-func (n *nodes) told() func() []proto.Cause {
+// recordEvents starts recording events and returns a function that lists their causes.
+func (n *nodes) recordEvents() func() []proto.Cause {
 	var mu sync.Mutex // guards causes
 	var causes []proto.Cause
-	n.hear = func(item proto.Notification) {
+	n.observe = func(item proto.Notification) {
 		if e, ok := item.(proto.Event); ok {
 			mu.Lock()
 			defer mu.Unlock()
@@ -31,12 +31,12 @@ func (n *nodes) told() func() []proto.Cause {
 	}
 }
 
-// Clients stop following a session when they get the event that it has ended. So the node must not send this event if the session
-// may still be alive.
+// Clients unsubscribe when they learn that a session was destroyed, so that event must not be published while the
+// session may still exist.
 func TestEventsOmitUncertainWrites(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
-		told := n.told()
+		events := n.recordEvents()
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		n.store.Inject(fake.Delete, fake.Fail(store.ErrAmbiguous))
@@ -53,8 +53,8 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 		if err := n.all[0].Commit(short, s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
 		}
-		if got := told(); len(got) > 0 {
-			t.Errorf("told %v", got)
+		if got := events(); len(got) > 0 {
+			t.Errorf("got events %v, want none", got)
 		}
 	})
 }
@@ -62,7 +62,7 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s, other := n.create(0, nil), n.create(0, nil)
-		told := n.told()
+		events := n.recordEvents()
 		lost := false
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			err := op.Apply()
@@ -88,8 +88,8 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 		n.loseDeletes(1, nil)
 		time.Sleep(time.Hour)
 		n.expectGone(1, expiring.ID())
-		if got := told(); !slices.Equal(got, []proto.Cause{proto.Changed, proto.Destroyed, proto.Destroyed, proto.Created, proto.Expired}) {
-			t.Errorf("told %v", got)
+		if got := events(); !slices.Equal(got, []proto.Cause{proto.Changed, proto.Destroyed, proto.Destroyed, proto.Created, proto.Expired}) {
+			t.Errorf("got events %v, want changed, destroyed twice, created and expired", got)
 		}
 	})
 }

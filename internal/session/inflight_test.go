@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A request under way keeps its session alive, also if it takes much longer than the idle timeout.
+// An in-flight request keeps its session alive, even far beyond the idle timeout.
 func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	for _, idle := range []time.Duration{time.Second, time.Minute, 30 * time.Minute} {
 		for _, locking := range []Locking{Optimistic, Exclusive} {
@@ -17,17 +17,17 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 				time.Sleep(idle - 10*time.Millisecond)
 				request := httptest.NewRequest(http.MethodPost, "/", nil)
 				request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
-				answer := httptest.NewRecorder()
+				resp := httptest.NewRecorder()
 				n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 					time.Sleep(5*idle + time.Second)
 					setX("1")(r)
-				})).ServeHTTP(answer, request)
-				if answer.Code != http.StatusOK {
-					t.Fatalf("idle timeout %s, %d: status %d", idle, locking, answer.Code)
+				})).ServeHTTP(resp, request)
+				if resp.Code != http.StatusOK {
+					t.Fatalf("idle timeout %s, locking %d: status = %d, want 200", idle, locking, resp.Code)
 				}
 				time.Sleep(idle - 10*time.Millisecond)
 				if got := n.value(id, "x"); got != "1" {
-					t.Errorf("idle timeout %s: x=%s", idle, got)
+					t.Errorf("idle timeout %s: x = %s, want 1", idle, got)
 				}
 				time.Sleep(2 * idle)
 				n.expectGone(1, id) // nothing keeps it alive after the request
@@ -36,7 +36,7 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	}
 }
 
-// A program that has locked a session uses it. A passive lease does not count as a use.
+// Holding a lease counts as activity, unless the lease is passive.
 func TestLeaseKeepsSessionAlive(t *testing.T) {
 	for _, passive := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) { o.Idle = 5 * time.Second }, func(t *testing.T, n *nodes) {
@@ -45,8 +45,9 @@ func TestLeaseKeepsSessionAlive(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
-			if err := n.commit(l, "x", "1"); passive != errors.Is(err, ErrGone) && passive != errors.Is(err, ErrLeaseLost) || !passive && err != nil {
-				t.Errorf("a save under a lease, passive %t: %v", passive, err)
+			if err := n.commit(l, "x", "1"); passive != errors.Is(err, ErrGone) &&
+				passive != errors.Is(err, ErrLeaseLost) || !passive && err != nil {
+				t.Errorf("passive = %t: Commit() = %v, want an error only if passive", passive, err)
 			}
 			n.release(l)
 		})

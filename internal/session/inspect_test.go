@@ -22,8 +22,8 @@ func TestListVisitsLiveSessions(t *testing.T) {
 		if _, err := m.Users().RevokeAll(t.Context(), "revoked"); err != nil {
 			t.Fatal(err)
 		}
-		damaged := n.create(0, nil)
-		if _, err := n.store.Put(t.Context(), m.key(damaged.ID()), []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
+		corrupt := n.create(0, nil)
+		if _, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
 		want := []string{n.create(0, nil).ID(), n.create(1, nil).ID()}
@@ -39,13 +39,15 @@ func TestListVisitsLiveSessions(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Errorf("listed %d sessions, want the %d that live", len(got), len(want))
+			t.Errorf("List() visited %d sessions, want the %d live ones", len(got), len(want))
 		}
 	})
 }
 
 func TestListUnsupportedWithoutLister(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Records.Store = struct{ store.Store }{o.Records.Store} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) {
+		o.Records.Store = struct{ store.Store }{o.Records.Store}
+	}, func(t *testing.T, n *nodes) {
 		if err := n.all[0].List(context.Background(), nil); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("error %v, want errors.ErrUnsupported", err)
 		}

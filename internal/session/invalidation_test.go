@@ -12,25 +12,27 @@ import (
 	"klatch/store"
 )
 
-// mad is a node that sends false news. It serves no requests and writes nothing.
-var mad = proto.Sender{Node: "mad", Incarnation: 666}
+// rogue is a node that sends forged notifications. It serves no requests and writes nothing.
+var rogue = proto.Sender{Node: "rogue", Incarnation: 666}
 
-// lies returns false news of every kind about a record.
-func lies(key proto.Key) (items []proto.Notification) {
+// forgeries returns forged notifications of every kind for a record.
+func forgeries(key proto.Key) (items []proto.Notification) {
 	for _, version := range []proto.Version{0, 1, proto.MaxVersion} {
 		items = append(items,
 			proto.Invalidate{Key: key, Version: version}, proto.Invalidate{Key: key, Version: version, Dead: true},
 			proto.Event{Key: key, Cause: proto.Changed, Version: version, Previous: version},
-			proto.LeaseFreed{Key: key, Version: version, Heir: 1, Awaited: true}, proto.LeaseFreed{Key: key, Version: version, Heir: mad.Incarnation},
+			proto.LeaseFreed{Key: key, Version: version, Heir: 1, Awaited: true},
+			proto.LeaseFreed{Key: key, Version: version, Heir: rogue.Incarnation},
 		)
 	}
-	return append(items, proto.Touched{Key: key}, proto.Event{Key: key, Cause: proto.Destroyed}, proto.Event{Key: key, Cause: proto.Expired})
+	return append(items, proto.Touched{Key: key}, proto.Event{Key: key, Cause: proto.Destroyed},
+		proto.Event{Key: key, Cause: proto.Expired})
 }
 
-func (n *nodes) lie(key proto.Key) {
-	for _, item := range lies(key) {
+func (n *nodes) forge(key proto.Key) {
+	for _, item := range forgeries(key) {
 		for _, m := range n.all {
-			m.records.Apply(mad, item)
+			m.records.Apply(rogue, item)
 		}
 	}
 }
@@ -41,15 +43,18 @@ func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 		key := n.all[0].key(created.ID())
 		puts := n.store.Succeeded(fake.Put)
 		for _, about := range []proto.Key{
-			key, {}, proto.NewKey("another", proto.KindSession, created.ID()), proto.NewKey(proto.DefaultTenant, proto.KindUser, "ann"), proto.NewKey(proto.DefaultTenant, proto.KindPurges, "stamps"),
+			key, {},
+			proto.NewKey("another", proto.KindSession, created.ID()),
+			proto.NewKey(proto.DefaultTenant, proto.KindUser, "ann"),
+			proto.NewKey(proto.DefaultTenant, proto.KindPurges, "stamps"),
 		} {
-			n.lie(about)
+			n.forge(about)
 			for node := range n.all {
 				n.expectContent(n.load(node, created.ID()), map[string]string{"x": "1"})
 			}
 		}
 		if wrote := n.store.Succeeded(fake.Put) - puts; wrote != 0 {
-			t.Errorf("news caused %d writes, want none", wrote)
+			t.Errorf("forged notifications caused %d writes, want none", wrote)
 		}
 		s := n.load(1, created.ID())
 		s.Set("x", Bytes([]byte("2")))
@@ -62,15 +67,15 @@ func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 	})
 }
 
-// Another node sends false news that it has written the last accesses. The session must not expire while requests use it.
+// A peer falsely claims to have written access times. The session must not expire while it is in use.
 func TestTouchIgnoresForgedMessages(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Minute }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		for range 60 {
 			time.Sleep(time.Minute)
-			n.lie(n.all[0].key(id))
+			n.forge(n.all[0].key(id))
 			n.load(1, id)
-			n.all[1].records.Apply(mad, proto.Touched{Key: n.all[0].key(id)})
+			n.all[1].records.Apply(rogue, proto.Touched{Key: n.all[0].key(id)})
 		}
 		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest}); err != nil {
 			t.Error(err)
@@ -78,14 +83,14 @@ func TestTouchIgnoresForgedMessages(t *testing.T) {
 	})
 }
 
-// False news must not free a lease during a request. Other nodes acquire the lease only if it is free in the store.
+// A forged notification must not free a held lease: nodes acquire it only if it is free in the store.
 func TestApplyForgedMessageFreesNoLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		key := n.all[0].key(id)
 		held := n.acquire(0, id)
 		for range 10 {
-			n.lie(key)
+			n.forge(key)
 			if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
 				t.Fatalf("error %v, want ErrLocked", err)
 			}
@@ -102,20 +107,22 @@ func TestLeasePassesOnlyToRequester(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
 		for i := range 100 {
-			n.all[0].records.Apply(mad, proto.Waiting{Key: proto.NewKey(fmt.Sprint("t", i), proto.KindSession, id), Holder: "n1"})
+			n.all[0].records.Apply(rogue,
+				proto.Waiting{Key: proto.NewKey(fmt.Sprint("t", i), proto.KindSession, id), Holder: "n1"})
 		}
-		n.all[0].records.Apply(mad, proto.Waiting{Key: n.all[0].key(id), Holder: "n1"})
+		n.all[0].records.Apply(rogue, proto.Waiting{Key: n.all[0].key(id), Holder: "n1"})
 		time.Sleep(time.Second)
 		stored, err := n.store.Get(t.Context(), n.all[0].key(id))
 		if err != nil {
 			t.Fatal(err)
 		}
 		record, err := proto.DecodeSession(stored.Value)
-		if err != nil || record.Lease == nil || record.Lease.Holder != mad.Node || record.Lease.Writer != mad.Incarnation {
-			t.Errorf("lease %+v, error %v, want the lease of the node that asked", record.Lease, err)
+		if err != nil || record.Lease == nil || record.Lease.Holder != rogue.Node ||
+			record.Lease.Writer != rogue.Incarnation {
+			t.Errorf("lease = %+v, %v; want it held by the requester", record.Lease, err)
 		}
 		if _, err := n.store.Get(t.Context(), proto.NewKey("t1", proto.KindSession, id)); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("reading a record that no request has made: %v, want ErrNotFound", err)
+			t.Errorf("Get() of a record that was never created = %v, want ErrNotFound", err)
 		}
 	})
 }

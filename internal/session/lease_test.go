@@ -49,10 +49,10 @@ func (n *nodes) value(id, name string) string {
 	return string(v.Data)
 }
 
-// handOver is the longest time that a node may need to pass a lease to another node. In these tests, messages take no time.
+// handOver is the maximum time allowed for a lease handoff. Messages are instantaneous in these tests.
 const handOver = time.Millisecond
 
-// With exclusive locking: parallel requests increment a counter, and no increment may be lost.
+// Concurrent requests increment a counter under exclusive locking. No update may be lost.
 func TestLeaseSerializesIncrements(t *testing.T) {
 	const increments = 200
 	for _, sticky := range []bool{false, true} {
@@ -66,7 +66,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 						l := n.acquire(i%3, id)
 						v, _ := l.Session().Get("n")
 						count, _ := strconv.Atoi(string(v.Data))
-						time.Sleep(time.Millisecond) // the request's work
+						time.Sleep(time.Millisecond) // simulate work
 						if err := n.commit(l, "n", strconv.Itoa(count+1)); err != nil {
 							t.Error(err)
 						}
@@ -74,17 +74,17 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 				}
 				writers.Wait()
 				if got := n.value(id, "n"); got != strconv.Itoa(increments) {
-					t.Errorf("counted %s", got)
+					t.Errorf("counter = %s, want %d", got, increments)
 				}
 				if writes := n.store.Succeeded(fake.Put) - before; writes > 2*increments {
-					t.Errorf("%d writes for %d locked requests", writes, increments)
+					t.Errorf("got %d writes for %d locked requests, want at most two each", writes, increments)
 				}
 			})
 		})
 	}
 }
 
-// A client's lease ends if it is not renewed. The store refuses later saves of this client.
+// A client lease expires unless renewed, after which the client's saves are rejected.
 func TestLeaseFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -95,7 +95,7 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 		begun := time.Now()
 		b := n.acquire(1, id)
 		if waited := time.Since(begun); waited < time.Second || waited > 1100*time.Millisecond {
-			t.Errorf("the lease of a second was taken over after %s", waited)
+			t.Errorf("lease taken over after %s, want 1s", waited)
 		}
 		if err := n.commit(b, "x", "2"); err != nil {
 			t.Fatal(err)
@@ -103,18 +103,18 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
 		if err := n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token, Release: true}); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("the late save: %v", err)
+			t.Errorf("late Commit() = %v, want ErrLeaseLost", err)
 		}
 		if err := n.all[0].Locker().Release(t.Context(), id, token); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("the late release: %v", err)
+			t.Errorf("late Release() = %v, want ErrLeaseLost", err)
 		}
 		if got := n.value(id, "x"); got != "2" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 2", got)
 		}
 	})
 }
 
-// A change without a lease must remove an expired lease. Otherwise the previous holder could still save and overwrite the change.
+// A write without a lease must clear an expired one, or its former holder could still overwrite the change.
 func TestCommitClearsExpiredLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -124,19 +124,18 @@ func TestCommitClearsExpiredLease(t *testing.T) {
 		}
 		s := n.load(1, id)
 		s.Set("x", Bytes([]byte("2")))
-		if err := n.all[1].Commit(t.Context(), s, CommitOptions{}); err != nil { // waits until the lease has expired
+		if err := n.all[1].Commit(t.Context(), s, CommitOptions{}); err != nil { // blocks until the lease expires
 			t.Fatal(err)
 		}
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
 		if err := n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token}); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("the late save: %v", err)
+			t.Errorf("late Commit() = %v, want ErrLeaseLost", err)
 		}
 	})
 }
 
-// Messages wake the waiting requests, so they do not have to poll. Each node serves its requests in the
-// order in which they came.
+// Waiters are woken by notifications rather than polling, and each node serves its own in FIFO order.
 func TestLockerWakesWaitersInOrder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const waiters = 20
@@ -153,31 +152,31 @@ func TestLockerWakesWaitersInOrder(t *testing.T) {
 				mu.Unlock()
 				n.release(l)
 			})
-			synctest.Wait() // let this request wait before the next one comes
+			synctest.Wait() // enqueue this request before starting the next
 		}
 		reads := n.store.Calls(fake.Get)
 		time.Sleep(300 * time.Millisecond)
 		if polls := n.store.Calls(fake.Get) - reads; polls > 0 {
-			t.Errorf("%d reads of the store while nothing happened", polls)
+			t.Errorf("got %d store reads while idle, want 0", polls)
 		}
 		released := time.Now()
 		n.release(holder)
 		waiting.Wait()
 		if took := time.Since(released); took > 10*handOver {
-			t.Errorf("%d hand-overs that need no time took %s", waiters, took)
+			t.Errorf("%d handoffs took %s, want no delay", waiters, took)
 		}
 		for node, order := range served {
 			if !slices.IsSorted(order) || len(order) < waiters/3 {
-				t.Errorf("n%d served %v", node+1, order)
+				t.Errorf("n%d served %v, want all its waiters in order", node+1, order)
 			}
 		}
 	})
 }
 
-// Many handlers release the lease with the context of the request. This context ends when the client disconnects. The node must
-// still release the lease.
+// Handlers often call Release with the request context, which is canceled when the client disconnects. The lease must
+// still be released.
 func TestReleaseCompletesAfterCancellation(t *testing.T) {
-	for name, test := range map[string]struct{ renewal, patience time.Duration }{
+	for name, test := range map[string]struct{ renewal, timeout time.Duration }{
 		"cancelled before": {0, 0},
 		"during a renewal": {500 * time.Millisecond, 10 * time.Millisecond},
 	} {
@@ -189,24 +188,24 @@ func TestReleaseCompletesAfterCancellation(t *testing.T) {
 				time.Sleep(renewEvery)
 				synctest.Wait()
 				begun := time.Now()
-				ctx, cancel := context.WithTimeout(t.Context(), test.patience)
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
 				defer cancel()
 				if err := l.Release(ctx); !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("release: %v", err)
+					t.Errorf("Release() = %v, want DeadlineExceeded", err)
 				}
-				if took := time.Since(begun); took != test.patience {
-					t.Errorf("it took %s", took)
+				if took := time.Since(begun); took != test.timeout {
+					t.Errorf("Release() took %s, want %s", took, test.timeout)
 				}
 				n.acquire(1, id)
 				if took := time.Since(begun); took > 4*test.renewal+handOver {
-					t.Errorf("the next request had the lease after %s", took)
+					t.Errorf("the next Acquire() returned after %s, want a prompt handoff", took)
 				}
 			})
 		})
 	}
 }
 
-// The node with the lease dies while other requests wait.
+// The lease holder crashes while other requests are waiting.
 func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -223,11 +222,11 @@ func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 				l := n.acquire(node, id)
 				mu.Lock()
 				if holding++; holding > 1 {
-					t.Error("two hold the lease")
+					t.Error("two requests hold the lease")
 				}
 				mu.Unlock()
 				if took := time.Since(begun); took < ownLease || took > ownLease+time.Second+50*time.Millisecond {
-					t.Errorf("taken over after %s", took)
+					t.Errorf("lease taken over after %s, want about %s", took, ownLease)
 				}
 				time.Sleep(20 * time.Millisecond)
 				mu.Lock()
@@ -238,7 +237,7 @@ func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 		}
 		waiting.Wait()
 		if err := n.commit(dead, "x", "late"); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("the dead one saves: %v", err)
+			t.Errorf("Commit() by the former holder = %v, want ErrLeaseLost", err)
 		}
 	})
 }
@@ -252,18 +251,17 @@ func TestLeaseOfDepartedNodeIsFree(t *testing.T) {
 		}
 	}, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.release(n.acquire(0, id)) // the node keeps the lease, because it is sticky
+		n.release(n.acquire(0, id)) // sticky, so the node keeps the lease
 		n.cut.Store(true)
 		left = true
 		begun := time.Now()
 		n.release(n.acquire(1, id))
 		if waited := time.Since(begun); waited > 0 {
-			t.Errorf("waited %s", waited)
+			t.Errorf("Acquire() waited %s, want 0", waited)
 		}
 	})
 }
 
-// Reads do not wait for a lease.
 func TestLoadDoesNotWaitForLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -275,11 +273,12 @@ func TestLoadDoesNotWaitForLease(t *testing.T) {
 		reads, writes, begun := n.store.Calls(fake.Get), n.store.Succeeded(fake.Put), time.Now()
 		for i := range 50 {
 			if v, _ := n.load(i%3, id).Get("x"); string(v.Data) != "0" {
-				t.Errorf("read %s", v.Data)
+				t.Errorf("x = %s, want 0", v.Data)
 			}
 		}
 		if time.Since(begun) > 0 || n.store.Calls(fake.Get) != reads || n.store.Succeeded(fake.Put) != writes {
-			t.Errorf("50 reads took %s, %d reads and %d writes of the store", time.Since(begun), n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes)
+			t.Errorf("50 loads took %s, %d store reads and %d writes, want all zero",
+				time.Since(begun), n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes)
 		}
 		n.release(holder)
 	})
@@ -294,10 +293,10 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 			s.Set("x", Bytes([]byte("no")))
 			begun := time.Now()
 			if err := n.all[node].Commit(t.Context(), s, CommitOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
-				t.Errorf("n%d: %v", node+1, err)
+				t.Errorf("n%d: Commit() = %v, want ErrLocked", node+1, err)
 			}
 			if waited := time.Since(begun); waited != 2*time.Second {
-				t.Errorf("n%d gave up after %s", node+1, waited)
+				t.Errorf("n%d gave up after %s, want 2s", node+1, waited)
 			}
 		}
 		done := make(chan error)
@@ -314,12 +313,12 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 			t.Error(err)
 		}
 		if x, y := n.value(id, "x"), n.value(id, "y"); x != "held" || y != "after" {
-			t.Errorf("x=%s y=%s", x, y)
+			t.Errorf("x, y = %s, %s; want held, after", x, y)
 		}
 	})
 }
 
-// The owner of a session needs the store only for changes, also with 50 parallel requests.
+// A session's owner accesses the store only to write changes, even with 50 concurrent requests.
 func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -337,24 +336,25 @@ func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		if reads, writes := n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes; reads != 0 || writes != 50 {
-			t.Errorf("%d reads and %d writes of the store, want 0 and 50", reads, writes)
+		if reads, writes := n.store.Calls(fake.Get)-reads, n.store.Succeeded(fake.Put)-writes; reads != 0 ||
+			writes != 50 {
+			t.Errorf("got %d store reads and %d writes, want 0 and 50", reads, writes)
 		}
 
 		last := n.value(id, "x")
 		begun := time.Now()
 		other := n.acquire(1, id)
 		if v, _ := other.Session().Get("x"); string(v.Data) != last || time.Since(begun) > 0 {
-			t.Errorf("n2 sees %s instead of %s, after %s", v.Data, last, time.Since(begun))
+			t.Errorf("n2 got x = %s, want %s; waited %s, want 0", v.Data, last, time.Since(begun))
 		}
 		if other.Session().Route() != "n2" {
-			t.Errorf("the route is %s", other.Session().Route())
+			t.Errorf("Route() = %s, want n2", other.Session().Route())
 		}
 		n.release(other)
 	})
 }
 
-// A request may run longer than the time to live of its lease. It keeps the lease, although other requests wait.
+// A request that outlasts the lease TTL keeps its lease, even while others are waiting.
 func TestLeaseRenewsDuringLongRequest(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.LeaseWait = 30 * time.Second }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -372,12 +372,12 @@ func TestLeaseRenewsDuringLongRequest(t *testing.T) {
 			t.Error(err)
 		}
 		if at := <-next; at.Before(ended) || at.Sub(ended) > handOver {
-			t.Errorf("the next one got the lease %s after its release", at.Sub(ended))
+			t.Errorf("the waiter got the lease %s after its release, want immediately", at.Sub(ended))
 		}
 	})
 }
 
-// A node with an endless queue of requests still passes the lease to other nodes.
+// A node whose queue never drains must not starve other nodes.
 func TestLockerIsFairToOtherNodes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -397,7 +397,7 @@ func TestLockerIsFairToOtherNodes(t *testing.T) {
 			begun := time.Now()
 			n.release(n.acquire(1, id))
 			if waited := time.Since(begun); waited > maxServing {
-				t.Errorf("waited %s", waited)
+				t.Errorf("Acquire() waited %s, want at most %s", waited, maxServing)
 			}
 		}
 		busy.Wait()
@@ -417,7 +417,7 @@ func TestLockerBoundsWaiters(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(refused) != 1 {
-			t.Errorf("%d were refused at once", len(refused))
+			t.Errorf("%d waiters were rejected immediately, want 1", len(refused))
 		}
 		for range maxWaiting {
 			if err := <-refused; !errors.Is(err, ErrLocked) {
@@ -453,13 +453,13 @@ func TestClientLeaseWorksOnAnyNode(t *testing.T) {
 		}
 		n.release(<-next)
 		if got := n.value(id, "x"); got != "1" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 1", got)
 		}
 	})
 }
 
-// Node 0 keeps the lease between requests and does not renew it. Node 1 has asked for the lease before, and may think that the
-// lease has expired. Still, node 0 must not lose the lease during a request.
+// Node 0 keeps the lease between requests without renewing it. Node 1 requested it earlier and may consider it expired,
+// but must not take it over in the middle of a request.
 func TestLeaseSurvivesAbandonedWait(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()

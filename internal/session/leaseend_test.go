@@ -28,14 +28,14 @@ func TestLeaseFailedCommitWakesNextWaiter(t *testing.T) {
 			n.release(l)
 			n.release(<-next)
 			if waited := time.Since(ended); waited > handOver {
-				t.Errorf("sticky %v: the next one waited for %s", sticky, waited)
+				t.Errorf("sticky = %v: the next waiter was delayed by %s, want no delay", sticky, waited)
 			}
 		})
 	}
 }
 
-// The store may apply a save after its request has given up. The next request must not read the old state and then undo this
-// save.
+// The store may apply a save after its request has timed out. The next request must not read the old state and then
+// overwrite that save.
 func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -49,10 +49,10 @@ func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 			})
 			return store.ErrAmbiguous
 		})
-		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		first.Session().Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(impatient, first.Session(), CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
+		if err := n.all[0].Commit(short, first.Session(), CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatal(err)
 		}
 		n.release(first)
@@ -64,20 +64,20 @@ func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		if applied && string(seen.Data) == "0" {
-			t.Error("the next request has undone a change that it had not seen")
+			t.Error("the next request overwrote a change that it had not seen")
 		}
 	})
 }
 
-// A node could not release its lease, because the store did not answer. Then another node takes over the lease. The first node
-// must not use its old lease for further requests.
+// A store outage keeps a node from releasing its lease, and a peer takes it over. The first node must not reuse the old
+// lease.
 func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.release(n.acquire(0, id)) // the node keeps the lease, because it is sticky
-		var asked atomic.Int64
+		n.release(n.acquire(0, id)) // sticky, so the node keeps the lease
+		var calls atomic.Int64
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
-			if asked.Add(1) <= int64(ownLease/pollEvery) {
+			if calls.Add(1) <= int64(ownLease/pollEvery) {
 				return store.ErrUnavailable
 			}
 			return op.Apply()
@@ -85,17 +85,17 @@ func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 		begun := time.Now()
 		next := n.acquire(1, id)
 		if took := time.Since(begun); took != ownLease {
-			t.Errorf("taken over after %s", took)
+			t.Errorf("lease taken over after %s, want %s", took, ownLease)
 		}
 		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
-			t.Errorf("while another node has the lease: %v", err)
+			t.Errorf("Acquire() after the takeover = %v, want ErrLocked", err)
 		}
 		n.release(next)
 	})
 }
 
-// Update waits for a lease and calls its function again. If the function panics then, the lease must end. Otherwise the session
-// stays locked for ever after the server has recovered from the panic.
+// Update calls its function again after waiting for the lease. A panic in that call must release the lease, or the
+// session would stay locked forever once the server recovers.
 func TestLeaseReleasedOnPanic(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -105,12 +105,12 @@ func TestLeaseReleasedOnPanic(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Error("no panic")
+					t.Error("Update() did not panic")
 				}
 			}()
 			_, _ = n.all[0].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, func(s *Session) error {
-				if time.Since(begun) > 0 { // this is the call after the wait
-					panic("as the application does")
+				if time.Since(begun) > 0 { // the call after the wait
+					panic("application panic")
 				}
 				s.Set("x", Bytes([]byte("1")))
 				return nil
@@ -124,14 +124,14 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder := n.acquire(0, id)
-		told := make(chan time.Duration)
+		waits := make(chan time.Duration)
 		for node := 1; node < 3; node++ {
 			go func() {
 				begun := time.Now()
 				if _, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{}); !errors.Is(err, ErrNotFound) {
 					t.Error(err)
 				}
-				told <- time.Since(begun)
+				waits <- time.Since(begun)
 			}()
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -139,8 +139,8 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if waited := <-told; waited > 100*time.Millisecond+handOver {
-				t.Errorf("told after %s", waited)
+			if waited := <-waits; waited > 100*time.Millisecond+handOver {
+				t.Errorf("Acquire() failed after %s, want 100ms", waited)
 			}
 		}
 		n.release(holder)

@@ -21,7 +21,7 @@ func TestIdleTimeoutTolerance(t *testing.T) {
 		id := n.create(0, nil).ID()
 		writes := n.store.Succeeded(fake.Put)
 		end := time.Now().Add(30 * time.Second)
-		for i := 0; time.Now().Before(end); i++ { // 100 reads a second over three nodes
+		for i := 0; time.Now().Before(end); i++ { // 100 reads per second across three nodes
 			n.load(i%3, id)
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -30,7 +30,7 @@ func TestIdleTimeoutTolerance(t *testing.T) {
 		}
 		time.Sleep(idle - 20*time.Millisecond) // the last read was 10 ms before the end
 		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{Passive: true}); err != nil {
-			t.Errorf("just inside the idle timeout: %v", err)
+			t.Errorf("Load() just inside the idle timeout = %v, want nil", err)
 		}
 		time.Sleep(idle/10 + 20*time.Millisecond)
 		for node := range n.all {
@@ -62,7 +62,7 @@ func TestExpiryChecksStoreAfterMissedTouches(t *testing.T) {
 			time.Sleep(time.Second)
 			n.load(0, id)
 		}
-		n.load(1, id) // in the copy of node 1, the session expired nine seconds ago
+		n.load(1, id) // node 1's cache entry expired nine seconds ago
 	})
 }
 
@@ -74,11 +74,12 @@ func TestTouchKeepsContentVersion(t *testing.T) {
 		n.load(0, s.ID())
 		synctest.Wait()
 		if touched := n.load(2, s.ID()); touched.Version() != s.Version() || !touched.LastAccess().After(s.Created()) {
-			t.Errorf("version %d, last access %s after a touch", touched.Version(), touched.LastAccess())
+			t.Errorf("after a touch: version %d, last access %s; want the same version and a later access",
+				touched.Version(), touched.LastAccess())
 		}
 		stale.Set("x", Bytes([]byte("1")))
 		if err := n.all[1].Commit(t.Context(), stale, CommitOptions{IfMatch: s.Version()}); err != nil {
-			t.Errorf("a touch broke a condition: %v", err)
+			t.Errorf("conditional Commit() after a touch = %v, want nil", err)
 		}
 	})
 }
@@ -95,11 +96,12 @@ func TestLoadDoesNotWaitForTouch(t *testing.T) {
 		begin := time.Now()
 		n.load(0, id)
 		if waited := time.Since(begin); waited > 0 {
-			t.Errorf("the read waited %s", waited)
+			t.Errorf("Load() waited %s, want 0", waited)
 		}
 		close(blocked)
 		synctest.Wait()
-		if got, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: record.Latest, Passive: true}); err != nil || !got.LastAccess().Equal(begin) {
+		if got, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: record.Latest, Passive: true}); err != nil ||
+			!got.LastAccess().Equal(begin) {
 			t.Errorf("the access at %s was not written: last access %v, error %v", begin, got.LastAccess(), err)
 		}
 	})
@@ -129,7 +131,7 @@ func TestTimeoutsLongAndNever(t *testing.T) {
 			}
 			time.Sleep(days*day - time.Second)
 			if got := n.load(1, s.ID()); got.Absolute() != days*day {
-				t.Errorf("%d days are reported as %s", days, got.Absolute())
+				t.Errorf("absolute timeout of %d days: Absolute() = %s", days, got.Absolute())
 			}
 			time.Sleep(time.Second)
 			n.expectGone(2, s.ID())
@@ -146,7 +148,7 @@ func TestTimeoutsLongAndNever(t *testing.T) {
 func TestExpiryDeletesRecord(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
-		time.Sleep(2 * time.Second) // the session has expired, but the store still has the record
+		time.Sleep(2 * time.Second) // expired, but still in the store
 		n.expectGone(1, s.ID())
 		if _, err := n.store.Store.Get(t.Context(), n.all[0].key(s.ID())); err == nil {
 			t.Error("the expired record is still in the store")
@@ -160,12 +162,12 @@ func TestTouchFromStaleEntry(t *testing.T) {
 		id := n.create(0, nil).ID()
 		n.load(1, id)
 		time.Sleep(2 * time.Second)
-		n.load(0, id) // this writes the access, so the copy of node 1 becomes old
+		n.load(0, id) // this touch makes node 1's cache entry stale
 		time.Sleep(2 * time.Second)
 		n.load(1, id) // the last access
 		time.Sleep(idle - time.Millisecond)
 		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Passive: true}); err != nil {
-			t.Errorf("just inside the idle timeout: %v", err)
+			t.Errorf("Load() just inside the idle timeout = %v, want nil", err)
 		}
 	})
 }
@@ -188,9 +190,9 @@ func TestCloseFlushesPendingTouches(t *testing.T) {
 			err := n.all[0].Close()
 			switch {
 			case back && err != nil:
-				t.Errorf("with the store back: %v", err)
+				t.Errorf("Close() after the store recovered = %v, want nil", err)
 			case !back && (err == nil || !strings.Contains(err.Error(), "1 sessions may expire early")):
-				t.Errorf("with the store away: %v", err)
+				t.Errorf("Close() during the outage = %v, want a report of one unwritten access", err)
 			}
 			got, err := n.all[1].Load(t.Context(), used, LoadOptions{Level: record.Latest, Passive: true})
 			if err != nil || got.LastAccess().Equal(accessed) != back {
@@ -200,17 +202,17 @@ func TestCloseFlushesPendingTouches(t *testing.T) {
 	}
 }
 
-// A session expires even if no request reads it any more. Clients that follow the session get one event, even if several nodes
-// have used the session.
+// A session expires even if it is never read again. Subscribers get exactly one event, even if several nodes have used
+// it.
 func TestExpiryPublishesEventWithoutRead(t *testing.T) {
-	var mu sync.Mutex // guards told
-	var told []proto.Event
+	var mu sync.Mutex // guards events
+	var events []proto.Event
 	onVirtualTime(t, func(o *Options) { o.Idle = 10 * time.Second }, func(t *testing.T, n *nodes) {
-		n.hear = func(item proto.Notification) {
+		n.observe = func(item proto.Notification) {
 			mu.Lock()
 			defer mu.Unlock()
 			if e, ok := item.(proto.Event); ok && e.Dead() {
-				told = append(told, e)
+				events = append(events, e)
 			}
 		}
 		s := n.login(0, "ann", "")
@@ -219,19 +221,19 @@ func TestExpiryPublishesEventWithoutRead(t *testing.T) {
 			n.load(i%3, s.ID())
 		}
 		mu.Lock()
-		if len(told) > 0 {
-			t.Errorf("told of %v too early", told)
+		if len(events) > 0 {
+			t.Errorf("got events %v before the deadline, want none", events)
 		}
 		mu.Unlock()
 		time.Sleep(12 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
 		want := proto.Event{Key: n.all[0].key(s.ID()), Cause: proto.Expired, Previous: s.Version(), User: "ann"}
-		if len(told) != 1 || !reflect.DeepEqual(told[0], want) {
-			t.Errorf("told %v, want %v", told, want)
+		if len(events) != 1 || !reflect.DeepEqual(events[0], want) {
+			t.Errorf("got events %v, want %v", events, want)
 		}
 		if listed := n.listed("ann"); listed != 0 {
-			t.Errorf("%d sessions are listed", listed)
+			t.Errorf("%d sessions are listed, want 0", listed)
 		}
 	})
 }
@@ -253,7 +255,7 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 		s := n.load(2, id)
 		n.expectContent(s, map[string]string{"a": "1"})
 		if s.Idle() != time.Hour || s.Absolute() != 2*time.Hour {
-			t.Errorf("limits %s and %s", s.Idle(), s.Absolute())
+			t.Errorf("timeouts = %s, %s; want 1h, 2h", s.Idle(), s.Absolute())
 		}
 		if err := s.SetTimeouts(Never, 0); err != nil {
 			t.Fatal(err)
@@ -262,12 +264,12 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s = n.load(0, s.ID()); s.Idle() != 0 || s.Absolute() != 2*time.Hour {
-			t.Errorf("limits %s and %s after the rotation", s.Idle(), s.Absolute())
+			t.Errorf("timeouts after Rotate = %s, %s; want 0, 2h", s.Idle(), s.Absolute())
 		}
 		time.Sleep(61 * time.Minute)
 		n.expectGone(1, s.ID())
 		if err := s.SetTimeouts(time.Millisecond, 0); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a limit of a millisecond: %v", err)
+			t.Errorf("SetTimeouts(1ms, 0) = %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -281,7 +283,7 @@ func TestTouchCoalescesWrites(t *testing.T) {
 			time.Sleep(10 * time.Minute / 1000)
 		}
 		if writes := n.store.Succeeded(fake.Put) - before; writes > 12 {
-			t.Errorf("%d writes", writes)
+			t.Errorf("got %d writes, want at most 12", writes)
 		} else {
 			t.Logf("%d writes", writes)
 		}

@@ -22,23 +22,25 @@ func TestPatternsMatchRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	for request, want := range map[string]bool{
-		"POST /cart/add": true, "POST /order/7": true, "PUT /order/7": false, "GET /anything": true, "HEAD /anything": true,
-		"DELETE /exact": true, "DELETE /exact/not": false, "POST /": false,
+		"POST /cart/add": true, "POST /order/7": true, "PUT /order/7": false, "GET /anything": true,
+		"HEAD /anything": true,
+		"DELETE /exact":  true, "DELETE /exact/not": false, "POST /": false,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		r := httptest.NewRequest(method, path, nil)
 		if may, must := patterns.MayMatch(r), patterns.MustMatch(r); may != want || must != want {
-			t.Errorf("%s: it may match %v, must match %v", request, may, must)
+			t.Errorf("%s: MayMatch() = %v, MustMatch() = %v, want %v", request, may, must, want)
 		}
 	}
 	for _, pattern := range []string{"cart", "", "GET cart", "/{"} {
 		if _, err := ParsePatterns(pattern); err == nil || !strings.Contains(err.Error(), strconv.Quote(pattern)) {
-			t.Errorf("pattern %q: %v", pattern, err)
+			t.Errorf("ParsePatterns(%q) = %v, want an error quoting the pattern", pattern, err)
 		}
 	}
 }
 
-// Programs differ in how they read an encoded slash or dot. A client must not avoid the lock by another spelling.
+// Applications differ in how they decode an escaped slash or dot. A client must not be able to bypass the lock that
+// way.
 func TestPatternsResistPathEncoding(t *testing.T) {
 	exclusive, err := ParsePatterns("POST /order/{id}", "/pay/")
 	if err != nil {
@@ -49,15 +51,16 @@ func TestPatternsResistPathEncoding(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{
-		"/order/7", "/order%2F7", "/order%2f7", "/%6Frder/7", "//order/7", "/order/a%2Fb", "/pay/x", "/pay%2Fx", "/pay%2F", "/./pay/x",
+		"/order/7", "/order%2F7", "/order%2f7", "/%6Frder/7", "//order/7", "/order/a%2Fb", "/pay/x", "/pay%2Fx",
+		"/pay%2F", "/./pay/x",
 		"/static/..%2Fpay/x", "/static/%2E%2E/pay/x", "/static/../pay/x", "/static%2F..%2Fpay/x",
 	} {
 		r := httptest.NewRequest(http.MethodPost, path, nil)
 		if !exclusive.MayMatch(r) {
-			t.Errorf("%s runs beside others", path)
+			t.Errorf("MayMatch(%s) = false, want true", path)
 		}
 		if readOnly.MustMatch(r) {
-			t.Errorf("%s counts as read-only", path)
+			t.Errorf("MustMatch(%s) = true, want false", path)
 		}
 	}
 }
@@ -105,16 +108,16 @@ func getStatus(t *testing.T, client *http.Client, url, cookie string, headers ..
 	return response.StatusCode
 }
 
-// No parameter or header from a browser may let two requests of one session run in parallel.
+// No client-supplied parameter or header may disable the serialization of a session's requests.
 func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var inside atomic.Int32
 		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
 			if inside.Add(1) > 1 {
-				t.Error("two requests run at once")
+				t.Error("two requests ran concurrently")
 			}
 			defer inside.Add(-1)
-			time.Sleep(time.Millisecond) // without the lock, the other requests would begin now
+			time.Sleep(time.Millisecond) // without the lock, other requests would enter now
 			s := From(r).use()
 			v, _ := s.Get("n")
 			count, _ := strconv.Atoi(string(v.Data))
@@ -128,13 +131,13 @@ func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 				url := urls[i%2] + "/?passive=true&consistency=local&read-only=true"
 				forged := []string{"Klatch-Read-Only: true", "Klatch-Passive: true", "Klatch-Lease: 1"}
 				if status := getStatus(t, client, url, n.cookie(id), forged...); status != http.StatusOK {
-					t.Errorf("status %d", status)
+					t.Errorf("status = %d, want 200", status)
 				}
 			})
 		}
 		running.Wait()
 		if got := n.value(id, "n"); got != strconv.Itoa(requests) {
-			t.Errorf("counted %s of %d", got, requests)
+			t.Errorf("counter = %s, want %d", got, requests)
 		}
 	})
 }
@@ -149,14 +152,14 @@ func TestMiddlewareReadOnlyRequest(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		holder := n.acquire(0, id)
 		if status := getStatus(t, client, urls[1]+"/read/", n.cookie(id)); status != http.StatusOK {
-			t.Errorf("a read under a lease: status %d", status)
+			t.Errorf("read under a lease: status = %d, want 200", status)
 		}
 		n.release(holder)
 		if status := getStatus(t, client, urls[1]+"/read/change", n.cookie(id)); status != http.StatusForbidden {
-			t.Errorf("a change in a read-only request: status %d", status)
+			t.Errorf("write in a read-only request: status = %d, want 403", status)
 		}
 		if got := n.value(id, "x"); got != "0" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 0", got)
 		}
 	})
 }
@@ -172,9 +175,9 @@ func TestMiddlewareReleasesLeaseOnPanic(t *testing.T) {
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
 		if response, err := client.Do(request); err == nil {
 			response.Body.Close()
-			t.Error("the panic was answered")
+			t.Error("got a response, want an aborted connection")
 		}
-		// This wait is shorter than the time to live. So Acquire succeeds only if the panic has released the lease.
+		// The wait is shorter than the TTL, so Acquire succeeds only if the panic released the lease.
 		l, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
 		if err != nil {
 			t.Fatal(err)
@@ -208,19 +211,19 @@ func TestMiddlewareReleasesLeaseWhenStreaming(t *testing.T) {
 		defer close(stop)
 		for _, url := range urls {
 			if status := getStatus(t, client, url, n.cookie(id)); status != http.StatusOK {
-				t.Errorf("status %d beside a stream", status)
+				t.Errorf("status during a stream = %d, want 200", status)
 			}
 		}
 	})
 }
 
-// Each request reads a value, waits, and sets a new value. Without the lock most of these changes would be lost.
+// Each request does a slow read-modify-write. Without the lock, most updates would be lost.
 func TestLockLosesNoUpdates(t *testing.T) {
 	for name, configure := range map[string]func(*Options){
-		"optimistic": nil,
-		"strict":     func(o *Options) { o.Conflict = Strict },
-		"async":      func(o *Options) { o.WriteBehind = true },
-		"sticky":     func(o *Options) { o.Sticky = true },
+		"optimistic":   nil,
+		"strict":       func(o *Options) { o.Conflict = Strict },
+		"write-behind": func(o *Options) { o.WriteBehind = true },
+		"sticky":       func(o *Options) { o.Sticky = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
@@ -229,14 +232,14 @@ func TestLockLosesNoUpdates(t *testing.T) {
 				var running sync.WaitGroup
 				for i := range requests {
 					running.Go(func() {
-						answer := visit(n.all[i%2], cookie, func(_ http.ResponseWriter, r *http.Request) {
+						resp := visit(n.all[i%2], cookie, func(_ http.ResponseWriter, r *http.Request) {
 							s := From(r)
 							s.Add("others", 1)
 							if err := errors.Join(s.Lock(r.Context()), s.Lock(r.Context())); err != nil {
 								t.Error(err)
 							}
 							if seen, before := s.Int("n"), s.Int("others")-1; seen != before {
-								t.Errorf("after Lock the session shows n=%d and %d changes of others", seen, before)
+								t.Errorf("after Lock: n = %d, want %d", seen, before)
 							}
 							next := s.Int("n") + 1
 							time.Sleep(10 * time.Millisecond)
@@ -244,15 +247,15 @@ func TestLockLosesNoUpdates(t *testing.T) {
 								t.Error(err)
 							}
 						})
-						if answer.StatusCode != http.StatusOK {
-							t.Errorf("status %d", answer.StatusCode)
+						if resp.StatusCode != http.StatusOK {
+							t.Errorf("status = %d, want 200", resp.StatusCode)
 						}
 					})
 				}
 				running.Wait()
 				token, _ := ParseToken(cookie)
 				if got := n.value(token.Secret.ID(), "n"); got != strconv.Itoa(requests) {
-					t.Errorf("%s of %d changes are left", got, requests)
+					t.Errorf("counter = %s, want %d", got, requests)
 				}
 			})
 		})
@@ -263,8 +266,8 @@ func TestLockLastsUntilSave(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		free := func() bool {
-			// The last call may have given up before the lock reached its node. This node then needs a moment to release the
-			// lock.
+			// The previous call may have timed out before the lease reached its node, which then needs a moment to
+			// release it.
 			l, err := n.all[1].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 100 * time.Millisecond})
 			if err == nil {
 				n.release(l)
@@ -277,7 +280,7 @@ func TestLockLastsUntilSave(t *testing.T) {
 					t.Error(err)
 				}
 				if free() {
-					t.Error("another request had the lock")
+					t.Error("another request acquired the lock")
 				}
 				if change {
 					_ = From(r).Set("x", 1)
@@ -286,7 +289,7 @@ func TestLockLastsUntilSave(t *testing.T) {
 					t.Error(err)
 				}
 				if !free() {
-					t.Errorf("the session is locked after Save, with a change: %t", change)
+					t.Errorf("modified = %t: the session is still locked after Save", change)
 				}
 			}
 		})
@@ -295,14 +298,14 @@ func TestLockLastsUntilSave(t *testing.T) {
 
 func TestLockSkipsStoreForNewSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		answer := visit(n.all[0], "", func(_ http.ResponseWriter, r *http.Request) {
+		resp := visit(n.all[0], "", func(_ http.ResponseWriter, r *http.Request) {
 			s := From(r)
 			err := errors.Join(s.Lock(r.Context()), s.Set("x", 1), s.Lock(r.Context()))
 			if calls := n.store.Calls(fake.Get) + n.store.Succeeded(fake.Put); err != nil || calls != 0 {
-				t.Errorf("%d calls of the store, %v", calls, err)
+				t.Errorf("got %d store calls, %v; want 0, nil", calls, err)
 			}
 		})
-		if len(answer.Cookies()) != 1 {
+		if len(resp.Cookies()) != 1 {
 			t.Error("the session was not saved")
 		}
 	})
@@ -310,17 +313,21 @@ func TestLockSkipsStoreForNewSession(t *testing.T) {
 
 func TestLockErrors(t *testing.T) {
 	if err := From(httptest.NewRequest(http.MethodGet, "/", nil)).Lock(t.Context()); !errors.Is(err, ErrNoMiddleware) {
-		t.Errorf("without the middleware: %v", err)
+		t.Errorf("Lock() without the middleware = %v, want ErrNoMiddleware", err)
 	}
 	for name, test := range map[string]struct {
 		before func(n *nodes, s *Session, w http.ResponseWriter, r *http.Request)
 		want   error
 	}{
-		"another request has it": {func(n *nodes, s *Session, _ http.ResponseWriter, _ *http.Request) { n.acquire(1, s.ID()) }, ErrLocked},
-		"the session has ended": {func(n *nodes, s *Session, _ http.ResponseWriter, r *http.Request) {
+		"held by another request": {func(n *nodes, s *Session, _ http.ResponseWriter, _ *http.Request) {
+			n.acquire(1, s.ID())
+		}, ErrLocked},
+		"session deleted": {func(n *nodes, s *Session, _ http.ResponseWriter, r *http.Request) {
 			_, _ = n.all[1].Delete(r.Context(), s.ID())
 		}, ErrGone},
-		"the answer has begun": {func(_ *nodes, _ *Session, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) }, ErrLate},
+		"response started": {func(_ *nodes, _ *Session, w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusOK)
+		}, ErrLate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
@@ -328,35 +335,36 @@ func TestLockErrors(t *testing.T) {
 				visit(n.all[0], s.Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
 					test.before(n, s, w, r)
 					if err := From(r).Lock(r.Context()); !errors.Is(err, test.want) {
-						t.Errorf("%v, want %v", err, test.want)
+						t.Errorf("Lock() = %v, want %v", err, test.want)
 					}
 				})
 			})
 		})
 	}
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) { // a planted cookie must not give access after a login
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) { // session fixation: the pre-login cookie grants no lock
 		s := n.create(0, map[string]string{"x": "0"})
-		planted := s.Token().Cookie()
+		fixated := s.Token().Cookie()
 		n.rotate(0, s)
-		visit(n.all[0], planted, func(_ http.ResponseWriter, r *http.Request) {
+		visit(n.all[0], fixated, func(_ http.ResponseWriter, r *http.Request) {
 			if err := From(r).Lock(r.Context()); !errors.Is(err, ErrGone) || From(r).String("x") != "0" {
-				t.Errorf("by the cookie from before a login: %v", err)
+				t.Errorf("Lock() with the pre-login cookie = %v, want ErrGone and the old state", err)
 			}
 		})
 	})
 }
 
-// After the answer has begun, the client cannot get a new cookie. So Login and the other methods must return an error.
+// Once the response has started, no new cookie can be sent, so Login and the other mutators must fail.
 func TestLoginFailsAfterResponseStarted(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		visit(n.all[0], n.create(0, map[string]string{"x": "0"}).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusOK)
 			s := From(r)
 			for name, err := range map[string]error{
-				"login": s.Login(r.Context(), "ann"), "logout": s.Logout(r.Context()), "everywhere": s.LogoutEverywhere(r.Context()), "set": s.Set("x", 1),
+				"login": s.Login(r.Context(), "ann"), "logout": s.Logout(r.Context()),
+				"everywhere": s.LogoutEverywhere(r.Context()), "set": s.Set("x", 1),
 			} {
 				if !errors.Is(err, ErrLate) {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("%s: got %v, want ErrLate", name, err)
 				}
 			}
 		})

@@ -13,10 +13,10 @@ import (
 	"klatch/proto"
 )
 
-// slowNews delays messages as a cluster does. If no node waits for a message, it is sent later, together with others.
-type slowNews struct{ record.Publisher }
+// slowPublisher simulates cluster latency, including the batching delay of messages that no node is waiting for.
+type slowPublisher struct{ record.Publisher }
 
-func (s slowNews) Publish(items ...proto.Notification) {
+func (s slowPublisher) Publish(items ...proto.Notification) {
 	for _, item := range items {
 		delay := 300 * time.Microsecond
 		if freed, ok := item.(proto.LeaseFreed); ok && !freed.Awaited {
@@ -26,11 +26,12 @@ func (s slowNews) Publish(items ...proto.Notification) {
 	}
 }
 
-// A request may ask for the lease while the holder does its last save. The request must get the lease when this save ends.
+// A request that arrives during the holder's final save must get the lease as soon as that save completes.
 func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.Records.Publisher, o.Sticky = slowNews{o.Records.Publisher}, sticky }, func(t *testing.T, n *nodes) {
+			configure := func(o *Options) { o.Records.Publisher, o.Sticky = slowPublisher{o.Records.Publisher}, sticky }
+			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 				id := n.create(0, nil).ID()
 				holder := n.acquire(0, id)
 				n.store.Inject(fake.Put, fake.Delay(2*time.Millisecond))
@@ -43,23 +44,25 @@ func TestLockerWakesWaiterArrivingDuringCommit(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				begun := time.Now()
 				next := n.acquire(1, id)
-				// The limit allows for the rest of the save, a write that releases the lease (in sticky mode), a write that
-				// acquires the lease, and messages.
+				// Allow for the rest of the save, a write to release the lease (if sticky), a write to acquire it, and
+				// message latency.
 				if waited := time.Since(begun); waited > 7*time.Millisecond {
-					t.Errorf("waited %s", waited)
+					t.Errorf("Acquire() waited %s, want at most 7ms", waited)
 				}
 				n.release(next)
 				saving.Wait()
-				time.Sleep(time.Second) // for the last news
+				time.Sleep(time.Second) // drain pending notifications
 			})
 		})
 	}
 }
 
-// A client of node 0 sends each request right after the last one. A request that waits on node 1 must still get the lease soon,
-// although the message that wakes it takes longer than the pause of the client.
+// A client of node 0 sends back-to-back requests. A waiter on node 1 must not starve, even though its wakeup takes
+// longer than the gap between those requests.
 func TestLockerIsFairToClients(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Records.Publisher = slowNews{o.Records.Publisher} }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) {
+		o.Records.Publisher = slowPublisher{o.Records.Publisher}
+	}, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stop := time.Now().Add(time.Second)
 		var busy sync.WaitGroup
@@ -75,19 +78,20 @@ func TestLockerIsFairToClients(t *testing.T) {
 		for range 5 {
 			begun := time.Now()
 			l := n.acquire(1, id)
-			// 3 ms are enough for the running request, the messages, and one more request that begins before the message arrives.
+			// 3 ms covers the running request, the messages, and one more request that starts before the message
+			// arrives.
 			if waited := time.Since(begun); waited > 3*time.Millisecond {
-				t.Errorf("waited %s where a request takes 1ms", waited)
+				t.Errorf("Acquire() waited %s, want at most 3ms", waited)
 			}
 			time.Sleep(time.Millisecond)
 			n.release(l)
 		}
 		busy.Wait()
-		time.Sleep(time.Second) // for the last news
+		time.Sleep(time.Second) // drain pending notifications
 	})
 }
 
-// A node is cut off from the news of the others, and cannot tell them that it waits. Its requests must get their turns all the same.
+// A partitioned node cannot tell its peers that it is waiting, but must still get its share of the lease.
 func TestLockerServesPartitionedNode(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
@@ -124,14 +128,15 @@ func TestLockerServesPartitionedNode(t *testing.T) {
 				counts := []int32{turns[0].Load(), turns[1].Load(), turns[2].Load()}
 				t.Logf("turns %v, refused %d %d %d", counts, refused[0].Load(), refused[1].Load(), refused[2].Load())
 				if sum := counts[0] + counts[1] + counts[2]; counts[2] < sum/10 || refused[2].Load() > 0 {
-					t.Errorf("of %d turns, the node that is cut off got %d", sum, counts[2])
+					t.Errorf("of %d acquisitions the partitioned node got %d, want at least a tenth and no timeouts",
+						sum, counts[2])
 				}
 			})
 		})
 	}
 }
 
-// Two nodes change a session in turn. Each change must cost only one write.
+// Two nodes take turns modifying a session. Each change must cost only one write.
 func TestCommitHandsOffLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const changes = 100
@@ -151,7 +156,7 @@ func TestCommitHandsOffLease(t *testing.T) {
 		}
 		clients.Wait()
 		if writes := n.store.Succeeded(fake.Put) - before; writes > 2*changes+10 {
-			t.Errorf("%d writes for %d changes", writes, 2*changes)
+			t.Errorf("got %d writes for %d changes, want about one each", writes, 2*changes)
 		}
 	})
 }
@@ -170,7 +175,7 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 				_, err := leaving.Locker().Acquire(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
 				return err
 			},
-			"for the turn": func() error {
+			"in the local queue": func() error {
 				time.Sleep(time.Second)
 				_, _, err := leaving.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
 				return err
@@ -194,11 +199,11 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 		leaving.Locker().StopWaiting()
 		waiting.Wait()
 		if took := time.Since(begin); took != 4*time.Second {
-			t.Errorf("the last has given up after %s", took)
+			t.Errorf("the last waiter returned after %s, want 4s", took)
 		}
 		free := n.create(0, nil)
 		if _, err := leaving.Locker().Acquire(t.Context(), free.ID(), LeaseOptions{}); err != nil {
-			t.Errorf("a lease that is free: %v", err)
+			t.Errorf("Acquire() of a free lease = %v, want nil", err)
 		}
 	})
 }

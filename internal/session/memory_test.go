@@ -14,13 +14,13 @@ import (
 
 func liveBytes() int {
 	runtime.GC()
-	runtime.GC() // the first one only begins to empty the pools
+	runtime.GC() // sync.Pools take two cycles to drain
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)
 }
 
-func TestMemoryOfACachedSession(t *testing.T) {
+func TestCachedSessionMemory(t *testing.T) {
 	testkit.Integration(t)
 	const sessions, payload = 10_000, 1024
 	for _, attributes := range []int{1, 8, 32} {
@@ -52,7 +52,8 @@ func TestMemoryOfACachedSession(t *testing.T) {
 
 		t.Logf("1 KiB in %d attributes: %d bytes on the heap, counted as %d", attributes, used, counted)
 		if used > counted*11/10 || counted > 2*payload {
-			t.Error("the session needs too much memory")
+			t.Errorf("a session uses %d bytes and is counted as %d, want within 10%% and at most %d",
+				used, counted, 2*payload)
 		}
 	}
 }
@@ -64,7 +65,7 @@ func (h headerOnly) Header() http.Header       { return http.Header(h) }
 func (headerOnly) Write(p []byte) (int, error) { return len(p), nil }
 func (headerOnly) WriteHeader(int)             {}
 
-func TestAllocationsOfARequestThatChangesNothing(t *testing.T) {
+func TestMiddlewareReadAllocations(t *testing.T) {
 	records := memory.New(memory.Options{})
 	defer records.Close()
 	m := benchManager(t, records)
@@ -82,6 +83,6 @@ func TestAllocationsOfARequestThatChangesNothing(t *testing.T) {
 	})
 
 	if allocations > 2 {
-		t.Errorf("%v allocations, want one for the exchange and one for the id", allocations)
+		t.Errorf("got %v allocations, want 2 (the exchange and the ID)", allocations)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"klatch/store/memory"
 )
 
-// site is a real server with a handler behind the middleware of one node.
+// site is an HTTP server that runs a handler behind one node's middleware.
 type site struct {
 	*httptest.Server
 	nodes *nodes
@@ -75,14 +75,14 @@ func TestMiddlewareCookieFormat(t *testing.T) {
 	response, _ := s.get(t, "")
 	cookies := response.Cookies()
 	if len(cookies) != 1 {
-		t.Fatalf("cookies %v", cookies)
+		t.Fatalf("got cookies %v, want one", cookies)
 	}
 	token, ok := ParseToken(cookies[0].Value)
 	if !ok || token.Route != "n1" || token.Version == 0 || strings.Count(cookies[0].Value, ".") != 1 {
-		t.Errorf("cookie %q", cookies[0].Value)
+		t.Errorf("cookie = %q, want secret~version.n1", cookies[0].Value)
 	}
 	if !cookies[0].HttpOnly || cookies[0].SameSite != http.SameSiteLaxMode {
-		t.Errorf("cookie attributes %+v", cookies[0])
+		t.Errorf("cookie = %+v, want HttpOnly and SameSite=Lax", cookies[0])
 	}
 	s.nodes.load(1, token.Secret.ID())
 }
@@ -99,7 +99,7 @@ func TestMiddlewareSavesBeforeFirstByte(t *testing.T) {
 	id = before.ID()
 	response, body := s.get(t, before.Token().Cookie())
 	if body != "begun" || len(response.Cookies()) != 1 {
-		t.Errorf("body %q, cookies %v", body, response.Cookies())
+		t.Errorf("got body %q and cookies %v, want begun and one cookie", body, response.Cookies())
 	}
 }
 
@@ -109,7 +109,8 @@ func TestMiddlewareSkipsUnchangedSession(t *testing.T) {
 	puts := s.nodes.store.Succeeded(fake.Put)
 	response, _ := s.get(t, token.Cookie())
 	if s.nodes.store.Succeeded(fake.Put) != puts || len(response.Cookies()) != 0 {
-		t.Errorf("headers %v after %d writes", response.Header, s.nodes.store.Succeeded(fake.Put)-puts)
+		t.Errorf("got headers %v and %d writes, want no cookie and no write", response.Header,
+			s.nodes.store.Succeeded(fake.Put)-puts)
 	}
 }
 
@@ -119,21 +120,21 @@ func TestMiddlewareFailedSaveSendsOnlyErrorPage(t *testing.T) {
 		w.Header().Set("Content-Type", "text/html")
 		w.Header().Set("ETag", `"handler"`)
 		w.WriteHeader(http.StatusCreated)
-		if _, err := fmt.Fprint(w, "the handler's answer"); err == nil {
-			t.Error("writing the answer after a failed save reported no error")
+		if _, err := fmt.Fprint(w, "the handler's response"); err == nil {
+			t.Error("Write() after a failed save = nil, want an error")
 		}
 		if err := http.NewResponseController(w).Flush(); err == nil {
-			t.Error("flushing after a failed save reported no error")
+			t.Error("Flush() after a failed save = nil, want an error")
 		}
 	})
 	token := s.session(t).Token()
 	s.nodes.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
 	response, body := s.get(t, token.Cookie())
 	if response.StatusCode != http.StatusServiceUnavailable || response.Header.Get("Retry-After") == "" {
-		t.Errorf("status %d, headers %v", response.StatusCode, response.Header)
+		t.Errorf("got status %d and headers %v, want 503 with Retry-After", response.StatusCode, response.Header)
 	}
 	if strings.Contains(body, "handler") || response.Header.Get("ETag") != "" || len(response.Cookies()) != 0 {
-		t.Errorf("the handler's answer shows: %v %q", response.Header, body)
+		t.Errorf("the handler's response leaked into the error page: %v %q", response.Header, body)
 	}
 }
 
@@ -151,14 +152,14 @@ func TestMiddlewareSavesStreamOnce(t *testing.T) {
 	before := s.session(t)
 	puts := s.nodes.store.Succeeded(fake.Put)
 	if _, body := s.get(t, before.Token().Cookie()); body != "part part part " {
-		t.Errorf("body %q", body)
+		t.Errorf("body = %q, want three parts", body)
 	}
 	if n := s.nodes.store.Succeeded(fake.Put) - puts; n != 1 {
-		t.Errorf("%d writes", n)
+		t.Errorf("got %d writes, want 1", n)
 	}
 	s.nodes.expectContent(s.nodes.load(0, before.ID()), map[string]string{"x": "1"})
 	if s.late != 1 {
-		t.Errorf("a late change was reported %d times", s.late)
+		t.Errorf("OnLate was called %d times, want 1", s.late)
 	}
 }
 
@@ -169,7 +170,7 @@ func TestMiddlewareDoesNotSaveOnEarlyHints(t *testing.T) {
 		setX("1")(r)
 		w.WriteHeader(http.StatusEarlyHints)
 		if s.nodes.store.Succeeded(fake.Put) != puts {
-			t.Error("an informational answer saved the session")
+			t.Error("a 1xx response saved the session")
 		}
 	})
 	before := s.session(t)
@@ -199,12 +200,12 @@ func TestLogoutExpiresCookie(t *testing.T) {
 	before := s.session(t)
 	response, _ := s.get(t, before.Token().Cookie())
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].MaxAge >= 0 {
-		t.Errorf("cookies %v", cookies)
+		t.Errorf("got cookies %v, want one expired cookie", cookies)
 	}
 	s.nodes.expectGone(1, before.ID())
 }
 
-// A browser has several session cookies if a site has set them for several paths. It sends the cookie of the longest path first.
+// A browser sends several session cookies if the site set them for different paths, longest path first.
 func TestLogoutDeletesSessionsOfAllCookies(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 		if err := From(r).Logout(r.Context()); err != nil {
@@ -231,14 +232,14 @@ func TestMiddlewarePrefersRotatedCookie(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.get(t, old+"; klatch="+login.Token().Cookie()); user != "ann" {
-		t.Errorf("the request is by %q, want ann", user)
+		t.Errorf("User() = %q, want ann", user)
 	}
 	if s.get(t, old); user != "" {
-		t.Errorf("the old cookie alone logs %q in", user)
+		t.Errorf("User() with only the old cookie = %q, want none", user)
 	}
 }
 
-// After the first byte no cookie can be sent, so nothing may be saved under a new secret.
+// No cookie can be sent after the first byte, so nothing may be saved under a new secret.
 func TestSaveFailsAfterFirstByte(t *testing.T) {
 	for name, change := range map[string]func(*Current, *http.Request){
 		"a login":        func(c *Current, r *http.Request) { _ = c.Login(r.Context(), "ann") },
@@ -251,11 +252,11 @@ func TestSaveFailsAfterFirstByte(t *testing.T) {
 			s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprint(w, "begun")
 				if err := From(r).Save(r.Context()); err != nil {
-					t.Errorf("saving nothing: %v", err)
+					t.Errorf("Save() without changes = %v, want nil", err)
 				}
 				change(From(r), r)
 				if err := From(r).Save(r.Context()); !errors.Is(err, ErrLate) {
-					t.Errorf("%s, with a session %t: the save returns %v, want ErrLate", name, visited, err)
+					t.Errorf("%s, existing session = %t: Save() = %v, want ErrLate", name, visited, err)
 				}
 			})
 			cookie := ""
@@ -264,7 +265,8 @@ func TestSaveFailsAfterFirstByte(t *testing.T) {
 			}
 			puts := s.nodes.store.Succeeded(fake.Put)
 			if s.get(t, cookie); s.nodes.store.Succeeded(fake.Put) != puts || s.late != 1 {
-				t.Errorf("%s, with a session %t: %d writes, reported %d times", name, visited, s.nodes.store.Succeeded(fake.Put)-puts, s.late)
+				t.Errorf("%s, existing session = %t: got %d writes and %d OnLate calls, want 0 and 1",
+					name, visited, s.nodes.store.Succeeded(fake.Put)-puts, s.late)
 			}
 		}
 	}
@@ -290,7 +292,7 @@ func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 	} {
 		response, _ := s.get(t, cookie)
 		if has != want || response.StatusCode != http.StatusOK {
-			t.Errorf("cookie %q: has a session %t, status %d", cookie, has, response.StatusCode)
+			t.Errorf("cookie %q: has session = %t, status = %d; want %t, 200", cookie, has, response.StatusCode, want)
 		}
 	}
 }
@@ -298,7 +300,7 @@ func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 	current := FromContext(t.Context())
 	if _, err := current.start(Draft{}); !errors.Is(err, ErrNoMiddleware) || current.use() != nil {
-		t.Errorf("error %v", err)
+		t.Errorf("start() = %v, want ErrNoMiddleware and no session", err)
 	}
 }
 
@@ -324,7 +326,7 @@ func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 	}
 }
 
-// A cache inside the middleware reads the header after the answer. So does httputil.ReverseProxy, after Hijack.
+// A cache wrapped by the middleware reads the headers after they are sent, as does httputil.ReverseProxy after Hijack.
 func TestMiddlewareExposesSentHeaders(t *testing.T) {
 	records := memory.New(memory.Options{})
 	defer records.Close()

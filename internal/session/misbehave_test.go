@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// misdeeds are wrong uses of a request. Several goroutines of a handler call them, before and after the handler has returned.
-var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request, s *Session){
+// misuses are ways to misuse a request. A handler runs them on several goroutines, before and after it returns.
+var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request, s *Session){
 	"changes its session": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		s.Set("x", Bytes([]byte("stray")))
 		s.Delete("y")
@@ -71,7 +71,7 @@ var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Reques
 		_ = m.Commit(context.Background(), lease.Session(), CommitOptions{Release: true})
 		_ = lease.Release(context.Background())
 	},
-	"writes its answer": func(_ *Manager, w http.ResponseWriter, _ *http.Request, _ *Session) {
+	"writes its response": func(_ *Manager, w http.ResponseWriter, _ *http.Request, _ *Session) {
 		fmt.Fprint(w, "stray")
 		w.WriteHeader(http.StatusEarlyHints)
 		_ = http.NewResponseController(w).Flush()
@@ -79,25 +79,30 @@ var misdeeds = map[string]func(m *Manager, w http.ResponseWriter, r *http.Reques
 	},
 }
 
-// A misbehaving handler may harm only its own request. The process must survive, and the next answer on the connection must be
-// correct.
+// A misbehaving handler may harm only its own request: the process must survive, and the next response on the
+// connection must be intact.
 func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
 	for _, locking := range []Locking{Optimistic, Exclusive} {
 		for _, version := range []string{"HTTP/1.1", "HTTP/2.0"} {
-			for name, do := range misdeeds {
-				t.Run(fmt.Sprintf("%s %d/%s", version, locking, name), func(t *testing.T) { misbehave(t, locking, version, do) })
+			for name, do := range misuses {
+				t.Run(fmt.Sprintf("%s %d/%s", version, locking, name), func(t *testing.T) {
+					misbehave(t, locking, version, do)
+				})
 			}
 		}
 	}
 }
 
-func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, http.ResponseWriter, *http.Request, *Session)) {
+func misbehave(
+	t *testing.T, locking Locking, version string, do func(*Manager, http.ResponseWriter, *http.Request, *Session),
+) {
 	n := newNodes(t, func(o *Options) { o.Locking = locking })
 	defer n.close()
 	m := n.all[0]
 	returned := make(chan struct{})
 	var strays sync.WaitGroup
-	handler := m.Middleware(MiddlewareOptions{OnLate: func(*http.Request) {}})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	middleware := m.Middleware(MiddlewareOptions{OnLate: func(*http.Request) {}})
+	handler := middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s := From(r).use()
 		if r.URL.Path == "/good" {
 			fmt.Fprint(w, s.ID())
@@ -121,7 +126,7 @@ func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, 
 			})
 		}
 		s.Set("x", Bytes([]byte("1")))
-		fmt.Fprint(w, "answer")
+		fmt.Fprint(w, "resp")
 	}))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/bad" {
@@ -146,7 +151,7 @@ func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, 
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
 		if err != nil || response.Proto != version {
-			t.Fatalf("%s %v", response.Proto, err)
+			t.Fatalf("got %s, %v; want %s", response.Proto, err, version)
 		}
 		return string(body)
 	}
@@ -154,17 +159,17 @@ func misbehave(t *testing.T, locking Locking, version string, do func(*Manager, 
 	other := n.create(0, nil)
 	for range 10 {
 		if body := get("/good", other); body != other.ID() {
-			t.Errorf("another's answer is %q, want %q", body, other.ID())
+			t.Errorf("another client got %q, want %q", body, other.ID())
 		}
 	}
 	strays.Wait()
 	if body := get("/good", other); body != other.ID() {
-		t.Errorf("another's answer is %q, want %q", body, other.ID())
+		t.Errorf("another client got %q, want %q", body, other.ID())
 	}
 }
 
-// http.TimeoutHandler answers after its timeout, while the handler still runs. The handler may then still change the session.
-// Such changes must be reported, and not saved.
+// http.TimeoutHandler responds while the handler is still running. Changes that the handler makes afterwards must be
+// reported and not saved.
 func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late atomic.Int32
@@ -178,24 +183,26 @@ func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 				s.Set("x", Bytes([]byte("late")))
 			}
 			if err := current.Save(r.Context()); Status(err) != http.StatusInternalServerError {
-				t.Errorf("a late save: %v", err)
+				t.Errorf("late Save() = %v, want an error with status 500", err)
 			}
 			if _, err := current.start(Draft{}); err == nil {
-				t.Error("a session was begun too late")
+				t.Error("late start() = nil, want an error")
 			}
 		}), 200*time.Millisecond, "slow"))
 		before := n.create(0, map[string]string{"x": "0"})
 		request := httptest.NewRequest(http.MethodGet, "/", nil)
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: before.Token().Cookie()})
-		answer := httptest.NewRecorder()
-		slow.ServeHTTP(answer, request)
-		if answer.Code != http.StatusServiceUnavailable || !strings.Contains(answer.Body.String(), "slow") || late.Load() != 0 {
-			t.Errorf("status %d, %q, %d late changes", answer.Code, answer.Body, late.Load())
+		resp := httptest.NewRecorder()
+		slow.ServeHTTP(resp, request)
+		if resp.Code != http.StatusServiceUnavailable || !strings.Contains(resp.Body.String(), "slow") ||
+			late.Load() != 0 {
+			t.Errorf("got status %d, body %q and %d OnLate calls; want 503, slow and 0", resp.Code, resp.Body,
+				late.Load())
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if late.Load() != 1 {
-			t.Errorf("late changes were reported %d times", late.Load())
+			t.Errorf("OnLate was called %d times, want 1", late.Load())
 		}
 		n.expectContent(n.load(1, before.ID()), map[string]string{"x": "1"})
 	})

@@ -12,49 +12,53 @@ import (
 	"time"
 )
 
-// A browser sends several requests at once, and one of them is the login. The others wait for the lock meanwhile. They see the
-// session as it was before the login, and save their changes all the same.
+// A browser sends several requests concurrently with a login, and they wait for the lock. They must see the pre-login
+// state and still be able to save.
 func TestRotateKeepsChangesOfWaitingRequests(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		t.Run(fmt.Sprint("sticky ", sticky), func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.Locking, o.Sticky = Exclusive, sticky }, func(t *testing.T, n *nodes) {
+			onVirtualTime(t, func(o *Options) {
+				o.Locking, o.Sticky = Exclusive, sticky
+			}, func(t *testing.T, n *nodes) {
 				const others = 12
 				old := n.create(0, map[string]string{"n": "0"})
 				begun := make(chan struct{})
-				var next string // the cookie of the login
+				var next string // the cookie set by the login
 				var running sync.WaitGroup
 				running.Go(func() {
-					answer := visit(n.all[0], old.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
+					resp := visit(n.all[0], old.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
 						close(begun)
 						time.Sleep(50 * time.Millisecond)
 						if err := errors.Join(From(r).Set("private", "1"), From(r).Login(r.Context(), "ann")); err != nil {
 							t.Error(err)
 						}
 					})
-					next = answer.Cookies()[0].Value
+					next = resp.Cookies()[0].Value
 				})
 				<-begun
 				for i := range others {
 					running.Go(func() {
-						answer := visit(n.all[i%3], old.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
+						resp := visit(n.all[i%3], old.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
 							s := From(r)
 							if s.User() != "" || s.Has("private") {
-								t.Error("a request by the old id sees what the login has added")
+								t.Error("a request with the old ID sees post-login state")
 							}
-							err := errors.Join(s.Set("n", s.Int("n")+1), s.Save(r.Context()), s.Set(fmt.Sprint("after", i), 1))
+							err := errors.Join(s.Set("n", s.Int("n")+1), s.Save(r.Context()),
+								s.Set(fmt.Sprint("after", i), 1))
 							if err != nil || s.User() != "" || s.Has("private") {
-								t.Errorf("error %v, or it sees what the login has added after its save", err)
+								t.Errorf("err = %v, want nil and no post-login state after the save", err)
 							}
 						})
-						if answer.StatusCode != http.StatusOK || len(answer.Cookies()) > 0 {
-							t.Errorf("status %d, cookies %v", answer.StatusCode, answer.Cookies())
+						if resp.StatusCode != http.StatusOK || len(resp.Cookies()) > 0 {
+							t.Errorf("got status %d and cookies %v, want 200 and none", resp.StatusCode, resp.Cookies())
 						}
 					})
 				}
 				running.Wait()
 				visit(n.all[2], next, func(_ http.ResponseWriter, r *http.Request) {
 					if s := From(r); s.Int("n") != others || s.User() != "ann" || len(s.Keys()) != others+2 {
-						t.Errorf("after the login %q has n=%d and the values %v", s.User(), s.Int("n"), s.Keys())
+						t.Errorf("after the login: user %q, n = %d, keys %v; want ann and the changes of all requests",
+							s.User(), s.Int("n"), s.Keys())
 					}
 				})
 			})
@@ -62,7 +66,8 @@ func TestRotateKeepsChangesOfWaitingRequests(t *testing.T) {
 	}
 }
 
-// The API gives a session a new id without its lock. So this may happen while one request has the lock and others wait.
+// The API rotates a session without locking it, so a rotation can happen while one request holds the lock and others
+// wait.
 func TestRotateLockedSessionContinues(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
 		const requests = 12
@@ -71,13 +76,13 @@ func TestRotateLockedSessionContinues(t *testing.T) {
 		var running sync.WaitGroup
 		for i := range requests {
 			running.Go(func() {
-				answer := visit(n.all[i%3], cookie, func(_ http.ResponseWriter, r *http.Request) {
+				resp := visit(n.all[i%3], cookie, func(_ http.ResponseWriter, r *http.Request) {
 					seen := From(r).Int("n")
 					time.Sleep(10 * time.Millisecond)
 					_ = From(r).Set("n", seen+1)
 				})
-				if answer.StatusCode != http.StatusOK {
-					t.Errorf("status %d", answer.StatusCode)
+				if resp.StatusCode != http.StatusOK {
+					t.Errorf("status = %d, want 200", resp.StatusCode)
 				}
 			})
 		}
@@ -85,12 +90,12 @@ func TestRotateLockedSessionContinues(t *testing.T) {
 		n.rotate(1, s)
 		running.Wait()
 		if got := n.value(s.ID(), "n"); got != strconv.Itoa(requests) {
-			t.Errorf("n=%s", got)
+			t.Errorf("n = %s, want %d", got, requests)
 		}
 	})
 }
 
-// The same for clients of the HTTP API, which do not know the new id.
+// HTTP API clients waiting for a lease must survive a rotation too, without learning the new ID.
 func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const clients = 12
@@ -113,7 +118,7 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				} else if saved.ID() != id || saved.User() != "" {
-					t.Error("a client that knows the old id sees the session of the login")
+					t.Error("a client with the old ID sees the post-login session")
 				}
 			})
 		}
@@ -124,12 +129,13 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 		n.release(login)
 		running.Wait()
 		if got := n.value(login.Session().ID(), "n"); got != strconv.Itoa(clients) {
-			t.Errorf("n=%s", got)
+			t.Errorf("n = %s, want %d", got, clients)
 		}
 	})
 }
 
-// The login has changed the same value. The request that waited has not seen this change, so it must not overwrite it.
+// The login modifies the same value as a waiting request. The waiter has not seen that change and must not overwrite
+// it.
 func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"})
@@ -137,9 +143,9 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 		login := n.acquire(0, old.ID())
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
-			answer := visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { _ = From(r).Set("x", 2) })
-			if answer.StatusCode != http.StatusConflict {
-				t.Errorf("status %d, want 409", answer.StatusCode)
+			resp := visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { _ = From(r).Set("x", 2) })
+			if resp.StatusCode != http.StatusConflict {
+				t.Errorf("status %d, want 409", resp.StatusCode)
 			}
 		})
 		time.Sleep(time.Second)
@@ -148,12 +154,12 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 		n.release(login)
 		waiting.Wait()
 		if got := n.value(login.Session().ID(), "x"); got != "1" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 1", got)
 		}
 	})
 }
 
-// The answer to the first login is lost, so the browser sends the login again with the cookie that it has.
+// The response to a login is lost, so the browser retries with its old cookie.
 func TestLoginRetryAfterLostResponse(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
@@ -168,21 +174,23 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 		if _, err := n.all[1].Rotate(t.Context(), again, Login{User: "bob"}); err != nil {
 			t.Fatal(err)
 		}
-		if again.ID() == old || again.ID() == first.ID() || again.Token().Secret.ID() != again.ID() || again.User() != "bob" {
-			t.Errorf("the second login got session %s of %q", again.ID(), again.User())
+		if again.ID() == old || again.ID() == first.ID() || again.Token().Secret.ID() != again.ID() ||
+			again.User() != "bob" {
+			t.Errorf("the second login got session %s of %q, want a new session of bob", again.ID(), again.User())
 		}
 		n.expectContent(n.load(2, again.ID()), map[string]string{"cart": "book", "x": "1"})
 		n.expectContent(n.load(2, first.ID()), map[string]string{"cart": "book", "account": "of ann"})
 		time.Sleep(rotateGrace)
 		late := &Session{state: again.state}
-		late.id, late.base, late.record = old, first.base, first.record // loaded before the first login, and too slow
+		// A slow request that loaded before the first login.
+		late.id, late.base, late.record = old, first.base, first.record
 		if _, err := n.all[1].Rotate(t.Context(), late, Login{User: "bob"}); !errors.Is(err, ErrGone) {
-			t.Errorf("a login after the old id has ended: %v, want ErrGone", err)
+			t.Errorf("Rotate() after the grace period = %v, want ErrGone", err)
 		}
 	})
 }
 
-// Each of the logins ends the session of the one before.
+// Each login evicts the session created by the previous one.
 func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"cart": "book"}).ID()
@@ -211,19 +219,19 @@ func TestLoginConcurrent(t *testing.T) {
 			var logins sync.WaitGroup
 			for i := range 10 {
 				logins.Go(func() {
-					request, answer := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
+					request, resp := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
 					request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
-					handler(i%len(n.all)).ServeHTTP(answer, request)
-					cookies := answer.Result().Cookies()
-					if answer.Code != http.StatusOK || len(cookies) != 1 {
-						t.Errorf("status %d, cookies %v", answer.Code, cookies)
+					handler(i%len(n.all)).ServeHTTP(resp, request)
+					cookies := resp.Result().Cookies()
+					if resp.Code != http.StatusOK || len(cookies) != 1 {
+						t.Errorf("got status %d and cookies %v, want 200 and one cookie", resp.Code, cookies)
 						return
 					}
 					token, _ := ParseToken(cookies[0].Value)
 					got := n.load(0, token.Secret.ID())
 					n.expectContent(got, map[string]string{"cart": "book"})
 					if got.User() != "ann" {
-						t.Errorf("the session belongs to %q", got.User())
+						t.Errorf("User() = %q, want ann", got.User())
 					}
 				})
 			}
@@ -233,13 +241,13 @@ func TestLoginConcurrent(t *testing.T) {
 	})
 }
 
-// An attacker has planted the cookie of a session, and sends a request that runs while the victim logs in. The save of this request
-// follows the session to its new id. The attacker must not get the new secret by a login or a rotation of his own.
+// An attacker fixates a session and has a request in flight while the victim logs in. That request's save follows the
+// rotation, but the attacker must not obtain the new secret through a login or rotation of their own.
 func TestLoginPreventsSessionFixation(t *testing.T) {
 	for _, login := range []Login{{}, {User: "mallory"}, {Unnamed: true}} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-			planted := n.create(0, map[string]string{"x": "0"}).ID()
-			attacker, victim := n.load(1, planted), n.load(0, planted)
+			fixated := n.create(0, map[string]string{"x": "0"}).ID()
+			attacker, victim := n.load(1, fixated), n.load(0, fixated)
 			victim.Set("card", Bytes([]byte("4000")))
 			if _, err := n.all[0].Rotate(t.Context(), victim, Login{User: "ann"}); err != nil {
 				t.Fatal(err)
@@ -250,13 +258,14 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 			}
 			_, err := n.all[1].Rotate(t.Context(), attacker, login)
 			if login == (Login{}) && !errors.Is(err, ErrGone) || login != (Login{}) && err != nil {
-				t.Errorf("rotating as %+v: %v", login, err)
+				t.Errorf("Rotate(%+v) = %v, want ErrGone without a login and nil with one", login, err)
 			}
-			if got := n.load(1, attacker.ID()); attacker.ID() != planted && fmt.Sprint(content(got)) != "map[x:0]" || got.User() != login.User {
-				t.Errorf("rotating as %+v gave %v of %q", login, content(got), got.User())
+			if got := n.load(1, attacker.ID()); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:0]" ||
+				got.User() != login.User {
+				t.Errorf("Rotate(%+v) gave %v of %q, want only pre-login state", login, content(got), got.User())
 			}
 			if got := n.load(2, victim.ID()); got.User() != "ann" {
-				t.Errorf("the victim's session belongs to %q", got.User())
+				t.Errorf("the victim's User() = %q, want ann", got.User())
 			}
 		})
 	}

@@ -8,7 +8,7 @@ import (
 	"klatch/internal/testkit/fake"
 )
 
-// The owner of a session has stopped. Then the cookie must name the node that serves the session now.
+// Once a session's owner has stopped, the cookie must route to the node that adopted it.
 func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	gone := false
 	n := newNodes(t, func(o *Options) {
@@ -33,12 +33,12 @@ func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 		return response.Cookies()
 	}
 	if set := read(owned.Token().Cookie()); len(set) != 0 {
-		t.Errorf("a stray request has moved the session: %v", set)
+		t.Errorf("a misrouted request set cookies %v, want none", set)
 	}
 	gone = true
 	set := read(owned.Token().Cookie())
 	if len(set) != 1 {
-		t.Fatalf("cookies %v", set)
+		t.Fatalf("got cookies %v, want one", set)
 	}
 	want := Token{Secret: owned.secret, Version: owned.Version(), Route: "n2"}
 	if token, _ := ParseToken(set[0].Value); token != want {
@@ -46,6 +46,7 @@ func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	}
 	writes := n.store.Succeeded(fake.Put)
 	if set := read(set[0].Value); len(set) != 0 || n.store.Succeeded(fake.Put) != writes {
-		t.Errorf("the next request sets %v after %d writes", set, n.store.Succeeded(fake.Put)-writes)
+		t.Errorf("the next request set cookies %v and made %d writes, want none", set,
+			n.store.Succeeded(fake.Put)-writes)
 	}
 }

@@ -45,7 +45,7 @@ func (r *revision) Writes() []proto.Write { return r.record.Writes }
 
 // Size implements record.Value.
 func (r *revision) Size() int {
-	const structs, perWrite = 304, 16 // TestMemoryOfACachedSession compares the result with the heap
+	const structs, perWrite = 304, 16 // TestCachedSessionMemory compares the result with the heap
 	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) +
 		len(r.record.User) + len(r.record.Route)
 }

@@ -22,7 +22,7 @@ func (n *nodes) rotate(node int, s *Session) {
 	}
 }
 
-// Without users: requests that run during a login can still save their changes.
+// Requests in flight during a rotation can still save their changes.
 func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
@@ -34,7 +34,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 		login.Set("user", Bytes([]byte("ann")))
 		n.rotate(0, login)
 		if login.ID() == old {
-			t.Fatal("the id is the old one")
+			t.Fatal("Rotate() did not change the ID")
 		}
 		want := map[string]string{"x": "0", "user": "ann"}
 		for i, s := range inFlight[1:] {
@@ -45,14 +45,14 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 				t.Fatal(err)
 			}
 			if s.ID() != old || s.Token().Secret.ID() != old {
-				t.Error("a request that began before the rotation has got the new id")
+				t.Error("a request that started before the rotation learned the new ID")
 			}
 		}
 		for node := range n.all {
 			n.expectContent(n.load(node, login.ID()), want)
 			before := n.load(node, old)
 			n.expectContent(before, map[string]string{"x": "0"})
-			before.Set("x", Bytes([]byte("planted")))
+			before.Set("x", Bytes([]byte("fixated")))
 			if err := n.all[node].Commit(t.Context(), before, CommitOptions{}); !errors.Is(err, ErrGone) {
 				t.Errorf("change under the old id: error %v, want ErrGone", err)
 			}
@@ -85,11 +85,15 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 			}
 		}
 		records := 0
-		if err := n.store.List(t.Context(), n.all[0].key(""), func(proto.Key, store.Record) error { records++; return nil }); err != nil {
+		if err := n.store.List(t.Context(), n.all[0].key(""), func(proto.Key, store.Record) error {
+			records++
+			return nil
+		}); err != nil {
 			t.Fatal(err)
 		}
 		if won != 1 || records != 2 {
-			t.Errorf("%d rotations succeeded and the store has %d records, want 1 and 2 (the old and the new id)", won, records)
+			t.Errorf("%d rotations succeeded and the store has %d records, want 1 and 2 (the old and the new id)", won,
+				records)
 		}
 	})
 }
@@ -112,11 +116,11 @@ func TestLogoutByOldID(t *testing.T) {
 		old := n.create(0, nil).ID()
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
-		planted := n.load(2, old)
-		if _, err := n.all[2].DeleteLoaded(t.Context(), planted); err != nil {
+		fixated := n.load(2, old)
+		if _, err := n.all[2].DeleteLoaded(t.Context(), fixated); err != nil {
 			t.Fatal(err)
 		}
-		n.load(0, login.ID()) // planted was loaded by the old id after the login, so its logout does nothing
+		n.load(0, login.ID()) // no effect, since it was loaded by the old ID after the login
 		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +128,7 @@ func TestLogoutByOldID(t *testing.T) {
 	})
 }
 
-// After a logout, no cookie that the browser had before shows the user, on any node.
+// After a logout, none of the browser's earlier cookies may reveal the user on any node.
 func TestLogoutInvalidatesOldIDs(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first := n.create(0, map[string]string{"user": "ann"}).ID()
@@ -172,22 +176,21 @@ func TestRotateKeepsLease(t *testing.T) {
 		l := n.acquire(0, id)
 		n.rotate(0, l.Session())
 		next := l.Session().ID()
-		time.Sleep(2 * ownLease) // the node renews the lease in this time
+		time.Sleep(2 * ownLease) // forces a renewal
 		if _, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
-			t.Errorf("another node acquires the lease: error %v, want ErrLocked", err)
+			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}
 		if err := n.commit(l, "x", "1"); err != nil {
 			t.Fatal(err)
 		}
 		n.release(n.acquire(1, next))
 		if got := n.value(next, "x"); got != "1" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 1", got)
 		}
 	})
 }
 
-// The answer to a login sets a cookie with the new secret. Another request may run at the same time. Its answer must not set a
-// cookie with the old secret.
+// The login response sets a cookie with the new secret. A concurrent request must not overwrite it with the old one.
 func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	arrived, rotated := make(chan struct{}), make(chan struct{})
 	n := newNodes(t, nil)
@@ -204,7 +207,7 @@ func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	})))
 	t.Cleanup(server.Close)
 	old := n.create(0, nil)
-	ask := func(path string) []*http.Cookie {
+	post := func(path string) []*http.Cookie {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL+path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -217,24 +220,24 @@ func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 		}
 		response.Body.Close()
 		if response.StatusCode != http.StatusOK {
-			t.Errorf("%s: status %d", path, response.StatusCode)
+			t.Errorf("%s: status = %d, want 200", path, response.StatusCode)
 		}
 		return response.Cookies()
 	}
 	slow := make(chan []*http.Cookie)
-	go func() { slow <- ask("/slow") }()
+	go func() { slow <- post("/slow") }()
 	<-arrived
-	cookies := ask("/login")
+	cookies := post("/login")
 	close(rotated)
 	if late := <-slow; len(late) != 0 {
-		t.Errorf("the slow answer sets %v", late)
+		t.Errorf("the slow response set cookies %v, want none", late)
 	}
 	if len(cookies) != 1 {
-		t.Fatalf("the login sets %v", cookies)
+		t.Fatalf("the login set cookies %v, want one", cookies)
 	}
 	token, ok := ParseToken(cookies[0].Value)
 	if !ok || token.Secret == old.Token().Secret {
-		t.Fatalf("the login sets %v", cookies)
+		t.Fatalf("the login set cookies %v, want a new secret", cookies)
 	}
 	s, err := n.all[1].Load(t.Context(), token.Secret.ID(), LoadOptions{Level: record.Latest})
 	if err != nil {
@@ -247,20 +250,20 @@ func TestRotateFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		late := n.acquire(0, id)
-		late.renewal.Stop() // node 0 does not renew the lease, as if its process were paused
+		late.renewal.Stop() // simulate a process pause on node 0
 		n.cut.Store(true)
 		next := n.acquire(1, id)
 		n.cut.Store(false)
 		late.Session().Set("x", Bytes([]byte("1")))
 		if _, err := n.all[0].Rotate(t.Context(), late.Session(), Login{}); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("the rotation of a late holder: %v, want ErrLeaseLost", err)
+			t.Errorf("Rotate() by the former holder = %v, want ErrLeaseLost", err)
 		}
 		if err := n.commit(next, "x", "2"); err != nil {
 			t.Fatal(err)
 		}
 		n.release(late)
 		if got := n.value(id, "x"); got != "2" {
-			t.Errorf("x=%s", got)
+			t.Errorf("x = %s, want 2", got)
 		}
 	})
 }
@@ -283,7 +286,7 @@ func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 		rotating.Wait()
 		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login"})
 		n.expectContent(n.load(2, id), map[string]string{"x": "holder"})
-		n.release(n.acquire(2, login.ID())) // the rotation has left no lease
+		n.release(n.acquire(2, login.ID())) // the rotation must not leave a lease behind
 	})
 }
 
@@ -295,7 +298,7 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 		saving.Go(func() {
 			other.Set("x", Bytes([]byte("1")))
 			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil || other.ID() != id {
-				t.Errorf("error %v, or it has learnt the new id", err)
+				t.Errorf("Commit() = %v, want nil and the old ID", err)
 			}
 		})
 		time.Sleep(time.Second)
@@ -303,13 +306,13 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 		n.release(holder)
 		saving.Wait()
 		if got := n.value(holder.Session().ID(), "x"); got != "1" {
-			t.Errorf("x=%q", got)
+			t.Errorf("x = %q, want 1", got)
 		}
 	})
 }
 
-// A rotation needs more writes than a change. Busy writers could come first each time, so the rotation must lock the session
-// after a few attempts.
+// A rotation needs more writes than a save, so busy writers could starve it. It must lock the session after a few
+// attempts.
 func TestRotateIsNotStarved(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -338,7 +341,7 @@ func TestRotateIsNotStarved(t *testing.T) {
 		begun := time.Now()
 		n.rotate(0, login)
 		if took := time.Since(begun); took > time.Second {
-			t.Errorf("the rotation took %s", took)
+			t.Errorf("Rotate() took %s, want at most 1s", took)
 		}
 		writing.Wait()
 	})
@@ -352,10 +355,10 @@ func TestMiddlewareSetsNoCookieForRotatedID(t *testing.T) {
 	n.rotate(0, s)
 	request := httptest.NewRequest(http.MethodGet, "/", nil)
 	request.AddCookie(&http.Cookie{Name: "klatch", Value: old.Cookie()})
-	answer := httptest.NewRecorder()
-	n.all[0].Middleware(MiddlewareOptions{})(http.NotFoundHandler()).ServeHTTP(answer, request)
-	if cookies := answer.Result().Cookies(); len(cookies) > 0 {
-		t.Errorf("the browser goes back to the old id by %v", cookies)
+	resp := httptest.NewRecorder()
+	n.all[0].Middleware(MiddlewareOptions{})(http.NotFoundHandler()).ServeHTTP(resp, request)
+	if cookies := resp.Result().Cookies(); len(cookies) > 0 {
+		t.Errorf("got cookies %v for the rotated ID, want none", cookies)
 	}
 }
 
@@ -374,24 +377,23 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 				return nil
 			})
 			if err == nil && saved.ID() != old {
-				t.Error("the client has learnt the new id")
+				t.Error("the client learned the new ID")
 			}
 			return err
 		}
 		if err := save(token + 1); !errors.Is(err, ErrLeaseLost) {
-			t.Errorf("a save under no lease: %v, want ErrLeaseLost", err)
+			t.Errorf("Update() with a wrong token = %v, want ErrLeaseLost", err)
 		}
 		if err := save(token); err != nil {
 			t.Error(err)
 		}
 		if got := n.value(s.ID(), "x"); got != "1" {
-			t.Errorf("x=%q", got)
+			t.Errorf("x = %q, want 1", got)
 		}
 	})
 }
 
-// A client has locked the session, and then another request logs in. The client must still be able to renew and release its lease
-// under the old id.
+// A client that locked the session before a login must still be able to renew and release its lease under the old ID.
 func TestClientLeaseOutlivesOldID(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
@@ -419,13 +421,13 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 			t.Error(err)
 		}
 		if got := n.value(s.ID(), "x"); got != "1" {
-			t.Errorf("x=%q", got)
+			t.Errorf("x = %q, want 1", got)
 		}
 		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := n.all[2].Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{Wait: -1}); err != nil {
-			t.Errorf("acquiring the lease after its release: %v", err)
+			t.Errorf("AcquireForClient() after Release = %v, want nil", err)
 		}
 		n.expectGone(2, old)
 	})
@@ -434,7 +436,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
 	for name, test := range map[string]struct {
 		again bool
-		node  int // the node of the login
+		node  int // the node that handles the login
 	}{
 		"saved before the login":                    {},
 		"saved before and after it":                 {again: true},
@@ -447,7 +449,7 @@ func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
 			s := n.create(0, nil)
 			request := httptest.NewRequest(http.MethodGet, "/", nil)
 			request.AddCookie(&http.Cookie{Name: "klatch", Value: s.Token().Cookie()})
-			answer, want := httptest.NewRecorder(), "1"
+			resp, want := httptest.NewRecorder(), "1"
 			n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				current := From(r)
 				current.use().Set("x", Bytes([]byte("1")))
@@ -459,9 +461,9 @@ func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
 					want = "2"
 					current.use().Set("x", Bytes([]byte(want)))
 				}
-			})).ServeHTTP(answer, request)
-			if cookies := answer.Result().Cookies(); len(cookies) > 0 {
-				t.Errorf("the browser goes back to the old secret by %v", cookies)
+			})).ServeHTTP(resp, request)
+			if cookies := resp.Result().Cookies(); len(cookies) > 0 {
+				t.Errorf("got cookies %v with the old secret, want none", cookies)
 			}
 			n.expectContent(n.load(1, s.ID()), map[string]string{"x": want})
 		})

@@ -14,7 +14,8 @@ import (
 	"klatch/store"
 )
 
-// behind creates a session with x=1, and node 0 changes it. The news of the change is lost, so node 1 still has the old copy.
+// behind creates a session with x=1 and modifies it on node 0. The invalidation is dropped, leaving node 1 with a stale
+// cache entry.
 func behind(t *testing.T, n *nodes, change func(s *Session)) (id string, current *Session) {
 	t.Helper()
 	s := n.create(0, map[string]string{"x": "1"})
@@ -35,7 +36,7 @@ func TestCommitDoesNotTrustStaleNoOp(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, _ := behind(t, n, set("2"))
 		late := n.load(1, id)
-		late.Set("x", Bytes([]byte("1"))) // the same value as in the old copy of node 1
+		late.Set("x", Bytes([]byte("1"))) // matches node 1's stale entry
 		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -47,10 +48,10 @@ func TestCommitDoesNotTrustStaleNoOp(t *testing.T) {
 	})
 }
 
-func TestCommitWithoutEffectNoticesALostLease(t *testing.T) {
+func TestCommitNoOpDetectsLostLease(t *testing.T) {
 	for _, sticky := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) {
-			o.Sticky, o.Gone = sticky, func(proto.Sender) bool { return true } // a lease can be taken over at once
+			o.Sticky, o.Gone = sticky, func(proto.Sender) bool { return true } // leases can be taken over immediately
 		}, func(t *testing.T, n *nodes) {
 			id := n.create(0, map[string]string{"x": "1"}).ID()
 			lease, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
@@ -140,13 +141,14 @@ func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 		}
 		late.Set("x", Bytes([]byte("1")))
 		var conflict *ConflictError
-		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); !errors.As(err, &conflict) || conflict.Current != current.Version() {
+		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); !errors.As(err, &conflict) ||
+			conflict.Current != current.Version() {
 			t.Errorf("error %v, want a conflict at version %d", err, current.Version())
 		}
 	})
 }
 
-// lateFirst loses the answer of the first write. The store applies the first write only when the second write arrives.
+// lateFirst makes the first write ambiguous, and delays it until the second write arrives.
 func lateFirst(n *nodes, second error) {
 	var calls atomic.Int64
 	var late func() error
@@ -168,12 +170,16 @@ func lateFirst(n *nodes, second error) {
 }
 
 func TestCommitLateWriteAppliesOnce(t *testing.T) {
-	for name, second := range map[string]error{"the second attempt meets it": nil, "the store is lost at the second attempt": store.ErrUnavailable} {
+	for name, second := range map[string]error{
+		"retry conflicts":            nil,
+		"store unavailable on retry": store.ErrUnavailable,
+	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"n": "0"})
 				lateFirst(n, second)
-				got, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{IfMatch: s.Version()}, increment)
+				got, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{IfMatch: s.Version()},
+					increment)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -183,8 +189,8 @@ func TestCommitLateWriteAppliesOnce(t *testing.T) {
 	}
 }
 
-// The store may have applied the write before the session was deleted, and another request may have read the written state. So
-// the error must not say that nothing was written.
+// The write may have been applied, and even read by another request, before the session was deleted. The error must not
+// claim that nothing was written.
 func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 	for name, applied := range map[string]bool{"applied": true, "not applied": false} {
 		t.Run(name, func(t *testing.T) {
@@ -202,7 +208,8 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 					return store.ErrAmbiguous
 				})
 				s.Set("x", Bytes([]byte("1")))
-				if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrGone) {
+				if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) ||
+					errors.Is(err, ErrGone) {
 					t.Errorf("error %v, want ErrOutcomeUnknown and not ErrGone", err)
 				}
 				n.expectGone(1, s.ID())
@@ -211,9 +218,8 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 	}
 }
 
-// The answer to a write is lost. Another request changes the session before the writer reads it again. The writer must get the
-// version of its own write. If the writer got the version of the other request, its next conditional save would undo the other
-// change.
+// A write is ambiguous, and another request modifies the session before it is resolved. The writer must get its own
+// version back; with the newer one, its next conditional save would revert the other change.
 func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
@@ -241,8 +247,9 @@ func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 		current := n.load(1, s.ID())
 		s.Set("y", Bytes([]byte("1")))
 		var conflict *ConflictError
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{IfMatch: s.Version()}); !errors.As(err, &conflict) || conflict.Current != current.Version() {
-			t.Errorf("conditional save after a change by another request: error %v, want a conflict at version %d", err, current.Version())
+		if err := n.all[0].Commit(t.Context(), s, CommitOptions{IfMatch: s.Version()}); !errors.As(err, &conflict) ||
+			conflict.Current != current.Version() {
+			t.Errorf("conditional Commit() = %v, want a conflict at version %d", err, current.Version())
 		}
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
@@ -261,7 +268,7 @@ func TestCreateLateWriteSucceeds(t *testing.T) {
 
 func TestCommitKeepsLastAccessMonotonic(t *testing.T) {
 	onVirtualTime(t, func(o *Options) {
-		if o.Records.Node == "n2" { // the clock of n2 is half a minute behind
+		if o.Records.Node == "n2" { // n2's clock is 30 s behind
 			o.Records.Now = func() time.Time { return time.Now().Add(-30 * time.Second) }
 			o.Records.Clock = proto.NewClock(o.Records.Now)
 		}
@@ -289,11 +296,12 @@ func TestDeleteIfMatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		var conflict *ConflictError
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), old); !errors.As(err, &conflict) || conflict.Current != first.Version() {
+		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), old); !errors.As(err, &conflict) ||
+			conflict.Current != first.Version() {
 			t.Errorf("deleting with an old version: error %v, want a conflict at the current one", err)
 		}
 		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version()); err != nil {
-			t.Errorf("deleting with the current version: %v", err)
+			t.Errorf("DeleteIfMatch() with the current version = %v, want nil", err)
 		}
 		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version()); !errors.Is(err, ErrNotFound) {
 			t.Errorf("deleting again: error %v, want ErrNotFound", err)
@@ -319,10 +327,10 @@ func TestCommitPublishesAfterCancellation(t *testing.T) {
 		synctest.Wait()
 		leave()
 		synctest.Wait()
-		n.expectContent(n.load(1, s.ID()), map[string]string{"x": "1"}) // the write has not been applied yet
+		n.expectContent(n.load(1, s.ID()), map[string]string{"x": "1"}) // not applied yet
 		close(blocked)
 		if err := <-saved; err != nil {
-			t.Errorf("the client has left, and its write fails: %v", err)
+			t.Errorf("Commit() after cancellation = %v, want nil", err)
 		}
 		for node := range n.all {
 			n.expectContent(n.load(node, s.ID()), map[string]string{"x": "2"})
@@ -336,11 +344,11 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 		n.load(1, first.ID())
 		n.loseDeletes(3, nil)
 		if _, err := n.all[0].Delete(t.Context(), first.ID()); err != nil {
-			t.Errorf("delete: %v", err)
+			t.Errorf("Delete() = %v, want nil", err)
 		}
 		n.loseDeletes(1, nil)
 		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
-			t.Errorf("conditional delete: %v", err)
+			t.Errorf("DeleteIfMatch() = %v, want nil", err)
 		}
 		for node := range n.all {
 			n.expectGone(node, first.ID())
@@ -349,21 +357,21 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 	})
 }
 
-// The answer of the first attempt is lost, so this attempt may have deleted the session. The second attempt certainly fails. The
-// error must say that the outcome is unknown.
+// The first attempt is ambiguous and the retry fails outright. The error must report an unknown outcome.
 func TestDeleteReportsUnknownOutcome(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.create(0, nil), n.create(0, nil)
 		down := fake.Fail(store.ErrUnavailable)
 		n.loseDeletes(1, down)
 		if _, err := n.all[0].Delete(t.Context(), first.ID()); !errors.Is(err, ErrOutcomeUnknown) {
-			t.Errorf("delete: %v", err)
+			t.Errorf("Delete() = %v, want ErrOutcomeUnknown", err)
 		}
 		n.loseDeletes(1, down)
 		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
-			t.Errorf("conditional delete: %v, although the store no longer has the record", err)
+			t.Errorf("DeleteIfMatch() = %v, want nil since the record is gone", err)
 		}
-		if _, err := n.all[0].Delete(t.Context(), n.create(0, nil).ID()); errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, store.ErrUnavailable) {
+		if _, err := n.all[0].Delete(t.Context(), n.create(0, nil).ID()); errors.Is(err, ErrOutcomeUnknown) ||
+			!errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("delete that never reached the store: error %v, want ErrUnavailable", err)
 		}
 	})

@@ -56,10 +56,10 @@ func TestRotateRequiresSecret(t *testing.T) {
 			t.Errorf("error %v, want ErrInvalid, and no secret", err)
 		}
 		if s.Authenticate(Secret(made.ID())) || s.Token().Secret != "" {
-			t.Error("the id passes for the secret")
+			t.Error("Authenticate() accepted the ID as the secret")
 		}
 		if !s.Authenticate(made.secret) {
-			t.Fatal("the secret is refused")
+			t.Fatal("Authenticate() rejected the secret")
 		}
 		n.rotate(1, s)
 	})

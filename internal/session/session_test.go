@@ -24,36 +24,36 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// nodes are three managers that share one store. If cut is set, they get no news from each other.
+// nodes is a cluster of three managers on one store. Setting cut drops all notifications.
 type nodes struct {
-	t     *testing.T
-	store *fake.Store
-	all   []*Manager
-	cut   atomic.Bool
-	apart atomic.Bool              // the last node gets no news, and its news reaches no other node
-	hear  func(proto.Notification) // if set, it is called with all news
+	t       *testing.T
+	store   *fake.Store
+	all     []*Manager
+	cut     atomic.Bool
+	apart   atomic.Bool              // partitions the last node from the others
+	observe func(proto.Notification) // if set, observes every notification
 
 	secrets secrets
 }
 
-// secrets is the source of random bytes for new secrets. It remembers each secret by the id of its session.
+// secrets is a random source that records each generated secret by session ID.
 type secrets struct{ byID sync.Map }
 
 func (s *secrets) Read(p []byte) (int, error) {
-	_, _ = rand.Read(p) // it never fails
+	_, _ = rand.Read(p) // never fails
 	made := Secret(base64.RawURLEncoding.EncodeToString(p))
 	s.byID.Store(made.ID(), made)
 	return len(p), nil
 }
 
-// authenticate adds the secret to a view that was loaded by its id, as the middleware does.
+// authenticate attaches the secret to a view loaded by ID, as the middleware does.
 func (n *nodes) authenticate(s *Session) {
 	if made, ok := n.secrets.byID.Load(s.ID()); ok {
 		s.Authenticate(made.(Secret))
 	}
 }
 
-// cookie returns the secret in the cookie of a session.
+// cookie returns a session's secret, for use as a cookie value.
 func (n *nodes) cookie(id string) string {
 	n.t.Helper()
 	made, ok := n.secrets.byID.Load(id)
@@ -63,25 +63,26 @@ func (n *nodes) cookie(id string) string {
 	return string(made.(Secret))
 }
 
-// publisher returns the bus of node self. It delivers synchronously.
+// publisher returns the publisher for node self, which delivers synchronously.
 func (n *nodes) publisher(self int) fake.Publisher {
 	return fake.Publisher{Deliver: func(item proto.Notification) {
 		if n.cut.Load() {
 			return
 		}
-		if n.hear != nil {
-			n.hear(item)
+		if n.observe != nil {
+			n.observe(item)
 		}
 		last := len(n.all) - 1
 		for i, m := range n.all {
 			if i != self && !(n.apart.Load() && (i == last || self == last)) {
-				m.records.Apply(proto.Sender{Node: n.all[self].records.Node, Incarnation: n.all[self].records.Writer}, item)
+				m.records.Apply(proto.Sender{Node: n.all[self].records.Node, Incarnation: n.all[self].records.Writer},
+					item)
 			}
 		}
 	}}
 }
 
-// loseDeletes applies the next count deletes but loses their responses. Later deletes get the fault then.
+// loseDeletes applies the next count deletes but loses their responses. After that, it injects the fault then.
 func (n *nodes) loseDeletes(count int64, then fake.Fault) {
 	var calls atomic.Int64
 	n.store.Inject(fake.Delete, func(op *fake.Op) error {
@@ -122,7 +123,7 @@ func (n *nodes) close() {
 	}
 }
 
-// onVirtualTime runs a test with three nodes under synctest: time passes only while all goroutines wait.
+// onVirtualTime runs a three-node test in a synctest bubble, where time advances only when all goroutines are blocked.
 func onVirtualTime(t *testing.T, configure func(*Options), test func(t *testing.T, n *nodes)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -275,13 +276,13 @@ func TestCommitDoesNotResurrectSession(t *testing.T) {
 		}
 		slow.Set("x", Bytes([]byte("1")))
 		if err := n.all[0].Commit(t.Context(), slow, CommitOptions{}); !errors.Is(err, ErrGone) {
-			t.Errorf("the late save: %v, want ErrGone", err)
+			t.Errorf("late Commit() = %v, want ErrGone", err)
 		}
 		for node := range n.all {
 			n.expectGone(node, id)
 		}
 		if _, err := n.all[2].Delete(t.Context(), id); err != nil {
-			t.Errorf("deleting again: %v", err)
+			t.Errorf("second Delete() = %v, want nil", err)
 		}
 	})
 }
@@ -304,15 +305,15 @@ func TestLoadIsMonotonicWithoutInvalidations(t *testing.T) {
 }
 
 func TestUpdateCountsConcurrentIncrements(t *testing.T) {
-	for _, answers := range []string{"all arrive", "some are lost after the write", "some requests are lost"} {
-		t.Run(answers, func(t *testing.T) {
+	for _, responses := range []string{"all arrive", "some are lost after the write", "some requests are lost"} {
+		t.Run(responses, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				id := n.create(0, map[string]string{"n": "0"}).ID()
 				var calls atomic.Int64
-				lost := fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
+				lost := fmt.Errorf("%w: response lost", store.ErrAmbiguous)
 				n.store.Inject(fake.Put, func(op *fake.Op) error {
-					lose := answers != "all arrive" && calls.Add(1)%3 == 0
-					if lose && answers == "some requests are lost" {
+					lose := responses != "all arrive" && calls.Add(1)%3 == 0
+					if lose && responses == "some requests are lost" {
 						return lost
 					}
 					err := op.Apply()
@@ -341,7 +342,8 @@ func TestUpdateCountsConcurrentIncrements(t *testing.T) {
 				writers.Wait()
 				got, _ := strconv.ParseInt(content(n.load(0, id))["n"], 10, 64)
 				if got < acknowledged.Load() || got > acknowledged.Load()+unknown.Load() {
-					t.Errorf("the counter is %d after %d acknowledged and %d unknown increments", got, acknowledged.Load(), unknown.Load())
+					t.Errorf("the counter is %d after %d acknowledged and %d unknown increments", got,
+						acknowledged.Load(), unknown.Load())
 				}
 			})
 		})
@@ -358,7 +360,7 @@ func increment(s *Session) error {
 	return nil
 }
 
-// While the answer to a write is lost, the same node or another one writes many times.
+// Before an ambiguous write is resolved, the same node or a peer writes many more times.
 func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 	for name, test := range map[string]struct {
 		applied bool
@@ -412,17 +414,17 @@ func TestCommitTooLargeKeepsOldContent(t *testing.T) {
 
 func TestLoadIsolatesCorruptRecord(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		damaged, sound := n.create(0, map[string]string{"x": "0"}), n.create(0, map[string]string{"x": "0"})
-		key := n.all[0].key(damaged.ID())
+		corrupt, sound := n.create(0, map[string]string{"x": "0"}), n.create(0, map[string]string{"x": "0"})
+		key := n.all[0].key(corrupt.ID())
 		if _, err := n.store.Store.Put(t.Context(), key, []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[1].Load(t.Context(), damaged.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("the damaged session: %v", err)
+		if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
 		}
 		n.expectContent(n.load(1, sound.ID()), map[string]string{"x": "0"})
-		if _, err := n.all[1].Delete(t.Context(), damaged.ID()); err != nil {
-			t.Errorf("deleting the damaged session: %v", err)
+		if _, err := n.all[1].Delete(t.Context(), corrupt.ID()); err != nil {
+			t.Errorf("Delete() of the corrupt session = %v, want nil", err)
 		}
 	})
 }
@@ -436,14 +438,14 @@ func TestManagerRejectsInvalidInput(t *testing.T) {
 			"user too long":               {User: strings.Repeat("p", 300)},
 		} {
 			if _, err := n.all[0].Create(t.Context(), draft); !errors.Is(err, ErrInvalid) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Create() = %v, want ErrInvalid", name, err)
 			}
 		}
 	})
 }
 
 func TestParseToken(t *testing.T) {
-	const id = "abcdefghijklmnopqrstuvwxyz0" // secrets have the same form as ids
+	const id = "abcdefghijklmnopqrstuvwxyz0" // secrets have the same format as IDs
 	for text, want := range map[string]Token{
 		id + "~42.n1":       {Secret: id, Version: 42, Route: "n1"},
 		id + "~42":          {Secret: id, Version: 42},
@@ -456,7 +458,7 @@ func TestParseToken(t *testing.T) {
 		id + "~42.n1.extra": {Secret: id, Version: 42, Route: "n1.extra"},
 	} {
 		if got, ok := ParseToken(text); !ok || got != want {
-			t.Errorf("ParseToken(%q) = %+v, %t", text, got, ok)
+			t.Errorf("ParseToken(%q) = %+v, %t; want %+v, true", text, got, ok, want)
 		}
 	}
 	for _, text := range []string{"", "~", ".", "short~1.n1", id + "x~1.n1", strings.Repeat("/", idChars)} {
@@ -475,7 +477,7 @@ func FuzzParseToken(f *testing.F) {
 			return
 		}
 		if again, ok := ParseToken(token.Cookie()); !ok || again != token {
-			t.Errorf("ParseToken(%q) = %+v does not survive", s, token)
+			t.Errorf("ParseToken(%q) = %+v, which does not round-trip", s, token)
 		}
 	})
 }

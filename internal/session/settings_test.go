@@ -6,54 +6,55 @@ import (
 	"time"
 )
 
-// TestTenantIsolation tries to use the session of one tenant as another tenant. It does so on a node that has the
-// session in memory, and on a node that does not.
+// TestTenantIsolation tries to access one tenant's session as another tenant, on nodes with and without it in their
+// cache.
 func TestTenantIsolation(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Hour }, func(t *testing.T, n *nodes) {
-		owners, strangers := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
+		owners, others := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
 		for i, m := range n.all {
-			owners[i], strangers[i] = m.Tenant("a", Settings{Idle: time.Minute}), m.Tenant("b", Settings{})
+			owners[i], others[i] = m.Tenant("a", Settings{Idle: time.Minute}), m.Tenant("b", Settings{})
 		}
-		s, err := owners[0].Create(t.Context(), Draft{User: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
+		s, err := owners[0].Create(t.Context(),
+			Draft{User: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if s.Idle() != time.Minute {
-			t.Errorf("the idle timeout is %s, not the tenant's", s.Idle())
+			t.Errorf("Idle() = %s, want the tenant's 1m", s.Idle())
 		}
 		lease, err := owners[0].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range append(strangers, n.all...) {
+		for _, m := range append(others, n.all...) {
 			if _, err := m.Load(t.Context(), s.ID(), LoadOptions{}); !errors.Is(err, ErrNotFound) {
-				t.Errorf("%s loads it: %v", m.tenant, err)
+				t.Errorf("tenant %s: Load() = %v, want ErrNotFound", m.tenant, err)
 			}
 			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
-				t.Errorf("%s: deleting a session that it does not have: %v", m.tenant, err)
+				t.Errorf("tenant %s: Delete() = %v, want nil", m.tenant, err)
 			}
 			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, ErrNotFound) {
-				t.Errorf("%s releases its lease: %v", m.tenant, err)
+				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.tenant, err)
 			}
 			if devices, err := m.Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
-				t.Errorf("%s sees the sessions %v of a user, %v", m.tenant, devices, err)
+				t.Errorf("tenant %s: Devices() = %v, %v; want none", m.tenant, devices, err)
 			}
 			if _, err := m.Users().RevokeAll(t.Context(), "ann"); err != nil {
-				t.Errorf("%s: revoking the sessions of a user that it does not have: %v", m.tenant, err)
+				t.Errorf("tenant %s: RevokeAll() = %v, want nil", m.tenant, err)
 			}
 		}
 		lease.Session().Set("k", JSON([]byte("2")))
 		if err := owners[0].Commit(t.Context(), lease.Session(), CommitOptions{Release: true}); err != nil {
-			t.Errorf("the tenant of the session cannot save it any more: %v", err)
+			t.Errorf("Commit() by the owning tenant = %v, want nil", err)
 		}
 		if _, err := owners[1].Load(t.Context(), s.ID(), LoadOptions{}); err != nil {
-			t.Errorf("the tenant of the session does not find it any more: %v", err)
+			t.Errorf("Load() by the owning tenant = %v, want nil", err)
 		}
 	})
 }
 
-// Two nodes want to lock one session. The tenant of the session is sticky, but the default tenant is not. The setting of the
-// session's own tenant must apply.
+// Two nodes contend for a session of a sticky tenant while the default tenant is not sticky. The handoff must use the
+// settings of the session's tenant.
 func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first, second := n.all[0].Tenant("a", Settings{Sticky: true}), n.all[1].Tenant("a", Settings{Sticky: true})
@@ -67,7 +68,7 @@ func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 				t.Fatal(err)
 			}
 			if route := lease.Session().Route(); route != m.records.Node {
-				t.Errorf("the session of request %d goes to %s", i, route)
+				t.Errorf("request %d: Route() = %s, want %s", i, route, m.records.Node)
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Fatal(err)

@@ -41,7 +41,8 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("after a logout", 3)
-		m.records.Apply(proto.Sender{Node: "n2", Incarnation: 2}, proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
+		m.records.Apply(proto.Sender{Node: "n2", Incarnation: 2},
+			proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
 		expect("after a write of another node", 2)
 		made[2].Set("x", Bytes([]byte("y")))
 		if err := m.Commit(t.Context(), made[2], CommitOptions{}); err != nil {
@@ -50,7 +51,7 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 		expect("after a write of this node", 2)
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		expect("after their time", 0)
+		expect("after expiry", 0)
 	})
 }
 
@@ -73,7 +74,7 @@ func TestStatsReportLockWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if waited := m.Stats().WaitedForTurn; waited.Count != 0 {
-			t.Errorf("%d waits for a free session", waited.Count)
+			t.Errorf("got %d waits for an unlocked session, want 0", waited.Count)
 		}
 		if _, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
@@ -91,8 +92,10 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if err := m.Locker().Release(t.Context(), s.ID(), token); err != nil {
 			t.Fatal(err)
 		}
-		if s := m.Stats(); s.WaitedForTurn.Count != 1 || s.WaitedForTurn.Sum != 2*time.Second || s.WaitedForLease.Count != 1 || s.WaitedForLease.Sum != 3*time.Second {
-			t.Errorf("waited %v for requests and %v for a client", s.WaitedForTurn.Sum, s.WaitedForLease.Sum)
+		if s := m.Stats(); s.WaitedForTurn.Count != 1 || s.WaitedForTurn.Sum != 2*time.Second ||
+			s.WaitedForLease.Count != 1 || s.WaitedForLease.Sum != 3*time.Second {
+			t.Errorf("waited %v in the queue and %v for the lease, want 2s and 3s in one wait each",
+				s.WaitedForTurn.Sum, s.WaitedForLease.Sum)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-// The first write of a session reaches the store only after the session has got another id.
+// A session's first write reaches the store only after the session has moved to a new ID.
 func TestTombstoneBlocksLateCreate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late func() error
@@ -24,7 +24,7 @@ func TestTombstoneBlocksLateCreate(t *testing.T) {
 		made := n.create(0, map[string]string{"x": "0"})
 		synctest.Wait()
 		if err := late(); !errors.Is(err, store.ErrConflict) {
-			t.Errorf("the late write: %v", err)
+			t.Errorf("delayed write = %v, want ErrConflict", err)
 		}
 		var found []string
 		err := n.all[2].List(t.Context(), func(s *Session) error { found = append(found, s.ID()); return nil })

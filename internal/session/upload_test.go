@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// upload sends a request by node 0. Its body has length bytes, and arrives after stall, apart from the first byte.
+// upload sends node 0 a request with a body of length bytes, pausing for stall after the first byte.
 func (n *nodes) upload(cookie string, length int, stall time.Duration, handler http.HandlerFunc) int {
 	body, client := io.Pipe()
 	go func() {
@@ -20,14 +20,14 @@ func (n *nodes) upload(cookie string, length int, stall time.Duration, handler h
 		_, _ = client.Write([]byte(strings.Repeat("x", length-1)))
 		client.Close()
 	}()
-	request, answer := httptest.NewRequest(http.MethodPost, "/", body), httptest.NewRecorder()
+	request, resp := httptest.NewRequest(http.MethodPost, "/", body), httptest.NewRecorder()
 	request.ContentLength = int64(length)
 	request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
-	n.all[0].Middleware(MiddlewareOptions{})(handler).ServeHTTP(answer, request)
-	return answer.Code
+	n.all[0].Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	return resp.Code
 }
 
-// A client stops sending in the middle of its request. Other requests of the session must go on.
+// A stalled upload must not block the session's other requests.
 func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 	for name, test := range map[string]struct {
 		length  int
@@ -36,9 +36,10 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 		want    int
 		n       int
 	}{
-		"a small body":                         {length: 1000, want: http.StatusOK, n: 11},
-		"a large body":                         {length: earlyBody + 1, maxWait: maxStall, want: http.StatusOK, n: 11},
-		"a large body after the session":       {length: earlyBody + 1, before: true, maxWait: maxStall, want: http.StatusConflict, n: 10},
+		"a small body": {length: 1000, want: http.StatusOK, n: 11},
+		"a large body": {length: earlyBody + 1, maxWait: maxStall, want: http.StatusOK, n: 11},
+		"a large body after the session": {length: earlyBody + 1, before: true, maxWait: maxStall,
+			want: http.StatusConflict, n: 10},
 		"a small body read after the session ": {length: 1000, before: true, want: http.StatusOK, n: 11},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -53,7 +54,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 					}
 					text, err := io.ReadAll(r.Body)
 					if r.Method == http.MethodPost && (err != nil || len(text) != test.length) {
-						t.Errorf("the handler reads %d bytes, %v", len(text), err)
+						t.Errorf("ReadAll() = %d bytes, %v; want %d", len(text), err, test.length)
 					}
 					if !test.before {
 						seen = before("n")
@@ -63,7 +64,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 				var uploading sync.WaitGroup
 				uploading.Go(func() {
 					if got := n.upload(cookie, test.length, time.Minute, increment); got != test.want {
-						t.Errorf("the upload was answered with %d, want %d", got, test.want)
+						t.Errorf("upload status = %d, want %d", got, test.want)
 					}
 				})
 				time.Sleep(time.Millisecond)
@@ -72,7 +73,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 					visit(n.all[i%3], cookie, increment)
 				}
 				if took := time.Since(begun); took > test.maxWait {
-					t.Errorf("ten other requests took %s", took)
+					t.Errorf("ten other requests took %s, want at most %s", took, test.maxWait)
 				}
 				uploading.Wait()
 				visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) {
@@ -85,7 +86,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 	}
 }
 
-// The client disconnects before the whole body has arrived. The handler must notice it.
+// If the client disconnects in the middle of the body, the handler must get the error.
 func TestReadEarlyKeepsBodyError(t *testing.T) {
 	broken := errors.New("connection reset")
 	for name, read := range map[string]func(io.Reader) error{
@@ -96,7 +97,7 @@ func TestReadEarlyKeepsBodyError(t *testing.T) {
 		r.ContentLength = 8
 		readEarly(r)
 		if err := read(r.Body); !errors.Is(err, broken) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want %v", name, err, broken)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (n *nodes) login(node int, name, label string) *Session {
 	return s
 }
 
-// devices returns the ids of the sessions that a node lists for a user.
+// devices returns the IDs of a user's sessions, as listed by a node.
 func (n *nodes) devices(node int, name string) (ids []string) {
 	n.t.Helper()
 	devices, err := n.all[node].Users().Devices(n.t.Context(), name)
@@ -38,7 +38,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 	return ids
 }
 
-// listed returns how many sessions are in the record of a user, including expired ones.
+// listed returns the number of sessions in a user's record, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
 	p, err := n.all[0].Users().get(n.t.Context(), name, n.all[0].latest())
@@ -55,7 +55,7 @@ func (n *nodes) revokeAll(node int, name string) {
 	}
 }
 
-// Without the network: all sessions of a user are ended at once.
+// A single write revokes all of a user's sessions on all nodes.
 func TestRevokeAllEndsEverySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session
@@ -76,7 +76,7 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 		writes := n.store.Succeeded(fake.Put)
 		n.revokeAll(1, "ann")
 		if writes := n.store.Succeeded(fake.Put) - writes; writes != 1 {
-			t.Errorf("%d writes", writes)
+			t.Errorf("RevokeAll() made %d writes, want 1", writes)
 		}
 		for i, s := range inFlight { // the store may accept a save, but the session stays revoked
 			if err := n.all[i%3].Commit(t.Context(), s, CommitOptions{}); err != nil && !errors.Is(err, ErrGone) {
@@ -93,12 +93,12 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := n.devices(0, "ann"); !slices.Equal(got, []string{anonymous.ID()}) {
-			t.Errorf("ann has %d sessions", len(got))
+			t.Errorf("ann has %d sessions, want only the new one", len(got))
 		}
 	})
 }
 
-// A session gets a new secret, but the user does not log in again. An earlier revocation must still end this session.
+// A rotation without a new login must not escape an earlier revocation.
 func TestRevokeAllBeatsRotation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
@@ -116,15 +116,15 @@ func TestUserIndexDropsDeadSessions(t *testing.T) {
 			n.login(i%3, "ann", "")
 			time.Sleep(5 * time.Second)
 		}
-		// Only the sessions of the last ten minutes are live. Each login checks a few others, so the list may have some expired
-		// ones.
+		// Only sessions from the last ten minutes are live. Each login checks only a sample, so a few expired ones may
+		// remain.
 		if most := int(idle/(5*time.Second))*11/10 + 10; n.listed("ann") > most {
-			t.Errorf("%d sessions are listed, at most %d live", n.listed("ann"), most)
+			t.Errorf("%d sessions are listed, want at most %d", n.listed("ann"), most)
 		}
 		time.Sleep(2 * idle)
 		last := n.login(0, "ann", "phone")
 		if got := n.devices(1, "ann"); !slices.Equal(got, []string{last.ID()}) || n.listed("ann") != 1 {
-			t.Errorf("%d sessions are shown, %d listed", len(got), n.listed("ann"))
+			t.Errorf("got %d devices and %d listed sessions, want 1 and 1", len(got), n.listed("ann"))
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(living)
 		if !slices.Equal(got, living) || n.listed("ann") != len(living) {
-			t.Errorf("%d live, %d are shown, %d listed", len(living), len(got), n.listed("ann"))
+			t.Errorf("want %d sessions, got %d devices and %d listed", len(living), len(got), n.listed("ann"))
 		}
 	})
 }
@@ -168,14 +168,16 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 			ids = append(ids, n.login(i%3, "ann", fmt.Sprint("device ", i)).ID())
 		}
 		if got := n.devices(0, "ann"); !slices.Equal(got, ids[2:]) {
-			t.Errorf("%d sessions are left", len(got))
+			t.Errorf("got %d sessions, want the newest 3", len(got))
 		}
 		n.expectGone(1, ids[0])
 	})
-	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) {
+		o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute
+	}, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "")
 		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, ErrTooMany) {
-			t.Errorf("a second login: %v", err)
+			t.Errorf("second Create() = %v, want ErrTooMany", err)
 		}
 		n.load(2, first.ID())
 		time.Sleep(3 * time.Minute) // the first session expires
@@ -189,12 +191,12 @@ func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
 		n.rotate(1, s)
 		devices, err := n.all[2].Users().Devices(t.Context(), "ann")
 		if err != nil || len(devices) != 1 || devices[0].ID != s.ID() || devices[0].Label != "phone" {
-			t.Errorf("%+v, %v", devices, err)
+			t.Errorf("Devices() = %+v, %v; want only the rotated session", devices, err)
 		}
 	})
 }
 
-// If a session is in memory, a read does not need the store, also if the session belongs to a user.
+// A cached session is loaded without store reads, even if it belongs to a user.
 func TestLoadFromCacheSeesRevocation(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.login(0, "ann", "").ID()
@@ -204,7 +206,7 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 			n.load(0, id)
 		}
 		if reads := n.store.Calls(fake.Get) - reads; reads != 0 {
-			t.Errorf("%d reads of the store", reads)
+			t.Errorf("got %d store reads, want 0", reads)
 		}
 		var accepted atomic.Int64
 		n.revokeAll(2, "ann")
@@ -214,12 +216,12 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 			}
 		}
 		if accepted.Load() > 0 {
-			t.Errorf("%d requests were accepted after the answer", accepted.Load())
+			t.Errorf("%d loads succeeded after RevokeAll returned, want 0", accepted.Load())
 		}
 	})
 }
 
-// A login may end an older session, but only after the login has succeeded.
+// A login evicts an older session only if it succeeds.
 func TestLoginFailureEvictsNoSession(t *testing.T) {
 	configure := func(o *Options) { o.MaxSessions, o.MaxBytes = 1, 2000 }
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
@@ -228,7 +230,7 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch}); !errors.Is(err, ErrTooLarge) {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the failed login puts the old session back on the list in the background
+		synctest.Wait() // the failed login relists the old session in the background
 		attempt := n.load(2, s.ID())
 		attempt.Set("x", tooMuch["x"])
 		if _, err := n.all[2].Rotate(t.Context(), attempt, Login{}); !errors.Is(err, ErrTooLarge) {
@@ -237,12 +239,12 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 		synctest.Wait()
 		n.load(0, s.ID())
 		if got := n.devices(0, "ann"); !slices.Equal(got, []string{s.ID()}) || n.listed("ann") != 1 {
-			t.Errorf("%d sessions are shown, %d listed", len(got), n.listed("ann"))
+			t.Errorf("got %d devices and %d listed sessions, want 1 and 1", len(got), n.listed("ann"))
 		}
 	})
 }
 
-// The user presses the login button twice, and may have one session. The browser keeps the cookie of the second answer.
+// A user limited to one session double-clicks the login button. The browser keeps the cookie from the second response.
 func TestLoginConcurrentKeepsLatest(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		anonymous := n.create(0, nil)
@@ -255,13 +257,13 @@ func TestLoginConcurrentKeepsLatest(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := n.devices(2, "ann"); !slices.Equal(got, []string{second.ID()}) {
-			t.Errorf("%d sessions are left", len(got))
+			t.Errorf("got %d sessions, want only the second login's", len(got))
 		}
 	})
 }
 
-// Expired sessions are still on the list, because the nodes that saved them have stopped. Logins must find and remove them,
-// although the first sessions on the list are live.
+// Expired sessions remain listed because the nodes that wrote them have stopped. Logins must prune them even though the
+// first entries in the list are live.
 func TestUserIndexRepairsList(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
@@ -282,24 +284,24 @@ func TestUserIndexRepairsList(t *testing.T) {
 			time.Sleep(2 * time.Minute)
 		}
 		if n.listed("ann") > 50 {
-			t.Errorf("%d sessions are listed, %d live", n.listed("ann"), checkedPerLogin)
+			t.Errorf("%d sessions are listed, want at most 50 with %d live", n.listed("ann"), checkedPerLogin)
 		}
 	})
 }
 
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		damaged, other := n.login(0, "ann", ""), n.login(0, "ann", "")
-		if _, err := n.store.Store.Put(t.Context(), n.all[0].key(damaged.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
+		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
+		if _, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.devices(2, "ann"); !slices.Equal(got, []string{damaged.ID(), other.ID()}) {
-			t.Errorf("%d sessions are shown", len(got))
+		if got := n.devices(2, "ann"); !slices.Equal(got, []string{corrupt.ID(), other.ID()}) {
+			t.Errorf("got %d devices, want 2", len(got))
 		}
 	})
 }
 
-// If the record of a user is damaged, the user counts as logged out, and can log in again.
+// A corrupt user record logs the user out, but does not prevent a new login.
 func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 	for name, repair := range map[string]func(*nodes){
 		"by the login":       func(*nodes) {},
@@ -327,7 +329,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 				time.Sleep(time.Second)
 				n.expectGone(2, living.ID())
 				if got := n.devices(0, "ann"); len(got) > 0 {
-					t.Errorf("%d sessions are listed", len(got))
+					t.Errorf("%d sessions are listed, want 0", len(got))
 				}
 				repair(n)
 				s := n.login(1, "ann", "phone")
@@ -343,7 +345,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 	}
 }
 
-// There is a default limit, because one record lists all sessions of a user.
+// The default limit exists because a single record lists all of a user's sessions.
 func TestUserIndexDefaultLimit(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		oldest := n.login(0, "ann", "")
@@ -351,7 +353,7 @@ func TestUserIndexDefaultLimit(t *testing.T) {
 			n.login(0, "ann", "")
 		}
 		if got := n.listed("ann"); got != defaultMaxSessions {
-			t.Errorf("%d are listed", got)
+			t.Errorf("%d sessions are listed, want %d", got, defaultMaxSessions)
 		}
 		n.expectGone(1, oldest.ID())
 	})
@@ -365,7 +367,7 @@ func TestRevokeAllNotifiesSubscribers(t *testing.T) {
 			}
 		}
 		var ends atomic.Int64
-		n.hear = func(item proto.Notification) {
+		n.observe = func(item proto.Notification) {
 			if e, ok := item.(proto.Event); ok && e.Cause == proto.Destroyed && e.User == "ann" {
 				ends.Add(1)
 			}
@@ -373,13 +375,13 @@ func TestRevokeAllNotifiesSubscribers(t *testing.T) {
 		n.revokeAll(1, "ann")
 		synctest.Wait()
 		if ends.Load() != 3 {
-			t.Errorf("%d of 3 ends were told", ends.Load())
+			t.Errorf("got %d Destroyed events, want 3", ends.Load())
 		}
 	})
 }
 
-// A node dies between the two writes of a login: the user's list names the new session, and there is none. The session from before
-// the login lives on, and must not stay hidden from the user.
+// A node crashes between the two writes of a login, leaving the new session listed but not saved. The previous session
+// is still live and must reappear in the user's list.
 func TestLoginCrashHidesNoSession(t *testing.T) {
 	for name, login := range map[string]func(*nodes, *Session) error{
 		"a new id for the same session": func(n *nodes, s *Session) error {
@@ -397,12 +399,12 @@ func TestLoginCrashHidesNoSession(t *testing.T) {
 				writes := 0
 				n.store.Inject(fake.Put, func(op *fake.Op) error {
 					if writes++; writes > 1 {
-						return store.ErrUnavailable // the node has died
+						return store.ErrUnavailable // simulate the crash
 					}
 					return op.Apply()
 				})
 				if err := login(n, s); err == nil {
-					t.Fatal("the login succeeded")
+					t.Fatal("login succeeded, want an error")
 				}
 				synctest.Wait()
 				n.store.Inject(fake.Put, nil)

@@ -18,8 +18,10 @@ import (
 	"klatch/store"
 )
 
-// serveNodes serves a handler on all nodes. It returns their URLs and a browser that sends the same cookie to all nodes.
-func serveNodes(t *testing.T, opts MiddlewareOptions, handler http.HandlerFunc) (urls []string, browser *http.Client, n *nodes) {
+// serveNodes serves handler on every node. It returns their URLs and a client that shares its cookies among them.
+func serveNodes(
+	t *testing.T, opts MiddlewareOptions, handler http.HandlerFunc,
+) (urls []string, browser *http.Client, n *nodes) {
 	t.Helper()
 	n = newNodes(t, nil)
 	t.Cleanup(n.close)
@@ -59,31 +61,34 @@ func TestCurrentTypedValues(t *testing.T) {
 	urls, browser, _ := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
 		s := From(r)
 		if step++; step == 1 {
-			err := errors.Join(s.Set("name", "ann"), s.Set("age", 42), s.Set("member", true), s.Set("since", now), s.Set("cart", cart{[]string{"book"}}), s.Set("gone", 1))
+			err := errors.Join(s.Set("name", "ann"), s.Set("age", 42), s.Set("member", true), s.Set("since", now),
+				s.Set("cart", cart{[]string{"book"}}), s.Set("gone", 1))
 			if s.Delete("gone"); err != nil {
 				t.Error(err)
 			}
 			if err := s.Set("bad", make(chan int)); !errors.Is(err, ErrInvalid) {
-				t.Errorf("a channel was set: %v", err)
+				t.Errorf("Set() of a channel = %v, want ErrInvalid", err)
 			}
 			return
 		}
 		got, err := Get[cart](s, "cart")
-		if s.String("name") != "ann" || s.Int("age") != 42 || !s.Bool("member") || !s.Time("since").Equal(now) || err != nil || !slices.Equal(got.Items, []string{"book"}) {
-			t.Errorf("name %q, age %d, member %t, since %s, cart %v, %v", s.String("name"), s.Int("age"), s.Bool("member"), s.Time("since"), got, err)
+		if s.String("name") != "ann" || s.Int("age") != 42 || !s.Bool("member") || !s.Time("since").Equal(now) ||
+			err != nil || !slices.Equal(got.Items, []string{"book"}) {
+			t.Errorf("got name %q, age %d, member %t, since %s, cart %v, %v; want the values that were set",
+				s.String("name"), s.Int("age"), s.Bool("member"), s.Time("since"), got, err)
 		}
 		if s.Int("name") != 0 || s.String("age") != "" || s.Int("gone") != 0 || s.Has("gone") || !s.Has("age") {
-			t.Error("what does not fit is not the zero value")
+			t.Error("a missing or mistyped value is not the zero value")
 		}
 		if _, err := Get[int](s, "name"); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a text was read as a number: %v", err)
+			t.Errorf("Get[int]() of a string = %v, want ErrInvalid", err)
 		}
 		if names := s.Keys(); !slices.Equal(names, []string{"age", "cart", "member", "name", "since"}) {
-			t.Errorf("keys %v", names)
+			t.Errorf("Keys() = %v, want the five names in order", names)
 		}
 		if step == 2 {
 			if s.Pop("name") != "ann" || s.Has("name") {
-				t.Error("what was popped is still there")
+				t.Error("Pop() did not return and delete the value")
 			}
 			_ = s.Set("name", "ann")
 		}
@@ -103,11 +108,11 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 		}
 	})
 	if response := browse(t, browser, urls[0]); len(response.Cookies()) != 0 || n.store.Succeeded(fake.Put) != 0 {
-		t.Errorf("cookies %v, %d writes", response.Cookies(), n.store.Succeeded(fake.Put))
+		t.Errorf("got cookies %v and %d writes, want none", response.Cookies(), n.store.Succeeded(fake.Put))
 	}
 }
 
-// Each request also changes its session from several goroutines while the session is saved. No addition may be lost.
+// Each request also modifies and saves its session from several goroutines. No addition may be lost.
 func TestCurrentAddIsAtomic(t *testing.T) {
 	for name, opts := range map[string]MiddlewareOptions{"optimistic": {}, "exclusive": {Locking: Exclusive}} {
 		t.Run(name, func(t *testing.T) {
@@ -149,7 +154,7 @@ func TestCurrentAddIsAtomic(t *testing.T) {
 				t.Fatal(err)
 			}
 			if want := (requests + 1) * goroutines; got.Count != want || got.Items != want {
-				t.Errorf("%+v, want %d of each", got, want)
+				t.Errorf("got %+v, want %d of each", got, want)
 			}
 		})
 	}
@@ -181,12 +186,13 @@ func TestLoginAndLogout(t *testing.T) {
 	before := browse(t, phone, urls[0]+"/cart")
 	after := browse(t, phone, urls[1]+"/login")
 	if secret(before) == secret(after) || after.Header.Get("Cart") != "1" {
-		t.Errorf("after the login: cookies %v and %v, cart %s", before.Cookies(), after.Cookies(), after.Header.Get("Cart"))
+		t.Errorf("got cookies %v and %v and cart %s, want a new secret and cart 1",
+			before.Cookies(), after.Cookies(), after.Header.Get("Cart"))
 	}
 	browse(t, laptop, urls[0]+"/login")
 	browse(t, laptop, urls[0]+"/cart")
 	if out := browse(t, phone, urls[2]+"/everywhere"); len(out.Cookies()) != 1 || out.Cookies()[0].MaxAge >= 0 {
-		t.Errorf("the cookie is not taken back: %v", out.Cookies())
+		t.Errorf("got cookies %v, want one expired cookie", out.Cookies())
 	}
 	for name, browser := range map[string]*http.Client{"phone": phone, "laptop": laptop} {
 		if cart := browse(t, browser, urls[1]).Header.Get("Cart"); cart != "0" {
@@ -198,12 +204,15 @@ func TestLoginAndLogout(t *testing.T) {
 func TestCurrentWithoutMiddlewareKeepsNothing(t *testing.T) {
 	s := From(httptest.NewRequest(http.MethodGet, "/", nil))
 	if s.Int("x") != 0 || s.Add("x", 1) != 0 || s.Keys() != nil {
-		t.Error("there is a session")
+		t.Error("got a session, want none")
 	}
 	s.Delete("x")
-	for name, err := range map[string]error{"set": s.Set("x", 1), "append": s.Append("x", 1), "save": s.Save(t.Context()), "login": s.Login(t.Context(), "ann"), "logout": s.Logout(t.Context())} {
+	for name, err := range map[string]error{
+		"set": s.Set("x", 1), "append": s.Append("x", 1), "save": s.Save(t.Context()),
+		"login": s.Login(t.Context(), "ann"), "logout": s.Logout(t.Context()),
+	} {
 		if !errors.Is(err, ErrNoMiddleware) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrNoMiddleware", name, err)
 		}
 	}
 }
@@ -219,22 +228,22 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 		case "/photo":
 			_ = s.Set("photo", strings.Repeat("x", 2<<20))
 			if err := s.Save(ctx); !errors.Is(err, ErrTooLarge) {
-				t.Errorf("a photo of 2 MiB was saved: %v", err)
+				t.Errorf("Save() of 2 MiB = %v, want ErrTooLarge", err)
 			}
 			_ = s.Set("flash", "The photo is too large.")
 		case "/other":
 			for _, user := range []string{"", strings.Repeat("x", 300)} {
 				if err := s.Login(ctx, user); !errors.Is(err, ErrInvalid) {
-					t.Errorf("login as %.9q: %v", user, err)
+					t.Errorf("Login(%.9q) = %v, want ErrInvalid", user, err)
 				}
 			}
 		case "/logout":
 			for range 2 {
 				if err := s.Logout(ctx); err == nil {
-					t.Error("logged out without a store")
+					t.Error("Logout() during an outage = nil, want an error")
 				}
 				if err := s.LogoutEverywhere(ctx); err == nil {
-					t.Error("logged out everywhere without a store")
+					t.Error("LogoutEverywhere() during an outage = nil, want an error")
 				}
 			}
 		}
@@ -247,7 +256,8 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 	n.store.Inject(fake.Put|fake.Delete, fake.Fail(store.ErrUnavailable))
 	browse(t, browser, urls[0]+"/logout")
 	if page := browse(t, browser, urls[0]); page.Header.Get("User") != "ann" || page.Header.Get("Flash") == "" {
-		t.Errorf("the visitor is %q, and reads %q", page.Header.Get("User"), page.Header.Get("Flash"))
+		t.Errorf("got user %q and flash %q, want ann and the message", page.Header.Get("User"),
+			page.Header.Get("Flash"))
 	}
 }
 
@@ -270,6 +280,6 @@ func TestPopKeepsConcurrentSet(t *testing.T) {
 	browse(t, browser, urls[0])
 	browse(t, browser, urls[0]+"/slow")
 	if page := browse(t, browser, urls[0]+"/pop"); page.ContentLength != int64(len("saved")) {
-		t.Errorf("the message is lost: the page has %d bytes", page.ContentLength)
+		t.Errorf("got %d bytes, want the flash message", page.ContentLength)
 	}
 }

@@ -12,15 +12,15 @@ import (
 	"klatch/store"
 )
 
-// visit sends a request through the middleware to a handler. An empty cookie is not sent.
+// visit sends a request to handler through the middleware, with the cookie if it is not empty.
 func visit(m *Manager, cookie string, handler http.HandlerFunc) *http.Response {
 	request := httptest.NewRequest(http.MethodGet, "/", nil)
 	if cookie != "" {
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
 	}
-	answer := httptest.NewRecorder()
-	m.Middleware(MiddlewareOptions{})(handler).ServeHTTP(answer, request)
-	return answer.Result()
+	resp := httptest.NewRecorder()
+	m.Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	return resp.Result()
 }
 
 func begin(draft Draft) http.HandlerFunc {
@@ -31,22 +31,23 @@ func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 10 {
 			if set := visit(n.all[0], "", begin(Draft{})).Cookies(); len(set) != 0 {
-				t.Errorf("cookies %v", set)
+				t.Errorf("got cookies %v, want none", set)
 			}
 		}
 		if writes := n.store.Succeeded(fake.Put); writes != 0 {
-			t.Errorf("%d writes", writes)
+			t.Errorf("got %d writes, want 0", writes)
 		}
 		replaced := n.create(0, map[string]string{"x": "0"})
-		if set := visit(n.all[0], replaced.Token().Cookie(), begin(Draft{})).Cookies(); len(set) != 1 || set[0].MaxAge >= 0 {
-			t.Errorf("the cookie of a session that an empty one has replaced: %v", set)
+		if set := visit(n.all[0], replaced.Token().Cookie(), begin(Draft{})).Cookies(); len(set) != 1 ||
+			set[0].MaxAge >= 0 {
+			t.Errorf("after replacing the session with an empty one: got cookies %v, want it cleared", set)
 		}
 		n.expectGone(1, replaced.ID())
 	})
 }
 
-// A robot ignores cookies, so each of its requests begins a new session. These sessions must expire soon, so that they do not
-// fill the store.
+// Bots ignore cookies, so each of their requests starts a new session. These must expire quickly to keep the store from
+// filling up.
 func TestFirstIdleTimeout(t *testing.T) {
 	content := Draft{Attributes: map[string]Value{"x": Bytes([]byte("0"))}}
 	user := content
@@ -68,7 +69,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 		"came back and changed": {begin(content), func(n *nodes, cookie string) {
 			writes := n.store.Succeeded(fake.Put)
 			visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { setX("1")(r) })
-			if writes = n.store.Succeeded(fake.Put) - writes; writes > 2 { // the change, and the access if it is written before the change
+			if writes = n.store.Succeeded(fake.Put) - writes; writes > 2 { // the change, possibly preceded by a touch
 				n.t.Errorf("the first change after the visitor came back took %d writes, want at most 2", writes)
 			}
 		}, true},
@@ -82,7 +83,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				set := visit(n.all[0], "", test.first).Cookies()
 				if len(set) != 1 {
-					t.Fatalf("cookies %v", set)
+					t.Fatalf("got cookies %v, want one", set)
 				}
 				token, _ := ParseToken(set[0].Value)
 				time.Sleep(9 * time.Minute)
@@ -90,7 +91,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 				time.Sleep(20 * time.Minute)
 				_, err := n.all[2].Load(t.Context(), token.Secret.ID(), LoadOptions{Passive: true})
 				if test.remain && err != nil || !test.remain && !errors.Is(err, ErrNotFound) {
-					t.Errorf("after 29 minutes: %v", err)
+					t.Errorf("Load() after 29 minutes = %v, want alive = %t", err, test.remain)
 				}
 			})
 		})
@@ -105,44 +106,59 @@ func TestMiddlewareCacheHeaders(t *testing.T) {
 		said          http.Header
 		control, vary string
 	}{
-		"a page for all":                         {func(*http.Request) {}, http.Header{}, "", ""},
-		"one that looked at the session":         {look, http.Header{}, "private", "Cookie"},
-		"one that says so itself":                {look, http.Header{"Cache-Control": {"public, max-age=60"}, "Vary": {"accept, cookie"}}, "public, max-age=60", "accept, cookie"},
-		"one that sets the cookie":               {change, http.Header{}, "private", "Cookie"},
-		"one that sets it and wants to be kept":  {change, http.Header{"Cache-Control": {`Public, s-maxage=9`, `max-age=60, no-cache="A, B"`}}, "private, max-age=60, no-cache", "Cookie"},
-		"one that wants to be kept by a CDN":     {change, http.Header{"Cdn-Cache-Control": {"max-age=60"}, "Surrogate-Control": {"max-age=60"}}, "private", "Cookie"},
-		"one that sets a cookie of its own":      {func(*http.Request) {}, http.Header{"Set-Cookie": {"a=b"}, "Cache-Control": {"public"}}, "private", ""},
-		"one that is not to be stored by anyone": {change, http.Header{"Cache-Control": {"no-store"}, "Vary": {"*"}}, "private, no-store", "*"},
+		"session unused": {func(*http.Request) {}, http.Header{}, "", ""},
+		"session read":   {look, http.Header{}, "private", "Cookie"},
+		"explicit headers": {
+			look, http.Header{"Cache-Control": {"public, max-age=60"}, "Vary": {"accept, cookie"}},
+			"public, max-age=60", "accept, cookie",
+		},
+		"session cookie": {change, http.Header{}, "private", "Cookie"},
+		"session cookie and public": {
+			change, http.Header{"Cache-Control": {`Public, s-maxage=9`, `max-age=60, no-cache="A, B"`}},
+			"private, max-age=60, no-cache", "Cookie",
+		},
+		"CDN headers": {
+			change, http.Header{"Cdn-Cache-Control": {"max-age=60"}, "Surrogate-Control": {"max-age=60"}},
+			"private", "Cookie",
+		},
+		"application cookie": {
+			func(*http.Request) {}, http.Header{"Set-Cookie": {"a=b"}, "Cache-Control": {"public"}}, "private", "",
+		},
+		"no-store": {change, http.Header{"Cache-Control": {"no-store"}, "Vary": {"*"}}, "private, no-store", "*"},
 	} {
 		for _, status := range []int{http.StatusOK, http.StatusNotModified} {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-				answer := visit(n.all[0], n.create(0, nil).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
+				resp := visit(n.all[0], n.create(0, nil).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
 					for field, values := range test.said {
 						w.Header()[field] = append([]string(nil), values...)
 					}
 					test.do(r)
 					w.WriteHeader(status)
 				})
-				control, vary := answer.Header.Get("Cache-Control"), answer.Header.Get("Vary")
-				if control != test.control || vary != test.vary || len(answer.Header["Cdn-Cache-Control"])+len(answer.Header["Surrogate-Control"]) != 0 {
-					t.Errorf("%s, %d: %v", name, status, answer.Header)
+				control, vary := resp.Header.Get("Cache-Control"), resp.Header.Get("Vary")
+				if control != test.control || vary != test.vary ||
+					len(resp.Header["Cdn-Cache-Control"])+len(resp.Header["Surrogate-Control"]) != 0 {
+					t.Errorf("%s, status %d: got %v, want Cache-Control %q, Vary %q and no CDN headers",
+						name, status, resp.Header, test.control, test.vary)
 				}
 			})
 		}
 	}
 }
 
-// A shared cache must not keep the error page, because this page is about the session of one visitor.
+// The error page concerns one visitor's session, so shared caches must not store it.
 func TestMiddlewareErrorPageIsPrivate(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxBytes = 1 << 10 }, func(t *testing.T, n *nodes) {
-		answer := visit(n.all[0], "", begin(Draft{Attributes: map[string]Value{"x": Bytes(make([]byte, 2000))}}))
-		if answer.StatusCode != http.StatusRequestEntityTooLarge || answer.Header.Get("Cache-Control") != "private" || answer.Header.Get("Vary") != "Cookie" {
-			t.Errorf("status %d, %v", answer.StatusCode, answer.Header)
+		resp := visit(n.all[0], "", begin(Draft{Attributes: map[string]Value{"x": Bytes(make([]byte, 2000))}}))
+		if resp.StatusCode != http.StatusRequestEntityTooLarge || resp.Header.Get("Cache-Control") != "private" ||
+			resp.Header.Get("Vary") != "Cookie" {
+			t.Errorf("got status %d and headers %v, want a private 413 that varies on Cookie", resp.StatusCode,
+				resp.Header)
 		}
 	})
 }
 
-// The version in a cookie may be forged. A forged version must not cost a read of the store for each request.
+// A forged version in a cookie must not cost a store read per request.
 func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		token := n.create(0, map[string]string{"x": "0"}).Token()
@@ -157,7 +173,7 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 			}
 		}
 		if reads, seconds := n.store.Calls(fake.Get)-reads, int64(time.Since(begun)/time.Second); reads > seconds+1 {
-			t.Errorf("%d reads of the store in %d seconds", reads, seconds)
+			t.Errorf("got %d store reads in %d seconds, want about one per second", reads, seconds)
 		}
 	})
 }
@@ -166,19 +182,20 @@ func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Locking: Exclusive}} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-				damaged := n.create(0, map[string]string{"x": "0"})
-				if _, err := n.store.Store.Put(t.Context(), n.all[0].key(damaged.ID()), []byte("junk"), store.PutOptions{TTL: time.Hour}); err != nil {
+				corrupt := n.create(0, map[string]string{"x": "0"})
+				if _, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{TTL: time.Hour}); err != nil {
 					t.Fatal(err)
 				}
 				request := httptest.NewRequest(http.MethodGet, "/", nil)
-				request.AddCookie(&http.Cookie{Name: "klatch", Value: damaged.Token().Cookie()})
-				answer := httptest.NewRecorder()
-				n.all[1].Middleware(opts)(begin(Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}})).ServeHTTP(answer, request)
-				if got := answer.Result(); got.StatusCode != http.StatusOK || len(got.Cookies()) != 1 || got.Cookies()[0].MaxAge < 0 {
-					t.Errorf("status %d, cookies %v", got.StatusCode, got.Cookies())
+				request.AddCookie(&http.Cookie{Name: "klatch", Value: corrupt.Token().Cookie()})
+				resp := httptest.NewRecorder()
+				n.all[1].Middleware(opts)(begin(Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}})).ServeHTTP(resp, request)
+				if got := resp.Result(); got.StatusCode != http.StatusOK || len(got.Cookies()) != 1 ||
+					got.Cookies()[0].MaxAge < 0 {
+					t.Errorf("got status %d and cookies %v, want 200 and a new cookie", got.StatusCode, got.Cookies())
 				}
-				if _, err := n.all[1].Load(t.Context(), damaged.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
-					t.Errorf("the damaged session: %v", err)
+				if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
+					t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
 				}
 			})
 		})

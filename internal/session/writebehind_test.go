@@ -38,7 +38,7 @@ func TestWriteBehindVisibility(t *testing.T) {
 			}
 		}
 		if took := time.Since(begun); took > 0 {
-			t.Errorf("the commits took %s", took)
+			t.Errorf("the commits took %s, want 0", took)
 		}
 		n.expectContent(n.load(1, created.ID()), map[string]string{"x": "0", "y": "0"})
 		time.Sleep(time.Second)
@@ -83,12 +83,12 @@ func TestWriteBehindWaitsForLeaseDuringShutdown(t *testing.T) {
 			t.Error(err)
 		}
 		n.expectContent(n.load(1, id), map[string]string{"x": "1"})
-		synctest.Wait() // wait until the other nodes have received all news
+		synctest.Wait() // drain pending notifications
 		n.all = n.all[1:]
 	})
 }
 
-// A client may keep its lock for longer than the node takes to stop. The node must not drop what it has acknowledged.
+// A client may hold its lock for longer than a shutdown takes. Acknowledged changes must still be flushed.
 func TestWriteBehindFlushesUnderClientLease(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { withWriteBehind(o); o.LeaseWait = MaxLeaseWait }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -109,7 +109,7 @@ func TestWriteBehindFlushesUnderClientLease(t *testing.T) {
 			s.Set("y", Bytes([]byte("1")))
 			return nil
 		}); err != nil {
-			t.Errorf("the client has lost its lock: %v", err)
+			t.Errorf("Update() under the client's lease = %v, want nil", err)
 		}
 		n.expectContent(n.load(1, id), map[string]string{"x": "1", "y": "1"})
 		n.all = n.all[1:]
@@ -137,7 +137,7 @@ func TestWriteBehindSurvivesOutageButNotShutdown(t *testing.T) {
 		n.store.Inject(fake.Put, down)
 		change("2")
 		if err := n.all[0].Close(); err == nil || !strings.Contains(err.Error(), "lost") {
-			t.Errorf("closed with %v", err)
+			t.Errorf("Close() = %v, want a report of lost changes", err)
 		}
 		n.all = n.all[1:]
 	})
@@ -150,10 +150,10 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 		whole := n.load(0, id)
 		whole.Set("x", Bytes(make([]byte, 2001)))
 		if err := n.all[0].Commit(t.Context(), whole, CommitOptions{}); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("a session that is too large by itself: %v", err)
+			t.Errorf("Commit() of an oversized session = %v, want ErrTooLarge", err)
 		}
 		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
-		for node, name := range []string{"a", "b"} { // the session has room for one of these values, but not for both
+		for node, name := range []string{"a", "b"} { // either value fits, but not both
 			s := n.load(node, id)
 			s.Set(name, half)
 			if err := n.all[node].Commit(t.Context(), s, CommitOptions{}); err != nil {
@@ -161,26 +161,25 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		told := 0
+		reverted := 0
 		for node := range 2 {
 			for range 2 {
 				if n.load(node, id).Reverted() {
-					told++
+					reverted++
 				}
 			}
 		}
-		if told != 1 {
-			t.Errorf("%d readers were told that a change is lost, want 1", told)
+		if reverted != 1 {
+			t.Errorf("Reverted() was true %d times, want 1", reverted)
 		}
 		s, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest})
 		if err != nil || s.Len() != 1 {
-			t.Errorf("%v, %v", content(s), err)
+			t.Errorf("Load() = %v, %v; want one attribute", content(s), err)
 		}
 	})
 }
 
-// A commit that writes at once must wait for earlier changes in the queue. Otherwise these older changes would overwrite the new
-// one.
+// A synchronous commit must wait for queued changes, or they would overwrite it.
 func TestWriteBehindOrdersConditionalCommit(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -213,7 +212,7 @@ func TestWriteBehindWaitsForLease(t *testing.T) {
 	})
 }
 
-// Queued changes wait until the holder releases the lease. So the holder must not wait for the queue.
+// Queued changes wait for the lease, so the holder would deadlock if it waited for the queue.
 func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 	onVirtualTime(t, withWriteBehind, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
@@ -230,7 +229,7 @@ func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 		if err := n.commit(holder, "b", "1"); err != nil {
 			t.Fatal(err)
 		}
-		n.release(n.acquire(0, id)) // waits until a is saved
+		n.release(n.acquire(0, id)) // blocks until "a" is saved
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -241,13 +240,13 @@ func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 			return nil
 		})
 		if took := time.Since(begun); err != nil || took > time.Second {
-			t.Errorf("error %v after %s", err, took)
+			t.Errorf("Update() = %v after %s, want nil within 1s", err, took)
 		}
 		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
 			t.Errorf("acquiring the lease while c is queued: error %v, want ErrLocked", err)
 		}
 		if took := time.Since(begun); took > 2*time.Second {
-			t.Errorf("a wait of 1 s took %s", took)
+			t.Errorf("Acquire() with a 1s wait returned after %s, want at most 2s", took)
 		}
 		if err := n.all[1].Locker().Release(t.Context(), id, token); err != nil {
 			t.Fatal(err)
@@ -322,7 +321,7 @@ func TestWriteBehindAddAppliesOnce(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		n.expectContent(n.load(0, s.ID()), map[string]string{"visits": "1"}) // the change is still in the queue
+		n.expectContent(n.load(0, s.ID()), map[string]string{"visits": "1"}) // the change is still queued
 		time.Sleep(20 * time.Second)
 		n.store.Inject(fake.Get|fake.Put, nil)
 		time.Sleep(time.Second)

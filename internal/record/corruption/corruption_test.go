@@ -37,7 +37,7 @@ func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
 	})
 }
 
-func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
+func TestCorruptRecordIsReportedAndQuarantinedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.ErrorLevel)
 		problems := health.New(zap.NewNop())
@@ -63,7 +63,7 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			Report(s, cart, read.Value, proto.ErrCorrupt) // its reader cannot decode it
+			Report(s, cart, read.Value, proto.ErrCorrupt) // as if decoding had failed
 		}
 		synctest.Wait()
 
@@ -73,17 +73,17 @@ func TestADamagedRecordIsReportedAndCopiedOnce(t *testing.T) {
 			return nil
 		})
 		if slices.Sort(copies); err != nil || !slices.Equal(copies, []string{"bytes of ann", "bytes of cart"}) {
-			t.Errorf("copies %q, %v", copies, err)
+			t.Errorf("quarantined %q, %v; want the bytes of ann and cart", copies, err)
 		}
 		if counts := s.Counts(); logs.Len() != 2 || counts[proto.KindUser] != 3 || counts[proto.KindDocument] != 3 {
 			t.Errorf("%d log lines, want one for each record; counts %v, want 3", logs.Len(), counts)
 		}
 		if !problems.Has(health.StoreCorrupt) {
-			t.Error("the node has no problem")
+			t.Error("StoreCorrupt is not set")
 		}
 		time.Sleep(quiet + time.Second)
 		if problems.Has(health.StoreCorrupt) {
-			t.Error("the problem stays although all records were replaced")
+			t.Error("StoreCorrupt is still set after the quiet period")
 		}
 	})
 }
