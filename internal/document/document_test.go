@@ -122,7 +122,8 @@ func TestWritesIgnoreStaleCacheEntry(t *testing.T) {
 		}
 		n.cut.Store(true)
 		made := n.put(0, "a", "y")
-		if _, _, err := n.all[1].Put(t.Context(), "a", Draft{Body: []byte("z")}, Condition{Version: made.Version}); err != nil {
+		_, _, err := n.all[1].Put(t.Context(), "a", Draft{Body: []byte("z")}, Condition{Version: made.Version})
+		if err != nil {
 			t.Errorf("Put() with the current version = %v, want nil", err)
 		}
 		n.put(2, "a", "w")
@@ -160,7 +161,8 @@ func TestConditions(t *testing.T) {
 				}
 			}
 			n.expect(2, "a", "x")
-			if _, _, err := n.all[round].Delete(t.Context(), "a", Condition{Version: made.Version, Exists: true}); err != nil {
+			_, _, err = n.all[round].Delete(t.Context(), "a", Condition{Version: made.Version, Exists: true})
+			if err != nil {
 				t.Error(err)
 			}
 		}
@@ -291,7 +293,8 @@ func TestLostCreateConflictsWithLaterCreate(t *testing.T) {
 			n.put(1, "a", "other")
 			return store.ErrAmbiguous
 		})
-		if _, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("mine")}, Condition{Absent: true}); !errors.Is(err, ErrConflict) {
+		_, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("mine")}, Condition{Absent: true})
+		if !errors.Is(err, ErrConflict) {
 			t.Errorf("error %v, want ErrConflict", err)
 		}
 		n.expect(0, "a", "other")
@@ -366,7 +369,7 @@ func TestEventsArePublishedOnceInVersionOrder(t *testing.T) {
 func TestUnreadDocumentExpiresOnTime(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var deadline time.Time
-		for node, ttl := range []time.Duration{time.Hour, time.Minute, time.Second} { // each write has an earlier deadline
+		for node, ttl := range []time.Duration{time.Hour, time.Minute, time.Second} { // ever earlier deadlines
 			deadline = time.Now().Add(ttl)
 			if _, _, err := n.all[node%2].Put(t.Context(), "a", Draft{TTL: ttl}, Condition{}); err != nil {
 				t.Fatal(err)
@@ -422,7 +425,8 @@ func TestCorruptRecordIsReportedAndOverwritable(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "sound", "x")
 		for _, id := range []string{"a", "b"} {
-			if _, err := n.store.Store.Put(t.Context(), n.all[0].key(id), []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
+			_, err := n.store.Store.Put(t.Context(), n.all[0].key(id), []byte("not a record"), store.PutOptions{TTL: time.Hour})
+			if err != nil {
 				t.Fatal(err)
 			}
 			if _, err := n.all[1].Get(t.Context(), id, ReadOptions{}); !errors.Is(err, ErrCorrupt) {
@@ -481,7 +485,8 @@ func TestDelayedCreateIsFencedByDelete(t *testing.T) {
 				late = op.Apply
 				return store.ErrAmbiguous
 			})
-			if _, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{}); !errors.Is(err, ErrOutcomeUnknown) {
+			_, _, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{})
+			if !errors.Is(err, ErrOutcomeUnknown) {
 				t.Errorf("%s: Put() = %v, want ErrOutcomeUnknown", state, err)
 			}
 			n.store.Inject(writes, nil)

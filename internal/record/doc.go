@@ -21,9 +21,9 @@
 // Every read checks these conditions against both the monotonic and the wall clock, so they also hold after the process
 // was frozen or the machine has slept.
 //
-// While the store is unavailable, entries may exceed MaxAge by [Options.StaleIfError]. The other conditions still apply,
-// because the store may be unreachable from this node only. [Options.ServeStale] waives the last one, for operators who
-// prefer availability.
+// While the store is unavailable, entries may exceed MaxAge by [Options.StaleIfError]. The other conditions still
+// apply, because the store may be unreachable from this node only. [Options.ServeStale] waives the last one, for
+// operators who prefer availability.
 //
 // A fill is a store operation whose result may be cached. An invalidation marks the open fills of its key with its
 // version, and a result below that mark goes only to the readers that are already waiting. Otherwise a read that began
@@ -31,8 +31,8 @@
 //
 // # Writes
 //
-// Every write is a compare-and-swap. [Retry] is the loop around it: the first attempt may start from a cache entry, later
-// ones read the store and back off. [Table.Update] and [Engine.Txn] are built on it, and [Update] extends it to
+// Every write is a compare-and-swap. [Retry] is the loop around it: the first attempt may start from a cache entry,
+// later ones read the store and back off. [Table.Update] and [Engine.Txn] are built on it, and [Update] extends it to
 // [Uncached] records.
 //
 // The store may apply a write and fail to acknowledge it. The engine resolves such an ambiguous write by reading the

@@ -144,8 +144,9 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 	t.notify(from, notification)
 }
 
-// RaiseBarrier moves the staleness barrier to the present, so that every cache entry is checked against the store before
-// its next use. Call it when invalidations may have been lost. Its cost does not depend on the size of the cache.
+// RaiseBarrier moves the staleness barrier to the present, so that every cache entry is checked against the store
+// before its next use. Call it when invalidations may have been lost. Its cost does not depend on the size of the
+// cache.
 func (e *Engine) RaiseBarrier() {
 	now := e.Now()
 	for old := e.barrier.Load(); old == nil || now.After(*old); old = e.barrier.Load() {
@@ -173,8 +174,9 @@ const retentionMargin = 10 * time.Minute
 // Retention returns the store TTL for a record of a kind with [Kind.Tombstones] that expires at deadline. For a
 // tombstone, deadline is zero.
 //
-// The record must outlive every older cache entry, including those served during an outage. If a wrong clock has put its
-// version in the future, it must also outlive that time, so that the next record with its key gets a higher version.
+// The record must outlive every older cache entry, including those served during an outage. If a wrong clock has put
+// its version in the future, it must also outlive that time, so that the next record with its key gets a higher
+// version.
 func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
 	now := e.Now()
 	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.MaxAge + e.StaleIfError + retentionMargin

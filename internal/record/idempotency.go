@@ -20,9 +20,9 @@ const (
 // ErrApplied is returned if another attempt has already applied the operation. Nothing was written.
 var ErrApplied = errors.New("the operation was applied before")
 
-// Operation makes a request idempotent across nodes. Its idempotency record is committed atomically with its changes, on
-// the condition that the record does not exist, so only one of several attempts can succeed. The code that performs the
-// write takes the operation from its context: see [WithOperation].
+// Operation makes a request idempotent across nodes. Its idempotency record is committed atomically with its changes,
+// on the condition that the record does not exist, so only one of several attempts can succeed. The code that performs
+// the write takes the operation from its context: see [WithOperation].
 //
 // An Operation is not safe for concurrent use. Prepare and Applied accept a nil receiver.
 type Operation struct {

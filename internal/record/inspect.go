@@ -52,8 +52,8 @@ func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
 }
 
 // Stored returns the content version in the store, bypassing the cache, or zero if there is no record. deleted reports
-// that the absence makes every cache entry stale. That is not so for a kind with tombstones, whose records disappear only
-// by garbage collection.
+// that the absence makes every cache entry stale. That is not so for a kind with tombstones, whose records disappear
+// only by garbage collection.
 func (e *Engine) Stored(ctx context.Context, key proto.Key) (content proto.Version, deleted bool, err error) {
 	if t, ok := e.table(key.Kind); ok {
 		return t.stored(ctx, key)

@@ -14,11 +14,11 @@ type Kind[V Value] struct {
 
 	// Decode decodes a stored record. For corrupt data, which may be empty, its error must wrap proto.ErrCorrupt.
 	Decode func(key proto.Key, data []byte) (V, error)
-	// Corrupt returns what a read yields for a corrupt record: a substitute, which the next write replaces, or an error.
-	// Default: the error of Decode.
+	// Corrupt returns what a read yields for a corrupt record: a substitute, which the next write replaces, or an
+	// error. Default: the error of Decode.
 	Corrupt func(err error) (V, error)
-	// Missing enables negative caching. It returns the value to cache for a key without a record, which must have version
-	// zero. [Table.Hit] returns that value; [Table.Get] returns store.ErrNotFound.
+	// Missing enables negative caching. It returns the value to cache for a key without a record, which must have
+	// version zero. [Table.Hit] returns that value; [Table.Get] returns store.ErrNotFound.
 	Missing func() V
 	// Tombstones declares that keys are reused, so that a delete writes a tombstone with [Engine.Retention] instead of
 	// removing the record.

@@ -12,8 +12,8 @@ import (
 	"klatch/proto"
 )
 
-// entryCache holds the cache entries of all kinds. A tenant with a share has a partition of its own, and all other tenants
-// use the common one.
+// entryCache holds the cache entries of all kinds. A tenant with a share has a partition of its own, and all other
+// tenants use the common one.
 type entryCache struct {
 	common *partition
 
@@ -123,8 +123,8 @@ func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
 // evict removes an entry. The caller holds the lock of the key's shard.
 func (t *Table[V]) evict(key proto.Key) { t.engine.memory.of(key.Tenant).Invalidate(key) }
 
-// SetShare reserves memory for a tenant's entries of all kinds, in addition to MaxBytes, so that it and the other tenants
-// cannot evict each other's entries. Zero returns the tenant to the common budget.
+// SetShare reserves memory for a tenant's entries of all kinds, in addition to MaxBytes, so that it and the other
+// tenants cannot evict each other's entries. Zero returns the tenant to the common budget.
 func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 	m := &e.memory
 	m.mu.Lock()

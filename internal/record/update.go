@@ -13,8 +13,8 @@ import (
 	"klatch/store"
 )
 
-// ErrStale makes [Retry] repeat an attempt whose outcome rests on a cache entry. A cache entry cannot prove that a write
-// has nothing to do, or that it must fail.
+// ErrStale makes [Retry] repeat an attempt whose outcome rests on a cache entry. A cache entry cannot prove that a
+// write has nothing to do, or that it must fail.
 var ErrStale = fmt.Errorf("%w: the cached record may be stale", store.ErrConflict)
 
 // Retry repeats a read-modify-write until it returns something other than store.ErrConflict or [ErrStale]. attempt must
@@ -61,12 +61,12 @@ func (t *Table[V]) Update(ctx context.Context, key proto.Key, change func(old V)
 // Update changes a record by compare-and-swap and returns the value that it wrote. It calls change with the current
 // value, which is the zero value if there is no record and must not be modified. change returns one of:
 //   - the write, without Key and Base;
-//   - nil to leave the record as it is. Update then returns old. If V is [Tracked], or an earlier attempt was ambiguous,
-//     it first confirms that old is durable;
+//   - nil to leave the record as it is. Update then returns old. If V is [Tracked], or an earlier attempt was
+//     ambiguous, it first confirms that old is durable;
 //   - an error, which Update returns.
 //
-// change may be called several times: after a conflict, after it returned nil or an error for a cache entry, and, unless
-// V is Tracked, after an ambiguous write. In the last case it must be idempotent.
+// change may be called several times: after a conflict, after it returned nil or an error for a cache entry, and,
+// unless V is Tracked, after an ambiguous write. In the last case it must be idempotent.
 //
 // Update returns ErrOutcomeUnknown if the write may have been applied. After any other error, nothing was written. When
 // ctx ends it returns store.ErrUnavailable, but does not cancel a write in flight: see [Detach].

@@ -151,7 +151,8 @@ func TestUpdateRetriesErrorOnStaleEntry(t *testing.T) {
 			})
 			return err
 		}
-		if err := errors.Join(writeOver(here, "", "one"), writeOver(there, "one", "two"), writeOver(here, "two", "three")); err != nil {
+		err := errors.Join(writeOver(here, "", "one"), writeOver(there, "one", "two"), writeOver(here, "two", "three"))
+		if err != nil {
 			t.Error(err)
 		}
 		if err := writeOver(there, "two", "four"); !errors.Is(err, refused) {

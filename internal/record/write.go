@@ -8,8 +8,8 @@ import (
 	"klatch/store"
 )
 
-// Commit writes a record by compare-and-swap, caches it, publishes its notifications, and resolves an ambiguous outcome.
-// The store applies others atomically with the write; V must then be [Tracked]. The errors are:
+// Commit writes a record by compare-and-swap, caches it, publishes its notifications, and resolves an ambiguous
+// outcome. The store applies others atomically with the write; V must then be [Tracked]. The errors are:
 //   - store.ErrConflict if another writer came first,
 //   - store.ErrNotFound if the record to replace does not exist,
 //   - [ErrOutcomeUnknown] or [ErrUnseen] if the outcome stays unknown,
@@ -30,8 +30,8 @@ func (t *Table[V]) Commit(
 	return &Entry[V]{Value: w.Value}, false, nil
 }
 
-// Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous it
-// drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events.
+// Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous
+// it drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events.
 func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	f := t.beginFill(w.Key)
 	cas, err := t.engine.Store.Put(ctx, w.Key, w.Encoded, w.options())
@@ -98,8 +98,8 @@ func (e *Engine) publishOutcome(notifications []proto.Notification, err error) {
 
 func (t *Table[V]) publish(notifications ...proto.Notification) { t.engine.Publish(notifications...) }
 
-// Delete removes a record from the store and the cache, and publishes n, which must announce that the record is gone for
-// good. It publishes an invalidation instead if n is nil, there was no record, or the outcome is ambiguous.
+// Delete removes a record from the store and the cache, and publishes n, which must announce that the record is gone
+// for good. It publishes an invalidation instead if n is nil, there was no record, or the outcome is ambiguous.
 func (t *Table[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification) error {
 	n, err := t.remove(ctx, key, cas, n)
 	if n != nil {

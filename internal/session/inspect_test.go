@@ -23,7 +23,8 @@ func TestListVisitsLiveSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		corrupt := n.create(0, nil)
-		if _, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
+		_, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"), store.PutOptions{TTL: time.Hour})
+		if err != nil {
 			t.Fatal(err)
 		}
 		want := []string{n.create(0, nil).ID(), n.create(1, nil).ID()}

@@ -91,7 +91,8 @@ func TestApplyForgedMessageFreesNoLease(t *testing.T) {
 		held := n.acquire(0, id)
 		for range 10 {
 			n.forge(key)
-			if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+			_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+			if !errors.Is(err, ErrLocked) {
 				t.Fatalf("error %v, want ErrLocked", err)
 			}
 			time.Sleep(time.Second)
@@ -121,7 +122,8 @@ func TestLeasePassesOnlyToRequester(t *testing.T) {
 			record.Lease.Writer != rogue.Incarnation {
 			t.Errorf("lease = %+v, %v; want it held by the requester", record.Lease, err)
 		}
-		if _, err := n.store.Get(t.Context(), proto.NewKey("t1", proto.KindSession, id)); !errors.Is(err, store.ErrNotFound) {
+		_, err = n.store.Get(t.Context(), proto.NewKey("t1", proto.KindSession, id))
+		if !errors.Is(err, store.ErrNotFound) {
 			t.Errorf("Get() of a record that was never created = %v, want ErrNotFound", err)
 		}
 	})

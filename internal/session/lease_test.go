@@ -102,7 +102,8 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 		}
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token, Release: true}); !errors.Is(err, ErrLeaseLost) {
+		err = n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token, Release: true})
+		if !errors.Is(err, ErrLeaseLost) {
 			t.Errorf("late Commit() = %v, want ErrLeaseLost", err)
 		}
 		if err := n.all[0].Locker().Release(t.Context(), id, token); !errors.Is(err, ErrLeaseLost) {
@@ -292,7 +293,8 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 			s := n.load(node, id)
 			s.Set("x", Bytes([]byte("no")))
 			begun := time.Now()
-			if err := n.all[node].Commit(t.Context(), s, CommitOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
+			err := n.all[node].Commit(t.Context(), s, CommitOptions{Wait: 2 * time.Second})
+			if !errors.Is(err, ErrLocked) {
 				t.Errorf("n%d: Commit() = %v, want ErrLocked", node+1, err)
 			}
 			if waited := time.Since(begun); waited != 2*time.Second {

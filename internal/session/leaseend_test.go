@@ -128,7 +128,8 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 		for node := 1; node < 3; node++ {
 			go func() {
 				begun := time.Now()
-				if _, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{}); !errors.Is(err, ErrNotFound) {
+				_, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
+				if !errors.Is(err, ErrNotFound) {
 					t.Error(err)
 				}
 				waits <- time.Since(begun)

@@ -29,7 +29,8 @@ func TestRotateKeepsChangesOfWaitingRequests(t *testing.T) {
 					resp := visit(n.all[0], old.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
 						close(begun)
 						time.Sleep(50 * time.Millisecond)
-						if err := errors.Join(From(r).Set("private", "1"), From(r).Login(r.Context(), "ann")); err != nil {
+						err := errors.Join(From(r).Set("private", "1"), From(r).Login(r.Context(), "ann"))
+						if err != nil {
 							t.Error(err)
 						}
 					})

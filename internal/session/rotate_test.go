@@ -177,7 +177,8 @@ func TestRotateKeepsLease(t *testing.T) {
 		n.rotate(0, l.Session())
 		next := l.Session().ID()
 		time.Sleep(2 * ownLease) // forces a renewal
-		if _, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
+		_, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second})
+		if !errors.Is(err, ErrLocked) {
 			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}
 		if err := n.commit(l, "x", "1"); err != nil {

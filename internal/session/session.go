@@ -397,8 +397,8 @@ func (t timeouts) applyTo(record *proto.Session) bool {
 	return true
 }
 
-// effectiveTimeout returns the timeout that results from applying the SetTimeouts argument requested to the stored value
-// recorded. A zero result means never.
+// effectiveTimeout returns the timeout that results from applying the SetTimeouts argument requested to the stored
+// value recorded. A zero result means never.
 func effectiveTimeout(recorded, requested time.Duration) time.Duration {
 	if requested == 0 {
 		return recorded

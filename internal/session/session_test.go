@@ -159,7 +159,8 @@ func (n *nodes) load(node int, id string) *Session {
 func (n *nodes) expectGone(node int, id string) {
 	n.t.Helper()
 	for _, level := range []record.Level{record.Local, record.Session, record.Latest} {
-		if _, err := n.all[node].Load(n.t.Context(), id, LoadOptions{Level: level, Passive: true}); !errors.Is(err, ErrNotFound) {
+		_, err := n.all[node].Load(n.t.Context(), id, LoadOptions{Level: level, Passive: true})
+		if !errors.Is(err, ErrNotFound) {
 			n.t.Errorf("loading at level %s on node %d: %v, want ErrNotFound", level, node, err)
 		}
 	}
@@ -386,13 +387,15 @@ func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 						}
 					}
 					for range others {
-						if _, err := n.all[test.busy].Update(t.Context(), s.ID(), LoadOptions{Level: Latest}, CommitOptions{}, increment); err != nil {
+						_, err := n.all[test.busy].Update(t.Context(), s.ID(), LoadOptions{Level: Latest}, CommitOptions{}, increment)
+						if err != nil {
 							t.Error(err)
 						}
 					}
 					return store.ErrAmbiguous
 				})
-				if _, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{}, increment); err != nil {
+				_, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{}, increment)
+				if err != nil {
 					t.Error(err)
 				}
 				n.expectContent(n.load(2, s.ID()), map[string]string{"n": strconv.Itoa(others + 1)})
@@ -416,7 +419,8 @@ func TestLoadIsolatesCorruptRecord(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, sound := n.create(0, map[string]string{"x": "0"}), n.create(0, map[string]string{"x": "0"})
 		key := n.all[0].key(corrupt.ID())
-		if _, err := n.store.Store.Put(t.Context(), key, []byte("not a record"), store.PutOptions{TTL: time.Hour}); err != nil {
+		_, err := n.store.Store.Put(t.Context(), key, []byte("not a record"), store.PutOptions{TTL: time.Hour})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {

@@ -14,8 +14,8 @@ type Settings struct {
 	Conflict  Conflict  // how commits resolve conflicts. Default Merge
 	OverLimit OverLimit // what a login beyond MaxSessions does. Default DropOldest
 	// WriteBehind acknowledges a commit before the store has it. Until the node has written the change, only this node
-	// shows it, and a crash loses it. Commits that create, delete, rotate or lock a session, change its timeouts or have
-	// a precondition are always synchronous.
+	// shows it, and a crash loses it. Commits that create, delete, rotate or lock a session, change its timeouts or
+	// have a precondition are always synchronous.
 	WriteBehind bool
 	// Sticky declares that the load balancer routes all of a session's requests to the same node. That node then keeps
 	// the lease between requests, until a peer requests it.

@@ -76,7 +76,8 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if waited := m.Stats().WaitedForTurn; waited.Count != 0 {
 			t.Errorf("got %d waits for an unlocked session, want 0", waited.Count)
 		}
-		if _, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second}); !errors.Is(err, ErrLocked) {
+		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second})
+		if !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := first.Release(t.Context()); err != nil {
@@ -86,7 +87,8 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second}); !errors.Is(err, ErrLocked) {
+		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second})
+		if !errors.Is(err, ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := m.Locker().Release(t.Context(), s.ID(), token); err != nil {

@@ -316,7 +316,8 @@ func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
 	}
 }
 
-// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or nil.
+// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
+// nil.
 func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
 	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
 	switch lease := written.Lease; {

@@ -77,8 +77,8 @@ func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
 	return &userRecord{record: user, size: len(data)}, err
 }
 
-// corruptUser substitutes a record that revokes all sessions of the user, because the corrupt one may have revoked any of
-// them. The next login replaces it.
+// corruptUser substitutes a record that revokes all sessions of the user, because the corrupt one may have revoked any
+// of them. The next login replaces it.
 func (m *Manager) corruptUser(error) (*userRecord, error) {
 	m.corrupt.Add(1)
 	return &userRecord{record: &proto.User{}, corrupt: true}, nil

@@ -227,7 +227,8 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
-		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch}); !errors.Is(err, ErrTooLarge) {
+		_, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch})
+		if !errors.Is(err, ErrTooLarge) {
 			t.Fatal(err)
 		}
 		synctest.Wait() // the failed login relists the old session in the background
@@ -292,7 +293,8 @@ func TestUserIndexRepairsList(t *testing.T) {
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
-		if _, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever}); err != nil {
+		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if got := n.devices(2, "ann"); !slices.Equal(got, []string{corrupt.ID(), other.ID()}) {
@@ -319,7 +321,8 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 				synctest.Wait()
 				living := n.login(0, "ann", "phone")
 				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].Users().key("ann"): []byte("not a record")} {
-					if _, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
+					_, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour})
+					if err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -183,7 +183,8 @@ func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				corrupt := n.create(0, map[string]string{"x": "0"})
-				if _, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{TTL: time.Hour}); err != nil {
+				_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{TTL: time.Hour})
+				if err != nil {
 					t.Fatal(err)
 				}
 				request := httptest.NewRequest(http.MethodGet, "/", nil)

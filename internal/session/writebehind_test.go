@@ -242,7 +242,8 @@ func TestWriteBehindDoesNotBlockHolder(t *testing.T) {
 		if took := time.Since(begun); err != nil || took > time.Second {
 			t.Errorf("Update() = %v after %s, want nil within 1s", err, took)
 		}
-		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: time.Second}); !errors.Is(err, ErrLocked) {
+		_, err = n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: time.Second})
+		if !errors.Is(err, ErrLocked) {
 			t.Errorf("acquiring the lease while c is queued: error %v, want ErrLocked", err)
 		}
 		if took := time.Since(begun); took > 2*time.Second {

@@ -53,7 +53,8 @@ func TestCorruptRecordIsReportedAndQuarantinedOnce(t *testing.T) {
 		defer s.Close()
 		user, cart := proto.NewKey("t", proto.KindUser, "ann"), proto.NewKey("t", proto.KindDocument, "cart")
 		for _, key := range []proto.Key{user, cart} {
-			if _, err := s.Put(t.Context(), key, []byte("bytes of "+key.ID), store.PutOptions{TTL: store.Forever}); err != nil {
+			_, err := s.Put(t.Context(), key, []byte("bytes of "+key.ID), store.PutOptions{TTL: store.Forever})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
