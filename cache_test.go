@@ -151,7 +151,7 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	for name, forget := range map[string]func(*klatch.Cache[string, price]) error{
+	for name, invalidate := range map[string]func(*klatch.Cache[string, price]) error{
 		"by key": func(c *klatch.Cache[string, price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
 		"by tag": func(c *klatch.Cache[string, price]) error { return c.InvalidateTag(t.Context(), "acme") },
 		"all":    func(c *klatch.Cache[string, price]) error { return c.InvalidateAll(t.Context()) },
@@ -160,7 +160,7 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 			t.Parallel()
 			var s source
 			all := caches(nodes(t, 3), &s, klatch.CacheOptions[string, price]{TTL: time.Minute})
-			var forgotten atomic.Int64 // the lowest price that may still be returned
+			var floor atomic.Int64 // the lowest price that may still be returned
 			var reading sync.WaitGroup
 			stop := make(chan struct{})
 			for _, cache := range all {
@@ -172,7 +172,7 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 								return
 							default:
 							}
-							oldest := forgotten.Load()
+							oldest := floor.Load()
 							if got, err := cache.Get(t.Context(), sku); err != nil || int64(got.Cents) < oldest {
 								t.Errorf("Get() = %v, %v, want a price of at least %d", got, err, oldest)
 								return
@@ -183,14 +183,14 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 			}
 			for i := range 100 {
 				s.cents.Add(1)
-				err := forget(all[i%3])
+				err := invalidate(all[i%3])
 				if stale := (*klatch.StaleError)(nil); errors.As(err, &stale) { // can happen on a busy machine
 					time.Sleep(time.Until(stale.Until))
 				} else if err != nil {
 					t.Error(err)
 					break
 				}
-				forgotten.Store(s.cents.Load())
+				floor.Store(s.cents.Load())
 			}
 			close(stop)
 			reading.Wait()

@@ -22,7 +22,7 @@ type arrived struct {
 func (a arrivals) Apply(_ proto.Sender, item proto.Notification) {
 	a <- arrived{item.(proto.Invalidate).Version, time.Now()}
 }
-func (a arrivals) Fence(string) {}
+func (a arrivals) RaiseBarrier(string) {}
 
 // benchCluster starts a publisher and its peers on loopback. loss is the fraction of packets dropped.
 func benchCluster(b *testing.B, peers int, loss float64) (publisher *testNode, applied arrivals) {

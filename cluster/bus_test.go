@@ -36,9 +36,9 @@ func TestLostBatchIsRepaired(t *testing.T) {
 				if tt.next != "" {
 					a.say(tt.next)
 				}
-				testkit.WaitFor(t, maxWait, "b receives the lost batch", func() bool { return b.heard("a", "lost") })
-				if stats := b.Stats(); stats.Repairs != 1 || b.fenced(FenceGap) != 0 {
-					t.Errorf("%d repairs and barriers %v, want one repair and no barrier", stats.Repairs, b.allFences())
+				testkit.WaitFor(t, maxWait, "b receives the lost batch", func() bool { return b.received("a", "lost") })
+				if stats := b.Stats(); stats.Repairs != 1 || b.barrierCount(BarrierGap) != 0 {
+					t.Errorf("%d repairs and barriers %v, want one repair and no barrier", stats.Repairs, b.allBarriers())
 				}
 			})
 		})
@@ -57,7 +57,7 @@ func TestLeaveRepairsLastBatchOrRaisesBarrier(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.WaitFor(t, maxWait, "b has it again or raises the barrier", func() bool {
-			return b.heard("a", "lost") || b.fenced(FenceGap) == 1
+			return b.received("a", "lost") || b.barrierCount(BarrierGap) == 1
 		})
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")
@@ -83,7 +83,7 @@ func TestQueueOverflowRaisesPeerBarrier(t *testing.T) {
 		a.say("one too many")
 		release()
 
-		testkit.WaitFor(t, maxWait, "b raises the barrier", func() bool { return b.fenced(FenceGap) > 0 })
+		testkit.WaitFor(t, maxWait, "b raises the barrier", func() bool { return b.barrierCount(BarrierGap) > 0 })
 		if drops := a.Stats().SendDrops; drops != 1 {
 			t.Errorf("%d items were dropped, want 1", drops)
 		}
@@ -110,7 +110,7 @@ func TestInboxOverflowRaisesBarrier(t *testing.T) {
 
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() { r.run(stop); close(done) }()
-	testkit.WaitFor(t, maxWait, "the barrier is raised", func() bool { return rec.fenced(FenceDropped) == 1 })
+	testkit.WaitFor(t, maxWait, "the barrier is raised", func() bool { return rec.barrierCount(BarrierDropped) == 1 })
 	close(stop)
 	<-done
 	if got := r.stats.ReceiveDrops; got != 1 {
@@ -148,7 +148,7 @@ func TestReceiverToleratesLateBatch(t *testing.T) {
 		name      string
 		filled    time.Duration // delay of the missing batch
 		requested uint64
-		fences    int
+		barriers  int
 	}{
 		{"in time", grace - 1, 0, 0},
 		{"late", grace, 1, 0},
@@ -166,11 +166,11 @@ func TestReceiverToleratesLateBatch(t *testing.T) {
 			r.handle(arrival{at: start.Add(tt.filled), message: batchOf(alice, 2, "2")})
 			r.repairGaps(start.Add(repairWithin))
 			r.repairGaps(start.Add(time.Hour))
-			if got := r.stats.RepairRequests; got != tt.requested && tt.fences == 0 {
+			if got := r.stats.RepairRequests; got != tt.requested && tt.barriers == 0 {
 				t.Errorf("got %d repair requests, want %d", got, tt.requested)
 			}
-			if got := rec.fenced(FenceGap); got != tt.fences {
-				t.Errorf("%d barriers for the gap, want %d", got, tt.fences)
+			if got := rec.barrierCount(BarrierGap); got != tt.barriers {
+				t.Errorf("%d barriers for the gap, want %d", got, tt.barriers)
 			}
 			if rec.applied["alice 2"] != 1 {
 				t.Error("the late batch was not applied exactly once")
@@ -265,7 +265,7 @@ func TestReceiverRecoversFromBogusHeartbeats(t *testing.T) {
 type discard struct{}
 
 func (discard) Apply(proto.Sender, proto.Notification) {}
-func (discard) Fence(string)                           {}
+func (discard) RaiseBarrier(string)                    {}
 
 func TestConfirmReportsSilentPeers(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
@@ -277,7 +277,7 @@ func TestConfirmReportsSilentPeers(t *testing.T) {
 		if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 0 {
 			t.Fatalf("Confirm() = %v, want none", unconfirmed)
 		}
-		if !b.heard("a", "1") || !c.heard("a", "1") {
+		if !b.received("a", "1") || !c.received("a", "1") {
 			t.Error("confirmed by a peer that has not applied it")
 		}
 
@@ -298,8 +298,8 @@ func TestConfirmRepairsLostBatch(t *testing.T) {
 
 		a.faults.drop("s/lost")
 		unconfirmed := a.Confirm(t.Context(), invalidate("lost"))
-		if len(unconfirmed) != 0 || !b.heard("a", "lost") {
-			t.Errorf("Confirm() = %v, received by b: %v; want none, true", unconfirmed, b.heard("a", "lost"))
+		if len(unconfirmed) != 0 || !b.received("a", "lost") {
+			t.Errorf("Confirm() = %v, received by b: %v; want none, true", unconfirmed, b.received("a", "lost"))
 		}
 		if a.faults.dropped.Load() == 0 {
 			t.Error("dropped 0 packets, want at least 1")
@@ -313,5 +313,5 @@ func TestPushPullCarriesRecentNotifications(t *testing.T) {
 		o.Recent = func() []proto.Notification { return []proto.Notification{invalidate("long ago")} }
 	})
 	b := startNode(t, "b", seeds(a))
-	testkit.WaitFor(t, maxWait, "b receives it", func() bool { return b.heard("a", "long ago") })
+	testkit.WaitFor(t, maxWait, "b receives it", func() bool { return b.received("a", "long ago") })
 }

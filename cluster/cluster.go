@@ -78,7 +78,7 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	}
 	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
 	c := newCluster(opts, self)
-	Handle(opts.Mux, forgetMethod, c.serveForget)
+	Handle(opts.Mux, removeMethod, c.serveRemove)
 
 	conf, err := c.configure(opts)
 	if err != nil {

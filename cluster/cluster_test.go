@@ -45,11 +45,11 @@ func TestPublishReachesAllPeers(t *testing.T) {
 		for _, from := range nodes {
 			if n != from {
 				testkit.WaitFor(t, maxWait, n.name+" receives from "+from.name, func() bool {
-					return n.heard(from.name, "by "+from.name)
+					return n.received(from.name, "by "+from.name)
 				})
 			}
 		}
-		if n.heard(n.name, "by "+n.name) {
+		if n.received(n.name, "by "+n.name) {
 			t.Errorf("%s received its own notification", n.name)
 		}
 	}
@@ -68,7 +68,7 @@ func TestPublishSplitsLargeBatches(t *testing.T) {
 		a.Publish(items...)
 		for i := range items {
 			testkit.WaitFor(t, maxWait, "all items arrive", func() bool {
-				return b.heard("a", fmt.Sprintf("%0100d", i))
+				return b.received("a", fmt.Sprintf("%0100d", i))
 			})
 		}
 		if sent := a.Stats().BatchesSent; sent < 10 {
@@ -88,11 +88,11 @@ func TestFirstContactRaisesBarrierOnce(t *testing.T) {
 			b.say(fmt.Sprint(i))
 		}
 		testkit.WaitFor(t, maxWait, "the last notification arrives", func() bool {
-			return a.heard("b", "19") && b.heard("a", "19")
+			return a.received("b", "19") && b.received("a", "19")
 		})
 
 		for _, n := range []*testNode{a, b} {
-			if got := n.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
+			if got := n.allBarriers(); !slices.Equal(got, []string{BarrierFirstContact}) {
 				t.Errorf("%s raised barriers %v, want one first contact", n.name, got)
 			}
 		}
@@ -107,7 +107,7 @@ func TestFirstContactWithoutPushPull(t *testing.T) {
 		introduced(t, a, b)
 		c := network.start(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
 		introduced(t, a, b, c)
-		if got := a.fenced(FenceFirstContact); got != 2 {
+		if got := a.barrierCount(BarrierFirstContact); got != 2 {
 			t.Errorf("a raised %d barriers for first contacts, want one for each peer", got)
 		}
 	})
@@ -141,10 +141,10 @@ func TestLeaveRaisesNoBarrier(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.WaitFor(t, maxWait, "a no longer lists b", func() bool { return len(a.Members()) == 1 })
-		if !a.heard("b", "the last thing") {
+		if !a.received("b", "the last thing") {
 			t.Error("what was queued before the leave did not arrive")
 		}
-		if got := a.allFences(); !slices.Equal(got, []string{FenceFirstContact}) {
+		if got := a.allBarriers(); !slices.Equal(got, []string{BarrierFirstContact}) {
 			t.Errorf("a raised barriers %v, want none when a member leaves", got)
 		}
 		if _, err := b.Join(t.Context(), a.address()); !errors.Is(err, ErrClosed) {
@@ -160,7 +160,7 @@ func TestMemberFailureRaisesBarrier(t *testing.T) {
 	introduced(t, a, b)
 
 	b.Close()
-	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return a.fenced(FenceNodeFailed) == 1 })
+	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return a.barrierCount(BarrierNodeFailed) == 1 })
 	if _, alive := a.sees("b"); alive || len(a.Members()) != 2 {
 		t.Errorf("members are %+v, want b among them, not alive", a.Members())
 	}
@@ -171,7 +171,7 @@ func TestRestartRejoinsAtNewAddress(t *testing.T) {
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", seeds(a))
 	introduced(t, a, b)
-	old, fences := b.address(), len(a.allFences())
+	old, barriers := b.address(), len(a.allBarriers())
 
 	b.Close()
 	b = startNode(t, "b", seeds(a))
@@ -181,12 +181,12 @@ func TestRestartRejoinsAtNewAddress(t *testing.T) {
 		return ok && seen && m.Address == b.address() && m.Address != old
 	})
 	b.say("back")
-	testkit.WaitFor(t, maxWait, "a receives from b", func() bool { return a.heard("b", "back") })
+	testkit.WaitFor(t, maxWait, "a receives from b", func() bool { return a.received("b", "back") })
 	a.say("welcome")
-	testkit.WaitFor(t, maxWait, "b receives from a", func() bool { return b.heard("a", "welcome") })
+	testkit.WaitFor(t, maxWait, "b receives from a", func() bool { return b.received("a", "welcome") })
 	// Node a raises the barrier when it detects the old b's exit or on first contact with the new b, whichever comes
 	// first.
-	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return len(a.allFences()) > fences })
+	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return len(a.allBarriers()) > barriers })
 }
 
 func TestNameClashIsReportedOnce(t *testing.T) {

@@ -21,11 +21,11 @@ func (r *receiver) depart(sender proto.Sender, at time.Time) {
 	switch {
 	case failed:
 		if !silent { // otherwise already logged by silence
-			r.log.Warn("member vanished without leaving", zap.String("member", sender.Node))
+			r.log.Warn("member failed without leaving", zap.String("member", sender.Node))
 		}
-		r.fenceFailed()
+		r.barrierForFailure()
 	case left:
-		r.members.forget(sender)
+		r.members.stopRejoining(sender)
 		r.log.Info("member left", zap.String("member", sender.Node))
 	default: // the barrier was raised on first contact with the new incarnation
 		r.log.Info("member restarted without leaving", zap.String("member", sender.Node))
@@ -41,24 +41,24 @@ func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	}
 	r.members.silence()
 	if !r.health.ended(peer) { // not superseded by a later incarnation
-		r.log.Warn("member vanished without leaving", zap.String("member", peer.Node))
-		r.fenceFailed()
+		r.log.Warn("member failed without leaving", zap.String("member", peer.Node))
+		r.barrierForFailure()
 	}
 }
 
-// fenceFailed raises the staleness barrier for a failed node, unless the node records will later show whether it is
+// barrierForFailure raises the staleness barrier for a failed node, unless the node records will later show whether it is
 // dead. Until then, its last heartbeat bounds how long this node stays in sync; see syncState. Cached reads thus
 // continue for a few seconds, even if the store stalls because it lost the same node.
-func (r *receiver) fenceFailed() {
+func (r *receiver) barrierForFailure() {
 	if !r.health.records {
-		r.fence(FenceNodeFailed)
+		r.raiseBarrier(BarrierNodeFailed)
 	}
 }
 
 // recoverDropped recovers from an inbox overflow. It raises the staleness barrier, since notifications may have been
 // dropped, and calls depart for every member that memberlist has removed, since those events may have been dropped too.
 func (r *receiver) recoverDropped() {
-	r.fence(FenceDropped)
+	r.raiseBarrier(BarrierDropped)
 	for _, sender := range r.health.lost() {
 		r.depart(sender, r.now())
 	}
@@ -68,7 +68,7 @@ func (r *receiver) recoverDropped() {
 // dead, and its last notifications may have been lost, so the staleness barrier is raised.
 func (r *receiver) compareRecords(seen records) {
 	if r.health.lapsed(seen) {
-		r.fence(FenceNodeFailed)
+		r.raiseBarrier(BarrierNodeFailed)
 	}
 	for _, o := range seen.alive {
 		if r.senders.left(o) {

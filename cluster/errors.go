@@ -34,11 +34,11 @@ var (
 	// a few milliseconds.
 	ErrBusy = errors.New("busy: too many requests at once")
 
-	// ErrAlive is returned by [Cluster.Forget] if the node is a live member.
+	// ErrAlive is returned by [Cluster.RemoveMember] if the node is a live member.
 	ErrAlive = errors.New("the node is alive")
 
-	// ErrNotMissed is returned by [Cluster.Forget] if no member knows of a failed node with that name.
-	ErrNotMissed = errors.New("no vanished node has that name")
+	// ErrNotMissed is returned by [Cluster.RemoveMember] if no member knows of a failed node with that name.
+	ErrNotMissed = errors.New("no failed node has that name")
 
 	errNotKlatch = errors.New("its name is not the name of a klatch node")
 

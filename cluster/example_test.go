@@ -15,7 +15,7 @@ type printer struct{}
 func (printer) Apply(from proto.Sender, item proto.Notification) {
 	fmt.Println(from, "says", item.(proto.Invalidate).Key.ID, "has changed")
 }
-func (printer) Fence(reason string) { fmt.Println("revalidate the cache:", reason) }
+func (printer) RaiseBarrier(reason string) { fmt.Println("revalidate the cache:", reason) }
 
 func ExampleStart() {
 	ctx := context.Background()

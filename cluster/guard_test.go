@@ -103,7 +103,7 @@ func TestGuardRejectsCompressedMessages(t *testing.T) {
 	if _, err := udp.Write(plain); err != nil {
 		t.Fatal(err)
 	}
-	testkit.WaitFor(t, maxWait, "the uncompressed packet is applied", func() bool { return n.heard("b", "plain") })
+	testkit.WaitFor(t, maxWait, "the uncompressed packet is applied", func() bool { return n.received("b", "plain") })
 	n.recorder.mu.Lock()
 	defer n.recorder.mu.Unlock()
 	if len(n.applied) != 1 {

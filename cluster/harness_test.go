@@ -48,9 +48,9 @@ const maxWait = 30 * time.Second
 
 // recorder is a Handler that records notifications and staleness barriers.
 type recorder struct {
-	mu      sync.Mutex // guards the fields below
-	applied map[string]int
-	fences  []string
+	mu       sync.Mutex // guards the fields below
+	applied  map[string]int
+	barriers []string
 }
 
 func (r *recorder) Apply(from proto.Sender, item proto.Notification) {
@@ -59,23 +59,23 @@ func (r *recorder) Apply(from proto.Sender, item proto.Notification) {
 	r.applied[from.Node+" "+item.(proto.Invalidate).Key.ID]++
 }
 
-func (r *recorder) Fence(reason string) {
+func (r *recorder) RaiseBarrier(reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.fences = append(r.fences, reason)
+	r.barriers = append(r.barriers, reason)
 }
 
-func (r *recorder) heard(from, id string) bool {
+func (r *recorder) received(from, id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.applied[from+" "+id] > 0
 }
 
-func (r *recorder) fenced(reason string) int {
+func (r *recorder) barrierCount(reason string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
-	for _, f := range r.fences {
+	for _, f := range r.barriers {
 		if f == reason {
 			n++
 		}
@@ -83,10 +83,10 @@ func (r *recorder) fenced(reason string) int {
 	return n
 }
 
-func (r *recorder) allFences() []string {
+func (r *recorder) allBarriers() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Clone(r.fences)
+	return slices.Clone(r.barriers)
 }
 
 type testNode struct {

@@ -33,11 +33,11 @@ func (m Member) StateName() string {
 }
 
 const (
-	// forgetAfter is how long this node keeps trying to rejoin a failed member.
-	forgetAfter = 24 * time.Hour
-	// forgetApplicationAfter is the same for an application node without a live record in the store. Its replacement
+	// rejoinTimeout is how long this node keeps trying to rejoin a failed member.
+	rejoinTimeout = 24 * time.Hour
+	// applicationRejoinTimeout is the same for an application node without a live record in the store. Its replacement
 	// has another name, so it would stay listed. If it was only partitioned, its record leads the others back to it.
-	forgetApplicationAfter = 10 * time.Second
+	applicationRejoinTimeout = 10 * time.Second
 	// maxFailed caps the number of failed members remembered.
 	maxFailed = 64
 )
@@ -90,9 +90,9 @@ type members struct {
 	alive   map[proto.Sender]*peer
 	current map[string]proto.Sender // the incarnation that each node name resolves to
 	failed  map[string]failed       // by name
-	// forgotten holds silent peers that an operator removed before memberlist did.
-	forgotten map[proto.Sender]bool
-	recorded  []netip.AddrPort // addresses of nodes that are registered in the store but are not members
+	// removed holds silent peers that an operator removed before memberlist did.
+	removed  map[proto.Sender]bool
+	recorded []netip.AddrPort // addresses of nodes that are registered in the store but are not members
 
 	// search signals that there is a new address to join.
 	search chan struct{}
@@ -113,7 +113,7 @@ type failed struct {
 func newMembers(self proto.Sender, health *peerHealth, now func() time.Time) *members {
 	m := &members{
 		self: self, now: now, health: health, alive: map[proto.Sender]*peer{},
-		current: map[string]proto.Sender{}, failed: map[string]failed{}, forgotten: map[proto.Sender]bool{},
+		current: map[string]proto.Sender{}, failed: map[string]failed{}, removed: map[proto.Sender]bool{},
 		search: make(chan struct{}, 1),
 	}
 	m.peers.Store(&peers{})
@@ -146,7 +146,7 @@ func (m *members) put(p *peer) {
 func (m *members) claimName(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.forgotten, sender)
+	delete(m.removed, sender)
 	if m.alive[sender] != nil {
 		m.current[sender.Node] = sender
 		m.republish()
@@ -196,16 +196,16 @@ func (m *members) remove(sender proto.Sender) {
 			}
 		}
 	}
-	if _, lives := m.current[sender.Node]; !lives && !m.forgotten[sender] {
+	if _, lives := m.current[sender.Node]; !lives && !m.removed[sender] {
 		m.failed[sender.Node] = failed{p, m.now()}
 	}
-	delete(m.forgotten, sender)
+	delete(m.removed, sender)
 	m.prune()
 	m.republish()
 }
 
-// forget stops rejoin attempts for a member that left gracefully.
-func (m *members) forget(sender proto.Sender) {
+// stopRejoining stops rejoin attempts for a member that left gracefully.
+func (m *members) stopRejoining(sender proto.Sender) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if v, ok := m.failed[sender.Node]; ok && v.peer.sender == sender {
@@ -221,20 +221,20 @@ func (m *members) dropPredecessors(leaving proto.Sender) {
 	last := m.alive[leaving]
 	for id, p := range m.alive {
 		if last != nil && id.Node == leaving.Node && last.laterThan(p) && m.health.isSilent(id) {
-			m.forgotten[id] = true
+			m.removed[id] = true
 		}
 	}
 }
 
-// forgetFailed stops rejoin attempts for the named failed member. missed reports whether there was one.
-func (m *members) forgetFailed(name string) (missed bool, err error) {
+// removeFailed stops rejoin attempts for the named failed member. missed reports whether there was one.
+func (m *members) removeFailed(name string) (missed bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if sender, known := m.current[name]; known {
 		if !m.health.isSilent(sender) {
 			return false, fmt.Errorf("%w: %s is alive; use klatch leave to end it", ErrAlive, name)
 		}
-		m.forgotten[sender] = true
+		m.removed[sender] = true
 		return true, nil
 	}
 	_, missed = m.failed[name]
@@ -259,9 +259,9 @@ func (m *members) republish() {
 func (m *members) prune() {
 	var oldest string
 	for name, v := range m.failed {
-		limit := forgetAfter
+		limit := rejoinTimeout
 		if v.peer.meta.Application && !slices.Contains(m.recorded, v.peer.address()) {
-			limit = forgetApplicationAfter
+			limit = applicationRejoinTimeout
 		}
 		if m.now().Sub(v.at) > limit {
 			delete(m.failed, name)
@@ -293,7 +293,7 @@ func (m *members) lost() []netip.AddrPort {
 		addrs = append(addrs, v.peer.address())
 	}
 	for sender, p := range m.alive {
-		if m.health.isSilent(sender) && !m.forgotten[sender] {
+		if m.health.isSilent(sender) && !m.removed[sender] {
 			addrs = append(addrs, p.address())
 		}
 	}
@@ -335,7 +335,7 @@ func (m *members) list() []Member {
 		if name == m.self.Node {
 			sender = m.self // even if another incarnation has claimed the name
 		}
-		if p := m.alive[sender]; p != nil && !m.forgotten[sender] {
+		if p := m.alive[sender]; p != nil && !m.removed[sender] {
 			members = append(members, m.member(p, !m.health.isSilent(sender)))
 		}
 	}

@@ -13,10 +13,10 @@ import (
 
 // Reasons for raising the staleness barrier.
 const (
-	FenceFirstContact = "first-contact" // first message from a node, whose earlier notifications are unknown
-	FenceGap          = "gap"           // a batch was lost and could not be repaired
-	FenceDropped      = "dropped"       // notifications arrived faster than the Handler applied them
-	FenceNodeFailed   = "vanished"      // a node failed without leaving
+	BarrierFirstContact = "first-contact" // first message from a node, whose earlier notifications are unknown
+	BarrierGap          = "gap"           // a batch was lost and could not be repaired
+	BarrierDropped      = "dropped"       // notifications arrived faster than the Handler applied them
+	BarrierNodeFailed   = "vanished"      // a node failed without leaving
 )
 
 // maxInbox is the capacity of the inbox.
@@ -98,7 +98,7 @@ func (r *receiver) handle(a arrival) {
 	case a.records != nil:
 		r.compareRecords(*a.records)
 	case a.missed:
-		r.fence(FenceNodeFailed)
+		r.raiseBarrier(BarrierNodeFailed)
 	default:
 		r.receive(a.message, a.at)
 	}
@@ -161,14 +161,14 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 		r.handler.Apply(b.Sender, item)
 	}
 	r.stats.add(&r.stats.ItemsReceived, len(b.Items))
-	r.fenceIfNew(r.senders.batch(b.Sender, b.Seq, at))
+	r.barrierIfNew(r.senders.batch(b.Sender, b.Seq, at))
 }
 
 // repairGaps requests missing batches, or raises the staleness barrier if they have been missing too long.
 func (r *receiver) repairGaps(now time.Time) {
 	repairs, giveUp := r.senders.due(now)
 	if giveUp {
-		r.fence(FenceGap)
+		r.raiseBarrier(BarrierGap)
 		return
 	}
 	for _, wanted := range repairs {
@@ -176,25 +176,25 @@ func (r *receiver) repairGaps(now time.Time) {
 	}
 }
 
-// fence raises the staleness barrier, which covers all batches currently missing.
-func (r *receiver) fence(reason string) {
-	r.handler.Fence(reason)
+// raiseBarrier raises the staleness barrier, which covers all batches currently missing.
+func (r *receiver) raiseBarrier(reason string) {
+	r.handler.RaiseBarrier(reason)
 	gaps := 0
 	// On first contact, keep repairing gaps: the missing batches may hold events that clients are waiting for.
-	if reason != FenceFirstContact {
+	if reason != BarrierFirstContact {
 		gaps = r.senders.closeGaps()
 	}
 	r.health.progress(r.senders.contiguous)
 	r.stats.add(&r.stats.Gaps, gaps)
-	r.stats.addReason(r.stats.Fences, reason)
+	r.stats.addReason(r.stats.Barriers, reason)
 	r.log.Debug("staleness barrier raised", zap.String("reason", reason), zap.Int("gaps", gaps))
 }
 
-// fenceIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have been
+// barrierIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have been
 // missed.
-func (r *receiver) fenceIfNew(first bool) {
+func (r *receiver) barrierIfNew(first bool) {
 	if first {
-		r.fence(FenceFirstContact)
+		r.raiseBarrier(BarrierFirstContact)
 	}
 }
 
@@ -203,7 +203,7 @@ func (r *receiver) fenceIfNew(first bool) {
 // incarnation.
 func (r *receiver) setHighWater(from proto.Sender, last uint64, at time.Time) {
 	if r.senders.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.senders.replacesFailed(from)) {
-		r.fence(FenceFirstContact)
+		r.raiseBarrier(BarrierFirstContact)
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 
 func (r *receiver) receiveLeave(m proto.Leave, at time.Time) {
 	if m.Sender != r.self && m.Last <= maxNumber {
-		r.fenceIfNew(r.senders.leave(m.Sender, m.Last, at))
+		r.barrierIfNew(r.senders.leave(m.Sender, m.Last, at))
 		r.members.dropPredecessors(m.Sender)
 	}
 }

@@ -75,7 +75,7 @@ func (r *receiver) receiveRepair(m proto.RepairReply, at time.Time) {
 	}
 	for _, gone := range m.Gone[:min(len(m.Gone), maxGaps+1)] {
 		if r.senders.misses(m.Sender, gone) {
-			r.fence(FenceGap)
+			r.raiseBarrier(BarrierGap)
 			return
 		}
 	}

@@ -92,7 +92,7 @@ func (j *joiner) round(ctx context.Context) (joined bool, refused error) {
 			return false, nil
 		}
 		if err := j.join(addr); err == nil {
-			j.log.Info("vanished member found again", zap.Stringer("address", addr))
+			j.log.Info("reconnected to a failed member", zap.Stringer("address", addr))
 		}
 	}
 	return joined && len(j.members.lost()) == 0, refused

@@ -259,7 +259,7 @@ func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state
 			}
 		}
 		if len(o.known) >= maxSenders {
-			o.forgetOne()
+			o.evictOne()
 		}
 		state = &sender{numbers: trackerFrom(baseline)}
 		o.known[from] = state
@@ -269,8 +269,8 @@ func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state
 	return state, !ok
 }
 
-// forgetOne evicts the least recently seen sender, preferring departed ones.
-func (o *senders) forgetOne() {
+// evictOne evicts the least recently seen sender, preferring departed ones.
+func (o *senders) evictOne() {
 	var least proto.Sender
 	var found *sender
 	for from, state := range o.known {

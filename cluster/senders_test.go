@@ -45,7 +45,7 @@ func TestSendersRequestThenAbandonGap(t *testing.T) {
 		{"batch late", func(o *senders) { o.batch(alice, 12, start); o.batch(alice, 11, start) }, false},
 		{"last batch lost, then a heartbeat", func(o *senders) { o.setHighWater(alice, 11, start) }, true},
 		{"last batch lost, then the sender left", func(o *senders) { o.leave(alice, 11, start) }, true},
-		{"covered by a fence", func(o *senders) { o.batch(alice, 12, start); o.closeGaps() }, false},
+		{"covered by a barrier", func(o *senders) { o.batch(alice, 12, start); o.closeGaps() }, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestSendersAreBounded(t *testing.T) {
 		t.Errorf("tracking %d senders, want at most %d", len(o.known), maxSenders)
 	}
 	if first := o.batch(alice, 2, start); first {
-		t.Error("a live member was forgotten before the ended ones")
+		t.Error("a live member was evicted before the departed ones")
 	}
 }
 

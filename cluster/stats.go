@@ -23,7 +23,7 @@ type Stats struct {
 	Duplicates     uint64            // batches received more than once
 	Unknown        uint64            // messages and notifications of unknown type
 	DecodeErrors   uint64            // malformed messages
-	Fences         map[string]uint64 // staleness barriers, by reason
+	Barriers       map[string]uint64 // staleness barriers, by reason
 	Rejected       map[string]uint64 // messages rejected from non-members, by reason
 
 	// Staleness is the time since this node last had every peer's notifications. InSync reports whether the cache may
@@ -43,7 +43,7 @@ type counters struct {
 }
 
 func newCounters() *counters {
-	return &counters{Stats: Stats{Fences: map[string]uint64{}, Rejected: map[string]uint64{}}}
+	return &counters{Stats: Stats{Barriers: map[string]uint64{}, Rejected: map[string]uint64{}}}
 }
 
 // add adds n to one of the counters.
@@ -67,7 +67,7 @@ func (c *Cluster) Stats() Stats {
 	c.stats.mu.Lock()
 	defer c.stats.mu.Unlock()
 	stats := c.stats.Stats
-	stats.Fences, stats.Rejected = maps.Clone(stats.Fences), maps.Clone(stats.Rejected)
+	stats.Barriers, stats.Rejected = maps.Clone(stats.Barriers), maps.Clone(stats.Rejected)
 	stats.Staleness, stats.InSync = c.health.staleness(now)
 	stats.Bypassed, stats.Propagation = c.health.measured()
 	return stats

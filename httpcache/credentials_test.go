@@ -93,9 +93,9 @@ func TestStoreStripsSetCookie(t *testing.T) {
 	if stored.Header["Set-Cookie"] != nil {
 		t.Error("public response was stored with Set-Cookie")
 	}
-	answer, keep := p.Freshen(stored, notModified(after(100), `ETag: "a"`, cookie))
-	if answer.Header.Get("Set-Cookie") != "user=ann" || keep == nil || keep.Header["Set-Cookie"] != nil {
-		t.Errorf("Freshen = %v, %v, want the cookie served but not stored", answer.Header, keep)
+	reply, keep := p.Freshen(stored, notModified(after(100), `ETag: "a"`, cookie))
+	if reply.Header.Get("Set-Cookie") != "user=ann" || keep == nil || keep.Header["Set-Cookie"] != nil {
+		t.Errorf("Freshen = %v, %v, want the cookie served but not stored", reply.Header, keep)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestFreshenKeepsResponseAfterPrivateUpdate(t *testing.T) {
 			x.Header.Set("Cache-Control", "max-age=60")
 		}
 		x.Request = fields(request)
-		if answer, keep := p.Freshen(stored, x); answer == nil || keep != stored {
+		if reply, keep := p.Freshen(stored, x); reply == nil || keep != stored {
 			t.Errorf("request %q: Freshen keeps %+v, want the old response", request, keep)
 		}
 		x.Status = http.StatusOK

@@ -8,7 +8,7 @@
 //	decision := policy.Reuse(r.Method, r.Header, stored, now)
 //	switch decision.Action {
 //	case httpcache.Use, httpcache.UseAndRefresh:
-//		answer := stored.Answer(w.Header(), r.Method, r.Header, size, now) // status and body ranges to send
+//		reply := stored.Reply(w.Header(), r.Method, r.Header, size, now) // status and body ranges to send
 //	case httpcache.Validate:
 //		header := httpcache.Conditional(r.Header, stored)
 //		// send header to the origin; call policy.Freshen on a 304, otherwise policy.Store

@@ -45,13 +45,13 @@ func Example() {
 			return known.body, httpcache.Status{Cache: "demo"}.String()
 		}
 		x := httpcache.Exchange{Method: r.Method, Request: r.Header, Requested: time.Now()}
-		answer, err := http.Get(origin.URL + r.URL.Path)
+		reply, err := http.Get(origin.URL + r.URL.Path)
 		if err != nil {
 			return "", err.Error()
 		}
-		defer answer.Body.Close()
-		x.Received, x.Status, x.Header = time.Now(), answer.StatusCode, answer.Header
-		fmt.Fscan(answer.Body, &body)
+		defer reply.Body.Close()
+		x.Received, x.Status, x.Header = time.Now(), reply.StatusCode, reply.Header
+		fmt.Fscan(reply.Body, &body)
 		if storage := policy.Store(x); storage.Response != nil {
 			entries[key] = entry{[]*httpcache.Response{storage.Response}, body}
 		}
@@ -136,12 +136,12 @@ func ExampleConditional() {
 func ExamplePolicy_Freshen() {
 	stored := response(http.Header{"Cache-Control": {"max-age=60"}, "Etag": {`"v1"`}})
 	later := noon.Add(time.Hour)
-	answer, keep := policy.Freshen(stored, httpcache.Exchange{
+	reply, keep := policy.Freshen(stored, httpcache.Exchange{
 		Method: http.MethodGet, Request: http.Header{}, Status: http.StatusNotModified,
 		Header:    http.Header{"Etag": {`"v1"`}},
 		Requested: later, Received: later,
 	})
-	fmt.Println(answer.Status, keep.TTL(later))
+	fmt.Println(reply.Status, keep.TTL(later))
 	// Output: 200 1m0s
 }
 
@@ -190,14 +190,14 @@ func ExamplePolicy_PrepareResponse() {
 	// Output: map[Cache-Control:[no-cache]]
 }
 
-func ExampleResponse_Answer() {
+func ExampleResponse_Reply() {
 	const body = "0123456789"
 	stored := response(http.Header{"Cache-Control": {"max-age=60"}, "Content-Type": {"text/plain"}})
 	header := http.Header{}
 	request := http.Header{"Range": {"bytes=2-4"}}
-	answer := stored.Answer(header, http.MethodGet, request, int64(len(body)), noon.Add(10*time.Second))
-	fmt.Println(answer.Status, header.Get("Content-Range"), "Age:", header.Get("Age"))
-	for _, piece := range answer.Pieces {
+	reply := stored.Reply(header, http.MethodGet, request, int64(len(body)), noon.Add(10*time.Second))
+	fmt.Println(reply.Status, header.Get("Content-Range"), "Age:", header.Get("Age"))
+	for _, piece := range reply.Pieces {
 		fmt.Println(body[piece.Offset : piece.Offset+piece.Length])
 	}
 	// Output:

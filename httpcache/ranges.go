@@ -31,10 +31,10 @@ func parseRange(field string, size int64) ([]span, bool) {
 	}
 	var found []span
 	var total int64
-	asked := 0
+	requested := 0
 	for spec := range members([]string{set}) {
 		s, ok := parseSpan(spec, size)
-		if asked++; !ok || asked > maxRanges {
+		if requested++; !ok || requested > maxRanges {
 			return nil, false
 		}
 		if s.first < s.end {
@@ -42,7 +42,7 @@ func parseRange(field string, size int64) ([]span, bool) {
 			total += s.end - s.first
 		}
 	}
-	return found, asked > 0 && (total <= size || len(found) == 1)
+	return found, requested > 0 && (total <= size || len(found) == 1)
 }
 
 // parseSpan parses one range: first-last, first- or -length. An unsatisfiable range yields an empty span.

@@ -38,39 +38,39 @@ func (p *Policy) Reuse(method string, request http.Header, stored *Response, now
 	if method != http.MethodGet && method != http.MethodHead {
 		return Decision{Forward: Method}
 	}
-	asked := parseDemand(request)
+	requested := parseDemand(request)
 	d := Decision{Forward: URIMiss}
 	if stored != nil {
-		d = stored.decide(asked, now)
+		d = stored.decide(requested, now)
 	}
-	if asked.onlyIfCached && d.Action != Use && d.Action != UseAndRefresh {
+	if requested.onlyIfCached && d.Action != Use && d.Action != UseAndRefresh {
 		d.Action = Refuse // RFC 9111, section 5.2.1.7
 	}
 	return d
 }
 
 // decide implements Reuse for a matching stored response.
-func (r *Response) decide(asked demand, now time.Time) Decision {
+func (r *Response) decide(requested demand, now time.Time) Decision {
 	age := r.Age(now)
 	d := Decision{Action: Use, TTL: r.lifetime - age}
 	if d.TTL <= 0 && r.expired(now) {
 		return Decision{Forward: Miss, TTL: d.TTL}
 	}
 	switch {
-	case asked.noCache:
+	case requested.noCache:
 		d.Forward = Request
 	case r.control.noCache:
 		d.Forward = Stale
 	case d.TTL > 0:
 		// Browsers send max-age=0 on reload. Immutable responses skip that revalidation (RFC 8246, section 2.1).
-		tooOld := asked.maxAge != absent && age > asked.maxAge
-		if tooOld && !r.control.immutable || d.TTL < asked.minFresh {
+		tooOld := requested.maxAge != absent && age > requested.maxAge
+		if tooOld && !r.control.immutable || d.TTL < requested.minFresh {
 			d.Forward = Request
 		}
 	case r.control.mustValidate():
 		d.Forward = Stale
-	case asked.maxStale != absent && -d.TTL <= asked.maxStale && (asked.maxAge == absent || age <= asked.maxAge):
-	case r.refreshes(now) && asked.maxAge == absent && asked.minFresh == absent:
+	case requested.maxStale != absent && -d.TTL <= requested.maxStale && (requested.maxAge == absent || age <= requested.maxAge):
+	case r.refreshes(now) && requested.maxAge == absent && requested.minFresh == absent:
 		d.Action = UseAndRefresh
 	default:
 		d.Forward = Stale

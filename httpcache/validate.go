@@ -6,7 +6,7 @@ import (
 )
 
 // Conditional returns the request header for revalidating stored (RFC 9111, section 4.3.1). It is a shallow copy of the
-// client's header with the preconditions replaced by the cache's own. After a 304, [Response.Answer] evaluates the
+// client's header with the preconditions replaced by the cache's own. After a 304, [Response.Reply] evaluates the
 // client's preconditions.
 func Conditional(request http.Header, stored *Response) http.Header {
 	onward := make(http.Header, len(request)+2)
@@ -21,21 +21,21 @@ func Conditional(request http.Header, stored *Response) http.Header {
 	return onward
 }
 
-// Freshen updates a stored response from a 304 (RFC 9111, sections 3.2 and 4.3.4). Serve answer to the client and
+// Freshen updates a stored response from a 304 (RFC 9111, sections 3.2 and 4.3.4). Serve reply to the client and
 // replace the stored response with keep. The two differ if the 304 has a client-specific field such as Set-Cookie.
 //
 // Keep is nil if the 304 forbids storage. Both are nil if the 304 does not match the stored response; in that case,
 // remove the stored response and retry the request unconditionally.
-func (p *Policy) Freshen(stored *Response, x Exchange) (answer, keep *Response) {
+func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 	if !stored.identified(x.Header) {
 		return nil, nil
 	}
-	answer = p.merge(stored, x)
-	keep = p.permitted(stored, answer, x)
-	if keep != nil && keep != stored && len(keep.Header) == len(answer.Header) {
-		answer = keep
+	reply = p.merge(stored, x)
+	keep = p.permitted(stored, reply, x)
+	if keep != nil && keep != stored && len(keep.Header) == len(reply.Header) {
+		reply = keep
 	}
-	return answer, keep
+	return reply, keep
 }
 
 // permitted returns the response to store after an update: the updated one, or nil if the origin forbids storage. If

@@ -54,8 +54,8 @@ func TestFreshen(t *testing.T) {
 func TestFreshenIgnoresMismatched304(t *testing.T) {
 	const minute = "Cache-Control: max-age=60"
 	for _, test := range []struct {
-		stored, answer []string
-		meant          bool
+		stored, reply []string
+		meant         bool
 	}{
 		{[]string{minute, `ETag: "a"`}, []string{`ETag: "a"`}, true},
 		{[]string{minute, `ETag: W/"a"`}, []string{`ETag: "a"`}, true},
@@ -65,9 +65,9 @@ func TestFreshenIgnoresMismatched304(t *testing.T) {
 		{[]string{minute, "Last-Modified: {-60}"}, []string{"Last-Modified: {-50}"}, false},
 	} {
 		p := New(Options{})
-		updated, _ := p.Freshen(mustStore(t, p, test.stored...), notModified(noon, test.answer...))
+		updated, _ := p.Freshen(mustStore(t, p, test.stored...), notModified(noon, test.reply...))
 		if (updated != nil) != test.meant {
-			t.Errorf("%q, then %q: updated %t", test.stored, test.answer, updated != nil)
+			t.Errorf("%q, then %q: updated %t", test.stored, test.reply, updated != nil)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestFreshenFromHead(t *testing.T) {
 	for _, test := range []struct {
 		about  string
 		status int
-		answer []string
+		reply  []string
 		want   string // X-A of the updated response; empty if removed
 	}{
 		{"the same", 200, []string{`ETag: "a"`, "Content-Length: 5", "X-A: 2"}, "2"},
@@ -99,7 +99,7 @@ func TestFreshenFromHead(t *testing.T) {
 		t.Run(test.about, func(t *testing.T) {
 			p := New(Options{})
 			stored := mustStore(t, p, "Cache-Control: max-age=60", `ETag: "a"`, "Content-Length: 5", "X-A: 1")
-			x := got(test.status, test.answer...)
+			x := got(test.status, test.reply...)
 			x.Method = "HEAD"
 			var got string
 			if r := p.FreshenFromHead(stored, x); r != nil {

@@ -17,24 +17,24 @@ type Kind byte
 
 // The kinds of record.
 const (
-	KindSession   Kind = 's'
-	KindDocument  Kind = 'd'
-	KindTenant    Kind = 't'
-	KindUser      Kind = 'p' // called a principal in the HTTP API and in metrics
-	KindPurges    Kind = 'x'
-	KindValue     Kind = 'c' // a Redis key's value
-	KindNode      Kind = 'n'
-	KindOrigin    Kind = 'o' // change feed checkpoint of the proxy's origin database
-	KindOperation Kind = 'i' // an idempotency record
-	KindDamaged   Kind = 'z' // the quarantined bytes of a corrupt record
-	KindCommit    Kind = 'w' // a commit record, for stores without native transactions
+	KindSession    Kind = 's'
+	KindDocument   Kind = 'd'
+	KindTenant     Kind = 't'
+	KindUser       Kind = 'p' // called a principal in the HTTP API and in metrics
+	KindPurges     Kind = 'x'
+	KindValue      Kind = 'c' // a Redis key's value
+	KindNode       Kind = 'n'
+	KindOrigin     Kind = 'o' // change feed checkpoint of the proxy's origin database
+	KindOperation  Kind = 'i' // an idempotency record
+	KindQuarantine Kind = 'z' // the quarantined bytes of a corrupt record
+	KindCommit     Kind = 'w' // a commit record, for stores without native transactions
 )
 
 var kindNames = map[Kind]string{
 	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindUser: "principal",
 	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation",
-	KindDamaged: "damaged",
-	KindCommit:  "commit",
+	KindQuarantine: "damaged",
+	KindCommit:     "commit",
 }
 
 // String returns the kind's name as used in metrics.

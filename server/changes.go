@@ -196,11 +196,11 @@ func scopesOf(paths []string) (scopes []string, err error) {
 		if below || p != "/" && !strings.Contains(p, "?") {
 			one = purge.Selector{Prefix: above + "/"}
 		}
-		stamped, err := one.Scopes()
+		itsScopes, err := one.Scopes()
 		if err != nil {
 			return nil, err
 		}
-		scopes = append(scopes, stamped...)
+		scopes = append(scopes, itsScopes...)
 	}
 	return scopes, nil
 }

@@ -77,8 +77,8 @@ func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cac
 		found.Left = storage.Response.TTL(time.Now())
 		// Cache-Status omits "stored" for a page served from disk or by a peer.
 		if site, err := h.Tenants.ByHost(r.Host); err == nil && !found.Kept {
-			copies, _ := h.proxy.Copies(ctx, site.Space, r.URL) // on error, the proxy caches nothing either
-			found.Kept = len(copies) > 0
+			entries, _ := h.proxy.Entries(ctx, site.Space, r.URL) // on error, the proxy caches nothing either
+			found.Kept = len(entries) > 0
 		}
 	}
 	return found, nil

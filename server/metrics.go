@@ -53,14 +53,14 @@ func (h *host) writeMetrics(out metrics.Writer) {
 		writeCache(h.proxy.Stats(), h.Tenants.Traffic().Tenants(), out)
 	}
 	out.Gauge(changesWatching, float64(h.feedStats.Watching.Load()))
-	out.Counter(changesPublished, float64(h.feedStats.Told.Load()))
+	out.Counter(changesPublished, float64(h.feedStats.Published.Load()))
 }
 
 // writeCache writes the metrics of the caching proxy.
 func writeCache(s proxy.Stats, tenants []*traffic.Tenant, out metrics.Writer) {
 	counter := func(m *metrics.Metric, n uint64, labels ...string) { out.Counter(m, float64(n), labels...) }
 	for _, t := range tenants {
-		if t.Name == traffic.Nobody {
+		if t.Name == traffic.NoTenant {
 			continue
 		}
 		c := t.Cache.Read()

@@ -106,7 +106,7 @@ func (p *logPrinter) printPage(page logtail.Page) error {
 	}
 	var missing []string
 	if len(page.Silent) > 0 {
-		missing = append(missing, "no answer from "+strings.Join(page.Silent, ", "))
+		missing = append(missing, "no response from "+strings.Join(page.Silent, ", "))
 	}
 	if page.Lost > 0 {
 		missing = append(missing, fmt.Sprintf("the nodes dropped %d lines before they were read", page.Lost))

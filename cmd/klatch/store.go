@@ -71,9 +71,9 @@ func (c *nodeClient) backup(ctx context.Context, path string, report io.Writer) 
 		return err
 	}
 	warn(report, summary)
-	if summary.Damage != "" {
+	if summary.Corruption != "" {
 		return fmt.Errorf("%s: the other %d records are in %s, which can be restored; a backup in %s stays as it is",
-			summary.Damage, summary.Records, saved, path)
+			summary.Corruption, summary.Records, saved, path)
 	}
 	return c.print(fmt.Appendf(nil, `{"file":%q,"records":%d}`, path, summary.Records), func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%d records are in %s\n", summary.Records, path)
@@ -90,9 +90,9 @@ func (c *nodeClient) streamBackup(ctx context.Context, out, report io.Writer) er
 	defer body.Close()
 	summary, err := backup.Check(io.TeeReader(body, out))
 	warn(report, summary)
-	if err == nil && summary.Damage != "" {
+	if err == nil && summary.Corruption != "" {
 		return fmt.Errorf("%s: the output has the other %d records, and can be restored",
-			summary.Damage, summary.Records)
+			summary.Corruption, summary.Records)
 	}
 	return err
 }

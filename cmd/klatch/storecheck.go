@@ -70,17 +70,17 @@ The exit status is 1 if a record is corrupt or differs.`,
 // checkedStore is the result of klatch store check with one store.
 type checkedStore struct {
 	Records  int           `json:"records"` // number of records read
-	Damaged  []damagedPart `json:"damaged"`
+	Corrupt  []corruptPart `json:"damaged"`
 	Warnings []string      `json:"warnings,omitempty"`
 }
 
-type damagedPart struct {
+type corruptPart struct {
 	Key   string `json:"key,omitempty"` // tenant/kind/id; empty if the corruption is outside any record
 	Fault string `json:"fault"`
 }
 
 func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
-	checked := checkedStore{Damaged: []damagedPart{}}
+	checked := checkedStore{Corrupt: []corruptPart{}}
 	config, err := o.config(cmd.Flags())
 	if err != nil {
 		return checked, err
@@ -94,9 +94,9 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 		return checked, err
 	}
 	var missing error // a missing encryption key is not corruption
-	visit := func(key proto.Key, value []byte, damage error) {
-		if errors.Is(damage, store.ErrSetAside) {
-			checked.Warnings = append(checked.Warnings, damage.Error())
+	visit := func(key proto.Key, value []byte, corruption error) {
+		if errors.Is(corruption, store.ErrSetAside) {
+			checked.Warnings = append(checked.Warnings, corruption.Error())
 			return
 		}
 		wire := ""
@@ -104,18 +104,18 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 			checked.Records++
 			wire = key.Wire()
 		}
-		if damage == nil {
-			value, damage = keys.Decrypt(key, value)
+		if corruption == nil {
+			value, corruption = keys.Decrypt(key, value)
 		}
-		if errors.Is(damage, encryption.ErrNoKey) {
-			missing = fmt.Errorf("%s: %w", key, damage)
+		if errors.Is(corruption, encryption.ErrNoKey) {
+			missing = fmt.Errorf("%s: %w", key, corruption)
 			return
 		}
-		if damage == nil {
-			damage = proto.Check(key, value)
+		if corruption == nil {
+			corruption = proto.Check(key, value)
 		}
-		if damage != nil {
-			checked.Damaged = append(checked.Damaged, damagedPart{wire, damage.Error()})
+		if corruption != nil {
+			checked.Corrupt = append(checked.Corrupt, corruptPart{wire, corruption.Error()})
 		}
 	}
 	if checker, ok := connector.(store.Checker); ok {
@@ -134,21 +134,21 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 }
 
 func (c checkedStore) table(w io.Writer) error {
-	if len(c.Damaged) > 0 {
+	if len(c.Corrupt) > 0 {
 		fmt.Fprintln(w, "KEY\tFAULT")
 	}
-	for _, part := range c.Damaged {
+	for _, part := range c.Corrupt {
 		fmt.Fprintf(w, "%s\t%s\n", cmp.Or(part.Key, "-"), part.Fault)
 	}
 	for _, warning := range c.Warnings {
 		fmt.Fprintln(w, "warning:", warning)
 	}
-	_, err := fmt.Fprintf(w, "%d records read, %d faults\n", c.Records, len(c.Damaged))
+	_, err := fmt.Fprintf(w, "%d records read, %d faults\n", c.Records, len(c.Corrupt))
 	return err
 }
 
 func (c checkedStore) verdict() error {
-	if len(c.Damaged) > 0 {
+	if len(c.Corrupt) > 0 {
 		return fmt.Errorf("the store is corrupt: check its disk, and restore a backup if you need what is listed")
 	}
 	return nil

@@ -56,8 +56,8 @@ func TestStoreCheckListsCorruptRecords(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &checked); err != nil {
 		t.Fatal(err)
 	}
-	if len(checked.Damaged) != 2 || checked.Damaged[0].Key != "default/s/2400" ||
-		checked.Damaged[1].Key != "default/s/7" {
+	if len(checked.Corrupt) != 2 || checked.Corrupt[0].Key != "default/s/2400" ||
+		checked.Corrupt[1].Key != "default/s/7" {
 		t.Errorf("check = %+v, want records 2400 and 7", checked)
 	}
 }

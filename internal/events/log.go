@@ -19,8 +19,8 @@ const (
 	maxHeld = 4096
 	// maxRecent caps the records in Log.recent. Log.older holds up to as many again.
 	maxRecent = 1 << 15
-	// forgetAfter is how long a sender may be silent before it is dropped from the log and from new event IDs.
-	forgetAfter = time.Hour
+	// evictAfter is how long a sender may be silent before it is dropped from the log and from new event IDs.
+	evictAfter = time.Hour
 	// maxSenders is the number of senders beyond which Join adds no more.
 	maxSenders = 512
 	// maxNumber exceeds any event number a healthy node can reach. Higher numbers are ignored.
@@ -155,7 +155,7 @@ func (l *Log) Join(cursor proto.EventCursor) {
 	}
 	o := l.senders[cursor.Incarnation]
 	if o == nil {
-		if l.now().Sub(cursor.LastSeen) > forgetAfter || len(l.senders) >= maxSenders {
+		if l.now().Sub(cursor.LastSeen) > evictAfter || len(l.senders) >= maxSenders {
 			return
 		}
 		begin := cursor.Number
@@ -189,21 +189,21 @@ func (o *sender) misses() bool {
 	return o.reported >= o.next
 }
 
-// Fence resets all subscribers. Call it when events from peers may have been lost.
-func (l *Log) Fence() {
+// RaiseBarrier resets all subscribers. Call it when events from peers may have been lost.
+func (l *Log) RaiseBarrier() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reset()
 }
 
 // sender returns the state for an incarnation. If there is none, it creates one that expects event number first, and
-// evicts senders that have been silent for longer than forgetAfter.
+// evicts senders that have been silent for longer than evictAfter.
 func (l *Log) sender(incarnation, first uint64) *sender {
 	o := l.senders[incarnation]
 	if o == nil {
 		now := l.now()
 		for other, old := range l.senders {
-			if other != l.self.Incarnation && now.Sub(old.lastSeen) > forgetAfter {
+			if other != l.self.Incarnation && now.Sub(old.lastSeen) > evictAfter {
 				delete(l.senders, other)
 				delete(l.reached, other)
 				for f := range l.subscribers {

@@ -164,12 +164,12 @@ func TestLogDropsSlowSubscriber(t *testing.T) {
 			c.publish(0, "s", 0)
 		}
 		var err error
-		told := 0
-		for ; err == nil; told++ {
+		published := 0
+		for ; err == nil; published++ {
 			_, err = slow.Next(t.Context())
 		}
-		if !errors.Is(err, ErrSlow) || told != maxAhead+1 {
-			t.Errorf("Next() = %v after %d events, want ErrSlow after %d", err, told-1, maxAhead)
+		if !errors.Is(err, ErrSlow) || published != maxAhead+1 {
+			t.Errorf("Next() = %v after %d events, want ErrSlow after %d", err, published-1, maxAhead)
 		}
 		expect(t, quick)
 		c.logs[0].Close()
@@ -390,7 +390,7 @@ func TestIDsDoNotGrowWithEachRestart(t *testing.T) {
 			}
 			c.deliver()
 			c.exchange()
-			time.Sleep(2 * forgetAfter)
+			time.Sleep(2 * evictAfter)
 			c.exchange()
 		}
 		for node, l := range c.logs {
@@ -408,7 +408,7 @@ func TestLogKeepsQuietSender(t *testing.T) {
 		c.deliver()
 		f := c.subscribe(0, "", "session:s")
 		for range 3 {
-			time.Sleep(forgetAfter / 2)
+			time.Sleep(evictAfter / 2)
 			c.exchange()
 		}
 		c.restart(1)
@@ -502,12 +502,12 @@ func TestJoinCursorBeforeEvents(t *testing.T) {
 
 // A new node may have subscribers before all peers know of it and send it their events. The cursors reveal the loss.
 func TestJoinResetsOnUnsentEvents(t *testing.T) {
-	for name, told := range map[string]int{"the first ones": 0, "later ones": 1} {
+	for name, published := range map[string]int{"the first ones": 0, "later ones": 1} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, c *cluster) {
 				c.exchange()
 				f := c.subscribe(2, "")
-				for i := range told {
+				for i := range published {
 					c.publish(1, fmt.Sprint("heard", i), 0)
 				}
 				c.deliver()

@@ -61,7 +61,7 @@ func (t Topic) meets(changed string) bool {
 // trailing *. Escaped slashes stay escaped, and a malformed path is returned unchanged.
 func plainPath(text string) string {
 	path, all := strings.CutSuffix(text, "*")
-	path, query, asked := strings.Cut(path, "?")
+	path, query, hasQuery := strings.Cut(path, "?")
 	segments := strings.Split(path, "/")
 	for i, s := range segments {
 		name, err := url.PathUnescape(s)
@@ -71,7 +71,7 @@ func plainPath(text string) string {
 		segments[i] = url.PathEscape(name)
 	}
 	path = strings.Join(segments, "/")
-	if asked {
+	if hasQuery {
 		path += "?" + query
 	}
 	if all {

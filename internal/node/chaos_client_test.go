@@ -116,19 +116,19 @@ func (c *chaosClient) next() string {
 // ask runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
 // the node crashes while it is in flight.
 func (c *chaosClient) ask(
-	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error),
+	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
 ) {
 	c.askEngine(at, at.running(), o, do)
 }
 
 // askEngine is like ask but targets a specific incarnation.
 func (c *chaosClient) askEngine(
-	at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error),
+	at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
 ) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
 	if engine == nil {
-		pending.End(history.Answer{Outcome: history.Failed, Note: "the node is down"})
+		pending.End(history.Response{Outcome: history.Failed, Note: "the node is down"})
 		return
 	}
 	timeout := 30 * time.Second
@@ -151,8 +151,8 @@ func (c *chaosClient) askEngine(
 }
 
 // refusal maps an error to the outcome that the client can infer from it.
-func refusal(o history.Operation, err error) history.Answer {
-	answer := history.Answer{Outcome: history.Unknown, Note: err.Error()}
+func refusal(o history.Operation, err error) history.Response {
+	answer := history.Response{Outcome: history.Unknown, Note: err.Error()}
 	var conflict *session.ConflictError
 	switch {
 	case errors.As(err, &conflict):
@@ -168,12 +168,12 @@ func refusal(o history.Operation, err error) history.Answer {
 	return answer
 }
 
-func found(s *session.Session, err error) (history.Answer, error) {
+func found(s *session.Session, err error) (history.Response, error) {
 	if err != nil {
-		return history.Answer{}, err
+		return history.Response{}, err
 	}
 	value, _ := s.Get("value")
-	return history.Answer{Outcome: history.OK, Version: s.Version(), Value: string(value.Data)}, nil
+	return history.Response{Outcome: history.OK, Version: s.Version(), Value: string(value.Data)}, nil
 }
 
 func (c *chaosClient) read(at *chaosNode, level string) {
@@ -189,7 +189,7 @@ func (c *chaosClient) read(at *chaosNode, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(m.Load(ctx, id, session.LoadOptions{Level: parsed, After: o.Token}))
 	})
 }
@@ -203,7 +203,7 @@ func (c *chaosClient) write(at *chaosNode, conditional bool) {
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect},
 			func(s *session.Session) error {
 				s.Set("value", session.Bytes([]byte(o.Value)))
@@ -226,7 +226,7 @@ func (c *chaosClient) create(at *chaosNode) {
 		c.rig.t.Error(err)
 		return
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(s, m.Commit(ctx, s, session.CommitOptions{}))
 	})
 	if c.tokens[o.Key] > 0 { // share the session only if the write was acknowledged
@@ -247,9 +247,9 @@ func (c *chaosClient) delete(at *chaosNode) {
 func (c *chaosClient) end(at *chaosNode, key, id string) {
 	c.keys.markDead(key)
 	c.ask(at, history.Operation{Key: key, Kind: history.Delete},
-		func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+		func(ctx context.Context, m *session.Manager) (history.Response, error) {
 			unconfirmed, err := m.Delete(ctx, id)
-			return history.Answer{Outcome: history.OK, Unconfirmed: unconfirmed}, err
+			return history.Response{Outcome: history.OK, Unconfirmed: unconfirmed}, err
 		})
 }
 

@@ -57,10 +57,10 @@ func (c *documentClient) step(at *chaosNode, id string) {
 
 // askDocuments is like ask for document operations.
 func (c *documentClient) askDocuments(
-	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Answer, error),
+	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Response, error),
 ) {
 	engine := at.running()
-	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Answer, error) {
+	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
 		answer, err := do(ctx, engine.documents)
 		if answer.Outcome == history.OK && answer.Value == "" {
 			c.ended[o.Key] = max(c.ended[o.Key], answer.Version)
@@ -71,20 +71,20 @@ func (c *documentClient) askDocuments(
 
 // foundDocument converts a result to a history entry. Not found counts as a successful read if it carries the
 // tombstone's version.
-func foundDocument(d *document.Document, err error) (history.Answer, error) {
+func foundDocument(d *document.Document, err error) (history.Response, error) {
 	var absent *document.AbsentError
 	var conflict *document.ConflictError
 	switch {
 	case err == nil:
-		return history.Answer{Outcome: history.OK, Version: d.Version, Value: string(d.Body)}, nil
+		return history.Response{Outcome: history.OK, Version: d.Version, Value: string(d.Body)}, nil
 	case errors.As(err, &absent) && absent.Since == 0:
-		return history.Answer{Outcome: history.Absent}, nil
+		return history.Response{Outcome: history.Absent}, nil
 	case errors.As(err, &absent):
-		return history.Answer{Outcome: history.OK, Version: absent.Since}, nil
+		return history.Response{Outcome: history.OK, Version: absent.Since}, nil
 	case errors.As(err, &conflict):
-		return history.Answer{Outcome: history.Conflict, Version: conflict.Current}, nil
+		return history.Response{Outcome: history.Conflict, Version: conflict.Current}, nil
 	}
-	return history.Answer{}, err
+	return history.Response{}, err
 }
 
 func (c *documentClient) read(at *chaosNode, id, level string) {
@@ -96,14 +96,14 @@ func (c *documentClient) read(at *chaosNode, id, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Answer, error) {
+	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		return foundDocument(m.Get(ctx, id, document.ReadOptions{Level: parsed, After: o.Token}))
 	})
 }
 
 func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Value: c.next()}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Answer, error) {
+	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		written, _, err := m.Put(ctx, id, document.Draft{Body: []byte(o.Value)}, condition)
 		return foundDocument(written, err)
 	})
@@ -111,12 +111,12 @@ func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condit
 
 func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Ends: true}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Answer, error) {
+	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		version, unconfirmed, err := m.Delete(ctx, id, condition)
 		if err != nil {
 			return foundDocument(nil, err)
 		}
-		return history.Answer{Outcome: history.OK, Version: version, Unconfirmed: unconfirmed}, nil
+		return history.Response{Outcome: history.OK, Version: version, Unconfirmed: unconfirmed}, nil
 	})
 }
 
@@ -125,7 +125,7 @@ func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condit
 func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]bool) error {
 	for _, id := range chaosDocuments {
 		for _, n := range r.nodes {
-			var seen [2]history.Answer
+			var seen [2]history.Response
 			for i, level := range []record.Level{record.Local, record.Latest} {
 				answer, err := foundDocument(n.running().documents.Get(context.Background(), id,
 					document.ReadOptions{Level: level}))

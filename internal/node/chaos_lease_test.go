@@ -73,7 +73,7 @@ func (t *turn) work() {
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
 	t.client.askEngine(t.at, t.engine, t.operation(history.Take),
-		func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+		func(ctx context.Context, m *session.Manager) (history.Response, error) {
 			var s *session.Session
 			var err error
 			if !request {
@@ -109,7 +109,7 @@ func (t *turn) save(release bool) (saved bool) {
 		_ = change(s)
 		return s, m.Commit(ctx, s, session.CommitOptions{Release: release})
 	}
-	t.ask(o, func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+	t.ask(o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		s, err := save(ctx, m)
 		saved = err == nil
 		return t.saw(s, err)
@@ -118,11 +118,11 @@ func (t *turn) save(release bool) (saved bool) {
 }
 
 func (t *turn) free() {
-	t.ask(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Answer, error) {
+	t.ask(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		if t.lease != nil {
-			return history.Answer{Outcome: history.OK}, t.lease.Release(ctx)
+			return history.Response{Outcome: history.OK}, t.lease.Release(ctx)
 		}
-		return history.Answer{Outcome: history.OK}, m.Locker().Release(ctx, t.id, t.token)
+		return history.Response{Outcome: history.OK}, m.Locker().Release(ctx, t.id, t.token)
 	})
 }
 
@@ -131,7 +131,7 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 }
 
 // ask runs an operation on the request's node, or on a random node if the client holds the lease.
-func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manager) (history.Answer, error)) {
+func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manager) (history.Response, error)) {
 	c := t.client
 	if t.lease != nil {
 		c.askEngine(t.at, t.engine, o, do)
@@ -141,7 +141,7 @@ func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manage
 }
 
 // saw records the version and counter on which the next write is based.
-func (t *turn) saw(s *session.Session, err error) (history.Answer, error) {
+func (t *turn) saw(s *session.Session, err error) (history.Response, error) {
 	if err == nil {
 		count, _ := s.Get("count")
 		t.seen = s.Version()

@@ -21,7 +21,7 @@ const describeTimeout = 300 * time.Millisecond
 func (n *Node) responder() inspect.Responder {
 	return inspect.Responder{
 		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
-		Queue: n.lockQueue, Copies: n.cachedCopies, Slow: n.slowRequests, Use: n.tenantUse,
+		Queue: n.lockQueue, Entries: n.cacheEntries, Slow: n.slowRequests, Use: n.tenantUse,
 	}
 }
 
@@ -61,14 +61,14 @@ func (n *Node) counts() vitals.Counts {
 	near := n.records.Stats()
 	c := vitals.Counts{
 		Reads: near.Hits + near.Misses, Hits: near.Hits,
-		Notifications: n.cluster.Stats().ItemsSent, Processor: platform.CPUTime(), Memory: memoryUsed(),
+		Notifications: n.cluster.Stats().ItemsSent, CPU: platform.CPUTime(), Memory: memoryUsed(),
 		Sessions: n.sessionCount.Load(),
 	}
 	for _, times := range n.observed.Times() {
 		c.Store = c.Store.With(times)
 	}
 	for _, t := range n.tenants.traffic.Counts() {
-		if t.Tenant != traffic.Nobody { // skip health checks and console pages
+		if t.Tenant != traffic.NoTenant { // skip health checks and console pages
 			c.Requests = c.Requests.With(t.Latency)
 		}
 	}

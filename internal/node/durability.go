@@ -29,7 +29,7 @@ func (n *Node) watchDurability(ctx context.Context) {
 		case err == nil && stalled:
 			// Commits that were blocked on the standby have just become visible, long after their invalidations.
 			stalled = false
-			n.receiver().Fence("standby")
+			n.receiver().RaiseBarrier("standby")
 		}
 	}
 }

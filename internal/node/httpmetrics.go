@@ -51,7 +51,7 @@ var (
 // writeCommands writes a tenant's Redis metrics, if it has had any Redis traffic.
 func writeCommands(t *traffic.Tenant, out metrics.Writer) {
 	if latency := t.Redis.Latency.Read(); latency.Count > 0 {
-		out.Counter(commandsTotal, float64(t.Redis.Answered.Load()), t.Name, "ok")
+		out.Counter(commandsTotal, float64(t.Redis.OK.Load()), t.Name, "ok")
 		out.Counter(commandsTotal, float64(t.Redis.Failed.Load()), t.Name, "failed")
 		out.Counter(commandsTotal, float64(t.Redis.Limited.Load()), t.Name, "limited")
 		out.Histogram(commandSeconds, latency, t.Name)

@@ -23,7 +23,7 @@ func (n *Node) lockQueue(_ context.Context, about inspect.Subject) (inspect.Queu
 	return inspect.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
 }
 
-func (n *Node) cachedCopies(ctx context.Context, about inspect.Subject) ([]inspect.Copy, error) {
+func (n *Node) cacheEntries(ctx context.Context, about inspect.Subject) ([]inspect.CacheEntry, error) {
 	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil || n.proxy == nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (n *Node) cachedCopies(ctx context.Context, about inspect.Subject) ([]inspe
 	if err != nil {
 		return nil, err
 	}
-	return n.proxy.Copies(ctx, found.Space, target)
+	return n.proxy.Entries(ctx, found.Space, target)
 }
 
 func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]traffic.SlowRequest, error) {

@@ -153,28 +153,28 @@ func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 		save(c, old, fresh)
 
 		c.crash()
-		r.await(time.Minute, "c has vanished for both others", func() bool { return a.alive() == 2 && b.alive() == 2 })
+		r.await(time.Minute, "a and b see c as failed", func() bool { return a.alive() == 2 && b.alive() == 2 })
 		a.refuses(use, "n3 is unreachable")
 		c.start()
 		r.awaitWhole(30 * time.Second)
 
 		b.rotate(use)
 		c.crash()
-		r.await(time.Minute, "c has vanished for both others", func() bool { return a.alive() == 2 && b.alive() == 2 })
+		r.await(time.Minute, "a and b see c as failed", func() bool { return a.alive() == 2 && b.alive() == 2 })
 		a.refuses(remove, "n3 is unreachable")
 		a.refuses(remove, "klatch members remove n3")
-		if err := a.running().cluster.Forget(context.Background(), "n3"); err != nil {
+		if err := a.running().cluster.RemoveMember(context.Background(), "n3"); err != nil {
 			t.Error(err)
 		}
-		if err := a.running().cluster.Forget(context.Background(), "n33"); !errors.Is(err, cluster.ErrNotMissed) {
-			t.Errorf("Forget(unknown node) = %v, want ErrNotMissed", err)
+		if err := a.running().cluster.RemoveMember(context.Background(), "n33"); !errors.Is(err, cluster.ErrNotMissed) {
+			t.Errorf("RemoveMember(unknown node) = %v, want ErrNotMissed", err)
 		}
 		// The store lists n3 as alive until its record expires.
 		r.await(time.Minute, "not missed any more", func() bool {
 			return len(a.running().cluster.Unseen()) == 0 && len(b.running().cluster.Unseen()) == 0
 		})
-		if err := a.running().cluster.Forget(context.Background(), "n2"); !errors.Is(err, cluster.ErrAlive) {
-			t.Errorf("Forget(live node) = %v, want ErrAlive", err)
+		if err := a.running().cluster.RemoveMember(context.Background(), "n2"); !errors.Is(err, cluster.ErrAlive) {
+			t.Errorf("RemoveMember(live node) = %v, want ErrAlive", err)
 		}
 		save(b, old, fresh)
 		a.refuses(remove, "secret file of n2 does not begin with "+fresh.Fingerprint())

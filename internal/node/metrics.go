@@ -105,7 +105,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	for verb, times := range n.observed.Times() {
 		out.Histogram(storeSeconds, times, verb)
 	}
-	for kind, count := range n.damaged.Counts() {
+	for kind, count := range n.corrupt.Counts() {
 		counter(storeCorrupt, count, kind.String())
 	}
 	counter(storeRollbacks, n.rollbacks.count.Load())
@@ -198,7 +198,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	if ahead, clocks := n.cluster.Clock(); clocks > 2 {
 		gauge(clockAhead, ahead.Seconds())
 	}
-	for reason, n := range bus.Fences {
+	for reason, n := range bus.Barriers {
 		counter(busBarriers, n, reason)
 	}
 	for reason, n := range bus.Rejected {

@@ -47,7 +47,7 @@ type Node struct {
 	store      store.Conn
 	storeKeys  atomic.Pointer[encryption.Keys]
 	observed   *monitor.Store
-	damaged    *corruption.Store // wraps observed and adds encryption
+	corrupt    *corruption.Store // wraps observed and adds encryption
 	disk       storeDisk
 	storeWatch storeWatch
 	rollbacks  rollbacks
@@ -164,7 +164,7 @@ func (n *Node) start(ctx context.Context, release string) error {
 			State:   proto.Joining,
 			StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
 		},
-		store:      n.damaged,
+		store:      n.corrupt,
 		records:    n.store,
 		down:       n.observed.Down,
 		voters:     n.voters,

@@ -134,12 +134,12 @@ func (r receiver) Apply(from proto.Sender, item proto.Notification) {
 	}
 }
 
-// Fence implements cluster.Handler.
-func (r receiver) Fence(reason string) {
+// RaiseBarrier implements cluster.Handler.
+func (r receiver) RaiseBarrier(reason string) {
 	r.records.RaiseBarrier()
 	r.tenants.RaiseBarrier()
-	r.purges.Fence()
-	if reason != cluster.FenceFirstContact { // on first contact, the event log detects gaps itself
-		r.events.Fence()
+	r.purges.RaiseBarrier()
+	if reason != cluster.BarrierFirstContact { // on first contact, the event log detects gaps itself
+		r.events.RaiseBarrier()
 	}
 }

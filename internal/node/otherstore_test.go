@@ -102,7 +102,7 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 		"the other node leaves": {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, "",
 		},
-		"the other node has vanished": {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
+		"the other node has failed": {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
 		"the release before": {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, "",
 		},

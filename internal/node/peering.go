@@ -66,9 +66,9 @@ type Membership struct {
 	store   store.Conn
 }
 
-// Forget implements api.Membership. It also removes the node from the embedded store, if it was a member.
-func (m Membership) Forget(ctx context.Context, name string) error {
-	err := m.Cluster.Forget(ctx, name)
+// RemoveMember implements api.Membership. It also removes the node from the embedded store, if it was a member.
+func (m Membership) RemoveMember(ctx context.Context, name string) error {
+	err := m.Cluster.RemoveMember(ctx, name)
 	members, ok := m.store.(store.Peered)
 	if !ok || err != nil && !errors.Is(err, cluster.ErrNotMissed) {
 		return err

@@ -66,7 +66,7 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 		_, err = r.store.Put(ctx, key, unannounced, store.PutOptions{TTL: store.Forever})
 		r.must(err)
 		r.wantLook(2, 2)
-		node.receiver().Fence("test")
+		node.receiver().RaiseBarrier("test")
 		expect("after a staleness barrier", 3)
 
 		var file bytes.Buffer

@@ -58,7 +58,7 @@ func (n *Node) handleRollback(event rollback.Event) {
 func (n *Node) dropCachedRecords() {
 	n.records.Reset()
 	n.tenants.Reset()
-	n.receiver().Fence("rollback") // also notifies subscribers and clients that cache Redis keys
+	n.receiver().RaiseBarrier("rollback") // also notifies subscribers and clients that cache Redis keys
 }
 
 // expireRollbackWarning clears the rollback problem after rollbackWarning. It runs until ctx is done.

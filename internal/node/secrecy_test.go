@@ -177,9 +177,9 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(204, b, "http", "DELETE", "/v1/principals/bob/sessions", "")
 	s.expect(404, a, "http", "GET", "/v1/session", "")
 	s.ask(a, "http", "POST", "/v1/sessions", `{}`)
-	damaged, _ := session.ParseToken(s.cookie)
-	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, damaged.Secret.ID()),
-		[]byte("damaged"), store.PutOptions{TTL: time.Hour}); err != nil {
+	corrupt, _ := session.ParseToken(s.cookie)
+	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, corrupt.Secret.ID()),
+		[]byte("corrupt"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")

@@ -66,9 +66,9 @@ type Bus interface {
 // ResponseCache is the HTTP cache that a server keeps on a node.
 type ResponseCache interface {
 	Register(*cluster.Mux)
-	Copies(ctx context.Context, space string, target *url.URL) ([]inspect.Copy, error)
+	Entries(ctx context.Context, space string, target *url.URL) ([]inspect.CacheEntry, error)
 	RaiseEpochs(space string, epoch uint64)
-	Forget(space string)
+	RemoveTenant(space string)
 }
 
 func (e *engine) startServers(context.Context) (err error) {

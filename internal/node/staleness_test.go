@@ -51,7 +51,7 @@ func (r *rig) dropNotification(from, to *chaosNode, id string) {
 
 // barriers returns the number of staleness barriers that the node's bus has raised.
 func (c *chaosNode) barriers() (n uint64) {
-	for _, times := range c.bus().Fences {
+	for _, times := range c.bus().Barriers {
 		n += times
 	}
 	return n
@@ -158,7 +158,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 		var repairs, duplicates, barriers uint64
 		for _, n := range r.nodes {
 			stats := n.bus()
-			repairs, duplicates, barriers = repairs+stats.Repairs, duplicates+stats.Duplicates, barriers+stats.Fences[cluster.FenceGap]
+			repairs, duplicates, barriers = repairs+stats.Repairs, duplicates+stats.Duplicates, barriers+stats.Barriers[cluster.BarrierGap]
 		}
 		if repairs == 0 || duplicates == 0 {
 			t.Errorf("%d repairs, %d duplicates: the network did nothing", repairs, duplicates)
@@ -172,7 +172,7 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
 		id, quiet := r.copies("0"), r.copies("quiet")
-		barriers := reader.bus().Fences[cluster.FenceGap]
+		barriers := reader.bus().Barriers[cluster.BarrierGap]
 		r.network.Freeze(reader.addr)
 		writer.write(id, "1")
 		const more = 4096 + 100 // overruns the retransmission buffer
@@ -188,7 +188,7 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool {
 			return reader.read(id, record.Local) == "1"
 		})
-		if got := reader.bus().Fences[cluster.FenceGap]; got != barriers+1 {
+		if got := reader.bus().Barriers[cluster.BarrierGap]; got != barriers+1 {
 			t.Errorf("got %d gap barriers, want 1", got-barriers)
 		}
 		// An entry from before the barrier is revalidated once and then served from memory again.

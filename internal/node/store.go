@@ -56,9 +56,9 @@ func (n *Node) wrapStore(ctx context.Context) error {
 	})
 	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
 	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
-	n.damaged = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
+	n.corrupt = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	n.resources.pushFunc(n.observed.Close)
-	n.resources.pushFunc(n.damaged.Close)
+	n.resources.pushFunc(n.corrupt.Close)
 	if found, err := n.identifyStore(ctx); err == nil { // on failure, watchStore retries once the store is up
 		n.storeWatch.known = found
 		n.storePin.set(found)

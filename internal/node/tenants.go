@@ -220,10 +220,10 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 // closeTenant closes a removed tenant's event streams and frees its memory on this node.
 func (e *engine) closeTenant(t *Tenant) {
 	e.events.CloseTenant(t.Space)
-	e.purges.Forget(t.Space)
-	e.tenants.traffic.Forget(t.Space)
+	e.purges.RemoveTenant(t.Space)
+	e.tenants.traffic.RemoveTenant(t.Space)
 	if p := e.startedProxy(); p != nil {
-		p.Forget(t.Space)
+		p.RemoveTenant(t.Space)
 	}
 	t.Sessions.Forget()
 	e.records.SetShare(t.Space, 0)

@@ -24,7 +24,7 @@ const (
 // sweptKinds are the record kinds that a sweep deletes.
 var sweptKinds = [...]proto.Kind{
 	proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue,
-	proto.KindPurges, proto.KindOrigin, proto.KindDamaged,
+	proto.KindPurges, proto.KindOrigin, proto.KindQuarantine,
 }
 
 // ended returns the tombstone for a removed tenant. Without a Lister its records cannot be found, so it is marked as

@@ -48,7 +48,7 @@ func newRace(t *testing.T, stores ...*Store) *race {
 			_, err := stores[0].Put(t.Context(), key(id), []byte("1 first"), hourly(store.Any))
 			return err == nil
 		})
-		pending.End(history.Answer{Outcome: history.OK, Version: 1})
+		pending.End(history.Response{Outcome: history.OK, Version: 1})
 	}
 	return r
 }
@@ -110,7 +110,7 @@ func (r *race) client(c int, stop <-chan struct{}) {
 			Client: name, Key: id, Kind: history.CAS, Expect: version, Value: value,
 		})
 		_, err = s.Put(r.Context(), key(id), []byte(value), hourly(cas))
-		answer := history.Answer{Outcome: outcomeOf(err)}
+		answer := history.Response{Outcome: outcomeOf(err)}
 		if err == nil {
 			answer.Version = version + 1
 			r.acknowledged.Add(1)
@@ -133,12 +133,12 @@ func (r *race) read(s *Store, client, id string) (version proto.Version, value s
 		if !errors.Is(err, store.ErrUnavailable) {
 			r.Errorf("read: %v", err)
 		}
-		pending.End(history.Answer{Outcome: history.Failed})
+		pending.End(history.Response{Outcome: history.Failed})
 		return 0, "", 0, err
 	}
 	number, _, _ := strings.Cut(string(record.Value), " ")
 	n, err := strconv.Atoi(number)
-	pending.End(history.Answer{Outcome: history.OK, Version: proto.Version(n), Value: string(record.Value)})
+	pending.End(history.Response{Outcome: history.OK, Version: proto.Version(n), Value: string(record.Value)})
 	return proto.Version(n), string(record.Value), record.CAS, err
 }
 

@@ -44,9 +44,9 @@ func TestEveryIncrementCounts(t *testing.T) {
 		fault cbnode.Action
 	}{
 		{"NoFault", 1 << 62, cbnode.Action{}},
-		{"AnswerDropped", 20, cbnode.Action{Fault: cbnode.DropAnswer}},
+		{"ResponseDropped", 20, cbnode.Action{Fault: cbnode.DropResponse}},
 		{"RequestDropped", 20, cbnode.Action{Fault: cbnode.DropRequest}},
-		{"AnswerAfterTheDeadline", 20, cbnode.Action{After: late}},
+		{"ResponseAfterTheDeadline", 20, cbnode.Action{After: late}},
 		{"AppliedAfterTheDeadline", 20, cbnode.Action{Before: late}},
 		{"ClosedAfterApplying", 20, cbnode.Action{Fault: cbnode.CloseAfter}},
 		{"ClosedBeforeApplying", 20, cbnode.Action{Fault: cbnode.CloseBefore}},

@@ -24,7 +24,7 @@ func TestEachTransferHappensOnce(t *testing.T) {
 	const clients, each, opening = 3, 20, 1000
 	for name, fault := range map[string]cbnode.Action{
 		"NoFault":                 {},
-		"AnswerDropped":           {Fault: cbnode.DropAnswer},
+		"ResponseDropped":         {Fault: cbnode.DropResponse},
 		"RequestDropped":          {Fault: cbnode.DropRequest},
 		"AppliedAfterTheDeadline": {Before: late},
 		"ClosedAfterApplying":     {Fault: cbnode.CloseAfter},

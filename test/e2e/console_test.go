@@ -124,7 +124,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	get := func(language string) string {
 		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
 	}
-	o.reloadUntil("/cache?url="+site+"/tea", "#copies",
+	o.reloadUntil("/cache?url="+site+"/tea", "#entries",
 		`(?s)n2\s+Accept-Language: de\s+memory.*n2\s+Accept-Language: en`, func() {
 			get("de")
 			get("en")
@@ -174,12 +174,12 @@ func (o operator) seesANodeDie() {
 		chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
 	killed := time.Now()
 	o.all[1].kill()
-	o.waitFor("#first h1", "n2 has vanished")
+	o.waitFor("#first h1", "n2 has failed")
 	o.t.Logf("the page showed the death after %s", time.Since(killed))
 	o.waitFor("#first main", "2 of 3 nodes are ready")
 	o.shoot("overview-killed")
 	o.open("/nodes")
-	o.waitFor("#n2", "Forget")
+	o.waitFor("#n2", "Remove")
 	o.shoot("nodes")
 }
 

@@ -118,7 +118,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 		}
 		return nil
 	})
-	status("n1 has vanished")
+	status("n1 has failed")
 	d.run(t, "add")
 	status("All is well.")
 	d.run(t, "add")

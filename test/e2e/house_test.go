@@ -174,7 +174,7 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	console.waitFor(".here", "n1")
 
 	d.run(t, "kill", "n1")
-	console.waitFor("h1", "n1 has vanished")
+	console.waitFor("h1", "n1 has failed")
 	console.waitFor(".here", "n2")
 	console.waitFor(".troubles", "start it again")
 	casino.click("#add")

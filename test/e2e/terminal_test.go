@@ -70,7 +70,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 	all[1].kill()
 	prints("status", `(?s)n2: it crashed or is partitioned.*node n1 is`)
 	prints("top", `\nn2 +vanished`)
-	logs(`no answer from n2`)
+	logs(`no response from n2`)
 
 	all[1].restart()
 	logs(`(?s)n2 info +serving.*n2 info +serving`)

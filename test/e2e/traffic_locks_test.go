@@ -79,18 +79,18 @@ func (c *client) putDocument(n *netNode, id string, expect proto.Version) reply 
 }
 
 // documentOutcome is like outcome, for documents. Reading a deleted document returns the tombstone's version.
-func documentOutcome(o history.Operation, got reply, err error) (history.Answer, error) {
+func documentOutcome(o history.Operation, got reply, err error) (history.Response, error) {
 	version, value := got.etag, string(got.body)
 	switch {
 	case err != nil, got.status >= http.StatusInternalServerError:
 		return outcome(o, got, err)
 	case got.status == http.StatusPreconditionFailed:
 		if got.problem.CurrentVersion == "" {
-			return history.Answer{Outcome: history.Failed, Note: "there is no document"}, nil
+			return history.Response{Outcome: history.Failed, Note: "there is no document"}, nil
 		}
 		return outcome(o, got, err)
 	case got.status == http.StatusNotFound && got.after == "":
-		return history.Answer{Outcome: history.Absent}, nil
+		return history.Response{Outcome: history.Absent}, nil
 	case got.status == http.StatusNotFound, got.status == http.StatusNoContent:
 		version, value = got.after, ""
 	}
@@ -98,7 +98,7 @@ func documentOutcome(o history.Operation, got reply, err error) (history.Answer,
 	if err != nil {
 		err = fmt.Errorf("%+v: %w", got, err)
 	}
-	return history.Answer{Outcome: history.OK, Version: parsed, Value: value, Unconfirmed: got.unconfirmed}, err
+	return history.Response{Outcome: history.OK, Version: parsed, Value: value, Unconfirmed: got.unconfirmed}, err
 }
 
 // locks is a step that performs a read-modify-write on a session under its lease. It sometimes lets the lease expire
@@ -117,20 +117,20 @@ func (c *client) locks() {
 		}
 	}
 	took := false
-	c.callWith(func(o history.Operation, got reply, err error) (history.Answer, error) {
+	c.callWith(func(o history.Operation, got reply, err error) (history.Response, error) {
 		if err != nil || got.status != http.StatusOK {
 			return lockOutcome(o, got, err)
 		}
 		took = true
 		if err := json.Unmarshal(got.body, &taken); err != nil {
-			return history.Answer{}, err
+			return history.Response{}, err
 		}
 		version, err := proto.ParseVersion(taken.Session.Version)
 		token, failed := proto.ParseVersion(taken.Token)
 		if failed != nil {
 			err = failed
 		}
-		return history.Answer{
+		return history.Response{
 			Outcome: history.OK, Version: version, Lease: token, Value: taken.Session.Attributes.Value,
 		}, err
 	}, c.anyNode(), history.Operation{Key: key, Kind: history.Take, Turn: turn}, http.MethodPost, c.path(key)+"/lease",
@@ -152,9 +152,9 @@ func (c *client) locks() {
 }
 
 // lockOutcome is like outcome, for requests that need a lease.
-func lockOutcome(o history.Operation, got reply, err error) (history.Answer, error) {
+func lockOutcome(o history.Operation, got reply, err error) (history.Response, error) {
 	if err == nil && (got.status == http.StatusLocked || got.problem.Type == "urn:klatch:error:lease-lost") {
-		return history.Answer{Outcome: history.Failed, Note: got.problem.Type}, nil
+		return history.Response{Outcome: history.Failed, Note: got.problem.Type}, nil
 	}
 	return outcome(o, got, err)
 }

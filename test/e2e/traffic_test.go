@@ -221,7 +221,7 @@ func (c *client) call(n *netNode, o history.Operation, method, path, body string
 }
 
 // interpret converts a response for the history checker. It returns an error if the response is unexpected.
-type interpret func(o history.Operation, got reply, err error) (history.Answer, error)
+type interpret func(o history.Operation, got reply, err error) (history.Response, error)
 
 // callWith is like call, with a custom interpreter for the response.
 func (c *client) callWith(
@@ -244,30 +244,30 @@ func (c *client) callWith(
 }
 
 // outcome interprets responses to session requests.
-func outcome(o history.Operation, got reply, err error) (history.Answer, error) {
+func outcome(o history.Operation, got reply, err error) (history.Response, error) {
 	var refused *net.OpError
 	switch {
 	case errors.As(err, &refused) && refused.Op == "dial", err != nil && o.Kind == history.Read:
-		return history.Answer{Outcome: history.Failed, Note: err.Error()}, nil
+		return history.Response{Outcome: history.Failed, Note: err.Error()}, nil
 	case err != nil:
-		return history.Answer{Outcome: history.Unknown, Note: err.Error()}, nil
+		return history.Response{Outcome: history.Unknown, Note: err.Error()}, nil
 	case got.problem.Type == "urn:klatch:error:outcome-unknown":
-		return history.Answer{Outcome: history.Unknown, Note: got.problem.Type}, nil
+		return history.Response{Outcome: history.Unknown, Note: got.problem.Type}, nil
 	case got.status == http.StatusServiceUnavailable:
-		return history.Answer{Outcome: history.Failed, Note: got.problem.Type}, nil
+		return history.Response{Outcome: history.Failed, Note: got.problem.Type}, nil
 	case got.problem.Type == "urn:klatch:error:session-gone":
-		return history.Answer{Outcome: history.Absent}, nil
+		return history.Response{Outcome: history.Absent}, nil
 	case got.status == http.StatusPreconditionFailed && o.Kind == history.CAS:
 		version, err := proto.ParseVersion(got.problem.CurrentVersion)
-		return history.Answer{Outcome: history.Conflict, Version: version}, err
+		return history.Response{Outcome: history.Conflict, Version: version}, err
 	case got.status == http.StatusNoContent && o.Kind == history.Delete:
-		return history.Answer{Outcome: history.OK, Unconfirmed: got.unconfirmed}, nil
+		return history.Response{Outcome: history.OK, Unconfirmed: got.unconfirmed}, nil
 	case got.status == http.StatusOK || got.status == http.StatusCreated:
 		version, err := proto.ParseVersion(got.session.Version)
-		return history.Answer{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)},
+		return history.Response{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)},
 			err
 	default:
-		return history.Answer{Outcome: history.Unknown}, fmt.Errorf("unexpected response %+v", got)
+		return history.Response{Outcome: history.Unknown}, fmt.Errorf("unexpected response %+v", got)
 	}
 }
 

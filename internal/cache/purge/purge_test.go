@@ -47,7 +47,7 @@ func TestPurgeInvalidatesFetchInFlight(t *testing.T) {
 	p.wants(false, began, "tag:red") // the response is cached with the old epoch and so is invalid
 }
 
-func TestFenceRecoversMissedPurge(t *testing.T) {
+func TestRaiseBarrierRecoversMissedPurge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 2)
 		before := p.current(1)
@@ -59,15 +59,15 @@ func TestFenceRecoversMissedPurge(t *testing.T) {
 			t.Fatal("n1 saw the purge, want the notification dropped")
 		}
 		time.Sleep(time.Nanosecond)
-		p.registers[1].Fence()
+		p.registers[1].RaiseBarrier()
 		time.Sleep(time.Nanosecond) // a read that starts exactly at the barrier is too old
 		if p.alive(1, before, "tag:red") {
-			t.Error("purged object is alive after Fence")
+			t.Error("purged object is alive after RaiseBarrier")
 		}
 		gets := p.store.Calls(fake.Get)
 		p.current(1)
 		if p.store.Calls(fake.Get) != gets {
-			t.Error("Fence caused more than one store read")
+			t.Error("RaiseBarrier caused more than one store read")
 		}
 
 		p.request(0, "tag:green")
@@ -352,7 +352,7 @@ func TestPurgeDropsExpiredGenerations(t *testing.T) {
 		if err != nil || len(record.Generations) != 1 || record.Generations[0].Scope != "tag:new" || record.Floor != 0 {
 			t.Errorf("stored record = %+v, %v, want only tag:new and floor 0", record, err)
 		}
-		p.registers[1].Fence()
+		p.registers[1].RaiseBarrier()
 		p.wants(true, 0, "tag:old")
 		p.wants(false, 0, "tag:new")
 	})
@@ -480,11 +480,11 @@ func BenchmarkUse(b *testing.B) {
 	}
 }
 
-func TestForgetReleasesTenant(t *testing.T) {
+func TestRemoveTenantReleasesState(t *testing.T) {
 	p := newPeers(t, 1)
 	p.request(0, "tag:red")
-	p.registers[0].Forget(shop)
+	p.registers[0].RemoveTenant(shop)
 	if n := len(p.registers[0].tenants); n != 0 {
-		t.Errorf("tenants after Forget = %d, want 0", n)
+		t.Errorf("tenants after RemoveTenant = %d, want 0", n)
 	}
 }

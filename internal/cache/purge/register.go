@@ -70,7 +70,7 @@ const (
 type Register struct {
 	opts    Options
 	records record.Uncached[proto.PurgeRecord]
-	fence   atomic.Pointer[time.Time]
+	barrier atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
 	stats   counters
 
@@ -118,7 +118,7 @@ func New(opts Options) (*Register, error) {
 func (r *Register) Close() {
 	r.cancel()
 	r.tasks.Close()
-	r.Fence() // notifications have stopped, so no object can be trusted
+	r.RaiseBarrier() // notifications have stopped, so no object can be trusted
 }
 
 // Latest brings this node's generations up to date and returns the highest epoch seen in the store or in a
@@ -196,7 +196,7 @@ func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
 	if looked.IsZero() || clock.Elapsed(looked, now) > maxAge {
 		return false
 	}
-	if fence := r.fence.Load(); fence != nil && !looked.After(*fence) {
+	if barrier := r.barrier.Load(); barrier != nil && !looked.After(*barrier) {
 		return false
 	}
 	return r.opts.InSync(now)
@@ -228,11 +228,11 @@ func (r *Register) Apply(item proto.Notification) {
 	}
 }
 
-// Fence raises the staleness barrier, forcing a store read before each tenant's next use.
-func (r *Register) Fence() {
+// RaiseBarrier raises the staleness barrier, forcing a store read before each tenant's next use.
+func (r *Register) RaiseBarrier() {
 	now := r.opts.Now()
-	for old := r.fence.Load(); old == nil || now.After(*old); old = r.fence.Load() {
-		if r.fence.CompareAndSwap(old, &now) {
+	for old := r.barrier.Load(); old == nil || now.After(*old); old = r.barrier.Load() {
+		if r.barrier.CompareAndSwap(old, &now) {
 			return
 		}
 	}
@@ -248,15 +248,15 @@ func (r *Register) PurgeBefore(lost time.Time) {
 	defer r.mu.Unlock()
 	r.floor.Store(max(r.floor.Load(), uint64(lost.UnixMilli())))
 	for _, t := range r.tenants {
-		t.forgetRead()
+		t.discardRead()
 	}
 }
 
 // Recent returns the purges most recently issued by this node, for state exchange with peers.
 func (r *Register) Recent() []proto.Notification { return r.recent.items() }
 
-// Forget releases the state of a deleted tenant.
-func (r *Register) Forget(tenant string) {
+// RemoveTenant releases the state of a deleted tenant.
+func (r *Register) RemoveTenant(tenant string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if t := r.tenants[tenant]; t != nil {
@@ -286,7 +286,7 @@ func (r *Register) tenant(name string) *tenant {
 
 // refresh reads the tenant's record from the store, or joins a read in flight.
 func (r *Register) refresh(ctx context.Context, t *tenant, now time.Time) error {
-	call, leader := t.joinRead(r.fence.Load(), now)
+	call, leader := t.joinRead(r.barrier.Load(), now)
 	finish := func(err error) {
 		t.reads.Remove(struct{}{}, call)
 		call.Finish(err)

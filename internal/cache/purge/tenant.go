@@ -112,8 +112,8 @@ func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	return true
 }
 
-// forgetRead forces the next use to start a new store read, ignoring any in flight.
-func (t *tenant) forgetRead() {
+// discardRead forces the next use to start a new store read, ignoring any in flight.
+func (t *tenant) discardRead() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.received++

@@ -18,10 +18,10 @@ var (
 	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "console.drain"}
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "console.log-level"}
 
-	QueueMethod  = cluster.Method[Subject, Queue]{Name: "console.queue"}
-	CopiesMethod = cluster.Method[Subject, []Copy]{Name: "console.copies"}
-	SlowMethod   = cluster.Method[Subject, []traffic.SlowRequest]{Name: "console.slow"}
-	UseMethod    = cluster.Method[Subject, Use]{Name: "console.use"}
+	QueueMethod   = cluster.Method[Subject, Queue]{Name: "console.queue"}
+	EntriesMethod = cluster.Method[Subject, []CacheEntry]{Name: "console.copies"}
+	SlowMethod    = cluster.Method[Subject, []traffic.SlowRequest]{Name: "console.slow"}
+	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 )
 
 // Report is a node's self-reported status.
@@ -49,10 +49,10 @@ type Responder struct {
 	Drain       func()
 	SetLogLevel func(level string) error
 
-	Queue  func(context.Context, Subject) (Queue, error)                 // for a session
-	Copies func(context.Context, Subject) ([]Copy, error)                // for a URL
-	Slow   func(context.Context, Subject) ([]traffic.SlowRequest, error) // for a tenant, or all if none is named
-	Use    func(context.Context, Subject) (Use, error)                   // for a tenant
+	Queue   func(context.Context, Subject) (Queue, error)                 // for a session
+	Entries func(context.Context, Subject) ([]CacheEntry, error)          // for a URL
+	Slow    func(context.Context, Subject) ([]traffic.SlowRequest, error) // for a tenant, or all if none is named
+	Use     func(context.Context, Subject) (Use, error)                   // for a tenant
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -70,10 +70,10 @@ func (r Responder) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, QueueMethod, r.Queue)
 	cluster.Handle(mux, SlowMethod, r.Slow)
 	cluster.Handle(mux, UseMethod, r.Use)
-	cluster.Handle(mux, CopiesMethod, func(ctx context.Context, about Subject) ([]Copy, error) {
+	cluster.Handle(mux, EntriesMethod, func(ctx context.Context, about Subject) ([]CacheEntry, error) {
 		ctx, cancel := context.WithTimeout(ctx, Timeout) // it may read the store and the disk
 		defer cancel()
-		return r.Copies(ctx, about)
+		return r.Entries(ctx, about)
 	})
 }
 
@@ -106,8 +106,8 @@ type Use struct {
 	Limited  uint64 `json:"limited"` // rejected by a limit
 }
 
-// Copy describes a cached response for operators.
-type Copy struct {
+// CacheEntry describes a cached response for operators.
+type CacheEntry struct {
 	Variant  string        `json:"variant"` // describes the matching requests; empty without Vary
 	Memory   bool          `json:"memory"`
 	Disk     bool          `json:"disk"`

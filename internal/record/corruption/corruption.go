@@ -159,7 +159,7 @@ func (s *Store) setAside(ctx context.Context, r record) {
 	defer cancel()
 	// The key is deterministic, so all nodes quarantine the record in the same place.
 	id := fmt.Sprintf("%c/%s/%08x", r.key.Kind, r.key.ID, crc32.ChecksumIEEE(r.value))
-	copied := proto.NewKey(r.key.Tenant, proto.KindDamaged, id)
+	copied := proto.NewKey(r.key.Tenant, proto.KindQuarantine, id)
 	_, err := s.Store.Put(ctx, copied, r.value, store.PutOptions{CAS: store.Absent, TTL: kept})
 	if err != nil && !errors.Is(err, store.ErrConflict) {
 		s.opts.Logger.Error("corrupt record could not be quarantined",

@@ -28,7 +28,7 @@ func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
 		for _, want := range []int{1, 0} {
 			got := 0
 			count := func(proto.Key, store.Record) error { got++; return nil }
-			err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindDamaged}, count)
+			err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindQuarantine}, count)
 			if err != nil || got != want {
 				t.Errorf("List() found %d records, %v; want %d", got, err, want)
 			}
@@ -69,7 +69,7 @@ func TestCorruptRecordIsReportedAndQuarantinedOnce(t *testing.T) {
 		synctest.Wait()
 
 		var copies []string
-		err := store.List(t.Context(), s, proto.Key{Tenant: "t", Kind: proto.KindDamaged}, func(_ proto.Key, r store.Record) error {
+		err := store.List(t.Context(), s, proto.Key{Tenant: "t", Kind: proto.KindQuarantine}, func(_ proto.Key, r store.Record) error {
 			copies = append(copies, string(r.Value))
 			return nil
 		})

@@ -45,7 +45,7 @@ type Node interface {
 type Membership interface {
 	Members() []cluster.Member
 	Join(ctx context.Context, addresses ...string) (int, error)
-	Forget(ctx context.Context, name string) error
+	RemoveMember(ctx context.Context, name string) error
 }
 
 // Options configures an [API]. All fields except PublicHosts and AdminHosts are required.
@@ -148,8 +148,8 @@ func sessionResources(path string, find func(ofTenant) ofTenant) resources {
 func (a *API) adminResources() resources {
 	return resources{
 		"/v1/stamps": {
-			http.MethodGet:  {access.Read, ofTenant(tenantAPI.getStamps)},
-			http.MethodPost: {access.Write, repeatable(byPath, tenantAPI.raiseStamps)},
+			http.MethodGet:  {access.Read, ofTenant(tenantAPI.getEpoch)},
+			http.MethodPost: {access.Write, repeatable(byPath, tenantAPI.postScopes)},
 		},
 
 		"/v1/tenants": {
@@ -166,7 +166,7 @@ func (a *API) adminResources() resources {
 		"/v1/cluster/join":   {http.MethodPost: {access.Admin, ofNode(a.joinCluster)}},
 		"/v1/cluster/leave":  {http.MethodPost: {access.Admin, ofNode(a.leave(false))}},
 		"/v1/cluster/drain":  {http.MethodPost: {access.Admin, ofNode(a.leave(true))}},
-		"/v1/cluster/forget": {http.MethodPost: {access.Admin, ofNode(a.forgetMember)}},
+		"/v1/cluster/forget": {http.MethodPost: {access.Admin, ofNode(a.removeMember)}},
 
 		"/v1/overview": {http.MethodGet: {access.Read, ofNode(a.getOverview)}},
 		"/v1/logs":     {http.MethodGet: {access.Admin, ofNode(a.getLogs)}},

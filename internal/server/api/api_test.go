@@ -58,7 +58,7 @@ func (members) Members() []cluster.Member {
 		{Name: "n2", Address: "127.0.0.1:2", Meta: proto.NodeMeta{State: proto.Ready}},
 	}
 }
-func (members) Forget(_ context.Context, name string) error {
+func (members) RemoveMember(_ context.Context, name string) error {
 	switch name {
 	case "n1":
 		return cluster.ErrAlive

@@ -71,8 +71,8 @@ func (a *API) joinCluster(w http.ResponseWriter, r *http.Request) {
 	a.writeJSON(w, http.StatusOK, map[string]any{"joined": joined})
 }
 
-// forgetMember permanently removes a failed node from every node's member list.
-func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
+// removeMember permanently removes a failed node from every node's member list.
+func (a *API) removeMember(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Name string `json:"name"`
 	}
@@ -83,7 +83,7 @@ func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 		problem.BadRequest(`Field "name" must be the name of a node.`).Write(w)
 		return
 	}
-	err := a.Membership.Forget(r.Context(), body.Name)
+	err := a.Membership.RemoveMember(r.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.Is(err, cluster.ErrAlive):
@@ -94,7 +94,7 @@ func (a *API) forgetMember(w http.ResponseWriter, r *http.Request) {
 		}.Write(w)
 	case errors.Is(err, cluster.ErrNotMissed):
 		problem.Problem{
-			Name: "node-not-missed", Status: http.StatusNotFound, Title: "There is no such node to forget",
+			Name: "node-not-missed", Status: http.StatusNotFound, Title: "There is no such node to remove",
 			Detail: fmt.Sprintf("%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.",
 				body.Name),
 		}.Write(w)

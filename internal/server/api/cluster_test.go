@@ -27,7 +27,7 @@ func TestClusterEndpoints(t *testing.T) {
 	}
 }
 
-func TestStampsInvalidateEarlierFetches(t *testing.T) {
+func TestPurgeScopesInvalidatesEarlierFetches(t *testing.T) {
 	r := newRig(t)
 	before := r.expect(http.StatusOK, http.MethodGet, "/v1/stamps", "").body["epoch"]
 	object := fmt.Sprintf("/v1/stamps?fetched=%v&scope=url:/a&scope=tag:red", before)

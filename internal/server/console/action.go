@@ -11,14 +11,14 @@ import (
 // actionTimeout is the timeout for an action or a page load.
 const actionTimeout = 10 * time.Second
 
-// ask renders an action's confirmation page.
-func (c *Console) ask(w http.ResponseWriter, r *http.Request, v visitor, a action) {
-	q, err := a.ask(c, r.URL.Query())
+// confirm renders an action's confirmation page.
+func (c *Console) confirm(w http.ResponseWriter, r *http.Request, v visitor, a action) {
+	q, err := a.confirm(c, r.URL.Query())
 	if err != nil {
 		c.fail(w, v, http.StatusBadRequest, err)
 		return
 	}
-	c.write(w, http.StatusOK, "ask", c.frame(v, q.Title, struct {
+	c.write(w, http.StatusOK, "confirm", c.frame(v, q.Title, struct {
 		question
 		To, Back string
 	}{q, r.URL.RequestURI(), a.back}))
@@ -27,7 +27,7 @@ func (c *Console) ask(w http.ResponseWriter, r *http.Request, v visitor, a actio
 // do performs an action that the visitor has confirmed.
 func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action) {
 	query := r.URL.Query()
-	if _, err := a.ask(c, query); err != nil {
+	if _, err := a.confirm(c, query); err != nil {
 		c.fail(w, v, http.StatusBadRequest, err)
 		return
 	}

@@ -52,7 +52,7 @@ func (c Cached) Why() string {
 // cachePage is the data of the Cache page, which shows where a URL is cached.
 type cachePage struct {
 	Tenant, URL string
-	Copies      survey[[]inspect.Copy]
+	Entries     survey[[]inspect.CacheEntry]
 	Keepers     int     // number of nodes that have the page cached
 	Found       *Cached // nil unless the console fetched the page
 }
@@ -70,8 +70,8 @@ func (c *Console) cache(r *http.Request) (any, error) {
 		return nil, err
 	}
 	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
-	data.Copies = surveyAll(r.Context(), c.Cluster, inspect.CopiesMethod, subject)
-	for _, reply := range data.Copies.Replies {
+	data.Entries = surveyAll(r.Context(), c.Cluster, inspect.EntriesMethod, subject)
+	for _, reply := range data.Entries.Replies {
 		data.Keepers += min(len(reply.Value), 1)
 	}
 	if data.Keepers > 0 && !query.Has("ask") {
@@ -116,7 +116,7 @@ func purgeOf(query url.Values) (selector purge.Selector, text string) {
 	}
 }
 
-func (c *Console) askPurge(query url.Values) (question, error) {
+func (c *Console) confirmPurge(query url.Values) (question, error) {
 	if query.Get("what") == "" {
 		return question{}, errors.New("specify what to purge")
 	}

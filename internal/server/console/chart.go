@@ -130,7 +130,7 @@ func (t *total) add(s vitals.Sample) {
 	t.Requests.Add(s.Requests)
 	t.Store.Add(s.Store)
 	t.Reads, t.Hits, t.Notifications = t.Reads+s.Reads, t.Hits+s.Hits, t.Notifications+s.Notifications
-	t.Processor, t.Memory = t.Processor+s.Processor, t.Memory+s.Memory
+	t.CPU, t.Memory = t.CPU+s.CPU, t.Memory+s.Memory
 	if s.Sessions != nil { // a single node reports the cluster-wide count
 		t.Sessions = s.Sessions
 	}

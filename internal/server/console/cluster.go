@@ -26,7 +26,7 @@ const (
 // Cluster is the part of the cluster that the console uses.
 type Cluster interface {
 	cluster.Peers
-	Forget(ctx context.Context, name string) error
+	RemoveMember(ctx context.Context, name string) error
 }
 
 // node is a cluster member and its latest report.
@@ -41,7 +41,7 @@ type node struct {
 // never blocks on a node that has just failed.
 type reports struct {
 	cluster Cluster
-	asking  sync.WaitGroup
+	calls   sync.WaitGroup
 
 	mu         sync.Mutex    // guards the fields below
 	refreshing chan struct{} // closed when the refresh completes; nil if none is in flight
@@ -55,7 +55,7 @@ func (all *reports) look(ctx context.Context) []node {
 	age := time.Since(all.refreshed)
 	if all.refreshing == nil && age >= refreshEvery {
 		all.refreshing = make(chan struct{})
-		all.asking.Go(all.refresh)
+		all.calls.Go(all.refresh)
 	}
 	refreshing := all.refreshing
 	all.mu.Unlock()
@@ -72,9 +72,9 @@ func (all *reports) look(ctx context.Context) []node {
 	nodes := make([]node, len(members))
 	for i, m := range members {
 		nodes[i] = all.known[m.Name]
-		asked := nodes[i].Alive // false if the node joined after the last refresh
+		polled := nodes[i].Alive // false if the node joined after the last refresh
 		nodes[i].Member = m
-		nodes[i].Silent = m.Alive && asked && time.Since(nodes[i].Reported) > staleAfter
+		nodes[i].Silent = m.Alive && polled && time.Since(nodes[i].Reported) > staleAfter
 	}
 	return nodes
 }
@@ -89,15 +89,15 @@ func (all *reports) refresh() {
 
 	members := all.cluster.Members()
 	next := make([]node, len(members))
-	var asking sync.WaitGroup
+	var calls sync.WaitGroup
 	for i, m := range members {
 		next[i] = before[m.Name]
 		next[i].Member = m
 		if m.Alive {
-			asking.Go(func() { all.ask(ctx, &next[i]) })
+			calls.Go(func() { all.fetch(ctx, &next[i]) })
 		}
 	}
-	asking.Wait()
+	calls.Wait()
 
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -109,8 +109,8 @@ func (all *reports) refresh() {
 	all.refreshing, all.refreshed = nil, time.Now()
 }
 
-// ask fetches a node's report and merges it into n.
-func (all *reports) ask(ctx context.Context, n *node) {
+// fetch retrieves a node's report and merges it into n.
+func (all *reports) fetch(ctx context.Context, n *node) {
 	last := int64(0)
 	if len(n.Samples) > 0 {
 		last = n.Samples[len(n.Samples)-1].Number

@@ -21,6 +21,6 @@ func TestReportsRefreshAfterIdlePeriod(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 		}
-		all.asking.Wait()
+		all.calls.Wait()
 	})
 }

@@ -59,14 +59,14 @@ func New(opts Options) *Console {
 // Close terminates the live-update streams, which would otherwise block the listener's shutdown.
 func (c *Console) Close() {
 	c.close()
-	c.reports.asking.Wait()
+	c.reports.calls.Wait()
 }
 
 // Handler serves the console to browsers. It passes API requests and unknown paths to next.
 func (c *Console) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /assets/", assets())
-	mux.HandleFunc("GET "+loginPath, c.askToken)
+	mux.HandleFunc("GET "+loginPath, c.confirmToken)
 	mux.HandleFunc("POST "+loginPath, c.logIn)
 	mux.HandleFunc("POST /logout", c.logOut)
 	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), c.findSessions))
@@ -78,7 +78,7 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 	}
 	for _, a := range actions {
 		mux.Handle("GET "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
-			c.ask(w, r, v, a)
+			c.confirm(w, r, v, a)
 		}))
 		mux.Handle("POST "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
 			c.do(w, r, v, a)

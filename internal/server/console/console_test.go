@@ -36,12 +36,12 @@ import (
 
 // fakeCluster is a cluster of three nodes: n1, n2 and n3.
 type fakeCluster struct {
-	mu        sync.Mutex // guards the fields below
-	dead      string
-	problems  []inspect.Problem
-	drained   []string
-	forgotten []string
-	purged    []string
+	mu       sync.Mutex // guards the fields below
+	dead     string
+	problems []inspect.Problem
+	drained  []string
+	removed  []string
+	purged   []string
 
 	sessions *session.Manager
 }
@@ -78,7 +78,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
 			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
-		Copies: func(context.Context, inspect.Subject) ([]inspect.Copy, error) { return nil, nil },
+		Entries: func(context.Context, inspect.Subject) ([]inspect.CacheEntry, error) { return nil, nil },
 		Slow: func(context.Context, inspect.Subject) ([]traffic.SlowRequest, error) {
 			return nil, context.DeadlineExceeded
 		},
@@ -88,10 +88,10 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 	return mux.Serve(ctx, m.Name, body)
 }
 
-func (f *fakeCluster) Forget(_ context.Context, name string) error {
+func (f *fakeCluster) RemoveMember(_ context.Context, name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.forgotten = append(f.forgotten, name)
+	f.removed = append(f.removed, name)
 	return nil
 }
 
@@ -213,7 +213,7 @@ func TestOverviewShowsClusterHealth(t *testing.T) {
 	f.mu.Lock()
 	f.dead = "n2"
 	f.mu.Unlock()
-	b.expect("/", "n2 has vanished.", "2 of 3 nodes are ready.", "start it again")
+	b.expect("/", "n2 has failed.", "2 of 3 nodes are ready.", "start it again")
 
 	f.mu.Lock()
 	f.dead, f.problems = "", []inspect.Problem{{Name: "store-down", Text: "the store is unavailable: look at its load"}}
@@ -264,7 +264,7 @@ func TestLivePageShowsFailedNode(t *testing.T) {
 	f.mu.Lock()
 	f.dead = "n3"
 	f.mu.Unlock()
-	for !strings.Contains(next(), "n3 has vanished.") {
+	for !strings.Contains(next(), "n3 has failed.") {
 	}
 }
 

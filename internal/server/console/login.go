@@ -149,7 +149,7 @@ type loginForm struct {
 	Error string
 }
 
-func (c *Console) askToken(w http.ResponseWriter, r *http.Request) {
+func (c *Console) confirmToken(w http.ResponseWriter, r *http.Request) {
 	c.write(w, http.StatusOK, "login", c.frame(visitor{}, "Log in", loginForm{To: r.URL.Query().Get("to")}))
 }
 

@@ -16,7 +16,7 @@ import (
 // row is one node on the Nodes page.
 type row struct {
 	node
-	Processors            float64 // CPU usage, in cores
+	Cores                 float64 // CPU usage, in cores
 	Memory                uint64
 	Requests              float64       // per second
 	Latency, StoreLatency time.Duration // p99; 0 if there was no traffic
@@ -35,7 +35,7 @@ func (c *Console) nodes(r *http.Request) (any, error) {
 		rows[i].node = n
 		if count := len(n.Samples); count > 0 && n.Alive {
 			last := n.Samples[count-1]
-			rows[i].Processors, rows[i].Memory = last.Processor.Seconds()/vitals.Interval.Seconds(), last.Memory
+			rows[i].Cores, rows[i].Memory = last.CPU.Seconds()/vitals.Interval.Seconds(), last.Memory
 			rows[i].Latency, rows[i].StoreLatency = last.Requests.Quantile(0.99), last.Store.Quantile(0.99)
 			rows[i].Requests = float64(last.Requests.Count()) / vitals.Interval.Seconds()
 		}
@@ -68,7 +68,7 @@ func (c *Console) member(query url.Values) (node, error) {
 	return nodes[i], nil
 }
 
-func (c *Console) askDrain(query url.Values) (question, error) {
+func (c *Console) confirmDrain(query url.Values) (question, error) {
 	n, err := c.member(query)
 	return question{
 		Title: "Drain " + n.Name + "?",
@@ -83,24 +83,24 @@ func (c *Console) drain(ctx context.Context, query url.Values) (string, error) {
 	return "", err
 }
 
-func (c *Console) askForget(query url.Values) (question, error) {
+func (c *Console) confirmRemove(query url.Values) (question, error) {
 	n, err := c.member(query)
 	if err == nil && n.Alive {
 		err = fmt.Errorf("node %s is alive: drain it", n.Name)
 	}
 	return question{
-		Title: "Forget " + n.Name + "?",
+		Title: "Remove " + n.Name + "?",
 		Text: "The other nodes stop trying to reconnect to it. Do this only if it is gone for good. " +
 			"If it is restarted, it joins as a new node.",
-		Do: "Forget " + n.Name,
+		Do: "Remove " + n.Name,
 	}, err
 }
 
-func (c *Console) forget(ctx context.Context, query url.Values) (string, error) {
-	return "", c.Cluster.Forget(ctx, query.Get("node"))
+func (c *Console) removeMember(ctx context.Context, query url.Values) (string, error) {
+	return "", c.Cluster.RemoveMember(ctx, query.Get("node"))
 }
 
-func (c *Console) askLogLevel(query url.Values) (question, error) {
+func (c *Console) confirmLogLevel(query url.Values) (question, error) {
 	n, err := c.member(query)
 	level := query.Get("level")
 	if err == nil && !slices.Contains(levels, level) {

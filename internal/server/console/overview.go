@@ -35,14 +35,14 @@ func charts(all []total) []chart {
 		}
 		return float64(*t.Sessions)
 	})
-	processor := curve(all, func(t total) float64 { return t.Processor.Seconds() / second })
+	cpu := curve(all, func(t total) float64 { return t.CPU.Seconds() / second })
 	return []chart{
 		one("Requests", "per second", 10, requests, amount),
 		times("Latency", "of requests", all, func(t total) vitals.Times { return t.Requests }),
 		one("Hit rate", "read from memory", 100, hits, percent),
 		one("Sessions", "alive", 10, sessions, amount),
 		times("Store", "latency", all, func(t total) vitals.Times { return t.Store }),
-		one("Processors", "busy", 1, processor, amount),
+		one("CPU", "cores", 1, cpu, amount),
 	}
 }
 

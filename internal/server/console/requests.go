@@ -35,7 +35,7 @@ func (c *Console) requests(r *http.Request) (any, error) {
 			rows = append(rows, slowRequest{request, reply.Node})
 		}
 	}
-	slices.SortFunc(rows, func(a, b slowRequest) int { return b.Answered.Compare(a.Answered) })
+	slices.SortFunc(rows, func(a, b slowRequest) int { return b.Finished.Compare(a.Finished) })
 	return struct {
 		Tenant    string
 		Rows      []slowRequest

@@ -35,8 +35,8 @@ type action struct {
 	path string
 	back string // page to return to afterward
 	need permission
-	// ask validates the query and returns the confirmation prompt.
-	ask func(c *Console, query url.Values) (question, error)
+	// confirm validates the query and returns the confirmation prompt.
+	confirm func(c *Console, query url.Values) (question, error)
 	// do executes the action and returns an optional message for the visitor.
 	do func(c *Console, ctx context.Context, query url.Values) (note string, err error)
 }
@@ -49,9 +49,9 @@ type question struct {
 }
 
 var actions = []action{
-	{"/nodes/drain", "/nodes", forCluster(access.Admin), (*Console).askDrain, (*Console).drain},
-	{"/nodes/forget", "/nodes", forCluster(access.Admin), (*Console).askForget, (*Console).forget},
-	{"/nodes/log-level", "/nodes", forCluster(access.Admin), (*Console).askLogLevel, (*Console).setLogLevel},
-	{"/sessions/end", "/sessions", forTenant(access.Admin), (*Console).askEnd, (*Console).end},
-	{"/cache/purge", "/cache", forURL(access.Admin, "what"), (*Console).askPurge, (*Console).purge},
+	{"/nodes/drain", "/nodes", forCluster(access.Admin), (*Console).confirmDrain, (*Console).drain},
+	{"/nodes/remove", "/nodes", forCluster(access.Admin), (*Console).confirmRemove, (*Console).removeMember},
+	{"/nodes/log-level", "/nodes", forCluster(access.Admin), (*Console).confirmLogLevel, (*Console).setLogLevel},
+	{"/sessions/end", "/sessions", forTenant(access.Admin), (*Console).confirmEnd, (*Console).end},
+	{"/cache/purge", "/cache", forURL(access.Admin, "what"), (*Console).confirmPurge, (*Console).purge},
 }

@@ -100,7 +100,7 @@ func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (u
 	return url.Values{"user": {text}}, nil
 }
 
-func (c *Console) askEnd(query url.Values) (question, error) {
+func (c *Console) confirmEnd(query url.Values) (question, error) {
 	if query.Get("user") == "" && query.Get("id") != "" {
 		return question{
 			Title: "End this session?",

@@ -26,11 +26,11 @@ type nodeSummary struct {
 
 // nodeLoad is a node's latest sample.
 type nodeLoad struct {
-	Requests   float64 `json:"requests"`          // per second
-	Latency    float64 `json:"latency,omitempty"` // p99 in seconds; 0 if there were no requests
-	Store      float64 `json:"store,omitempty"`   // likewise, for store operations
-	Processors float64 `json:"processors"`
-	Memory     uint64  `json:"memory"`
+	Requests float64 `json:"requests"`          // per second
+	Latency  float64 `json:"latency,omitempty"` // p99 in seconds; 0 if there were no requests
+	Store    float64 `json:"store,omitempty"`   // likewise, for store operations
+	Cores    float64 `json:"processors"`
+	Memory   uint64  `json:"memory"`
 }
 
 // Summary returns the cluster's status. It shares the pages' cached reports, so additional callers cause no additional
@@ -52,7 +52,7 @@ func summarize(nodes []node) Summary {
 			one.Load = &nodeLoad{
 				Requests: float64(last.Requests.Count()) / interval,
 				Latency:  last.Requests.Quantile(0.99).Seconds(), Store: last.Store.Quantile(0.99).Seconds(),
-				Processors: last.Processor.Seconds() / interval, Memory: last.Memory,
+				Cores: last.CPU.Seconds() / interval, Memory: last.Memory,
 			}
 		}
 		s.Nodes = append(s.Nodes, one)

@@ -124,6 +124,6 @@ func (l *nodeLoad) cells() []any {
 	none := math.NaN()
 	return []any{
 		amount(l.Requests), seconds(cmp.Or(l.Latency, none)), seconds(cmp.Or(l.Store, none)),
-		percent(100 * l.Processors), size(l.Memory),
+		percent(100 * l.Cores), size(l.Memory),
 	}
 }

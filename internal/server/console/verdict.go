@@ -48,7 +48,7 @@ func judge(nodes []node) verdict {
 		switch {
 		case !n.Alive:
 			note(vanished, n.Name, "it crashed or is partitioned: start it again. "+
-				"If it is gone for good, forget it")
+				"If it is gone for good, remove it")
 			continue
 		case n.Silent:
 			note(silent, n.Name, "it is alive but not reporting its status: "+
@@ -92,7 +92,7 @@ func (t trouble) headline(nodes int) string {
 	who := enumerate(t.Nodes)
 	switch t.Name {
 	case vanished:
-		return who + map[bool]string{true: " has", false: " have"}[len(t.Nodes) == 1] + " vanished."
+		return who + map[bool]string{true: " has", false: " have"}[len(t.Nodes) == 1] + " failed."
 	case silent:
 		return who + map[bool]string{true: " does", false: " do"}[len(t.Nodes) == 1] + " not report."
 	}

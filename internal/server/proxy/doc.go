@@ -6,7 +6,7 @@
 //	Serve                  serve.go      rejects malformed requests, handles PURGE
 //	│
 //	├─ lookup              lookup.go     looks in memory, checks purges, consults the policy
-//	│  └─ serveHit         answer.go     a hit: served from memory
+//	│  └─ serveHit         reply.go      a hit: served from memory
 //	│
 //	└─ forward             forward.go    a miss or a write: via httputil.ReverseProxy, whose transport is
 //	   │

@@ -131,13 +131,13 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 
 // validated updates the stored response from a 304. It returns nil if the 304 does not match.
 func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
-	answer, keep := p.opts.Policy.Freshen(m.stored.Response, exchange)
-	if answer == nil {
+	reply, keep := p.opts.Policy.Freshen(m.stored.Response, exchange)
+	if reply == nil {
 		return nil
 	}
-	own := p.newObject(m.key, answer, m.stored.body, f.epoch)
+	own := p.newObject(m.key, reply, m.stored.body, f.epoch)
 	switch keep {
-	case answer:
+	case reply:
 		p.replace(m.key, m.stored, own)
 		return &wholeResponse{object: own}
 	case m.stored.Response: // the update applies only to this client

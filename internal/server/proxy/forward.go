@@ -17,7 +17,7 @@ import (
 // forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	p.countsOf(m.site.Tenant).Miss(m.reason)
-	m.answer = w.Header()
+	m.reply = w.Header()
 	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), missKey{}, m)))
 }
 
@@ -31,10 +31,10 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 		ModifyResponse: func(response *http.Response) error {
 			p.opts.Policy.PrepareResponse(response.Header)
 			m := missOf(response.Request)
-			closeAfterUpload(m.client, m.answer)
+			closeAfterUpload(m.client, m.reply)
 			stopPacing(m.client)
 			if response.Header["Content-Type"] == nil {
-				m.answer["Content-Type"] = nil // disable content sniffing
+				m.reply["Content-Type"] = nil // disable content sniffing
 			}
 			return nil
 		},

@@ -128,9 +128,9 @@ func TestProxyDoesNotShareVaryByAddress(t *testing.T) {
 	for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 		request.RemoteAddr = address + ":1234"
-		answer := httptest.NewRecorder()
-		if p.ServeHTTP(answer, request); answer.Body.String() != address {
-			t.Errorf("%s gets the response for %s", address, answer.Body)
+		reply := httptest.NewRecorder()
+		if p.ServeHTTP(reply, request); reply.Body.String() != address {
+			t.Errorf("%s gets the response for %s", address, reply.Body)
 		}
 	}
 }
@@ -247,11 +247,11 @@ func TestProxyCollapsesConcurrentReloads(t *testing.T) {
 		var all sync.WaitGroup
 		for range reloads {
 			all.Go(func() {
-				answer := httptest.NewRecorder()
+				reply := httptest.NewRecorder()
 				request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 				set(request.Header, "Cache-Control: no-cache")
-				if p.ServeHTTP(answer, request); answer.Body.String() != "page" {
-					t.Errorf("got %d %q, want page", answer.Code, answer.Body)
+				if p.ServeHTTP(reply, request); reply.Body.String() != "page" {
+					t.Errorf("got %d %q, want page", reply.Code, reply.Body)
 				}
 			})
 		}
@@ -277,10 +277,10 @@ func TestProxyTreatsClientCertAsAuthorization(t *testing.T) {
 		owner := httptest.NewRequest(http.MethodGet, target, nil) // NewRequest sets TLS for https
 		owner.TLS.PeerCertificates = []*x509.Certificate{{}}
 		p.ServeHTTP(httptest.NewRecorder(), owner)
-		answer := httptest.NewRecorder()
-		p.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, target, nil))
-		if !strings.Contains(answer.Header().Get("Cache-Status"), want) {
-			t.Errorf("%s: others get %s, want %s", control, answer.Header().Get("Cache-Status"), want)
+		reply := httptest.NewRecorder()
+		p.ServeHTTP(reply, httptest.NewRequest(http.MethodGet, target, nil))
+		if !strings.Contains(reply.Header().Get("Cache-Status"), want) {
+			t.Errorf("%s: others get %s, want %s", control, reply.Header().Get("Cache-Status"), want)
 		}
 	}
 }
@@ -300,15 +300,15 @@ func TestProxyRetriesWaitersAfterFailedFetch(t *testing.T) {
 		const target = "http://shop.example/"
 		var requests sync.WaitGroup
 		requests.Go(func() {
-			if answer := send(p, http.MethodGet, target, "Odd: 1"); answer.Code != http.StatusBadGateway {
-				t.Errorf("malformed request: status = %d, want 502", answer.Code)
+			if reply := send(p, http.MethodGet, target, "Odd: 1"); reply.Code != http.StatusBadGateway {
+				t.Errorf("malformed request: status = %d, want 502", reply.Code)
 			}
 		})
 		<-odd
 		for range 3 {
 			requests.Go(func() {
-				if answer := send(p, http.MethodGet, target); answer.Body.String() != "x" {
-					t.Errorf("collapsed request: got %d %s, want x", answer.Code, answer.Body)
+				if reply := send(p, http.MethodGet, target); reply.Body.String() != "x" {
+					t.Errorf("collapsed request: got %d %s, want x", reply.Code, reply.Body)
 				}
 			})
 		}

@@ -59,12 +59,12 @@ func threeProxies(
 }
 
 func send(p *testProxy, method, target string, fields ...string) *httptest.ResponseRecorder {
-	answer := httptest.NewRecorder()
+	reply := httptest.NewRecorder()
 	request := httptest.NewRequest(method, target, nil)
 	request.RemoteAddr = "127.0.0.1:1"
 	set(request.Header, fields...)
-	p.ServeHTTP(answer, request)
-	return answer
+	p.ServeHTTP(reply, request)
+	return reply
 }
 
 func TestPeersShareOneFetch(t *testing.T) {
@@ -80,9 +80,9 @@ func TestPeersShareOneFetch(t *testing.T) {
 			for _, p := range nodes {
 				for range 5 {
 					requests.Go(func() {
-						answer := send(p, http.MethodGet, fmt.Sprint("http://shop.example/", i))
-						if answer.Body.String() != "x" {
-							t.Errorf("got %d %q, want x", answer.Code, answer.Body)
+						reply := send(p, http.MethodGet, fmt.Sprint("http://shop.example/", i))
+						if reply.Body.String() != "x" {
+							t.Errorf("got %d %q, want x", reply.Code, reply.Body)
 						}
 					})
 				}
@@ -102,9 +102,9 @@ func TestUnreachablePeerAddsNoDelay(t *testing.T) {
 		began := time.Now()
 		for i := range 20 { // n2 owns a third of these URLs
 			for _, name := range []string{"n1", "n3"} {
-				answer := send(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i))
-				if answer.Body.String() != "x" {
-					t.Errorf("%s returned %d %q, want x", name, answer.Code, answer.Body)
+				reply := send(nodes[name], http.MethodGet, fmt.Sprint("http://shop.example/", i))
+				if reply.Body.String() != "x" {
+					t.Errorf("%s returned %d %q, want x", name, reply.Code, reply.Body)
 				}
 			}
 		}
@@ -141,8 +141,8 @@ func TestPurgeReachesPeers(t *testing.T) {
 				}
 			}
 			content.Add(1)
-			if answer := send(nodes["n2"], "PURGE", target); answer.Code != http.StatusOK {
-				t.Fatalf("PURGE: %d %s", answer.Code, answer.Body)
+			if reply := send(nodes["n2"], "PURGE", target); reply.Code != http.StatusOK {
+				t.Fatalf("PURGE: %d %s", reply.Code, reply.Body)
 			}
 		}
 	})
@@ -207,9 +207,9 @@ func TestProxyIsolatesTenants(t *testing.T) {
 		request := httptest.NewRequest(method, "http://same.example/same", nil)
 		request.Header.Set("Tenant", tenant)
 		request.RemoteAddr = "127.0.0.1:1"
-		answer := httptest.NewRecorder()
-		p.ServeHTTP(answer, request)
-		return answer
+		reply := httptest.NewRecorder()
+		p.ServeHTTP(reply, request)
+		return reply
 	}
 	for range 2 {
 		for tenant := range sites {
@@ -224,7 +224,7 @@ func TestProxyIsolatesTenants(t *testing.T) {
 			t.Errorf("after a purge by a, %s gets %s, want %s", tenant, got, want)
 		}
 	}
-	if answer := as("nobody", http.MethodGet); answer.Code != http.StatusMisdirectedRequest {
-		t.Errorf("unknown tenant: status = %d, want 421", answer.Code)
+	if reply := as("nobody", http.MethodGet); reply.Code != http.StatusMisdirectedRequest {
+		t.Errorf("unknown tenant: status = %d, want 421", reply.Code)
 	}
 }

@@ -53,10 +53,10 @@ func TestMemoryBoundsVariants(t *testing.T) {
 		_, _ = w.Write(make([]byte, 100<<10))
 	}, func(o *Options) { o.MaxBytes = limit })
 	in := func(language string) string {
-		answer, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
+		reply, request := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)
 		request.Header.Set("Accept-Language", language)
-		p.ServeHTTP(answer, request)
-		return answer.Header().Get("Cache-Status")
+		p.ServeHTTP(reply, request)
+		return reply.Header().Get("Cache-Status")
 	}
 	in("de")
 	for i := range 100 {

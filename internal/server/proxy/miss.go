@@ -11,7 +11,7 @@ type miss struct {
 	site   *Site
 	client *http.Request     // the original request
 	reason httpcache.Forward // why it missed
-	answer http.Header       // the client's response header; set by forward
+	reply  http.Header       // the client's response header; set by forward
 
 	// The remaining fields are set only for cacheable requests.
 	cacheable   bool

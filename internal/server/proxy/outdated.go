@@ -38,14 +38,14 @@ func (p *Proxy) removeFromPeers(q peerRequest) {
 	if p.opts.Peers == nil {
 		return
 	}
-	var asking sync.WaitGroup
+	var calls sync.WaitGroup
 	for _, node := range cluster.Ready(p.opts.Peers) {
 		if node != p.opts.Node {
 			// Best effort: an unreachable peer may serve the response until it expires, like a standalone cache.
-			asking.Go(func() { _, _ = cluster.Call(p.life, p.opts.Peers, node, removeMethod, q) })
+			calls.Go(func() { _, _ = cluster.Call(p.life, p.opts.Peers, node, removeMethod, q) })
 		}
 	}
-	asking.Wait()
+	calls.Wait()
 }
 
 // removeForPeer handles removeMethod by dropping a variant that a peer found to be outdated.

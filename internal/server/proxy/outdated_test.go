@@ -49,9 +49,9 @@ func TestProxyRemovesOutdatedPageEverywhere(t *testing.T) {
 	} {
 		t.Run(test.about, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var answer atomic.Pointer[http.HandlerFunc]
-				use := func(handler http.HandlerFunc) { answer.Store(&handler) }
-				origin := func(w http.ResponseWriter, r *http.Request) { (*answer.Load())(w, r) }
+				var reply atomic.Pointer[http.HandlerFunc]
+				use := func(handler http.HandlerFunc) { reply.Store(&handler) }
+				origin := func(w http.ResponseWriter, r *http.Request) { (*reply.Load())(w, r) }
 				page := func(body, tag string) http.HandlerFunc {
 					return func(w http.ResponseWriter, _ *http.Request) {
 						set(w.Header(), "Cache-Control: max-age=600", "ETag: "+tag)

@@ -14,13 +14,13 @@ import (
 func TestProxyCollapsesRetryAfterOriginError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
-		answer := make(chan struct{})
+		reply := make(chan struct{})
 		p := newLocalProxy(t, func(r *http.Request) *http.Response {
 			if r.Header.Get("If-None-Match") == "" {
 				return localResponse(http.StatusOK, nil, "Cache-Control: max-age=60, must-revalidate", `Etag: "1"`)
 			}
 			asked.Add(1)
-			<-answer
+			<-reply
 			return localResponse(http.StatusServiceUnavailable, nil)
 		})
 		const target, clients = "http://shop.example/", 10
@@ -41,10 +41,10 @@ func TestProxyCollapsesRetryAfterOriginError(t *testing.T) {
 				t.Errorf("%d validations have reached the origin, want %d", n, want)
 			}
 			if want < clients {
-				answer <- struct{}{}
+				reply <- struct{}{}
 			}
 		}
-		close(answer)
+		close(reply)
 		requests.Wait()
 	})
 }

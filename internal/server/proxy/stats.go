@@ -17,8 +17,8 @@ func (p *Proxy) countsOf(tenant string) *counts {
 	return known.(*counts)
 }
 
-// Forget drops a deleted tenant's counters.
-func (p *Proxy) Forget(tenant string) { p.counts.Delete(tenant) }
+// RemoveTenant drops a deleted tenant's counters.
+func (p *Proxy) RemoveTenant(tenant string) { p.counts.Delete(tenant) }
 
 // Stats holds cache statistics.
 type Stats struct {

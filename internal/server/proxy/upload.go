@@ -58,9 +58,9 @@ func pacedBody(client *http.Request) *pace.Body {
 //   - The origin responded before the end of the request body. In full duplex mode, net/http cannot find the next
 //     request behind the unread remainder and would panic.
 //   - [inbound.ClosesConnection] requires it. Interim responses clear the field set by inbound.Check.
-func closeAfterUpload(client *http.Request, answer http.Header) {
+func closeAfterUpload(client *http.Request, reply http.Header) {
 	body, ok := client.Body.(*upload)
 	if ok && client.ProtoMajor == 1 && !body.ended.Load() || inbound.ClosesConnection(client) {
-		answer.Set("Connection", "close")
+		reply.Set("Connection", "close")
 	}
 }

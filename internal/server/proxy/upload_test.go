@@ -15,7 +15,7 @@ import (
 )
 
 // exchange sends a raw request and returns the response and whether the server then closed the connection.
-func exchange(t *testing.T, server *httptest.Server, request string) (answer *http.Response, closed bool) {
+func exchange(t *testing.T, server *httptest.Server, request string) (reply *http.Response, closed bool) {
 	t.Helper()
 	connection, err := net.Dial("tcp", server.Listener.Addr().String())
 	if err != nil {
@@ -25,19 +25,19 @@ func exchange(t *testing.T, server *httptest.Server, request string) (answer *ht
 	_, _ = io.WriteString(connection, strings.ReplaceAll(request, "\n", "\r\n"))
 	_ = connection.SetReadDeadline(time.Now().Add(30 * time.Second)) // fails only if the connection is closed
 	reader := bufio.NewReader(connection)
-	for answer == nil || answer.StatusCode < http.StatusOK {
-		if answer, err = http.ReadResponse(reader, nil); err != nil {
+	for reply == nil || reply.StatusCode < http.StatusOK {
+		if reply, err = http.ReadResponse(reader, nil); err != nil {
 			t.Fatalf("%q: %v", request, err)
 		}
 	}
-	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
+	if _, err := io.Copy(io.Discard, reply.Body); err != nil {
 		t.Errorf("%q: reading the response body: %v", request, err)
 	}
-	if !answer.Close {
-		return answer, false
+	if !reply.Close {
+		return reply, false
 	}
 	_, err = reader.ReadByte()
-	return answer, err == io.EOF
+	return reply, err == io.EOF
 }
 
 func readAll(w http.ResponseWriter, r *http.Request) {
@@ -60,9 +60,9 @@ func TestProxyClosesConnectionOnAmbiguousFraming(t *testing.T) {
 		"POST / HTTP/1.1\nHost: a\nContent-Length: 4\n\nbody":                                   false,
 		"GET / HTTP/1.1\nHost: a\n\n": false,
 	} {
-		answer, closed := exchange(t, server, request)
-		if closed != want || answer.StatusCode != http.StatusOK {
-			t.Errorf("%q: got %s, closed %t; want 200, closed %t", request, answer.Status, closed, want)
+		reply, closed := exchange(t, server, request)
+		if closed != want || reply.StatusCode != http.StatusOK {
+			t.Errorf("%q: got %s, closed %t; want 200, closed %t", request, reply.Status, closed, want)
 		}
 	}
 }
@@ -72,9 +72,9 @@ func TestProxyRejectsMalformedBody(t *testing.T) {
 	for _, body := range []string{
 		"zz\nbody\n0\n\n", "4\nbodyandmore\n0\n\n", "fffffffffffffffff\nbody", "-4\nbody\n0\n\n",
 	} {
-		answer, closed := exchange(t, server, "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n"+body)
-		if answer.StatusCode != http.StatusBadRequest || !closed {
-			t.Errorf("%q: got %s, closed %t; want 400 and a closed connection", body, answer.Status, closed)
+		reply, closed := exchange(t, server, "POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n"+body)
+		if reply.StatusCode != http.StatusBadRequest || !closed {
+			t.Errorf("%q: got %s, closed %t; want 400 and a closed connection", body, reply.Status, closed)
 		}
 	}
 }
@@ -91,9 +91,9 @@ func TestProxyReportsEarlyTruncationAs502(t *testing.T) {
 						_ = http.NewResponseController(w).Flush()
 						panic(http.ErrAbortHandler)
 					}))
-					answer, _ := exchange(t, server, method+" / HTTP/1.1\nHost: a\nContent-Length: 0\n\n")
-					if answer.StatusCode != http.StatusBadGateway {
-						t.Errorf("status = %s, want 502", answer.Status)
+					reply, _ := exchange(t, server, method+" / HTTP/1.1\nHost: a\nContent-Length: 0\n\n")
+					if reply.StatusCode != http.StatusBadGateway {
+						t.Errorf("status = %s, want 502", reply.Status)
 					}
 				})
 			}

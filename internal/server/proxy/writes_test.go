@@ -66,13 +66,13 @@ func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 		}
 		for n, p := range nodes {
 			for i := range pages {
-				answer := send(p, http.MethodGet, page(i))
+				reply := send(p, http.MethodGet, page(i))
 				written := i < 10
-				if hit := strings.Contains(answer.Header().Get("Cache-Status"), "; hit"); hit == written {
-					t.Errorf("n%d, page %d: written %t, %s", n+1, i, written, answer.Header().Get("Cache-Status"))
+				if hit := strings.Contains(reply.Header().Get("Cache-Status"), "; hit"); hit == written {
+					t.Errorf("n%d, page %d: written %t, %s", n+1, i, written, reply.Header().Get("Cache-Status"))
 				}
-				if written && answer.Body.String() != "10" {
-					t.Errorf("n%d, page %d is from before the write: %s", n+1, i, answer.Body)
+				if written && reply.Body.String() != "10" {
+					t.Errorf("n%d, page %d is from before the write: %s", n+1, i, reply.Body)
 				}
 			}
 		}
@@ -99,10 +99,10 @@ func TestProxyCollapsesAcrossUnrelatedPurge(t *testing.T) {
 		t.Run(test.purge, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var fetches atomic.Int64
-				answer := make(chan struct{})
+				reply := make(chan struct{})
 				p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 					fetches.Add(1)
-					<-answer
+					<-reply
 					w.Header().Set("Cache-Tag", "news")
 					cacheable("x")(w, r)
 				})
@@ -118,7 +118,7 @@ func TestProxyCollapsesAcrossUnrelatedPurge(t *testing.T) {
 				get()
 				get()
 				synctest.Wait()
-				close(answer)
+				close(reply)
 				requests.Wait()
 				if n := fetches.Load(); n != test.fetches {
 					t.Errorf("%d fetches, want %d", n, test.fetches)

@@ -76,7 +76,7 @@ func (s *scripts) find(id scriptID) *compiledScript {
 	return s.compiled[id]
 }
 
-func (s *scripts) forget() {
+func (s *scripts) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.compiled)
@@ -269,7 +269,7 @@ func scriptCommand(c *call) error {
 	case is(what, "flush") &&
 		(len(c.args) == 1 || len(c.args) == 2 && (is(c.args[1], "sync") || is(c.args[1], "async"))):
 		c.out.ok()
-		c.server.scripts.forget()
+		c.server.scripts.clear()
 		return c.unit.Set(scriptDatabase, scriptKey, nil)
 	case is(what, "kill") && len(c.args) == 1:
 		return errorReply("NOTBUSY No scripts in execution right now.")

@@ -33,7 +33,7 @@ const (
 )
 
 // errReplyTooLarge is deliberately not an errorReply: it must abort the transaction.
-var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, ask for fewer keys",
+var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, request fewer keys",
 	store.ErrTooLarge, maxReply)
 
 func errArguments(command string) errorReply {

@@ -55,7 +55,7 @@ func (u *usage) flush() {
 	if u.counts != nil {
 		failed := min(u.failed, u.commands-u.limited) // one EXEC can produce several errors
 		u.counts.Latency.ObserveN(time.Since(u.began), u.commands)
-		u.counts.Answered.Add(u.commands - u.limited - failed)
+		u.counts.OK.Add(u.commands - u.limited - failed)
 		if failed+u.limited > 0 {
 			u.counts.Failed.Add(failed)
 			u.counts.Limited.Add(u.limited)

@@ -15,7 +15,7 @@ import (
 
 func expectCounts(t *testing.T, c *traffic.Commands, ok, failed, limited uint64) {
 	t.Helper()
-	got := [...]uint64{c.Answered.Load(), c.Failed.Load(), c.Limited.Load(), c.Latency.Read().Count}
+	got := [...]uint64{c.OK.Load(), c.Failed.Load(), c.Limited.Load(), c.Latency.Read().Count}
 	if want := [...]uint64{ok, failed, limited, ok + failed + limited}; got != want {
 		t.Errorf("ok, failed, limited, timed: got %v, want %v", got, want)
 	}

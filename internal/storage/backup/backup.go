@@ -41,17 +41,17 @@ type line struct {
 	Expires int64  `json:"expires,omitempty"` // in Unix milliseconds; 0 means never
 	Value   []byte `json:"value,omitempty"`
 
-	Records *int   `json:"records,omitempty"` // trailer only
-	SHA256  string `json:"sha256,omitempty"`  // trailer only: checksum of all preceding lines
-	Damage  string `json:"damage,omitempty"`  // trailer only: why records are missing
-	Warning string `json:"warning,omitempty"` // trailer only: see Summary
+	Records    *int   `json:"records,omitempty"` // trailer only
+	SHA256     string `json:"sha256,omitempty"`  // trailer only: checksum of all preceding lines
+	Corruption string `json:"damage,omitempty"`  // trailer only: why records are missing
+	Warning    string `json:"warning,omitempty"` // trailer only: see Summary
 }
 
 // Summary describes a backup.
 type Summary struct {
-	Records int
-	Damage  string // describes the corrupt records that were omitted, if any
-	Warning string // why the file is sensitive; empty if it contains no credentials
+	Records    int
+	Corruption string // describes the corrupt records that were omitted, if any
+	Warning    string // why the file is sensitive; empty if it contains no credentials
 }
 
 // RedisWarning is the warning for a backup that contains unencrypted Redis keys.
@@ -98,9 +98,9 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 		return summary, err
 	}
 	if skipped != nil {
-		summary.Damage = skipped.Error()
+		summary.Corruption = skipped.Error()
 	}
-	end := line{Records: &summary.Records, Damage: summary.Damage, Warning: summary.Warning}
+	end := line{Records: &summary.Records, Corruption: summary.Corruption, Warning: summary.Warning}
 	end.SHA256 = hex.EncodeToString(sum.Sum(nil))
 	if err := json.NewEncoder(buffered).Encode(end); err != nil {
 		return summary, err
@@ -147,7 +147,7 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 			if rest, err := io.ReadAll(io.LimitReader(lines, 64)); err != nil || len(bytes.TrimSpace(rest)) > 0 {
 				return summary, errors.Join(fmt.Errorf("%w: it has trailing data", ErrMalformed), err)
 			}
-			summary.Damage = l.Damage
+			summary.Corruption = l.Corruption
 			return summary, nil
 		}
 		sum.Write(text)

@@ -196,7 +196,7 @@ func TestWriteSkipsAndReportsCorruptRecords(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	put(t, from, ofUser, []byte("whole"), store.Forever)
 	file := taken(t, corruptStore{kept{from}})
-	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Damage == "" || err != nil {
+	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Corruption == "" || err != nil {
 		t.Errorf("Check = %+v, %v, want 1 record and a note of the corruption", got, err)
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {

@@ -40,7 +40,7 @@ func Save(path string, write func(io.Writer) error) (saved string, summary Summa
 	if summary, err = Check(file); err != nil {
 		return "", summary, err
 	}
-	if summary.Damage != "" {
+	if summary.Corruption != "" {
 		path += incompleteSuffix
 	}
 	if err := file.Rename(path); err != nil {

@@ -142,7 +142,7 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 		return err
 	}
 	r.Say(fmt.Sprintf("the %d records that are replaced are saved in %s", saved.Records, path))
-	for _, text := range []string{saved.Damage, saved.Warning} {
+	for _, text := range []string{saved.Corruption, saved.Warning} {
 		if text != "" {
 			r.Say(fmt.Sprintf("warning: %s: %s", path, text))
 		}

@@ -192,10 +192,10 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if summary.Damage != "" { // reuse one name, so that retries do not fill the disk
+	if summary.Corruption != "" { // reuse one name, so that retries do not fill the disk
 		last := filepath.Join(s.Dir, s.prefix()+"last.backup"+incompleteSuffix)
 		return errors.Join(fmt.Errorf("%s: klatch store check lists them; the other records are in %s",
-			summary.Damage, last),
+			summary.Corruption, last),
 			os.Rename(path, last))
 	}
 	s.Logger.Info("wrote a backup", zap.String("file", path), zap.Int("records", summary.Records))

@@ -89,8 +89,8 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	case corrupt.records > 0:
 		r.Say(fmt.Sprintf("warning: %v: they are left out", corrupt.err()))
 	}
-	if summary.Damage != "" {
-		r.Say("warning: the backup lacks some records: " + summary.Damage)
+	if summary.Corruption != "" {
+		r.Say("warning: the backup lacks some records: " + summary.Corruption)
 	}
 	return content, nil
 }

@@ -30,7 +30,7 @@ const (
 	outcomeRefused
 	outcomeUnavailable
 	outcomeAmbiguous
-	outcomeDamaged
+	outcomeCorrupt
 	outcomeFull
 	outcomes
 )
@@ -48,7 +48,7 @@ func outcomeOf(err error) outcome {
 	case err == nil:
 		return outcomeOK
 	case errors.Is(err, store.ErrCorrupt): // a write may wrap store.ErrUnavailable too
-		return outcomeDamaged
+		return outcomeCorrupt
 	case errors.Is(err, store.ErrNotFound):
 		return outcomeNotFound
 	case errors.Is(err, store.ErrConflict):

@@ -17,13 +17,13 @@ const (
 	Kept = int(15 * time.Minute / Interval)
 )
 
-// Counts holds a node's cumulative counters. The fields below Processor are gauges.
+// Counts holds a node's cumulative counters. The fields below CPU are gauges.
 type Counts struct {
 	Requests      metrics.Distribution // time until each response began
 	Store         metrics.Distribution // store operation latency
 	Reads, Hits   uint64               // reads of records and cached responses, and the cache hits among them
 	Notifications uint64               // notifications sent to peers
-	Processor     time.Duration        // CPU time
+	CPU           time.Duration        // CPU time
 
 	Memory   uint64 // process memory in bytes
 	Sessions *int   // sessions in the store; nil if another node counts them
@@ -37,7 +37,7 @@ type Sample struct {
 	Reads         uint64        `json:"r,omitempty"`
 	Hits          uint64        `json:"h,omitempty"`
 	Notifications uint64        `json:"w,omitempty"`
-	Processor     time.Duration `json:"p,omitempty"`
+	CPU           time.Duration `json:"p,omitempty"`
 	Memory        uint64        `json:"m,omitempty"`
 	Sessions      *int          `json:"s,omitempty"`
 }
@@ -77,7 +77,7 @@ func sample(at time.Time, last, next Counts) Sample {
 		Requests: since(last.Requests, next.Requests), Store: since(last.Store, next.Store),
 		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits),
 		Notifications: more(last.Notifications, next.Notifications),
-		Processor:     next.Processor - last.Processor, Memory: next.Memory, Sessions: next.Sessions,
+		CPU:           next.CPU - last.CPU, Memory: next.Memory, Sessions: next.Sessions,
 	}
 }
 

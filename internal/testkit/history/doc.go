@@ -8,7 +8,7 @@
 //		Client: "c1", Node: "n2", Key: id, Kind: history.Read, Level: history.Latest,
 //	})
 //	... send the request
-//	pending.End(history.Answer{Outcome: history.OK, Version: version, Value: value})
+//	pending.End(history.Response{Outcome: history.OK, Version: version, Value: value})
 //
 // # Checkers
 //

@@ -12,13 +12,13 @@ func ExampleCheck() {
 	recorder := history.NewRecorder(time.Now)
 
 	created := recorder.Begin(history.Operation{Client: "c1", Node: "n1", Key: "k", Kind: history.Create, Value: "x"})
-	created.End(history.Answer{Outcome: history.OK, Version: 1})
+	created.End(history.Response{Outcome: history.OK, Version: 1})
 	deleted := recorder.Begin(history.Operation{Client: "c1", Node: "n1", Key: "k", Kind: history.Delete})
-	deleted.End(history.Answer{Outcome: history.OK})
+	deleted.End(history.Response{Outcome: history.OK})
 	read := recorder.Begin(history.Operation{
 		Client: "c2", Node: "n2", Key: "k", Kind: history.Read, Level: history.Session,
 	})
-	read.End(history.Answer{Outcome: history.Absent})
+	read.End(history.Response{Outcome: history.Absent})
 
 	fmt.Println(history.Check(recorder.History(), history.Linearizable{}, history.NoResurrection{}))
 	// Output: <nil>

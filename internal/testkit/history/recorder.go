@@ -48,8 +48,8 @@ func (r *Recorder) Begin(request Operation) *Pending {
 	return &Pending{r, request.ID}
 }
 
-// Answer is the response to an operation.
-type Answer struct {
+// Response is the result of an operation.
+type Response struct {
 	Outcome Outcome
 	// Version is the version written or read, or the one reported with a conflict.
 	Version proto.Version
@@ -64,7 +64,7 @@ type Answer struct {
 }
 
 // End records the response. Further calls have no effect.
-func (p *Pending) End(answer Answer) {
+func (p *Pending) End(response Response) {
 	r := p.recorder
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,10 +73,10 @@ func (p *Pending) End(answer Answer) {
 		return
 	}
 	o.End = r.timestamp()
-	o.Outcome, o.Version, o.Lease = answer.Outcome, answer.Version, answer.Lease
-	o.Unconfirmed, o.Note = answer.Unconfirmed, answer.Note
+	o.Outcome, o.Version, o.Lease = response.Outcome, response.Version, response.Lease
+	o.Unconfirmed, o.Note = response.Unconfirmed, response.Note
 	if o.reads() {
-		o.Value = answer.Value
+		o.Value = response.Value
 	}
 }
 

@@ -21,12 +21,12 @@ func TestRecorderOrdersUnderFrozenClock(t *testing.T) {
 		overlapping := recorder.Begin(history.Operation{
 			Client: "b", Key: "k", Kind: history.Read, Level: history.Latest,
 		})
-		first.End(history.Answer{Outcome: history.OK, Version: 1})
+		first.End(history.Response{Outcome: history.OK, Version: 1})
 		after := recorder.Begin(history.Operation{Client: "a", Key: "k", Kind: history.Delete})
-		overlapping.End(history.Answer{Outcome: history.OK, Version: 1, Value: "x"})
-		overlapping.End(history.Answer{Outcome: history.Failed})
+		overlapping.End(history.Response{Outcome: history.OK, Version: 1, Value: "x"})
+		overlapping.End(history.Response{Outcome: history.Failed})
 		time.Sleep(time.Second)
-		after.End(history.Answer{Outcome: history.OK, Unconfirmed: []string{"n2"}, Note: "one is late"})
+		after.End(history.Response{Outcome: history.OK, Unconfirmed: []string{"n2"}, Note: "one is late"})
 		recorder.Begin(history.Operation{Client: "a", Key: "k", Kind: history.Read})
 
 		want := history.History{
@@ -57,7 +57,7 @@ func TestRecorderIsSafeForConcurrentUse(t *testing.T) {
 		clients.Go(func() {
 			for range 100 {
 				pending := recorder.Begin(history.Operation{Client: fmt.Sprint(c), Kind: history.Read})
-				pending.End(history.Answer{Outcome: history.Failed})
+				pending.End(history.Response{Outcome: history.Failed})
 			}
 		})
 	}

@@ -17,9 +17,9 @@ import (
 
 // listener is a cluster.Handler that records notifications and staleness barriers.
 type listener struct {
-	mu      sync.Mutex // guards the fields below
-	applied map[string]int
-	fences  int
+	mu       sync.Mutex // guards the fields below
+	applied  map[string]int
+	barriers int
 }
 
 func (l *listener) Apply(from proto.Sender, item proto.Notification) {
@@ -28,13 +28,13 @@ func (l *listener) Apply(from proto.Sender, item proto.Notification) {
 	l.applied[from.Node+" "+item.(proto.Invalidate).Key.ID]++
 }
 
-func (l *listener) Fence(string) {
+func (l *listener) RaiseBarrier(string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.fences++
+	l.barriers++
 }
 
-func (l *listener) heard(from, id string) bool {
+func (l *listener) received(from, id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.applied[from+" "+id] > 0
@@ -115,7 +115,7 @@ func TestClusterHealsPartition(t *testing.T) {
 		testkit.WaitFor(t, time.Second, "all notifications are delivered", func() bool {
 			for _, at := range members {
 				for _, from := range members {
-					if at != from && !at.heard(from.name, "news") {
+					if at != from && !at.received(from.name, "news") {
 						return false
 					}
 				}
@@ -200,13 +200,13 @@ func TestRepairFallsBackToTCP(t *testing.T) {
 			streams := network.Counts().StreamsDialled
 			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "lost"), Version: 1})
 			testkit.WaitFor(t, 100*time.Millisecond, "b receives the lost batch", func() bool {
-				return b.heard("n1", "lost")
+				return b.received("n1", "lost")
 			})
 			if used := network.Counts().StreamsDialled > streams; used != blocked {
 				t.Errorf("got blocked %v, TCP used %v; want both", blocked, used)
 			}
-			if stats := b.Stats(); stats.Repairs != 1 || stats.Fences[cluster.FenceGap] != 0 {
-				t.Errorf("got %d repairs and barriers %v, want 1 and none for a gap", stats.Repairs, stats.Fences)
+			if stats := b.Stats(); stats.Repairs != 1 || stats.Barriers[cluster.BarrierGap] != 0 {
+				t.Errorf("got %d repairs and barriers %v, want 1 and none for a gap", stats.Repairs, stats.Barriers)
 			}
 		})
 	}
@@ -247,12 +247,12 @@ func TestRepairContinuesDuringJoin(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for i := range batches {
-			if id := fmt.Sprintf("lost%03d", i); !b.heard("n1", id) {
+			if id := fmt.Sprintf("lost%03d", i); !b.received("n1", id) {
 				t.Errorf("b did not receive %s", id)
 			}
 		}
-		if fences := b.Stats().Fences; fences[cluster.FenceFirstContact] != 2 || fences[cluster.FenceGap] != 0 {
-			t.Errorf("barriers = %v, want two for first contact and none for a gap", fences)
+		if barriers := b.Stats().Barriers; barriers[cluster.BarrierFirstContact] != 2 || barriers[cluster.BarrierGap] != 0 {
+			t.Errorf("barriers = %v, want two for first contact and none for a gap", barriers)
 		}
 	})
 }
@@ -274,7 +274,7 @@ func TestLeaveConcurrently(t *testing.T) {
 					return m.alive() != members || !m.InSync(time.Now())
 				})
 			})
-			fences := all[members-1].Stats().Fences[cluster.FenceNodeFailed]
+			barriers := all[members-1].Stats().Barriers[cluster.BarrierNodeFailed]
 
 			begin := time.Now()
 			var left sync.WaitGroup
@@ -293,7 +293,7 @@ func TestLeaveConcurrently(t *testing.T) {
 				testkit.WaitFor(t, time.Second, m.name+" knows who has left", func() bool {
 					return len(m.Members()) == members-leaving
 				})
-				if now := m.Stats().Fences[cluster.FenceNodeFailed]; now != fences {
+				if now := m.Stats().Barriers[cluster.BarrierNodeFailed]; now != barriers {
 					t.Errorf("%s treats a member that left as failed", m.name)
 				}
 			}

@@ -36,7 +36,7 @@ func TestScaling(t *testing.T) {
 	testkit.Integration(t)
 	rows := []string{
 		"| nodes | loss | writes/s | datagrams/s per node | KiB/s per node | to a peer: p50 | p99 | " +
-			"by a fence | bound: p50 | highest | no trust |",
+			"by a barrier | bound: p50 | highest | no trust |",
 		"|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
 	}
 	rates := numbers(t, *scalingRates)
@@ -56,10 +56,10 @@ func TestScaling(t *testing.T) {
 					m := s.measure(rate)
 					rows = append(rows, m.row(nodes, loss, rate))
 					t.Log(rows[len(rows)-1])
-					if m.open > 0 || loss == 0 && (m.fenced > 0 || m.untrusted > 0) {
+					if m.open > 0 || loss == 0 && (m.covered > 0 || m.untrusted > 0) {
 						t.Errorf("%d nodes, loss %v, %d writes/s: of %d deliveries, %d were covered by a barrier "+
 							"and %d were missed; out of sync in %d of %d samples",
-							nodes, loss, rate, len(m.took), m.fenced, m.open, m.untrusted, len(m.bounds))
+							nodes, loss, rate, len(m.took), m.covered, m.open, m.untrusted, len(m.bounds))
 					}
 				}
 			})
@@ -106,10 +106,10 @@ func numbers(t *testing.T, list string) (all []int) {
 // witness is a cluster.Handler that measures the time until each notification arrives or is covered by a staleness
 // barrier. A notification's version is its publication time.
 type witness struct {
-	mu     sync.Mutex // guards the fields below
-	due    map[proto.Version]bool
-	took   []time.Duration
-	fenced int // notifications covered by a barrier
+	mu      sync.Mutex // guards the fields below
+	due     map[proto.Version]bool
+	took    []time.Duration
+	covered int // notifications covered by a barrier
 }
 
 func (w *witness) expect(v proto.Version) {
@@ -129,13 +129,13 @@ func (w *witness) Apply(_ proto.Sender, item proto.Notification) {
 	}
 }
 
-// Fence implements cluster.Handler.
-func (w *witness) Fence(string) {
+// RaiseBarrier implements cluster.Handler.
+func (w *witness) RaiseBarrier(string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for v := range w.due {
 		w.took = append(w.took, age(v))
-		w.fenced++
+		w.covered++
 	}
 	clear(w.due)
 }
@@ -144,13 +144,13 @@ func age(v proto.Version) time.Duration { return time.Since(time.Unix(0, int64(v
 
 // take returns the latencies since the last call, and how many notifications were covered by a barrier or are still
 // missing.
-func (w *witness) take() (took []time.Duration, fenced, open int) {
+func (w *witness) take() (took []time.Duration, covered, open int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	took, fenced, open = w.took, w.fenced, len(w.due)
-	w.took, w.fenced = nil, 0
+	took, covered, open = w.took, w.covered, len(w.due)
+	w.took, w.covered = nil, 0
 	clear(w.due)
-	return took, fenced, open
+	return took, covered, open
 }
 
 // scaled is a simulated cluster.
@@ -207,12 +207,12 @@ func (s *scaled) stop() {
 
 // measured is the result for one write rate.
 type measured struct {
-	nodes        int
-	sent         netsim.Counts
-	took         []time.Duration // latency per notification and peer
-	fenced, open int             // notifications covered by a barrier, and never delivered
-	bounds       []time.Duration // staleness samples from all nodes
-	untrusted    int             // samples in which the node was out of sync
+	nodes         int
+	sent          netsim.Counts
+	took          []time.Duration // latency per notification and peer
+	covered, open int             // notifications covered by a barrier, and never delivered
+	bounds        []time.Duration // staleness samples from all nodes
+	untrusted     int             // samples in which the node was out of sync
 }
 
 // measure publishes from random nodes at the given rate and returns the results.
@@ -235,8 +235,8 @@ func (s *scaled) measure(rate int) (m measured) {
 	m.sent = difference(s.network.Counts(), before)
 	time.Sleep(6 * time.Second) // long enough to repair every lost batch, including a node's last
 	for _, w := range s.witnesses {
-		took, fenced, open := w.take()
-		m.took, m.fenced, m.open = append(m.took, took...), m.fenced+fenced, m.open+open
+		took, covered, open := w.take()
+		m.took, m.covered, m.open = append(m.took, took...), m.covered+covered, m.open+open
 	}
 	slices.Sort(m.took)
 	slices.Sort(m.bounds)
@@ -283,13 +283,13 @@ func difference(after, before netsim.Counts) netsim.Counts {
 func (m measured) row(nodes int, loss float64, rate int) string {
 	perNode := float64(m.nodes) * measureFor.Seconds()
 	bytes := float64(m.sent.PacketBytesSent + 28*m.sent.PacketsSent + m.sent.StreamBytesSent)
-	p50, p99, fenced := "–", "–", "–"
+	p50, p99, covered := "–", "–", "–"
 	if len(m.took) > 0 {
 		p50, p99 = milliseconds(m.took[len(m.took)/2]), milliseconds(m.took[len(m.took)*99/100])
-		fenced = fmt.Sprintf("%.2f %%", 100*float64(m.fenced)/float64(len(m.took)))
+		covered = fmt.Sprintf("%.2f %%", 100*float64(m.covered)/float64(len(m.took)))
 	}
 	return fmt.Sprintf("| %d | %.0f %% | %d | %.0f | %.1f | %s | %s | %s | %.2f s | %.2f s | %.2f %% |",
-		nodes, 100*loss, rate, float64(m.sent.PacketsSent)/perNode, bytes/1024/perNode, p50, p99, fenced,
+		nodes, 100*loss, rate, float64(m.sent.PacketsSent)/perNode, bytes/1024/perNode, p50, p99, covered,
 		m.bounds[len(m.bounds)/2].Seconds(), m.bounds[len(m.bounds)-1].Seconds(), 100*float64(m.untrusted)/float64(len(m.bounds)))
 }
 

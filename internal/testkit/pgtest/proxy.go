@@ -17,7 +17,7 @@ type Fault int
 const (
 	None         Fault = iota
 	LoseRequest        // the request is dropped
-	LoseAnswer         // the response is dropped
+	LoseResponse       // the response is dropped
 	DelayRequest       // the request is delayed by Late
 	CloseBefore        // the connection closes before the request is delivered
 	CloseAfter         // the connection closes before the response is delivered
@@ -25,7 +25,7 @@ const (
 
 // Faults lists all faults by name.
 var Faults = map[string]Fault{
-	"LostRequest": LoseRequest, "LostAnswer": LoseAnswer, "LateRequest": DelayRequest,
+	"LostRequest": LoseRequest, "LostResponse": LoseResponse, "LateRequest": DelayRequest,
 	"ClosedBefore": CloseBefore, "ClosedAfter": CloseAfter,
 }
 
@@ -136,7 +136,7 @@ func (p *Proxy) serve(client net.Conn) {
 		case LoseRequest:
 			_ = forward(server, client, func([]byte) error { return errSkip })
 			return net.ErrClosed
-		case LoseAnswer:
+		case LoseResponse:
 			deaf.Store(true)
 		case DelayRequest:
 			deaf.Store(true)

@@ -8,8 +8,8 @@ import (
 
 // Commands counts a tenant's Redis commands. Each command is recorded in Latency and in exactly one counter.
 type Commands struct {
-	Answered atomic.Uint64     // includes client errors such as WRONGTYPE
-	Failed   atomic.Uint64     // node or store errors
-	Limited  atomic.Uint64     // rejected by the tenant's rate limit
-	Latency  metrics.Histogram // measured per pipeline, since replies are sent together
+	OK      atomic.Uint64     // includes client errors such as WRONGTYPE
+	Failed  atomic.Uint64     // node or store errors
+	Limited atomic.Uint64     // rejected by the tenant's rate limit
+	Latency metrics.Histogram // measured per pipeline, since replies are sent together
 }

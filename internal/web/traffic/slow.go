@@ -20,7 +20,7 @@ const (
 
 // SlowRequest describes a slow or failed request.
 type SlowRequest struct {
-	Answered time.Time     `json:"answered"`
+	Finished time.Time     `json:"answered"`
 	Space    string        `json:"space"` // tenant key prefix; empty if none
 	Line     string        `json:"line"`  // method, host and path, truncated
 	Status   int           `json:"status"`
@@ -55,7 +55,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request) {
 	// Clamp to took, since a request may keep waiting after its response starts.
 	part := func(cause tracing.Cause) time.Duration { return min(a.waits.For(cause), a.took) }
 	slow := SlowRequest{
-		Answered: a.began.Add(a.took), Space: a.space, Line: fmt.Sprintf("%.16s %.80s%.160s", r.Method, r.Host, path),
+		Finished: a.began.Add(a.took), Space: a.space, Line: fmt.Sprintf("%.16s %.80s%.160s", r.Method, r.Host, path),
 		Status: a.status, Took: a.took,
 		Lock: part(tracing.Lock), Store: part(tracing.Store), Origin: part(tracing.Origin),
 	}

@@ -35,7 +35,7 @@ func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 				background.End()
 			})
 			want := SlowRequest{
-				Answered: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second,
+				Finished: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second,
 				Lock: time.Second,
 			}
 			if got := m.Slow(); len(got) != 1 || got[0] != want {

@@ -21,8 +21,8 @@ const (
 	maxNamed = 20
 	// Others is the label for the shared counters.
 	Others = "other"
-	// Nobody is the label for requests without a tenant, such as health checks.
-	Nobody = "none"
+	// NoTenant is the label for requests without a tenant, such as health checks.
+	NoTenant = "none"
 )
 
 // Tenant holds the counters for one tenant, or for several that share them.
@@ -75,7 +75,7 @@ type Meter struct {
 
 // New returns a meter.
 func New() *Meter {
-	return &Meter{none: &Tenant{Name: Nobody}, others: &Tenant{Name: Others}, named: map[string]*Tenant{}}
+	return &Meter{none: &Tenant{Name: NoTenant}, others: &Tenant{Name: Others}, named: map[string]*Tenant{}}
 }
 
 // Tenant returns the counters for the tenant whose key prefix is space.
@@ -96,14 +96,14 @@ func (m *Meter) Tenant(space, name string) *Tenant {
 // Shared reports whether t is shared by several tenants.
 func (m *Meter) Shared(t *Tenant) bool { return t == m.others }
 
-// Forget drops a deleted tenant's counters, freeing its slot for another tenant.
-func (m *Meter) Forget(space string) {
+// RemoveTenant drops a deleted tenant's counters, freeing its slot for another tenant.
+func (m *Meter) RemoveTenant(space string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.named, space)
 }
 
-// Tenants returns the individually tracked tenants, followed by [Others] and [Nobody].
+// Tenants returns the individually tracked tenants, followed by [Others] and [NoTenant].
 func (m *Meter) Tenants() []*Tenant {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -55,7 +55,7 @@ func TestMeterCountsPerTenant(t *testing.T) {
 	for _, c := range m.Counts() {
 		counted[c.Tenant] = c
 	}
-	if c := counted[Nobody]; c.Classes != [6]uint64{2: 1} || c.Latency.Count != 1 || c.Listener != "http" {
+	if c := counted[NoTenant]; c.Classes != [6]uint64{2: 1} || c.Latency.Count != 1 || c.Listener != "http" {
 		t.Errorf("counts without a tenant = %+v, want one 2xx on http", c)
 	}
 	c := counted["shop"]
@@ -75,9 +75,9 @@ func TestMeterBoundsTenantCardinality(t *testing.T) {
 		tenants[maxNamed].Limited.Load() != 10_000-maxNamed {
 		t.Errorf("len(Tenants()) = %d, want %d with the overflow counted in Others", len(tenants), maxNamed+2)
 	}
-	m.Forget("t~0")
+	m.RemoveTenant("t~0")
 	if m.Tenant("new~1", "new").Name != "new" {
-		t.Error("Forget did not free the tenant's slot")
+		t.Error("RemoveTenant did not free the tenant's slot")
 	}
 }
 

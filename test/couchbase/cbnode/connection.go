@@ -154,7 +154,7 @@ func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
 		response = run()
 	}
 	switch action.Fault {
-	case DropAnswer:
+	case DropResponse:
 		return
 	case CloseAfter:
 		c.socket.Close()

@@ -37,7 +37,7 @@ func TestFaultsOfWrites(t *testing.T) {
 		want    error
 		applied bool
 	}{
-		{"response dropped", cbnode.Action{Fault: cbnode.DropAnswer}, false, gocb.ErrAmbiguousTimeout, true},
+		{"response dropped", cbnode.Action{Fault: cbnode.DropResponse}, false, gocb.ErrAmbiguousTimeout, true},
 		{"request dropped", cbnode.Action{Fault: cbnode.DropRequest}, false, gocb.ErrAmbiguousTimeout, false},
 		{"connection closed after applying", cbnode.Action{Fault: cbnode.CloseAfter}, false, io.EOF, true},
 		{"connection closed after applying, noRetry", cbnode.Action{Fault: cbnode.CloseAfter}, true, io.EOF, true},
@@ -158,7 +158,7 @@ func TestCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	node.SetHook(cbnode.OnWrites(func(cbnode.Request) cbnode.Action {
 		cancel()
-		return cbnode.Action{Fault: cbnode.DropAnswer}
+		return cbnode.Action{Fault: cbnode.DropResponse}
 	}))
 	_, err := c.Upsert("k", []byte("v"), &gocb.UpsertOptions{Transcoder: raw, Context: ctx})
 	wantsError(t, err, gocb.ErrRequestCanceled)

@@ -48,8 +48,8 @@ type Fault int
 const (
 	// None applies the request and responds normally.
 	None Fault = iota
-	// DropAnswer applies the request but never responds.
-	DropAnswer
+	// DropResponse applies the request but never responds.
+	DropResponse
 	// DropRequest ignores the request.
 	DropRequest
 	// CloseAfter applies the request, then closes the connection without responding.
@@ -62,11 +62,11 @@ const (
 
 // faultNames maps console names to faults.
 var faultNames = map[string]Fault{
-	"none": None, "drop-answer": DropAnswer, "drop-request": DropRequest,
+	"none": None, "drop-response": DropResponse, "drop-request": DropRequest,
 	"close-after": CloseAfter, "close-before": CloseBefore, "refuse": Refuse,
 }
 
-// ParseFault returns the fault with this name: none, drop-answer, drop-request, close-after, close-before or refuse.
+// ParseFault returns the fault with this name: none, drop-response, drop-request, close-after, close-before or refuse.
 func ParseFault(name string) (Fault, bool) {
 	fault, ok := faultNames[name]
 	return fault, ok

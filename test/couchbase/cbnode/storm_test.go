@@ -24,7 +24,7 @@ func TestStorm(t *testing.T) {
 		t.Fatal(err)
 	}
 	faults := []cbnode.Fault{
-		cbnode.DropAnswer, cbnode.DropRequest, cbnode.CloseAfter, cbnode.CloseBefore, cbnode.Refuse,
+		cbnode.DropResponse, cbnode.DropRequest, cbnode.CloseAfter, cbnode.CloseBefore, cbnode.Refuse,
 	}
 	node.SetHook(cbnode.OnWrites(func(cbnode.Request) cbnode.Action {
 		if rand.IntN(4) > 0 {

@@ -164,7 +164,7 @@ func (c *copier) write(group []entry) error {
 				return fmt.Errorf("reading from klatch: %w", err)
 			}
 		}
-		answers, err := redis.Values(c.send(missing))
+		replies, err := redis.Values(c.send(missing))
 		if errors.Is(err, redis.ErrNil) { // a watched key changed
 			continue
 		}
@@ -175,7 +175,7 @@ func (c *copier) write(group []entry) error {
 		if err != nil {
 			return fmt.Errorf("writing to klatch: %w", err)
 		}
-		return c.count(missing, answers)
+		return c.count(missing, replies)
 	}
 }
 
@@ -248,8 +248,8 @@ func (c *copier) writeEach(entries []entry) error {
 }
 
 // count checks the EXEC replies for errors and counts the entries as copied.
-func (c *copier) count(entries []entry, answers []any) error {
-	for _, a := range answers {
+func (c *copier) count(entries []entry, replies []any) error {
+	for _, a := range replies {
 		if refused, failed := a.(redis.Error); failed {
 			return fmt.Errorf("writing to klatch: %w", refused)
 		}

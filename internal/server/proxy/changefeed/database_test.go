@@ -55,7 +55,7 @@ func (d *database) opened() []string {
 func (d *database) RoundTrip(r *http.Request) (*http.Response, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	answer := &http.Response{StatusCode: http.StatusOK, Status: "200 OK", Request: r}
+	reply := &http.Response{StatusCode: http.StatusOK, Status: "200 OK", Request: r}
 	switch {
 	case d.down:
 		return nil, io.ErrUnexpectedEOF
@@ -69,12 +69,12 @@ func (d *database) RoundTrip(r *http.Request) (*http.Response, error) {
 		reader, writer := io.Pipe()
 		context.AfterFunc(r.Context(), func() { writer.CloseWithError(r.Context().Err()) })
 		go d.feed(r.Context(), at, writer)
-		answer.Body = reader
+		reply.Body = reader
 	default:
 		info := fmt.Sprintf(`{"db_name":"shop","update_seq":%d,"instance_start_time":"%d"}`, len(d.lines), d.born)
-		answer.Body = io.NopCloser(strings.NewReader(info))
+		reply.Body = io.NopCloser(strings.NewReader(info))
 	}
-	return answer, nil
+	return reply, nil
 }
 
 func (d *database) feed(ctx context.Context, at int, w *io.PipeWriter) {

@@ -78,8 +78,8 @@ type about struct {
 
 // replaces reports whether the database has been recreated since known was fetched.
 func (a about) replaces(known about) bool {
-	tells := func(created sequence) bool { return created != "" && created != "0" }
-	return tells(a.Created) && tells(known.Created) && a.Created != known.Created ||
+	isSet := func(created sequence) bool { return created != "" && created != "0" }
+	return isSet(a.Created) && isSet(known.Created) && a.Created != known.Created ||
 		a.Sequence.behind(string(known.Sequence))
 }
 

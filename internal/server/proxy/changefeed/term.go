@@ -211,7 +211,7 @@ func (t *term) publish() error {
 		}
 		// A node that misses these raises its staleness barrier and resets its subscribers.
 		t.opts.Publisher.Confirm(t.ctx, events...)
-		t.opts.Stats.Told.Add(uint64(len(events)))
+		t.opts.Stats.Published.Add(uint64(len(events)))
 	}
 	t.record.Pending = nil // persisted by the next write of the record
 	return nil

@@ -93,8 +93,8 @@ func Start(opts Options) (*Watcher, error) {
 
 // Stats holds counters shared by all watchers on a node.
 type Stats struct {
-	Watching atomic.Int64  // feeds currently read by this node
-	Told     atomic.Uint64 // changes published since startup
+	Watching  atomic.Int64  // feeds currently read by this node
+	Published atomic.Uint64 // changes published since startup
 }
 
 // Close stops the watcher and releases the record so that another node can take over immediately.

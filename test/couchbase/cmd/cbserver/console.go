@@ -18,7 +18,7 @@ start                  open them again
 disconnect             close all connections
 fault NAME [PERCENT [BEFORE AFTER]]
                        do that to so many of the writes, by default 100;
-                       names: none, drop-answer, drop-request, close-after, close-before, refuse;
+                       names: none, drop-response, drop-request, close-after, close-before, refuse;
                        BEFORE and AFTER delay applying and answering, for example 50ms 1s
 flush                  remove all documents
 unflush                put back the documents of before the last flush

@@ -100,7 +100,7 @@ func TestFirstLineIsTheStore(t *testing.T) {
 func TestCommands(t *testing.T) {
 	s := serve(t)
 	for _, command := range []string{
-		"freeze", "thaw", "stop", "start", "disconnect", "fault drop-answer 10 1ms 2ms", "fault none",
+		"freeze", "thaw", "stop", "start", "disconnect", "fault drop-response 10 1ms 2ms", "fault none",
 	} {
 		if _, err := fmt.Fprintln(s.input, command); err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 const content = "0123456789"
 
 // text returns the body that a describes, given content as the stored body.
-func (a Answer) text() string {
+func (a Reply) text() string {
 	if a.Whole {
 		return content
 	}
@@ -27,7 +27,7 @@ func (a Answer) text() string {
 	return b.String()
 }
 
-func TestAnswerPreconditions(t *testing.T) {
+func TestReplyPreconditions(t *testing.T) {
 	for _, test := range []struct {
 		section string
 		stored  []string
@@ -61,7 +61,7 @@ func TestAnswerPreconditions(t *testing.T) {
 	} {
 		t.Run(test.section, func(t *testing.T) {
 			r := mustStore(t, New(Options{}), append(test.stored, "Cache-Control: max-age=600")...)
-			if a := r.Answer(http.Header{}, "GET", fields(test.request...), 10, noon); a.Status != test.status {
+			if a := r.Reply(http.Header{}, "GET", fields(test.request...), 10, noon); a.Status != test.status {
 				t.Errorf("status %d, want %d", a.Status, test.status)
 			}
 		})
@@ -69,12 +69,12 @@ func TestAnswerPreconditions(t *testing.T) {
 }
 
 // See RFC 9110, section 15.4.5.
-func TestAnswerNotModifiedFields(t *testing.T) {
+func TestReplyNotModifiedFields(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Last-Modified: {-60}", "Vary: Accept",
 		"Date: {+0}", "Expires: {+60}", "Content-Location: /x", "Content-Type: text/plain",
 		"Content-Encoding: gzip", "Content-Length: 10")
 	header := http.Header{}
-	r.Answer(header, "GET", fields(`If-None-Match: "a"`), 10, after(7))
+	r.Reply(header, "GET", fields(`If-None-Match: "a"`), 10, after(7))
 	want := fields("Age: 7", "Cache-Control: max-age=60", `ETag: "a"`, "Vary: Accept", "Date: {+0}", "Expires: {+60}",
 		"Content-Location: /x")
 	if !reflect.DeepEqual(header, want) {
@@ -83,7 +83,7 @@ func TestAnswerNotModifiedFields(t *testing.T) {
 }
 
 // See RFC 9110, section 14.
-func TestAnswerRanges(t *testing.T) {
+func TestReplyRanges(t *testing.T) {
 	const whole, tag = `200 "" 10 0123456789`, `ETag: "a"`
 	for _, test := range []struct {
 		about   string
@@ -116,28 +116,28 @@ func TestAnswerRanges(t *testing.T) {
 		t.Run(test.about, func(t *testing.T) {
 			r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", tag, "Last-Modified: {-60}", "Date: {+0}")
 			header := http.Header{}
-			a := r.Answer(header, "GET", fields(test.request...), int64(len(content)), noon)
+			a := r.Reply(header, "GET", fields(test.request...), int64(len(content)), noon)
 			got := strings.Join([]string{strconv.Itoa(a.Status), strconv.Quote(header.Get("Content-Range")),
 				header.Get("Content-Length"), a.text()}, " ")
 			if got != test.want {
-				t.Errorf("Answer = %s, want %s", got, test.want)
+				t.Errorf("Reply = %s, want %s", got, test.want)
 			}
 		})
 	}
 }
 
-func TestAnswerIgnoresWeakIfRangeDate(t *testing.T) {
+func TestReplyIgnoresWeakIfRangeDate(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Last-Modified: {+0}", "Date: {+0}")
-	if a := r.Answer(http.Header{}, "GET", fields("Range: bytes=0-1", "If-Range: {+0}"), 10, noon); a.Status != 200 {
+	if a := r.Reply(http.Header{}, "GET", fields("Range: bytes=0-1", "If-Range: {+0}"), 10, noon); a.Status != 200 {
 		t.Errorf("status = %d, want 200", a.Status) // RFC 9110, section 8.8.2.2
 	}
 }
 
 // See RFC 9110, section 14.6.
-func TestAnswerMultipleRanges(t *testing.T) {
+func TestReplyMultipleRanges(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Content-Type: text/plain")
 	header := http.Header{}
-	a := r.Answer(header, "GET", fields("Range: bytes=0-1,-1"), int64(len(content)), noon)
+	a := r.Reply(header, "GET", fields("Range: bytes=0-1,-1"), int64(len(content)), noon)
 	length := strconv.Itoa(len(a.text()))
 	if a.Status != 206 || header.Get("Content-Length") != length || header.Get("Content-Range") != "" {
 		t.Errorf("got status %d, header %v; want 206, Content-Length %s and no Content-Range", a.Status, header, length)
@@ -163,30 +163,30 @@ func TestAnswerMultipleRanges(t *testing.T) {
 	}
 }
 
-func TestAnswerHead(t *testing.T) {
+func TestReplyHead(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60")
 	header := http.Header{}
-	a := r.Answer(header, "HEAD", fields("Range: bytes=0-1"), 10, noon) // RFC 9110, section 14.2: Range is for GET
+	a := r.Reply(header, "HEAD", fields("Range: bytes=0-1"), 10, noon) // RFC 9110, section 14.2: Range is for GET
 	if a.Status != 200 || a.Whole || a.Pieces != nil || header.Get("Content-Length") != "10" {
-		t.Errorf("Answer = %+v with header %v, want 200, no body and Content-Length 10", a, header)
+		t.Errorf("Reply = %+v with header %v, want 200, no body and Content-Length 10", a, header)
 	}
 }
 
-func TestAnswerIgnoresPreconditionsUnless200(t *testing.T) {
+func TestReplyIgnoresPreconditionsUnless200(t *testing.T) {
 	x := got(404, "Cache-Control: max-age=60", `ETag: "a"`)
 	r := New(Options{}).Store(x).Response // RFC 9110, section 13.2.1
-	a := r.Answer(http.Header{}, "GET", fields(`If-None-Match: "a"`, "Range: bytes=0-1"), 10, noon)
+	a := r.Reply(http.Header{}, "GET", fields(`If-None-Match: "a"`, "Range: bytes=0-1"), 10, noon)
 	if a.Status != 404 || !a.Whole {
-		t.Errorf("Answer = %+v, want 404 with the whole body", a)
+		t.Errorf("Reply = %+v, want 404 with the whole body", a)
 	}
 }
 
-func TestAnswerHeadersAreIndependent(t *testing.T) {
+func TestReplyHeadersAreIndependent(t *testing.T) {
 	r := mustStore(t, New(Options{}), "Cache-Control: max-age=60", "Via: a", "Via: b", "Via: c")
 	before := maps.Clone(r.Header)
 	one, two := http.Header{}, http.Header{}
-	r.Answer(one, "GET", nil, 10, noon)
-	r.Answer(two, "GET", nil, 10, noon)
+	r.Reply(one, "GET", nil, 10, noon)
+	r.Reply(two, "GET", nil, 10, noon)
 	one.Add("Via", "one")
 	two.Add("Via", "two")
 	if one["Via"][3] != "one" || !reflect.DeepEqual(r.Header, before) {
@@ -194,14 +194,14 @@ func TestAnswerHeadersAreIndependent(t *testing.T) {
 	}
 }
 
-func BenchmarkAnswer(b *testing.B) {
+func BenchmarkReply(b *testing.B) {
 	r := mustStore(b, New(Options{}), "Cache-Control: max-age=60", `ETag: "a"`, "Content-Type: text/plain",
 		"Vary: Accept", "Date: {+0}")
 	request, header := fields("Accept: text/html"), http.Header{}
 	b.ReportAllocs()
 	for b.Loop() {
 		clear(header)
-		if r.Answer(header, "GET", request, 10, noon).Status != 200 {
+		if r.Reply(header, "GET", request, 10, noon).Status != 200 {
 			b.Fatal("status is not 200")
 		}
 	}

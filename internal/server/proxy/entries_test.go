@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 )
 
-func TestCopiesReportsVariantsAndTiers(t *testing.T) {
+func TestEntriesReportsVariantsAndTiers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Vary", "Accept-Language, X-Key")
@@ -19,9 +19,9 @@ func TestCopiesReportsVariantsAndTiers(t *testing.T) {
 		tenant := p.siteOf(page).Tenant
 		expect := func(want ...string) {
 			t.Helper()
-			copies, err := p.Copies(t.Context(), tenant, page.URL)
+			entries, err := p.Entries(t.Context(), tenant, page.URL)
 			var got []string
-			for _, c := range copies {
+			for _, c := range entries {
 				got = append(got, fmt.Sprintf("%s memory=%t disk=%t", c.Variant, c.Memory, c.Disk))
 			}
 			if err != nil || !slices.Equal(got, want) {

@@ -21,8 +21,8 @@ type receiptBody struct {
 	Bound duration `json:"bound"`
 }
 
-// raiseStamps invalidates all previously fetched objects in the requested purge scopes, such as tag:red.
-func (a tenantAPI) raiseStamps(w http.ResponseWriter, r *http.Request) {
+// postScopes invalidates all previously fetched objects in the requested purge scopes, such as tag:red.
+func (a tenantAPI) postScopes(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Scopes []string `json:"scopes"`
 		All    bool     `json:"all"`
@@ -84,9 +84,9 @@ func purgeProblem(err error) problem.Problem {
 	}
 }
 
-// getStamps returns the current epoch. Given the epoch in which an object was fetched, it also reports whether the
+// getEpoch returns the current epoch. Given the epoch in which an object was fetched, it also reports whether the
 // object is still valid.
-func (a tenantAPI) getStamps(w http.ResponseWriter, r *http.Request) {
+func (a tenantAPI) getEpoch(w http.ResponseWriter, r *http.Request) {
 	if !knownParameters(w, r, "scope", "fetched") {
 		return
 	}

@@ -7,19 +7,19 @@ import (
 	"slices"
 )
 
-// forgetMethod takes the name of a member, and reports whether a failed member had that name.
-var forgetMethod = Method[string, bool]{Name: "cluster.forget"}
+// removeMethod takes the name of a member, and reports whether a failed member had that name.
+var removeMethod = Method[string, bool]{Name: "cluster.forget"}
 
-// Forget permanently removes a failed node, so that members stop trying to rejoin it and waiting for it. It returns
+// RemoveMember permanently removes a failed node, so that members stop trying to rejoin it and waiting for it. It returns
 // ErrAlive if any member is still in contact with the node, and ErrNotMissed if no member knows of a failed node with
 // that name.
-func (c *Cluster) Forget(ctx context.Context, name string) error {
+func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	if slices.ContainsFunc(c.Members(), func(m Member) bool { return m.Name == name && m.Alive }) {
 		return fmt.Errorf("%w: %s", ErrAlive, name)
 	}
 	var failed error
 	missed := false
-	for _, r := range CallAll(ctx, c, forgetMethod, name) {
+	for _, r := range CallAll(ctx, c, removeMethod, name) {
 		failed = errors.Join(failed, r.Err)
 		missed = missed || r.Value
 	}
@@ -29,12 +29,12 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	return failed
 }
 
-func (c *Cluster) serveForget(_ context.Context, name string) (bool, error) {
-	return c.members.forgetFailed(name)
+func (c *Cluster) serveRemove(_ context.Context, name string) (bool, error) {
+	return c.members.removeFailed(name)
 }
 
 // Unseen returns the names of the cluster's unreachable nodes: members that failed in the last 24 hours, and nodes that
-// are registered in the store but not in contact. Nodes removed with Forget are omitted.
+// are registered in the store but not in contact. Nodes removed with RemoveMember are omitted.
 func (c *Cluster) Unseen() []string {
 	names := c.health.unreachableNames()
 	for _, m := range c.Members() {

@@ -19,18 +19,18 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	if p.disk != nil {
 		p.disk.offer(found.key, o)
 	}
-	answer := o.Answer(header, r.Method, r.Header, int64(len(o.body)), found.now)
+	reply := o.Reply(header, r.Method, r.Header, int64(len(o.body)), found.now)
 	header["Via"], header["Cache-Status"] = o.via, p.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
-	w.WriteHeader(answer.Status)
+	w.WriteHeader(reply.Status)
 	// Write fails only if the client has disconnected.
-	if answer.Whole && len(o.body) <= maxUncounted {
+	if reply.Whole && len(o.body) <= maxUncounted {
 		_, _ = w.Write(o.body)
 		return
 	}
-	body := p.bodyOf(o, answer)
+	body := p.bodyOf(o, reply)
 	*found, o = lookupResult{}, nil
 	defer body.Close()
 	if _, err := io.Copy(w, body); errors.Is(err, errEvicted) {
@@ -38,16 +38,16 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	}
 }
 
-// bodyOf returns the parts of o's body selected by answer. The caller must close it.
-func (p *Proxy) bodyOf(o *object, answer httpcache.Answer) io.ReadCloser {
-	if answer.Whole {
-		answer.Pieces = []httpcache.Piece{{Length: int64(len(o.body))}}
+// bodyOf returns the parts of o's body selected by reply. The caller must close it.
+func (p *Proxy) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
+	if reply.Whole {
+		reply.Pieces = []httpcache.Piece{{Length: int64(len(o.body))}}
 	}
-	if len(answer.Pieces) == 0 {
+	if len(reply.Pieces) == 0 {
 		return http.NoBody
 	}
-	body, pieces := &pinnedBody{}, make([]io.Reader, len(answer.Pieces))
-	for i, piece := range answer.Pieces {
+	body, pieces := &pinnedBody{}, make([]io.Reader, len(reply.Pieces))
+	for i, piece := range reply.Pieces {
 		if piece.Text != "" {
 			pieces[i] = strings.NewReader(piece.Text)
 			continue
@@ -67,12 +67,12 @@ func (p *Proxy) bodyOf(o *object, answer httpcache.Answer) io.ReadCloser {
 // values, if any.
 func (p *Proxy) responseFrom(m *miss, o *object, cookies []string) *http.Response {
 	header := http.Header{}
-	answer := o.Answer(header, m.client.Method, m.client.Header, int64(len(o.body)), p.opts.Now())
+	reply := o.Reply(header, m.client.Method, m.client.Header, int64(len(o.body)), p.opts.Now())
 	if cookies != nil {
 		header["Set-Cookie"] = cookies
 	}
-	response := &http.Response{StatusCode: answer.Status, Header: header, Body: p.bodyOf(o, answer)}
-	if answer.Whole {
+	response := &http.Response{StatusCode: reply.Status, Header: header, Body: p.bodyOf(o, reply)}
+	if reply.Whole {
 		response.ContentLength = int64(len(o.body))
 	}
 	return response

@@ -12,32 +12,32 @@ import (
 	"klatch/internal/membership/inspect"
 )
 
-// Copies returns this node's unpurged cached responses for a URL. It never fetches.
+// Entries returns this node's unpurged cached responses for a URL. It never fetches.
 //
 // The disk tier cannot enumerate variants, so it is checked only for those in memory and for the variant that an empty
 // request header selects.
-func (p *Proxy) Copies(ctx context.Context, tenant string, target *url.URL) ([]inspect.Copy, error) {
+func (p *Proxy) Entries(ctx context.Context, tenant string, target *url.URL) ([]inspect.CacheEntry, error) {
 	epoch, err := p.opts.Purges.Current(ctx, tenant)
 	if err != nil {
 		return nil, fmt.Errorf("reading the purges: %w", err)
 	}
 	key := cacheKey{tenant, httpcache.Key(target.Scheme, target.Host, target)}
-	copies := map[string]inspect.Copy{} // by variant
+	entries := map[string]inspect.CacheEntry{} // by variant
 	if e, ok := p.memory.entries.GetEntryQuietly(key); ok {
 		for _, o := range e.Value.objects {
 			if p.alive(o) {
 				found := p.describe(o)
 				found.Memory, found.Disk = true, p.onDisk(ctx, key, o.variant, epoch) != nil
-				copies[o.variant] = found
+				entries[o.variant] = found
 			}
 		}
 	}
-	if o := p.onDisk(ctx, key, "", epoch); o != nil && !copies[o.variant].Memory {
+	if o := p.onDisk(ctx, key, "", epoch); o != nil && !entries[o.variant].Memory {
 		found := p.describe(o)
 		found.Disk = true
-		copies[o.variant] = found
+		entries[o.variant] = found
 	}
-	return slices.SortedFunc(maps.Values(copies), func(a, b inspect.Copy) int {
+	return slices.SortedFunc(maps.Values(entries), func(a, b inspect.CacheEntry) int {
 		return strings.Compare(a.Variant, b.Variant)
 	}), nil
 }
@@ -62,8 +62,8 @@ func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch 
 	return nil
 }
 
-func (p *Proxy) describe(o *object) inspect.Copy {
-	found := inspect.Copy{
+func (p *Proxy) describe(o *object) inspect.CacheEntry {
+	found := inspect.CacheEntry{
 		Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received,
 	}
 	if !p.softPurged(o) {

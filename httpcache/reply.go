@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Answer describes the status and body to send to the client. It is returned by [Response.Answer].
-type Answer struct {
+// Reply describes the status and body to send to the client. It is returned by [Response.Reply].
+type Reply struct {
 	// Status is the stored status code, or 206, 304 or 416.
 	Status int
 	// Whole is true if the entire stored body is to be sent. Otherwise send Pieces in order; no Pieces means an empty
@@ -25,12 +25,12 @@ type Piece struct {
 	Offset, Length int64
 }
 
-// Answer evaluates a GET or HEAD request against the stored response, including preconditions such as If-None-Match and
+// Reply evaluates a GET or HEAD request against the stored response, including preconditions such as If-None-Match and
 // ranges (RFC 9110, sections 13 and 14). Size is the length of the stored body.
 //
 // It writes the response fields, including Age and Content-Length, to header. The value slices are shared with the
 // stored response: callers may replace or append to them but must not modify them in place.
-func (r *Response) Answer(header http.Header, method string, request http.Header, size int64, now time.Time) Answer {
+func (r *Response) Reply(header http.Header, method string, request http.Header, size int64, now time.Time) Reply {
 	for _, f := range r.fields {
 		header[f.name] = f.values
 	}
@@ -49,7 +49,7 @@ func (r *Response) Answer(header http.Header, method string, request http.Header
 	if r.Status != http.StatusNoContent {
 		header["Content-Length"] = numbers.sizeText[:]
 	}
-	return Answer{Status: r.Status, Whole: method != http.MethodHead}
+	return Reply{Status: r.Status, Whole: method != http.MethodHead}
 }
 
 // numbers caches the formatted Age and Content-Length. Hits within the same second share it and so do not allocate.
@@ -68,12 +68,12 @@ func (r *Response) numbersFor(age, size int64) *numbers {
 }
 
 // notModified strips the fields that do not belong in a 304 (RFC 9110, section 15.4.5).
-func (r *Response) notModified(header http.Header) Answer {
+func (r *Response) notModified(header http.Header) Reply {
 	remove(header, "Content-Type", "Content-Encoding", "Content-Language", "Content-Range")
 	if r.etag != "" {
 		delete(header, "Last-Modified")
 	}
-	return Answer{Status: http.StatusNotModified}
+	return Reply{Status: http.StatusNotModified}
 }
 
 // allowsRange reports whether If-Range is absent or matches r, so that a partial response is allowed.
@@ -84,25 +84,25 @@ func (r *Response) allowsRange(request http.Header) bool {
 
 // partial serves a range request: 416 if no range is satisfiable, and a multipart body for multiple ranges (RFC 9110,
 // sections 14.6, 15.3.7 and 15.5.17).
-func (r *Response) partial(header http.Header, spans []span, size int64) Answer {
+func (r *Response) partial(header http.Header, spans []span, size int64) Reply {
 	switch len(spans) {
 	case 0:
 		remove(header, "Content-Type", "Content-Encoding", "Content-Language", "Etag", "Last-Modified")
 		header["Content-Range"] = []string{"bytes */" + strconv.FormatInt(size, 10)}
 		header["Content-Length"] = []string{"0"}
-		return Answer{Status: http.StatusRequestedRangeNotSatisfiable}
+		return Reply{Status: http.StatusRequestedRangeNotSatisfiable}
 	case 1:
 		s := spans[0]
 		header["Content-Range"] = []string{s.contentRange(size)}
 		header["Content-Length"] = []string{strconv.FormatInt(s.end-s.first, 10)}
-		return Answer{Status: http.StatusPartialContent, Pieces: []Piece{{Offset: s.first, Length: s.end - s.first}}}
+		return Reply{Status: http.StatusPartialContent, Pieces: []Piece{{Offset: s.first, Length: s.end - s.first}}}
 	}
 	boundary := r.boundary(size)
 	pieces, length := byteranges(spans, size, boundary, header.Get("Content-Type"))
 	delete(header, "Content-Range")
 	header["Content-Type"] = []string{"multipart/byteranges; boundary=" + boundary}
 	header["Content-Length"] = []string{strconv.FormatInt(length, 10)}
-	return Answer{Status: http.StatusPartialContent, Pieces: pieces}
+	return Reply{Status: http.StatusPartialContent, Pieces: pieces}
 }
 
 // byteranges returns the pieces of a multipart/byteranges body, and its length.
