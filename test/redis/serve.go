@@ -11,6 +11,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch"
+	"klatch/server"
 	"klatch/session"
 	_ "klatch/store/embedded"
 	_ "klatch/store/postgres"
@@ -33,6 +34,7 @@ func serve(kind, port, at string) error {
 			config.Settings["secret-file"] = parts[3]
 		}
 		if len(parts) > 4 {
+			config.Servers = server.New(server.Options{})
 			config.Settings["redis"], config.Settings["redis-sessions"] = "127.0.0.1:"+parts[4], mergedPrefix+"*=json"
 		}
 		node, err := klatch.Open(config)
