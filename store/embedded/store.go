@@ -81,8 +81,10 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
 			"or an empty directory", store.ErrInvalid, dir)
 	}
-	if err := checkDirect(http.ProxyFromEnvironment, append([]string{p.Address}, p.Seeds...)...); err != nil {
-		return nil, err
+	if p.Voters > 0 { // a node without data runs no Raft member
+		if err := checkDirect(http.ProxyFromEnvironment, append([]string{p.Address}, p.Seeds...)...); err != nil {
+			return nil, err
+		}
 	}
 	s := newStore(dir, p, opts)
 	s.used = used
