@@ -195,7 +195,7 @@ func TestClusterPromotesThreeVoters(t *testing.T) {
 	n2.open()
 	n2.want("a", "1")
 	n2.put("a", "2")
-	n1.awaitText("The data is on n1 and n2. If n1 fails, no session can be saved until it is back")
+	n1.awaitText("The data is on n1 and n2. If n1 fails, writes stop until it returns")
 	n3.open()
 	for _, n := range []*testNode{n1, n2, n3} {
 		n.awaitText(allThree)

@@ -62,27 +62,27 @@ func describe(peers []peer, limit int) string {
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
 	switch {
 	case len(all) > 1 && len(voters) == 1 && spare == 0 && limit == 1:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back, because store.voters is 1.",
+		return fmt.Sprintf("%s. If %s fails, writes stop until it returns, because store.voters is 1.",
 			text, voters[0])
 	case len(all) == 1 && spare == 0 && limit == 1:
 		return text + " only, because store.voters is 1. Set it to 3 on three machines, " +
 			"so that any one of them may fail."
 	case len(all) == 1 && spare == 0:
-		return text + " only. Run klatch on two more machines, so that any one of the three may fail."
+		return text + " only. Run klatch on two more machines to tolerate one failure."
 	case spare < 0 && len(away) == 1:
-		return fmt.Sprintf("%s. %s, so no session can be saved until it is back.", text, silent(away))
+		return fmt.Sprintf("%s. %s, so writes stop until it returns.", text, silent(away))
 	case spare == -1:
-		return fmt.Sprintf("%s. %s, so no session can be saved until one of them is back.", text, silent(away))
+		return fmt.Sprintf("%s. %s, so writes stop until one of them returns.", text, silent(away))
 	case spare < 0:
-		return fmt.Sprintf("%s. %s, so no session can be saved until %d of them are back.", text, silent(away), -spare)
+		return fmt.Sprintf("%s. %s, so writes stop until %d of them return.", text, silent(away), -spare)
 	case len(voters) == 1:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back; run a third klatch, "+
-			"it may be tiny, on the machine of the load balancer.", text, voters[0])
+		return fmt.Sprintf("%s. If %s fails, writes stop until it returns; run a third node, "+
+			"which can be small, on the load balancer's host.", text, voters[0])
 	case len(away) == 0 && spare == 0:
-		return fmt.Sprintf("%s. If %s fails, no session can be saved until it is back.",
+		return fmt.Sprintf("%s. If %s fails, writes stop until it returns.",
 			text, strings.Join(voters, " or "))
 	case len(away) > 0 && spare < 1:
-		return fmt.Sprintf("%s. %s. If another one fails too, no session can be saved until one is back.",
+		return fmt.Sprintf("%s. %s. If another node fails, writes stop until one returns.",
 			text, silent(away))
 	case len(away) > 0 && spare == 1:
 		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, silent(away))
@@ -105,8 +105,8 @@ func missing(peers []peer) string {
 	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
 	}
-	return fmt.Sprintf("the store survives no further failure, because %s: start it again, "+
-		"or another node in its place. If the cluster is meant to stay smaller, run klatch members remove %s",
+	return fmt.Sprintf("the store cannot tolerate another failure, because %s: restart it, "+
+		"or start a replacement. To shrink the cluster permanently, run klatch members remove %s",
 		silent(away), away[0])
 }
 
@@ -138,9 +138,9 @@ func (s *Store) reportNoQuorum(absent []string) {
 // silent formats a message that the named nodes are unresponsive.
 func silent(names []string) string {
 	if len(names) == 1 {
-		return names[0] + " does not respond"
+		return names[0] + " is unreachable"
 	}
-	return list(names) + " do not respond"
+	return list(names) + " are unreachable"
 }
 
 // names returns the sorted names of the peers that satisfy condition.

@@ -104,7 +104,7 @@ func TestFullDiskFailsOver(t *testing.T) {
 			}
 		}()
 		release := leave(t, n1.dir, 100<<20)
-		n2.awaitText("n1 does not respond")
+		n2.awaitText("n1 is unreachable")
 		close(filled)
 		t.Logf("the slowest write through the node with the full disk took %s", <-longest)
 		for i, n := range all {
@@ -177,7 +177,7 @@ func TestGuardUnblocksCallsWhenMemberFails(t *testing.T) {
 		var calls sync.WaitGroup
 		calls.Go(func() { n1.want("a", "before") })
 		calls.Go(func() { n1.awaitPut("b", "meanwhile") })
-		n2.awaitText("n1 does not respond")
+		n2.awaitText("n1 is unreachable")
 		fail()
 		calls.Wait()
 

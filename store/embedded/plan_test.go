@@ -110,45 +110,44 @@ func TestDescribe(t *testing.T) {
 		want, problem string
 	}{
 		{
-			[]peer{voter("a", 0)}, "The data is on a only. Run klatch on two more machines, " +
-				"so that any one of the three may fail.", "",
+			[]peer{voter("a", 0)}, "The data is on a only. Run klatch on two more machines to tolerate one failure.", "",
 		},
 		{[]peer{voter("a", 0), {Name: "b", Learner: true}},
-			"The data is on a and b. If a fails, no session can be saved until it is back; run a third klatch, " +
-				"it may be tiny, on the machine of the load balancer.", ""},
+			"The data is on a and b. If a fails, writes stop until it returns; run a third node, " +
+				"which can be small, on the load balancer's host.", ""},
 		{
 			[]peer{voter("a", 0), voter("b", 0)},
-			"The data is on a and b. If a or b fails, no session can be saved until it is back.", "",
+			"The data is on a and b. If a or b fails, writes stop until it returns.", "",
 		},
 		{
 			[]peer{voter("a", 0), voter("b", 0), voter("c", 0)}, "The data is on a, b and c; any one of them may fail.",
 			"",
 		},
 		{[]peer{voter("a", 0), voter("b", 0), voter("c", time.Minute)},
-			"The data is on a, b and c. c does not respond. If another one fails too, " +
-				"no session can be saved until one is back.",
-			"the store survives no further failure, because c does not respond: start it again, " +
-				"or another node in its place. " +
-				"If the cluster is meant to stay smaller, run klatch members remove c"},
+			"The data is on a, b and c. c is unreachable. If another node fails, " +
+				"writes stop until one returns.",
+			"the store cannot tolerate another failure, because c is unreachable: restart it, " +
+				"or start a replacement. " +
+				"To shrink the cluster permanently, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", 0), {Name: "c", Departed: true}, {Name: "d", Learner: true, Away: 1}},
-			"The data is on a, b and c. c does not respond. If another one fails too, " +
-				"no session can be saved until one is back.",
-			"the store survives no further failure, because c does not respond: start it again, " +
-				"or another node in its place. " +
-				"If the cluster is meant to stay smaller, run klatch members remove c"},
+			"The data is on a, b and c. c is unreachable. If another node fails, " +
+				"writes stop until one returns.",
+			"the store cannot tolerate another failure, because c is unreachable: restart it, " +
+				"or start a replacement. " +
+				"To shrink the cluster permanently, run klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", time.Minute), voter("c", time.Minute)},
-			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.",
+			"The data is on a, b and c. b and c are unreachable, so writes stop until one of them returns.",
 			""},
 		{
 			[]peer{voter("a", time.Second), {Name: "b", Learner: true}},
-			"The data is on a and b. a does not respond, so no session can be saved until it is back.", "",
+			"The data is on a and b. a is unreachable, so writes stop until it returns.", "",
 		},
 		{[]peer{voter("a", 0), voter("b", time.Second), voter("c", time.Second)},
-			"The data is on a, b and c. b and c do not respond, so no session can be saved until one of them is back.",
+			"The data is on a, b and c. b and c are unreachable, so writes stop until one of them returns.",
 			""},
 		{
 			[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", time.Minute)},
-			"The data is on a, b, c, d and e. e does not respond; any one of the others may fail.", "",
+			"The data is on a, b, c, d and e. e is unreachable; any one of the others may fail.", "",
 		},
 		{
 			[]peer{voter("a", 0), voter("b", 0), voter("c", 0), voter("d", 0), voter("e", 0)},

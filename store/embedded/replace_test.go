@@ -95,7 +95,7 @@ func TestSpareReplacesLostVoter(t *testing.T) {
 	spare.put("a", "1")
 
 	lost.close()
-	nodes[0].awaitText("n2 does not respond")
+	nodes[0].awaitText("n2 is unreachable")
 	for _, n := range []*testNode{nodes[0], nodes[2], spare} {
 		n.awaitText("The data is on n1, n3 and n4; any one of them may fail.")
 		n.want("a", "1")

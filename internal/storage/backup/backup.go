@@ -67,7 +67,7 @@ func (s *Summary) add(key proto.Key, value []byte) {
 
 // errPartial is returned instead of a backup that would look complete.
 var errPartial error = &store.RefusedError{
-	Reason: "the store is incomplete until klatch store restore or klatch store copy --finish has ended",
+	Reason: "the store is incomplete until klatch store restore or klatch store copy --finish completes",
 	Cause:  errors.New("no backup was made"),
 }
 

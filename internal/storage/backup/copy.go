@@ -105,11 +105,11 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 	case err != nil:
 		return err
 	case c.from.id == "":
-		return errors.New("no node has ever used the store to copy from")
+		return errors.New("no node has ever used the source store")
 	case c.from.id == c.to.id:
-		return errors.New("both stores are the same one, or one is a copy of the file of the other")
+		return errors.New("the source and target are the same store, or one is a file copy of the other")
 	case Restoring(c.from.id):
-		return errors.New("the store to copy from is incomplete: a backup or another store is being copied into it")
+		return errors.New("the source store is incomplete: a backup or another store is being copied into it")
 	case Moved(c.from.id) && Moved(c.to.id):
 		return errors.New("the records of both stores were moved to another store: " +
 			"copy from the store that the nodes use")
@@ -123,7 +123,7 @@ func (c *Copier) begin(ctx context.Context) (err error) {
 		return c.to.mark(ctx, restoring)
 	}
 	if err = c.to.claimEmpty(ctx); errors.Is(err, ErrInUse) && Moved(c.from.id) {
-		err = fmt.Errorf("%w, and the nodes have left the store to copy from: the move has finished, so start all "+
+		err = fmt.Errorf("%w, and the nodes have left the source store: the move has finished, so start all "+
 			"nodes with --store set to the new store", err)
 	} else if errors.Is(err, ErrInUse) {
 		err = fmt.Errorf("%w: copy into an empty store, or replace its records with klatch store backup and "+
@@ -161,12 +161,12 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 		return changed, err
 	}
 	if corrupt.records > 0 && !c.SkipCorrupt {
-		return changed, fmt.Errorf("%w: klatch store check lists them; add --skip-corrupt to leave them out",
+		return changed, fmt.Errorf("%w: klatch store check lists them; add --skip-corrupt to skip them",
 			corrupt.err())
 	}
-	c.Say(fmt.Sprintf("%d records, %d of them copied now", records, changed))
+	c.Say(fmt.Sprintf("%d records, %d copied in this pass", records, changed))
 	if skipped = errors.Join(skipped, corrupt.err()); skipped != nil {
-		c.Say(fmt.Sprintf("%v: they are not copied", skipped))
+		c.Say(fmt.Sprintf("%v: skipping them", skipped))
 	}
 	return changed, nil
 }

@@ -73,7 +73,7 @@ func readID(ctx context.Context, s store.Store) (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the ID of the store: %w", err)
+		return "", fmt.Errorf("read the store ID: %w", err)
 	}
 	return string(known.Value), nil
 }

@@ -17,7 +17,7 @@ import (
 
 // ErrUnfinished is wrapped by the error of a restore that has left the store marked. No node uses the store until a
 // restore has succeeded.
-var ErrUnfinished = errors.New("the restore is not finished, so no node uses the store")
+var ErrUnfinished = errors.New("the restore is not finished, so nodes cannot use the store")
 
 // NoticeTime is how long a node may serve from its cache without checking the store ID. A restore takes at least this
 // long, so that no node serves replaced data afterwards.
@@ -125,8 +125,8 @@ func (r Restorer) claim(ctx context.Context, to *target, content contents) (mark
 	err = to.claim(ctx, func() error {
 		marked = time.Now()
 		if err := r.save(ctx, to); err != nil {
-			return fmt.Errorf("save the records of the store before they are replaced: %w; "+
-				"--save-to names another file", err)
+			return fmt.Errorf("save the existing records before replacing them: %w; "+
+				"use --save-to to choose another file", err)
 		}
 		return checkSpace(ctx, to.Store, content) // the saved file may share the store's disk
 	})
@@ -141,7 +141,7 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 	if err != nil {
 		return err
 	}
-	r.Say(fmt.Sprintf("the %d records that are replaced are saved in %s", saved.Records, path))
+	r.Say(fmt.Sprintf("the %d replaced records are saved in %s", saved.Records, path))
 	for _, text := range []string{saved.Corruption, saved.Warning} {
 		if text != "" {
 			r.Say(fmt.Sprintf("warning: %s: %s", path, text))

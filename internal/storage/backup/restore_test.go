@@ -274,7 +274,7 @@ func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 				return nil
 			}
 		},
-		"--save-to names": func(_ *lasting, r *backup.Restorer) {
+		"use --save-to": func(_ *lasting, r *backup.Restorer) {
 			r.SaveTo = filepath.Join(r.SaveTo, "no", "directory")
 		},
 		"exists": func(_ *lasting, r *backup.Restorer) { r.SaveTo = t.TempDir() },

@@ -85,9 +85,9 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 			"that has the word none as its last line. Otherwise they are forged",
 			encryption.ErrNoKey, plain, summary.Records)
 	case corrupt.records > 0 && !r.SkipCorrupt:
-		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to leave them out", corrupt.err())
+		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to skip them", corrupt.err())
 	case corrupt.records > 0:
-		r.Say(fmt.Sprintf("warning: %v: they are left out", corrupt.err()))
+		r.Say(fmt.Sprintf("warning: %v: skipping them", corrupt.err()))
 	}
 	if summary.Corruption != "" {
 		r.Say("warning: the backup lacks some records: " + summary.Corruption)
@@ -140,7 +140,7 @@ func checkRecordSize(ctx context.Context, s store.Store, size int) error {
 	key := proto.NodeKey(idKey.Tenant, "#size")
 	value := make([]byte, min(size, store.MaxValueBytes))
 	if _, err := s.Put(ctx, key, value, store.PutOptions{TTL: time.Minute}); err != nil {
-		return fmt.Errorf("the store does not accept the largest record of the backup, of %d KiB: %w", size>>10, err)
+		return fmt.Errorf("the store does not accept the backup's largest record (%d KiB): %w", size>>10, err)
 	}
 	return remove(ctx, s, key, store.Any)
 }

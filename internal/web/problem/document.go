@@ -16,12 +16,12 @@ func OfDocument(err error) Problem {
 		p := Problem{
 			Name: "precondition-failed", Status: http.StatusPreconditionFailed, Title: "The document has changed",
 			Document: conflict.ID, Current: conflict.Current,
-			Detail: "The document has another version than If-Match, or exists although If-None-Match was sent. " +
-				"Nothing was changed. Read the document and try again with its ETag.",
+			Detail: "The document does not satisfy the If-Match or If-None-Match precondition. " +
+				"No changes were made. Read the document and try again with its ETag.",
 		}
 		if conflict.Current == 0 {
 			p.Detail = "If-Match was sent, but the document does not exist. " +
-				"Nothing was changed. Create it with If-None-Match: *."
+				"No changes were made. Create it with If-None-Match: *."
 		}
 		return p
 	case errors.Is(err, document.ErrNotFound):
@@ -32,14 +32,14 @@ func OfDocument(err error) Problem {
 	case errors.Is(err, document.ErrTooLarge), errors.Is(err, store.ErrTooLarge):
 		return Problem{
 			Name: "too-large", Status: http.StatusRequestEntityTooLarge, Title: "Too large",
-			Detail: err.Error() + ". Nothing was changed. Store less in a document, or raise session.max-bytes.",
+			Detail: err.Error() + ". No changes were made. Store less in a document, or raise session.max-bytes.",
 		}
 	case errors.Is(err, document.ErrInvalid):
-		return BadRequest("%v. Nothing was changed.", err)
+		return BadRequest("%v. No changes were made.", err)
 	case errors.Is(err, document.ErrCorrupt):
 		return Problem{
 			Name: "document-corrupt", Status: http.StatusInternalServerError, Title: "The stored document is corrupt",
-			Detail: "The record of this document cannot be decoded. Other documents are not affected. " +
+			Detail: "The document's record cannot be decoded. Other documents are not affected. " +
 				"Delete it, or replace it without a condition.",
 		}
 	}

@@ -67,7 +67,7 @@ func BadRequest(format string, args ...any) Problem {
 func BodyTooLarge(limit int) Problem {
 	return Problem{
 		Name: "too-large", Status: http.StatusRequestEntityTooLarge, Title: "Too large",
-		Detail: fmt.Sprintf("The body is over %d bytes. Nothing was changed. "+
+		Detail: fmt.Sprintf("The body is over %d bytes. No changes were made. "+
 			"Send less, or raise session.max-bytes.", limit),
 	}
 }
@@ -76,7 +76,7 @@ func BodyTooLarge(limit int) Problem {
 func BodyTooSlow(limit time.Duration) Problem {
 	return Problem{
 		Name: "request-timeout", Status: http.StatusRequestTimeout, Title: "The request took too long",
-		Detail: fmt.Sprintf("The body did not arrive within %s. Nothing was changed. Send it again.", limit),
+		Detail: fmt.Sprintf("The body did not arrive within %s. No changes were made. Send it again.", limit),
 	}
 }
 
@@ -97,7 +97,7 @@ func NotFound(path string) Problem {
 func MethodNotAllowed(method, allowed string) Problem {
 	return Problem{
 		Name: "method-not-allowed", Status: http.StatusMethodNotAllowed, Title: "Method not allowed",
-		Detail: fmt.Sprintf("This resource does not have the method %.20q. Use %s.", method, allowed),
+		Detail: fmt.Sprintf("This resource does not support the method %.20q. Use %s.", method, allowed),
 	}
 }
 
@@ -106,7 +106,7 @@ func NoEvents(err error) Problem {
 	return Problem{
 		Name: "no-events", Status: http.StatusServiceUnavailable, Title: "This node cannot stream events now",
 		RetryAfter: 1,
-		Detail: fmt.Sprintf("The reason: %v. Connect again through the load balancer, "+
+		Detail: fmt.Sprintf("Cause: %v. Reconnect through the load balancer, "+
 			"and send your last id as Last-Event-ID.", err),
 	}
 }
@@ -115,7 +115,7 @@ func NoEvents(err error) Problem {
 func CrossOrigin() Problem {
 	return Problem{
 		Name: "cross-origin", Status: http.StatusForbidden, Title: "Cross-origin request refused",
-		Detail: "A web page of another site has sent this request. Call the API from a server.",
+		Detail: "The request came from a page on another site. Call the API from a server.",
 	}
 }
 
@@ -146,7 +146,7 @@ func KeyReused() Problem {
 		Name: "idempotency-key-reused", Status: http.StatusUnprocessableEntity,
 		Title: "The Idempotency-Key is already used",
 		Detail: "Another request with this Idempotency-Key was applied, " +
-			"and its query, Content-Type or body was different. This request has changed nothing. " +
+			"and its query, Content-Type or body was different. No changes were made. " +
 			"Send it with a new key.",
 	}
 }
@@ -156,15 +156,15 @@ func StillRunning() Problem {
 	return Problem{
 		Name: "request-running", Status: http.StatusConflict, RetryAfter: 1,
 		Title:  "The first request with this Idempotency-Key is still running",
-		Detail: "This request has changed nothing. Send it again to get the original response.",
+		Detail: "No changes were made. Send it again to get the original response.",
 	}
 }
 
 // NotRepeatable describes an Idempotency-Key on a request that does not support one.
 func NotRepeatable() Problem {
-	return BadRequest("This request does not take the header Idempotency-Key: its response has a secret or a lock, " +
-		"which klatch does not keep, or it is about tenants or the cluster. " +
-		"Nothing was changed. Send it without the header.")
+	return BadRequest("This request does not support Idempotency-Key: its response contains a secret or a lock, " +
+		"which klatch does not store, or it manages tenants or the cluster. " +
+		"No changes were made. Send it without the header.")
 }
 
 // Of maps an error from package session or store to a Problem.
@@ -178,20 +178,20 @@ func Of(err error) Problem {
 		p.Title = "The session has changed"
 		if conflict.Precondition {
 			p.Name = "precondition-failed"
-			p.Detail = "The session has another version than If-Match. Nothing was changed. " +
+			p.Detail = "The session's version does not match If-Match. No changes were made. " +
 				"Read the session and try again with its ETag."
 		} else {
 			p.Name = "conflict"
-			p.Detail = fmt.Sprintf("Another request has changed attribute %.64q. "+
-				"This request has changed nothing. Read the session and try again.", conflict.Attribute)
+			p.Detail = fmt.Sprintf("Another request changed attribute %.64q. "+
+				"No changes were made. Read the session and try again.", conflict.Attribute)
 		}
 	case errors.Is(err, session.ErrCorrupt):
 		p.Name, p.Title = "session-corrupt", "The stored session is corrupt"
-		p.Detail = "The record of this session cannot be decoded. Other sessions are not affected. " +
+		p.Detail = "The session's record cannot be decoded. Other sessions are not affected. " +
 			"Delete the session and create a new one."
 	case errors.Is(err, session.ErrReplaced):
 		p.Name, p.Title = "session-replaced", "The session has a new cookie"
-		p.Detail = "Another request, such as a login, has just replaced the cookie. Nothing was changed. " +
+		p.Detail = "Another request, such as a login, has just replaced the cookie. No changes were made. " +
 			"Send the request again with the browser's new cookie. " +
 			"Do not create a session: its cookie would log the user out."
 	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
@@ -199,38 +199,38 @@ func Of(err error) Problem {
 		p.Detail = "The session was deleted, has expired, or never existed. Create a new one."
 	case errors.Is(err, session.ErrLocked):
 		p.Name, p.Title, p.RetryAfter = "session-locked", "Another request has locked the session", 1
-		p.Detail = "The lock was not released in time. Nothing was changed. Try again."
+		p.Detail = "The lock was not released in time. No changes were made. Try again."
 	case errors.Is(err, session.ErrLeaseLost):
 		p.Name, p.Title = "lease-lost", "The lock on the session is lost"
 		p.Detail = "The lock was released, or not renewed in time. " +
-			"Another client may have changed the session since. Nothing was changed. " +
+			"Another client may have changed the session since. No changes were made. " +
 			"Lock the session again, and read it."
 	case errors.Is(err, session.ErrTooMany):
 		p.Name, p.Title = "too-many-sessions", "The user has too many sessions"
-		p.Detail = err.Error() + ". Nothing was changed. End one of them, or raise session.per-user."
+		p.Detail = err.Error() + ". No changes were made. End one of them, or raise session.per-user."
 	case errors.Is(err, session.ErrReadOnly):
 		p.Name, p.Title = "read-only", "A read-only request has changed its session"
-		p.Detail = "The setting session.read-only, or the request itself, says that this request changes no session. " +
-			"Nothing was changed."
+		p.Detail = "The request is marked read-only, either by session.read-only or by the request itself. " +
+			"No changes were made."
 	case errors.Is(err, session.ErrTooLarge):
 		p.Name, p.Title = "too-large", "Too large"
-		p.Detail = err.Error() + ". Nothing was changed. Store less in a session, or raise session.max-bytes."
+		p.Detail = err.Error() + ". No changes were made. Store less in a session, or raise session.max-bytes."
 	case errors.Is(err, session.ErrInvalid):
 		p.Name, p.Title = "bad-request", "The request is malformed"
 		p.Detail = err.Error()
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
-		p.Name, p.Title, p.RetryAfter = "outcome-unknown", "It is unknown whether the change was made", 1
-		p.Detail = "The store has not confirmed the change. Send the request again with the same Idempotency-Key, " +
-			"or read the resource to see whether the change was made."
+		p.Name, p.Title, p.RetryAfter = "outcome-unknown", "The outcome of the write is unknown", 1
+		p.Detail = "The store did not acknowledge the write. Send the request again with the same Idempotency-Key, " +
+			"or read the resource to see whether it was applied."
 	case errors.Is(err, proto.ErrSchema):
 		p.Name, p.Title = "newer-schema", "Written by a newer release"
 		p.Detail = "A newer release of klatch wrote this record. Upgrade this node."
 	case errors.As(err, &refused):
 		p.Name, p.Title, p.RetryAfter = "store-unavailable", "The store is unavailable", 1
-		p.Detail = "Nothing was changed: " + refused.Reason + ". Try again then."
+		p.Detail = "No changes were made: " + refused.Reason + ". Try again once this is resolved."
 	default:
 		p.Name, p.Title, p.RetryAfter = "store-unavailable", "The store is unavailable", 1
-		p.Detail = "The store timed out, or the node is stopping. Nothing was changed. " +
+		p.Detail = "The store timed out, or the node is stopping. No changes were made. " +
 			"Try again. If the error persists, see the node's log."
 	}
 	return p

@@ -17,26 +17,26 @@ func OfTenant(err error) Problem {
 		p := Problem{
 			Name: "precondition-failed", Status: http.StatusPreconditionFailed, Title: "The tenant has changed",
 			Current: condition.Current,
-			Detail: "The tenant has another version than If-Match. Nothing was changed. " +
+			Detail: "The tenant's version does not match If-Match. No changes were made. " +
 				"Read the tenant and try again with its ETag.",
 		}
 		switch {
 		case condition.Taken:
-			p.Detail = "A tenant with this name exists already. Nothing was changed. " +
+			p.Detail = "A tenant with this name already exists. No changes were made. " +
 				"Change it with klatch tenant set, or with PUT without If-None-Match."
 		case condition.Current == 0:
 			p.Detail = "If-Match was sent, but no tenant has this name. " +
-				"Nothing was changed. Create it with If-None-Match: *."
+				"No changes were made. Create it with If-None-Match: *."
 		}
 		return p
 	case errors.As(err, &taken):
 		return Problem{
 			Name: "host-taken", Status: http.StatusConflict, Title: "Another tenant has the host",
-			Detail: fmt.Sprintf("%s belongs to %s", taken.Host, taken.Owner) + ". Nothing was changed. " +
+			Detail: fmt.Sprintf("%s belongs to %s", taken.Host, taken.Owner) + ". No changes were made. " +
 				"Remove the host from that tenant first, or change both tenants with one PUT /v1/tenants.",
 		}
 	case errors.Is(err, tenant.ErrInvalid):
-		return BadRequest("%v. Nothing was changed.", err)
+		return BadRequest("%v. No changes were made.", err)
 	case errors.Is(err, tenant.ErrNotFound):
 		return Problem{
 			Name: "tenant-gone", Status: http.StatusNotFound, Title: "No such tenant",
@@ -45,7 +45,7 @@ func OfTenant(err error) Problem {
 	case errors.Is(err, tenant.ErrUnknownHost):
 		return Problem{
 			Name: "unknown-host", Status: http.StatusMisdirectedRequest, Title: "No tenant has this host",
-			Detail: "The host of the request belongs to no tenant. " +
+			Detail: "The request's host is not assigned to any tenant. " +
 				"Add it to a tenant with klatch tenant set, or to --host of the nodes.",
 		}
 	}
@@ -57,11 +57,11 @@ func OfTenant(err error) Problem {
 var limited = map[error][]byte{
 	tenant.RateExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests",` +
 		`"title":"Too many requests","status":429,` +
-		`"detail":"This tenant has used up its requests for now. Nothing was done. ` +
+		`"detail":"This tenant has exceeded its rate limit. The request was not processed. ` +
 		`Try again later, or raise limits.rate."}` + "\n"),
 	tenant.ConcurrentExceeded: []byte(`{"type":"urn:klatch:error:too-many-requests",` +
 		`"title":"Too many requests","status":429,` +
-		`"detail":"This tenant has too many requests in flight. Nothing was done. ` +
+		`"detail":"This tenant has too many requests in flight. The request was not processed. ` +
 		`Try again later, or raise limits.concurrent."}` + "\n"),
 }
 
