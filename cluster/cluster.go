@@ -226,7 +226,7 @@ const UnknownNodes = "(unknown)"
 // Confirm publishes items and waits until every live peer has applied them or raised its staleness barrier, for at most
 // one second or until ctx is done. It returns the names of the nodes that did not acknowledge.
 //
-// Such a node may be alive and serving stale entries, but only for three seconds after it last heard from this node.
+// Such a node may be alive and serving stale entries, but only for three seconds after its last contact with this node.
 // After that it validates every read against the store.
 func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	if c.health.alone() {

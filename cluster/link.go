@@ -131,7 +131,7 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	if m.Sent > l.lastSent || at.Sub(l.receivedAt) > maxOvertaken {
 		l.lastSent, l.receivedAt = m.Sent, at
 	}
-	if m.Applied > l.acked { // an ack has no echo, but still shows that the peer can hear this node
+	if m.Applied > l.acked { // an ack has no echo, but still shows that this node's messages reach the peer
 		l.acked, l.owes = m.Applied, time.Time{}
 	}
 	sent, ok := l.sentAt(m.Echo)

@@ -57,7 +57,7 @@ func TestSendersRequestThenAbandonGap(t *testing.T) {
 				t.Error("due() during the grace period reported work, want none")
 			}
 			if ask, giveUp := o.due(start.Add(grace)); giveUp || len(ask) > 0 != tt.want {
-				t.Errorf("after the grace: got ask %v and giveUp %v, want a request: %v", ask, giveUp, tt.want)
+				t.Errorf("after the grace: got request %v and giveUp %v, want a request: %v", ask, giveUp, tt.want)
 			}
 			if _, giveUp := o.due(start.Add(repairWithin)); giveUp != tt.want {
 				t.Errorf("after repairWithin: got giveUp %v, want %v", giveUp, tt.want)
@@ -119,7 +119,7 @@ func TestDepart(t *testing.T) {
 		arrive func(o *senders)
 		polite bool
 	}{
-		{"never heard", func(o *senders) {}, false},
+		{"never seen", func(o *senders) {}, false},
 		{"did not leave", func(o *senders) { o.batch(alice, 1, start) }, false},
 		{"left", func(o *senders) { o.batch(alice, 1, start); o.leave(alice, 1, start) }, true},
 		{"leave message overtook the last batch", func(o *senders) {

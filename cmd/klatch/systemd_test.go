@@ -16,7 +16,7 @@ import (
 )
 
 // listenAsSystemd listens on NOTIFY_SOCKET and returns a function that asserts the next notification.
-func listenAsSystemd(t *testing.T) (hear func(want string)) {
+func listenAsSystemd(t *testing.T) (expectState func(want string)) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "systemd") // t.TempDir can exceed the 104 bytes that macOS allows for a socket path
 	if err != nil {
@@ -53,30 +53,30 @@ func nodeInMemory(t *testing.T) config.Config {
 }
 
 func TestServeNotifiesSystemd(t *testing.T) {
-	hear, config := listenAsSystemd(t), nodeInMemory(t)
+	expectState, config := listenAsSystemd(t), nodeInMemory(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- serve(ctx, config, server.Options{}, zap.NewNop()) }()
 
-	hear("READY=1")
+	expectState("READY=1")
 	if err := syscall.Kill(syscall.Getpid(), syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	hear("RELOADING=1")
-	hear("READY=1")
+	expectState("RELOADING=1")
+	expectState("READY=1")
 	stop()
-	hear("STOPPING=1")
+	expectState("STOPPING=1")
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
 }
 
 func TestServeNotifiesSystemdOfFailedStart(t *testing.T) {
-	hear, config := listenAsSystemd(t), nodeInMemory(t)
+	expectState, config := listenAsSystemd(t), nodeInMemory(t)
 	config.Store = "unknown:" // the node fails to start
 
 	if err := serve(t.Context(), config, server.Options{}, zap.NewNop()); err == nil {
 		t.Fatal("serve() with an unknown store succeeded, want an error")
 	}
-	hear("STOPPING=1")
+	expectState("STOPPING=1")
 }

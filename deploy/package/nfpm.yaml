@@ -7,7 +7,7 @@ section: net
 maintainer: The klatch project <klatch@localhost>
 description: |
   Sessions and a shared cache for the servers behind a load balancer.
-  Each node can answer every request, and any node may fail.
+  Any node can serve any request, and any node may fail.
 license: Apache-2.0
 recommends: [ca-certificates]
 contents:

@@ -182,7 +182,7 @@ func (s *supervisor) admit(c *child) error {
 // watch waits for a node to exit and removes it, reporting unexpected exits and failures.
 func (s *supervisor) watch(c *child) {
 	<-c.ended
-	s.forget(c)
+	s.release(c)
 	switch {
 	case !c.expected.Load():
 		s.console.say("%s has ended by itself (%s); its log is %s\n%s",
@@ -195,9 +195,9 @@ func (s *supervisor) watch(c *child) {
 // hint returns a line that explains how to restart a node.
 func (s *supervisor) hint() string { return "  start it again with: " + s.opts.command("add") + "\n" }
 
-// forget removes an exited node and releases its name. Repeated calls do nothing, since the name may have been reused
+// release removes an exited node and frees its name. Repeated calls do nothing, since the name may have been reused
 // by then.
-func (s *supervisor) forget(c *child) {
+func (s *supervisor) release(c *child) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.children, c)
@@ -215,7 +215,7 @@ func (s *supervisor) discard(c *child) error {
 	if err := c.kill(); err != nil {
 		return err
 	}
-	s.forget(c)
+	s.release(c)
 	return nil
 }
 

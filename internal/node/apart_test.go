@@ -30,8 +30,8 @@ func partsOf(secure bool, host string, target *url.URL) parts {
 	if ip := net.ParseIP(name); ip != nil && strings.Contains(name, ":") {
 		name = "[" + string(ip.To16()) + "]"
 	}
-	path, query, asks := strings.Cut(target.RequestURI(), "?")
-	if asks {
+	path, query, hasQuery := strings.Cut(target.RequestURI(), "?")
+	if hasQuery {
 		query = "?" + query
 	}
 	return parts{secure, strings.ToLower(strings.TrimSuffix(name, ".")), port, path, query}

@@ -28,7 +28,7 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = n.stop(t.Context()) })
 	none := func() bool {
-		text := n.ask(t, "admin", "localhost", "GET", "/metrics", "").text
+		text := n.send(t, "admin", "localhost", "GET", "/metrics", "").text
 		return strings.Contains(text, "klatch_backup_last_success_timestamp_seconds 0\n")
 	}
 	if awaitProblem(t, n, health.BackupFailed, true); !none() {

@@ -75,7 +75,7 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 	}
 	reads := func(host, want string) {
 		t.Helper()
-		if got := n.ask(t, "proxy", host, http.MethodGet, "/shop/tea", ""); got.text != want {
+		if got := n.send(t, "proxy", host, http.MethodGet, "/shop/tea", ""); got.text != want {
 			t.Errorf("%s reads %q, want %q", host, got.text, want)
 		}
 	}

@@ -113,16 +113,16 @@ func (c *chaosClient) next() string {
 	return fmt.Sprintf("%s-%d", c.name, c.count)
 }
 
-// ask runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
+// perform runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
 // the node crashes while it is in flight.
-func (c *chaosClient) ask(
+func (c *chaosClient) perform(
 	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
 ) {
-	c.askEngine(at, at.running(), o, do)
+	c.performOn(at, at.running(), o, do)
 }
 
-// askEngine is like ask but targets a specific incarnation.
-func (c *chaosClient) askEngine(
+// performOn is like perform but targets a specific incarnation.
+func (c *chaosClient) performOn(
 	at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
 ) {
 	o.Client, o.Node = c.name, at.name
@@ -137,35 +137,35 @@ func (c *chaosClient) askEngine(
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	answer, err := do(ctx, engine.sessions)
+	response, err := do(ctx, engine.sessions)
 	if engine.store.dead.Load() {
 		return
 	}
 	if err != nil {
-		answer = refusal(o, err)
+		response = refusal(o, err)
 	}
-	pending.End(answer)
-	if answer.Outcome == history.OK {
-		c.tokens[o.Key] = max(c.tokens[o.Key], answer.Version)
+	pending.End(response)
+	if response.Outcome == history.OK {
+		c.tokens[o.Key] = max(c.tokens[o.Key], response.Version)
 	}
 }
 
 // refusal maps an error to the outcome that the client can infer from it.
 func refusal(o history.Operation, err error) history.Response {
-	answer := history.Response{Outcome: history.Unknown, Note: err.Error()}
+	response := history.Response{Outcome: history.Unknown, Note: err.Error()}
 	var conflict *session.ConflictError
 	switch {
 	case errors.As(err, &conflict):
-		answer.Outcome, answer.Version = history.Conflict, conflict.Current
+		response.Outcome, response.Version = history.Conflict, conflict.Current
 	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
-		answer.Outcome = history.Absent
+		response.Outcome = history.Absent
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 	case errors.Is(err, session.ErrLocked), errors.Is(err, session.ErrLeaseLost):
-		answer.Outcome = history.Failed
+		response.Outcome = history.Failed
 	case errors.Is(err, store.ErrUnavailable), o.Kind == history.Read:
-		answer.Outcome = history.Failed
+		response.Outcome = history.Failed
 	}
-	return answer
+	return response
 }
 
 func found(s *session.Session, err error) (history.Response, error) {
@@ -189,7 +189,7 @@ func (c *chaosClient) read(at *chaosNode, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(m.Load(ctx, id, session.LoadOptions{Level: parsed, After: o.Token}))
 	})
 }
@@ -203,7 +203,7 @@ func (c *chaosClient) write(at *chaosNode, conditional bool) {
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect},
 			func(s *session.Session) error {
 				s.Set("value", session.Bytes([]byte(o.Value)))
@@ -226,7 +226,7 @@ func (c *chaosClient) create(at *chaosNode) {
 		c.rig.t.Error(err)
 		return
 	}
-	c.ask(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		return found(s, m.Commit(ctx, s, session.CommitOptions{}))
 	})
 	if c.tokens[o.Key] > 0 { // share the session only if the write was acknowledged
@@ -246,7 +246,7 @@ func (c *chaosClient) delete(at *chaosNode) {
 
 func (c *chaosClient) end(at *chaosNode, key, id string) {
 	c.keys.markDead(key)
-	c.ask(at, history.Operation{Key: key, Kind: history.Delete},
+	c.perform(at, history.Operation{Key: key, Kind: history.Delete},
 		func(ctx context.Context, m *session.Manager) (history.Response, error) {
 			unconfirmed, err := m.Delete(ctx, id)
 			return history.Response{Outcome: history.OK, Unconfirmed: unconfirmed}, err

@@ -188,7 +188,7 @@ func (r *rig) await(within time.Duration, what string, ok func() bool) time.Dura
 	begin := time.Now()
 	for ; !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Since(begin) > within {
-			r.t.Fatalf("found by patience: after %v still not: %s", within, what)
+			r.t.Fatalf("found by timeout: waited %v for: %s", within, what)
 		}
 	}
 	return time.Since(begin)
@@ -199,7 +199,7 @@ func (r *rig) awaitWhole(within time.Duration) time.Duration {
 	r.t.Helper()
 	// Entries filled at the same instant as a staleness barrier count as stale, so advance the clock past the last one.
 	defer time.Sleep(time.Microsecond)
-	return r.await(within, "all are members and serve copies", func() bool {
+	return r.await(within, "all are members and serve from their caches", func() bool {
 		for _, n := range r.nodes {
 			if e := n.running(); e == nil || n.alive() != len(r.nodes) || !n.trusts() {
 				return false

@@ -55,17 +55,17 @@ func (c *documentClient) step(at *chaosNode, id string) {
 	}
 }
 
-// askDocuments is like ask for document operations.
-func (c *documentClient) askDocuments(
+// performOnDocuments is like perform for document operations.
+func (c *documentClient) performOnDocuments(
 	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Response, error),
 ) {
 	engine := at.running()
-	c.askEngine(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
-		answer, err := do(ctx, engine.documents)
-		if answer.Outcome == history.OK && answer.Value == "" {
-			c.ended[o.Key] = max(c.ended[o.Key], answer.Version)
+	c.performOn(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
+		response, err := do(ctx, engine.documents)
+		if response.Outcome == history.OK && response.Value == "" {
+			c.ended[o.Key] = max(c.ended[o.Key], response.Version)
 		}
-		return answer, err
+		return response, err
 	})
 }
 
@@ -96,14 +96,14 @@ func (c *documentClient) read(at *chaosNode, id, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
+	c.performOnDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		return foundDocument(m.Get(ctx, id, document.ReadOptions{Level: parsed, After: o.Token}))
 	})
 }
 
 func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Value: c.next()}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
+	c.performOnDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		written, _, err := m.Put(ctx, id, document.Draft{Body: []byte(o.Value)}, condition)
 		return foundDocument(written, err)
 	})
@@ -111,7 +111,7 @@ func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condit
 
 func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Ends: true}
-	c.askDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
+	c.performOnDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		version, unconfirmed, err := m.Delete(ctx, id, condition)
 		if err != nil {
 			return foundDocument(nil, err)
@@ -127,12 +127,12 @@ func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]
 		for _, n := range r.nodes {
 			var seen [2]history.Response
 			for i, level := range []record.Level{record.Local, record.Latest} {
-				answer, err := foundDocument(n.running().documents.Get(context.Background(), id,
+				response, err := foundDocument(n.running().documents.Get(context.Background(), id,
 					document.ReadOptions{Level: level}))
 				if err != nil {
 					return fmt.Errorf("reading %s at the end: %w", id, err)
 				}
-				seen[i] = answer
+				seen[i] = response
 			}
 			copy, truth := seen[0], seen[1]
 			if copy.Version != truth.Version && !givenUp[id] {

@@ -72,7 +72,7 @@ func (t *turn) work() {
 // take acquires the lease, for a request or for the client itself.
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
-	t.client.askEngine(t.at, t.engine, t.operation(history.Take),
+	t.client.performOn(t.at, t.engine, t.operation(history.Take),
 		func(ctx context.Context, m *session.Manager) (history.Response, error) {
 			var s *session.Session
 			var err error
@@ -82,9 +82,9 @@ func (t *turn) take(request bool) (taken bool) {
 				t.token, s = t.engine.leased(t.id), t.lease.Session()
 			}
 			taken = err == nil
-			answer, err := t.saw(s, err)
-			answer.Lease = t.token
-			return answer, err
+			response, err := t.saw(s, err)
+			response.Lease = t.token
+			return response, err
 		})
 	return taken
 }
@@ -109,7 +109,7 @@ func (t *turn) save(release bool) (saved bool) {
 		_ = change(s)
 		return s, m.Commit(ctx, s, session.CommitOptions{Release: release})
 	}
-	t.ask(o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	t.perform(o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		s, err := save(ctx, m)
 		saved = err == nil
 		return t.saw(s, err)
@@ -118,7 +118,7 @@ func (t *turn) save(release bool) (saved bool) {
 }
 
 func (t *turn) free() {
-	t.ask(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	t.perform(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Response, error) {
 		if t.lease != nil {
 			return history.Response{Outcome: history.OK}, t.lease.Release(ctx)
 		}
@@ -130,14 +130,14 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 	return history.Operation{Key: t.key, Kind: kind, Turn: t.name}
 }
 
-// ask runs an operation on the request's node, or on a random node if the client holds the lease.
-func (t *turn) ask(o history.Operation, do func(context.Context, *session.Manager) (history.Response, error)) {
+// perform runs an operation on the request's node, or on a random node if the client holds the lease.
+func (t *turn) perform(o history.Operation, do func(context.Context, *session.Manager) (history.Response, error)) {
 	c := t.client
 	if t.lease != nil {
-		c.askEngine(t.at, t.engine, o, do)
+		c.performOn(t.at, t.engine, o, do)
 		return
 	}
-	c.ask(c.rig.nodes[c.rand.IntN(len(c.rig.nodes))], o, do)
+	c.perform(c.rig.nodes[c.rand.IntN(len(c.rig.nodes))], o, do)
 }
 
 // saw records the version and counter on which the next write is based.

@@ -160,14 +160,14 @@ func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(c
 			time.Sleep(is.late)
 			_, _ = do(context.WithoutCancel(ctx)) // the caller already has an error
 		})
-		return none, fmt.Errorf("%w: no answer in time", store.ErrAmbiguous)
+		return none, fmt.Errorf("%w: timed out", store.ErrAmbiguous)
 	}
 	cas, err := do(context.WithoutCancel(ctx))
 	if late := clock.Sleep(ctx, is.back); late != nil {
 		return none, fmt.Errorf("%w: %w", store.ErrAmbiguous, late)
 	}
 	if is.lost {
-		return none, fmt.Errorf("%w: the answer was lost", store.ErrAmbiguous)
+		return none, fmt.Errorf("%w: the response was lost", store.ErrAmbiguous)
 	}
 	return cas, err
 }

@@ -158,7 +158,7 @@ func (r *rig) fault(random *rand.Rand, log *strings.Builder) {
 		time.Sleep(last)
 		r.network.Heal()
 	case 2:
-		fmt.Fprintf(log, "%s unheard for %s\n", a.name, last)
+		fmt.Fprintf(log, "%s unreachable for %s\n", a.name, last)
 		r.network.Freeze(a.addr)
 		time.Sleep(last)
 		r.network.Thaw(a.addr)
@@ -183,7 +183,7 @@ func (r *rig) fault(random *rand.Rand, log *strings.Builder) {
 		a.faults.set(0, 0, false)
 		b.faults.set(0, 0, false)
 	case 6:
-		fmt.Fprintf(log, "answers to writes of %s are lost for %s\n", a.name, last)
+		fmt.Fprintf(log, "responses to writes of %s are lost for %s\n", a.name, last)
 		a.faults.set(5*time.Millisecond, 0.3, false)
 		time.Sleep(last)
 		a.faults.set(0, 0, false)

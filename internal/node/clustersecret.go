@@ -29,7 +29,7 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 	if errors.Is(err, fs.ErrNotExist) {
 		switch dir, _ := cfg.StoreDir(); {
 		case len(others) > 0 && cfg.Peered():
-			secrets, err = awaitCopy(ctx, file, others, logger)
+			secrets, err = awaitSecretFile(ctx, file, others, logger)
 		case len(others) > 0:
 			secrets, err = awaitSecrets(ctx, file, others)
 		case cfg.Peered():
@@ -93,8 +93,8 @@ func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]sec
 // being copied.
 const copyPoll = time.Second
 
-// awaitCopy blocks until the operator has copied the secret file to this host.
-func awaitCopy(ctx context.Context, file secret.File, others []string, logger *zap.Logger) ([]secret.Secret, error) {
+// awaitSecretFile blocks until the operator has copied the secret file to this host.
+func awaitSecretFile(ctx context.Context, file secret.File, others []string, logger *zap.Logger) ([]secret.Secret, error) {
 	logger.Warn("waiting for the cluster secret: " + missingSecret(file, others,
 		"run klatch init on one machine").Error())
 	for found := false; ; {

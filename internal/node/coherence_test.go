@@ -79,7 +79,7 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		ids := make([]string, 20)
 		for i := range ids {
-			ids[i] = r.copies("0")
+			ids[i] = r.cacheEverywhere("0")
 		}
 		stop := make(chan struct{})
 		defer close(stop)
@@ -110,7 +110,7 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
-		lost, kept, deleted := r.copies("0"), r.copies("0"), r.copies("0")
+		lost, kept, deleted := r.cacheEverywhere("0"), r.cacheEverywhere("0"), r.cacheEverywhere("0")
 		_ = kept
 		r.writeSilently(lost)
 		if err := r.store.Delete(context.Background(), proto.NewKey("default", proto.KindSession, deleted),
@@ -185,7 +185,7 @@ func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
-		id := r.copies("0")
+		id := r.cacheEverywhere("0")
 		r.network.Partition(addrs(r.nodes[2]), addrs(r.nodes[:2]...))
 		r.await(10*time.Second, "n3 has no trust", func() bool { return !r.nodes[2].trusts() })
 		r.writeSilently(id)
@@ -206,7 +206,7 @@ func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 func TestCoherenceCheckOfIdleClusterTakesOnePass(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
-		r.copies("0")
+		r.cacheEverywhere("0")
 		checker := r.nodes[0].running().checker
 		id, _, err := checker.Begin(context.Background(), coherence.Plan{})
 		if err != nil {
@@ -224,7 +224,7 @@ func TestCoherenceCheckOfIdleClusterTakesOnePass(t *testing.T) {
 func TestCoherenceCheckExplainsFailure(t *testing.T) {
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {
-		r.copies("0")
+		r.cacheEverywhere("0")
 		checker := r.nodes[0].running().checker
 		for _, plan := range []coherence.Plan{
 			{Samples: -1}, {Samples: 1 << 30}, {After: []time.Duration{-1}}, {After: []time.Duration{time.Hour}},
@@ -256,7 +256,7 @@ func TestCoherenceCheckRunsContinuously(t *testing.T) {
 		n := r.nodes[0].running()
 		always := coherence.New(coherence.Options{Records: n.records, Peers: n.cluster, Rate: 10})
 		defer always.Close()
-		id := r.copies("0")
+		id := r.cacheEverywhere("0")
 		r.writeSilently(id)
 		time.Sleep(15 * time.Second)
 		if got := always.Stats()[time.Second]; got.Served != 1 || got.Stale != 1 {

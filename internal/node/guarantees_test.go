@@ -168,7 +168,7 @@ func TestOutageKeepsResolvingTenants(t *testing.T) {
 
 func TestListenersLimitTheRequestHeader(t *testing.T) {
 	t.Parallel()
-	n := startGates(t).plain
+	n := startListeners(t).plain
 	var clients sync.WaitGroup
 	for _, listener := range []string{"http", "admin", "app", "proxy"} {
 		clients.Go(func() {
@@ -176,7 +176,7 @@ func TestListenersLimitTheRequestHeader(t *testing.T) {
 			statuses := map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge}
 			for size, want := range statuses {
 				padding := "Padding: " + strings.Repeat("x", size)
-				got := n.ask(t, listener, "localhost", http.MethodGet, "/healthz", "", padding)
+				got := n.send(t, listener, "localhost", http.MethodGet, "/healthz", "", padding)
 				if got.status != want {
 					t.Errorf("%s: status for a header of %d bytes = %d, want %d", listener, size, got.status, want)
 				}
@@ -188,9 +188,9 @@ func TestListenersLimitTheRequestHeader(t *testing.T) {
 
 func TestVisitorListenersDoNotServeTheAPI(t *testing.T) {
 	t.Parallel()
-	n := startGates(t).plain
+	n := startListeners(t).plain
 	for _, path := range []string{"/v1/principals/ann/sessions", "/v1/cluster", "/v1/store/backup", "/metrics"} {
-		get := func(listener string) reply { return n.ask(t, listener, "shop.example", http.MethodGet, path, "") }
+		get := func(listener string) reply { return n.send(t, listener, "shop.example", http.MethodGet, path, "") }
 		if got := get("admin"); got.status != http.StatusOK {
 			t.Errorf("admin: GET %s = %d, want 200", path, got.status)
 		}

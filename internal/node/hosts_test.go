@@ -34,18 +34,18 @@ func TestAPIWithoutTokensRejectsCrossSiteRequests(t *testing.T) {
 		"localhost.evil":  {http.StatusMisdirectedRequest, http.StatusMisdirectedRequest},
 		"127.0.0.1.evil.": {http.StatusMisdirectedRequest, http.StatusMisdirectedRequest},
 	} {
-		if got := open.ask(t, "http", host, http.MethodPost, "/v1/sessions", `{}`); got.status != want.public {
+		if got := open.send(t, "http", host, http.MethodPost, "/v1/sessions", `{}`); got.status != want.public {
 			t.Errorf("%s: API status = %d, want %d", host, got.status, want.public)
 		}
-		if got := open.ask(t, "admin", host, http.MethodGet, "/v1/cluster", ``); got.status != want.admin {
+		if got := open.send(t, "admin", host, http.MethodGet, "/v1/cluster", ``); got.status != want.admin {
 			t.Errorf("%s: admin API status = %d, want %d", host, got.status, want.admin)
 		}
-		if got := open.ask(t, "admin", host, http.MethodGet, "/readyz",
+		if got := open.send(t, "admin", host, http.MethodGet, "/readyz",
 			``); got.status == http.StatusMisdirectedRequest {
 			t.Errorf("%s: GET /readyz = 421, want it served", host)
 		}
 	}
-	if got := closed.ask(t, "admin", "node.example", http.MethodGet, "/v1/cluster", ``,
+	if got := closed.send(t, "admin", "node.example", http.MethodGet, "/v1/cluster", ``,
 		"Authorization: Bearer "+secret); got.status != http.StatusOK {
 		t.Errorf("status with a token = %d, want 200", got.status)
 	}

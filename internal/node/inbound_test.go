@@ -23,22 +23,22 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
-// gateRig is two nodes with all listeners, one plaintext and one TLS, in front of an origin that records its requests.
-type gateRig struct {
+// listenerRig is two nodes with all listeners, one plaintext and one TLS, in front of an origin that records its requests.
+type listenerRig struct {
 	plain, secure *Node
 	foreign       string // address of a program that uses a node's middleware
 
-	mu    sync.Mutex  // guards the fields below
-	asked []string    // host and path of each origin request
-	seen  http.Header // header of the last origin request
+	mu       sync.Mutex  // guards the fields below
+	requests []string    // host and path of each origin request
+	seen     http.Header // header of the last origin request
 }
 
-func startGates(t *testing.T) *gateRig {
-	rig := &gateRig{}
+func startListeners(t *testing.T) *listenerRig {
+	rig := &listenerRig{}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rig.mu.Lock()
 		defer rig.mu.Unlock()
-		rig.asked, rig.seen = append(rig.asked, r.Host+r.RequestURI), r.Header.Clone()
+		rig.requests, rig.seen = append(rig.requests, r.Host+r.RequestURI), r.Header.Clone()
 		w.Header().Set("Cache-Control", "max-age=60")
 		fmt.Fprint(w, r.Host+r.RequestURI)
 	}))
@@ -139,7 +139,7 @@ func http2Request(t *testing.T, address string, fields ...string) string {
 
 // Requests with invalid hosts, in every form that HTTP allows and on every listener, must never reach the origin.
 func TestListenersRejectInvalidHost(t *testing.T) {
-	rig := startGates(t)
+	rig := startListeners(t)
 	paths := map[string]string{
 		"http": "/v1/documents/none", "admin": "/v1/cluster", "app": "/app", "proxy": "/dir/static",
 	}
@@ -186,14 +186,14 @@ func TestListenersRejectInvalidHost(t *testing.T) {
 	if status, _ := http1(t, rig.foreign, false, "GET / HTTP/1.1\nHost: a:b"); status != http.StatusBadRequest {
 		t.Errorf("status from Middleware = %d, want 400", status)
 	}
-	if len(rig.asked) > 0 {
-		t.Errorf("origin requests = %q, want none", rig.asked)
+	if len(rig.requests) > 0 {
+		t.Errorf("origin requests = %q, want none", rig.requests)
 	}
 }
 
 // Different spellings of a host must share one cache entry.
 func TestProxyNormalizesHostInCacheKey(t *testing.T) {
-	rig := startGates(t)
+	rig := startListeners(t)
 	address := rig.plain.Address("proxy")
 	for _, request := range []string{
 		"GET /a HTTP/1.1\nHost: shop.example",
@@ -206,8 +206,8 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 			t.Errorf("%q = %d %s, want 200 shop.example/a", request, status, body)
 		}
 	}
-	if len(rig.asked) != 1 {
-		t.Errorf("origin requests = %q, want one", rig.asked)
+	if len(rig.requests) != 1 {
+		t.Errorf("origin requests = %q, want one", rig.requests)
 	}
 	for _, other := range []string{"shop.example:81", "x.shop.example", "other.example"} {
 		status, body := http1(t, address, false, "GET /a HTTP/1.1\nHost: "+other+"\nConnection: close")
@@ -219,7 +219,7 @@ func TestProxyNormalizesHostInCacheKey(t *testing.T) {
 
 // The node's name must not leak to unauthenticated clients.
 func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
-	n := startGates(t).secure // named n2
+	n := startListeners(t).secure // named n2
 	for _, request := range []string{
 		"GET /a", "GET /a", "GET /healthz", "GET /readyz", "PUT /a", "TRACE /", "PURGE /a",
 	} {
@@ -233,7 +233,7 @@ func TestUnauthenticatedClientsLearnNoNames(t *testing.T) {
 
 // The public listeners must strip klatch control headers.
 func TestUnauthenticatedClientsCannotControlNode(t *testing.T) {
-	rig := startGates(t)
+	rig := startListeners(t)
 	for _, address := range []string{rig.plain.Address("proxy"), rig.foreign} {
 		status, _ := http1(t, address, false, "GET /steer HTTP/1.1\nHost: shop.example\nKlatch-Read-Only: "+
 			"true\nklatch-tenant: a\nKlatch_Session: x\nKlatchy: 1")

@@ -46,8 +46,8 @@ type reply struct {
 	text   string
 }
 
-// ask sends a request with the given Host to one of the node's listeners. Headers have the form "Name: value".
-func (n *Node) ask(t *testing.T, listener, host, method, path, body string, headers ...string) reply {
+// send sends a request with the given Host to one of the node's listeners. Headers have the form "Name: value".
+func (n *Node) send(t *testing.T, listener, host, method, path, body string, headers ...string) reply {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address(listener)+path,
 		strings.NewReader(body))
@@ -75,19 +75,19 @@ func (n *Node) ask(t *testing.T, listener, host, method, path, body string, head
 // the one for a nonexistent ID.
 func TestTenantDataIsIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
-	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+	made := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
 		`{"attributes":{"secret":1},"principal":"ann"}`)
 	var session struct{ ID, Secret, Version string }
 	if err := json.Unmarshal([]byte(made.text), &session); err != nil || made.status != http.StatusCreated {
 		t.Fatalf("create session = %d %s, want 201", made.status, made.text)
 	}
 	var lease struct{ Token string }
-	leased := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions/"+session.ID+"/lease", `{}`)
+	leased := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions/"+session.ID+"/lease", `{}`)
 	if err := json.Unmarshal([]byte(leased.text), &lease); err != nil || leased.status != http.StatusOK {
 		t.Fatalf("acquire lease = %d %s, want 200", leased.status, leased.text)
 	}
-	n.ask(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `secret`)
-	visited := n.ask(t, "app", "a.example", http.MethodPost, "/app", "")
+	n.send(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `secret`)
+	visited := n.send(t, "app", "a.example", http.MethodPost, "/app", "")
 	cookie, _, _ := strings.Cut(visited.header.Get("Set-Cookie"), ";")
 	nobody := strings.Repeat("A", len(session.ID))
 
@@ -144,7 +144,7 @@ func TestTenantDataIsIsolated(t *testing.T) {
 				for i, header := range attempt.headers {
 					headers[i] = words.Replace(header)
 				}
-				return n.ask(t, attempt.listener, "b.example", attempt.method, words.Replace(attempt.path),
+				return n.send(t, attempt.listener, "b.example", attempt.method, words.Replace(attempt.path),
 					attempt.body, headers...)
 			}
 			got, want := as(session.ID, session.Secret, cookie, "ann", "doc"), as(nobody, nobody, "klatch="+nobody,
@@ -155,14 +155,14 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		})
 	}
 
-	if still := n.ask(t, "http", "a.example", http.MethodGet, "/v1/sessions/"+session.ID+"?consistency=latest",
+	if still := n.send(t, "http", "a.example", http.MethodGet, "/v1/sessions/"+session.ID+"?consistency=latest",
 		""); !strings.Contains(still.text, `"secret":1`) {
 		t.Errorf("the session was changed or ended: %d %s", still.status, still.text)
 	}
-	if still := n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/doc", ""); still.text != "secret" {
+	if still := n.send(t, "http", "a.example", http.MethodGet, "/v1/documents/doc", ""); still.text != "secret" {
 		t.Errorf("the document was changed: %d %s", still.status, still.text)
 	}
-	if still := n.ask(t, "app", "a.example", http.MethodGet, "/app", "",
+	if still := n.send(t, "app", "a.example", http.MethodGet, "/app", "",
 		"Cookie: "+cookie); still.status != http.StatusOK {
 		t.Errorf("the session of the cookie has ended: %d %s", still.status, still.text)
 	}
@@ -185,20 +185,20 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	}
 	defer stream.Body.Close()
 	for _, host := range []string{"a.example", "b.example"} {
-		n.ask(t, "http", host, http.MethodPut, "/v1/documents/same", host)
-		n.ask(t, "http", host, http.MethodPost, "/v1/sessions", `{"principal":"ann"}`)
-		n.ask(t, "http", host, http.MethodPut, "/v1/documents/last-of-"+host, "")
+		n.send(t, "http", host, http.MethodPut, "/v1/documents/same", host)
+		n.send(t, "http", host, http.MethodPost, "/v1/sessions", `{"principal":"ann"}`)
+		n.send(t, "http", host, http.MethodPut, "/v1/documents/last-of-"+host, "")
 	}
-	heard, buffer := "", make([]byte, 4096)
-	for !strings.Contains(heard, "last-of-b.example") {
+	received, buffer := "", make([]byte, 4096)
+	for !strings.Contains(received, "last-of-b.example") {
 		read, err := stream.Body.Read(buffer)
-		heard += string(buffer[:read])
+		received += string(buffer[:read])
 		if err != nil {
-			t.Fatalf("%v after %s", err, heard)
+			t.Fatalf("%v after %s", err, received)
 		}
 	}
-	if strings.Contains(heard, "last-of-a.example") || strings.Count(heard, "event: created") != 3 {
-		t.Errorf("events = %s, want only those of b", heard)
+	if strings.Contains(received, "last-of-a.example") || strings.Count(received, "event: created") != 3 {
+		t.Errorf("events = %s, want only those of b", received)
 	}
 }
 
@@ -209,8 +209,8 @@ func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
 		c.Proxy, c.Origin = "127.0.0.1:0", parseURL(t, origin.URL)
 	})
 	fetches := func() int {
-		n.ask(t, "proxy", "a.example", http.MethodGet, "/", "")
-		metrics := n.ask(t, "admin", "localhost", http.MethodGet, "/metrics", "").text
+		n.send(t, "proxy", "a.example", http.MethodGet, "/", "")
+		metrics := n.send(t, "admin", "localhost", http.MethodGet, "/metrics", "").text
 		if strings.Contains(metrics, `tenant="a~`) {
 			t.Error("a metric is labelled by the storage space of the tenant")
 		}
@@ -229,8 +229,8 @@ func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
 
 func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
-	made := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{}`)
-	n.ask(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `old`)
+	made := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{}`)
+	n.send(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `old`)
 	paths := []string{made.header.Get("Location"), "/v1/documents/doc"}
 	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
 		t.Fatal(err)
@@ -240,7 +240,7 @@ func TestTenantRecreatedStartsEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range paths {
-		if got := n.ask(t, "http", "a.example", http.MethodGet, path, ""); got.status != http.StatusNotFound {
+		if got := n.send(t, "http", "a.example", http.MethodGet, path, ""); got.status != http.StatusNotFound {
 			t.Errorf("%s: %d %s", path, got.status, got.text)
 		}
 	}
@@ -286,15 +286,15 @@ func TestHostsWithoutATenant(t *testing.T) {
 			if refuse || listener == "http" { // an API without tokens accepts only known hosts
 				want = http.StatusMisdirectedRequest
 			}
-			if got := n.ask(t, listener, "unknown.example", http.MethodPost, path, `{}`); got.status != want {
+			if got := n.send(t, listener, "unknown.example", http.MethodPost, path, `{}`); got.status != want {
 				t.Errorf("%s: refuse %v: %d %s", listener, refuse, got.status, got.text)
 			}
 		}
-		if got := n.ask(t, "http", "unknown.example", http.MethodGet, "/readyz",
+		if got := n.send(t, "http", "unknown.example", http.MethodGet, "/readyz",
 			""); got.status == http.StatusMisdirectedRequest {
 			t.Error("GET /readyz with an unknown host = 421, want it served")
 		}
-		if got := n.ask(t, "admin", "", http.MethodGet, "/v1/sessions/x", "",
+		if got := n.send(t, "admin", "", http.MethodGet, "/v1/sessions/x", "",
 			"Klatch-Tenant: nobody"); got.status != http.StatusNotFound || !strings.Contains(got.text, "tenant-gone") {
 			t.Errorf("unknown tenant = %d %s, want 404 tenant-gone", got.status, got.text)
 		}
@@ -312,24 +312,24 @@ func TestTenantHasItsOwnSettings(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+	if got := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
 		`{"principal":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
 		t.Errorf("session.idle: %s", got.text)
 	}
-	if got := n.ask(t, "http", "a.example", http.MethodPost, "/v1/sessions",
+	if got := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
 		`{"principal":"ann"}`); got.status != http.StatusConflict {
 		t.Errorf("session.per-user: %d %s", got.status, got.text)
 	}
-	if got := n.ask(t, "app", "a.example", http.MethodPost, "/app",
+	if got := n.send(t, "app", "a.example", http.MethodPost, "/app",
 		"").header.Get("Set-Cookie"); !strings.HasPrefix(got, "sid=") || !strings.HasSuffix(got, "SameSite=Strict") {
 		t.Errorf("cookie.*: %s", got)
 	}
-	n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/x", "")
-	if got := n.ask(t, "http", "a.example", http.MethodGet, "/v1/documents/x",
+	n.send(t, "http", "a.example", http.MethodGet, "/v1/documents/x", "")
+	if got := n.send(t, "http", "a.example", http.MethodGet, "/v1/documents/x",
 		""); got.status != http.StatusTooManyRequests || got.header.Get("Retry-After") == "" {
 		t.Errorf("limits.rate: %d %s", got.status, got.text)
 	}
-	if got := n.ask(t, "http", "b.example", http.MethodGet, "/v1/documents/x", ""); got.status != http.StatusNotFound {
+	if got := n.send(t, "http", "b.example", http.MethodGet, "/v1/documents/x", ""); got.status != http.StatusNotFound {
 		t.Errorf("another tenant: %d %s", got.status, got.text)
 	}
 }
@@ -368,13 +368,13 @@ func TestProxyIsolatesTenants(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	get := func(host string) string { return n.ask(t, "proxy", host, http.MethodGet, "/page", "").text }
+	get := func(host string) string { return n.send(t, "proxy", host, http.MethodGet, "/page", "").text }
 	for range 2 {
 		if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 1" {
 			t.Errorf("got %q and %q, want a 1 and b 1", a, b)
 		}
 	}
-	if got := n.ask(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`); got.status != http.StatusOK {
+	if got := n.send(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`); got.status != http.StatusOK {
 		t.Fatalf("purge: %d %s", got.status, got.text)
 	}
 	if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 2" {

@@ -79,7 +79,7 @@ func TestSecretRotationLosesNoMessageOrNode(t *testing.T) {
 	old, fresh := aSecret(1), aSecret(2)
 	inRigWithFiles(t, old, func(r *rig) {
 		a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
-		id := r.copies("0")
+		id := r.cacheEverywhere("0")
 		barriers := a.barriers() + b.barriers() + c.barriers()
 		stop, written := make(chan struct{}), make(chan int)
 		go func() {
@@ -196,7 +196,7 @@ func TestMissingNodeIsRememberedWhileAnyPeerKnowsIt(t *testing.T) {
 		time.Sleep(2 * time.Minute) // until c's record expires and a and b drop it
 		a.crash()                   // after the restart, only b remembers c
 		a.start()
-		r.await(time.Minute, "a and b hear each other", func() bool { return a.alive() == 2 && b.alive() == 2 })
+		r.await(time.Minute, "a and b reach each other", func() bool { return a.alive() == 2 && b.alive() == 2 })
 		if unseen := a.running().cluster.Unseen(); len(unseen) > 0 {
 			t.Fatalf("Unseen() after a restart = %v, want none", unseen)
 		}

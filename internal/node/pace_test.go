@@ -42,15 +42,15 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 		"proxy": "/upload", "app": "/app", "http": "/v1/sessions", "admin": "/v1/sessions",
 	} {
 		clients.Go(func() {
-			answer, err := trickle(n.Address(listener), path)
+			response, err := trickle(n.Address(listener), path)
 			if err != nil {
 				t.Error(err)
 			}
-			if strings.Count(answer, "HTTP/1.1 ") > 1 {
-				t.Errorf("%s parsed the rest of the body as another request: %q", listener, answer)
+			if strings.Count(response, "HTTP/1.1 ") > 1 {
+				t.Errorf("%s parsed the rest of the body as another request: %q", listener, response)
 			}
-			if listener == "proxy" && !strings.Contains(answer, "client-slow") {
-				t.Errorf("proxy response = %q, want client-slow", answer)
+			if listener == "proxy" && !strings.Contains(response, "client-slow") {
+				t.Errorf("proxy response = %q, want client-slow", response)
 			}
 		})
 	}
@@ -63,7 +63,7 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 var errOpen = errors.New("the connection is still open")
 
 // trickle sends a body slowly and returns the response. It returns an error if the server does not close the connection in time.
-func trickle(address, path string) (answer string, err error) {
+func trickle(address, path string) (response string, err error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return "", err

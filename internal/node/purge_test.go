@@ -37,10 +37,10 @@ type origin struct {
 
 // ackedPurge is an acknowledged purge.
 type ackedPurge struct {
-	scope       string
-	content     int // the origin's content at the time; anything older is purged
-	answered    time.Time
-	unconfirmed []string // nodes that did not confirm the purge
+	scope        string
+	content      int // the origin's content at the time; anything older is purged
+	acknowledged time.Time
+	unconfirmed  []string // nodes that did not confirm the purge
 }
 
 func (o *origin) get(scope string) int {
@@ -93,17 +93,17 @@ func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.
 
 // check fails the test if a node served purged content. Nodes that confirmed a purge must stop serving older content as
 // soon as it returns, and the others within lag.
-func (o *origin) check(t *testing.T, node, scope string, content int, asked time.Time) {
+func (o *origin) check(t *testing.T, node, scope string, content int, requested time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, p := range o.purges {
-		due := p.answered
+		due := p.acknowledged
 		if slices.Contains(p.unconfirmed, node) {
 			due = due.Add(lag)
 		}
-		if p.scope == scope && content < p.content && asked.After(due) {
+		if p.scope == scope && content < p.content && requested.After(due) {
 			t.Errorf("%s served content %d of %s %v after %d was purged (unconfirmed: %v)",
-				node, content, scope, asked.Sub(p.answered), p.content, p.unconfirmed)
+				node, content, scope, requested.Sub(p.acknowledged), p.content, p.unconfirmed)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestPurgeUnderFaults(t *testing.T) {
 			t.Fatalf("seed %d broke the promise", seed)
 		}
 	}
-	t.Logf("%d answers checked against %d purges, %d of which were not confirmed by all", gets, purges, unconfirmed)
+	t.Logf("%d responses checked against %d purges, %d of which were not confirmed by all", gets, purges, unconfirmed)
 }
 
 func purgeUnderFaults(t *testing.T, seed uint64) (gets int, o *origin) {
@@ -153,7 +153,7 @@ func purgeUnderFaults(t *testing.T, seed uint64) (gets int, o *origin) {
 				scope := fmt.Sprint("tag:", random.IntN(4))
 				if random.IntN(20) == 0 {
 					o.purge(node, scope)
-				} else if e.ask(t, node, scope, time.Duration(random.Int64N(int64(50*time.Millisecond)))) {
+				} else if e.fetchAndVerify(t, node, scope, time.Duration(random.Int64N(int64(50*time.Millisecond)))) {
 					counts[i]++
 				}
 				time.Sleep(time.Duration(random.Int64N(int64(40 * time.Millisecond))))
@@ -190,17 +190,17 @@ func (o *origin) purge(at *chaosNode, scope string) {
 	o.purges = append(o.purges, ackedPurge{scope, content, time.Now(), receipt.Unconfirmed})
 }
 
-// ask fetches an object from a node and verifies it. It reports whether the node responded.
-func (e *edge) ask(t *testing.T, at *chaosNode, scope string, way time.Duration) bool {
+// fetchAndVerify fetches an object from a node and verifies it. It reports whether the node responded.
+func (e *edge) fetchAndVerify(t *testing.T, at *chaosNode, scope string, way time.Duration) bool {
 	engine := at.running()
 	if engine == nil {
 		return false
 	}
-	asked := time.Now()
+	requested := time.Now()
 	content, err := e.get(context.Background(), engine, scope, way)
 	if err != nil || engine.store.dead.Load() {
 		return false
 	}
-	e.origin.check(t, at.name, scope, content, asked)
+	e.origin.check(t, at.name, scope, content, requested)
 	return true
 }

@@ -80,15 +80,15 @@ func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File
 	return nil
 }
 
-// run polls for changes until ctx is done. A value on asked triggers an immediate reload.
-func (l Reloader) run(ctx context.Context, asked <-chan struct{}, logger *zap.Logger) {
+// run polls for changes until ctx is done. A value on trigger causes an immediate reload.
+func (l Reloader) run(ctx context.Context, trigger <-chan struct{}, logger *zap.Logger) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-asked:
+		case <-trigger:
 			l.Check(logger) // the second check, below, applies what this one sees
 		case <-tick.C:
 		}

@@ -41,8 +41,8 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		asked := make(chan struct{})
-		go files.run(ctx, asked, zap.New(core))
+		trigger := make(chan struct{})
+		go files.run(ctx, trigger, zap.New(core))
 		expect := func(after time.Duration, text string, refused bool, logged int) {
 			t.Helper()
 			time.Sleep(after)
@@ -70,7 +70,7 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 		write("three")
 		expect(time.Minute, "three", false, 5)
 		write("four")
-		asked <- struct{}{}
+		trigger <- struct{}{}
 		expect(0, "four", false, 6)
 		cancel()
 		synctest.Wait()

@@ -63,9 +63,9 @@ type suspect struct {
 	cookie   string // the latest cookie
 }
 
-func (s *suspect) ask(n *Node, listener, method, path, body string, headers ...string) reply {
+func (s *suspect) send(n *Node, listener, method, path, body string, headers ...string) reply {
 	s.t.Helper()
-	got := n.ask(s.t, listener, "localhost", method, path, body, headers...)
+	got := n.send(s.t, listener, "localhost", method, path, body, headers...)
 	for _, name := range []string{"Set-Cookie", "Klatch-Set-Cookie"} {
 		for _, line := range got.header.Values(name) {
 			cookie, err := http.ParseSetCookie(line)
@@ -94,10 +94,10 @@ func (s *suspect) ask(n *Node, listener, method, path, body string, headers ...s
 	return got
 }
 
-// expect is like ask but sends the current cookie, both as a server and as a browser would, and asserts the status.
+// expect is like send but sends the current cookie, both as a server and as a browser would, and asserts the status.
 func (s *suspect) expect(status int, n *Node, listener, method, path, body string, headers ...string) reply {
 	s.t.Helper()
-	got := s.ask(n, listener, method, path, body, append([]string{
+	got := s.send(n, listener, method, path, body, append([]string{
 		"Klatch-Session: " + s.cookie, "Cookie: klatch=" + s.cookie,
 	}, headers...)...)
 	if got.status != status {
@@ -134,7 +134,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.follow(b, "topic=principal:ann")
 
 	var made struct{ ID, Version string }
-	if err := json.Unmarshal([]byte(s.ask(a, "http", "POST", "/v1/sessions",
+	if err := json.Unmarshal([]byte(s.send(a, "http", "POST", "/v1/sessions",
 		`{"attributes":{"n":1},"principal":"ann","label":"phone"}`).text), &made); err != nil {
 		t.Fatal(err)
 	}
@@ -173,25 +173,25 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(404, a, "app", "PUT", "/app", "")
 	s.expect(404, a, "http", "PATCH", "/v1/session", "{}")
 
-	s.ask(a, "http", "POST", "/v1/sessions", `{"principal":"bob"}`)
+	s.send(a, "http", "POST", "/v1/sessions", `{"principal":"bob"}`)
 	s.expect(204, b, "http", "DELETE", "/v1/principals/bob/sessions", "")
 	s.expect(404, a, "http", "GET", "/v1/session", "")
-	s.ask(a, "http", "POST", "/v1/sessions", `{}`)
+	s.send(a, "http", "POST", "/v1/sessions", `{}`)
 	corrupt, _ := session.ParseToken(s.cookie)
 	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, corrupt.Secret.ID()),
 		[]byte("corrupt"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
-	s.expect(404, b, "app", "GET", "/app", "")                      // the visitor can start a new session
-	s.ask(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session lives until the test ends
+	s.expect(404, b, "app", "GET", "/app", "")                       // the visitor can start a new session
+	s.send(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session lives until the test ends
 	alive, _ := session.ParseToken(s.cookie)
 
 	s.expect(200, a, "http", "POST", "/v1/purge", `{"all":true}`)
 	s.expect(202, a, "admin", "POST", "/v1/coherence", `{"after":["1ms"]}`)
 	for _, n := range []*Node{a, b} {
 		s.expect(200, n, "admin", "GET", "/v1/cluster", "")
-		found.add("metrics", []byte(n.ask(t, "admin", "localhost", "GET", "/metrics", "").text))
+		found.add("metrics", []byte(n.send(t, "admin", "localhost", "GET", "/metrics", "").text))
 	}
 	if unread := listener.unread.Load(); unread > 0 {
 		t.Errorf("%d messages of the gossip could not be decrypted", unread)

@@ -83,8 +83,8 @@ func TestRedisKeysAppearOnlyInUnencryptedRecords(t *testing.T) {
 		if got, want := n.redisReplies(t, "SET "+key+" a", "HSET "+key+" b c"), "+OK -WRONGTYPE"; got != want {
 			t.Fatalf("replies = %s, want %s", got, want)
 		}
-		found.add("metrics", []byte(n.ask(t, "admin", "localhost", "GET", "/metrics", "").text))
-		file := n.ask(t, "admin", "localhost", "GET", "/v1/store/backup", "").text
+		found.add("metrics", []byte(n.send(t, "admin", "localhost", "GET", "/metrics", "").text))
+		file := n.send(t, "admin", "localhost", "GET", "/v1/store/backup", "").text
 		for text := range strings.Lines(file) {
 			var line struct {
 				Key   string
@@ -125,7 +125,7 @@ func TestTokenScopesLimitRedisAndBackups(t *testing.T) {
 		c.APITokens = privateFile(t, lines)
 	})
 	bearer := func(scope string) string { return "Authorization: Bearer " + secrets[scope] }
-	got := n.ask(t, "admin", "localhost", "PUT", "/v1/tenants/shop", `{"hosts":["shop.example"]}`, bearer("admin"))
+	got := n.send(t, "admin", "localhost", "PUT", "/v1/tenants/shop", `{"hosts":["shop.example"]}`, bearer("admin"))
 	if got.status >= 300 {
 		t.Fatalf("create a tenant = %d %s", got.status, got.text)
 	}
@@ -139,7 +139,7 @@ func TestTokenScopesLimitRedisAndBackups(t *testing.T) {
 		if got := n.redisReplies(t, "AUTH "+secrets[scope], "EXISTS a"); got != want {
 			t.Errorf("replies for the scope %s = %s, want %s", scope, got, want)
 		}
-		got := n.ask(t, "admin", "localhost", "GET", "/v1/store/backup", "", bearer(scope), "Klatch-Tenant: shop")
+		got := n.send(t, "admin", "localhost", "GET", "/v1/store/backup", "", bearer(scope), "Klatch-Tenant: shop")
 		if allowed := got.status == 200; allowed != (scope == "admin") {
 			t.Errorf("backup with the scope %s = %d, want 200 only for admin", scope, got.status)
 		}

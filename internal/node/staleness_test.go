@@ -29,8 +29,8 @@ func inRig(t *testing.T, n int, test func(r *rig)) {
 	})
 }
 
-// copies creates a session, caches it on every node and returns its ID.
-func (r *rig) copies(value string) (id string) {
+// cacheEverywhere creates a session, caches it on every node and returns its ID.
+func (r *rig) cacheEverywhere(value string) (id string) {
 	r.t.Helper()
 	id = r.nodes[0].create(value)
 	time.Sleep(time.Millisecond) // let the notification arrive
@@ -63,10 +63,10 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
-		id, next := r.copies("old"), r.copies("old")
+		id, next := r.cacheEverywhere("old"), r.cacheEverywhere("old")
 		var others []string
 		for range 50 {
-			others = append(others, r.copies("same"))
+			others = append(others, r.cacheEverywhere("same"))
 		}
 		before, barriers := reader.near(), reader.barriers()
 
@@ -101,7 +101,7 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 		t.Run(fmt.Sprint("nothing comes through for ", tt.deaf), func(t *testing.T) {
 			inRig(t, 3, func(r *rig) {
 				writer, reader := r.nodes[0], r.nodes[1]
-				id := r.copies("old")
+				id := r.cacheEverywhere("old")
 				time.Sleep(5 * time.Second) // let heartbeats back off to one per second
 
 				r.network.Cut(writer.addr, reader.addr)
@@ -126,7 +126,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 	inRig(t, 5, func(r *rig) {
 		var ids []string
 		for range 20 {
-			ids = append(ids, r.copies("0"))
+			ids = append(ids, r.cacheEverywhere("0"))
 		}
 		r.network.SetConditions(netsim.Conditions{
 			Loss: 0.2, Duplicate: 0.1, Delay: time.Millisecond, Jitter: 30 * time.Millisecond,
@@ -171,7 +171,7 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
-		id, quiet := r.copies("0"), r.copies("quiet")
+		id, quiet := r.cacheEverywhere("0"), r.cacheEverywhere("quiet")
 		barriers := reader.bus().Barriers[cluster.BarrierGap]
 		r.network.Freeze(reader.addr)
 		writer.write(id, "1")
@@ -255,7 +255,7 @@ type series struct {
 }
 
 func (r *rig) newSeries(writer *chaosNode) *series {
-	return &series{rig: r, id: r.copies("0"), writer: writer, stored: []time.Time{time.Now()}}
+	return &series{rig: r, id: r.cacheEverywhere("0"), writer: writer, stored: []time.Time{time.Now()}}
 }
 
 // run writes and reads until the deadline. It fails the test if a node serves a value that was overwritten more than
@@ -281,7 +281,7 @@ func (s *series) run(until time.Time, clients *sync.WaitGroup) {
 }
 
 func (s *series) look(n *chaosNode) {
-	asked := time.Now()
+	requested := time.Now()
 	number, err := strconv.Atoi(n.read(s.id, record.Local))
 	if err != nil {
 		s.rig.t.Fatal(err)
@@ -291,7 +291,7 @@ func (s *series) look(n *chaosNode) {
 	if number+1 >= len(s.stored) {
 		return // the value is current
 	}
-	age := asked.Sub(s.stored[number+1])
+	age := requested.Sub(s.stored[number+1])
 	s.oldest = max(s.oldest, age)
 	if age > lag {
 		s.rig.t.Errorf("%s served %d although %d had been in the store for %v", n.name, number, number+1, age)
@@ -367,7 +367,7 @@ func TestClockSkewLosesNothingAndServesNothingStale(t *testing.T) {
 				var clients sync.WaitGroup
 				right.run(until, &clients)
 				off.run(until, &clients)
-				both := r.copies("0")
+				both := r.cacheEverywhere("0")
 				for n := range 20 {
 					for _, writer := range []*chaosNode{r.nodes[0], odd} {
 						value := fmt.Sprint(writer.name, " ", n)

@@ -17,15 +17,15 @@ import (
 	"klatch/internal/testkit/disktest"
 )
 
-// answer is a node's response to one request.
-type answer struct {
+// timedReply is a node's response to one request.
+type timedReply struct {
 	status int
 	body   string
 	retry  string // the Retry-After header
 	took   time.Duration
 }
 
-func (n *Node) request(t *testing.T, method, path, body string) answer {
+func (n *Node) request(t *testing.T, method, path, body string) timedReply {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Address("admin")+path,
 		strings.NewReader(body))
@@ -42,7 +42,7 @@ func (n *Node) request(t *testing.T, method, path, body string) answer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer{response.StatusCode, string(text), response.Header.Get("Retry-After"), time.Since(began)}
+	return timedReply{response.StatusCode, string(text), response.Header.Get("Retry-After"), time.Since(began)}
 }
 
 // awaitProblem waits until /readyz reports the named store problem, or none if name is empty.

@@ -225,7 +225,7 @@ func (e *engine) closeTenant(t *Tenant) {
 	if p := e.startedProxy(); p != nil {
 		p.RemoveTenant(t.Space)
 	}
-	t.Sessions.Forget()
+	t.Sessions.Unregister()
 	e.records.SetShare(t.Space, 0)
 }
 

@@ -139,5 +139,5 @@ func (m *Manager) Tenant(name string, settings Settings) *Manager {
 	return other
 }
 
-// Forget unregisters the manager of a removed tenant. In-flight requests can keep using it.
-func (m *Manager) Forget() { m.others.Delete(m.tenant) }
+// Unregister unregisters the manager of a removed tenant. In-flight requests can keep using it.
+func (m *Manager) Unregister() { m.others.Delete(m.tenant) }

@@ -171,7 +171,7 @@ func (c *Checker) begin(o order) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forget()
+	c.prune()
 	active := 0
 	for _, other := range c.checks {
 		if !other.result.Done {
@@ -198,8 +198,8 @@ func (c *Checker) note(r *running, result Result) {
 	}
 }
 
-// forget drops expired results. The caller must hold c.mu.
-func (c *Checker) forget() {
+// prune drops expired results. The caller must hold c.mu.
+func (c *Checker) prune() {
 	maps.DeleteFunc(c.checks, func(_ string, r *running) bool {
 		return r.result.Done && c.opts.Now().Sub(r.ended) > keptFor
 	})

@@ -24,7 +24,7 @@ func isAmbiguous(r *http.Request) bool {
 
 var ambiguousTarget = problem.Problem{
 	Name: "bad-target", Status: http.StatusBadRequest, Title: "The request is not for a path of this server",
-	Detail: "Ask for a path that begins with /. Write a space as %20 and # as %23.",
+	Detail: "The request path must begin with /. Write a space as %20 and # as %23.",
 }
 
 // wantsH2C reports whether a request asks to upgrade to cleartext HTTP/2, which would let the client tunnel requests

@@ -182,15 +182,15 @@ func TestCachedGetDoesNotAllocate(t *testing.T) {
 	usageOf := func(string) (*traffic.Commands, *tenant.Limiter) { return counts, limiter }
 	c := newConnection(New(Options{Values: values, Tenant: usageOf}), unused)
 	defer func() { c.cancel() }()
-	ask := func(commands, want string) {
+	roundTrip := func(commands, want string) {
 		c.reader.buf, c.reader.begin, c.out.buf = append(c.reader.buf[:0], commands...), 0, c.out.buf[:0]
 		if err := c.process(c.limitTime(time.Now())); err != errIncomplete || string(c.out.buf) != want {
 			t.Fatalf("%q: got %q, %v, want %q", commands, c.out.buf, err, want)
 		}
 	}
-	ask("set key value\r\n", "+OK\r\n")
+	roundTrip("set key value\r\n", "+OK\r\n")
 	get := "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n*2\r\n$3\r\nGET\r\n$4\r\nnone\r\n"
-	if n := testing.AllocsPerRun(1000, func() { ask(get, "$5\r\nvalue\r\n$-1\r\n") }); n != 0 {
+	if n := testing.AllocsPerRun(1000, func() { roundTrip(get, "$5\r\nvalue\r\n$-1\r\n") }); n != 0 {
 		t.Errorf("GET made %v allocations, want 0", n)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 )
 
-// ask sends one command and returns its reply, or nil for a null reply.
-func (c *testClient) ask(args ...string) *string {
+// roundTrip sends one command and returns its reply, or nil for a null reply.
+func (c *testClient) roundTrip(args ...string) *string {
 	c.t.Helper()
 	c.send(args)
 	return c.readReply()
@@ -87,7 +87,7 @@ func (r *webRequest) save(c *testClient, key string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if resp := c.ask("SET", key, string(text), "EX", "1000"); *resp != "+OK\r\n" {
+	if resp := c.roundTrip("SET", key, string(text), "EX", "1000"); *resp != "+OK\r\n" {
 		c.t.Fatalf("SET = %q, want +OK", *resp)
 	}
 }
@@ -167,9 +167,9 @@ func TestSessionStaysDeletedAfterLogout(t *testing.T) {
 		c := connect(t, start(t, ""))
 		(&webRequest{session: map[string]any{"user": "ann"}}).save(c, "sess:a")
 		slow := load(c, "sess:a")
-		c.ask("DEL", "sess:a")
+		c.roundTrip("DEL", "sess:a")
 		slow.save(c, "sess:a")
-		if found := c.ask("GET", "sess:a"); found != nil {
+		if found := c.roundTrip("GET", "sess:a"); found != nil {
 			t.Errorf("GET after logout = %s, want null", *found)
 		}
 
@@ -179,11 +179,11 @@ func TestSessionStaysDeletedAfterLogout(t *testing.T) {
 		if r := load(c, "sess:b"); r == nil || r.session["user"] != "ann" {
 			t.Errorf("new session = %v, want user ann", r)
 		}
-		if found := c.ask("GET", "other"); found != nil {
+		if found := c.roundTrip("GET", "other"); found != nil {
 			t.Errorf("GET other = %s, want null", *found)
 		}
-		c.ask("SET", "other", `{"x":1}`)
-		if found := c.ask("GET", "other"); *found != `{"x":1}` {
+		c.roundTrip("SET", "other", `{"x":1}`)
+		if found := c.roundTrip("GET", "other"); *found != `{"x":1}` {
 			t.Errorf("GET of a non-session key = %s, want it unchanged", *found)
 		}
 	})
