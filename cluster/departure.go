@@ -46,8 +46,8 @@ func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	}
 }
 
-// barrierForFailure raises the staleness barrier for a failed node, unless the node records will later show whether it is
-// dead. Until then, its last heartbeat bounds how long this node stays in sync; see syncState. Cached reads thus
+// barrierForFailure raises the staleness barrier for a failed node, unless the node records will later show whether it
+// is dead. Until then, its last heartbeat bounds how long this node stays in sync; see syncState. Cached reads thus
 // continue for a few seconds, even if the store stalls because it lost the same node.
 func (r *receiver) barrierForFailure() {
 	if !r.health.records {

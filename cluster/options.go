@@ -22,8 +22,8 @@ import (
 type Handler interface {
 	// Apply handles one notification from the given sender. Duplicates are possible.
 	Apply(from proto.Sender, item proto.Notification)
-	// RaiseBarrier raises the staleness barrier. Notifications for any write committed before the call may have been lost, so
-	// older cache entries must be revalidated before their next use. reason is one of the Barrier constants.
+	// RaiseBarrier raises the staleness barrier. Notifications for any write committed before the call may have been
+	// lost, so older cache entries must be revalidated before their next use. reason is one of the Barrier constants.
 	RaiseBarrier(reason string)
 }
 

@@ -190,8 +190,8 @@ func (r *receiver) raiseBarrier(reason string) {
 	r.log.Debug("staleness barrier raised", zap.String("reason", reason), zap.Int("gaps", gaps))
 }
 
-// barrierIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have been
-// missed.
+// barrierIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have
+// been missed.
 func (r *receiver) barrierIfNew(first bool) {
 	if first {
 		r.raiseBarrier(BarrierFirstContact)

@@ -10,9 +10,9 @@ import (
 // removeMethod takes the name of a member, and reports whether a failed member had that name.
 var removeMethod = Method[string, bool]{Name: "cluster.forget"}
 
-// RemoveMember permanently removes a failed node, so that members stop trying to rejoin it and waiting for it. It returns
-// ErrAlive if any member is still in contact with the node, and ErrNotMissed if no member knows of a failed node with
-// that name.
+// RemoveMember permanently removes a failed node, so that members stop trying to rejoin it and waiting for it. It
+// returns ErrAlive if any member is still in contact with the node, and ErrNotMissed if no member knows of a failed
+// node with that name.
 func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	if slices.ContainsFunc(c.Members(), func(m Member) bool { return m.Name == name && m.Alive }) {
 		return fmt.Errorf("%w: %s", ErrAlive, name)

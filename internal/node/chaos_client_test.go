@@ -113,8 +113,8 @@ func (c *chaosClient) next() string {
 	return fmt.Sprintf("%s-%d", c.name, c.count)
 }
 
-// perform runs an operation on a node and records the result. The operation fails if the node is down, and stays pending if
-// the node crashes while it is in flight.
+// perform runs an operation on a node and records the result. The operation fails if the node is down, and stays
+// pending if the node crashes while it is in flight.
 func (c *chaosClient) perform(
 	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
 ) {

@@ -23,7 +23,8 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
-// listenerRig is two nodes with all listeners, one plaintext and one TLS, in front of an origin that records its requests.
+// listenerRig is two nodes with all listeners, one plaintext and one TLS, in front of an origin that records its
+// requests.
 type listenerRig struct {
 	plain, secure *Node
 	foreign       string // address of a program that uses a node's middleware

@@ -62,7 +62,8 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 
 var errOpen = errors.New("the connection is still open")
 
-// trickle sends a body slowly and returns the response. It returns an error if the server does not close the connection in time.
+// trickle sends a body slowly and returns the response. It returns an error if the server does not close the connection
+// in time.
 func trickle(address, path string) (response string, err error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
