@@ -11,7 +11,7 @@ linters:
     govet:
       disable: [inline] # a rewrite for go fix, not a check of go vet
     lll:
-      line-length: 400 # the longest lines that remain; new code stays within 120
+      line-length: 120
       tab-width: 4
     staticcheck:
       # Staticcheck's own defaults.

@@ -50,17 +50,17 @@ install: $(if $(SUDO_USER),,build) ## install the binary, manual pages, shell co
 	test -e $(DESTDIR)/etc/klatch/klatch.yaml || install -D -m 644 deploy/package/klatch.yaml $(DESTDIR)/etc/klatch/klatch.yaml
 
 .PHONY: clean
-clean: ## remove bin, including what make tools put there
+clean: ## remove bin, including the programs installed by make tools
 	rm -rf bin coverage.out
 
-##@ Test with Go alone
+##@ Tests that need only Go
 
 .PHONY: test
 test: ## run the fast tests, and list what was skipped
 	@go run ./internal/testkit/runtests
 
 .PHONY: integration
-integration: ## run the tests that wait on real time, start many processes or write a lot of data
+integration: ## run the tests that use real time, start many processes or write a lot of data
 	@go run ./internal/testkit/runtests -integration
 
 # The output is discarded, so optimization is unnecessary.
@@ -81,10 +81,10 @@ fuzz: ## run each fuzz target (FUZZTIME=1m)
 vuln: ## check the dependencies against the Go vulnerability database
 	$(GO) run $(GOVULNCHECK) ./...
 
-##@ Test with other programs (Linux; tests with network namespaces need root)
+##@ Tests that need external programs (Linux; tests with network namespaces need root)
 
 .PHONY: tools
-tools: ## install what the targets below need, with apt-get, npm and micromamba (ALL=1: for the manual targets too)
+tools: ## install the dependencies of the targets below with apt-get, npm and micromamba (ALL=1: for the manual targets too)
 	test/tools.sh $(if $(ALL),all)
 
 .PHONY: lint
@@ -111,7 +111,7 @@ e2e-build: build
 	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps
 
 .PHONY: e2e
-e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, for longer)
+e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, extended run)
 	$(call need,haproxy curl nft ip chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
 ifdef RUN
 	$(E2E) -timeout 60m -run '$(RUN)' -v ./e2e -args $(ARGS)
@@ -156,7 +156,7 @@ redis-diff: build ## send random commands to klatch and to Redis, and compare th
 
 # The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
 .PHONY: lifecycle
-lifecycle: build ## let a random operator act on aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
+lifecycle: build ## run random operator actions against aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
 	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
 	$(GO) build -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
 	$(GO) build -C test -o ../bin/lifecycle-application ./lifecycle/application
@@ -165,7 +165,7 @@ lifecycle: build ## let a random operator act on aged clusters under load (SEEDS
 		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
 
 .PHONY: lifecycle-faults
-lifecycle-faults: ## revert each fix that the lifecycle test guards, and require that the test notices (FAULTS=no-handover)
+lifecycle-faults: ## revert each fix that the lifecycle test guards, and check that the test fails (FAULTS=no-handover)
 	$(call need,nft ip fsfreeze mkfs.ext4)
 	$(GOENV) test/lifecycle/faults.sh $(FAULTS)
 
@@ -173,7 +173,7 @@ lifecycle-faults: ## revert each fix that the lifecycle test guards, and require
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 
 .PHONY: chaos
-chaos: e2e-build ## run the chaos tests for long (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
+chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
 	$(call need,haproxy nft ip)
 	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|PurgeUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
 	$(GOENV) internal/node/chaos-faults.sh
@@ -189,7 +189,7 @@ soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and cha
 	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h)
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
-##@ Measure (docs/reference/benchmarks.md has the results)
+##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
 bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
@@ -197,7 +197,7 @@ bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
 		$$(grep -rl --include='*_test.go' --exclude-dir=test --exclude-dir=bin '^func Benchmark' . | xargs -n1 dirname | sort -u)
 
 .PHONY: speed
-speed: build ## measure cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15)
+speed: build ## benchmark cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15)
 	$(call need,nginx wrk curl)
 	@timeout 20m test/speed.sh $(BEFORE) bin/klatch
 
@@ -217,7 +217,7 @@ compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Ol
 	@cd test/caches && $(GO) run . $(ARGS)
 
 .PHONY: situations
-situations: e2e-build ## measure sessions on memory, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
+situations: e2e-build ## benchmark sessions on the in-memory store, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
 	@internal/bench/sessions/situations.sh $(ARGS)
 
 .PHONY: gossip-cost
@@ -242,7 +242,7 @@ sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, S
 
 # Each load generator has a timeout (47 minutes in total). If one fails, the others still run.
 .PHONY: reports
-reports: e2e-build ## run all load generators, and write pages with charts to docs/reports (45 minutes)
+reports: e2e-build ## run all load generators, and write reports with charts to docs/reports (45 minutes)
 	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
 	@mkdir -p docs/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "docs/reports/$$2.html" >/dev/null || failed=1; }; \
 		run 12m sessions internal/bench/sessions/situations.sh; \
@@ -253,7 +253,7 @@ reports: e2e-build ## run all load generators, and write pages with charts to do
 		run 9m house-crash bin/klatch bench house --crash; \
 		exit $$failed
 
-##@ Package and deploy
+##@ Packaging and deployment
 
 .PHONY: deploy-check
 deploy-check: build ## check the image, Compose files, Helm chart and alert rules without a Docker engine
@@ -293,7 +293,7 @@ release: ## build archives and packages for Linux and macOS in bin/release, with
 # The profile is not named default.pgo, because every build and test of the binary would then recompile all
 # dependencies.
 .PHONY: profile
-profile: build ## record cmd/klatch/release.pgo, the CPU profile that optimizes releases
+profile: build ## record cmd/klatch/release.pgo, the CPU profile for profile-guided optimization
 	$(call need,nginx wrk curl)
 	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
 		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir

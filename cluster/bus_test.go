@@ -38,7 +38,8 @@ func TestLostBatchIsRepaired(t *testing.T) {
 				}
 				testkit.WaitFor(t, maxWait, "b receives the lost batch", func() bool { return b.received("a", "lost") })
 				if stats := b.Stats(); stats.Repairs != 1 || b.barrierCount(BarrierGap) != 0 {
-					t.Errorf("%d repairs and barriers %v, want one repair and no barrier", stats.Repairs, b.allBarriers())
+					t.Errorf("%d repairs and barriers %v, want one repair and no barrier",
+						stats.Repairs, b.allBarriers())
 				}
 			})
 		})

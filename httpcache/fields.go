@@ -56,8 +56,8 @@ func tags(header http.Header) []string {
 	return found
 }
 
-// groups parses Cache-Groups or Cache-Group-Invalidation, which are structured lists of strings (RFC 9875, sections 2 and 3).
-// If any part of the field is invalid, groups returns nil.
+// groups parses Cache-Groups or Cache-Group-Invalidation, which are structured lists of strings (RFC 9875, sections 2
+// and 3). If any part of the field is invalid, groups returns nil.
 func groups(lines []string) []string {
 	if len(lines) == 0 {
 		return nil

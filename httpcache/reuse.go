@@ -69,7 +69,8 @@ func (r *Response) decide(requested demand, now time.Time) Decision {
 		}
 	case r.control.mustValidate():
 		d.Forward = Stale
-	case requested.maxStale != absent && -d.TTL <= requested.maxStale && (requested.maxAge == absent || age <= requested.maxAge):
+	case requested.maxStale != absent && -d.TTL <= requested.maxStale &&
+		(requested.maxAge == absent || age <= requested.maxAge):
 	case r.refreshes(now) && requested.maxAge == absent && requested.minFresh == absent:
 		d.Action = UseAndRefresh
 	default:

@@ -16,7 +16,10 @@ func TestCheckCoherenceReportsEmptySample(t *testing.T) {
 				fmt.Fprint(w, `{"id":"x","lasts":"1s"}`)
 				return
 			}
-			fmt.Fprintf(w, `{"done":true,"bound":"3s","nodes":[{"node":"n1","sampled":3,"looks":[{"after":"1s","served":%d,"stale":0}]}]}`, served)
+			fmt.Fprintf(w,
+				`{"done":true,"bound":"3s","nodes":[{"node":"n1","sampled":3,`+
+					`"looks":[{"after":"1s","served":%d,"stale":0}]}]}`,
+				served)
 		}))
 		defer server.Close()
 		var out bytes.Buffer

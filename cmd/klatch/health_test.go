@@ -25,7 +25,9 @@ func TestHealthExitStatus(t *testing.T) {
 		},
 		"degraded": {
 			path: "/readyz", status: 200,
-			body: `{"node":"n1","ready":true,"state":"ready","problems":[{"name":"store-down","text":"it is off","since":"2026-01-02T03:04:05Z"}]}`, healthy: true, saysAnywhere: "store-down since",
+			body: `{"node":"n1","ready":true,"state":"ready",` +
+				`"problems":[{"name":"store-down","text":"it is off","since":"2026-01-02T03:04:05Z"}]}`,
+			healthy: true, saysAnywhere: "store-down since",
 		},
 		"draining": {
 			path: "/readyz", status: 503, body: `{"node":"n1","ready":false,"state":"draining"}`,

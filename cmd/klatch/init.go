@@ -18,7 +18,8 @@ func newInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
 		Short: "Bootstrap a cluster with embedded storage",
-		Long: `Bootstrap a cluster with embedded storage, which needs no database. Run the command once, on one machine. It
+		Long: `Bootstrap a cluster with embedded storage, which needs no database. ` +
+			`Run the command once, on one machine. It
 creates the cluster secret in DIR and prints the commands for the other machines. The first node that starts
 with DIR creates the store.
 

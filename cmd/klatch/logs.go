@@ -22,7 +22,8 @@ func newLogs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs",
 		Short: "Show recent log lines from all nodes",
-		Long: `Show recent log lines from all nodes, sorted by time. Each node keeps about 1,000 lines in memory. To find out
+		Long: `Show recent log lines from all nodes, sorted by time. ` +
+			`Each node keeps about 1,000 lines in memory. To find out
 why a node has exited, read the log on its machine. Requires the admin scope.`,
 		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != " +
 			"\"info\")'",

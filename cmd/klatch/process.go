@@ -11,9 +11,9 @@ import (
 
 // This file changes process-wide state, which the library must leave alone.
 
-// bypassProxyForPeers exempts all IP addresses from HTTPS_PROXY. The members of the embedded store dial each other by IP
-// address, and etcd takes its proxy from the environment. net/http reads the environment once, so call this before the
-// first request.
+// bypassProxyForPeers exempts all IP addresses from HTTPS_PROXY. The members of the embedded store dial each other by
+// IP address, and etcd takes its proxy from the environment. net/http reads the environment once, so call this before
+// the first request.
 func bypassProxyForPeers() error {
 	if cmp.Or(os.Getenv("HTTPS_PROXY"), os.Getenv("https_proxy")) == "" {
 		return nil

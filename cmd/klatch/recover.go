@@ -20,7 +20,8 @@ func newStoreRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
 		Short: "Recover the embedded store after a permanent loss of quorum",
-		Long: `Rebuild the embedded store from this machine's data after a majority of the voters is permanently lost. DIR is
+		Long: `Rebuild the embedded store from this machine's data after a majority of the voters ` +
+			`is permanently lost. DIR is
 the directory of --store cluster:DIR. Stop the node first, run the command as the node's user, then start the node.
 
 If the lost machines can return in time, wait for them instead: then no write is lost.

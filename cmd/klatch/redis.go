@@ -55,7 +55,8 @@ password comes from the URL, --password-file or ` + redisPasswordEnv + `. A node
 
 Existing keys are kept, so an interrupted import can be run again. With --replace, they are overwritten.`,
 		Example: `  klatch redis import 127.0.0.1:6379
-  klatch redis import rediss://app@redis.example:6380/0 --password-file redis.password --to rediss://web1:6380 --token-file shop.token`,
+  klatch redis import rediss://app@redis.example:6380/0 --password-file redis.password ` +
+			`--to rediss://web1:6380 --token-file shop.token`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return i.run(cmd.Context(), args[0], cmd.OutOrStdout(), cmd.ErrOrStderr())

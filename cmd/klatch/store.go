@@ -31,7 +31,8 @@ func newStoreBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the store while nodes run",
-		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants and purges.
+		Long: `Write a consistent snapshot of the store to a file: ` +
+			`sessions, users, documents, Redis keys, tenants and purges.
 Nodes keep serving. An existing FILE is replaced only if it is a backup, and only once the new one is complete.
 
 If FILE is -, the backup goes to standard output, and is complete only if the exit status is 0.

@@ -19,7 +19,8 @@ func newStoreCopy() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "copy FROM TO",
 		Short: "Migrate to another store while nodes run",
-		Long: `Copy all records, with their versions and deadlines, to an empty store. FROM and TO are store URLs. To migrate:
+		Long: `Copy all records, with their versions and deadlines, to an empty store. ` +
+			`FROM and TO are store URLs. To migrate:
 
   1. klatch store copy FROM TO
      Nodes keep using the old store. If the command is interrupted, run it again: it copies only the differences.
@@ -37,8 +38,10 @@ A node without --secret-file copies its secret from the default location for FRO
 With --store-key-file, encrypted records are authenticated before they are copied.
 
 Restart Go programs that embed a node during step 3, with the new store. The command lists them.`,
-		Example: `  klatch store copy sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password
-  klatch store copy --finish sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch --to-password-file db.password`,
+		Example: `  klatch store copy sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch ` +
+			`--to-password-file db.password
+  klatch store copy --finish sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch ` +
+			`--to-password-file db.password`,
 		Args: arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			ctx := cmd.Context()

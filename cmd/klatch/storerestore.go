@@ -31,7 +31,8 @@ func newStoreRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a backup, while nodes run",
-		Long: `Make the store hold exactly the records of a backup. The command finds the store as klatch serve does: by --store,
+		Long: `Make the store hold exactly the records of a backup. ` +
+			`The command finds the store as klatch serve does: by --store,
 KLATCH_STORE or --config. If FILE is -, the backup comes from standard input.
 
 The store must be empty, unless you add --replace. Its records are then saved first, as a backup in the directory of

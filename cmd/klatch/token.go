@@ -78,7 +78,8 @@ func newTokenNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new NAME",
 		Short: "Create a token; its secret is shown only once",
-		Long: `Create a token. Its secret is shown once and is not stored. Nodes need only the line with its hash, in the
+		Long: `Create a token. Its secret is shown once and is not stored. ` +
+			`Nodes need only the line with its hash, in the
 --api-tokens file, which they reload when it changes. To revoke a token, delete its line.
 
 Each scope includes the previous ones:
@@ -90,7 +91,8 @@ Each scope includes the previous ones:
 A scope can be limited to a tenant, as in write:shop. admin:shop can change its session.* and cookie.* settings.`,
 		Example: `  klatch token new shop --scope write:shop
   klatch token new prometheus --scope metrics --append-to /etc/klatch/tokens
-  (umask 077; klatch token new ops --scope admin --append-to /etc/klatch/tokens > ops.token)   # for --token-file ops.token`,
+  (umask 077; klatch token new ops --scope admin --append-to /etc/klatch/tokens > ops.token)   ` +
+			`# for --token-file ops.token`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(scopes) == 0 {

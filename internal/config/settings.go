@@ -16,7 +16,8 @@ import (
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
 
-// groups declares all settings. To add one, add a field to [Config] and an entry here, and run go generate ./internal/config.
+// groups declares all settings. To add one, add a field to [Config] and an entry here, and run
+// go generate ./internal/config.
 func (c *Config) groups() []group {
 	sessions, cookie, cache, copies, changes, limits := &c.Session, &c.Cookie, &c.Cache, &c.Near, &c.Changes, &c.Limits
 	return []group{

@@ -42,14 +42,16 @@ klatch serve --config klatch.yaml            # a YAML file with the line session
 klatch serve --print-config                  # prints the merged settings as YAML
 ` + "```" + `
 
-Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` + "`1048576` or `1MiB`" + `.
+Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` +
+		"`1048576` or `1MiB`" + `.
 A node with invalid settings lists all errors and does not start.
 
 The last column shows how a change takes effect:
 
 - **restart**: restart the node with the new value.
 - **file**: edit the file that the setting names. The node reloads it within seconds.
-- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" + `. Changing the node's own value needs a restart.
+- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" +
+		`. Changing the node's own value needs a restart.
 `)
 	group := ""
 	for _, s := range Settings() {

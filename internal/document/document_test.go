@@ -33,7 +33,8 @@ func TestPutIsVisibleOnEveryNode(t *testing.T) {
 					t.Errorf("Get(%.20q) on node %d = %+v, %v; want the written document", id, i, got, err)
 				}
 			}
-			if _, created, err = n.all[1].Put(t.Context(), id, Draft{Body: []byte("second")}, Condition{}); err != nil || created {
+			_, created, err = n.all[1].Put(t.Context(), id, Draft{Body: []byte("second")}, Condition{})
+			if err != nil || created {
 				t.Errorf("second Put(%.20q): created = %t, err = %v; want false, nil", id, created, err)
 			}
 			for i := range n.all {
@@ -270,7 +271,8 @@ func TestPutAndDeleteResolveAmbiguousWrites(t *testing.T) {
 			_ = op.Apply()
 			return store.ErrAmbiguous
 		})
-		if _, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{Absent: true}); err != nil || !created {
+		_, created, err := n.all[0].Put(t.Context(), "a", Draft{Body: []byte("x")}, Condition{Absent: true})
+		if err != nil || !created {
 			t.Errorf("Put(): created = %t, err = %v; want true, nil", created, err)
 		}
 		n.expect(1, "a", "x")
@@ -360,7 +362,8 @@ func TestEventsArePublishedOnceInVersionOrder(t *testing.T) {
 			}
 			last = e.Version
 		}
-		if want := []string{"created", "changed", "destroyed", "created", "expired", "created"}; !slices.Equal(causes, want) {
+		want := []string{"created", "changed", "destroyed", "created", "expired", "created"}
+		if !slices.Equal(causes, want) {
 			t.Errorf("events %v, want %v", causes, want)
 		}
 	})
@@ -425,7 +428,8 @@ func TestCorruptRecordIsReportedAndOverwritable(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.put(0, "sound", "x")
 		for _, id := range []string{"a", "b"} {
-			_, err := n.store.Store.Put(t.Context(), n.all[0].key(id), []byte("not a record"), store.PutOptions{TTL: time.Hour})
+			_, err := n.store.Store.Put(t.Context(), n.all[0].key(id), []byte("not a record"),
+				store.PutOptions{TTL: time.Hour})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -123,7 +123,8 @@ func (c *chaosClient) perform(
 
 // performOn is like perform but targets a specific incarnation.
 func (c *chaosClient) performOn(
-	at *chaosNode, engine *chaosEngine, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
+	at *chaosNode, engine *chaosEngine, o history.Operation,
+	do func(context.Context, *session.Manager) (history.Response, error),
 ) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)

@@ -94,7 +94,9 @@ func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]sec
 const copyPoll = time.Second
 
 // awaitSecretFile blocks until the operator has copied the secret file to this host.
-func awaitSecretFile(ctx context.Context, file secret.File, others []string, logger *zap.Logger) ([]secret.Secret, error) {
+func awaitSecretFile(
+	ctx context.Context, file secret.File, others []string, logger *zap.Logger,
+) ([]secret.Secret, error) {
 	logger.Warn("waiting for the cluster secret: " + missingSecret(file, others,
 		"run klatch init on one machine").Error())
 	for found := false; ; {

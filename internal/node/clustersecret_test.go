@@ -99,10 +99,12 @@ func TestSecretIsAwaitedByEmbeddedStoreMember(t *testing.T) {
 			_, _, err := loadSecrets(ctx, &cfg, zap.New(core))
 			ended <- err
 		}()
-		for deadline := time.Now().Add(30 * time.Second); logs.FilterMessageSnippet("scp klatch.example:"+dir).Len() == 0; time.Sleep(time.Millisecond) {
+		deadline := time.Now().Add(30 * time.Second)
+		for logs.FilterMessageSnippet("scp klatch.example:"+dir).Len() == 0 {
 			if time.Now().After(deadline) {
 				t.Fatal("the log does not say what to copy")
 			}
+			time.Sleep(time.Millisecond)
 		}
 		return ended
 	}
@@ -145,7 +147,8 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 		!strings.Contains(err.Error(), "copy the secret file from there to "+file) {
 		t.Errorf("Run() = %v, want ErrOtherKey with advice", err)
 	}
-	if knocked := logs.FilterMessageSnippet("refused a message from a node that is not a member").All(); len(knocked) == 0 || knocked[0].ContextMap()["from"] != "127.0.0.1" {
+	knocked := logs.FilterMessageSnippet("refused a message from a node that is not a member").All()
+	if len(knocked) == 0 || knocked[0].ContextMap()["from"] != "127.0.0.1" {
 		t.Errorf("member's log = %v, want a rejection of 127.0.0.1", knocked)
 	}
 }

@@ -180,7 +180,8 @@ func TestListenersRejectInvalidHost(t *testing.T) {
 				t.Errorf("%s: %s = %d, want an error status", listener, method, status)
 			}
 		}
-		if status, _ := http1(t, address, false, "GET /healthz HTTP/1.0"); status != http.StatusOK { // as load balancers do
+		// Load balancers probe with HTTP/1.0.
+		if status, _ := http1(t, address, false, "GET /healthz HTTP/1.0"); status != http.StatusOK {
 			t.Errorf("%s: GET /healthz without a host = %d, want 200", listener, status)
 		}
 	}

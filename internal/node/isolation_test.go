@@ -374,7 +374,8 @@ func TestProxyIsolatesTenants(t *testing.T) {
 			t.Errorf("got %q and %q, want a 1 and b 1", a, b)
 		}
 	}
-	if got := n.send(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`); got.status != http.StatusOK {
+	got := n.send(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`)
+	if got.status != http.StatusOK {
 		t.Fatalf("purge: %d %s", got.status, got.text)
 	}
 	if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 2" {

@@ -15,8 +15,8 @@ import (
 	"klatch/store"
 )
 
-// publisher sends this node's notifications to the cluster. It exists before the cluster does, because the services need
-// a publisher and the cluster needs the services. Until the cluster has started, it sends nothing.
+// publisher sends this node's notifications to the cluster. It exists before the cluster does, because the services
+// need a publisher and the cluster needs the services. Until the cluster has started, it sends nothing.
 type publisher struct {
 	events  *events.Log
 	records store.Store // holds the node records

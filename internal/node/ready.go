@@ -78,7 +78,8 @@ func (n *Node) checkAddress() {
 	text := ""
 	if names := n.cluster.Unreached(); len(names) > 0 {
 		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s): "+
-			"start it with --advertise=IP:PORT, the address at which they reach it, and let them connect by TCP and UDP",
+			"start it with --advertise=IP:PORT, the address at which they reach it, "+
+			"and let them connect by TCP and UDP",
 			n.cluster.Address(), strings.Join(names, ", "))
 	}
 	n.problems.Set(health.Unreachable, text)

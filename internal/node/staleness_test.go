@@ -158,7 +158,9 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 		var repairs, duplicates, barriers uint64
 		for _, n := range r.nodes {
 			stats := n.bus()
-			repairs, duplicates, barriers = repairs+stats.Repairs, duplicates+stats.Duplicates, barriers+stats.Barriers[cluster.BarrierGap]
+			repairs += stats.Repairs
+			duplicates += stats.Duplicates
+			barriers += stats.Barriers[cluster.BarrierGap]
 		}
 		if repairs == 0 || duplicates == 0 {
 			t.Errorf("%d repairs, %d duplicates: the network did nothing", repairs, duplicates)

@@ -15,17 +15,20 @@ import (
 // Operators must be warned of low disk space before the store starts rejecting writes.
 func TestNearlyFullDiskIsReported(t *testing.T) {
 	config := valid()
-	config.Store, config.StoreMinFree = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), 1<<60 // more than any disk has
+	config.Store = "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+	config.StoreMinFree = 1 << 60 // more than any disk has
 	core, logs := observer.New(zap.WarnLevel)
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.New(core))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.stop(t.Context()) })
-	for deadline := time.Now().Add(30 * time.Second); logs.FilterMessageSnippet("nearly full").Len() == 0; time.Sleep(time.Millisecond) {
+	deadline := time.Now().Add(30 * time.Second)
+	for logs.FilterMessageSnippet("nearly full").Len() == 0 {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the warning")
 		}
+		time.Sleep(time.Millisecond)
 	}
 	for path, want := range map[string]string{
 		"/readyz": `"name":"disk-low"`, "/metrics": "klatch_store_disk_free_bytes ",

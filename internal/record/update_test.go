@@ -165,7 +165,10 @@ func TestUpdateStopsAtDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		defer s.Close()
-		for want, failure := range map[error]error{ErrOutcomeUnknown: store.ErrAmbiguous, store.ErrUnavailable: store.ErrConflict} {
+		for want, failure := range map[error]error{
+			ErrOutcomeUnknown:    store.ErrAmbiguous,
+			store.ErrUnavailable: store.ErrConflict,
+		} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			failing := fake.NewStore(s)
 			failing.Inject(fake.Put, fake.Fail(failure))

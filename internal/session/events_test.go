@@ -88,7 +88,9 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 		n.loseDeletes(1, nil)
 		time.Sleep(time.Hour)
 		n.expectGone(1, expiring.ID())
-		if got := events(); !slices.Equal(got, []proto.Cause{proto.Changed, proto.Destroyed, proto.Destroyed, proto.Created, proto.Expired}) {
+		if got := events(); !slices.Equal(got, []proto.Cause{
+			proto.Changed, proto.Destroyed, proto.Destroyed, proto.Created, proto.Expired,
+		}) {
 			t.Errorf("got events %v, want changed, destroyed twice, created and expired", got)
 		}
 	})

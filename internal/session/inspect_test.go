@@ -23,7 +23,8 @@ func TestListVisitsLiveSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		corrupt := n.create(0, nil)
-		_, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"), store.PutOptions{TTL: time.Hour})
+		_, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"),
+			store.PutOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -356,7 +356,8 @@ func TestLockErrors(t *testing.T) {
 // Once the response has started, no new cookie can be sent, so Login and the other mutators must fail.
 func TestLoginFailsAfterResponseStarted(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		visit(n.all[0], n.create(0, map[string]string{"x": "0"}).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
+		cookie := n.create(0, map[string]string{"x": "0"}).Token().Cookie()
+		visit(n.all[0], cookie, func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusOK)
 			s := From(r)
 			for name, err := range map[string]error{

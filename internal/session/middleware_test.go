@@ -335,7 +335,8 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 		"Cache-Control": func(c *Current) { c.User() },
 	} {
 		sent := httptest.NewRecorder()
-		benchManager(t, records).Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		middleware := benchManager(t, records).Middleware(MiddlewareOptions{})
+		middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			use(From(r))
 			w.WriteHeader(http.StatusOK)
 			if seen := w.Header().Get(field); seen == "" || seen != sent.Header().Get(field) {

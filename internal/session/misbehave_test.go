@@ -50,7 +50,8 @@ var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request
 	"goes past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		s.Set("z", Bytes([]byte("1")))
 		_ = m.Commit(context.Background(), s, CommitOptions{Wait: -1})
-		_, _ = m.Update(context.Background(), s.ID(), LoadOptions{}, CommitOptions{Wait: -1}, func(other *Session) error {
+		noWait := CommitOptions{Wait: -1}
+		_, _ = m.Update(context.Background(), s.ID(), LoadOptions{}, noWait, func(other *Session) error {
 			go other.Set("x", Bytes(nil))
 			go other.Len()
 			other.Set("z", Bytes([]byte("2")))

@@ -112,7 +112,8 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 					return
 				}
 				v, _ := s.Get("n")
-				saved, err := m.Update(t.Context(), id, LoadOptions{}, CommitOptions{Lease: token, Release: true}, func(s *Session) error {
+				commit := CommitOptions{Lease: token, Release: true}
+				saved, err := m.Update(t.Context(), id, LoadOptions{}, commit, func(s *Session) error {
 					s.Set("n", number(intOf(v)+1))
 					return nil
 				})
@@ -211,7 +212,8 @@ func TestLoginConcurrent(t *testing.T) {
 			n := newNodes(t, func(o *Options) { o.Locking = locking })
 			id := n.create(0, map[string]string{"cart": "book"}).ID()
 			handler := func(node int) http.Handler {
-				return n.all[node].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				middleware := n.all[node].Middleware(MiddlewareOptions{})
+				return middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					if err := From(r).Login(r.Context(), "ann"); err != nil {
 						t.Error(err)
 					}

@@ -16,7 +16,8 @@ func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 		o.Serving = func(node string) bool { return node != "n1" || !gone }
 	})
 	t.Cleanup(n.close)
-	server := httptest.NewServer(n.all[1].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	middleware := n.all[1].Middleware(MiddlewareOptions{})
+	server := httptest.NewServer(middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	t.Cleanup(server.Close)
 	owned := n.create(0, map[string]string{"x": "0"})
 	read := func(cookie string) (set []*http.Cookie) {

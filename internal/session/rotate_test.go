@@ -196,7 +196,8 @@ func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	arrived, rotated := make(chan struct{}), make(chan struct{})
 	n := newNodes(t, nil)
 	t.Cleanup(n.close)
-	server := httptest.NewServer(n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	middleware := n.all[0].Middleware(MiddlewareOptions{})
+	server := httptest.NewServer(middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		current := From(r)
 		current.use().Set(r.URL.Path, Bytes([]byte("1")))
 		if r.URL.Path == "/login" {
@@ -373,7 +374,8 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 		}
 		n.rotate(0, s)
 		save := func(lease proto.Version) error {
-			saved, err := n.all[2].Update(t.Context(), old, LoadOptions{}, CommitOptions{Lease: lease, Release: true}, func(s *Session) error {
+			commit := CommitOptions{Lease: lease, Release: true}
+			saved, err := n.all[2].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 				s.Set("x", Bytes([]byte("1")))
 				return nil
 			})
@@ -415,7 +417,8 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 			}
 		}
 		n.expectGone(1, old)
-		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, CommitOptions{Lease: token}, func(s *Session) error {
+		commit := CommitOptions{Lease: token}
+		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 			set("1")(s)
 			return nil
 		}); err != nil {

@@ -121,7 +121,8 @@ func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
-		updated, err := n.all[1].Update(t.Context(), id, LoadOptions{Level: record.Local}, CommitOptions{IfMatch: current.Version()}, func(s *Session) error {
+		load, commit := LoadOptions{Level: record.Local}, CommitOptions{IfMatch: current.Version()}
+		updated, err := n.all[1].Update(t.Context(), id, load, commit, func(s *Session) error {
 			s.Set("y", Bytes([]byte("3")))
 			return nil
 		})
@@ -274,7 +275,8 @@ func TestCommitKeepsLastAccessMonotonic(t *testing.T) {
 		}
 	}, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
-		got, err := n.all[1].Update(t.Context(), s.ID(), LoadOptions{Passive: true}, CommitOptions{}, func(s *Session) error {
+		passive := LoadOptions{Passive: true}
+		got, err := n.all[1].Update(t.Context(), s.ID(), passive, CommitOptions{}, func(s *Session) error {
 			s.Set("x", Bytes([]byte("1")))
 			return nil
 		})

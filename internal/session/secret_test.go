@@ -16,7 +16,9 @@ func TestSessionIDGrantsNoAccess(t *testing.T) {
 		fmt.Fprint(w, From(r).use() != nil)
 	})
 	made := s.session(t)
-	for cookie, want := range map[string]string{made.Token().Cookie(): "true", made.ID(): "false", made.ID() + "~1.n1": "false"} {
+	for cookie, want := range map[string]string{
+		made.Token().Cookie(): "true", made.ID(): "false", made.ID() + "~1.n1": "false",
+	} {
 		if _, got := s.get(t, cookie); got != want {
 			t.Errorf("cookie %q: logged in %s, want %s", cookie, got, want)
 		}

@@ -387,7 +387,8 @@ func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 						}
 					}
 					for range others {
-						_, err := n.all[test.busy].Update(t.Context(), s.ID(), LoadOptions{Level: Latest}, CommitOptions{}, increment)
+						_, err := n.all[test.busy].Update(t.Context(), s.ID(), LoadOptions{Level: Latest},
+							CommitOptions{}, increment)
 						if err != nil {
 							t.Error(err)
 						}

@@ -293,7 +293,8 @@ func TestUserIndexRepairsList(t *testing.T) {
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
-		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{CAS: store.Any, TTL: store.Forever})
+		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
+			store.PutOptions{CAS: store.Any, TTL: store.Forever})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -320,7 +321,10 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 				n.revokeAll(0, "ann")
 				synctest.Wait()
 				living := n.login(0, "ann", "phone")
-				for key, value := range map[proto.Key][]byte{key: record.Value, n.all[0].Users().key("ann"): []byte("not a record")} {
+				for key, value := range map[proto.Key][]byte{
+					key:                         record.Value,
+					n.all[0].Users().key("ann"): []byte("not a record"),
+				} {
 					_, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour})
 					if err != nil {
 						t.Fatal(err)

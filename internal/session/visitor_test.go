@@ -128,7 +128,8 @@ func TestMiddlewareCacheHeaders(t *testing.T) {
 	} {
 		for _, status := range []int{http.StatusOK, http.StatusNotModified} {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-				resp := visit(n.all[0], n.create(0, nil).Token().Cookie(), func(w http.ResponseWriter, r *http.Request) {
+				cookie := n.create(0, nil).Token().Cookie()
+				resp := visit(n.all[0], cookie, func(w http.ResponseWriter, r *http.Request) {
 					for field, values := range test.said {
 						w.Header()[field] = append([]string(nil), values...)
 					}
@@ -183,14 +184,16 @@ func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				corrupt := n.create(0, map[string]string{"x": "0"})
-				_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"), store.PutOptions{TTL: time.Hour})
+				_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
+					store.PutOptions{TTL: time.Hour})
 				if err != nil {
 					t.Fatal(err)
 				}
 				request := httptest.NewRequest(http.MethodGet, "/", nil)
 				request.AddCookie(&http.Cookie{Name: "klatch", Value: corrupt.Token().Cookie()})
 				resp := httptest.NewRecorder()
-				n.all[1].Middleware(opts)(begin(Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}})).ServeHTTP(resp, request)
+				draft := Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}}
+				n.all[1].Middleware(opts)(begin(draft)).ServeHTTP(resp, request)
 				if got := resp.Result(); got.StatusCode != http.StatusOK || len(got.Cookies()) != 1 ||
 					got.Cookies()[0].MaxAge < 0 {
 					t.Errorf("got status %d and cookies %v, want 200 and a new cookie", got.StatusCode, got.Cookies())

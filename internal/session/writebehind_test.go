@@ -105,7 +105,8 @@ func TestWriteBehindFlushesUnderClientLease(t *testing.T) {
 		if err := n.all[0].Close(); err != nil {
 			t.Error(err)
 		}
-		if _, err := n.all[1].Update(t.Context(), id, LoadOptions{}, CommitOptions{Lease: token}, func(s *Session) error {
+		commit := CommitOptions{Lease: token}
+		if _, err := n.all[1].Update(t.Context(), id, LoadOptions{}, commit, func(s *Session) error {
 			s.Set("y", Bytes([]byte("1")))
 			return nil
 		}); err != nil {

@@ -87,7 +87,9 @@ func (r *Registry[T]) updateShard(
 	shards := r.shards()
 	shards.Corrupt = func() *proto.TenantShard { return &proto.TenantShard{Tenants: known.shard(i)} }
 	key := proto.TenantShardKey(r.opts.Home, i)
-	_, err := record.Update(ctx, shards, key, func(shard *proto.TenantShard) (*record.Write[*proto.TenantShard], error) {
+	_, err := record.Update(ctx, shards, key, func(
+		shard *proto.TenantShard,
+	) (*record.Write[*proto.TenantShard], error) {
 		if shard == nil {
 			shard = &proto.TenantShard{}
 		}

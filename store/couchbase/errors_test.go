@@ -44,9 +44,13 @@ func TestErrorMapping(t *testing.T) {
 		"abandoned": {
 			fmt.Errorf("%w: %w", errAbandoned, context.Canceled), store.ErrUnavailable, store.ErrAmbiguous,
 		},
-		"sent":               {timeout(gocb.ErrAmbiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous},
-		"sent before":        {timeout(gocb.ErrAmbiguousTimeout, "", 1), store.ErrUnavailable, store.ErrAmbiguous},
-		"unambiguous":        {timeout(gocb.ErrUnambiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous},
+		"sent": {
+			timeout(gocb.ErrAmbiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous,
+		},
+		"sent before": {timeout(gocb.ErrAmbiguousTimeout, "", 1), store.ErrUnavailable, store.ErrAmbiguous},
+		"unambiguous": {
+			timeout(gocb.ErrUnambiguousTimeout, "h:11210", 0), store.ErrUnavailable, store.ErrAmbiguous,
+		},
 		"untyped timeout":    {gocb.ErrAmbiguousTimeout, store.ErrUnavailable, store.ErrAmbiguous},
 		"connection closed":  {io.EOF, store.ErrUnavailable, store.ErrAmbiguous},
 		"cancelled":          {gocb.ErrRequestCanceled, store.ErrUnavailable, store.ErrAmbiguous},
@@ -54,7 +58,9 @@ func TestErrorMapping(t *testing.T) {
 		"locked":             {kvError(gocb.ErrDocumentLocked), store.ErrUnavailable, store.ErrAmbiguous},
 		"closed":             {gocb.ErrShutdown, store.ErrUnavailable, store.ErrAmbiguous},
 		"unknown error":      {errors.New("new"), store.ErrUnavailable, store.ErrAmbiguous},
-		"wrapped not found":  {fmt.Errorf("%w", kvError(gocb.ErrDocumentNotFound)), store.ErrNotFound, store.ErrNotFound},
+		"wrapped not found": {
+			fmt.Errorf("%w", kvError(gocb.ErrDocumentNotFound)), store.ErrNotFound, store.ErrNotFound,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			wantsKind(t, readFailed(c.err), c.read, c.err)

@@ -59,7 +59,9 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 	id := documentID(key)
 	value = slices.Clone(value)          // the operation may outlive the call
 	life := expiry(opts.TTL, time.Now()) // use the real clock, as gocb does
-	cas, err := d.write(ctx, opts.Durable, func(level gocb.DurabilityLevel, timeout time.Duration) (*gocb.MutationResult, error) {
+	cas, err := d.write(ctx, opts.Durable, func(
+		level gocb.DurabilityLevel, timeout time.Duration,
+	) (*gocb.MutationResult, error) {
 		collection := d.collection.Load()
 		switch opts.CAS {
 		case store.Any:

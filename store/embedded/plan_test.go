@@ -110,7 +110,8 @@ func TestDescribe(t *testing.T) {
 		want, problem string
 	}{
 		{
-			[]peer{voter("a", 0)}, "The data is on a only. Run klatch on two more machines to tolerate one failure.", "",
+			[]peer{voter("a", 0)},
+			"The data is on a only. Run klatch on two more machines to tolerate one failure.", "",
 		},
 		{[]peer{voter("a", 0), {Name: "b", Learner: true}},
 			"The data is on a and b. If a fails, writes stop until it returns; run a third node, " +

@@ -254,7 +254,9 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 			continue
 		}
 		var done *clientv3.TxnResponse
-		err := p.store.attempt(p.store.closing, attemptTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
+		err := p.store.attempt(p.store.closing, attemptTimeout, func(
+			ctx context.Context, client *clientv3.Client,
+		) (err error) {
 			done, err = client.Txn(ctx).Then(w.op).Commit()
 			return err
 		})

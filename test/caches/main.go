@@ -50,7 +50,8 @@ func main() {
 	if *short {
 		scale = 100
 	}
-	fmt.Println("| cache | million hits/s, 1 thread | 2 threads | change seen after | old values in a million reads |\n" +
+	fmt.Println("| cache | million hits/s, 1 thread | 2 threads | change seen after | " +
+		"old values in a million reads |\n" +
 		"|---|---:|---:|---:|---:|")
 	for _, c := range contenders {
 		measure(c.name, scale, c.start)

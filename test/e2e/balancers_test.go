@@ -34,7 +34,8 @@ var balancerCommands = map[string][]string{
 // nginxMain stands in for /etc/nginx/nginx.conf.
 const nginxMain = `daemon off; pid nginx.pid; error_log stderr; events {}
 http {
-	access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+	access_log off; client_body_temp_path tmp; proxy_temp_path tmp; ` +
+	`fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 	include klatch.conf;
 }`
 
@@ -219,8 +220,10 @@ func testPassedRequests(t *testing.T, name string) {
 	t.Cleanup(server.Close)
 	address := server.Listener.Addr().String()
 	var forged []string
-	for header := range strings.FieldsSeq(`Klatch-Session Klatch-Tenant Forwarded X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto
-		X-Forwarded-Port X-Forwarded-Prefix X-Original-URL X-Rewrite-URL X-Real-IP Client-IP X-Client-IP True-Client-IP CF-Connecting-IP
+	for header := range strings.FieldsSeq(`Klatch-Session Klatch-Tenant Forwarded ` +
+		`X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto
+		X-Forwarded-Port X-Forwarded-Prefix X-Original-URL X-Rewrite-URL X-Real-IP ` +
+		`Client-IP X-Client-IP True-Client-IP CF-Connecting-IP
 		Client-Cert X-Client-Cert Remote-User X-Remote-User Proxy`) {
 		forged = append(forged, header+": evil")
 	}

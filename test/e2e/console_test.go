@@ -158,7 +158,8 @@ func (o operator) looksAtATenant() {
 	o.waitFor("main", "shop.example")
 	o.shoot("tenants")
 	o.reloadUntil("/tenants?tenant=shop", "main",
-		`(?s)n1\tup to 100 a second\t\d+ of 100\t0 of 8\t1\t.*session.idle\t2h\tnode n1.*limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
+		`(?s)n1\tup to 100 a second\t\d+ of 100\t0 of 8\t1\t.*session.idle\t2h\tnode n1.*`+
+			`limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
 	o.shoot("tenant")
 	o.open("/requests?tenant=shop")
 	if text := o.waitFor("main", "requests of shop"); regexp.MustCompile("/broken|/lease").MatchString(text) {

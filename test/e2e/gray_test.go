@@ -50,7 +50,8 @@ func (n *netNode) stallDisk(seconds float64) (thaw func()) {
 	}
 	script := `"$0" -f "$1"; echo; read; "$0" -u "$1"`
 	if seconds > 0 {
-		script = fmt.Sprintf(`echo; while "$0" -f "$1"; read -t %g; status=$?; "$0" -u "$1"; [ $status -gt 128 ]; do :; done`, seconds)
+		script = fmt.Sprintf(
+			`echo; while "$0" -f "$1"; read -t %g; status=$?; "$0" -u "$1"; [ $status -gt 128 ]; do :; done`, seconds)
 	}
 	shell := exec.Command("bash", "-c", "trap '' INT TERM; "+script, testkit.Program(n.t, "fsfreeze", "/usr/sbin"),
 		n.data())

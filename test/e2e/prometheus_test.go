@@ -50,7 +50,8 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 		alerts = append(alerts, found[1])
 	}
 	dir := t.TempDir()
-	config := "global: {scrape_interval: 500ms, evaluation_interval: 500ms}\nrule_files: [alerts.yml]\nscrape_configs:\n" +
+	config := "global: {scrape_interval: 500ms, evaluation_interval: 500ms}\n" +
+		"rule_files: [alerts.yml]\nscrape_configs:\n" +
 		"  - job_name: klatch\n    tls_config: {insecure_skip_verify: true}\n    static_configs:\n"
 	for scheme, addresses := range targets {
 		config += fmt.Sprintf("      - {labels: {__scheme__: %s}, targets: ['%s']}\n",

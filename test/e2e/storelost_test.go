@@ -98,8 +98,10 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 		}
 	},
 	"postgres truncate": losablePostgres(
-		"DROP TABLE IF EXISTS saved; LOCK klatch.records; CREATE TABLE saved AS TABLE klatch.records; TRUNCATE klatch.records",
-		"TRUNCATE klatch.records; INSERT INTO klatch.records (key, cas, expires, value) SELECT key, cas, expires, value FROM saved"),
+		"DROP TABLE IF EXISTS saved; LOCK klatch.records; "+
+			"CREATE TABLE saved AS TABLE klatch.records; TRUNCATE klatch.records",
+		"TRUNCATE klatch.records; "+
+			"INSERT INTO klatch.records (key, cas, expires, value) SELECT key, cas, expires, value FROM saved"),
 	"postgres drop": losablePostgres(
 		"DROP SCHEMA IF EXISTS saved CASCADE; ALTER SCHEMA klatch RENAME TO saved",
 		"DROP SCHEMA IF EXISTS klatch CASCADE; ALTER SCHEMA saved RENAME TO klatch"),

@@ -148,7 +148,9 @@ func (c *client) locks() {
 	}
 	o.Expect, _ = proto.ParseVersion(taken.Session.Version) // already parsed above
 	c.callWith(lockOutcome, c.anyNode(), o, http.MethodPatch, c.path(key)+"?release",
-		`{"value":`+strconv.Quote(o.Value)+`,"count":`+strconv.Itoa(taken.Session.Attributes.Count+1)+`,"`+o.Element+`":1}`, "Klatch-Lease: "+taken.Token)
+		`{"value":`+strconv.Quote(o.Value)+`,"count":`+strconv.Itoa(taken.Session.Attributes.Count+1)+
+			`,"`+o.Element+`":1}`,
+		"Klatch-Lease: "+taken.Token)
 }
 
 // lockOutcome is like outcome, for requests that need a lease.

@@ -264,7 +264,9 @@ func outcome(o history.Operation, got reply, err error) (history.Response, error
 		return history.Response{Outcome: history.OK, Unconfirmed: got.unconfirmed}, nil
 	case got.status == http.StatusOK || got.status == http.StatusCreated:
 		version, err := proto.ParseVersion(got.session.Version)
-		return history.Response{Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`)},
+		return history.Response{
+				Outcome: history.OK, Version: version, Value: strings.Trim(got.attribute("value"), `"`),
+			},
 			err
 	default:
 		return history.Response{Outcome: history.Unknown}, fmt.Errorf("unexpected response %+v", got)

@@ -41,7 +41,8 @@ func scope(kind, name string) string {
 	return kind + "#" + base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// ScopesOf returns the scopes whose purge affects a response. Pass SoftPrefix as soft for soft purges, and "" for hard ones.
+// ScopesOf returns the scopes whose purge affects a response. Pass SoftPrefix as soft for soft purges, and "" for hard
+// ones.
 func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []string {
 	scopes := append(make([]string, 0, 8+len(response.Tags)+len(response.Groups)), ScopeOfURL(soft, target))
 	for _, prefix := range prefixes(target.Path) {

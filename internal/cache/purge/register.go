@@ -143,8 +143,8 @@ type View struct {
 	ended  atomic.Bool
 }
 
-// View is like Latest, but returns the current view. If Alive then returns true for an object, the object stays valid while
-// [Register.Holds] returns true for this view.
+// View is like Latest, but returns the current view. If Alive then returns true for an object, the object stays valid
+// while [Register.Holds] returns true for this view.
 func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 	t := r.tenant(tenant)
 	if err := r.inform(ctx, t); err != nil {

@@ -69,7 +69,8 @@ func TestCorruptRecordIsReportedAndQuarantinedOnce(t *testing.T) {
 		synctest.Wait()
 
 		var copies []string
-		err := store.List(t.Context(), s, proto.Key{Tenant: "t", Kind: proto.KindQuarantine}, func(_ proto.Key, r store.Record) error {
+		prefix := proto.Key{Tenant: "t", Kind: proto.KindQuarantine}
+		err := store.List(t.Context(), s, prefix, func(_ proto.Key, r store.Record) error {
 			copies = append(copies, string(r.Value))
 			return nil
 		})

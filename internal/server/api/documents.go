@@ -108,8 +108,8 @@ func writeDeleteResult(w http.ResponseWriter, end proto.Version) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on later reads
-// is never served the deleted document from a stale cache.
+// setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on
+// later reads is never served the deleted document from a stale cache.
 func setDeletionVersion(w http.ResponseWriter, end proto.Version) {
 	if end != 0 {
 		w.Header().Set("Klatch-After", end.String())

@@ -170,8 +170,8 @@ func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
 	a.writeJSON(w, status, bodyOf(changed[0]))
 }
 
-// checkTenantAdmin reports whether a single tenant's admin may make the change, and writes an error response if not. Such
-// an admin may change only session and cookie settings, because hosts, the origin, memory and limits affect other
+// checkTenantAdmin reports whether a single tenant's admin may make the change, and writes an error response if not.
+// Such an admin may change only session and cookie settings, because hosts, the origin, memory and limits affect other
 // tenants.
 //
 // It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.

@@ -52,10 +52,12 @@ func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 		for i := range 1000 {
 			send(nodes[0], http.MethodPost, fmt.Sprint("http://shop.example/?", i))
 			if i%64 == 63 { // the idle node must still read the purge generations
-				for deadline := time.Now().Add(30 * time.Second); registers[1].Stats().Reads == reads; time.Sleep(time.Millisecond) {
+				deadline := time.Now().Add(30 * time.Second)
+				for registers[1].Stats().Reads == reads {
 					if time.Now().After(deadline) {
 						t.Fatal("the other node did not read the purge generations")
 					}
+					time.Sleep(time.Millisecond)
 				}
 				reads = registers[1].Stats().Reads
 			}

@@ -10,13 +10,13 @@ import (
 	"klatch/internal/keyspace"
 )
 
-// lockRetryWindow is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7 every
-// 2 ms, redis-py every 100 ms); a lock released during the delay is granted immediately.
+// lockRetryWindow is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7
+// every 2 ms, redis-py every 100 ms); a lock released during the delay is granted immediately.
 const lockRetryWindow = 15 * time.Millisecond
 
-// awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after lockRetryWindow,
-// or when more input arrives, which means that other requests share the connection and must not be blocked. begin is
-// the reply's offset in c.out.
+// awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after
+// lockRetryWindow, or when more input arrives, which means that other requests share the connection and must not be
+// blocked. begin is the reply's offset in c.out.
 func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace.Value, begin int) {
 	r.args = copyAll(r.args) // fill may move the read buffer
 	var changed atomic.Bool

@@ -152,7 +152,8 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 					"-ERR unknown subcommand 'freq'. Try OBJECT HELP."},
 			{`incr e; eval_ro "return redis.call('set',KEYS[1],1)" 1 e; del e`,
 				":1 | " +
-					"-ERR Write commands are not allowed from read-only scripts. script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1. | :1"},
+					"-ERR Write commands are not allowed from read-only scripts. " +
+					"script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1. | :1"},
 			{"nonsense a 'b c'", "-ERR unknown command 'nonsense', with args beginning with: 'a' 'b c' "},
 			{"select 1; get b; select 0; get b; select 99", "+OK | $-1 | +OK | $1 | 1 | -ERR DB index is out of range"},
 			{"hello 3; get none; hello 9",
@@ -268,7 +269,8 @@ func TestScripts(t *testing.T) {
 		c.expect("eval_ro \"return redis.call('get','a')\" 0", "$1 | 1")
 		c.expect("multi; eval_ro \"return redis.pcall('del','a')\" 0; exec",
 			"+OK | +QUEUED | *1 | -"+string(errReadOnly))
-		c.expect(`eval "#!lua flags=no-writes\nreturn redis.pcall('del','a')" 0; eval "#!lua\nreturn 7" 0; eval "#!js\nreturn 7" 0`,
+		c.expect(`eval "#!lua flags=no-writes\nreturn redis.pcall('del','a')" 0; `+
+			`eval "#!lua\nreturn 7" 0; eval "#!js\nreturn 7" 0`,
 			"-"+string(errReadOnly)+" | :7 | -ERR Unexpected engine in script shebang: js")
 		c.expect("hset h f 1; multi; eval \"return redis.call('incr','a')\" 0; get a; exec",
 			":0 | +OK | +QUEUED | +QUEUED | *2 | :2 | $1 | 2")

@@ -33,7 +33,8 @@ func latency(d time.Duration) linkFault {
 // lossy models TCP on a link that drops packets: each retransmission doubles the timeout.
 func lossy(loss float64) linkFault {
 	return func(random *rand.Rand, _ int) (took time.Duration, _ error) {
-		for timeout := 200 * time.Millisecond; took < time.Minute && random.Float64() < 1-(1-loss)*(1-loss); timeout *= 2 {
+		timeout := 200 * time.Millisecond
+		for ; took < time.Minute && random.Float64() < 1-(1-loss)*(1-loss); timeout *= 2 {
 			took += timeout
 		}
 		return took, nil
@@ -187,7 +188,8 @@ func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
 	for name, fault := range linkFaults {
 		for seed := range uint64(6) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
-				simulate(t, seed, 2+int(seed), func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
+				size := 2 + int(seed)
+				simulate(t, seed, size, func(t *testing.T, nodes []*simNode, load func(*simNode, time.Duration)) {
 					victim := nodes[0]
 					if seed%2 == 1 || name == "large writes die" || name == "a third fails" || name == "packet loss" {
 						load(victim, 50*time.Millisecond) // a partial fault shows only under load

@@ -24,6 +24,7 @@ func ExampleCheck() {
 	// Output: <nil>
 }
 
+//nolint:lll // the expected output is a single line of JSON
 func ExampleHistory_Dump() {
 	h := history.History{
 		{

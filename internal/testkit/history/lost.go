@@ -43,7 +43,8 @@ func (c NothingLost) Check(h History) []Violation {
 		case final.Found:
 			content(f, key, final)
 			if final.Version < newest.Version {
-				f.add([]Operation{newest}, "the record has version %s at the end, but a higher version was acknowledged",
+				f.add([]Operation{newest},
+					"the record has version %s at the end, but a higher version was acknowledged",
 					final.Version)
 			}
 		}

@@ -251,7 +251,8 @@ func TestRepairContinuesDuringJoin(t *testing.T) {
 				t.Errorf("b did not receive %s", id)
 			}
 		}
-		if barriers := b.Stats().Barriers; barriers[cluster.BarrierFirstContact] != 2 || barriers[cluster.BarrierGap] != 0 {
+		barriers := b.Stats().Barriers
+		if barriers[cluster.BarrierFirstContact] != 2 || barriers[cluster.BarrierGap] != 0 {
 			t.Errorf("barriers = %v, want two for first contact and none for a gap", barriers)
 		}
 	})

@@ -290,7 +290,8 @@ func (m measured) row(nodes int, loss float64, rate int) string {
 	}
 	return fmt.Sprintf("| %d | %.0f %% | %d | %.0f | %.1f | %s | %s | %s | %.2f s | %.2f s | %.2f %% |",
 		nodes, 100*loss, rate, float64(m.sent.PacketsSent)/perNode, bytes/1024/perNode, p50, p99, covered,
-		m.bounds[len(m.bounds)/2].Seconds(), m.bounds[len(m.bounds)-1].Seconds(), 100*float64(m.untrusted)/float64(len(m.bounds)))
+		m.bounds[len(m.bounds)/2].Seconds(), m.bounds[len(m.bounds)-1].Seconds(),
+		100*float64(m.untrusted)/float64(len(m.bounds)))
 }
 
 func milliseconds(d time.Duration) string {

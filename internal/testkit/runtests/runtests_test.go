@@ -63,7 +63,8 @@ func TestPartlySlow(t *testing.T) { t.Run("slow", func(t *testing.T) { testkit.I
 	if want := []string{"TestSlow", "TestPartlySlow"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("integrationTests = %v, %v, want %v", got, err, want)
 	}
-	if got, err := integrationTests("p_test.go", source+"func start(t *testing.T) { testkit.Integration(t) }"); err == nil {
+	got, err = integrationTests("p_test.go", source+"func start(t *testing.T) { testkit.Integration(t) }")
+	if err == nil {
 		t.Errorf("integrationTests with a call in a helper = %v, want an error", got)
 	}
 }

@@ -103,7 +103,9 @@ func TestCollections(t *testing.T) {
 // TestMissingCollection checks that even a client without retries waits for a missing collection. Only the error's
 // retry reasons reveal the cause.
 func TestMissingCollection(t *testing.T) {
-	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) { o.RetryStrategy = noRetry{} })
+	bucket := openBucket(t, startNode(t, cbnode.Options{}), func(o *gocb.ClusterOptions) {
+		o.RetryStrategy = noRetry{}
+	})
 	for _, missing := range []*gocb.Collection{
 		bucket.Scope("klatch").Collection("sessions"), bucket.Scope("_default").Collection("sessions"),
 	} {

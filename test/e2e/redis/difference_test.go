@@ -76,10 +76,12 @@ var onPurpose = []struct {
 			return slices.Contains([]string{"bitcount", "bitpos"}, command[0]) &&
 				(strings.HasPrefix(command[len(command)-2], "-") || redis.kind == '-' && klatch.kind == '-')
 		}},
-	{ends: true, reason: "a pipeline that meets a conflict runs again, and then knows the scripts of its later commands", is: func(command []string, redis, klatch reply) bool {
-		return strings.HasPrefix(command[0], "evalsha") && strings.HasPrefix(redis.text, "NOSCRIPT") &&
-			!strings.HasPrefix(klatch.text, "NOSCRIPT")
-	}},
+	{ends: true,
+		reason: "a pipeline that meets a conflict runs again, and then knows the scripts of its later commands",
+		is: func(command []string, redis, klatch reply) bool {
+			return strings.HasPrefix(command[0], "evalsha") && strings.HasPrefix(redis.text, "NOSCRIPT") &&
+				!strings.HasPrefix(klatch.text, "NOSCRIPT")
+		}},
 	{reason: "the pattern ** matches also the empty name", is: func(command []string, _, _ reply) bool {
 		return slices.Contains(command[1:], "**")
 	}},
@@ -101,9 +103,11 @@ var onPurpose = []struct {
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "exec" && len(command) > 1
 		}},
-	{ends: true, reason: "in a transaction, these commands do not see the other changes, and FLUSHDB and FLUSHALL come first", is: func(command []string, redis, _ reply) bool {
-		return redis.text == "QUEUED" && slices.Contains(wholeDatabase, command[0])
-	}},
+	{ends: true,
+		reason: "in a transaction, these commands do not see the other changes, and FLUSHDB and FLUSHALL come first",
+		is: func(command []string, redis, _ reply) bool {
+			return redis.text == "QUEUED" && slices.Contains(wholeDatabase, command[0])
+		}},
 	{reason: "time passes between the two replies", is: func(command []string, redis, klatch reply) bool {
 		r, err1 := strconv.ParseInt(redis.text, 10, 64)
 		k, err2 := strconv.ParseInt(klatch.text, 10, 64)

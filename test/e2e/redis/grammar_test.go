@@ -127,7 +127,8 @@ var scripts = []string{
 	"return redis.call('incr',KEYS[1])",
 	"return redis.call('hget',KEYS[1],'f')", "return redis.call('hmget',KEYS[1],'f','g')",
 	"return redis.call('hset',KEYS[1],'f',1)", "return redis.call('del',KEYS[1])",
-	"local v = redis.call('get',KEYS[1]) if v then return redis.call('set',KEYS[1],v..'x') else return redis.call('hlen',KEYS[1]) end",
+	"local v = redis.call('get',KEYS[1]) if v then return redis.call('set',KEYS[1],v..'x') " +
+		"else return redis.call('hlen',KEYS[1]) end",
 	"redis.call('set',KEYS[1],'y') return redis.call('nosuch')", "return redis.call('get')", "return redis.call()",
 	"return redis.pcall('get')", "return redis.pcall('nosuch')",
 	"local r = redis.pcall('incr',KEYS[1]) if type(r)=='table' then return r.err end return r",

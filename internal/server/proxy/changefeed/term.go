@@ -161,8 +161,8 @@ func (t *term) watch() error {
 	}
 }
 
-// checkpoint checkpoints a batch of changes and their event versions in the record, then publishes the events. The batch
-// consists of first and any changes already buffered in more.
+// checkpoint checkpoints a batch of changes and their event versions in the record, then publishes the events. The
+// batch consists of first and any changes already buffered in more.
 func (t *term) checkpoint(first row, more <-chan row) error {
 	next := t.record
 	next.Pending = nil

@@ -55,10 +55,12 @@ func TestScriptsFollowLuaSemantics(t *testing.T) {
 		{"return string.find('a.b','.',1,true)..string.match('[x]','%[([^%]]*)%]')", "2x"},
 		{"return cjson.encode({1,'a/b',true,{x=cjson.null}})..cjson.decode('{\"a\":[1,{\"b\":2}]}').a[2].b",
 			`[1,"a\/b",true,{"x":null}]2`},
-		{"return bit.band(-1,255)..bit.tohex(-1,-4)..bit.tohex(255)..bit.rol(1,33)..bit.arshift(-4,1)..bit.tobit(2^32+1)",
+		{"return bit.band(-1,255)..bit.tohex(-1,-4)..bit.tohex(255).." +
+			"bit.rol(1,33)..bit.arshift(-4,1)..bit.tobit(2^32+1)",
 			"255FFFF000000ff2-21"},
 		{"return ('abc'):sub('2')..('x'):rep('2')..select('2',7,'8')..select('#',unpack({1,2,3},'2'))", "bcxx82"},
-		{"math.randomseed('7') local a=math.random(1e9) math.randomseed(7) return tostring(a==math.random('1000000000'))",
+		{"math.randomseed('7') local a=math.random(1e9) math.randomseed(7) " +
+			"return tostring(a==math.random('1000000000'))",
 			"true"},
 		{"return tostring(_G.KEYS==KEYS)..select('#',unpack({},1,7999))", "true7999"},
 		{"return tostring(pcall(error,'x'))..select('#',unpack({1,2,3}))", "false3"},
