@@ -29,7 +29,7 @@ type senders struct {
 
 	mu    sync.Mutex // guards the fields below
 	known map[proto.Sender]*sender
-	// check is when due must next run, or zero if no batch is missing.
+	// check is the time of the next call to the due method, or zero if no batch is missing.
 	check time.Time
 }
 

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Plants one fault after another in a copy of the source and demands that TestChaos finds it: a harness that finds
-# nothing has shown nothing. The faults are testdata/faults/*.patch, or those of them that are named as arguments. RUNS
-# bounds how many seeds are tried on each.
+# Injects one bug at a time into a copy of the source, and requires that TestChaos detects it. The arguments name patches
+# in testdata/faults; the default is all. RUNS limits the number of seeds for each.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 runs=${RUNS:-300}

@@ -89,7 +89,7 @@ type departure struct {
 	self    uint64
 	leader  uint64 // 0 if no leader responds
 	voters  int    // the store.voters setting
-	joining bool   // a node that stays and may hold data has no up-to-date replica yet
+	joining bool   // a remaining node that is eligible to store data is still catching up
 	begun   bool   // this member has changed the membership, so it gives up its seat
 	overdue bool   // stop waiting for optional successors
 }

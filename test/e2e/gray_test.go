@@ -170,8 +170,8 @@ func writeTo(t *testing.T, nodes []*netNode) (stop func() map[*netNode][]grayWri
 	return stop
 }
 
-// lastWrite considers the writes begun between from and to that satisfy condition. It returns the last one's offset
-// from from, and their count.
+// lastWrite returns the offset of the last write in the interval that satisfies condition, relative to the start of the
+// interval, and the number of such writes.
 func lastWrite(
 	writes []grayWrite, from, to time.Time, condition func(grayWrite) bool,
 ) (after time.Duration, count int) {

@@ -87,7 +87,8 @@ func Compare(
 	return records, errors.Join(skippedTo, skippedFrom)
 }
 
-// split separates corruption, after which a snapshot still covers all other records, from fatal errors.
+// split classifies failure as corruption or a fatal error. Corruption is not fatal, because the snapshot skips only the
+// corrupt records.
 func split(failure error) (skipped, err error) {
 	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
 		return failure, nil
