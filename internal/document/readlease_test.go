@@ -101,7 +101,8 @@ func TestChaos(t *testing.T) {
 		s := &simulation{random: rand.New(rand.NewPCG(uint64(seed), 0))}
 		synctest.Test(t, s.run)
 		if !porcupine.CheckOperations(register, s.history) {
-			t.Fatalf("seed %d: history is not linearizable", seed)
+			// internal/node/chaos-faults.sh matches this text.
+			t.Fatalf("seed %d broke a promise, found by porcupine: the history is not linearizable", seed)
 		}
 		operations, fromMemory = operations+len(s.history), fromMemory+s.fromMemory
 	}
