@@ -232,12 +232,14 @@ func (s *suite) balance(id string) (int, store.CAS, error) {
 	return n, record.CAS, err
 }
 
-// transfers concurrently moves amounts between a few accounts and checks that the total is conserved.
+// transfers concurrently moves amounts between a few accounts and checks that the total is conserved. It counts
+// the transfers with single-record writes, which must not be lost among the transactions.
 func (s *suite) transfers() {
 	const accounts, writers, each = 5, 8, 20
 	for i := range accounts {
 		s.put(s.key(strconv.Itoa(i)), "100", hourly(store.Absent))
 	}
+	s.put(s.key("all transfers"), "0", hourly(store.Absent))
 	transfer := func(from, to string) error {
 		for {
 			a, aCAS, err := s.balance(from)
@@ -267,7 +269,7 @@ func (s *suite) transfers() {
 					s.Error(err)
 					return
 				}
-				if err := s.increment("all transfers"); err != nil && !errors.Is(err, store.ErrNotFound) {
+				if err := s.increment("all transfers"); err != nil {
 					s.Error(err)
 				}
 			}
@@ -284,6 +286,9 @@ func (s *suite) transfers() {
 	}
 	if sum != accounts*100 {
 		s.Errorf("the sum of the accounts is %d, want %d", sum, accounts*100)
+	}
+	if n, _, err := s.balance("all transfers"); err != nil || n != writers*each {
+		s.Errorf("the count of transfers is %d, %v, want %d", n, err, writers*each)
 	}
 }
 
