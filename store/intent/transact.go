@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -91,7 +93,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = t.each(!t.blocking, func(i int) error { return t.hold(ctx, i) }); err == nil {
+	if err = t.holdAll(ctx); err == nil {
 		err = t.decide(ctx)
 	}
 	// Clean up even if the caller's context is canceled.
@@ -106,27 +108,15 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	return nil, err
 }
 
-// each calls do with the index of every change, either concurrently or in key order up to the first error.
-func (t *transaction) each(atOnce bool, do func(i int) error) error {
-	if !atOnce {
-		for _, i := range t.order {
-			if err := do(i); err != nil {
-				return err
-			}
-		}
-		return nil
+// concurrently calls do with each index below n, and returns the first error. It limits the calls in flight, which
+// would otherwise overflow the request queue of the base store.
+func concurrently(n int, do func(i int) error) error {
+	var calls errgroup.Group
+	calls.SetLimit(maxChanges)
+	for i := range n {
+		calls.Go(func() error { return do(i) })
 	}
-	results := make(chan error, len(t.changes))
-	for i := range t.changes {
-		go func() { results <- do(i) }()
-	}
-	var first error
-	for range t.changes {
-		if err := <-results; first == nil {
-			first = err
-		}
-	}
-	return first
+	return calls.Wait()
 }
 
 // onlyChecks reports whether the transaction consists solely of checks for an exact CAS. Checks for absence do not
@@ -140,7 +130,7 @@ func (t *transaction) onlyChecks() bool {
 // check reads all records and checks the conditions.
 func (t *transaction) check(ctx context.Context) error {
 	t.views = make([]view, len(t.changes))
-	return t.each(true, func(i int) (err error) {
+	return concurrently(len(t.changes), func(i int) (err error) {
 		t.views[i], err = t.inspect(ctx, t.changes[i].Key)
 		return t.checked(i, err)
 	})
@@ -169,6 +159,19 @@ func (t *transaction) begin(ctx context.Context) (err error) {
 		return errInterrupted // no intent refers to this commit record yet
 	}
 	return err
+}
+
+// holdAll locks all records: in key order if the attempt is blocking, and otherwise concurrently.
+func (t *transaction) holdAll(ctx context.Context) error {
+	if !t.blocking {
+		return concurrently(len(t.changes), func(i int) error { return t.hold(ctx, i) })
+	}
+	for _, i := range t.order {
+		if err := t.hold(ctx, i); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // hold locks a record by replacing it with an intent. Each intent is sent only once. One that arrives late has no
@@ -280,7 +283,7 @@ func (t *transaction) commitTTL() time.Duration {
 // writer finishes the job, and the CAS returned for that record may be stale.
 func (t *transaction) complete(ctx context.Context) []store.CAS {
 	written := make([]store.CAS, len(t.changes))
-	err := t.each(true, func(i int) error {
+	err := concurrently(len(t.changes), func(i int) error {
 		v := t.views[i].after(t.commit.Changes[i])
 		cas, err := t.settle(ctx, t.changes[i].Key, v)
 		if t.changes[i].Verb == store.Put {

@@ -17,6 +17,7 @@ require (
 	github.com/dop251/goja v0.0.0-20210427212725-462d53687b0d // indirect
 	github.com/go-sourcemap/sourcemap v2.1.3+incompatible // indirect
 	go.opentelemetry.io/otel/log v1.48.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 )
 
 require (
