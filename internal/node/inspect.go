@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"klatch/internal/membership/inspect"
-	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -35,7 +34,7 @@ func (n *Node) cacheEntries(ctx context.Context, about inspect.Subject) ([]inspe
 	return n.proxy.Entries(ctx, found.Space, target)
 }
 
-func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]traffic.SlowRequest, error) {
+func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]inspect.SlowRequest, error) {
 	all := n.tenants.traffic.Slow()
 	if about.Tenant == "" {
 		return all, nil
@@ -44,7 +43,7 @@ func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]traffic
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(all, func(r traffic.SlowRequest) bool { return r.Space != found.Space }), nil
+	return slices.DeleteFunc(all, func(r inspect.SlowRequest) bool { return r.Space != found.Space }), nil
 }
 
 func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.Use, err error) {

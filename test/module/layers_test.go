@@ -60,9 +60,8 @@ func under(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
 
 // exceptions are the known violations of the rules above. Remove entries; do not add any.
 var exceptions = []edge{
-	{"internal/membership/inspect", "internal/web/traffic"}, // reports contain slow requests
-	{"internal/storage/encryption", "internal/record"},      // updates the list of keys in use
-	{"internal/telemetry/logtail", "cluster"},               // reads the logs of peers
+	{"internal/storage/encryption", "internal/record"}, // updates the list of keys in use
+	{"internal/telemetry/logtail", "cluster"},          // reads the logs of peers
 }
 
 func TestImportsFollowTheLayers(t *testing.T) {

@@ -4,12 +4,12 @@ package inspect
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"klatch/cluster"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/tenant"
-	"klatch/internal/web/traffic"
 )
 
 var (
@@ -20,7 +20,7 @@ var (
 
 	QueueMethod   = cluster.Method[Subject, Queue]{Name: "console.queue"}
 	EntriesMethod = cluster.Method[Subject, []CacheEntry]{Name: "console.copies"}
-	SlowMethod    = cluster.Method[Subject, []traffic.SlowRequest]{Name: "console.slow"}
+	SlowMethod    = cluster.Method[Subject, []SlowRequest]{Name: "console.slow"}
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 )
 
@@ -49,10 +49,10 @@ type Responder struct {
 	Drain       func()
 	SetLogLevel func(level string) error
 
-	Queue   func(context.Context, Subject) (Queue, error)                 // for a session
-	Entries func(context.Context, Subject) ([]CacheEntry, error)          // for a URL
-	Slow    func(context.Context, Subject) ([]traffic.SlowRequest, error) // for a tenant, or all if none is named
-	Use     func(context.Context, Subject) (Use, error)                   // for a tenant
+	Queue   func(context.Context, Subject) (Queue, error)         // for a session
+	Entries func(context.Context, Subject) ([]CacheEntry, error)  // for a URL
+	Slow    func(context.Context, Subject) ([]SlowRequest, error) // for a tenant, or all if none is named
+	Use     func(context.Context, Subject) (Use, error)           // for a tenant
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -115,4 +115,30 @@ type CacheEntry struct {
 	Bytes    uint64        `json:"bytes"`    // body size
 	Received time.Time     `json:"received"` // from the origin
 	Fresh    time.Duration `json:"fresh"`    // remaining freshness; 0 if stale
+}
+
+// SlowRequest describes a slow or failed request.
+type SlowRequest struct {
+	Finished time.Time     `json:"answered"`
+	Space    string        `json:"space"` // tenant key prefix; empty if none
+	Line     string        `json:"line"`  // method, host and path, truncated
+	Status   int           `json:"status"`
+	Took     time.Duration `json:"took"` // time to first byte
+
+	// Portions of Took spent waiting.
+	Lock   time.Duration `json:"lock"`
+	Store  time.Duration `json:"store"`
+	Origin time.Duration `json:"origin"`
+}
+
+// Failed reports whether the request failed.
+func (r SlowRequest) Failed() bool { return IsFailure(r.Status) }
+
+// Rest returns the portion of Took not spent waiting, such as time reading the request body.
+func (r SlowRequest) Rest() time.Duration { return max(r.Took-r.Lock-r.Store-r.Origin, 0) }
+
+// IsFailure reports whether a response status puts a request on the list of slow and failed requests. Client errors,
+// including 429, do not, because a single client could flood the list with them.
+func IsFailure(status int) bool {
+	return status >= http.StatusInternalServerError || status == http.StatusLocked
 }

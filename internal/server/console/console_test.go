@@ -29,7 +29,6 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
-	"klatch/internal/web/traffic"
 	"klatch/proto"
 	"klatch/store/memory"
 )
@@ -79,7 +78,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
 		Entries: func(context.Context, inspect.Subject) ([]inspect.CacheEntry, error) { return nil, nil },
-		Slow: func(context.Context, inspect.Subject) ([]traffic.SlowRequest, error) {
+		Slow: func(context.Context, inspect.Subject) ([]inspect.SlowRequest, error) {
 			return nil, context.DeadlineExceeded
 		},
 	}

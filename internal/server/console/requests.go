@@ -12,7 +12,7 @@ import (
 
 // slowRequest is a row on the Requests page.
 type slowRequest struct {
-	traffic.SlowRequest
+	inspect.SlowRequest
 	Node string
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -18,35 +19,10 @@ const (
 	MaxSlow = 100
 )
 
-// SlowRequest describes a slow or failed request.
-type SlowRequest struct {
-	Finished time.Time     `json:"answered"`
-	Space    string        `json:"space"` // tenant key prefix; empty if none
-	Line     string        `json:"line"`  // method, host and path, truncated
-	Status   int           `json:"status"`
-	Took     time.Duration `json:"took"` // time to first byte
-
-	// Portions of Took spent waiting.
-	Lock   time.Duration `json:"lock"`
-	Store  time.Duration `json:"store"`
-	Origin time.Duration `json:"origin"`
-}
-
-// Failed reports whether the request failed.
-func (r SlowRequest) Failed() bool { return failed(r.Status) }
-
-// Rest returns the portion of Took not spent waiting, such as time reading the request body.
-func (r SlowRequest) Rest() time.Duration { return max(r.Took-r.Lock-r.Store-r.Origin, 0) }
-
-// failed excludes client errors and 429, with which a single client could flood the list.
-func failed(status int) bool {
-	return status >= http.StatusInternalServerError || status == http.StatusLocked
-}
-
 // slowRequests is a ring buffer of recent slow or failed requests.
 type slowRequests struct {
 	mu    sync.Mutex // guards the fields below
-	ring  [MaxSlow]SlowRequest
+	ring  [MaxSlow]inspect.SlowRequest
 	added int
 }
 
@@ -54,7 +30,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request) {
 	path, _, _ := strings.Cut(r.URL.Path, ";") // path parameters such as ;jsessionid= may be secret
 	// Clamp to took, since a request may keep waiting after its response starts.
 	part := func(cause tracing.Cause) time.Duration { return min(a.waits.For(cause), a.took) }
-	slow := SlowRequest{
+	slow := inspect.SlowRequest{
 		Finished: a.began.Add(a.took), Space: a.space, Line: fmt.Sprintf("%.16s %.80s%.160s", r.Method, r.Host, path),
 		Status: a.status, Took: a.took,
 		Lock: part(tracing.Lock), Store: part(tracing.Store), Origin: part(tracing.Origin),
@@ -66,7 +42,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request) {
 }
 
 // Slow returns the recent slow or failed requests, in no particular order.
-func (m *Meter) Slow() []SlowRequest {
+func (m *Meter) Slow() []inspect.SlowRequest {
 	m.slow.mu.Lock()
 	defer m.slow.mu.Unlock()
 	return slices.Clone(m.slow.ring[:min(m.slow.added, MaxSlow)])

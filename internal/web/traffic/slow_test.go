@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -34,7 +35,7 @@ func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 				time.Sleep(time.Second)
 				background.End()
 			})
-			want := SlowRequest{
+			want := inspect.SlowRequest{
 				Finished: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second,
 				Lock: time.Second,
 			}
