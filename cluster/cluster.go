@@ -12,12 +12,14 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/task"
 	"klatch/proto"
 )
 
 // Cluster is one node's membership and bus. It is safe for concurrent use.
 type Cluster struct {
 	*shared
+	opts          Options
 	memberlist    *memberlist.Memberlist
 	address       string // cached at startup, because memberlist mutates its copy without a lock
 	delegate      *delegate
@@ -30,20 +32,18 @@ type Cluster struct {
 	keyring       *memberlist.Keyring
 	memberLog     *logWriter
 
-	joiner      *joiner
-	searched    chan struct{}      // closed when each seed has been tried once
-	stopSearch  context.CancelFunc // stops the joiner
-	searching   sync.WaitGroup
+	joins       task.Group      // runs keepJoining and the calls of Join
+	joining     context.Context // of keepJoining
+	stopJoining context.CancelFunc
+	searched    chan struct{} // closed when each seed has been tried once
+	refused     error         // see Refused; set before searched is closed
+
 	stopWorkers chan struct{} // closed to stop the broadcaster and receiver
 	working     sync.WaitGroup
 
 	rekey  sync.Mutex // held while the keys change
 	update sync.Mutex // serializes announcements, which memberlist cannot run concurrently
 	leave  sync.Mutex // held while leaving or closing
-
-	mu     sync.Mutex // guards closed; no join may start once it is set
-	closed bool
-	joins  sync.WaitGroup
 }
 
 // shared holds the state common to broadcaster, receiver, calls and delegate.
@@ -66,12 +66,10 @@ const (
 	confirmWithin = time.Second
 )
 
-// Start starts a single-node cluster, which then joins the seeds in the background. ctx applies only to startup; call
-// Leave or Close to stop the node.
-func Start(ctx context.Context, opts Options) (*Cluster, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
+// New creates a single-node cluster. Other nodes can join it at once, but their messages wait in a queue until
+// [Cluster.Start], so the caller can first create the services that need the cluster and register their RPC handlers.
+// Call Leave or Close to stop the node.
+func New(opts Options) (*Cluster, error) {
 	opts, err := opts.complete()
 	if err != nil {
 		return nil, err
@@ -91,11 +89,17 @@ func Start(ctx context.Context, opts Options) (*Cluster, error) {
 	c.broadcaster.seal, c.broadcaster.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
 	c.streams.transmit, c.streams.datagram = c.memberlist.SendReliable, c.memberlist.SendBestEffort
 	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
-	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
-	c.search(context.WithoutCancel(ctx), opts)
-	c.log.Info("cluster started", zap.String("name", opts.Name), zap.String("label", opts.Label),
-		zap.String("address", c.address))
 	return c, nil
+}
+
+// Start begins to process messages and to join the seeds, in the background. Call it once, after all RPC handlers have
+// been registered.
+func (c *Cluster) Start() {
+	c.opts.Mux.serving = true
+	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
+	c.joins.Go(c.keepJoining)
+	c.log.Info("cluster started", zap.String("name", c.self.Node), zap.String("label", c.opts.Label),
+		zap.String("address", c.address))
 }
 
 // newCluster creates the components and wires them together.
@@ -114,6 +118,7 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 	}
 	c := &Cluster{
 		shared: parts,
+		opts:   opts,
 		broadcaster: &broadcaster{
 			shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{},
 			acks: map[proto.Sender]bool{},
@@ -123,6 +128,7 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		searched:    make(chan struct{}),
 		stopWorkers: make(chan struct{}),
 	}
+	c.joining, c.stopJoining = context.WithCancel(context.Background())
 	c.receiver = &receiver{
 		shared:      parts,
 		handler:     opts.Handler,
@@ -199,23 +205,6 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 	return nil
 }
 
-// search starts the goroutine that keeps joining seeds and failed members until Leave or Close.
-func (c *Cluster) search(ctx context.Context, opts Options) {
-	ctx, c.stopSearch = context.WithCancel(ctx)
-	c.joiner = &joiner{
-		seeds:    opts.Seeds,
-		interval: opts.rejoinInterval,
-		resolver: opts.resolver,
-		members:  c.members,
-		log:      opts.Logger,
-		isSelf:   c.isSelf,
-		join:     c.join,
-		outcomes: map[string]string{},
-		searched: c.searched,
-	}
-	c.searching.Go(func() { c.joiner.run(ctx) })
-}
-
 // Publish sends items to all live peers without blocking. Call it only after the store has committed the write. A peer
 // that misses a batch detects the sequence gap, and either requests a retransmission or raises its staleness barrier.
 func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(items, nil) }
@@ -287,7 +276,7 @@ func (c *Cluster) Searched() <-chan struct{} { return c.searched }
 
 // Refused returns ErrOtherKey if the first join round found no member and a seed had different keys, and nil otherwise.
 // Call it only after the Searched channel is closed.
-func (c *Cluster) Refused() error { return c.joiner.refused }
+func (c *Cluster) Refused() error { return c.refused }
 
 // Incarnation returns the incarnation number of the named live member, or false if there is none.
 func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
@@ -353,50 +342,4 @@ func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 		// lost, the next push/pull sync repeats it.
 		_ = c.memberlist.UpdateNode(time.Nanosecond)
 	}
-}
-
-// Join joins the members at the given host:port addresses and returns the number joined, or an error if there were
-// none. If ctx is canceled, Join stops after the current exchange, which has its own timeout.
-func (c *Cluster) Join(ctx context.Context, addrs ...string) (int, error) {
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return 0, ErrClosed
-	}
-	c.joins.Add(1)
-	c.mu.Unlock()
-	defer c.joins.Done()
-
-	joined := 0
-	var failed error
-	for _, a := range addrs {
-		n, err := c.joiner.joinSeed(ctx, a)
-		joined += n
-		failed = errors.Join(failed, err)
-	}
-	if joined > 0 {
-		return joined, nil
-	}
-	return 0, failed
-}
-
-func (c *Cluster) isSelf(ctx context.Context, addr netip.AddrPort) bool {
-	if c.transport == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
-	defer cancel()
-	conn, err := c.transport.dialLiveness(ctx, addr, c.self.Incarnation)
-	if err != nil {
-		return false
-	}
-	conn.Close()
-	return true
-}
-
-func (c *Cluster) join(addr netip.AddrPort) error {
-	if _, err := c.memberlist.Join([]string{addr.String()}); err != nil {
-		return joinError(addr, err)
-	}
-	return nil
 }

@@ -318,7 +318,7 @@ func TestClusterRejectsUnencryptedNode(t *testing.T) {
 	}
 }
 
-func TestStartRejectsInvalidOptions(t *testing.T) {
+func TestNewRejectsInvalidOptions(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Options)
@@ -344,7 +344,7 @@ func TestStartRejectsInvalidOptions(t *testing.T) {
 				Name: "a", Incarnation: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey},
 			}
 			tt.change(&opts)
-			c, err := Start(t.Context(), opts)
+			c, err := New(opts)
 			if !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}

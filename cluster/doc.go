@@ -8,10 +8,11 @@
 // # Usage
 //
 //	mux := new(cluster.Mux)
-//	c, err := cluster.Start(ctx, cluster.Options{
+//	c, err := cluster.New(cluster.Options{
 //		Name: "n1", Incarnation: rand.Uint64() | 1, Keys: keys, Seeds: seeds, Handler: handler, Mux: mux,
 //	})
-//	...
+//	... // register the RPC handlers with mux
+//	c.Start()
 //	defer c.Leave(ctx)
 //
 // The caller has three duties:

@@ -3,10 +3,10 @@ package cluster
 import "errors"
 
 var (
-	// ErrInvalid is returned by [Start] for invalid options.
+	// ErrInvalid is returned by [New] for invalid options.
 	ErrInvalid = errors.New("invalid cluster options")
 
-	// ErrAdvertise is returned by [Start] if it cannot determine an address to advertise. The message names the option
+	// ErrAdvertise is returned by [New] if it cannot determine an address to advertise. The message names the option
 	// to set.
 	ErrAdvertise = errors.New("no address to advertise")
 

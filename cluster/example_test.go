@@ -17,9 +17,9 @@ func (printer) Apply(from proto.Sender, item proto.Notification) {
 }
 func (printer) RaiseBarrier(reason string) { fmt.Println("revalidate the cache:", reason) }
 
-func ExampleStart() {
+func ExampleNew() {
 	ctx := context.Background()
-	node, err := cluster.Start(ctx, cluster.Options{
+	node, err := cluster.New(cluster.Options{
 		Name:        "node-1",
 		Incarnation: 1 + rand.Uint64N(1<<63),
 		Bind:        "127.0.0.1:0",
@@ -30,6 +30,7 @@ func ExampleStart() {
 		fmt.Println(err)
 		return
 	}
+	node.Start()
 	// Publish after the store has committed the change:
 	node.Publish(proto.Invalidate{Key: proto.NewKey("shop", proto.KindSession, "basket"), Version: 17})
 

@@ -115,6 +115,14 @@ func invalidate(id string) proto.Invalidate {
 // startNode starts a node on loopback. Short intervals make the tests fast, but no test depends on them.
 func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 	t.Helper()
+	n := newNode(t, name, change)
+	n.Start()
+	return n
+}
+
+// newNode is like startNode, but leaves the call of Start to the test.
+func newNode(t testing.TB, name string, change func(*Options)) *testNode {
+	t.Helper()
 	core, logs := observer.New(zap.InfoLevel)
 	n := &testNode{recorder: &recorder{applied: map[string]int{}}, name: name, logs: logs}
 	opts := Options{
@@ -132,7 +140,7 @@ func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 	if change != nil {
 		change(&opts)
 	}
-	c, err := Start(t.Context(), opts)
+	c, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,6 +214,14 @@ type testNetwork struct {
 // start is like startNode, but on the simulated network.
 func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *testNode {
 	t.Helper()
+	n := s.create(t, name, change)
+	n.Start()
+	return n
+}
+
+// create is like newNode, but on the simulated network.
+func (s *testNetwork) create(t *testing.T, name string, change func(*Options)) *testNode {
+	t.Helper()
 	time.Sleep(time.Millisecond) // give each node a distinct incarnation and start time
 	s.nodes++
 	transport, err := s.Transport(netsim.Addr(s.nodes))
@@ -213,7 +229,7 @@ func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *t
 		t.Fatal(err)
 	}
 	faults := &faultyTransport{Transport: transport}
-	n := startNode(t, name, func(o *Options) {
+	n := newNode(t, name, func(o *Options) {
 		o.Transport = faults
 		if change != nil {
 			change(o)

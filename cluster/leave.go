@@ -30,12 +30,12 @@ const (
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.leave.Lock()
 	defer c.leave.Unlock()
-	if !c.close() {
+	if c.closed() {
 		return ErrClosed
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	c.endSearch()
+	c.endJoins()
 	err := c.announceLeave(ctx)
 	if err != nil {
 		err = fmt.Errorf("leave: some members may not know yet that this node has left: %w", err)
@@ -83,26 +83,20 @@ func (c *Cluster) endMembership(ctx context.Context) error {
 func (c *Cluster) Close() error {
 	c.leave.Lock()
 	defer c.leave.Unlock()
-	if !c.close() {
+	if c.closed() {
 		return nil
 	}
-	c.endSearch()
+	c.endJoins()
 	return c.stop()
 }
 
-// close marks the cluster as closed. It returns false if it was already closed.
-func (c *Cluster) close() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	first := !c.closed
-	c.closed = true
-	return first
-}
+// closed reports whether Leave or Close has been called.
+func (c *Cluster) closed() bool { return c.joining.Err() != nil }
 
-func (c *Cluster) endSearch() {
-	c.stopSearch()
-	c.searching.Wait()
-	c.joins.Wait()
+// endJoins stops keepJoining, waits for the joins in flight, and prevents new ones.
+func (c *Cluster) endJoins() {
+	c.stopJoining()
+	c.joins.Close()
 }
 
 func (c *Cluster) stop() error {

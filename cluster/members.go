@@ -171,7 +171,7 @@ func (m *members) record(addrs []netip.AddrPort) {
 	m.recorded = addrs
 }
 
-// hurry wakes the joiner to retry lost members immediately.
+// hurry wakes keepJoining to retry lost members immediately.
 func (m *members) hurry() {
 	select {
 	case m.search <- struct{}{}:

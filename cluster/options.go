@@ -62,7 +62,7 @@ type Options struct {
 	// Keys are one to eight AES-GCM keys of 16, 24 or 32 bytes that encrypt and authenticate all traffic. The first is
 	// used for encryption, and all are tried for decryption. There is no plaintext mode.
 	Keys [][]byte
-	// Meta describes this node to other members. A zero State means [proto.Joining]. Start sets Started.
+	// Meta describes this node to other members. A zero State means [proto.Joining]. New sets Started.
 	Meta proto.NodeMeta
 	// Records must be set if the caller passes the store's node records to [Cluster.Present]. A failed member is then
 	// considered dead only once its record has expired.
@@ -70,7 +70,7 @@ type Options struct {
 	// Recent optionally returns notifications that every node must receive, however old. Up to 1024 of them are
 	// included in each push/pull sync. It must not block.
 	Recent func() []proto.Notification
-	// Mux serves the RPCs of the members. Start adds the handlers of this package, so a Mux can serve only one Cluster.
+	// Mux serves the RPCs of the members. New adds the handlers of this package, so a Mux can serve only one Cluster.
 	// Default: an empty one.
 	Mux *Mux
 

@@ -85,20 +85,30 @@ func CallAll[Req, Resp any](ctx context.Context, p Peers, m Method[Req, Resp], r
 	return results
 }
 
-// Mux routes requests to handlers by method name. The zero value is ready to use. It is safe for concurrent use, so
-// handlers can be added while the node runs.
+// Mux routes requests to handlers by method name. The zero value is ready to use. Register all handlers before
+// [Cluster.Start]; after that, a Mux is safe for concurrent use.
 type Mux struct {
-	handlers sync.Map // method name to handlerFunc
+	handlers map[string]handlerFunc // by method name
+	serving  bool                   // set by Cluster.Start
 }
 
 type handlerFunc func(ctx context.Context, request []byte) ([]byte, error)
 
-// Handle registers the handler of a method. It panics if the method already has one.
+// Handle registers the handler of a method. It panics if the method already has one, or if the cluster has started,
+// because a request could then have been refused for lack of the handler.
 //
 // A node runs a limited number of handlers at once, so a handler that waits for anything slow should call [Detach]
 // first. Handlers must return when ctx ends, because [Cluster.Close] waits for them.
 func Handle[Req, Resp any](mux *Mux, m Method[Req, Resp], handler func(context.Context, Req) (Resp, error)) {
-	serve := handlerFunc(func(ctx context.Context, request []byte) ([]byte, error) {
+	switch {
+	case mux.serving:
+		panic("cluster: handler for " + m.Name + " registered after Start")
+	case mux.handlers[m.Name] != nil:
+		panic("cluster: duplicate handler for " + m.Name)
+	case mux.handlers == nil:
+		mux.handlers = map[string]handlerFunc{}
+	}
+	mux.handlers[m.Name] = func(ctx context.Context, request []byte) ([]byte, error) {
 		req, err := decode[Req](request)
 		if err != nil {
 			return nil, err
@@ -108,19 +118,16 @@ func Handle[Req, Resp any](mux *Mux, m Method[Req, Resp], handler func(context.C
 			return nil, err
 		}
 		return encode(resp)
-	})
-	if _, taken := mux.handlers.LoadOrStore(m.Name, serve); taken {
-		panic("cluster: duplicate handler for " + m.Name)
 	}
 }
 
 // Serve runs the handler of a method on an encoded request, and returns the encoded reply.
 func (mux *Mux) Serve(ctx context.Context, method string, request []byte) ([]byte, error) {
-	serve, ok := mux.handlers.Load(method)
+	serve, ok := mux.handlers[method]
 	if !ok {
 		return nil, fmt.Errorf("unknown method %.40q; the node may run another release or lack this feature", method)
 	}
-	return serve.(handlerFunc)(ctx, request)
+	return serve(ctx, request)
 }
 
 // detachKey is the context key of the function behind [Detach].

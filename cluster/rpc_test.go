@@ -79,6 +79,39 @@ func TestCallErrors(t *testing.T) {
 	})
 }
 
+// Peers can reach a node as soon as New returns, before its services have registered their handlers.
+func TestCallWaitsForStart(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		mux := new(Mux)
+		b := network.create(t, "b", func(o *Options) { o.Mux = mux })
+		a := network.start(t, "a", seeds(b))
+		<-a.Searched()
+		var calls sync.WaitGroup
+		for _, method := range []Method[string, string]{echoOverTCP, echoOverUDP} {
+			calls.Go(func() {
+				if got, err := Call(t.Context(), a, "b", method, "hello"); got != "hello" || err != nil {
+					t.Errorf("Call(%+v) before Start = %q, %v, want hello", method, got, err)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		Handle(mux, echoOverTCP, echo)
+		b.Start()
+		calls.Wait()
+	})
+}
+
+func TestHandlePanicsAfterStart(t *testing.T) {
+	mux := new(Mux)
+	startNode(t, "a", func(o *Options) { o.Mux = mux })
+	defer func() {
+		if recover() == nil {
+			t.Error("Handle after Start returned, want a panic")
+		}
+	}()
+	Handle(mux, echoOverTCP, echo)
+}
+
 func TestCallAllReturnsOneResultPerMember(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a, _, _ := rpcPair(t, network)

@@ -15,93 +15,98 @@ import (
 // lostPerRound caps the failed members retried per round, because each attempt may run until its timeout.
 const lostPerRound = 3
 
-// joiner periodically joins the seeds and failed members.
-type joiner struct {
-	seeds    []string
-	interval time.Duration
-	resolver resolver
-	members  *members
-	log      *zap.Logger
-	// isSelf reports whether addr leads back to this node.
-	isSelf func(ctx context.Context, addr netip.AddrPort) bool
-	// join performs a push/pull sync with the node at addr.
-	join func(addr netip.AddrPort) error
-
-	outcomes map[string]string // the last outcome for each seed; only changes are logged
-	searched chan struct{}     // closed after the first round
-	refused  error             // see Cluster.Refused; set before searched is closed
+// Join joins the members at the given host:port addresses and returns the number joined, or an error if there were
+// none. If ctx is canceled, Join stops after the current exchange, which has its own timeout.
+func (c *Cluster) Join(ctx context.Context, addrs ...string) (joined int, failed error) {
+	done := make(chan struct{})
+	if !c.joins.Go(func() {
+		defer close(done)
+		for _, a := range addrs {
+			n, err := c.joinSeed(ctx, a)
+			joined += n
+			failed = errors.Join(failed, err)
+		}
+	}) {
+		return 0, ErrClosed
+	}
+	<-done
+	if joined > 0 {
+		return joined, nil
+	}
+	return 0, failed
 }
 
 // eagerPause is the initial backoff after a failed join. It is short, so that nodes started together find each other
 // quickly and a restarted member rejoins quickly. It doubles after each failed round, up to the interval.
 const eagerPause = 250 * time.Millisecond
 
-func (j *joiner) run(ctx context.Context) {
+// keepJoining periodically joins the seeds and failed members, until the cluster closes.
+func (c *Cluster) keepJoining() {
+	ctx, interval := c.joining, c.opts.rejoinInterval
+	outcomes := map[string]string{} // the last outcome for each seed
 	eager := eagerPause
 	for first := true; ; first = false {
-		pause := j.interval
-		joined, refused := j.round(ctx)
+		pause := interval
+		joined, refused := c.joinRound(ctx, outcomes)
 		if joined {
 			eager = eagerPause
 		} else {
-			pause = min(eager, j.interval)
-			eager = min(2*eager, j.interval)
+			pause = min(eager, interval)
+			eager = min(2*eager, interval)
 		}
 		if first {
-			if len(j.members.live()) == 0 { // with a live peer, one seed's rejection does not matter
-				j.refused = refused
+			if len(c.members.live()) == 0 { // with a live peer, one seed's rejection does not matter
+				c.refused = refused
 			}
-			close(j.searched)
+			close(c.searched)
 		}
 		// Jitter keeps nodes that started together from retrying in lockstep.
-		wait := time.NewTimer(time.Duration(float64(pause) * (0.8 + 0.4*rand.Float64())))
+		pause = time.Duration(float64(pause) * (0.8 + 0.4*rand.Float64()))
 		select {
 		case <-ctx.Done():
-			wait.Stop()
 			return
-		case <-j.members.search:
-			wait.Stop()
+		case <-c.members.search:
 			eager = eagerPause
-		case <-wait.C:
+		case <-time.After(pause):
 		}
 	}
 }
 
-// round tries each seed once, then some of the lost members, and reports whether all are joined. refused is ErrOtherKey
-// if a seed has different keys.
-func (j *joiner) round(ctx context.Context) (joined bool, refused error) {
+// joinRound tries each seed once, then some of the lost members, and reports whether all are joined. refused is
+// ErrOtherKey if a seed has different keys.
+func (c *Cluster) joinRound(ctx context.Context, outcomes map[string]string) (joined bool, refused error) {
 	joined = true
-	for _, seed := range j.seeds {
-		n, err := j.joinSeed(ctx, seed)
+	for _, seed := range c.opts.Seeds {
+		n, err := c.joinSeed(ctx, seed)
 		if ctx.Err() != nil {
 			return false, nil
 		}
 		if errors.Is(err, ErrSelf) { // all nodes may share one seed list
 			err = nil
 		}
-		j.report(seed, n, err)
+		c.logOutcome(outcomes, seed, n, err)
 		if errors.Is(err, ErrOtherKey) {
 			refused = err
 		}
 		joined = joined && err == nil
 	}
-	lost := j.members.lost()
+	lost := c.members.lost()
 	rand.Shuffle(len(lost), func(a, b int) { lost[a], lost[b] = lost[b], lost[a] })
 	for _, addr := range lost[:min(len(lost), lostPerRound)] {
 		if ctx.Err() != nil {
 			return false, nil
 		}
-		if err := j.join(addr); err == nil {
-			j.log.Info("reconnected to a failed member", zap.Stringer("address", addr))
+		if err := c.join(addr); err == nil {
+			c.log.Info("reconnected to a failed member", zap.Stringer("address", addr))
 		}
 	}
-	return joined && len(j.members.lost()) == 0, refused
+	return joined && len(c.members.lost()) == 0, refused
 }
 
 // joinSeed joins every address of a seed and returns how many are now members. It fails only if none is, with ErrSelf
 // if the seed resolves only to this node.
-func (j *joiner) joinSeed(ctx context.Context, seed string) (int, error) {
-	addrs, err := resolve(ctx, j.resolver, seed)
+func (c *Cluster) joinSeed(ctx context.Context, seed string) (int, error) {
+	addrs, err := resolve(ctx, c.opts.resolver, seed)
 	if err != nil {
 		return 0, err
 	}
@@ -111,14 +116,14 @@ func (j *joiner) joinSeed(ctx context.Context, seed string) (int, error) {
 		switch {
 		case ctx.Err() != nil:
 			return n, ctx.Err()
-		case j.members.isSelf(addr):
+		case c.members.isSelf(addr):
 			failed = errors.Join(failed, fmt.Errorf("join %s: %w", addr, ErrSelf))
-		case j.members.has(addr):
+		case c.members.has(addr):
 			n++
 		default:
-			if err := j.join(addr); err != nil {
+			if err := c.join(addr); err != nil {
 				failed = errors.Join(failed, err)
-			} else if !j.members.has(addr) && j.isSelf(ctx, addr) { // e.g. loopback, with a wildcard bind
+			} else if !c.members.has(addr) && c.isSelf(ctx, addr) { // e.g. loopback, with a wildcard bind
 				failed = errors.Join(failed, fmt.Errorf("join %s: %w", addr, ErrSelf))
 			} else {
 				n++
@@ -131,23 +136,23 @@ func (j *joiner) joinSeed(ctx context.Context, seed string) (int, error) {
 	return 0, failed
 }
 
-// report logs the first outcome for a seed, and then each change.
-func (j *joiner) report(seed string, n int, err error) {
-	outcome, before := outcomeOf(err), j.outcomes[seed]
+// logOutcome logs the first outcome for a seed, and then each change.
+func (c *Cluster) logOutcome(outcomes map[string]string, seed string, n int, err error) {
+	outcome, before := outcomeOf(err), outcomes[seed]
 	if before == outcome {
 		return
 	}
-	j.outcomes[seed] = outcome
+	outcomes[seed] = outcome
 	if err != nil {
-		log := j.log.Warn
+		log := c.log.Warn
 		if before == outcomeOf(nil) { // the member's failure is already logged
-			log = j.log.Info
+			log = c.log.Info
 		}
 		log("cannot join the seed; the node works without it and keeps trying",
-			zap.String("seed", seed), zap.Duration("every", j.interval), zap.Error(err))
+			zap.String("seed", seed), zap.Duration("every", c.opts.rejoinInterval), zap.Error(err))
 		return
 	}
-	j.log.Info("seed joined", zap.String("seed", seed), zap.Int("addresses", n))
+	c.log.Info("seed joined", zap.String("seed", seed), zap.Int("addresses", n))
 }
 
 // outcomeOf classifies err, omitting details that vary between attempts, such as ports.
@@ -185,29 +190,38 @@ func resolve(ctx context.Context, resolver resolver, seed string) ([]netip.AddrP
 	return addrs, nil
 }
 
-// joinError wraps a memberlist error in one of this package's errors. It matches on the message, because memberlist
+// join performs a push/pull sync with the node at addr. It classifies an error by its message, because memberlist
 // exposes the cause only as text.
-func joinError(addr netip.AddrPort, err error) error {
-	text := err.Error()
-	has := func(parts ...string) bool {
-		for _, part := range parts {
-			if strings.Contains(text, part) {
-				return true
-			}
-		}
-		return false
+func (c *Cluster) join(addr netip.AddrPort) error {
+	_, err := c.memberlist.Join([]string{addr.String()})
+	if err == nil {
+		return nil
 	}
+	text := strings.Join(strings.Fields(err.Error()), " ")
+	has := func(part string) bool { return strings.Contains(text, part) }
 	kind := ErrUnreachable
 	switch {
 	case has("could decrypt"):
-		kind = ErrOtherKey
-	case has("EOF", "connection reset", "broken pipe"):
+		return fmt.Errorf("join %s: %w", addr, ErrOtherKey) // the text adds nothing
+	case has("EOF"), has("connection reset"), has("broken pipe"):
 		kind = ErrOtherCluster
 	case has("is incompatible"):
 		kind = ErrOtherRelease
 	}
-	if kind == ErrOtherKey { // the text adds nothing
-		return fmt.Errorf("join %s: %w", addr, kind)
+	return fmt.Errorf("join %s: %w (%s)", addr, kind, text)
+}
+
+// isSelf reports whether addr leads back to this node.
+func (c *Cluster) isSelf(ctx context.Context, addr netip.AddrPort) bool {
+	if c.transport == nil {
+		return false
 	}
-	return fmt.Errorf("join %s: %w (%s)", addr, kind, strings.Join(strings.Fields(text), " "))
+	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
+	defer cancel()
+	conn, err := c.transport.dialLiveness(ctx, addr, c.self.Incarnation)
+	if err != nil {
+		return false
+	}
+	conn.Close()
+	return true
 }

@@ -74,7 +74,7 @@ type engineOptions struct {
 	logger      *zap.Logger
 	problems    *health.Problems   // optional
 	servers     Servers            // optional
-	register    func(*cluster.Mux) // adds RPC handlers once the cluster has started; optional
+	register    func(*cluster.Mux) // adds RPC handlers before the cluster starts; optional
 	refuse      func(error)        // stops the node if the cluster rejects it; optional
 }
 
@@ -161,11 +161,14 @@ func (e *engine) startPurging(context.Context) (err error) {
 
 // joinCluster connects to the peers and starts serving their RPCs.
 func (e *engine) joinCluster(ctx context.Context) (err error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	cfg, transport := e.opts.config, e.opts.transport
 	if transport == nil && e.opts.socket == nil {
 		transport = cluster.Alone()
 	}
-	e.cluster, err = cluster.Start(ctx, cluster.Options{
+	e.cluster, err = cluster.New(cluster.Options{
 		Name:        cfg.Name,
 		Label:       cfg.Cluster,
 		Socket:      e.opts.socket,
@@ -206,6 +209,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if gossip {
 		e.publisher.cluster.Store(e.cluster)
 	}
+	e.cluster.Start()
 	return nil
 }
 

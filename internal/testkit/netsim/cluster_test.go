@@ -56,7 +56,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 		t.Fatal(err)
 	}
 	m := &member{listener: &listener{applied: map[string]int{}}, name: fmt.Sprintf("n%d", i), addr: netsim.Addr(i)}
-	m.Cluster, err = cluster.Start(t.Context(), cluster.Options{
+	m.Cluster, err = cluster.New(cluster.Options{
 		Name:        m.name,
 		Incarnation: uint64(i),
 		Handler:     m.listener,
@@ -68,6 +68,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
+	m.Start()
 	return m
 }
 

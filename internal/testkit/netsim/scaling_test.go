@@ -172,7 +172,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		}
 		w := &witness{due: map[proto.Version]bool{}}
 		s.witnesses = append(s.witnesses, w)
-		c, err := cluster.Start(t.Context(), cluster.Options{
+		c, err := cluster.New(cluster.Options{
 			Name:        fmt.Sprint("n", i+1),
 			Incarnation: uint64(i + 1),
 			Handler:     w,
@@ -184,6 +184,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		if err != nil {
 			t.Fatal(err)
 		}
+		c.Start()
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
 	}
