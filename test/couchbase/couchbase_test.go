@@ -20,11 +20,7 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-func TestMain(m *testing.M) {
-	// gocbcore 10.8.1 leaks a goroutine for each connection that breaks during authentication.
-	const leak = "github.com/couchbase/gocbcore/v10.(*memdClientDialerComponent).buildAuthHandler.func1.2"
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(leak))
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(cbnode.ClientLeak)) }
 
 // maxWait is how long a test waits for an event.
 const maxWait = 30 * time.Second

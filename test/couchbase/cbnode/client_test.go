@@ -12,7 +12,7 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(cbnode.ClientLeak)) }
 
 const (
 	// kvTimeout limits each client operation. maxWait bounds each wait for a condition.

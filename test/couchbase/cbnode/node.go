@@ -18,6 +18,11 @@ import (
 	"klatch/internal/sys/reserve"
 )
 
+// ClientLeak names a goroutine that leak checks must ignore. If a connection breaks during authentication, gocbcore
+// 10.8.1 reports the result twice on a channel with room for one, and the second send blocks forever. Any test that
+// stops a node or a client while it connects can trigger this.
+const ClientLeak = "github.com/couchbase/gocbcore/v10.(*memdClientDialerComponent).buildAuthHandler.func1.2"
+
 // loopback is the only address that a node listens on.
 const loopback = "127.0.0.1"
 
