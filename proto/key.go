@@ -12,39 +12,6 @@ import (
 // DefaultTenant is the tenant of requests that match no other tenant. It also holds the records of the cluster itself.
 const DefaultTenant = "default"
 
-// Kind is a record's type, encoded as one letter in its key.
-type Kind byte
-
-// The kinds of record.
-const (
-	KindSession    Kind = 's'
-	KindDocument   Kind = 'd'
-	KindTenant     Kind = 't'
-	KindUser       Kind = 'p' // called a principal in the HTTP API and in metrics
-	KindPurges     Kind = 'x'
-	KindValue      Kind = 'c' // a Redis key's value
-	KindNode       Kind = 'n'
-	KindOrigin     Kind = 'o' // change feed checkpoint of the proxy's origin database
-	KindOperation  Kind = 'i' // an idempotency record
-	KindQuarantine Kind = 'z' // the quarantined bytes of a corrupt record
-	KindCommit     Kind = 'w' // a commit record, for stores without native transactions
-)
-
-var kindNames = map[Kind]string{
-	KindSession: "session", KindDocument: "document", KindTenant: "tenant", KindUser: "principal",
-	KindPurges: "stamps", KindValue: "value", KindNode: "node", KindOrigin: "origin", KindOperation: "operation",
-	KindQuarantine: "damaged",
-	KindCommit:     "commit",
-}
-
-// String returns the kind's name as used in metrics.
-func (k Kind) String() string {
-	if name, ok := kindNames[k]; ok {
-		return name
-	}
-	return "unknown"
-}
-
 const (
 	// MaxKeyBytes is the maximum size of an encoded key, which is Couchbase's limit.
 	MaxKeyBytes = 250

@@ -112,7 +112,7 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 			return
 		}
 		if corruption == nil {
-			corruption = proto.Check(key, value)
+			_, corruption = proto.Decode(key, value)
 		}
 		if corruption != nil {
 			checked.Corrupt = append(checked.Corrupt, corruptPart{wire, corruption.Error()})

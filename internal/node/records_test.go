@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,10 +16,12 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/coherence"
 	"klatch/internal/storage/backup"
+	"klatch/internal/storage/encryption"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 func (r *rig) must(err error) {
@@ -36,6 +39,11 @@ func (r *rig) wantLook(served, stale int) {
 		r.t.Errorf("coherence check = %+v, want %d served and %d stale", got, served, stale)
 	}
 }
+
+// unclosed keeps a memory store readable after its user has closed it.
+type unclosed struct{ *memory.Store }
+
+func (unclosed) Close() error { return nil }
 
 func TestNewKindNeedsNoWiring(t *testing.T) {
 	t.Parallel()
@@ -73,6 +81,14 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 		_, err = backup.Write(ctx, r.store, time.Now(), &file)
 		if err != nil || !strings.Contains(file.String(), key.Wire()) {
 			t.Errorf("backup.Write() = %q, %v, want it to contain %s", &file, err, key.Wire())
+		}
+		restored := memory.New(memory.Options{})
+		defer restored.Close()
+		open := func(context.Context) (store.Conn, error) { return unclosed{restored}, nil }
+		_, err = backup.Restorer{Open: open, Keys: encryption.Off()}.Restore(ctx, bytes.NewReader(file.Bytes()))
+		r.must(err)
+		if got, err := restored.Get(ctx, key); err != nil || !bytes.Equal(got.Value, unannounced) {
+			t.Errorf("after a restore: Get() = %q, %v, want %q", got.Value, err, unannounced)
 		}
 
 		const share = 8 << 10

@@ -168,7 +168,7 @@ func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 func isEmpty(ctx context.Context, s store.Store) (bool, error) {
 	errFound := errors.New("found")
 	err := store.Snapshot(ctx, s, func(key proto.Key, _ []byte, _ time.Time) error {
-		if key.Kind == proto.KindSession || key.Kind == proto.KindDocument || key.Kind == proto.KindValue {
+		if key.Kind.Class() == proto.ClientData {
 			return errFound
 		}
 		return nil

@@ -21,12 +21,6 @@ const (
 	sweepBatchSize = 1000
 )
 
-// sweptKinds are the record kinds that a sweep deletes.
-var sweptKinds = [...]proto.Kind{
-	proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindOperation, proto.KindValue,
-	proto.KindPurges, proto.KindOrigin, proto.KindQuarantine,
-}
-
 // ended returns the tombstone for a removed tenant. Without a Lister its records cannot be found, so it is marked as
 // swept immediately.
 func (r *Registry[T]) ended(t *proto.Tenant) *proto.Tenant {
@@ -93,10 +87,13 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 	}
 }
 
-// delete deletes all records in a space and returns their count. It alternates between listing a batch and deleting it,
-// because some stores do not allow writes during a listing.
+// delete deletes a tenant's records of every possible kind, including those of newer releases, and returns their count.
+// It alternates between listing a batch and deleting it, because some stores do not allow writes during a listing.
 func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err error) {
-	for _, kind := range sweptKinds {
+	for kind := proto.Kind('a'); kind <= 'z'; kind++ {
+		if kind.Class() == proto.ClusterMetadata {
+			continue
+		}
 		for {
 			keys, err := r.listBatch(ctx, proto.Key{Tenant: space, Kind: kind})
 			if err != nil {

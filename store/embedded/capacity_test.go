@@ -60,6 +60,9 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	if _, err := s.Put(t.Context(), added, nil, hourly); !errors.Is(err, store.ErrFull) || !errors.As(err, &refused) {
 		t.Errorf("Put(new session) = %v, want ErrFull", err)
 	}
+	if _, err := s.Put(t.Context(), proto.NewKey("t", 'k', "a"), nil, hourly); !errors.Is(err, store.ErrFull) {
+		t.Errorf("Put(record of a new kind) = %v, want ErrFull", err)
+	}
 	saveEach(t, s, 1, 10<<10)
 	if _, err := s.Put(t.Context(), proto.NewKey("t", proto.KindUser, "a"), nil, hourly); err != nil {
 		t.Errorf("Put(user record) = %v, want nil", err)

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -37,41 +36,31 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 	if err != nil {
 		return
 	}
+	decoded, err := proto.Decode(key, value)
+	if err != nil {
+		return
+	}
 	var version proto.Version
-	switch key.Kind {
-	case proto.KindSession:
-		version = decoded(proto.DecodeSession(value)).Version
-	case proto.KindDocument:
-		version = decoded(proto.DecodeDocument(value)).Version
-	case proto.KindValue:
-		version = decoded(proto.DecodeValue(value)).Version
-	case proto.KindUser:
-		version = decoded(proto.DecodeUser(value)).Version
-	case proto.KindTenant:
-		if key == proto.TenantLogKey(key.Tenant) {
-			version = decoded(proto.DecodeTenantLog(value)).Version
-		}
-	case proto.KindPurges:
-		if purges, err := proto.DecodePurgeRecord(value); err == nil {
-			v.replaced[key] = purges.Epoch
-		}
-	case proto.KindOrigin:
-		if feed, err := proto.DecodeChangeRecord(value); err == nil {
-			v.replaced[key] = feed.Term
-		}
+	switch r := decoded.(type) {
+	case *proto.Session:
+		version = r.Version
+	case *proto.Document:
+		version = r.Version
+	case *proto.Value:
+		version = r.Version
+	case *proto.User:
+		version = r.Version
+	case *proto.TenantLog:
+		version = r.Version
+	case proto.PurgeRecord:
+		v.replaced[key] = r.Epoch
+	case proto.ChangeRecord:
+		v.replaced[key] = r.Term
 	}
 	if version != 0 {
 		v.replaced[key] = uint64(version)
 		v.clock.Observe(version)
 	}
-}
-
-// decoded returns record, or an empty one if err is set.
-func decoded[T any](record *T, err error) *T {
-	if err != nil {
-		return new(T)
-	}
-	return record
 }
 
 func (v *versions) next(key proto.Key, restored proto.Version) proto.Version {
@@ -87,72 +76,50 @@ func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 	return proto.PurgeRecord{Epoch: epoch + 1, Floor: epoch + 1}.Encode(), true
 }
 
-// renew returns the record with a new version. Leases are dropped, because their holders have lost them. An undecodable
-// record is left unchanged; nodes quarantine it when they read it.
+// renew returns the record with a new version. Leases are dropped, because their holders have lost them. A record of
+// another kind is restored as is. So is an undecodable one; nodes quarantine it when they read it.
+//
+// The tenant shards and the tenant log advance together, as if the log had just been compacted and then modified. A
+// node with an older log therefore reloads all tenants.
 func (v *versions) renew(key proto.Key, value []byte) []byte {
-	switch key.Kind {
-	case proto.KindSession:
-		if s, err := proto.DecodeSession(value); err == nil {
-			s.Stamp(v.next(key, s.Version), v.writer)
-			s.Changed, s.Lease = s.Version, nil
-			return s.Encode()
-		}
-	case proto.KindDocument:
-		if d, err := proto.DecodeDocument(value); err == nil {
-			d.Stamp(v.next(key, d.Version), v.writer)
-			return d.Encode()
-		}
-	case proto.KindValue:
-		if r, err := proto.DecodeValue(value); err == nil {
-			r.Stamp(v.next(key, r.Version), v.writer)
-			r.Changes, r.ChangesAfter = nil, r.Version
-			return r.Encode()
-		}
-	case proto.KindUser:
-		if p, err := proto.DecodeUser(value); err == nil {
-			p.Version = v.next(key, p.Version)
-			return p.Encode()
-		}
-	case proto.KindTenant:
-		return v.renewTenants(key, value)
-	case proto.KindPurges:
-		if purges, err := proto.DecodePurgeRecord(value); err == nil {
-			epoch := max(purges.Epoch, v.replaced[key]) + 1
-			return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
-		}
-	case proto.KindOrigin:
-		if feed, err := proto.DecodeChangeRecord(value); err == nil {
-			feed.Holder, feed.Term = proto.Sender{}, max(feed.Term, v.replaced[key])
-			return feed.Encode()
-		}
-	}
-	return value
-}
-
-// renewTenants advances the tenant shards and the tenant log together, as if the log had just been compacted and then
-// modified. A node with an older log therefore reloads all tenants.
-func (v *versions) renewTenants(key proto.Key, value []byte) []byte {
-	compacted := v.tenants()
-	if key != proto.TenantLogKey(key.Tenant) {
-		shard, err := proto.DecodeTenantShard(value)
-		if err != nil {
-			return value
-		}
-		shard.Through = compacted
-		for _, t := range shard.Tenants {
-			t.Version = compacted
-		}
-		return shard.Encode()
-	}
-	log, err := proto.DecodeTenantLog(value)
+	decoded, err := proto.Decode(key, value)
 	if err != nil {
 		return value
 	}
-	version := v.next(key, max(compacted, log.Version))
-	recent := slices.Clone(log.Recent)
-	for _, t := range recent {
-		t.Version = version
+	switch r := decoded.(type) {
+	case *proto.Session:
+		r.Stamp(v.next(key, r.Version), v.writer)
+		r.Changed, r.Lease = r.Version, nil
+		return r.Encode()
+	case *proto.Document:
+		r.Stamp(v.next(key, r.Version), v.writer)
+		return r.Encode()
+	case *proto.Value:
+		r.Stamp(v.next(key, r.Version), v.writer)
+		r.Changes, r.ChangesAfter = nil, r.Version
+		return r.Encode()
+	case *proto.User:
+		r.Version = v.next(key, r.Version)
+		return r.Encode()
+	case *proto.TenantShard:
+		r.Through = v.tenants()
+		for _, t := range r.Tenants {
+			t.Version = r.Through
+		}
+		return r.Encode()
+	case *proto.TenantLog:
+		r.Compacted = v.tenants()
+		version := v.next(key, max(r.Compacted, r.Version))
+		for _, t := range r.Recent {
+			t.Version = version
+		}
+		return r.With(version, v.writer, r.Recent...).Encode()
+	case proto.PurgeRecord:
+		epoch := max(r.Epoch, v.replaced[key]) + 1
+		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
+	case proto.ChangeRecord:
+		r.Holder, r.Term = proto.Sender{}, max(r.Term, v.replaced[key])
+		return r.Encode()
 	}
-	log.Compacted = compacted
-	return log.With(version, v.writer, recent...).Encode()
+	return value
 }

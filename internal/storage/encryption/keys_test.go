@@ -50,7 +50,7 @@ func TestDecryptRequiresMatchingKeyAndRecord(t *testing.T) {
 			t.Errorf("%s: Decrypt = %q, %v, want error %v", name, got, err, c.want)
 		}
 	}
-	if err := proto.Check(cart, stored); !errors.Is(err, proto.ErrSchema) {
+	if _, err := proto.Decode(cart, stored); !errors.Is(err, proto.ErrSchema) {
 		t.Errorf("Check(encrypted value) = %v, want ErrSchema", err)
 	}
 }

@@ -58,9 +58,9 @@ func (c *Client) Full() bool { return c.full.Load() }
 // RefuseWrites makes this node reject writes because of a full disk, until a later Notice clears the condition.
 func (c *Client) RefuseWrites() { c.refuses.Store(true) }
 
-// check returns an error if a node's disk is full, or if the store is full and changes would add a session or document.
-// Other record kinds are exempt: there are few of them, and destroying a session requires some. Rotating a session ID
-// replaces a record, so it needs no extra space.
+// check returns an error if a node's disk is full, or if the store is full and changes would add client data.
+// Metadata is exempt, because there is little of it and destroying a session writes some. So are Redis values, because
+// FLUSHALL may have to create one. Rotating a session ID replaces a record, so it needs no extra space.
 func (c *Client) check(changes ...store.Change) error {
 	if c.refuses.Load() {
 		return errNoDisk
@@ -71,8 +71,8 @@ func (c *Client) check(changes ...store.Change) error {
 	added, replaced := 0, 0
 	for _, change := range changes {
 		switch {
-		case change.Verb == store.Check ||
-			change.Key.Kind != proto.KindSession && change.Key.Kind != proto.KindDocument:
+		case change.Verb == store.Check:
+		case change.Key.Kind.Class() != proto.ClientData, change.Key.Kind == proto.KindValue:
 		case change.CAS == store.Absent:
 			added++
 		default:
