@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"klatch/httpcache"
+	"klatch/internal/record"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/store/memory"
@@ -61,16 +62,13 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	f.Add(false, "x.b.example", "//a/b", false, "b.example", "/a//b")
 	known := &Tenants{unknown: &Tenant{}}
 	var err error
-	known.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: memory.New(memory.Options{}), Publisher: &publisher{}, Home: "default", Writer: 1,
+	known.Registry = tenant.New(tenant.Options[Tenant]{
+		Records: record.Options{Store: memory.New(memory.Options{}), Publisher: &publisher{}, Writer: 1},
 		Make: func(t *tenant.Site[Tenant]) (made Tenant) {
 			made.Name = t.Name
 			return made
 		},
 	})
-	if err != nil {
-		f.Fatal(err)
-	}
 	f.Cleanup(known.Close)
 	<-known.Loaded()
 	_, err = known.Put(context.Background(), tenant.Condition{}, tenant.Draft{Name: "a", Hosts: []string{"a.example"}},

@@ -172,16 +172,10 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin},
 		Values:   e.values,
 	}}
-	e.tenants.Registry, err = tenant.New(tenant.Options[Tenant]{
-		Store: e.opts.store, Lister: lister, Publisher: e.publisher, Home: proto.DefaultTenant,
-		Writer: e.opts.incarnation,
-		Make:   e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
-		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
-		Logger: logger.Named("tenants"),
+	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
+		Records: e.records.Options, Lister: lister, Logger: logger.Named("tenants"),
+		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 	})
-	if err != nil {
-		return err
-	}
 	e.services.pushFunc(e.tenants.Close)
 	e.services.pushFunc(e.caches.Close)
 	return nil

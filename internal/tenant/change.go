@@ -165,7 +165,7 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 		return nil, err
 	}
 	r.tasks.Go(func() { r.sweep(changed[0]) })
-	return r.opts.Publisher.Confirm(ctx, notificationFor(changed[0])), nil
+	return r.engine.Confirm(ctx, notificationFor(changed[0])), nil
 }
 
 // change calls edit on the latest state and atomically writes the definitions it returns, if any.
@@ -178,14 +178,14 @@ func (r *Registry[T]) change(
 		if changed, err = edit(known); err != nil || len(changed) == 0 {
 			return nil, err
 		}
-		version := r.opts.Clock.Next(known.record().Version)
+		version := r.engine.Clock.Next(known.record().Version)
 		for _, t := range changed {
 			t.Version = version
 			if t.Made == 0 {
 				t.Made = version
 			}
 		}
-		return known.record().With(version, r.opts.Writer, changed...), nil
+		return known.record().With(version, r.engine.Writer, changed...), nil
 	})
 	if err != nil || len(changed) == 0 {
 		return nil, err
@@ -200,7 +200,7 @@ func (r *Registry[T]) updateLog(
 	ctx context.Context, next func(*state[T]) (*proto.TenantLog, error),
 ) (size int, err error) {
 	logs := &followedLog[T]{Table: r.logs, registry: r}
-	saved, err := record.Update(ctx, logs, proto.TenantLogKey(r.opts.Home), func(*log) (*record.Write[*log], error) {
+	saved, err := record.Update(ctx, logs, logKey, func(*log) (*record.Write[*log], error) {
 		rec, err := next(logs.state)
 		if err != nil || rec == nil {
 			return nil, err
@@ -242,11 +242,11 @@ func (l *followedLog[T]) Get(ctx context.Context, _ proto.Key, _ record.Want) (*
 }
 
 func (l *followedLog[T]) Put(ctx context.Context, w record.Write[*log]) (*record.Entry[*log], error) {
-	copy, err := l.Table.Put(ctx, w)
+	entry, err := l.Table.Put(ctx, w)
 	if err == nil {
-		l.registry.step(copy)
+		l.registry.step(entry)
 	}
-	return copy, err
+	return entry, err
 }
 
 // notificationFor returns the notification for a changed tenant.

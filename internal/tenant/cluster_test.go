@@ -4,6 +4,7 @@ import (
 	"sync"
 	"testing"
 
+	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -50,13 +51,10 @@ func (n *nodes) startOn(t testing.TB, on store.Store) *Registry[string] {
 	n.mu.Lock()
 	self := len(n.all)
 	n.mu.Unlock()
-	r, err := New(Options[string]{
-		Store: on, Lister: n.store, Publisher: n.publisher(self), Home: "default", Writer: uint64(self + 1),
+	r := New(Options[string]{
+		Records: record.Options{Store: on, Publisher: n.publisher(self), Writer: uint64(self + 1)}, Lister: n.store,
 		Make: func(s *Site[string]) string { return s.Name + " " + s.Settings["colour"] },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	n.mu.Lock()
 	n.all = append(n.all, r)
 	n.mu.Unlock()

@@ -74,7 +74,7 @@ func (r *Registry[T]) compactOnce(ctx context.Context) error {
 		if record.Compacted >= through {
 			return nil, nil // already compacted concurrently
 		}
-		return record.Without(through, r.opts.Clock.Next(record.Version), r.opts.Writer), nil
+		return record.Without(through, r.engine.Clock.Next(record.Version), r.engine.Writer), nil
 	})
 	return err
 }
@@ -86,7 +86,7 @@ func (r *Registry[T]) updateShard(
 ) error {
 	shards := r.shards()
 	shards.Corrupt = func() *proto.TenantShard { return &proto.TenantShard{Tenants: known.shard(i)} }
-	key := proto.TenantShardKey(r.opts.Home, i)
+	key := proto.TenantShardKey(proto.DefaultTenant, i)
 	_, err := record.Update(ctx, shards, key, func(
 		shard *proto.TenantShard,
 	) (*record.Write[*proto.TenantShard], error) {

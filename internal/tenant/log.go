@@ -7,6 +7,9 @@ import (
 	"klatch/proto"
 )
 
+// logKey is the key of the log. Like the shards, it is stored under the default tenant.
+var logKey = proto.TenantLogKey(proto.DefaultTenant)
+
 // log is the decoded tenant log. It is immutable.
 type log struct {
 	*proto.TenantLog
@@ -44,9 +47,9 @@ type state[T any] struct {
 // record returns the log, or an empty log if the store has none.
 func (s *state[T]) record() *proto.TenantLog { return recordOf(s.log) }
 
-func recordOf(copy *record.Entry[*log]) *proto.TenantLog {
-	if copy == nil {
+func recordOf(entry *record.Entry[*log]) *proto.TenantLog {
+	if entry == nil {
 		return &proto.TenantLog{}
 	}
-	return copy.Value.TenantLog
+	return entry.Value.TenantLog
 }

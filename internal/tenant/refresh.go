@@ -30,41 +30,41 @@ func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error)
 		return newest, err
 	}
 	before := r.current.Load()
-	copy, err := r.read(ctx)
+	entry, err := r.read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	record, known := recordOf(copy), before.record().Version
+	record, known := recordOf(entry), before.record().Version
 	// A lower version means that the store was restored.
-	if before.log == nil && copy != nil || record.Compacted > known || record.Version < known {
+	if before.log == nil && entry != nil || record.Compacted > known || record.Version < known {
 		return r.reload(ctx)
 	}
-	return r.step(copy), nil
+	return r.step(entry), nil
 }
 
 // read returns the log from the store, or nil if the store has none.
 func (r *Registry[T]) read(ctx context.Context) (*record.Entry[*log], error) {
-	copy, err := r.logs.Get(ctx, proto.TenantLogKey(r.opts.Home), record.Want{Level: record.Latest})
+	entry, err := r.logs.Get(ctx, logKey, record.Want{Level: record.Latest})
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the log of tenants: %w", err)
 	}
-	return copy, nil
+	return entry, nil
 }
 
 // step applies a newer log to the current state and returns the result. The log must contain every change since the
 // current state. A log that is not newer is ignored.
-func (r *Registry[T]) step(copy *record.Entry[*log]) *state[T] {
+func (r *Registry[T]) step(entry *record.Entry[*log]) *state[T] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known, record := r.current.Load(), recordOf(copy)
+	known, record := r.current.Load(), recordOf(entry)
 	from := known.record().Version
 	if record.Version <= from {
 		return known
 	}
-	next := &state[T]{known.table, copy}
+	next := &state[T]{known.table, entry}
 	for _, changed := range record.Recent {
 		if changed.Version <= from {
 			continue
@@ -90,11 +90,11 @@ func (r *Registry[T]) reload(ctx context.Context) (*state[T], error) {
 		if err != nil {
 			return nil, err
 		}
-		copy, err := r.read(ctx)
+		entry, err := r.read(ctx)
 		if err != nil {
 			return nil, err
 		}
-		record := recordOf(copy)
+		record := recordOf(entry)
 		if record.Compacted != recordOf(first).Compacted {
 			continue // a concurrent compaction may have hidden some tenants; retry
 		}
@@ -111,7 +111,7 @@ func (r *Registry[T]) reload(ctx context.Context) (*state[T], error) {
 			fresh.apply(changed, r.opts.Make)
 		}
 		ended := fresh.adopt(before.table)
-		if next := (&state[T]{fresh, copy}); r.replace(before, next) {
+		if next := (&state[T]{fresh, entry}); r.replace(before, next) {
 			for _, site := range ended {
 				r.retire(site)
 			}
@@ -128,17 +128,17 @@ func (r *Registry[T]) replace(before, next *state[T]) bool {
 }
 
 func (r *Registry[T]) shards() record.Uncached[*proto.TenantShard] {
-	return record.Uncached[*proto.TenantShard]{Store: r.opts.Store, Decode: proto.DecodeTenantShard}
+	return record.Uncached[*proto.TenantShard]{Store: r.engine.Store, Decode: proto.DecodeTenantShard}
 }
 
 // readShards reads all shards. Missing shards are nil.
 func (r *Registry[T]) readShards(ctx context.Context) ([]*proto.TenantShard, error) {
 	shards := make([]*proto.TenantShard, proto.TenantShards)
 	return shards, forEachShard(func(i int) error {
-		copy, err := r.shards().Get(ctx, proto.TenantShardKey(r.opts.Home, i), record.Want{})
+		entry, err := r.shards().Get(ctx, proto.TenantShardKey(proto.DefaultTenant, i), record.Want{})
 		switch {
 		case err == nil:
-			shards[i] = copy.Value
+			shards[i] = entry.Value
 		case !errors.Is(err, store.ErrNotFound):
 			return fmt.Errorf("read shard %d of the tenants: %w", i, err)
 		}

@@ -3,7 +3,6 @@ package tenant
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -34,13 +33,12 @@ const (
 	logBytes = 4 << 20
 )
 
-// Options configure a [Registry]. Store, Publisher, Home, Writer and Make are required.
+// Options configure a [Registry]. Records, with a Writer, and Make are required.
 type Options[T any] struct {
-	Store     store.Store
-	Lister    store.Lister // lists the records of removed tenants; if nil, they are left to expire
-	Publisher record.Publisher
-	Home      string // key prefix of the log and shards
-	Writer    uint64 // this node's incarnation
+	// Records are the options of the node's record engine. InSync and ServeStale decide whether Get and List may return
+	// the known tenants while the store is unavailable.
+	Records record.Options
+	Lister  store.Lister // lists the records of removed tenants; if nil, they are left to expire
 
 	// Make builds the node's per-tenant value. It is called on first use, and again after the tenant changes.
 	Make func(*Site[T]) T
@@ -49,15 +47,8 @@ type Options[T any] struct {
 	// Check, if set, validates a tenant's settings. known holds the current ones. Check must accept unchanged settings
 	// even if it does not recognize them, because a newer release may have written them.
 	Check func(settings, known map[string]string) error
-	// InSync reports whether this node has received its peers' notifications. Default: always true.
-	InSync func(now time.Time) bool
-	// ServeStale reports whether Get and List may return the known tenants although the store is unavailable and InSync
-	// returns false. Default: always false.
-	ServeStale func() bool
 
-	Clock  *proto.Clock     // issues versions for this node's writes; default: a new clock on Now
-	Now    func() time.Time // default time.Now
-	Logger *zap.Logger      // default: no logging
+	Logger *zap.Logger // default: no logging
 }
 
 // Registry is a node's view of all tenants. It is safe for concurrent use.
@@ -82,31 +73,17 @@ type Registry[T any] struct {
 }
 
 // New returns a registry and starts loading tenants in the background. Call Close to stop it.
-func New[T any](opts Options[T]) (*Registry[T], error) {
-	if opts.Store == nil || opts.Publisher == nil || opts.Home == "" || opts.Writer == 0 || opts.Make == nil {
-		return nil, errors.New("tenant: Store, Publisher, Home, Writer and Make are required")
-	}
+func New[T any](opts Options[T]) *Registry[T] {
 	if opts.Check == nil {
 		opts.Check = func(_, _ map[string]string) error { return nil }
 	}
 	if opts.OnRemove == nil {
 		opts.OnRemove = func(*T) {}
 	}
-	if opts.InSync == nil {
-		opts.InSync = func(time.Time) bool { return true }
-	}
-	if opts.ServeStale == nil {
-		opts.ServeStale = func() bool { return false }
-	}
-	if opts.Now == nil {
-		opts.Now = time.Now
-	}
-	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	// The log is invalidated by TenantChanged and always read from the store, so it stays out of the node's near cache.
-	engine := record.New(record.Options{
-		Store: opts.Store, Publisher: opts.Publisher, MaxBytes: logBytes, Now: opts.Now,
-	})
+	opts.Records.MaxBytes = logBytes
+	engine := record.New(opts.Records)
 	logs := record.NewTable(engine, record.Kind[*log]{ID: proto.KindTenant, Decode: decodeLog})
 	r := &Registry[T]{
 		opts: opts, engine: engine, logs: logs,
@@ -115,7 +92,7 @@ func New[T any](opts Options[T]) (*Registry[T], error) {
 	r.life, r.cancel = context.WithCancel(context.Background())
 	r.current.Store(&state[T]{table: newTable[T]()})
 	r.tasks.Go(r.run)
-	return r, nil
+	return r
 }
 
 // Close stops the background tasks and waits for them to exit.
@@ -174,25 +151,18 @@ func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []
 	if err != nil {
 		return nil, false, err
 	}
-	names := make([]string, 0, known.names.len())
-	for name := range known.names.all() {
-		names = append(names, name)
+	for name, site := range known.names.all() {
+		if name > after {
+			page = append(page, site.Tenant)
+		}
 	}
-	slices.Sort(names)
-	begin, found := slices.BinarySearch(names, after)
-	if found {
-		begin++
-	}
-	names = names[begin:]
-	for _, name := range names[:min(most, len(names))] {
-		page = append(page, known.names.get(name).Tenant)
-	}
-	return page, len(names) > most, nil
+	slices.SortFunc(page, func(a, b *proto.Tenant) int { return strings.Compare(a.Name, b.Name) })
+	return page[:min(most, len(page))], len(page) > most, nil
 }
 
 func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 	known, err := r.refresh(ctx)
-	if err != nil && (r.opts.InSync(r.opts.Now()) || r.opts.ServeStale()) {
+	if err != nil && (r.engine.InSync(r.engine.Now()) || r.engine.ServeStale()) {
 		return r.current.Load(), nil
 	}
 	return known, err
@@ -200,12 +170,12 @@ func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 
 // Apply handles a peer's notification, ignoring those that are not about tenants. After a removal notification, the log
 // must be reread before the tenant is served again; see Removal.
-func (r *Registry[T]) Apply(item proto.Notification) {
-	changed, ok := item.(proto.TenantChanged)
+func (r *Registry[T]) Apply(notification proto.Notification) {
+	changed, ok := notification.(proto.TenantChanged)
 	if !ok {
 		return
 	}
-	r.opts.Clock.Observe(changed.Version)
+	r.engine.Clock.Observe(changed.Version)
 	if r.current.Load().record().Version >= changed.Version {
 		return // already seen in the log
 	}
@@ -288,7 +258,7 @@ func (r *Registry[T]) pause(failing bool) {
 		case <-ticker.C:
 		}
 		// Look one tick ahead, so that the read begins before the staleness bound is exceeded.
-		unsure := failing || !r.opts.InSync(r.opts.Now().Add(syncCheckInterval))
+		unsure := failing || !r.engine.InSync(r.engine.Now().Add(syncCheckInterval))
 		if waited >= refreshInterval || unsure && waited >= retryInterval {
 			return
 		}

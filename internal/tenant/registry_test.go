@@ -159,6 +159,7 @@ func TestSweepDeletesRecords(t *testing.T) {
 			proto.NewKey(made.Space(), proto.KindSession, "a"), proto.NewKey(made.Space(), proto.KindDocument, "b"),
 			proto.NewKey("default", proto.KindDocument, "b"),
 			proto.ChangeKey(made.Space(), "http://couch/shop"),
+			proto.NewKey(made.Space(), 'k', "of an unknown kind"),
 		}
 		write := func(key proto.Key) {
 			if _, err := all.store.Put(t.Context(), key, []byte("x"),
@@ -169,13 +170,14 @@ func TestSweepDeletesRecords(t *testing.T) {
 		write(keys[0])
 		write(keys[2])
 		write(keys[3])
+		write(keys[4])
 		if _, err := all.all[0].Remove(t.Context(), "shop", Condition{}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		write(keys[1]) // by a request that began before the removal
 		time.Sleep(3 * refreshInterval)
-		for i, want := range []error{store.ErrNotFound, store.ErrNotFound, nil, store.ErrNotFound} {
+		for i, want := range []error{store.ErrNotFound, store.ErrNotFound, nil, store.ErrNotFound, store.ErrNotFound} {
 			if _, err := all.store.Get(t.Context(), keys[i]); !errors.Is(err, want) {
 				t.Errorf("Get(%s) = %v, want %v", keys[i], err, want)
 			}
@@ -249,14 +251,15 @@ func TestResetDropsDivergedTenants(t *testing.T) {
 		all := newNodes(t, 1)
 		r := all.all[0]
 		put(t, r, "kept")
-		key := proto.TenantLogKey(r.opts.Home)
-		older, err := r.opts.Store.Get(t.Context(), key)
+		key := proto.TenantLogKey(proto.DefaultTenant)
+		older, err := r.engine.Store.Get(t.Context(), key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		put(t, r, "lost")
 		synctest.Wait()
-		if _, err := r.opts.Store.Put(t.Context(), key, older.Value, store.PutOptions{TTL: store.Forever}); err != nil {
+		forever := store.PutOptions{TTL: store.Forever}
+		if _, err := r.engine.Store.Put(t.Context(), key, older.Value, forever); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

@@ -52,7 +52,7 @@ func (r *Registry[T]) sweepRemoved() {
 }
 
 func (r *Registry[T]) settled(t *proto.Tenant) bool {
-	return r.opts.Now().Sub(t.Version.Time()) > sweepGrace
+	return r.engine.Now().Sub(t.Version.Time()) > sweepGrace
 }
 
 // sweep deletes a removed tenant's records, which are already unreachable, to reclaim space. If sweepGrace has passed,
@@ -103,7 +103,7 @@ func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err erro
 				break
 			}
 			for _, key := range keys {
-				if err := r.opts.Store.Delete(ctx, key, store.Any); err != nil && !errors.Is(err, store.ErrNotFound) {
+				if err := r.engine.Store.Delete(ctx, key, store.Any); err != nil && !errors.Is(err, store.ErrNotFound) {
 					return n, err
 				}
 				n++

@@ -130,13 +130,10 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Cleanup(documents.Close)
 	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant,
 		Sessions: *r.manager, Documents: documents}}
-	registry, err := tenant.New(tenant.Options[string]{
-		Store: r.store, Publisher: fake.Publisher{}, Home: proto.DefaultTenant, Writer: 1,
-		Make: func(*tenant.Site[string]) string { return "" },
+	registry := tenant.New(tenant.Options[string]{
+		Records: record.Options{Store: r.store, Publisher: fake.Publisher{}, Writer: 1},
+		Make:    func(*tenant.Site[string]) string { return "" },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	t.Cleanup(registry.Close)
 	r.api = New(Options{
 		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
