@@ -46,10 +46,8 @@ func (s *Server) API(allow func(*http.Request) bool) http.Handler {
 	public := s.host.api.Public()
 	return inbound.Check(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if allow == nil || !allow(r) {
-			problem.Problem{
-				Name: "not-allowed", Status: http.StatusForbidden, Title: "Access to the API is denied",
-				Detail: "The function that the program passes to Server.API has rejected the request.",
-			}.Write(w)
+			problem.New(http.StatusForbidden, "not-allowed", "Access to the API is denied",
+				"The function that the program passes to Server.API has rejected the request.").Write(w)
 			return
 		}
 		public.ServeHTTP(w, r)
@@ -61,12 +59,8 @@ func (s *Server) API(allow func(*http.Request) bool) http.Handler {
 // origin. Without an origin, the response is 502.
 func (s *Server) Proxy() http.Handler {
 	if s.host.proxy == nil {
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			problem.Problem{
-				Name: "no-origin", Status: http.StatusBadGateway, Title: "The proxy has no origin",
-				Detail: "Set Origin in the klatch.Config of the program.",
-			}.Write(w)
-		})
+		return problem.New(http.StatusBadGateway, "no-origin", "The proxy has no origin",
+			"Set Origin in the klatch.Config of the program.")
 	}
 	return inbound.Check(s.host.paced(inbound.DropKlatchHeaders(s.host.proxied())))
 }

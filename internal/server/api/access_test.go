@@ -57,22 +57,11 @@ func callers(t *testing.T, scopes ...string) (*access.Guard, map[string]string) 
 
 // stubbed returns a copy of table with every handler stubbed to return 418, which shows that the caller was
 // authorized.
-func stubbed(table resources) resources {
-	letIn := func(w http.ResponseWriter) { w.WriteHeader(http.StatusTeapot) }
-	stubs := resources{}
-	for pattern, methods := range table {
-		stubs[pattern] = map[string]operation{}
-		for method, o := range methods {
-			switch o.handle.(type) {
-			case ofTenant, repeatableHandler:
-				o.handle = ofTenant(func(_ tenantAPI, w http.ResponseWriter, _ *http.Request) { letIn(w) })
-			case ofNamedTenant:
-				o.handle = ofNamedTenant(func(_ call, w http.ResponseWriter, _ *http.Request) { letIn(w) })
-			default:
-				o.handle = ofNode(func(w http.ResponseWriter, _ *http.Request) { letIn(w) })
-			}
-			stubs[pattern][method] = o
-		}
+func stubbed(table routes) routes {
+	stubs := routes{}
+	for pattern, o := range table {
+		o.handle, o.byCookie = func(c call) error { return c.write(http.StatusTeapot, nil) }, false
+		stubs[pattern] = o
 	}
 	return stubs
 }
@@ -87,9 +76,9 @@ func TestOperationsRequireScope(t *testing.T) {
 	sent := 0
 	smaller := map[access.Scope]string{access.Read: "metrics", access.Write: "read", access.Admin: "write"}
 	for listener, find := range map[string]finder{"public": a.byHost, "admin": a.byHeader} {
-		for _, table := range []resources{stubbed(a.tenantResources()), stubbed(a.adminResources())} {
+		for _, table := range []routes{stubbed(tenantRoutes()), stubbed(adminRoutes())} {
 			front := a.front(nil, find, table)
-			for pattern, methods := range table {
+			for pattern, methods := range table.byPath() {
 				for method, o := range methods {
 					status := func(caller string) int {
 						r := httptest.NewRequestWithContext(t.Context(), method,
@@ -104,9 +93,8 @@ func TestOperationsRequireScope(t *testing.T) {
 						front.ServeHTTP(w, r)
 						return w.Code
 					}
-					_, concernsNode := o.handle.(ofNode)
 					forOne := http.StatusTeapot
-					if concernsNode {
+					if o.subject == wholeNode {
 						forOne = http.StatusForbidden
 					}
 					want := map[string]int{

@@ -584,16 +584,13 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			documented = append(documented, strings.ToUpper(method)+" "+path+" "+scope)
 		}
 	}
-	api := newRig(t).api
-	for _, part := range []resources{api.tenantResources(), api.adminResources(), api.healthResources()} {
-		for path, methods := range part {
-			for method, o := range methods {
-				scope := o.scope.String()
-				if o.scope == access.Anyone {
-					scope = ""
-				}
-				served = append(served, method+" "+path+" "+scope)
+	for _, part := range []routes{tenantRoutes(), adminRoutes(), healthRoutes()} {
+		for pattern, o := range part {
+			scope := o.scope.String()
+			if o.scope == access.Anyone {
+				scope = ""
 			}
+			served = append(served, pattern+" "+scope)
 		}
 	}
 	slices.Sort(documented)

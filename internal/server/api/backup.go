@@ -1,6 +1,7 @@
 package api
 
 import (
+	"io"
 	"net/http"
 	"time"
 
@@ -14,36 +15,29 @@ const backupTimeout = 6 * time.Hour
 
 // getBackup streams all of the store's records. If the backup fails midway, the final line is missing, so the client
 // can detect the truncation.
-func (a *API) getBackup(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
+func (c call) getBackup() error {
+	defer c.setTimeout(backupTimeout)()
+	c.setHeader("Content-Type", "application/x-ndjson")
+	out := &startedWriter{Writer: c.w}
+	err := c.Backup(c.Context(), out)
+	if err == nil {
+		return nil
 	}
-	r, cancel := within(w, r, backupTimeout)
-	defer cancel()
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	out := &startedWriter{ResponseWriter: w}
-	err := a.Backup(r.Context(), out)
-	switch {
-	case err == nil:
-	case out.started:
-		a.Logger.Warn("store backup failed", zap.Error(err))
+	if out.started {
+		c.Logger.Warn("store backup failed", zap.Error(err))
 		panic(http.ErrAbortHandler) // abort the connection so that the client sees an error
-	default:
-		problem.Problem{
-			Name: "no-backup", Status: http.StatusServiceUnavailable, Title: "Store backup failed",
-			Detail: err.Error() + ".",
-		}.Write(w)
 	}
+	return problem.New(http.StatusServiceUnavailable, "no-backup", "Store backup failed", "%v.", err)
 }
 
 // startedWriter records whether any of the response has been written.
 type startedWriter struct {
-	http.ResponseWriter
+	io.Writer
 	started bool
 }
 
 // Write implements io.Writer.
 func (w *startedWriter) Write(p []byte) (int, error) {
 	w.started = true
-	return w.ResponseWriter.Write(p)
+	return w.Writer.Write(p)
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
 
 	"klatch/cluster"
@@ -21,10 +20,10 @@ type memberBody struct {
 	Self    bool   `json:"self"`
 }
 
-func (a *API) getCluster(w http.ResponseWriter, r *http.Request) {
-	ready, state := a.Node.Ready()
+func (c call) getCluster() error {
+	ready, state := c.Node.Ready()
 	members := []memberBody{}
-	for _, m := range a.Membership.Members() {
+	for _, m := range c.Membership.Members() {
 		members = append(members, memberBody{
 			Name:    m.Name,
 			Address: m.Address,
@@ -35,88 +34,78 @@ func (a *API) getCluster(w http.ResponseWriter, r *http.Request) {
 			Self:    m.Self,
 		})
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{
-		"node":     a.Node.Name(),
+	return c.writeJSON(http.StatusOK, map[string]any{
+		"node":     c.Node.Name(),
 		"ready":    ready,
 		"state":    state,
 		"members":  members,
-		"store":    a.Node.DescribeStore(r.Context()),
-		"problems": a.problems(),
+		"store":    c.Node.DescribeStore(c.Context()),
+		"problems": c.problems(),
 	})
 }
 
-func (a *API) getOverview(w http.ResponseWriter, r *http.Request) {
-	a.writeJSON(w, http.StatusOK, a.Overview(r.Context()))
+func (c call) getOverview() error {
+	return c.writeJSON(http.StatusOK, c.Overview(c.Context()))
 }
 
-func (a *API) joinCluster(w http.ResponseWriter, r *http.Request) {
+func (c call) getMetrics() error {
+	c.Metrics.ServeHTTP(c.w, c.Request)
+	return nil
+}
+
+func (c call) joinCluster() error {
 	var body struct {
 		Addresses []string `json:"addresses"`
 	}
-	if !a.readJSON(w, r, &body) {
-		return
+	if err := c.readJSON(&body); err != nil {
+		return err
 	}
 	if len(body.Addresses) == 0 || len(body.Addresses) > 64 {
-		problem.BadRequest(`Field "addresses" must list 1 to 64 gossip addresses, such as "10.0.0.7:7946".`).Write(w)
-		return
+		return problem.BadRequest(`Field "addresses" must list 1 to 64 gossip addresses, such as "10.0.0.7:7946".`)
 	}
-	joined, err := a.Membership.Join(r.Context(), body.Addresses...)
+	joined, err := c.Membership.Join(c.Context(), body.Addresses...)
 	if err != nil && joined == 0 {
-		problem.Problem{
-			Name: "join-failed", Status: http.StatusBadGateway, Title: "No node could be joined",
-			Detail: err.Error() + ". Give the gossip address of a running node of this cluster.",
-		}.Write(w)
-		return
+		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
+			"%v. Give the gossip address of a running node of this cluster.", err)
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"joined": joined})
+	return c.writeJSON(http.StatusOK, map[string]any{"joined": joined})
 }
 
 // removeMember permanently removes a failed node from every node's member list.
-func (a *API) removeMember(w http.ResponseWriter, r *http.Request) {
+func (c call) removeMember() error {
 	var body struct {
 		Name string `json:"name"`
 	}
-	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
-		return
+	if err := c.readJSON(&body); err != nil {
+		return err
 	}
 	if body.Name == "" {
-		problem.BadRequest(`Field "name" must be the name of a node.`).Write(w)
-		return
+		return problem.BadRequest(`Field "name" must be the name of a node.`)
 	}
-	err := a.Membership.RemoveMember(r.Context(), body.Name)
+	err := c.Membership.RemoveMember(c.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.Is(err, cluster.ErrAlive):
-		problem.Problem{
-			Name: "node-alive", Status: http.StatusConflict, Title: "The node is alive",
-			Detail: fmt.Sprintf("%s is a live member. To stop it, use its own admin address: "+
-				"klatch leave --admin %s, or POST /v1/cluster/leave.", body.Name, a.adminOf(body.Name)),
-		}.Write(w)
+		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
+			"%s is a live member. To stop it, use its own admin address: "+
+				"klatch leave --admin %s, or POST /v1/cluster/leave.", body.Name, c.adminOf(body.Name))
 	case errors.Is(err, cluster.ErrNotMissed):
-		problem.Problem{
-			Name: "node-not-missed", Status: http.StatusNotFound, Title: "There is no such node to remove",
-			Detail: fmt.Sprintf("%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.",
-				body.Name),
-		}.Write(w)
+		return problem.New(http.StatusNotFound, "node-not-missed", "There is no such node to remove",
+			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)
 	case permanent: // not retryable
-		problem.Problem{
-			Name: "removal-refused", Status: http.StatusConflict, Title: "The node remains a member of the store",
-			Detail: "It cannot be removed, because " + refused.Reason + ".",
-		}.Write(w)
+		return problem.New(http.StatusConflict, "removal-refused", "The node remains a member of the store",
+			"It cannot be removed, because %s.", refused.Reason)
 	case err != nil:
-		problem.Problem{
-			Name: "not-forgotten", Status: http.StatusServiceUnavailable, RetryAfter: 1,
-			Title:  "Not all nodes have removed the failed node",
-			Detail: err.Error() + ". Try again.",
-		}.Write(w)
+		return problem.New(http.StatusServiceUnavailable, "not-forgotten", "Not all nodes have removed the failed node",
+			"%v. Try again.", err).Retry(1)
 	default:
-		a.writeJSON(w, http.StatusOK, map[string]any{"forgotten": body.Name})
+		return c.writeJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
 	}
 }
 
 // adminOf returns the admin address of a member.
-func (a *API) adminOf(name string) string {
-	for _, m := range a.Membership.Members() {
+func (c call) adminOf(name string) string {
+	for _, m := range c.Membership.Members() {
 		if m.Name == name && m.Meta.Admin != "" {
 			return m.Meta.Admin
 		}
@@ -125,9 +114,9 @@ func (a *API) adminOf(name string) string {
 }
 
 // leave returns a handler that makes this node drain its requests, leave the cluster and exit.
-func (a *API) leave(waitForBalancers bool) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		a.Node.Drain(waitForBalancers)
-		a.writeJSON(w, http.StatusAccepted, map[string]any{"node": a.Node.Name(), "state": "draining"})
+func leave(waitForBalancers bool) handler {
+	return func(c call) error {
+		c.Node.Drain(waitForBalancers)
+		return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
 	}
 }

@@ -11,30 +11,27 @@ import (
 )
 
 // startCheck starts a cluster-wide coherence check, which compares near-cache entries with the store.
-func (a *API) startCheck(w http.ResponseWriter, r *http.Request) {
+func (c call) startCheck() error {
 	var body struct {
 		Samples int        `json:"samples"`
 		After   []duration `json:"after"`
 	}
-	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
-		return
+	if err := c.readJSON(&body); err != nil {
+		return err
 	}
 	plan := coherence.Plan{Samples: body.Samples}
 	for _, after := range body.After {
 		plan.After = append(plan.After, time.Duration(after))
 	}
-	id, lasts, err := a.Checker.Begin(r.Context(), plan)
+	id, lasts, err := c.Checker.Begin(c.Context(), plan)
 	switch {
 	case errors.Is(err, coherence.ErrInvalid):
-		problem.BadRequest("%v.", err).Write(w)
+		return problem.BadRequest("%v.", err)
 	case err != nil:
-		problem.Problem{
-			Name: "check-failed", Status: http.StatusServiceUnavailable, RetryAfter: 10,
-			Title:  "A node cannot run the check",
-			Detail: err.Error() + ".",
-		}.Write(w)
+		return problem.New(http.StatusServiceUnavailable, "check-failed", "A node cannot run the check",
+			"%v.", err).Retry(10)
 	default:
-		a.writeJSON(w, http.StatusAccepted, map[string]any{"id": id, "lasts": duration(lasts)})
+		return c.writeJSON(http.StatusAccepted, map[string]any{"id": id, "lasts": duration(lasts)})
 	}
 }
 
@@ -55,12 +52,9 @@ type checkBody struct {
 }
 
 // getCheck returns a check's results so far.
-func (a *API) getCheck(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
-	}
+func (c call) getCheck() error {
 	nodes, done := []checkBody{}, true
-	for _, n := range a.Checker.Results(r.Context(), r.PathValue("id")) {
+	for _, n := range c.Checker.Results(c.Context(), c.PathValue("id")) {
 		body := checkBody{Node: n.Node, Sampled: n.Sampled, Looks: []lookBody{}, Done: n.Done, Error: n.Error}
 		for _, l := range n.Looks {
 			body.Looks = append(body.Looks, lookBody{duration(l.After), l.Served, l.Stale})
@@ -68,5 +62,5 @@ func (a *API) getCheck(w http.ResponseWriter, r *http.Request) {
 		nodes = append(nodes, body)
 		done = done && n.Done
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"done": done, "bound": duration(cluster.MaxLag), "nodes": nodes})
+	return c.writeJSON(http.StatusOK, map[string]any{"done": done, "bound": duration(cluster.MaxLag), "nodes": nodes})
 }

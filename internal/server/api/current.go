@@ -1,8 +1,6 @@
 package api
 
 import (
-	"net/http"
-
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 )
@@ -14,64 +12,58 @@ const (
 	setCookieHeader = "Klatch-Set-Cookie"
 )
 
-// byCookie adapts a /v1/sessions/{id} handler to /v1/session, where the Klatch-Session header identifies the session.
-func byCookie(handle ofTenant) ofTenant {
-	return func(a tenantAPI, w http.ResponseWriter, r *http.Request) {
-		value := r.Header.Get(sessionHeader)
-		if value == "" {
-			problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
-				sessionHeader).Write(w)
-			return
-		}
-		var ok bool
-		if a.shown, ok = session.ParseToken(value); !ok {
-			problem.Of(session.ErrNotFound).Write(w) // not 400: a browser may send any cookie
-			return
-		}
-		r.SetPathValue("id", a.shown.Secret.ID())
-		handle(a, w, r)
+// readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
+func (c *call) readCookie() error {
+	value := c.Header.Get(sessionHeader)
+	if value == "" {
+		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
+			sessionHeader)
 	}
+	var ok bool
+	if c.cookie, ok = session.ParseToken(value); !ok {
+		return session.ErrNotFound // not 400: a browser may send any cookie
+	}
+	c.SetPathValue("id", c.cookie.Secret.ID())
+	return nil
 }
 
 // rotateSession gives a session a new secret and ID. The secret appears only in the new cookie, never in the response
 // body.
-func (a tenantAPI) rotateSession(w http.ResponseWriter, r *http.Request) {
+func (c call) rotateSession() error {
 	var login struct {
 		User     string `json:"principal"`
 		Label    string `json:"label"`
 		Remember bool   `json:"remember"`
 	}
-	if !knownParameters(w, r) || r.ContentLength != 0 && !a.readJSON(w, r, &login) {
-		return
+	if err := c.readOptionalJSON(&login); err != nil {
+		return err
 	}
-	s, err := a.Sessions.Load(r.Context(), r.PathValue("id"), session.LoadOptions{After: a.shown.Version})
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{After: c.cookie.Version})
 	if err != nil {
-		problem.Of(err).Write(w)
-		return
+		return err
 	}
-	s.Authenticate(a.shown.Secret)
-	s.Remember(login.Remember || a.shown.Remember)
-	unconfirmed, err := a.Sessions.Rotate(r.Context(), s, session.Login{User: login.User, Label: login.Label})
+	s.Authenticate(c.cookie.Secret)
+	s.Remember(login.Remember || c.cookie.Remember)
+	unconfirmed, err := c.Sessions.Rotate(c.Context(), s, session.Login{User: login.User, Label: login.Label})
 	if err != nil {
-		problem.Of(err).Write(w)
-		return
+		return err
 	}
-	setUnconfirmed(w, unconfirmed)
-	w.Header().Set("Location", "/v1/sessions/"+s.ID())
-	a.setCookie(w, r, s)
-	writeSession(w, s)
+	c.setUnconfirmed(unconfirmed)
+	c.setHeader("Location", "/v1/sessions/"+s.ID())
+	c.setCookie(s)
+	return c.writeSession(s)
 }
 
 // renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
 // Klatch-Session header.
-func (a tenantAPI) renewCookie(w http.ResponseWriter, r *http.Request, s *session.Session) {
-	s.Remember(a.shown.Remember)
-	if s.Authenticate(a.shown.Secret) && !a.Sessions.Rotated(r.Context(), s) && s.Token() != a.shown {
-		a.setCookie(w, r, s)
+func (c call) renewCookie(s *session.Session) {
+	s.Remember(c.cookie.Remember)
+	if s.Authenticate(c.cookie.Secret) && !c.Sessions.Rotated(c.Context(), s) && s.Token() != c.cookie {
+		c.setCookie(s)
 	}
 }
 
 // setCookie sends the cookie for s, or a deletion cookie if s is nil.
-func (a tenantAPI) setCookie(w http.ResponseWriter, r *http.Request, s *session.Session) {
-	w.Header().Set(setCookieHeader, a.Middleware.Cookie(r, s).String())
+func (c call) setCookie(s *session.Session) {
+	c.setHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
 }

@@ -5,129 +5,94 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"klatch/internal/document"
-	"klatch/internal/record"
 	"klatch/internal/web/problem"
 	"klatch/proto"
 )
 
-func (a tenantAPI) getDocument(w http.ResponseWriter, r *http.Request) {
-	load, ok := a.loadOptions(w, r, "consistency")
-	if !ok {
-		return
+func (c call) getDocument() error {
+	load, err := c.loadOptions()
+	if err != nil {
+		return err
 	}
 	opts := document.ReadOptions{Level: load.Level, After: load.After}
-	d, err := a.Documents.Get(r.Context(), r.PathValue("id"), opts)
+	d, err := c.Documents.Get(c.Context(), c.PathValue("id"), opts)
 	if err != nil {
-		var absent *document.AbsentError
-		if errors.As(err, &absent) {
-			setDeletionVersion(w, absent.Since)
+		if absent, ok := errors.AsType[*document.AbsentError](err); ok {
+			c.setDeletionVersion(absent.Since)
 		}
-		problem.OfDocument(err).Write(w)
-		return
+		return problem.OfDocument(err)
 	}
-	header := w.Header()
-	header.Set("ETag", etag(d.Version))
-	header.Set("Cache-Control", "no-cache") // cacheable, but must be revalidated before each use
-	if matchesAny(r.Header.Values("If-None-Match"), d.Version) {
-		w.WriteHeader(http.StatusNotModified)
-		return
+	c.setHeader("Cache-Control", "no-cache") // cacheable, but must be revalidated before each use
+	if c.notModified(d.Version) {
+		return nil
 	}
 	// Keep browsers from running a document's scripts: the reader may be an operator of this node.
-	header.Set("Content-Security-Policy", "sandbox; default-src 'none'")
-	header.Set("X-Content-Type-Options", "nosniff")
-	header.Set("Content-Type", d.ContentType)
-	header.Set("Content-Length", strconv.Itoa(len(d.Body)))
-	_, _ = w.Write(d.Body) // fails only if the client is gone
+	c.setHeader("Content-Security-Policy", "sandbox; default-src 'none'")
+	c.setHeader("X-Content-Type-Options", "nosniff")
+	c.setHeader("Content-Type", d.ContentType)
+	c.setHeader("Content-Length", strconv.Itoa(len(d.Body)))
+	return c.write(http.StatusOK, d.Body)
 }
 
-func (a tenantAPI) putDocument(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r, "ttl") {
-		return
+func (c call) putDocument() error {
+	condition, err := c.condition()
+	if err != nil {
+		return err
 	}
-	condition, ok := documentCondition(w, r)
-	if !ok {
-		return
-	}
-	draft := document.Draft{ContentType: cmp.Or(r.Header.Get("Content-Type"), "application/octet-stream")}
-	if text := r.URL.Query().Get("ttl"); text != "" && text != "never" {
-		var err error
+	draft := document.Draft{ContentType: cmp.Or(c.Header.Get("Content-Type"), "application/octet-stream")}
+	if text := c.URL.Query().Get("ttl"); text != "" && text != "never" {
 		if draft.TTL, err = parseDuration(text); err != nil {
-			problem.BadRequest("Query parameter ttl: %v.", err).Write(w)
-			return
+			return problem.BadRequest("Query parameter ttl: %v.", err)
 		}
 	}
 	for _, name := range []string{"Content-Encoding", "Content-Range"} { // readers would need these to decode the body
-		if r.Header.Get(name) != "" {
-			problem.BadRequest("Header %s is not stored with a document. Send the whole body, without an encoding.",
-				name).Write(w)
-			return
+		if c.Header.Get(name) != "" {
+			return problem.BadRequest(
+				"Header %s is not stored with a document. Send the whole body, without an encoding.", name)
 		}
 	}
-	if draft.Body, ok = readBody(w, r, a.Documents.MaxBytes()); !ok {
-		return
+	if draft.Body, err = c.readBody(c.Documents.MaxBytes()); err != nil {
+		return err
 	}
-	ctx := record.WithOperation(r.Context(), a.operation)
-	written, created, err := a.Documents.Put(ctx, r.PathValue("id"), draft, condition)
+	written, created, err := c.Documents.Put(c.writeContext(), c.PathValue("id"), draft, condition)
 	if err != nil {
-		problem.OfDocument(err).Write(w)
-		return
+		return problem.OfDocument(err)
 	}
-	writePutResult(w, written.Version, created)
+	return c.writePutResult(written.Version, created)
 }
 
-func writePutResult(w http.ResponseWriter, version proto.Version, created bool) {
-	w.Header().Set("ETag", etag(version))
+func (c call) writePutResult(version proto.Version, created bool) error {
+	c.setETag(version)
 	if created {
-		w.WriteHeader(http.StatusCreated)
+		c.w.WriteHeader(http.StatusCreated)
 	}
+	return nil
 }
 
-func (a tenantAPI) deleteDocument(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
-	}
-	condition, ok := documentCondition(w, r)
-	if !ok {
-		return
-	}
-	ctx := record.WithOperation(r.Context(), a.operation)
-	end, unconfirmed, err := a.Documents.Delete(ctx, r.PathValue("id"), condition)
+func (c call) deleteDocument() error {
+	condition, err := c.condition()
 	if err != nil {
-		problem.OfDocument(err).Write(w)
-		return
+		return err
 	}
-	setUnconfirmed(w, unconfirmed)
-	writeDeleteResult(w, end)
+	end, unconfirmed, err := c.Documents.Delete(c.writeContext(), c.PathValue("id"), condition)
+	if err != nil {
+		return problem.OfDocument(err)
+	}
+	c.setUnconfirmed(unconfirmed)
+	return c.writeDeleteResult(end)
 }
 
-func writeDeleteResult(w http.ResponseWriter, end proto.Version) {
-	setDeletionVersion(w, end)
-	w.WriteHeader(http.StatusNoContent)
+func (c call) writeDeleteResult(end proto.Version) error {
+	c.setDeletionVersion(end)
+	return c.noContent()
 }
 
 // setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on
 // later reads is never served the deleted document from a stale cache.
-func setDeletionVersion(w http.ResponseWriter, end proto.Version) {
+func (c call) setDeletionVersion(end proto.Version) {
 	if end != 0 {
-		w.Header().Set("Klatch-After", end.String())
+		c.setHeader("Klatch-After", end.String())
 	}
-}
-
-// documentCondition parses the If-Match and If-None-Match headers. If they are malformed, it writes an error response
-// and returns false.
-func documentCondition(w http.ResponseWriter, r *http.Request) (condition document.Condition, ok bool) {
-	if condition.Version, ok = ifMatch(w, r); !ok {
-		return condition, false
-	}
-	condition.Exists = len(r.Header.Values("If-Match")) > 0
-	fields := r.Header.Values("If-None-Match")
-	condition.Absent = len(fields) > 0
-	if condition.Absent && strings.TrimSpace(strings.Join(fields, ",")) != "*" {
-		problem.BadRequest("Header If-None-Match: use *, which creates a document only if there is none.").Write(w)
-		return condition, false
-	}
-	return condition, true
 }

@@ -21,6 +21,8 @@ const (
 	writeWithin = 10 * time.Second
 	// maxTopics is the maximum number of topics per stream.
 	maxTopics = 64
+	// forever is the timeout of an event stream: effectively none.
+	forever = 365 * 24 * time.Hour
 )
 
 // eventBody is an event's payload. A subsequent read with Klatch-After set to Version reflects at least this change.
@@ -35,69 +37,51 @@ type eventBody struct {
 }
 
 // getEvents streams events as they happen (server-sent events, HTML Standard, section 9.2).
-func (a tenantAPI) getEvents(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r, "topic") {
-		return
-	}
-	names := r.URL.Query()["topic"]
+func (c call) getEvents() error {
+	names := c.URL.Query()["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
-		problem.BadRequest("Send 1 to %d topics: topic=session:ID, document:ID, principal:NAME, url:/PATH or tenant.",
-			maxTopics).Write(w)
-		return
+		return problem.BadRequest(
+			"Send 1 to %d topics: topic=session:ID, document:ID, principal:NAME, url:/PATH or tenant.", maxTopics)
 	}
 	topics := make([]events.Topic, len(names))
 	for i, name := range names {
 		var err error
-		if topics[i], err = events.ParseTopic(a.Space, name); err != nil {
-			problem.BadRequest("Query parameter topic: %v.", err).Write(w)
-			return
+		if topics[i], err = events.ParseTopic(c.Space, name); err != nil {
+			return problem.BadRequest("Query parameter topic: %v.", err)
 		}
 	}
-	subscriber, err := a.Events.Subscribe(topics, r.Header.Get("Last-Event-ID"))
+	subscriber, err := c.Events.Subscribe(topics, c.Header.Get("Last-Event-ID"))
 	if err != nil {
-		problem.NoEvents(err).Write(w)
-		return
+		return problem.New(http.StatusServiceUnavailable, "no-events", "This node cannot stream events now",
+			"Cause: %v. Reconnect through the load balancer, and send your last id as Last-Event-ID.", err).Retry(1)
 	}
 	defer subscriber.Close()
-	r, cancel := within(w, r, forever)
-	defer cancel()
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Accel-Buffering", "no") // disable nginx's response buffering
-	stream := eventStream{w, http.NewResponseController(w), func() bool {
-		caller, reason := a.Guard.Identify(r)
-		return reason == "" && caller.Allows(access.Read, a.Name)
-	}}
-	err = stream.write(": klatch\nretry: 1000\n\n")
-	for err == nil {
-		err = stream.next(r.Context(), subscriber)
+	defer c.setTimeout(forever)()
+	c.setHeader("Cache-Control", "no-store")
+	BeginStream(c.w)
+	for text := ": klatch\nretry: 1000\n\n"; err == nil; text, err = nextEvent(c.Context(), subscriber) {
+		// Recheck access, since the token may be revoked while the stream is open.
+		caller, reason := c.Guard.Identify(c.Request)
+		if reason != "" || !caller.Allows(access.Read, c.Name) || Push(c.w, text) != nil {
+			break
+		}
 	}
+	return nil
 }
 
-// forever is the timeout of an event stream: effectively none.
-const forever = 365 * 24 * time.Hour
-
-type eventStream struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	allowed func() bool // rechecks access, since the token may be revoked while the stream is open
-}
-
-// errEnded terminates a stream whose token has been revoked.
-var errEnded = errors.New("the token of the caller was deleted")
-
-// next waits for an event and writes it, or writes an empty comment after one heartbeat interval without events.
-func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) error {
+// nextEvent waits for an event and formats it. After one heartbeat interval without events, it returns an empty
+// comment.
+func nextEvent(ctx context.Context, subscriber *events.Subscriber) (string, error) {
 	waiting, cancel := context.WithTimeout(ctx, heartbeat)
 	defer cancel()
 	e, err := subscriber.Next(waiting)
 	switch {
-	case err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-		return s.write(": \n\n")
+	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+		return ": \n\n", nil
 	case err != nil:
-		return err
+		return "", err
 	case e.Reset:
-		return s.write(fmt.Sprintf("event: reset\nid: %s\ndata: {}\n\n", e.ID))
+		return fmt.Sprintf("event: reset\nid: %s\ndata: {}\n\n", e.ID), nil
 	}
 	body := eventBody{User: e.User, URLs: e.URLs}
 	if e.Version != 0 && e.Key.Kind != proto.KindOrigin { // origin page events have no version
@@ -111,22 +95,23 @@ func (s eventStream) next(ctx context.Context, subscriber *events.Subscriber) er
 		body.Session = e.Key.ID
 	}
 	data, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	return s.write(fmt.Sprintf("event: %s\nid: %s\ndata: %s\n\n", e.Cause, e.ID, data))
+	return fmt.Sprintf("event: %s\nid: %s\ndata: %s\n\n", e.Cause, e.ID, data), err
 }
 
-// write sends text to the client and flushes it.
-func (s eventStream) write(text string) error {
-	if !s.allowed() {
-		return errEnded
-	}
-	// Some connections do not support deadlines. On those, a slow client is disconnected when its event queue
+// BeginStream sets the response headers of a stream of server-sent events.
+func BeginStream(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // disable nginx's response buffering
+}
+
+// Push writes text to a stream of server-sent events and flushes it.
+func Push(w http.ResponseWriter, text string) error {
+	control := http.NewResponseController(w)
+	// Some connections do not support deadlines. On those, a slow subscriber is disconnected when its event queue
 	// overflows.
-	_ = s.control.SetWriteDeadline(time.Now().Add(writeWithin))
-	if _, err := s.w.Write([]byte(text)); err != nil {
+	_ = control.SetWriteDeadline(time.Now().Add(writeWithin))
+	if _, err := w.Write([]byte(text)); err != nil {
 		return err
 	}
-	return s.control.Flush()
+	return control.Flush()
 }

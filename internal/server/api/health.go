@@ -6,20 +6,20 @@ import (
 )
 
 // healthz is the liveness check. It returns 200 regardless of the node's state.
-func (a *API) healthz(w http.ResponseWriter, _ *http.Request) {
-	a.writeJSON(w, http.StatusOK, map[string]any{"node": a.Node.Name(), "status": "ok"})
+func (c call) healthz() error {
+	return c.writeJSON(http.StatusOK, map[string]any{"node": c.Node.Name(), "status": "ok"})
 }
 
 // readyz is the readiness check for load balancers. It reads only state maintained by other goroutines, so it never
 // blocks.
-func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
-	ready, state := a.Node.Ready()
+func (c call) readyz() error {
+	ready, state := c.Node.Ready()
 	status := http.StatusOK
 	if !ready {
 		status = http.StatusServiceUnavailable
 	}
-	a.writeJSON(w, status, map[string]any{
-		"node": a.Node.Name(), "ready": ready, "state": state, "problems": a.problems(),
+	return c.writeJSON(status, map[string]any{
+		"node": c.Node.Name(), "ready": ready, "state": state, "problems": c.problems(),
 	})
 }
 
@@ -30,9 +30,9 @@ type problemBody struct {
 	Since time.Time `json:"since"`
 }
 
-func (a *API) problems() []problemBody {
+func (c call) problems() []problemBody {
 	bodies := []problemBody{}
-	for _, p := range a.Problems.Now() {
+	for _, p := range c.Problems.Now() {
 		bodies = append(bodies, problemBody{p.Kind.Name, p.Text, p.Since.UTC().Truncate(time.Millisecond)})
 	}
 	return bodies

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -23,73 +24,58 @@ import (
 // keyHeader lets a client identify retries of a request; see draft-ietf-httpapi-idempotency-key-header.
 const keyHeader = "Idempotency-Key"
 
-// repeatableHandler marks a handler that accepts Idempotency-Key. All other writes reject the header.
-type repeatableHandler struct{ handler }
-
-// repeatable returns a handler that applies a request with an Idempotency-Key at most once. See sessionResources for
-// find.
-func repeatable(find func(ofTenant) ofTenant, handle ofTenant) handler {
-	return repeatableHandler{find(func(a tenantAPI, w http.ResponseWriter, r *http.Request) {
-		if r.Header[keyHeader] == nil {
-			handle(a, w, r)
-		} else {
-			a.applyOnce(w, r, handle)
-		}
-	})}
-}
-
 // applyOnce serves a request that has an Idempotency-Key. If the request has already been applied, it replays the
-// recorded response; otherwise it calls handle, which passes a.operation to its write so that the idempotency record is
-// committed atomically with it.
-func (a tenantAPI) applyOnce(w http.ResponseWriter, r *http.Request, handle ofTenant) {
-	key, err := idempotencyKey(r.Header[keyHeader])
+// recorded response; otherwise it calls handle, which writes with [call.writeContext].
+func (c call) applyOnce(handle handler) error {
+	key, err := idempotencyKey(c.Header[keyHeader])
 	if err != nil {
-		problem.BadRequest("Header %s: %v.", keyHeader, err).Write(w)
-		return
+		return problem.BadRequest("Header %s: %v.", keyHeader, err)
 	}
-	body, ok := readBody(w, r, min(maxTransactionBody*a.Sessions.MaxBytes(), store.MaxValueBytes))
-	if !ok {
-		return
+	body, err := c.readBody(c.maxTransactionBody())
+	if err != nil {
+		return err
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", r.URL.RawQuery, r.Header.Get("Content-Type"), body))
+	c.Body = io.NopCloser(bytes.NewReader(body))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", c.URL.RawQuery, c.Header.Get("Content-Type"), body))
 	content := hash[:]
 
-	a.operation = a.Documents.Operation(func(result any) *proto.Operation {
+	c.operation = c.Documents.Operation(func(result any) *proto.Operation {
 		resp := &bufferedResponse{header: http.Header{}}
-		a.writeResult(resp, r, result)
+		c.respond(resp, func(c call) error { return c.writeResult(result) })
 		return resp.toRecord(content)
-	}, a.caller, r.Method, r.URL.EscapedPath(), r.PathValue("id"), key)
-	if _, running := a.running.LoadOrStore(a.operation.Key(), nil); running {
-		problem.StillRunning().Write(w)
-		return
+	}, c.caller.Name, c.Method, c.URL.EscapedPath(), c.PathValue("id"), key)
+	if _, running := c.running.LoadOrStore(c.operation.Key(), nil); running {
+		return problem.New(http.StatusConflict, "request-running",
+			"The first request with this Idempotency-Key is still running",
+			"No changes were made. Send it again to get the original response.").Retry(1)
 	}
-	defer a.running.Delete(a.operation.Key())
+	defer c.running.Delete(c.operation.Key())
 
-	switch done, err := a.operation.Find(r.Context()); {
+	switch done, err := c.operation.Find(c.Context()); {
 	case err != nil:
-		problem.Of(err).Write(w)
-		return
+		return err
 	case done != nil:
-		a.replay(w, r, done, content, handle)
-		return
+		return c.replay(done, content, handle)
 	}
-	resp := &bufferedResponse{to: w, header: http.Header{}}
-	handle(a, resp, r)
+	resp := &bufferedResponse{to: c.w, header: http.Header{}}
+	c.respond(resp, handle)
 	if resp.status >= http.StatusBadRequest ||
-		errors.Is(a.operation.Keep(r.Context(), resp.toRecord(content)), record.ErrApplied) {
+		errors.Is(c.operation.Keep(c.Context(), resp.toRecord(content)), record.ErrApplied) {
 		// Another node may have applied the request concurrently, or the store's response may have been lost.
-		switch done, err := a.operation.Find(r.Context()); {
+		switch done, err := c.operation.Find(c.Context()); {
 		case errors.Is(err, store.ErrAmbiguous):
-			problem.Of(err).Write(w)
-			return
+			return err
 		case err == nil && done != nil:
-			a.replay(w, r, done, content, handle)
-			return
+			return c.replay(done, content, handle)
 		}
 	}
-	resp.send()
+	maps.Copy(c.w.Header(), resp.header)
+	return c.write(max(resp.status, http.StatusOK), resp.body.Bytes())
 }
+
+// writeContext returns the context for the request's write. With an Idempotency-Key, it makes the idempotency record
+// commit atomically with the write.
+func (c call) writeContext() context.Context { return record.WithOperation(c.Context(), c.operation) }
 
 // idempotencyKey parses the header, which must be a single quoted string.
 func idempotencyKey(fields []string) (string, error) {
@@ -102,52 +88,50 @@ func idempotencyKey(fields []string) (string, error) {
 }
 
 // writeResult writes the response for the result of an idempotent write.
-func (a tenantAPI) writeResult(w http.ResponseWriter, r *http.Request, result any) {
+func (c call) writeResult(result any) error {
 	switch done := result.(type) {
 	case *session.Session:
-		writeSession(w, done)
+		return c.writeSession(done)
 	case []document.Written:
-		switch r.Method {
+		switch c.Method {
 		case http.MethodPut:
-			writePutResult(w, done[0].Version, done[0].Created)
+			return c.writePutResult(done[0].Version, done[0].Created)
 		case http.MethodDelete:
-			writeDeleteResult(w, done[0].Version)
+			return c.writeDeleteResult(done[0].Version)
 		default:
-			a.writeTransactionResult(w, done)
+			return c.writeTransactionResult(done)
 		}
 	default: // session deletion
-		w.WriteHeader(http.StatusNoContent)
+		return c.noContent()
 	}
 }
 
 // replay replays the response to a request that has already been applied.
-func (a tenantAPI) replay(
-	w http.ResponseWriter, r *http.Request, done *proto.Operation, content []byte, handle ofTenant,
-) {
+func (c call) replay(done *proto.Operation, content []byte, handle handler) error {
 	if !bytes.Equal(done.Content, content) {
-		problem.KeyReused().Write(w)
-		return
+		return problem.New(http.StatusUnprocessableEntity, "idempotency-key-reused",
+			"The Idempotency-Key is already used",
+			"Another request with this Idempotency-Key was applied, and its query, Content-Type or body was "+
+				"different. No changes were made. Send it with a new key.")
 	}
-	if strings.HasPrefix(r.Pattern, "/v1/session") && r.Method == http.MethodDelete {
+	if strings.HasPrefix(c.Pattern, "/v1/session") && c.Method == http.MethodDelete {
 		// The first node may have crashed before notifying its peers, so repeat the delete. This is safe because
 		// session IDs are never reused.
-		r.Header.Del("If-Match")
-		a.operation = nil
-		handle(a, w, r)
-		return
+		c.Header.Del("If-Match")
+		c.operation = nil
+		return handle(c)
 	}
 	for i := 0; i+1 < len(done.Header); i += 2 {
-		w.Header().Set(done.Header[i], done.Header[i+1])
+		c.setHeader(done.Header[i], done.Header[i+1])
 	}
-	if a.shown.Secret != "" { // the cookie contains a secret, so it was not recorded
-		after, _ := proto.ParseVersion(strings.Trim(w.Header().Get("ETag"), `"`))
+	if c.cookie.Secret != "" { // the cookie contains a secret, so it was not recorded
+		after, _ := proto.ParseVersion(strings.Trim(c.w.Header().Get("ETag"), `"`))
 		opts := session.LoadOptions{After: after, Passive: true}
-		if s, err := a.Sessions.Load(r.Context(), r.PathValue("id"), opts); err == nil {
-			a.renewCookie(w, r, s)
+		if s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), opts); err == nil {
+			c.renewCookie(s)
 		}
 	}
-	w.WriteHeader(done.Status)
-	_, _ = w.Write(done.Body) // fails only if the client is gone
+	return c.write(done.Status, done.Body)
 }
 
 // bufferedResponse is an http.ResponseWriter that buffers the response.
@@ -164,16 +148,8 @@ func (a *bufferedResponse) WriteHeader(status int) { a.status = status }
 
 func (a *bufferedResponse) Write(p []byte) (int, error) { return a.body.Write(p) }
 
-// Unwrap lets within reach the connection to change its deadline.
+// Unwrap lets setTimeout reach the connection to change its deadline.
 func (a *bufferedResponse) Unwrap() http.ResponseWriter { return a.to }
-
-func (a *bufferedResponse) send() {
-	maps.Copy(a.to.Header(), a.header)
-	if a.status != 0 {
-		a.to.WriteHeader(a.status)
-	}
-	_, _ = a.to.Write(a.body.Bytes()) // fails only if the client is gone
-}
 
 // keptHeaders lists the response headers that are recorded and replayed. The rest are request-specific or contain a
 // secret.

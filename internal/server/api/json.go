@@ -19,22 +19,23 @@ import (
 	"klatch/internal/web/problem"
 )
 
-func (a *API) writeJSON(w http.ResponseWriter, status int, body any) {
+// errEncoding reports that a response body cannot be encoded, which is a bug.
+var errEncoding = errors.New("cannot encode the response as JSON")
+
+func (c call) writeJSON(status int, body any) error {
 	text, err := encodeJSON(body)
 	if err != nil {
-		a.Logger.Error("cannot encode the response as JSON", zap.Error(err))
-		http.Error(w, "internal error", http.StatusInternalServerError)
-		return
+		c.Logger.Error(errEncoding.Error(), zap.Error(err))
+		return errEncoding
 	}
-	writeEncoded(w, status, text)
+	return c.writeEncoded(status, text)
 }
 
 // writeEncoded writes a response whose JSON body is already encoded.
-func writeEncoded(w http.ResponseWriter, status int, text []byte) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(status)
-	_, _ = w.Write(append(text, '\n')) // fails only if the client is gone
+func (c call) writeEncoded(status int, text []byte) error {
+	c.setHeader("Content-Type", "application/json")
+	c.setHeader("Cache-Control", "no-store")
+	return c.write(status, append(text, '\n'))
 }
 
 // encodeJSON marshals v without escaping <, > and &, so that attributes round-trip unchanged.
@@ -46,51 +47,54 @@ func encodeJSON(v any) ([]byte, error) {
 	return bytes.TrimSuffix(buf.Bytes(), []byte("\n")), err
 }
 
-// readBody reads the whole request body. On failure it writes an error response and returns false; on success body is
-// non-nil.
-func readBody(w http.ResponseWriter, r *http.Request, limit int) (body []byte, ok bool) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, int64(limit)))
-	if err == nil {
-		return body, true
-	}
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
-		problem.BodyTooLarge(limit).Write(w)
+// readBody reads the whole request body. On success the result is non-nil.
+func (c call) readBody(limit int) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(c.w, c.Body, int64(limit)))
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
+		return nil, problem.TooLarge(
+			"The body is over %d bytes. No changes were made. Send less, or raise session.max-bytes.", limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		problem.BodyTooSlow(requestTimeout).Write(w)
-	default:
-		problem.BadRequest("The body could not be read: %v.", err).Write(w)
+		return nil, problem.New(http.StatusRequestTimeout, "request-timeout", "The request took too long",
+			"The body did not arrive within %s. No changes were made. Send it again.", requestTimeout)
+	case err != nil:
+		return nil, problem.BadRequest("The body could not be read: %v.", err)
 	}
-	return nil, false
+	return body, nil
 }
 
 // maxAdminBody is the body size limit for node and cluster requests.
 const maxAdminBody = 1 << 20
 
-func (a *API) readJSON(w http.ResponseWriter, r *http.Request, v any) bool {
-	return readJSON(w, r, maxAdminBody, v)
+// readJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
+func (c call) readJSON(v any) error {
+	if c.Tenant == nil {
+		return c.readLimitedJSON(v, maxAdminBody)
+	}
+	return c.readLimitedJSON(v, c.Sessions.MaxBytes())
 }
 
-func (a tenantAPI) readJSON(w http.ResponseWriter, r *http.Request, v any) bool {
-	return readJSON(w, r, a.Sessions.MaxBytes(), v)
+// readOptionalJSON is like readJSON, but accepts a request without a body.
+func (c call) readOptionalJSON(v any) error {
+	if c.ContentLength == 0 {
+		return nil
+	}
+	return c.readJSON(v)
 }
 
-// readJSON decodes the request body into v. On failure it writes an error response and returns false.
-func readJSON(w http.ResponseWriter, r *http.Request, limit int, v any) bool {
-	body, ok := readBody(w, r, limit)
-	if !ok {
-		return false
+// readLimitedJSON decodes a request body of at most limit bytes into v.
+func (c call) readLimitedJSON(v any, limit int) error {
+	body, err := c.readBody(limit)
+	if err != nil {
+		return err
 	}
 	if first := bytes.TrimSpace(body); len(first) > 0 && first[0] != '{' {
-		problem.BadRequest("The body must be a JSON object.").Write(w)
-		return false
+		return problem.BadRequest("The body must be a JSON object.")
 	}
 	if err := decodeJSON(body, v); err != nil {
-		problem.BadRequest("%s", describeJSONError(err)).Write(w)
-		return false
+		return jsonProblem(err)
 	}
-	return true
+	return nil
 }
 
 // decodeJSON decodes text, which must be exactly one JSON value. Unknown fields are an error.
@@ -109,22 +113,23 @@ func decodeJSON(text []byte, v any) error {
 	return nil
 }
 
-func describeJSONError(err error) string {
+// jsonProblem describes an error from decodeJSON.
+func jsonProblem(err error) problem.Problem {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.Is(err, io.EOF):
-		return "The body is empty; send JSON."
+		return problem.BadRequest("The body is empty; send JSON.")
 	case errors.As(err, &syntax):
-		return fmt.Sprintf("The body is not JSON: %v at byte %d.", syntax, syntax.Offset)
+		return problem.BadRequest("The body is not JSON: %v at byte %d.", syntax, syntax.Offset)
 	case errors.As(err, &kind):
 		where := "The body"
 		if kind.Field != "" {
 			where = fmt.Sprintf("Field %q", kind.Field)
 		}
-		return fmt.Sprintf("%s must be %s, not %s.", where, jsonKind(kind.Type.Kind().String()), kind.Value)
+		return problem.BadRequest("%s must be %s, not %s.", where, jsonKind(kind.Type.Kind().String()), kind.Value)
 	default:
-		return fmt.Sprintf("The body is not valid: %s.", strings.TrimPrefix(err.Error(), "json: "))
+		return problem.BadRequest("The body is not valid: %s.", strings.TrimPrefix(err.Error(), "json: "))
 	}
 }
 

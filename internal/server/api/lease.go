@@ -14,138 +14,97 @@ import (
 // leaseHeader carries the caller's lock token.
 const leaseHeader = "Klatch-Lease"
 
-// waiting extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
+// allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
 // acquired.
-func (a tenantAPI) waiting(
-	w http.ResponseWriter, r *http.Request, wait time.Duration,
-) (*http.Request, context.CancelFunc) {
+func (c *call) allowWait(wait time.Duration) context.CancelFunc {
 	if wait == 0 {
-		wait = a.Sessions.LeaseWait()
+		wait = c.Sessions.LeaseWait()
 	}
-	return within(w, r, requestTimeout+min(max(wait, 0), session.MaxLeaseWait))
+	return c.setTimeout(requestTimeout + min(max(wait, 0), session.MaxLeaseWait))
 }
 
 // acquireLease locks a session on behalf of a client.
-func (a tenantAPI) acquireLease(w http.ResponseWriter, r *http.Request) {
+func (c call) acquireLease() error {
 	var body struct {
 		TTL  duration `json:"ttl"`
 		Wait maxWait  `json:"wait"`
 	}
-	if !knownParameters(w, r) || r.ContentLength != 0 && !a.readJSON(w, r, &body) {
-		return
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
 	}
-	r, cancel := a.waiting(w, r, time.Duration(body.Wait))
-	defer cancel()
-	id := r.PathValue("id")
-	token, s, err := a.Sessions.Locker().AcquireForClient(r.Context(), id, session.LeaseOptions{
-		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: a.shown.Version,
+	defer c.allowWait(time.Duration(body.Wait))()
+	id := c.PathValue("id")
+	token, s, err := c.Sessions.Locker().AcquireForClient(c.Context(), id, session.LeaseOptions{
+		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: c.cookie.Version,
 	})
 	if err != nil {
-		problem.Of(err).Write(w)
-		return
+		return err
 	}
-	if r.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
+	if c.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
-		_ = a.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
-		problem.Of(session.ErrLocked).Write(w)
-		return
+		_ = c.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
+		return session.ErrLocked
 	}
-	w.Header().Set("ETag", etag(s.Version()))
-	a.writeLease(w, token, sessionJSON(s, ""))
+	c.setETag(s.Version())
+	return c.writeLease(token, sessionJSON(s, ""))
 }
 
 // renewLease extends a lock's TTL.
-func (a tenantAPI) renewLease(w http.ResponseWriter, r *http.Request) {
+func (c call) renewLease() error {
 	var body struct {
 		TTL duration `json:"ttl"`
 	}
-	if !knownParameters(w, r) || r.ContentLength != 0 && !a.readJSON(w, r, &body) {
-		return
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
 	}
-	token, ok := requireLease(w, r)
-	if !ok {
-		return
+	token, err := c.requireLease()
+	if err != nil {
+		return err
 	}
-	if err := a.Sessions.Locker().Renew(r.Context(), r.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
-		problem.Of(err).Write(w)
-		return
+	if err := c.Sessions.Locker().Renew(c.Context(), c.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
+		return err
 	}
-	a.writeLease(w, token, nil)
+	return c.writeLease(token, nil)
 }
 
 // releaseLease releases a lock.
-func (a tenantAPI) releaseLease(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
+func (c call) releaseLease() error {
+	token, err := c.requireLease()
+	if err != nil {
+		return err
 	}
-	token, ok := requireLease(w, r)
-	if !ok {
-		return
+	if err := c.Sessions.Locker().Release(c.Context(), c.PathValue("id"), token); err != nil {
+		return err
 	}
-	if err := a.Sessions.Locker().Release(r.Context(), r.PathValue("id"), token); err != nil {
-		problem.Of(err).Write(w)
-		return
-	}
-	w.WriteHeader(http.StatusNoContent)
+	return c.noContent()
 }
 
-func (a tenantAPI) writeLease(w http.ResponseWriter, token proto.Version, s json.RawMessage) {
-	w.Header().Set(leaseHeader, token.String())
-	a.writeJSON(w, http.StatusOK, struct {
+func (c call) writeLease(token proto.Version, s json.RawMessage) error {
+	c.setHeader(leaseHeader, token.String())
+	return c.writeJSON(http.StatusOK, struct {
 		Token   string          `json:"token"`
 		Session json.RawMessage `json:"session,omitempty"`
 	}{token.String(), s})
 }
 
-// requireLease returns the caller's lock token. If it is missing or malformed, requireLease writes an error response
-// and returns false.
-func requireLease(w http.ResponseWriter, r *http.Request) (token proto.Version, ok bool) {
-	if token, ok = namedLease(w, r); ok && token == 0 {
-		problem.BadRequest("Header %s is missing: send the token that you got with the lock.", leaseHeader).Write(w)
-		return 0, false
+// requireLease returns the caller's lock token, or an error if there is none.
+func (c call) requireLease() (proto.Version, error) {
+	if c.Header.Get(leaseHeader) == "" {
+		return 0, problem.BadRequest("Header %s is missing: send the token that you got with the lock.", leaseHeader)
 	}
-	return token, ok
+	return c.namedLease()
 }
 
-// namedLease returns the caller's lock token, or zero if there is none. If the header is malformed, it writes an error
-// response and returns false.
-func namedLease(w http.ResponseWriter, r *http.Request) (token proto.Version, ok bool) {
-	text := r.Header.Get(leaseHeader)
+// namedLease returns the caller's lock token, or zero if there is none.
+func (c call) namedLease() (proto.Version, error) {
+	text := c.Header.Get(leaseHeader)
 	if text == "" {
-		return 0, true
+		return 0, nil
 	}
 	token, err := proto.ParseVersion(text)
 	if err != nil || token == 0 {
-		problem.BadRequest("Header %s is malformed: send the token that you got with the lock.", leaseHeader).Write(w)
-		return 0, false
+		return 0, problem.BadRequest("Header %s is malformed: send the token that you got with the lock.", leaseHeader)
 	}
-	return token, true
-}
-
-// leaseConditions parses the lock header and query parameters into opts. If they are malformed, it writes an error
-// response and returns false.
-func leaseConditions(w http.ResponseWriter, r *http.Request, opts *session.CommitOptions) (ok bool) {
-	query := r.URL.Query()
-	if opts.Lease, ok = namedLease(w, r); !ok {
-		return false
-	}
-	if opts.Release, ok = flag(query, "release"); !ok {
-		problem.BadRequest("Query parameter release: use true or false.").Write(w)
-		return false
-	}
-	if opts.Release && opts.Lease == 0 {
-		problem.BadRequest("Query parameter release needs the token of your lock in the header %s.",
-			leaseHeader).Write(w)
-		return false
-	}
-	if text := query.Get("wait"); text != "" {
-		var wait maxWait
-		if err := wait.UnmarshalJSON(quoted(text)); err != nil {
-			problem.BadRequest("Query parameter %v.", err).Write(w)
-			return false
-		}
-		opts.Wait = time.Duration(wait)
-	}
-	return true
+	return token, nil
 }

@@ -10,20 +10,16 @@ import (
 )
 
 // getLogs returns the tail of every node's log.
-func (a *API) getLogs(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r, "after") {
-		return
-	}
+func (c call) getLogs() error {
 	after := logtail.Positions{}
-	for _, text := range r.URL.Query()["after"] {
+	for _, text := range c.URL.Query()["after"] {
 		number, node, _ := strings.Cut(text, "@")
 		position, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || node == "" {
-			problem.BadRequest(`Query parameter after must be POSITION@NODE, ` +
-				`from the field "next" of the previous response.`).Write(w)
-			return
+			return problem.BadRequest(`Query parameter after must be POSITION@NODE, ` +
+				`from the field "next" of the previous response.`)
 		}
 		after[node] = position
 	}
-	a.writeJSON(w, http.StatusOK, logtail.Read(r.Context(), a.Logs, after))
+	return c.writeJSON(http.StatusOK, logtail.Read(c.Context(), c.Logs, after))
 }

@@ -9,24 +9,16 @@ import (
 	"klatch/proto"
 )
 
-// mergePatch is a JSON merge patch (RFC 7396) of a session's attributes.
-type mergePatch map[string]json.RawMessage
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (p *mergePatch) UnmarshalJSON(text []byte) error {
-	return unmarshalNamed(text, (*map[string]json.RawMessage)(p))
-}
-
 // maxPatchDepth limits object nesting in a patch. Each level decodes all deeper levels again, so without a limit a
 // small request could tie up a node.
 const maxPatchDepth = 64
 
-// applyTo patches the attributes of s. For each member of the patch:
+// mergeInto applies a to the attributes of s as a JSON merge patch (RFC 7396). For each member of the patch:
 //   - null removes the attribute;
 //   - an object is merged into the attribute, if that is an object too;
 //   - anything else replaces the attribute.
-func (p mergePatch) applyTo(s *session.Session) error {
-	for name, patch := range p {
+func (a attributes) mergeInto(s *session.Session) error {
+	for name, patch := range a {
 		if isNull(patch) {
 			s.Delete(name)
 			continue

@@ -1,6 +1,9 @@
 package api
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,80 +12,59 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// call is a request from an authenticated caller.
-type call struct {
-	*API
-	find   finder
-	caller *access.Token
-	scope  access.Scope // required of the caller
+// operation is one method of one path.
+type operation struct {
+	subject    subject
+	scope      access.Scope // required of the caller, on the subject
+	handle     handler
+	parameters []string // the query parameters that it accepts, or anyQuery
+	repeatable bool     // it accepts Idempotency-Key, which all other writes reject
+	byCookie   bool     // the Klatch-Session header identifies the session
 }
 
-// handler authorizes a request and then serves it. The caller must hold the required scope on the tenant whose data the
-// request accesses.
-type handler interface {
-	serve(call, http.ResponseWriter, *http.Request)
+// subject is what an operation acts on.
+type subject int
+
+const (
+	wholeNode      subject = iota // the node or the cluster; requires the scope on all tenants
+	selectedTenant                // the tenant selected by the host or the Klatch-Tenant header
+	namedTenant                   // the tenant named in the path
+)
+
+// anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.
+const anyQuery = "*"
+
+// ofNode returns an operation on the node or the cluster.
+func ofNode(scope access.Scope, handle handler, parameters ...string) operation {
+	return operation{scope: scope, handle: handle, parameters: parameters}
 }
 
-// ofTenant handles requests for the tenant selected by the host or the Klatch-Tenant header.
-type ofTenant func(tenantAPI, http.ResponseWriter, *http.Request)
-
-func (handle ofTenant) serve(c call, w http.ResponseWriter, r *http.Request) {
-	t, err := c.find(r)
-	name := "" // only a caller with access to all tenants may learn that a tenant does not exist
-	if err == nil {
-		name = t.Name
-	}
-	if !c.permit(w, r, name) {
-		return
-	}
-	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
-	}
-	if t.Admit(w) {
-		defer t.Limiter.Release()
-		handle(tenantAPI{API: c.API, Tenant: t, caller: c.caller.Name}, w, r)
-	}
+// ofTenant returns an operation on the data of the selected tenant.
+func ofTenant(scope access.Scope, handle handler, parameters ...string) operation {
+	return operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
 }
 
-// ofNode handles node-level and cluster-level requests, which require the scope on all tenants.
-type ofNode http.HandlerFunc
-
-func (handle ofNode) serve(c call, w http.ResponseWriter, r *http.Request) {
-	if c.permit(w, r, "") {
-		handle(w, r)
-	}
+// repeatable returns a write to the selected tenant that is applied at most once if it has an Idempotency-Key.
+func repeatable(handle handler, parameters ...string) operation {
+	op := ofTenant(access.Write, handle, parameters...)
+	op.repeatable = true
+	return op
 }
 
-// ofNamedTenant handles requests that name a tenant in the path.
-type ofNamedTenant func(call, http.ResponseWriter, *http.Request)
-
-func (handle ofNamedTenant) serve(c call, w http.ResponseWriter, r *http.Request) {
-	if c.permit(w, r, r.PathValue("name")) {
-		handle(c, w, r)
-	}
+// withCookie adapts an operation on /v1/sessions/{id} to /v1/session.
+func (op operation) withCookie() operation {
+	op.byCookie = true
+	return op
 }
 
-// permit reports whether the caller holds the required scope on tenant, or on all tenants if tenant is empty, and
-// writes an error response if not. The node's name is disclosed only to authorized callers.
-func (c *call) permit(w http.ResponseWriter, r *http.Request, tenant string) bool {
-	if c.scope == access.Anyone {
-		return true
+// run validates the names of the query parameters and calls the handler.
+func (op operation) run(c call) error {
+	if !slices.Contains(op.parameters, anyQuery) {
+		if err := c.knownParameters(op.parameters...); err != nil {
+			return err
+		}
 	}
-	if c.caller.Allows(c.scope, tenant) {
-		w.Header().Set("Klatch-Node", c.Node.Name())
-		return true
-	}
-	c.forbid(w, r, tenant)
-	return false
-}
-
-// forbid responds with 403 to a caller that lacks the scope.
-func (c *call) forbid(w http.ResponseWriter, r *http.Request, tenant string) {
-	c.Guard.Refuse(r.Context(), r.RemoteAddr, access.OtherScope, c.caller.Name)
-	w.Header().Set("WWW-Authenticate",
-		`Bearer realm="klatch", error="insufficient_scope", scope="`+c.scope.String()+`"`)
-	problem.Forbidden(c.caller.Name, c.scope.String(), tenant).Write(w)
+	return op.handle(c)
 }
 
 // unauthorized maps each cause of an authentication failure to advice for the caller.
@@ -95,45 +77,76 @@ var unauthorized = map[access.Reason]string{
 		"Add one, such as: NAME - read",
 }
 
-// serve authenticates a request and dispatches it by method.
-func (a *API) serve(m methods, find finder, w http.ResponseWriter, r *http.Request) {
-	method := r.Method
-	if method == http.MethodHead {
-		method = http.MethodGet
-	}
-	wanted, ok := m[method]
+// dispatch selects the operation for the request's method, authenticates the caller and serves the request.
+func (c call) dispatch(m methods, find finder) error {
+	op, ok := m[c.Method]
 	if !ok {
-		m.refuse(w, r)
-		return
+		allowed := strings.Join(slices.Sorted(maps.Keys(m)), ", ")
+		c.setHeader("Allow", allowed)
+		return problem.MethodNotAllowed(c.Method, allowed)
 	}
-	c := call{API: a, find: find, scope: wanted.scope}
-	if wanted.scope != access.Anyone {
-		var reason access.Reason
-		if c.caller, reason = a.Guard.Identify(r); reason != "" {
-			a.Guard.Refuse(r.Context(), r.RemoteAddr, reason, "")
-			w.Header().Set("WWW-Authenticate", `Bearer realm="klatch"`)
-			problem.Unauthorized(unauthorized[reason]).Write(w)
-			return
-		}
+	if op.scope == access.Anyone {
+		return op.run(c)
 	}
-	if _, ok := wanted.handle.(repeatableHandler); !ok && method != http.MethodGet && r.Header[keyHeader] != nil {
-		problem.NotRepeatable().Write(w)
-		return
+	var reason access.Reason
+	if c.caller, reason = c.Guard.Identify(c.Request); reason != "" {
+		c.Guard.Refuse(c.Context(), c.RemoteAddr, reason, "")
+		c.setHeader("WWW-Authenticate", `Bearer realm="klatch"`)
+		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
 	}
-	wanted.handle.serve(c, w, r)
+	if !op.repeatable && c.Method != http.MethodGet && c.Method != http.MethodHead && c.Header[keyHeader] != nil {
+		return problem.BadRequest("This request does not support Idempotency-Key: " +
+			"its response contains a secret or a lock, which klatch does not store, " +
+			"or it manages tenants or the cluster. No changes were made. Send it without the header.")
+	}
+	tenant := ""
+	switch op.subject {
+	case selectedTenant:
+		return c.serveTenant(op, find)
+	case namedTenant:
+		tenant = c.PathValue("name")
+	}
+	if err := c.authorize(op.scope, tenant); err != nil {
+		return err
+	}
+	return op.run(c)
 }
 
-// refuse responds with 405 and lists the allowed methods.
-func (m methods) refuse(w http.ResponseWriter, r *http.Request) {
-	allowed := make([]string, 0, len(m)+1)
-	for name := range m {
-		allowed = append(allowed, name)
+// serveTenant serves an operation on the selected tenant's data, within that tenant's limits.
+func (c call) serveTenant(op operation, find finder) (err error) {
+	if c.Tenant, err = find(c.Request); err != nil {
+		// Only a caller with access to all tenants may learn that a tenant does not exist.
+		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if _, ok := m[http.MethodGet]; ok {
-		allowed = append(allowed, http.MethodHead)
+	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.w) {
+		return err // nil if Admit has responded
 	}
-	slices.Sort(allowed)
-	list := strings.Join(allowed, ", ")
-	w.Header().Set("Allow", list)
-	problem.MethodNotAllowed(r.Method, list).Write(w)
+	defer c.Limiter.Release()
+	if op.byCookie {
+		if err := c.readCookie(); err != nil {
+			return err
+		}
+	}
+	if op.repeatable && c.Header[keyHeader] != nil {
+		return c.applyOnce(op.run)
+	}
+	return op.run(c)
+}
+
+// authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
+// name is disclosed only to authorized callers.
+func (c call) authorize(scope access.Scope, tenant string) error {
+	if c.caller.Allows(scope, tenant) {
+		c.setHeader("Klatch-Node", c.Node.Name())
+		return nil
+	}
+	c.Guard.Refuse(c.Context(), c.RemoteAddr, access.OtherScope, c.caller.Name)
+	c.setHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))
+	needed := fmt.Sprintf("%s for all tenants", scope)
+	if tenant != "" {
+		needed = fmt.Sprintf("%s or %s:%s", scope, scope, tenant)
+	}
+	return problem.New(http.StatusForbidden, "forbidden", "The token does not allow this",
+		"Token %s lacks the scope %s. Use another token, "+
+			"or add the scope to its line in the node's token file (api-tokens).", c.caller.Name, needed)
 }

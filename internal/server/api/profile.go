@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"cmp"
-	"net/http"
 	"runtime/pprof"
 	"strconv"
 	"time"
@@ -17,40 +16,42 @@ const maxProfileSeconds = 300
 
 // getProfile serves a profile for go tool pprof. It avoids net/http/pprof, whose import would register the profiles on
 // http.DefaultServeMux in every program that uses klatch.
-func getProfile(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("name")
-	switch profile := pprof.Lookup(name); {
-	case name == "profile":
-		profileCPU(w, r)
-	case profile == nil:
-		problem.NotFound(r.URL.Path).Write(w)
-	case knownParameters(w, r):
-		w.Header().Set("Content-Type", "application/octet-stream")
-		_ = profile.WriteTo(w, 0) // fails only if the client is gone
+func (c call) getProfile() error {
+	name := c.PathValue("name")
+	if name == "profile" {
+		return c.profileCPU()
 	}
+	profile := pprof.Lookup(name)
+	if profile == nil {
+		return c.notFound()
+	}
+	if err := c.knownParameters(); err != nil {
+		return err
+	}
+	c.setHeader("Content-Type", "application/octet-stream")
+	_ = profile.WriteTo(c.w, 0) // fails only if the client is gone
+	return nil
 }
 
-func profileCPU(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r, "seconds") {
-		return
+func (c call) profileCPU() error {
+	if err := c.knownParameters("seconds"); err != nil {
+		return err
 	}
-	seconds, err := strconv.Atoi(cmp.Or(r.URL.Query().Get("seconds"), "30"))
+	seconds, err := strconv.Atoi(cmp.Or(c.URL.Query().Get("seconds"), "30"))
 	if err != nil || seconds < 1 || seconds > maxProfileSeconds {
-		problem.BadRequest("The parameter seconds must be a number from 1 to %d.", maxProfileSeconds).Write(w)
-		return
+		return problem.BadRequest("The parameter seconds must be a number from 1 to %d.", maxProfileSeconds)
 	}
 	lasts := time.Duration(seconds) * time.Second
-	r, cancel := within(w, r, lasts+requestTimeout)
-	defer cancel()
+	defer c.setTimeout(lasts + requestTimeout)()
 	var profile bytes.Buffer
 	if err := pprof.StartCPUProfile(&profile); err != nil {
-		problem.BadRequest("Another CPU profile is in progress. Try again later.").Write(w)
-		return
+		return problem.BadRequest("Another CPU profile is in progress. Try again later.")
 	}
-	err = clock.Sleep(r.Context(), lasts)
+	err = clock.Sleep(c.Context(), lasts)
 	pprof.StopCPUProfile()
 	if err == nil {
-		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = profile.WriteTo(w)
+		c.setHeader("Content-Type", "application/octet-stream")
+		_, _ = profile.WriteTo(c.w)
 	}
+	return nil
 }

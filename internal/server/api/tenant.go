@@ -4,8 +4,6 @@ import (
 	"net/http"
 
 	"klatch/internal/node"
-	"klatch/internal/record"
-	"klatch/internal/session"
 )
 
 // tenantHeader selects the tenant on the admin listener. The public listener uses the request's host instead.
@@ -20,15 +18,6 @@ type Tenants interface {
 	ByHost(host string) (*Tenant, error)
 	// ByName returns the named tenant, or the default tenant if name is empty.
 	ByName(name string) (*Tenant, error)
-}
-
-// tenantAPI is the API scoped to one tenant and one request.
-type tenantAPI struct {
-	*API
-	*Tenant
-	caller    string            // name of the caller's token
-	shown     session.Token     // from the Klatch-Session header; see byCookie
-	operation *record.Operation // nil without an Idempotency-Key; see applyOnce
 }
 
 // finder resolves a request's tenant from its host or its Klatch-Tenant header.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"klatch/internal/document"
 	"klatch/internal/server/access"
 	"klatch/internal/tenant"
 	"klatch/internal/web/problem"
@@ -79,119 +81,103 @@ func bodiesOf(all []*proto.Tenant) []tenantBody {
 	return bodies
 }
 
-func (a *API) getTenants(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r, "after", "limit") {
-		return
-	}
-	query, limit := r.URL.Query(), tenant.MaxBatchSize
+func (c call) getTenants() error {
+	query, limit := c.URL.Query(), tenant.MaxBatchSize
 	if text := query.Get("limit"); text != "" {
 		var err error
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > tenant.MaxBatchSize {
-			problem.BadRequest("Query parameter limit: use 1 to %d.", tenant.MaxBatchSize).Write(w)
-			return
+			return problem.BadRequest("Query parameter limit: use 1 to %d.", tenant.MaxBatchSize)
 		}
 	}
-	page, more, err := a.Registry.List(r.Context(), query.Get("after"), limit)
+	page, more, err := c.Registry.List(c.Context(), query.Get("after"), limit)
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
+		return problem.OfTenant(err)
 	}
 	resp := map[string]any{"tenants": bodiesOf(page)}
 	if more {
 		resp["next"] = page[len(page)-1].Name
 	}
-	a.writeJSON(w, http.StatusOK, resp)
+	return c.writeJSON(http.StatusOK, resp)
 }
 
 // putTenants creates or replaces several tenants in one request.
-func (a *API) putTenants(w http.ResponseWriter, r *http.Request) {
+func (c call) putTenants() error {
 	var body struct {
 		Tenants []draftBody `json:"tenants"`
 	}
-	if !knownParameters(w, r) || !a.readJSON(w, r, &body) {
-		return
+	if err := c.readJSON(&body); err != nil {
+		return err
 	}
 	drafts := make([]tenant.Draft, len(body.Tenants))
 	for i, b := range body.Tenants {
 		drafts[i] = b.draft()
 	}
-	changed, err := a.Registry.Put(r.Context(), tenant.Condition{}, drafts...)
+	changed, err := c.Registry.Put(c.Context(), tenant.Condition{}, drafts...)
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
+		return problem.OfTenant(err)
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"tenants": bodiesOf(changed)})
+	return c.writeJSON(http.StatusOK, map[string]any{"tenants": bodiesOf(changed)})
 }
 
-func (a call) getTenant(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
-	}
-	known, err := a.Registry.Get(r.Context(), r.PathValue("name"))
+func (c call) getTenant() error {
+	known, err := c.Registry.Get(c.Context(), c.PathValue("name"))
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
+		return problem.OfTenant(err)
 	}
-	w.Header().Set("ETag", etag(known.Version))
-	if matchesAny(r.Header.Values("If-None-Match"), known.Version) {
-		w.WriteHeader(http.StatusNotModified)
-		return
+	if c.notModified(known.Version) {
+		return nil
 	}
-	a.writeJSON(w, http.StatusOK, bodyOf(known))
+	return c.writeJSON(http.StatusOK, bodyOf(known))
 }
 
-func (a call) putTenant(w http.ResponseWriter, r *http.Request) {
+func (c call) putTenant() error {
+	condition, err := c.condition()
+	if err != nil {
+		return err
+	}
 	var body draftBody
-	condition, ok := tenantCondition(w, r)
-	if !ok || !a.readJSON(w, r, &body) {
-		return
+	if err := c.readJSON(&body); err != nil {
+		return err
 	}
-	name := r.PathValue("name")
+	name := c.PathValue("name")
 	if body.Name != "" && body.Name != name {
-		problem.BadRequest("The body names the tenant %.80q and the path %.80q. A tenant cannot be renamed.",
-			body.Name, name).Write(w)
-		return
+		return problem.BadRequest("The body names the tenant %.80q and the path %.80q. A tenant cannot be renamed.",
+			body.Name, name)
 	}
 	body.Name = name
 	draft := body.draft()
-	if !a.caller.Allows(access.Admin, "") && !a.checkTenantAdmin(w, r, draft, &condition) {
-		return
+	if !c.caller.Allows(access.Admin, "") {
+		if err := c.checkTenantAdmin(draft, &condition); err != nil {
+			return err
+		}
 	}
-	changed, err := a.Registry.Put(r.Context(), condition, draft)
+	changed, err := c.Registry.Put(c.Context(), tenant.Condition(condition), draft)
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
+		return problem.OfTenant(err)
 	}
 	status := http.StatusOK
 	if changed[0].Made == changed[0].Version {
 		status = http.StatusCreated
 	}
-	w.Header().Set("ETag", etag(changed[0].Version))
-	a.writeJSON(w, status, bodyOf(changed[0]))
+	c.setETag(changed[0].Version)
+	return c.writeJSON(status, bodyOf(changed[0]))
 }
 
-// checkTenantAdmin reports whether a single tenant's admin may make the change, and writes an error response if not.
-// Such an admin may change only session and cookie settings, because hosts, the origin, memory and limits affect other
-// tenants.
+// checkTenantAdmin returns an error unless a single tenant's admin may make the change. Such an admin may change only
+// session and cookie settings, because hosts, the origin, memory and limits affect other tenants.
 //
 // It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
-func (a call) checkTenantAdmin(
-	w http.ResponseWriter, r *http.Request, draft tenant.Draft, condition *tenant.Condition,
-) bool {
-	known, err := a.Registry.Get(r.Context(), draft.Name)
+func (c call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition) error {
+	known, err := c.Registry.Get(c.Context(), draft.Name)
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return false
+		return problem.OfTenant(err)
 	}
+	condition.Version = cmp.Or(condition.Version, known.Version)
 	if !slices.Equal(known.Hosts, draft.Hosts) ||
 		!maps.Equal(restrictedSettings(known.Settings), restrictedSettings(draft.Settings)) {
-		a.forbid(w, r, "")
-		return false
+		return c.authorize(access.Admin, "")
 	}
-	if condition.Version == 0 {
-		condition.Version = known.Version
-	}
-	return true
+	return nil
 }
 
 // restrictedSettings returns the settings that a single tenant's admin may not change.
@@ -203,26 +189,15 @@ func restrictedSettings(settings map[string]string) map[string]string {
 	return given
 }
 
-func (a *API) deleteTenant(w http.ResponseWriter, r *http.Request) {
-	condition, ok := tenantCondition(w, r)
-	if !ok {
-		return
-	}
-	unconfirmed, err := a.Registry.Remove(r.Context(), r.PathValue("name"), condition)
+func (c call) deleteTenant() error {
+	condition, err := c.condition()
 	if err != nil {
-		problem.OfTenant(err).Write(w)
-		return
+		return err
 	}
-	setUnconfirmed(w, unconfirmed)
-	w.WriteHeader(http.StatusNoContent)
-}
-
-// tenantCondition parses the If-Match and If-None-Match headers. If they are malformed, it writes an error response and
-// returns false.
-func tenantCondition(w http.ResponseWriter, r *http.Request) (tenant.Condition, bool) {
-	if !knownParameters(w, r) {
-		return tenant.Condition{}, false
+	unconfirmed, err := c.Registry.Remove(c.Context(), c.PathValue("name"), tenant.Condition(condition))
+	if err != nil {
+		return problem.OfTenant(err)
 	}
-	condition, ok := documentCondition(w, r)
-	return tenant.Condition(condition), ok
+	c.setUnconfirmed(unconfirmed)
+	return c.noContent()
 }

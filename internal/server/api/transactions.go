@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -34,25 +33,23 @@ type documentWrite struct {
 	Delete      bool            `json:"delete"`
 }
 
-// maxTransactionBody is the size limit of a transaction body, as a multiple of the document size limit.
-const maxTransactionBody = 8
+// maxTransactionBody returns the size limit of a transaction body, which is a multiple of the document size limit.
+func (c call) maxTransactionBody() int { return min(8*c.Sessions.MaxBytes(), store.MaxValueBytes) }
 
 // transact updates several documents atomically.
-func (a tenantAPI) transact(w http.ResponseWriter, r *http.Request) {
+func (c call) transact() error {
 	var body struct {
 		Reads  []documentRead  `json:"reads"`
 		Writes []documentWrite `json:"writes"`
 	}
-	limit := min(maxTransactionBody*a.Sessions.MaxBytes(), store.MaxValueBytes)
-	if !knownParameters(w, r) || !readJSON(w, r, limit, &body) {
-		return
+	if err := c.readLimitedJSON(&body, c.maxTransactionBody()); err != nil {
+		return err
 	}
 	changes := make([]document.Change, 0, len(body.Reads)+len(body.Writes))
 	for _, write := range body.Writes {
 		change, err := write.change()
 		if err != nil {
-			problem.BadRequest("Document %.80q: %v.", write.Document, err).Write(w)
-			return
+			return problem.BadRequest("Document %.80q: %v.", write.Document, err)
 		}
 		changes = append(changes, change)
 	}
@@ -62,32 +59,30 @@ func (a tenantAPI) transact(w http.ResponseWriter, r *http.Request) {
 			err = errors.New("a read needs ifMatch or ifNoneMatch")
 		}
 		if err != nil {
-			problem.BadRequest("Document %.80q: %v.", read.Document, err).Write(w)
-			return
+			return problem.BadRequest("Document %.80q: %v.", read.Document, err)
 		}
 		changes = append(changes, document.Change{ID: read.Document, Condition: condition})
 	}
-	changed, unconfirmed, err := a.Documents.Transact(record.WithOperation(r.Context(), a.operation), changes)
+	changed, unconfirmed, err := c.Documents.Transact(c.writeContext(), changes)
 	if err != nil {
-		problem.OfDocument(err).Write(w)
-		return
+		return problem.OfDocument(err)
 	}
-	setUnconfirmed(w, unconfirmed)
-	a.writeTransactionResult(w, changed)
+	c.setUnconfirmed(unconfirmed)
+	return c.writeTransactionResult(changed)
 }
 
-func (a tenantAPI) writeTransactionResult(w http.ResponseWriter, changed []document.Written) {
+func (c call) writeTransactionResult(changed []document.Written) error {
 	type written struct {
 		Document string `json:"document"`
 		Version  string `json:"version"`
 	}
 	resp := make([]written, 0, len(changed))
-	for _, c := range changed {
-		if c.Version != 0 { // zero for a document that was only read
-			resp = append(resp, written{c.ID, c.Version.String()})
+	for _, d := range changed {
+		if d.Version != 0 { // zero for a document that was only read
+			resp = append(resp, written{d.ID, d.Version.String()})
 		}
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"writes": resp})
+	return c.writeJSON(http.StatusOK, map[string]any{"writes": resp})
 }
 
 func (d *documentRead) condition() (condition document.Condition, err error) {

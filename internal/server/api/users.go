@@ -3,8 +3,6 @@ package api
 import (
 	"net/http"
 	"time"
-
-	"klatch/internal/web/problem"
 )
 
 // deviceBody is the JSON representation of one of a user's sessions.
@@ -16,15 +14,11 @@ type deviceBody struct {
 	Route      string `json:"route"`
 }
 
-func (a tenantAPI) getDevices(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
-	}
-	name := r.PathValue("name")
-	devices, err := a.Sessions.Users().Devices(r.Context(), name)
+func (c call) getDevices() error {
+	name := c.PathValue("name")
+	devices, err := c.Sessions.Users().Devices(c.Context(), name)
 	if err != nil {
-		problem.Of(err).Write(w)
-		return
+		return err
 	}
 	bodies := make([]deviceBody, 0, len(devices))
 	for _, d := range devices {
@@ -33,18 +27,14 @@ func (a tenantAPI) getDevices(w http.ResponseWriter, r *http.Request) {
 			Bound: d.LoggedIn.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
 		})
 	}
-	a.writeJSON(w, http.StatusOK, map[string]any{"principal": name, "sessions": bodies})
+	return c.writeJSON(http.StatusOK, map[string]any{"principal": name, "sessions": bodies})
 }
 
-func (a tenantAPI) revokeAll(w http.ResponseWriter, r *http.Request) {
-	if !knownParameters(w, r) {
-		return
-	}
-	unconfirmed, err := a.Sessions.Users().RevokeAll(r.Context(), r.PathValue("name"))
+func (c call) revokeAll() error {
+	unconfirmed, err := c.Sessions.Users().RevokeAll(c.Context(), c.PathValue("name"))
 	if err != nil {
-		problem.Of(err).Write(w)
-		return
+		return err
 	}
-	setUnconfirmed(w, unconfirmed)
-	w.WriteHeader(http.StatusNoContent)
+	c.setUnconfirmed(unconfirmed)
+	return c.noContent()
 }

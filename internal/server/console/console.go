@@ -13,7 +13,6 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/web/inbound"
-	"klatch/internal/web/problem"
 	"klatch/proto"
 )
 
@@ -85,14 +84,7 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 		}))
 	}
 
-	sameOrigin := http.NewCrossOriginProtection()
-	sameOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		problem.CrossOrigin().Write(w)
-	}))
-	console := secure(sameOrigin.Handler(mux))
-	if c.Hosts != nil {
-		console = inbound.LocalOnly(c.Hosts, console)
-	}
+	console := inbound.LocalOnly(c.Hosts, secure(inbound.SameOrigin(mux)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" && fromBrowser(r) {
 			console.ServeHTTP(w, r)

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/server/api"
 )
 
 //go:embed assets pages
@@ -129,15 +131,11 @@ const (
 	redrawEvery = 250 * time.Millisecond
 	// heartbeat is the keep-alive interval of a live-update stream.
 	heartbeat = 10 * time.Second
-	// writeWithin is the write timeout for one message.
-	writeWithin = 10 * time.Second
 )
 
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
 func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // disable nginx's response buffering
-	control := http.NewResponseController(w)
+	api.BeginStream(w)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(c.open, cancel)()
@@ -156,10 +154,10 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 		case now != last:
 			last = now
 			text, _ := json.Marshal(now) // marshaling a string cannot fail
-			err = push(w, control, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
+			err = api.Push(w, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
 			sent = time.Now()
 		case time.Since(sent) > heartbeat:
-			err = push(w, control, ": \n\n")
+			err = api.Push(w, ": \n\n")
 			sent = time.Now()
 		}
 		if err != nil {
@@ -182,12 +180,4 @@ func (c *Console) content(r *http.Request, v visitor, p *page) (string, error) {
 	var text bytes.Buffer
 	err = templates()[p.template()].ExecuteTemplate(&text, "main", c.frame(v, p.Title, data))
 	return text.String(), err
-}
-
-func push(w http.ResponseWriter, control *http.ResponseController, text string) error {
-	_ = control.SetWriteDeadline(time.Now().Add(writeWithin)) // some test connections do not support deadlines
-	if _, err := w.Write([]byte(text)); err != nil {
-		return err
-	}
-	return control.Flush()
 }

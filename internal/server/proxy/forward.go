@@ -89,23 +89,16 @@ func isTimeout(err error) bool {
 }
 
 var (
-	originUnreachable = problem.Problem{
-		Name: "origin-unreachable", Status: http.StatusBadGateway, Title: "The origin is unreachable", RetryAfter: 1,
-		Detail: "The server behind this proxy does not accept connections, breaks them or is too slow. " +
-			"Try again. If it keeps failing, check that the server runs at the origin address " +
-			"that this node is configured with.",
-	}
-	originBusy = problem.Problem{
-		Name: "origin-busy", Status: http.StatusServiceUnavailable, Title: "All connections to the origin are in use",
-		RetryAfter: 1,
-		Detail: "This node has reached its limit of connections to the server behind it. Try again. " +
-			"If it keeps failing, check whether the server is slow, or raise --origin-connections.",
-	}
-	clientSlow = problem.Problem{
-		Name: "client-slow", Status: http.StatusRequestTimeout, Title: "The body of the request came too slowly",
-		Detail: "Send it again over a faster connection. " +
-			"The node's setting client.min-rate is the least number of bytes per second.",
-	}
+	originUnreachable = problem.New(http.StatusBadGateway, "origin-unreachable", "The origin is unreachable",
+		"The server behind this proxy does not accept connections, breaks them or is too slow. "+
+			"Try again. If it keeps failing, check that the server runs at the origin address "+
+			"that this node is configured with.").Retry(1)
+	originBusy = problem.New(http.StatusServiceUnavailable, "origin-busy", "All connections to the origin are in use",
+		"This node has reached its limit of connections to the server behind it. Try again. "+
+			"If it keeps failing, check whether the server is slow, or raise --origin-connections.").Retry(1)
+	clientSlow = problem.New(http.StatusRequestTimeout, "client-slow", "The body of the request came too slowly",
+		"Send it again over a faster connection. "+
+			"The node's setting client.min-rate is the least number of bytes per second.")
 )
 
 // errMustValidate is returned when the origin is unreachable and the stored response requires revalidation (RFC 9111,

@@ -22,10 +22,8 @@ func isAmbiguous(r *http.Request) bool {
 		strings.IndexByte(r.URL.RawQuery, ' ') >= 0 || strings.IndexByte(r.URL.RawQuery, '#') >= 0
 }
 
-var ambiguousTarget = problem.Problem{
-	Name: "bad-target", Status: http.StatusBadRequest, Title: "The request is not for a path of this server",
-	Detail: "The request path must begin with /. Write a space as %20 and # as %23.",
-}
+var ambiguousTarget = problem.New(http.StatusBadRequest, "bad-target", "The request is not for a path of this server",
+	"The request path must begin with /. Write a space as %%20 and # as %%23.")
 
 // wantsH2C reports whether a request asks to upgrade to cleartext HTTP/2, which would let the client tunnel requests
 // past the proxy.
@@ -67,7 +65,5 @@ func (p *Proxy) visits(header http.Header) (visits int) {
 	return visits
 }
 
-var loopDetected = problem.Problem{
-	Name: "loop", Status: http.StatusLoopDetected, Title: "The origin of this proxy leads back to it",
-	Detail: "Set the origin to the address of the server itself, not of a proxy or balancer in front of it.",
-}
+var loopDetected = problem.New(http.StatusLoopDetected, "loop", "The origin of this proxy leads back to it",
+	"Set the origin to the address of the server itself, not of a proxy or balancer in front of it.")

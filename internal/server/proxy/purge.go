@@ -23,11 +23,9 @@ const methodPurge = "PURGE"
 // purge handles a PURGE request by removing the URL from all nodes' caches.
 func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 	if !p.mayPurge(r) {
-		problem.Problem{
-			Name: "purge-forbidden", Status: http.StatusForbidden, Title: "This address may not purge",
-			Detail: "The setting purge-from has the addresses that may send PURGE. " +
-				"Add this one, or use POST /v1/purge of the API.",
-		}.Write(w)
+		problem.New(http.StatusForbidden, "purge-forbidden", "This address may not purge",
+			"The setting purge-from has the addresses that may send PURGE. "+
+				"Add this one, or use POST /v1/purge of the API.").Write(w)
 		return
 	}
 	receipt, err := p.opts.Purges.Purge(r.Context(), site.Tenant, purge.ScopeOfURL("", r.URL))

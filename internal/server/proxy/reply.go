@@ -121,8 +121,6 @@ func (p *Proxy) hitStatus(o *object, ttl time.Duration, now time.Time) []string 
 // refuseUncached responds with 504 to an only-if-cached request that missed (RFC 9111, section 5.2.1.7).
 func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 	p.addStatus(w.Header(), httpcache.Status{Cache: p.name, Forward: found.decision.Forward, Detail: "refused"})
-	problem.Problem{
-		Name: "not-cached", Status: http.StatusGatewayTimeout, Title: "No stored response can be used",
-		Detail: "The request has only-if-cached, so the origin was not contacted. Send it without only-if-cached.",
-	}.Write(w)
+	problem.New(http.StatusGatewayTimeout, "not-cached", "No stored response can be used",
+		"The request has only-if-cached, so the origin was not contacted. Send it without only-if-cached.").Write(w)
 }

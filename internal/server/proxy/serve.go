@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"fmt"
 	"net/http"
 
 	"klatch/httpcache"
@@ -11,11 +10,9 @@ import (
 // Serve handles a request for site, from the cache if the policy allows and from the origin otherwise.
 func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if site.Origin == nil {
-		problem.Problem{
-			Name: "no-site", Status: http.StatusMisdirectedRequest, Title: "This host has no origin",
-			Detail: fmt.Sprintf("No tenant with the host %.100q has an origin. ", r.Host) +
-				"Create one with an origin, or start the node with --origin URL for a default.",
-		}.Write(w)
+		problem.New(http.StatusMisdirectedRequest, "no-site", "This host has no origin",
+			"No tenant with the host %.100q has an origin. "+
+				"Create one with an origin, or start the node with --origin URL for a default.", r.Host).Write(w)
 		return
 	}
 	if isAmbiguous(r) {

@@ -2,7 +2,6 @@
 package inbound
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
 
@@ -18,20 +17,15 @@ func Check(next http.Handler) http.Handler {
 			w.Header().Set("Connection", "close")
 		}
 		if r.Method == http.MethodTrace || r.Method == http.MethodConnect {
-			problem.Problem{
-				Name: "method-not-supported", Status: http.StatusNotImplemented,
-				Title:  "This server does not support the method",
-				Detail: r.Method + " is not supported for any resource.",
-			}.Write(w)
+			problem.New(http.StatusNotImplemented, "method-not-supported", "This server does not support the method",
+				"%s is not supported for any resource.", r.Method).Write(w)
 			return
 		}
 		host, err := authority.Parse(r.Host)
 		if err != nil || r.URL.User != nil || !agrees(r.Header["Host"], r.Host) {
-			problem.Problem{
-				Name: "bad-host", Status: http.StatusBadRequest, Title: "The request has no valid host",
-				Detail: fmt.Sprintf("%.100q is not a valid host, or it differs from the Host field. "+
-					"Send one host, such as shop.example or shop.example:8080.", r.Host),
-			}.Write(w)
+			problem.New(http.StatusBadRequest, "bad-host", "The request has no valid host",
+				"%.100q is not a valid host, or it differs from the Host field. "+
+					"Send one host, such as shop.example or shop.example:8080.", r.Host).Write(w)
 			return
 		}
 		if r.Host != host {
@@ -40,6 +34,14 @@ func Check(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// SameOrigin rejects cross-origin browser requests that could change state.
+func SameOrigin(next http.Handler) http.Handler {
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(problem.New(http.StatusForbidden, "cross-origin", "Cross-origin request refused",
+		"The request came from a page on another site. Call the API from a server."))
+	return protection.Handler(next)
 }
 
 // ClosesConnection reports whether the connection must be closed after r because it has Transfer-Encoding. This

@@ -25,23 +25,16 @@ func OfDocument(err error) Problem {
 		}
 		return p
 	case errors.Is(err, document.ErrNotFound):
-		return Problem{
-			Name: "document-gone", Status: http.StatusNotFound, Title: "No such document",
-			Detail: "The document was deleted, has expired, or never existed. Create it with PUT.",
-		}
+		return New(http.StatusNotFound, "document-gone", "No such document",
+			"The document was deleted, has expired, or never existed. Create it with PUT.")
 	case errors.Is(err, document.ErrTooLarge), errors.Is(err, store.ErrTooLarge):
-		return Problem{
-			Name: "too-large", Status: http.StatusRequestEntityTooLarge, Title: "Too large",
-			Detail: err.Error() + ". No changes were made. Store less in a document, or raise session.max-bytes.",
-		}
+		return TooLarge("%v. No changes were made. Store less in a document, or raise session.max-bytes.", err)
 	case errors.Is(err, document.ErrInvalid):
 		return BadRequest("%v. No changes were made.", err)
 	case errors.Is(err, document.ErrCorrupt):
-		return Problem{
-			Name: "document-corrupt", Status: http.StatusInternalServerError, Title: "The stored document is corrupt",
-			Detail: "The document's record cannot be decoded. Other documents are not affected. " +
-				"Delete it, or replace it without a condition.",
-		}
+		return New(http.StatusInternalServerError, "document-corrupt", "The stored document is corrupt",
+			"The document's record cannot be decoded. Other documents are not affected. "+
+				"Delete it, or replace it without a condition.")
 	}
 	return Of(err)
 }

@@ -2,7 +2,6 @@ package problem
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
 
 	"klatch/internal/tenant"
@@ -30,24 +29,19 @@ func OfTenant(err error) Problem {
 		}
 		return p
 	case errors.As(err, &taken):
-		return Problem{
-			Name: "host-taken", Status: http.StatusConflict, Title: "Another tenant has the host",
-			Detail: fmt.Sprintf("%s belongs to %s", taken.Host, taken.Owner) + ". No changes were made. " +
+		return New(http.StatusConflict, "host-taken", "Another tenant has the host",
+			"%s belongs to %s. No changes were made. "+
 				"Remove the host from that tenant first, or change both tenants with one PUT /v1/tenants.",
-		}
+			taken.Host, taken.Owner)
 	case errors.Is(err, tenant.ErrInvalid):
 		return BadRequest("%v. No changes were made.", err)
 	case errors.Is(err, tenant.ErrNotFound):
-		return Problem{
-			Name: "tenant-gone", Status: http.StatusNotFound, Title: "No such tenant",
-			Detail: "The tenant was deleted or never existed. klatch tenant list and GET /v1/tenants show all tenants.",
-		}
+		return New(http.StatusNotFound, "tenant-gone", "No such tenant",
+			"The tenant was deleted or never existed. klatch tenant list and GET /v1/tenants show all tenants.")
 	case errors.Is(err, tenant.ErrUnknownHost):
-		return Problem{
-			Name: "unknown-host", Status: http.StatusMisdirectedRequest, Title: "No tenant has this host",
-			Detail: "The request's host is not assigned to any tenant. " +
-				"Add it to a tenant with klatch tenant set, or to --host of the nodes.",
-		}
+		return New(http.StatusMisdirectedRequest, "unknown-host", "No tenant has this host",
+			"The request's host is not assigned to any tenant. "+
+				"Add it to a tenant with klatch tenant set, or to --host of the nodes.")
 	}
 	return Of(err)
 }

@@ -1,0 +1,114 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/internal/server/access"
+	"klatch/internal/session"
+	"klatch/internal/web/problem"
+)
+
+// call is one request to the API. It is passed by value, which keeps it off the heap.
+type call struct {
+	*API
+	*Tenant // nil unless the operation acts on the selected tenant
+	*http.Request
+	w http.ResponseWriter
+
+	caller    *access.Token     // nil if the operation needs no token
+	cookie    session.Token     // from the Klatch-Session header; see readCookie
+	operation *record.Operation // nil without an Idempotency-Key; see applyOnce
+}
+
+// handler serves a call. It either writes the response, or returns an error for [call.respond] to write.
+type handler func(call) error
+
+// handle adapts a handler to net/http.
+func (a *API) handle(h handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { call{API: a, Request: r}.respond(w, h) }
+}
+
+// respond runs h with w as the response writer, and writes its error, if any, as a problem document.
+func (c call) respond(w http.ResponseWriter, h handler) {
+	c.w = w
+	switch err := h(c); {
+	case errors.Is(err, errEncoding):
+		http.Error(w, "internal error", http.StatusInternalServerError)
+	case err != nil:
+		problem.Of(err).Write(w)
+	}
+}
+
+// clientKey is the context key for the request's original, deadline-free context, which setTimeout needs in order to
+// extend a deadline.
+type clientKey struct{}
+
+// setTimeout sets the request's timeout, replacing any earlier one.
+func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
+	client, again := c.Context().Value(clientKey{}).(context.Context)
+	if !again {
+		client = c.Context()
+	}
+	// Bound the body read too, in case the client is slow. Some test connections do not support deadlines; their
+	// requests end when the connection closes.
+	_ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(timeout))
+	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
+	c.Request = c.WithContext(ctx)
+	return cancel
+}
+
+// knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
+func (c call) knownParameters(known ...string) error {
+	for name := range c.URL.Query() {
+		if !slices.Contains(known, name) {
+			return problem.BadRequest("Query parameter %.64q is unknown here. Known: %s.",
+				name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+// flag parses a boolean query parameter. It is true if present without a value, and false if absent.
+func flag(query url.Values, name string) (bool, error) {
+	if query.Get(name) == "" {
+		return query.Has(name), nil
+	}
+	value, err := strconv.ParseBool(query.Get(name))
+	if err != nil {
+		return false, problem.BadRequest("Query parameter %s: use true or false.", name)
+	}
+	return value, nil
+}
+
+// setHeader sets a response header.
+func (c call) setHeader(name, value string) { c.w.Header().Set(name, value) }
+
+// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+func (c call) setUnconfirmed(nodes []string) {
+	if len(nodes) > 0 {
+		c.setHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
+	}
+}
+
+// noContent responds with 204.
+func (c call) noContent() error {
+	c.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (c call) notFound() error { return problem.NotFound(c.URL.Path) }
+
+// write responds with a status and a body.
+func (c call) write(status int, body []byte) error {
+	c.w.WriteHeader(status)
+	_, _ = c.w.Write(body) // fails only if the client is gone
+	return nil
+}
