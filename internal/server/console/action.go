@@ -1,50 +1,51 @@
 package console
 
 import (
-	"context"
 	"net/http"
-	"time"
 
 	"go.uber.org/zap"
 )
 
-// actionTimeout is the timeout for an action or a page load.
-const actionTimeout = 10 * time.Second
-
-// confirm renders an action's confirmation page.
-func (c *Console) confirm(w http.ResponseWriter, r *http.Request, v visitor, a action) {
-	q, err := a.confirm(c, r.URL.Query())
-	if err != nil {
-		c.fail(w, v, http.StatusBadRequest, err)
-		return
-	}
-	c.write(w, http.StatusOK, "confirm", c.frame(v, q.Title, struct {
-		question
-		To, Back string
-	}{q, r.URL.RequestURI(), a.back}))
+// action is an operation that a visitor can perform. GET on its path shows a confirmation prompt, and POST executes it.
+type action struct {
+	path string
+	back string // page to return to afterward
+	need permission
+	// prepare validates the query and describes what will happen. It changes nothing.
+	prepare func(request) (plan, error)
 }
 
-// do performs an action that the visitor has confirmed.
-func (c *Console) do(w http.ResponseWriter, r *http.Request, v visitor, a action) {
-	query := r.URL.Query()
-	if _, err := a.confirm(c, query); err != nil {
-		c.fail(w, v, http.StatusBadRequest, err)
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
-	defer cancel()
-	note, err := a.do(c, ctx, query)
-	c.audit("console action", zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
-		zap.String("action", r.URL.RequestURI()), zap.Error(err))
+// plan is a validated action with its confirmation prompt.
+type plan struct {
+	Title string // for example, "Drain n2?"
+	Text  string // what will happen
+	Do    string // button label
+	// run executes the action and returns an optional message for the visitor.
+	run func() (note string, err error)
+}
+
+// serve asks the visitor to confirm the action, or performs it once they have.
+func (a action) serve(r request) {
+	p, err := a.prepare(r)
 	if err != nil {
-		c.fail(w, v, http.StatusBadGateway, err)
+		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	if note != "" {
-		f := c.frame(v, "Done", note)
-		f.Path = a.back
-		c.write(w, http.StatusOK, "message", f)
+	if r.Method != http.MethodPost {
+		r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
+			plan
+			To, Back string
+		}{p, r.URL.RequestURI(), a.back}})
 		return
 	}
-	http.Redirect(w, r, a.back, http.StatusSeeOther)
+	note, err := p.run()
+	r.audit("console action", zap.String("action", r.URL.RequestURI()), zap.Error(err))
+	switch {
+	case err != nil:
+		r.fail(http.StatusBadGateway, err)
+	case note != "":
+		r.write(http.StatusOK, "message", frame{Title: "Done", Path: a.back, Data: note})
+	default:
+		r.redirect(a.back)
+	}
 }

@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -43,10 +42,7 @@ var reasons = map[string]string{
 
 // Why explains why the page is not cached.
 func (c Cached) Why() string {
-	if text := reasons[c.Reason]; text != "" {
-		return text
-	}
-	return "the page was evicted or is too large: see cache.max-object-bytes"
+	return cmp.Or(reasons[c.Reason], "the page was evicted or is too large: see cache.max-object-bytes")
 }
 
 // cachePage is the data of the Cache page, which shows where a URL is cached.
@@ -59,9 +55,8 @@ type cachePage struct {
 
 // cache lists the cache entries for the URL in the query. If there are none, or on request, it also fetches the page
 // like a browser without cookies, so that the response can show why it is not cached.
-func (c *Console) cache(r *http.Request) (any, error) {
-	query := r.URL.Query()
-	data := cachePage{Tenant: query.Get("tenant"), URL: query.Get("url")}
+func (r request) cache() (any, error) {
+	data := cachePage{Tenant: r.tenant, URL: r.query.Get("url")}
 	if data.URL == "" {
 		return data, nil
 	}
@@ -70,20 +65,20 @@ func (c *Console) cache(r *http.Request) (any, error) {
 		return nil, err
 	}
 	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
-	data.Entries = surveyAll(r.Context(), c.Cluster, inspect.EntriesMethod, subject)
+	data.Entries = surveyAll(r, inspect.EntriesMethod, subject)
 	for _, reply := range data.Entries.Replies {
 		data.Keepers += min(len(reply.Value), 1)
 	}
-	if data.Keepers > 0 && !query.Has("ask") {
+	if data.Keepers > 0 && !r.query.Has("ask") {
 		return data, nil
 	}
-	if c.Look == nil {
+	if r.Look == nil {
 		return nil, errors.New("this node has no cache: see the settings proxy and origin")
 	}
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
 		return data, nil // do not let other sites trigger origin requests
 	}
-	found, err := c.Look(r.Context(), target.String(), r.RemoteAddr)
+	found, err := r.Look(r.ctx, target.String(), r.RemoteAddr)
 	if found.Header["Set-Cookie"] != nil {
 		found.Header.Set("Set-Cookie", "(hidden)")
 	}
@@ -103,34 +98,23 @@ func parsePage(text string) (*url.URL, error) {
 	return target, nil
 }
 
-// purgeOf returns the purge selector for a query, and a description of it.
-func purgeOf(query url.Values) (selector purge.Selector, text string) {
-	what := query.Get("what")
-	switch query.Get("by") {
+func (r request) purge() (plan, error) {
+	what := r.query.Get("what")
+	if what == "" {
+		return plan{}, errors.New("specify what to purge")
+	}
+	pages, text := purge.Selector{URLs: []string{what}}, "The page "
+	switch r.query.Get("by") {
 	case "tag":
-		return purge.Selector{Tags: []string{what}}, "All pages with the tag " + what
+		pages, text = purge.Selector{Tags: []string{what}}, "All pages with the tag "
 	case "prefix":
-		return purge.Selector{Prefix: what}, "Everything below " + what
-	default:
-		return purge.Selector{URLs: []string{what}}, "The page " + what
+		pages, text = purge.Selector{Prefix: what}, "Everything below "
 	}
-}
-
-func (c *Console) confirmPurge(query url.Values) (question, error) {
-	if query.Get("what") == "" {
-		return question{}, errors.New("specify what to purge")
-	}
-	purge, text := purgeOf(query)
-	_, err := purge.Scopes()
-	return question{
-		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(query.Get("tenant"), proto.DefaultTenant)),
-		Text:  fmt.Sprintf("%s will be purged on all nodes. The next request goes to the origin.", text),
+	_, err := pages.Scopes()
+	return plan{
+		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(r.tenant, proto.DefaultTenant)),
+		Text:  text + what + " will be purged on all nodes. The next request goes to the origin.",
 		Do:    "Purge",
+		run:   func() (string, error) { return r.receipt(r.Purge(r.ctx, r.tenant, pages)) },
 	}, err
-}
-
-func (c *Console) purge(ctx context.Context, query url.Values) (string, error) {
-	purge, _ := purgeOf(query)
-	unconfirmed, err := c.Purge(ctx, query.Get("tenant"), purge)
-	return c.receipt(unconfirmed), err
 }

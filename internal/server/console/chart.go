@@ -37,59 +37,49 @@ func (l line) newest() float64 {
 	return math.NaN()
 }
 
+// highest returns the highest value, or -1 if the line has only gaps.
+func (l line) highest() float64 {
+	most := -1.0
+	for _, value := range l {
+		if value > most { // false for gaps
+			most = value
+		}
+	}
+	return most
+}
+
 // draw renders lines as SVG on a shared y-axis from 0 to top. The first line is the primary series.
 func draw(top float64, lines ...line) template.HTML {
 	var svg strings.Builder
 	fmt.Fprintf(&svg, `<svg class="chart" viewBox="0 0 %g %g" preserveAspectRatio="none" aria-hidden="true">`,
 		chartWidth, chartHeight)
 	for i, l := range lines {
-		for _, run := range l.runs() {
-			var path strings.Builder
-			for j, value := range l[run[0]:run[1]] {
-				x := float64(run[0]+j) * chartWidth / float64(len(l)-1)
-				fmt.Fprintf(&path, " %.4g,%.4g", x, chartHeight-1-(chartHeight-3)*min(value/top, 1))
+		x := func(index int) float64 { return float64(index) * chartWidth / float64(len(l)-1) }
+		for begin := 0; begin < len(l); {
+			end := begin // of the segment without gaps
+			var points []string
+			for ; end < len(l) && !math.IsNaN(l[end]); end++ {
+				y := chartHeight - 1 - (chartHeight-3)*min(l[end]/top, 1)
+				points = append(points, fmt.Sprintf("%.4g,%.4g", x(end), y))
 			}
-			if i == 0 {
-				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L%s L%.4g,%g Z"/>`,
-					float64(run[0])*chartWidth/float64(len(l)-1), chartHeight, path.String(),
-					float64(run[1]-1)*chartWidth/float64(len(l)-1), chartHeight)
+			switch path := strings.Join(points, " "); {
+			case path == "":
+			case i == 0:
+				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L %s L%.4g,%g Z"/><polyline points="%s"/>`,
+					x(begin), chartHeight, path, x(end-1), chartHeight, path)
+			default:
+				fmt.Fprintf(&svg, `<polyline class="also" points="%s"/>`, path)
 			}
-			class := ""
-			if i > 0 {
-				class = ` class="also"`
-			}
-			fmt.Fprintf(&svg, `<polyline%s points="%s"/>`, class, path.String()[1:])
+			begin = end + 1
 		}
 	}
 	svg.WriteString(`</svg>`)
 	return template.HTML(svg.String()) // safe: only numbers are interpolated
 }
 
-// runs returns the gap-free segments of l as half-open index ranges.
-func (l line) runs() (runs [][2]int) {
-	begin := -1
-	for i := range len(l) + 1 {
-		gap := i == len(l) || math.IsNaN(l[i])
-		switch {
-		case gap && begin >= 0:
-			runs, begin = append(runs, [2]int{begin, i}), -1
-		case !gap && begin < 0:
-			begin = i
-		}
-	}
-	return runs
-}
-
-// ceiling returns a round upper bound for least and all values in lines.
-func ceiling(least float64, lines ...line) float64 {
-	most := least
-	for _, l := range lines {
-		for _, value := range l {
-			if value > most { // false for gaps
-				most = value
-			}
-		}
-	}
+// ceiling returns a round upper bound for least and all values in l.
+func ceiling(least float64, l line) float64 {
+	most := max(least, l.highest())
 	size := math.Pow(10, math.Floor(math.Log10(most)))
 	for _, round := range []float64{1, 2, 5, 10} {
 		if most <= round*size {

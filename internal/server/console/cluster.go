@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
@@ -35,6 +34,32 @@ type node struct {
 	inspect.Report
 	Reported time.Time // zero if never
 	Silent   bool      // alive according to gossip, but not reporting
+}
+
+// latest returns the node's latest sample, or a zero sample if it has reported none.
+func (n node) latest() vitals.Sample {
+	if len(n.Samples) == 0 {
+		return vitals.Sample{}
+	}
+	return n.Samples[len(n.Samples)-1]
+}
+
+// load is a node's activity during its latest sample.
+type load struct {
+	Requests              float64       // per second
+	Notifications         float64       // per second, to each peer
+	Cores                 float64       // CPU usage
+	Latency, StoreLatency time.Duration // p99; 0 if there was no traffic
+	Memory                uint64
+}
+
+func (n node) load() load {
+	s, interval := n.latest(), vitals.Interval.Seconds()
+	return load{
+		Requests: float64(s.Requests.Count()) / interval, Notifications: float64(s.Notifications) / interval,
+		Cores: s.CPU.Seconds() / interval, Memory: s.Memory,
+		Latency: s.Requests.Quantile(0.99), StoreLatency: s.Store.Quantile(0.99),
+	}
 }
 
 // reports caches each node's latest report. While pages are open it refreshes them in the background, so that rendering
@@ -83,15 +108,11 @@ func (all *reports) look(ctx context.Context) []node {
 func (all *reports) refresh() {
 	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
-	all.mu.Lock()
-	before := maps.Clone(all.known)
-	all.mu.Unlock()
-
 	members := all.cluster.Members()
 	next := make([]node, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
-		next[i] = before[m.Name]
+		next[i] = all.known[m.Name] // no lock needed: only refresh writes known, and one refresh runs at a time
 		next[i].Member = m
 		if m.Alive {
 			calls.Go(func() { all.fetch(ctx, &next[i]) })
@@ -111,11 +132,7 @@ func (all *reports) refresh() {
 
 // fetch retrieves a node's report and merges it into n.
 func (all *reports) fetch(ctx context.Context, n *node) {
-	last := int64(0)
-	if len(n.Samples) > 0 {
-		last = n.Samples[len(n.Samples)-1].Number
-	}
-	report, err := cluster.Call(ctx, all.cluster, n.Name, inspect.ReportMethod, last)
+	report, err := cluster.Call(ctx, all.cluster, n.Name, inspect.ReportMethod, n.latest().Number)
 	if err != nil {
 		return
 	}

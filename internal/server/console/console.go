@@ -12,6 +12,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
+	"klatch/internal/server/readable"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
 )
@@ -65,25 +66,18 @@ func (c *Console) Close() {
 func (c *Console) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /assets/", assets())
-	mux.HandleFunc("GET "+loginPath, c.confirmToken)
-	mux.HandleFunc("POST "+loginPath, c.logIn)
-	mux.HandleFunc("POST /logout", c.logOut)
-	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), c.findSessions))
-	mux.Handle("POST /sessions", c.with(forTenant(access.Admin), c.showAttributes))
+	mux.Handle("GET "+loginPath, c.handle(request.showLogin))
+	mux.Handle("POST "+loginPath, c.handle(request.logIn))
+	mux.Handle("POST /logout", c.handle(request.logOut))
+	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), request.findSessions))
+	mux.Handle("POST /sessions", c.with(forTenant(access.Admin), request.showAttributes))
 	for _, p := range pages {
-		mux.Handle("GET "+exactly(p.Path), c.with(p.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
-			c.show(w, r, v, p)
-		}))
+		mux.Handle("GET "+exactly(p.Path), c.with(p.need, p.serve))
 	}
 	for _, a := range actions {
-		mux.Handle("GET "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
-			c.confirm(w, r, v, a)
-		}))
-		mux.Handle("POST "+a.path, c.with(a.need, func(w http.ResponseWriter, r *http.Request, v visitor) {
-			c.do(w, r, v, a)
-		}))
+		mux.Handle("GET "+a.path, c.with(a.need, a.serve))
+		mux.Handle("POST "+a.path, c.with(a.need, a.serve))
 	}
-
 	console := inbound.LocalOnly(c.Hosts, secure(inbound.SameOrigin(mux)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" && fromBrowser(r) {
@@ -103,9 +97,8 @@ func exactly(path string) string {
 
 // fromBrowser reports whether r is meant for the console rather than the JSON API.
 func fromBrowser(r *http.Request) bool {
-	accept := r.Header.Get("Accept")
 	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") ||
-		strings.Contains(accept, "text/html") || isStream(r)
+		readable.ForPeople(r) || isStream(r)
 }
 
 // isStream reports whether r is the EventSource request of an open page.

@@ -9,9 +9,9 @@
 // # How to add a page
 //
 //  1. Write the template pages/NAME.html and define the page's content as "main". See pages/nodes.html for the CSS
-//     classes, which are documented in assets/console.css. Template functions are in format.go and chart.go. The
+//     classes, which are documented in assets/console.css. Template functions are in format.go. The
 //     Content Security Policy forbids inline styles and scripts.
-//  2. Write NAME.go with a [Console] method that returns the template's data, as nodes.go does. Anything it needs from
+//  2. Write NAME.go with a method of request that returns the template's data, as nodes.go does. Anything it needs from
 //     the local node is a field of [Options], set in server/host.go. For cluster-wide data, call reports.look, which
 //     returns every node's report, and extend [inspect.Report] if necessary. To query all nodes about one session, URL
 //     or tenant, call surveyAll.

@@ -3,15 +3,13 @@ package console
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/hex"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch/internal/server/access"
 )
@@ -105,75 +103,65 @@ func (all *logins) remove(id string) {
 	delete(all.known, id)
 }
 
-// cookie returns the name of the login cookie. It differs per node, because cookies are not isolated by port.
-func (c *Console) cookie() string {
-	sum := sha256.Sum256([]byte(c.Node))
-	return "klatch-console-" + hex.EncodeToString(sum[:4])
+// cookieName returns the name of the login cookie. It differs per node, because cookies are not isolated by port.
+func (c *Console) cookieName() string {
+	return fmt.Sprintf("klatch-console-%.4x", sha256.Sum256([]byte(c.Node)))
 }
 
-// identify authenticates a request.
-func (c *Console) identify(r *http.Request) (visitor, access.Reason) {
-	token, reason := c.Guard.Identify(r)
-	if reason == "" {
-		return visitor{token: token}, ""
+// identify sets the visitor's token and login, and reports whether the request is authenticated.
+func (r *request) identify() bool {
+	token, reason := r.Guard.Identify(r.Request)
+	r.visitor = visitor{token: token}
+	if cookie, err := r.Cookie(r.cookieName()); reason != "" && err == nil {
+		// The token may have been revoked or rescoped since the login.
+		r.visitor = visitor{token: r.Guard.Renew(r.logins.use(cookie.Value, time.Now())), login: cookie.Value}
 	}
-	cookie, err := r.Cookie(c.cookie())
-	if err != nil {
-		return visitor{}, reason
-	}
-	// The token may have been revoked or rescoped since the login.
-	if token = c.Guard.Renew(c.logins.use(cookie.Value, time.Now())); token == nil {
-		return visitor{}, access.UnknownToken
-	}
-	return visitor{token: token, login: cookie.Value}, ""
+	return r.token != nil
 }
 
-// with wraps handle in a permission check. Unauthenticated visitors are sent to the login page.
-func (c *Console) with(need permission, handle func(http.ResponseWriter, *http.Request, visitor)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v, reason := c.identify(r)
+// with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
+func (c *Console) with(need permission, serve func(request)) http.Handler {
+	return c.handle(func(r request) {
 		switch {
-		case reason != "" && r.Method == http.MethodGet && !isStream(r):
-			http.Redirect(w, r, loginPath+"?to="+url.QueryEscape(r.URL.RequestURI()), http.StatusSeeOther)
-		case reason != "":
-			c.write(w, http.StatusUnauthorized, "login", c.frame(v, "Log in", loginForm{To: "/"}))
+		case r.identify():
+			r.authorize(need, serve)
+		case r.Method == http.MethodGet && !isStream(r.Request):
+			r.redirect(loginPath + "?to=" + url.QueryEscape(r.URL.RequestURI()))
 		default:
-			c.authorize(w, r, v, need, handle)
+			r.writeLogin(http.StatusUnauthorized, "/", "")
 		}
 	})
 }
 
-// loginForm is the data of the login page.
-type loginForm struct {
-	To    string // redirect target after login
-	Error string
+// writeLogin renders the login page, with an optional error message. After the login, the browser is sent to the
+// path to.
+func (r request) writeLogin(status int, to, message string) {
+	r.visitor = visitor{}
+	r.write(status, "login", frame{Title: "Log in", Data: struct{ To, Error string }{to, message}})
 }
 
-func (c *Console) confirmToken(w http.ResponseWriter, r *http.Request) {
-	c.write(w, http.StatusOK, "login", c.frame(visitor{}, "Log in", loginForm{To: r.URL.Query().Get("to")}))
-}
+func (r request) showLogin() { r.writeLogin(http.StatusOK, r.URL.Query().Get("to"), "") }
 
-func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	token := c.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
-	if token == nil {
-		c.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
-		form := loginForm{r.PostFormValue("to"), "This node does not know the token."}
-		c.write(w, http.StatusUnauthorized, "login", c.frame(visitor{}, "Log in", form))
+func (r request) logIn() {
+	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
+	to := r.PostFormValue("to")
+	if r.token = r.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token"))); r.token == nil {
+		r.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
+		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
 		return
 	}
-	id := c.logins.add(token, time.Now())
+	id := r.logins.add(r.token, time.Now())
 	if id == "" {
-		form := loginForm{r.PostFormValue("to"), "Too many people are logged in with this token. Try again later."}
-		c.write(w, http.StatusServiceUnavailable, "login", c.frame(visitor{}, "Log in", form))
+		r.writeLogin(http.StatusServiceUnavailable, to,
+			"Too many people are logged in with this token. Try again later.")
 		return
 	}
-	c.audit("console login",
-		zap.String("token", token.Name), zap.String("address", r.RemoteAddr))
-	http.SetCookie(w, &http.Cookie{
-		Name: c.cookie(), Value: id, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+	r.audit("console login")
+	http.SetCookie(r.w, &http.Cookie{
+		Name: r.cookieName(), Value: id, Path: "/",
+		HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
-	http.Redirect(w, r, ownPath(r.PostFormValue("to")), http.StatusSeeOther)
+	r.redirect(ownPath(to))
 }
 
 // ownPath returns to if it is a local path, and "/" otherwise. This prevents an open redirect through the login page.
@@ -185,12 +173,12 @@ func ownPath(to string) string {
 	return to
 }
 
-func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
-	if cookie, err := r.Cookie(c.cookie()); err == nil {
-		c.logins.remove(cookie.Value)
+func (r request) logOut() {
+	if cookie, err := r.Cookie(r.cookieName()); err == nil {
+		r.logins.remove(cookie.Value)
 	}
-	http.SetCookie(w, &http.Cookie{
-		Name: c.cookie(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	http.SetCookie(r.w, &http.Cookie{
+		Name: r.cookieName(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
-	http.Redirect(w, r, loginPath, http.StatusSeeOther)
+	r.redirect(loginPath)
 }

@@ -3,7 +3,6 @@ package console
 import (
 	"html/template"
 	"math"
-	"net/http"
 	"time"
 
 	"klatch/internal/telemetry/vitals"
@@ -14,8 +13,8 @@ type overview struct {
 	Picture template.HTML
 }
 
-func (c *Console) overview(r *http.Request) (any, error) {
-	nodes := c.reports.look(r.Context())
+func (r request) overview() (any, error) {
+	nodes := r.reports.look(r.ctx)
 	return overview{summarize(nodes), picture(nodes)}, nil
 }
 

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -11,8 +12,8 @@ import (
 // permission is the access required to view a page or perform an action.
 type permission struct {
 	scope access.Scope
-	// ofTenant means that the scope on a single tenant suffices. The handler must then confine itself to the tenant
-	// named in the query.
+	// ofTenant means that the scope on a single tenant suffices. The handler must then confine itself to the visitor's
+	// tenant.
 	ofTenant bool
 	// urlField names a query parameter. If it holds a URL with a host, that host selects the tenant.
 	urlField string
@@ -29,59 +30,57 @@ func forURL(scope access.Scope, field string) permission {
 	return permission{scope: scope, ofTenant: true, urlField: field}
 }
 
-// authorize calls handle if the visitor has the permission.
-func (c *Console) authorize(
-	w http.ResponseWriter, r *http.Request, v visitor, need permission,
-	handle func(http.ResponseWriter, *http.Request, visitor),
-) {
-	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	var err error
-	v.tenant, r, err = c.chooseTenant(r, v.token, need)
-	switch {
+// authorize calls serve if the visitor has the permission.
+func (r request) authorize(need permission, serve func(request)) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	r.ctx, r.query = ctx, r.URL.Query()
+	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
+	switch err := r.chooseTenant(need); {
 	case err != nil:
-		c.fail(w, v, http.StatusBadRequest, err)
-	case v.token.Allows(need.scope, v.tenant):
-		handle(w, r, v)
-	case r.URL.Path == "/" && v.token.FirstTenant(access.Read) != "": // landing page for a single-tenant token
-		http.Redirect(w, r, "/tenants", http.StatusSeeOther)
+		r.fail(http.StatusBadRequest, err)
+	case r.token.Allows(need.scope, r.tenant):
+		serve(r)
+	case r.URL.Path == "/" && r.token.FirstTenant(access.Read) != "": // landing page for a single-tenant token
+		r.redirect("/tenants")
 	default:
 		whose := "all tenants"
-		if v.tenant != "" {
+		if r.tenant != "" {
 			whose = "this tenant"
 		}
-		c.Guard.Refuse(r.Context(), r.RemoteAddr, access.OtherScope, v.Name())
+		r.Guard.Refuse(ctx, r.RemoteAddr, access.OtherScope, r.Name())
 		text := fmt.Sprintf("Your token %s lacks the scope %s for %s. Log in with another one.",
-			v.Name(), need.scope, whose)
-		c.write(w, http.StatusForbidden, "message", c.frame(v, "Not allowed", text))
+			r.Name(), need.scope, whose)
+		r.write(http.StatusForbidden, "message", frame{Title: "Not allowed", Data: text})
 	}
 }
 
-// chooseTenant resolves the request's tenant and returns a copy of r with that tenant in its query, so that the handler
-// and the authorization check agree on it. An empty name means that the request is not tenant-specific and requires the
-// scope on all tenants.
-func (c *Console) chooseTenant(r *http.Request, token *access.Token, need permission) (string, *http.Request, error) {
+// chooseTenant sets the visitor's tenant, and puts it into the query so that a confirmation form posts to the same
+// tenant. An empty name means that the request is not tenant-specific and requires the scope on all tenants.
+func (r *request) chooseTenant(need permission) error {
 	if !need.ofTenant {
-		return "", r, nil
+		return nil
 	}
-	query, name := r.URL.Query(), r.FormValue("tenant")
-	if target, err := parsePage(query.Get(need.urlField)); need.urlField != "" && err == nil {
-		found, err := c.Tenants.ByHost(target.Host)
+	name := r.FormValue("tenant")
+	if target, err := parsePage(r.query.Get(need.urlField)); need.urlField != "" && err == nil {
+		found, err := r.Tenants.ByHost(target.Host)
 		if err != nil {
-			return "", nil, err
+			return err
 		}
 		name = found.Name
 	}
-	if name == "" && !token.Allows(need.scope, "") {
-		name = token.FirstTenant(need.scope)
+	if name == "" && !r.token.Allows(need.scope, "") {
+		name = r.token.FirstTenant(need.scope)
 	}
-	query.Set("tenant", name)
-	r = r.WithContext(r.Context())
-	r.URL = &url.URL{Path: r.URL.Path, RawQuery: query.Encode()}
-	return name, r, nil
+	r.tenant = name
+	r.query.Set("tenant", name)
+	r.Request = r.WithContext(r.Context()) // a copy
+	r.URL = &url.URL{Path: r.URL.Path, RawQuery: r.query.Encode()}
+	return nil
 }
 
-// visiblePages returns the pages that the visitor may open.
-func (v visitor) visiblePages() (visible []*page) {
+// Pages returns the pages that the visitor may open.
+func (v visitor) Pages() (visible []*page) {
 	for _, p := range pages {
 		if v.token != nil &&
 			(v.token.Allows(p.need.scope, "") || p.need.ofTenant && v.token.FirstTenant(p.need.scope) != "") {

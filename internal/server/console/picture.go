@@ -5,8 +5,6 @@ import (
 	"html/template"
 	"math"
 	"strings"
-
-	"klatch/internal/telemetry/vitals"
 )
 
 const (
@@ -52,19 +50,11 @@ func place(i, of int) point {
 	return point{middle.x + 150*math.Cos(angle), middle.y + 84*math.Sin(angle)}
 }
 
-// notificationRate returns the number of notifications per second that the node sends to each peer.
-func (n node) notificationRate() float64 {
-	if len(n.Samples) == 0 {
-		return 0
-	}
-	return float64(n.Samples[len(n.Samples)-1].Notifications) / vitals.Interval.Seconds()
-}
-
 func drawLink(svg *strings.Builder, a, b node, from, to point) {
 	if !a.Alive || !b.Alive {
 		return
 	}
-	traffic := a.notificationRate() + b.notificationRate()
+	traffic := a.load().Notifications + b.load().Notifications
 	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g">`+
 		`<title>%s and %s exchange %s changes per second</title></line>`,
 		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic),
@@ -74,7 +64,7 @@ func drawLink(svg *strings.Builder, a, b node, from, to point) {
 func drawNode(svg *strings.Builder, n node, at point, radius float64) {
 	name, below := template.HTMLEscapeString(n.Name), n.StateName()
 	if n.Alive && len(n.Samples) > 0 {
-		below = amount(float64(n.Samples[len(n.Samples)-1].Requests.Count())/vitals.Interval.Seconds()) + "/s"
+		below = amount(n.load().Requests) + "/s"
 	}
 	inside, outside := name, ""
 	if len(n.Name) > 6 { // too long for the circle

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -10,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"html/template"
+	"io"
 	"io/fs"
 	"net/http"
 	"strings"
@@ -22,53 +22,44 @@ import (
 )
 
 //go:embed assets pages
-var embedded embed.FS
-
-var files fs.FS = embedded
+var files embed.FS
 
 // frame is the data passed to every template.
 type frame struct {
-	Title string
-	Node  string
-	Pages []*page
-	Path  string // path of the current page
-	Live  bool
-	visitor
-	Data   any     // page-specific data
+	Title  string
+	Path   string // path of the current page
+	Data   any    // page-specific data
+	Live   bool
 	Others []other // the other nodes' consoles
 
-	Build string // cache-busting hash of the assets
+	// Set by render.
+	Node string
+	visitor
 }
+
+// Build returns a cache-busting hash of the assets.
+func (frame) Build() string { return build() }
 
 // build returns a hash of the assets, which lets browsers cache them.
 var build = sync.OnceValue(func() string {
 	all := sha256.New()
-	// Reading embedded files cannot fail.
-	_ = fs.WalkDir(files, "assets", func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() {
-			text, _ := fs.ReadFile(files, path)
-			all.Write(text)
-		}
-		return err
-	})
+	names, _ := fs.Glob(files, "assets/*") // reading embedded files cannot fail
+	for _, name := range names {
+		text, _ := files.ReadFile(name)
+		all.Write(text)
+	}
 	return hex.EncodeToString(all.Sum(nil)[:6])
 })
 
-// templates returns the parsed page templates, keyed by name.
-var templates = sync.OnceValue(parse)
-
-func parse() map[string]*template.Template {
+// templates returns the parsed page templates, keyed by path.
+var templates = sync.OnceValue(func() map[string]*template.Template {
 	all := map[string]*template.Template{}
-	names, err := fs.Glob(files, "pages/*.html")
-	if err != nil {
-		panic(err) // malformed pattern
-	}
+	names, _ := fs.Glob(files, "pages/*.html") // fails only for a malformed pattern
 	for _, name := range names {
-		page := template.Must(template.New("frame.html").Funcs(functions).ParseFS(files, "pages/frame.html", name))
-		all[strings.TrimSuffix(strings.TrimPrefix(name, "pages/"), ".html")] = page
+		all[name] = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/frame.html", name))
 	}
 	return all
-}
+})
 
 // assets serves the style sheet, the script and the icon.
 func assets() http.Handler {
@@ -81,49 +72,51 @@ func assets() http.Handler {
 	})
 }
 
-func (c *Console) frame(v visitor, title string, data any) frame {
-	return frame{Title: title, Node: c.Node, Pages: v.visiblePages(), visitor: v, Data: data, Build: build()}
+// render executes a part of the template pages/NAME.html: "frame.html" for the whole page, or "main" for its content.
+func (r request) render(name, part string, f frame) (string, error) {
+	f.Node, f.visitor = r.Node, r.visitor
+	var text strings.Builder
+	err := templates()["pages/"+name+".html"].ExecuteTemplate(&text, part, f)
+	return text.String(), err
 }
 
-// write renders a page.
-func (c *Console) write(w http.ResponseWriter, status int, name string, f frame) {
-	var page bytes.Buffer
-	if err := templates()[name].Execute(&page, f); err != nil {
-		c.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
-		http.Error(w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
+// write responds with a page.
+func (r request) write(status int, name string, f frame) {
+	page, err := r.render(name, "frame.html", f)
+	if err != nil {
+		r.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
+		http.Error(r.w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
 		return
 	}
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.WriteHeader(status)
-	_, _ = w.Write(page.Bytes()) // fails only if the visitor is gone
+	r.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	r.w.WriteHeader(status)
+	_, _ = io.WriteString(r.w, page) // fails only if the visitor is gone
 }
 
-// fail renders an error page.
-func (c *Console) fail(w http.ResponseWriter, v visitor, status int, err error) {
-	c.write(w, status, "message", c.frame(v, "Not done", sentence(err.Error())))
+// fail responds with an error page.
+func (r request) fail(status int, err error) {
+	r.write(status, "message", frame{Title: "Not done", Data: sentence(err.Error())})
 }
 
 // template returns the name of the page's template.
 func (p *page) template() string { return cmp.Or(strings.TrimPrefix(p.Path, "/"), "overview") }
 
-// show serves a page, or the live-update stream of an open page.
-func (c *Console) show(w http.ResponseWriter, r *http.Request, v visitor, p *page) {
-	if isStream(r) && !p.still {
-		c.stream(w, r, p)
+// serve responds with the page, or with its live-update stream.
+func (p *page) serve(r request) {
+	if isStream(r.Request) && !p.still {
+		p.stream(r)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
-	defer cancel()
-	data, err := p.load(c, r.WithContext(ctx))
+	data, err := p.load(r)
 	if err != nil {
-		c.fail(w, v, http.StatusBadGateway, err)
+		r.fail(http.StatusBadGateway, err)
 		return
 	}
-	f := c.frame(v, p.Title, data)
-	if f.Path, f.Live = p.Path, !p.still; f.Live {
-		f.Others = others(c.Cluster.Members(), r.TLS != nil)
+	f := frame{Title: p.Title, Path: p.Path, Data: data, Live: !p.still}
+	if f.Live {
+		f.Others = others(r.Cluster.Members(), r.TLS != nil)
 	}
-	c.write(w, http.StatusOK, p.template(), f)
+	r.write(http.StatusOK, p.template(), f)
 }
 
 const (
@@ -134,30 +127,29 @@ const (
 )
 
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
-func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
-	api.BeginStream(w)
-	ctx, cancel := context.WithCancel(r.Context())
+func (p *page) stream(r request) {
+	api.BeginStream(r.w)
+	ctx, cancel := context.WithCancel(r.Context()) // without requestTimeout
 	defer cancel()
-	defer context.AfterFunc(c.open, cancel)()
+	defer context.AfterFunc(r.open, cancel)()
+	r.ctx = ctx
 	tick := time.NewTicker(redrawEvery)
 	defer tick.Stop()
 	last, sent := "", time.Time{}
-	for {
-		v, reason := c.identify(r)
-		if reason != "" || !v.token.Allows(p.need.scope, "") {
-			return // the browser reconnects and gets the error then
+	for r.identify() && r.token.Allows(p.need.scope, "") { // otherwise the browser reconnects and gets the error
+		data, err := p.load(r)
+		if err != nil {
+			return
 		}
-		now, err := c.content(r, v, p)
+		now, err := r.render(p.template(), "main", frame{Title: p.Title, Data: data})
 		switch {
 		case err != nil:
-			return
 		case now != last:
-			last = now
 			text, _ := json.Marshal(now) // marshaling a string cannot fail
-			err = api.Push(w, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
-			sent = time.Now()
+			err = api.Push(r.w, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
+			last, sent = now, time.Now()
 		case time.Since(sent) > heartbeat:
-			err = api.Push(w, ": \n\n")
+			err = api.Push(r.w, ": \n\n")
 			sent = time.Now()
 		}
 		if err != nil {
@@ -169,15 +161,4 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, p *page) {
 			return
 		}
 	}
-}
-
-// content renders the live part of a page.
-func (c *Console) content(r *http.Request, v visitor, p *page) (string, error) {
-	data, err := p.load(c, r)
-	if err != nil {
-		return "", err
-	}
-	var text bytes.Buffer
-	err = templates()[p.template()].ExecuteTemplate(&text, "main", c.frame(v, p.Title, data))
-	return text.String(), err
 }

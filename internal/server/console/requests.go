@@ -1,7 +1,6 @@
 package console
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -23,16 +22,15 @@ func (r slowRequest) Tenant() string {
 }
 
 // requests lists recent slow or failed requests from all nodes, newest first.
-func (c *Console) requests(r *http.Request) (any, error) {
-	tenant := r.URL.Query().Get("tenant")
-	if _, err := c.Tenants.ByName(tenant); err != nil {
+func (r request) requests() (any, error) {
+	if _, err := r.Tenants.ByName(r.tenant); err != nil {
 		return nil, err
 	}
-	all := surveyAll(r.Context(), c.Cluster, inspect.SlowMethod, inspect.Subject{Tenant: tenant})
+	all := surveyAll(r, inspect.SlowMethod, inspect.Subject{Tenant: r.tenant})
 	var rows []slowRequest
 	for _, reply := range all.Replies {
-		for _, request := range reply.Value {
-			rows = append(rows, slowRequest{request, reply.Node})
+		for _, slow := range reply.Value {
+			rows = append(rows, slowRequest{slow, reply.Member})
 		}
 	}
 	slices.SortFunc(rows, func(a, b slowRequest) int { return b.Finished.Compare(a.Finished) })
@@ -41,5 +39,5 @@ func (c *Console) requests(r *http.Request) (any, error) {
 		Rows      []slowRequest
 		Missing   []string
 		SlowAfter time.Duration
-	}{tenant, rows[:min(len(rows), traffic.MaxSlow)], all.Missing, traffic.SlowAfter}, nil
+	}{r.tenant, rows[:min(len(rows), traffic.MaxSlow)], all.Missing, traffic.SlowAfter}, nil
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -40,10 +39,10 @@ type attribute struct {
 }
 
 // readSession loads a session and its history without resetting its idle timeout.
-func (c *Console) readSession(ctx context.Context, tenant *api.Tenant, id string) (*sessionDetails, error) {
+func (r request) readSession(tenant *api.Tenant, id string) (*sessionDetails, error) {
 	key := proto.NewKey(tenant.Space, proto.KindSession, id)
-	details := &sessionDetails{ID: id, History: c.Events.History(key, maxHistory)}
-	s, err := tenant.Sessions.Load(ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
+	details := &sessionDetails{ID: id, History: r.Events.History(key, maxHistory)}
+	s, err := tenant.Sessions.Load(r.ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
 	if err == nil {
 		details.Session, details.Lease = s, s.Lease()
 	} else if !errors.Is(err, session.ErrNotFound) {
@@ -81,7 +80,7 @@ func (d *sessionDetails) Waiting() (texts []string) {
 			waiting-- // the head of this queue is running, not waiting
 		}
 		if waiting > 0 {
-			texts = append(texts, fmt.Sprintf("%d on %s", waiting, reply.Node))
+			texts = append(texts, fmt.Sprintf("%d on %s", waiting, reply.Member))
 		}
 	}
 	return texts
@@ -97,30 +96,27 @@ func (d *sessionDetails) NodeName(incarnation uint64) string {
 func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.Queue) {
 	for _, reply := range d.Queues.Replies {
 		if reply.Value.Incarnation == incarnation {
-			return reply.Node, reply.Value
+			return reply.Member, reply.Value
 		}
 	}
 	return "", inspect.Queue{}
 }
 
 // showAttributes renders a session's page with its attributes revealed, and audits the access.
-func (c *Console) showAttributes(w http.ResponseWriter, r *http.Request, v visitor) {
-	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
-	defer cancel()
-	data, err := c.loadSessions(ctx, r.URL.Query())
+func (r request) showAttributes() {
+	data, err := r.loadSessions()
 	if err != nil {
-		c.fail(w, v, http.StatusBadGateway, err)
+		r.fail(http.StatusBadGateway, err)
 		return
 	}
 	if one := data.One; one != nil && one.Session != nil {
-		c.audit("session attributes viewed in the console",
-			zap.String("token", v.Name()), zap.String("address", r.RemoteAddr),
+		r.audit("session attributes viewed in the console",
 			zap.String("tenant", data.Tenant), zap.String("session", one.ID))
 		for name, value := range one.Session.All() {
 			one.Attributes = append(one.Attributes, attribute{name, printable(value.Data), uint64(len(value.Data))})
 		}
 	}
-	c.writeSessions(w, v, data)
+	r.writeSessions(data)
 }
 
 // printable formats a value for display, truncating it if necessary.

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,59 +22,53 @@ type sessionsPage struct {
 	NoMatch      bool // the search found nothing
 }
 
-func (c *Console) sessions(r *http.Request) (any, error) {
-	return c.loadSessions(r.Context(), r.URL.Query())
-}
+func (r request) sessions() (any, error) { return r.loadSessions() }
 
 // loadSessions loads the session or user named in the query.
-func (c *Console) loadSessions(ctx context.Context, query url.Values) (sessionsPage, error) {
-	tenant, err := c.Tenants.ByName(query.Get("tenant"))
+func (r request) loadSessions() (sessionsPage, error) {
+	tenant, err := r.Tenants.ByName(r.tenant)
 	if err != nil {
 		return sessionsPage{}, err
 	}
 	data := sessionsPage{Tenant: tenant.Name}
-	if id := query.Get("id"); session.ValidID(id) {
-		if data.One, err = c.readSession(ctx, tenant, id); err == nil {
+	if id := r.query.Get("id"); session.ValidID(id) {
+		if data.One, err = r.readSession(tenant, id); err == nil {
 			subject := inspect.Subject{Tenant: tenant.Name, Session: id}
-			data.One.Queues = surveyAll(ctx, c.Cluster, inspect.QueueMethod, subject)
+			data.One.Queues = surveyAll(r, inspect.QueueMethod, subject)
 		}
-	} else if data.User = query.Get("user"); data.User != "" {
-		data.Devices, err = tenant.Sessions.Users().Devices(ctx, data.User)
+	} else if data.User = r.query.Get("user"); data.User != "" {
+		data.Devices, err = tenant.Sessions.Users().Devices(r.ctx, data.User)
 	}
 	return data, err
 }
 
 // writeSessions renders the Sessions page in response to a form submission.
-func (c *Console) writeSessions(w http.ResponseWriter, v visitor, data sessionsPage) {
-	f := c.frame(v, "Sessions", data)
-	f.Path = "/sessions"
-	c.write(w, http.StatusOK, "sessions", f)
+func (r request) writeSessions(data sessionsPage) {
+	r.write(http.StatusOK, "sessions", frame{Title: "Sessions", Path: "/sessions", Data: data})
 }
 
 // findSessions redirects to the page of the matching user or session. The search text may be a secret, so it is sent by
 // POST and echoed only if it turns out to be an ID or a user name.
-func (c *Console) findSessions(w http.ResponseWriter, r *http.Request, v visitor) {
-	tenant, err := c.Tenants.ByName(v.tenant)
+func (r request) findSessions() {
+	tenant, err := r.Tenants.ByName(r.tenant)
 	if err != nil {
-		c.fail(w, v, http.StatusBadRequest, err)
+		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
-	defer cancel()
-	switch query, err := c.match(ctx, tenant, strings.TrimSpace(r.PostFormValue("text"))); {
+	switch query, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("text"))); {
 	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
-		// Err may quote the secret.
-		c.fail(w, v, http.StatusBadGateway, errors.New("the store cannot be read: try again"))
+		// Do not show err, which may quote the secret.
+		r.fail(http.StatusBadGateway, errors.New("the store cannot be read: try again"))
 	case query == nil:
-		c.writeSessions(w, v, sessionsPage{Tenant: tenant.Name, NoMatch: true})
+		r.writeSessions(sessionsPage{Tenant: tenant.Name, NoMatch: true})
 	default:
 		query.Set("tenant", tenant.Name)
-		http.Redirect(w, r, "/sessions?"+query.Encode(), http.StatusSeeOther)
+		r.redirect("/sessions?" + query.Encode())
 	}
 }
 
 // match returns the query for the session or user that text identifies, or nil.
-func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (url.Values, error) {
+func (r request) match(tenant *api.Tenant, text string) (url.Values, error) {
 	var value string
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
 		value = cookie[strings.Index(cookie, "=")+1:]
@@ -85,7 +78,7 @@ func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (u
 	}
 	if session.ValidID(value) { // a bare secret has the same format as an ID
 		for _, id := range []string{session.Secret(value).ID(), value} {
-			found, err := c.readSession(ctx, tenant, id)
+			found, err := r.readSession(tenant, id)
 			if err != nil {
 				return nil, err
 			}
@@ -94,51 +87,43 @@ func (c *Console) match(ctx context.Context, tenant *api.Tenant, text string) (u
 			}
 		}
 	}
-	if devices, err := tenant.Sessions.Users().Devices(ctx, text); len(devices) == 0 {
+	if devices, err := tenant.Sessions.Users().Devices(r.ctx, text); len(devices) == 0 {
 		return nil, err
 	}
 	return url.Values{"user": {text}}, nil
 }
 
-func (c *Console) confirmEnd(query url.Values) (question, error) {
-	if query.Get("user") == "" && query.Get("id") != "" {
-		return question{
-			Title: "End this session?",
-			Text:  "It ends on all nodes, and its attributes are lost.",
-			Do:    "End the session",
-		}, nil
+// endSessions ends the session in the query, or else all sessions of the user in the query.
+func (r request) endSessions() (plan, error) {
+	user, id := r.query.Get("user"), r.query.Get("id")
+	p := plan{Do: "End the session", run: func() (string, error) {
+		tenant, err := r.Tenants.ByName(r.tenant)
+		switch {
+		case err != nil:
+			return "", err
+		case id != "":
+			return r.receipt(tenant.Sessions.Delete(r.ctx, id))
+		default:
+			return r.receipt(tenant.Sessions.Users().RevokeAll(r.ctx, user))
+		}
+	}}
+	switch {
+	case user == "" && id == "":
+		return p, errors.New("specify a user")
+	case user == "":
+		p.Title, p.Text = "End this session?", "It ends on all nodes, and its attributes are lost."
+	case id == "":
+		p.Title, p.Do = fmt.Sprintf("Log out %.64q everywhere?", user), "Log out everywhere"
+		p.Text = "All sessions of this user end on all nodes. Changes that were not saved are lost."
+	default:
+		p.Title = fmt.Sprintf("End one session of %.64q?", user)
+		p.Text = "The user is logged out on this device. Changes that were not saved are lost."
 	}
-	if query.Get("user") == "" {
-		return question{}, errors.New("specify a user")
-	}
-	q := question{
-		Title: fmt.Sprintf("Log out %.64q everywhere?", query.Get("user")),
-		Text:  "All sessions of this user end on all nodes. Changes that were not saved are lost.",
-		Do:    "Log out everywhere",
-	}
-	if query.Get("id") != "" {
-		q.Title = fmt.Sprintf("End one session of %.64q?", query.Get("user"))
-		q.Text, q.Do = "The user is logged out on this device. Changes that were not saved are lost.", "End the session"
-	}
-	return q, nil
+	return p, nil
 }
 
-func (c *Console) end(ctx context.Context, query url.Values) (string, error) {
-	tenant, err := c.Tenants.ByName(query.Get("tenant"))
-	if err != nil {
-		return "", err
-	}
-	var unconfirmed []string
-	if id := query.Get("id"); id != "" {
-		unconfirmed, err = tenant.Sessions.Delete(ctx, id)
-	} else {
-		unconfirmed, err = tenant.Sessions.Users().RevokeAll(ctx, query.Get("user"))
-	}
-	return c.receipt(unconfirmed), err
-}
-
-// receipt describes which nodes have acknowledged a change.
-func (c *Console) receipt(unconfirmed []string) string {
+// receipt describes which nodes have acknowledged a change. It passes the change's error through.
+func (c *Console) receipt(unconfirmed []string, err error) (string, error) {
 	var confirmed []string
 	for _, m := range c.Cluster.Members() {
 		if m.Alive && !slices.Contains(unconfirmed, m.Name) {
@@ -149,5 +134,5 @@ func (c *Console) receipt(unconfirmed []string) string {
 	if len(unconfirmed) > 0 {
 		text += " Not yet by " + strings.Join(unconfirmed, ", ") + ": it takes three seconds at most."
 	}
-	return text
+	return text, err
 }

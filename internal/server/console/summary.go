@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"math"
 	"time"
-
-	"klatch/internal/telemetry/vitals"
 )
 
 // Summary is the data behind the Overview page. It is served by GET /v1/overview and displayed by klatch top and klatch
@@ -48,12 +46,8 @@ func summarize(nodes []node) Summary {
 			one.State = n.Problems[0].Name
 		}
 		if n.Alive && !n.Silent && len(n.Samples) > 0 {
-			last, interval := n.Samples[len(n.Samples)-1], vitals.Interval.Seconds()
-			one.Load = &nodeLoad{
-				Requests: float64(last.Requests.Count()) / interval,
-				Latency:  last.Requests.Quantile(0.99).Seconds(), Store: last.Store.Quantile(0.99).Seconds(),
-				Cores: last.CPU.Seconds() / interval, Memory: last.Memory,
-			}
+			l := n.load()
+			one.Load = &nodeLoad{l.Requests, l.Latency.Seconds(), l.StoreLatency.Seconds(), l.Cores, l.Memory}
 		}
 		s.Nodes = append(s.Nodes, one)
 	}

@@ -1,9 +1,6 @@
 package console
 
 import (
-	"context"
-	"net/http"
-
 	"klatch/internal/config"
 	"klatch/internal/membership/inspect"
 	"klatch/proto"
@@ -28,32 +25,32 @@ type tenantDetails struct {
 }
 
 // tenants shows the tenant named in the query, or the tenant list if there is none.
-func (c *Console) tenants(r *http.Request) (any, error) {
-	query := r.URL.Query()
-	if name := query.Get("tenant"); name != "" {
-		one, err := c.describeTenant(r.Context(), name)
+func (r request) tenants() (any, error) {
+	if r.tenant != "" {
+		one, err := r.describeTenant(r.tenant)
 		return tenantsPage{One: one}, err
 	}
-	list, more, err := c.Registry.List(r.Context(), query.Get("after"), tenantsPerPage)
-	data := tenantsPage{List: list, After: query.Get("after")}
+	after := r.query.Get("after")
+	list, more, err := r.Registry.List(r.ctx, after, tenantsPerPage)
+	data := tenantsPage{List: list, After: after}
 	if more {
 		data.Next = list[len(list)-1].Name
 	}
 	return data, err
 }
 
-func (c *Console) describeTenant(ctx context.Context, name string) (_ *tenantDetails, err error) {
+func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
 	details, space := &tenantDetails{Name: name}, proto.DefaultTenant
 	var record *proto.Tenant // nil for the default tenant
 	if name != proto.DefaultTenant {
-		if record, err = c.Registry.Get(ctx, name); err != nil {
+		if record, err = r.Registry.Get(r.ctx, name); err != nil {
 			return nil, err
 		}
 		details.Hosts, space = record.Hosts, record.Space()
 	}
-	details.Settings = c.Settings(record)
-	details.Use = surveyAll(ctx, c.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
-	if details.Sessions, err = c.CountSessions(ctx, space); err != nil {
+	details.Settings = r.Settings(record)
+	details.Use = surveyAll(r, inspect.UseMethod, inspect.Subject{Tenant: name})
+	if details.Sessions, err = r.CountSessions(r.ctx, space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
 	}
 	return details, nil

@@ -10,6 +10,11 @@ import (
 	"klatch/internal/sys/terminal"
 )
 
+// faint returns a line in the style of headings and notes.
+func faint(format string, args ...any) terminal.Line {
+	return terminal.Line{Style: terminal.Faint, Text: fmt.Sprintf(format, args...)}
+}
+
 // Headline returns a one-sentence summary of the cluster's health.
 func (s Summary) Headline() terminal.Line {
 	if s.Well {
@@ -25,12 +30,11 @@ func (s Summary) Top(width, height int) []terminal.Line {
 		lines = append(lines, terminal.Wrap(terminal.Plain, t.String(), width)...)
 	}
 	if most := max(2, height/3); len(lines) > most {
-		lines = append(lines[:most-1], terminal.Line{Style: terminal.Faint, Text: "… klatch status shows the rest"})
+		lines = append(lines[:most-1], faint("… klatch status shows the rest"))
 	}
 
 	const figures = 42 // columns before a sparkline
-	heading := fmt.Sprintf("%-*s%s", figures, "CLUSTER", "LAST 15 MINUTES")
-	lines = append(lines, terminal.Line{}, terminal.Line{Style: terminal.Faint, Text: heading})
+	lines = append(lines, terminal.Line{}, faint("%-*sLAST 15 MINUTES", figures, "CLUSTER"))
 	for _, c := range s.Charts {
 		if c.Also != "" {
 			c.Unit = "(99 %: " + c.Also + ")"
@@ -61,17 +65,6 @@ func sparkline(l line, width int) string {
 	return text.String()
 }
 
-// highest returns the highest value, or -1 if the line has only gaps.
-func (l line) highest() float64 {
-	most := -1.0
-	for _, value := range l {
-		if value > most { // false for gaps
-			most = value
-		}
-	}
-	return most
-}
-
 // nodeTable returns a header and one row per node. If they do not all fit, unhealthy nodes come first, then the
 // slowest.
 func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
@@ -95,14 +88,13 @@ func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
 		return fmt.Sprintf("%-*s  %-*s", names, name, states, state) + fmt.Sprintf("%12s%9s%12s%8s%9s", load...)
 	}
 	header := row("NODE", "STATE", "REQUESTS/S", "99 %", "STORE 99 %", "CPU", "MEMORY")
-	lines := []terminal.Line{{Style: terminal.Faint, Text: header}}
+	lines := []terminal.Line{faint("%s", header)}
 	styles := map[string]terminal.Style{"wrong": terminal.Red, "moving": terminal.Yellow}
 	for _, n := range shown {
 		lines = append(lines, terminal.Line{Style: styles[n.Look], Text: row(n.Name, n.State, n.Load.cells()...)})
 	}
 	if more := len(nodes) - len(shown); more > 0 {
-		text := fmt.Sprintf("… and %d more: klatch top | cat shows all", more)
-		lines = append(lines, terminal.Line{Style: terminal.Faint, Text: text})
+		lines = append(lines, faint("… and %d more: klatch top | cat shows all", more))
 	}
 	return lines
 }

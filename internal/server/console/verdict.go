@@ -80,21 +80,25 @@ func judge(nodes []node) verdict {
 		v.Ready = "No node is ready" + moving + "."
 	case ready < len(nodes):
 		v.Ready = fmt.Sprintf("%d of %d nodes are ready%s.", ready, len(nodes), moving)
+	case ready == 1:
+		v.Ready = "1 node is ready."
 	default:
-		subject := map[bool]string{true: "1 node is", false: fmt.Sprintf("All %d nodes are", ready)}[ready == 1]
-		v.Ready = fmt.Sprintf("%s ready.", subject)
+		v.Ready = fmt.Sprintf("All %d nodes are ready.", ready)
 	}
 	return v
 }
 
 // headline describes the problem without its remedy.
 func (t trouble) headline(nodes int) string {
-	who := enumerate(t.Nodes)
+	who, has, does := enumerate(t.Nodes), " has", " does"
+	if len(t.Nodes) > 1 {
+		has, does = " have", " do"
+	}
 	switch t.Name {
 	case vanished:
-		return who + map[bool]string{true: " has", false: " have"}[len(t.Nodes) == 1] + " failed."
+		return who + has + " failed."
 	case silent:
-		return who + map[bool]string{true: " does", false: " do"}[len(t.Nodes) == 1] + " not report."
+		return who + does + " not report."
 	}
 	what, _, _ := strings.Cut(t.Text, ": ")
 	if len(t.Nodes) == nodes || t.Name == health.NoQuorum.Name {
