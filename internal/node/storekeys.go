@@ -6,6 +6,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/secret"
 )
 
@@ -20,7 +21,7 @@ func (n *Node) watchStoreKeys() error {
 		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the initial keys once the store is up
 			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)
 			defer cancel()
-			err = keys.Register(ctx, n.store, n.config.Name)
+			err = keyregistry.Register(ctx, n.store, keys, n.config.Name)
 		}
 		if err == nil {
 			n.storeKeys.Store(&keys)
@@ -35,9 +36,9 @@ func (n *Node) checkStoreKeys(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	keys := *n.storeKeys.Load()
-	if err := keys.Register(ctx, n.store, n.config.Name); errors.Is(err, encryption.ErrNoKey) {
+	if err := keyregistry.Register(ctx, n.store, keys, n.config.Name); errors.Is(err, encryption.ErrNoKey) {
 		return err
 	}
-	_ = keys.Announce(ctx, n.store, n.config.Name) // retried by the next check
+	_ = keyregistry.Announce(ctx, n.store, keys, n.config.Name) // retried by the next check
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
@@ -38,7 +39,7 @@ func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
 	k.Node, err = startAt(t, "n1", dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path })
 	k.must(err)
 	awaitState(t, k.Node, "ready")
-	k.until(func() error { return k.storeKeys.Load().CheckNodes(t.Context(), k.store) })
+	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, *k.storeKeys.Load()) })
 	made, err := k.Sessions().Create(t.Context(), session.Draft{})
 	k.must(err)
 	k.id = made.ID()
@@ -120,7 +121,7 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), old)
 	ahead, err := encryption.Parse([]byte(secret.New().Encode() + "\n" + old))
 	k.must(err)
-	if err := ahead.Register(t.Context(), k.store, "n2"); !errors.Is(err, encryption.ErrNoKey) {
+	if err := keyregistry.Register(t.Context(), k.store, ahead, "n2"); !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Register() with a key that n1 lacks = %v, want ErrNoKey", err)
 	}
 	if err := k.encrypt(ahead); err == nil {
@@ -131,19 +132,19 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	} else if !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Start() without the key = %v, want ErrNoKey", err)
 	}
-	k.must(ahead.RetireOthers(t.Context(), k.store)) // as if n1 had been paused during a key rotation
+	k.must(keyregistry.RetireOthers(t.Context(), k.store, ahead)) // as if n1 had been paused during a key rotation
 	awaitState(t, k.Node, "store-key")
 }
 
 func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	key := secret.New().Encode()
 	k := startKeyed(t, t.TempDir(), "none", key)
-	k.must(encryption.Off().Announce(t.Context(), k.store, "n1")) // the key list from its previous run
+	k.must(keyregistry.Announce(t.Context(), k.store, encryption.Off(), "n1")) // the key list from its previous run
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	announcing.Go(func() {
 		time.Sleep(storeWatchInterval / 4)
-		if err := k.storeKeys.Load().Announce(t.Context(), k.store, "n1"); err != nil {
+		if err := keyregistry.Announce(t.Context(), k.store, *k.storeKeys.Load(), "n1"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -164,7 +165,7 @@ func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	k.must((&backup.Copier{
 		From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {},
 	}).Finish(t.Context()))
-	if err := encryption.Off().Register(t.Context(), to, "n1"); !errors.Is(err, encryption.ErrNoKey) {
+	if err := keyregistry.Register(t.Context(), to, encryption.Off(), "n1"); !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Register() without the key = %v, want ErrNoKey", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
@@ -150,7 +151,7 @@ func (n *Node) compareWithPeers() {
 func (n *Node) checkUsableAtStart(ctx context.Context, id string) error {
 	for began := time.Now(); ; {
 		err := n.checkUsable(ctx, id)
-		if !errors.Is(err, encryption.ErrPeerKey) || time.Since(began) > storeWatchInterval ||
+		if !errors.Is(err, keyregistry.ErrPeerKey) || time.Since(began) > storeWatchInterval ||
 			clock.Sleep(ctx, joinWatchInterval) != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"internal/web"},
 	{
 		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
-		"internal/events", "internal/membership", "internal/storage/backup",
+		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
@@ -60,8 +60,7 @@ func under(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
 
 // exceptions are the known violations of the rules above. Remove entries; do not add any.
 var exceptions = []edge{
-	{"internal/storage/encryption", "internal/record"}, // updates the list of keys in use
-	{"internal/telemetry/logtail", "cluster"},          // reads the logs of peers
+	{"internal/telemetry/logtail", "cluster"}, // reads the logs of peers
 }
 
 func TestImportsFollowTheLayers(t *testing.T) {

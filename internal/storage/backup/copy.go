@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/clock"
 	"klatch/store"
 )
@@ -92,7 +93,7 @@ func (c *Copier) move(ctx context.Context) error {
 			return err
 		}
 	}
-	return retry(ctx, func() error { return encryption.CopyInUse(c.to.pinned(ctx), c.From, c.To) })
+	return retry(ctx, func() error { return keyregistry.CopyInUse(c.to.pinned(ctx), c.From, c.To) })
 }
 
 // begin checks that the copy is possible, and marks To as incomplete.

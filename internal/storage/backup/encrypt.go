@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -23,10 +24,10 @@ const encryptPasses = 3
 func Encrypt(
 	ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func(),
 ) (written int, err error) {
-	if err := keys.CheckNodes(ctx, s); err != nil {
+	if err := keyregistry.CheckNodes(ctx, s, keys); err != nil {
 		return 0, err
 	}
-	if err := keys.Register(ctx, s, ""); err != nil {
+	if err := keyregistry.Register(ctx, s, keys, ""); err != nil {
 		return 0, err
 	}
 	var count atomic.Int64
@@ -56,7 +57,7 @@ func Encrypt(
 				return err
 			})
 		}))
-		if err := errors.Join(err, w.wait(), keys.CheckNodes(ctx, s)); err != nil {
+		if err := errors.Join(err, w.wait(), keyregistry.CheckNodes(ctx, s, keys)); err != nil {
 			return 0, err
 		}
 		if !found && corrupt.records > 0 {
@@ -65,7 +66,7 @@ func Encrypt(
 				"klatch store restore --replace --skip-corrupt", corrupt.err())
 		}
 		if !found {
-			return int(count.Load()), keys.RetireOthers(ctx, s)
+			return int(count.Load()), keyregistry.RetireOthers(ctx, s, keys)
 		}
 	}
 	return 0, errors.New("a node still writes with another key: give all nodes the same key file, " +

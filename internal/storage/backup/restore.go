@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -95,7 +96,7 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	if err := r.putAll(ctx, to, in, versions); err != nil {
 		return err
 	}
-	if err := retry(ctx, func() error { return r.Keys.RetireOthers(to.pinned(ctx), to) }); err != nil {
+	if err := retry(ctx, func() error { return keyregistry.RetireOthers(to.pinned(ctx), to, r.Keys) }); err != nil {
 		return err
 	}
 	if watched {

@@ -17,6 +17,7 @@ import (
 
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
@@ -152,7 +153,7 @@ func TestRestoreReplaceStopsWritesOfNodes(t *testing.T) {
 		want := map[string]string{"a": "old"}
 		file, s := taken(t, filled(t, want)), filled(t, nil)
 		put(t, s, ofNode, nil, time.Hour)
-		if err := encryption.Off().Announce(t.Context(), s, ofNode.ID); err != nil {
+		if err := keyregistry.Announce(t.Context(), s, encryption.Off(), ofNode.ID); err != nil {
 			t.Fatal(err)
 		}
 		node := store.WithPin(t.Context(), store.Pin{Tenant: "default", ID: "the old store"})
@@ -281,7 +282,7 @@ func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 		"key file of the running nodes": func(s *lasting, _ *backup.Restorer) {
 			put(t, s, ofNode, nil, time.Hour)
 			put(t, s, proto.NodeIndexKey("default"), proto.NodeIndex{Names: []string{ofNode.ID}}.Encode(), time.Hour)
-			if err := newKeys(t, secret.New().Encode()).Announce(t.Context(), s, ofNode.ID); err != nil {
+			if err := keyregistry.Announce(t.Context(), s, newKeys(t, secret.New().Encode()), ofNode.ID); err != nil {
 				t.Fatal(err)
 			}
 		},

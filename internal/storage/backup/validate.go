@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -106,7 +107,7 @@ func (r Restorer) checkTarget(ctx context.Context, to *target, content contents)
 			return fmt.Errorf("%s exists: name a new file with --save-to", r.SaveTo)
 		}
 	}
-	if err := r.Keys.CheckAnnounced(ctx, to); err != nil {
+	if err := keyregistry.CheckAnnounced(ctx, to, r.Keys); err != nil {
 		return fmt.Errorf("--store-key-file must name the key file of the running nodes: %w", err)
 	}
 	if err := checkSpace(ctx, to.Store, content); err != nil {

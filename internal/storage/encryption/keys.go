@@ -115,6 +115,24 @@ func (k Keys) Current(record proto.Key, stored []byte) bool {
 	return exempt(record) || keyID(stored) == k[0].id
 }
 
+// IDs returns the IDs of the keys, primary first. They are not secret.
+func (k Keys) IDs() (ids []string) {
+	for _, known := range k {
+		ids = append(ids, known.id)
+	}
+	return ids
+}
+
+// Require returns [ErrNoKey] unless k has the keys with these IDs.
+func (k Keys) Require(ids []string) error {
+	for _, id := range ids {
+		if _, err := k.find(id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (k Keys) find(id string) (key, error) {
 	switch i := slices.IndexFunc(k, func(known key) bool { return known.id == id }); {
 	case i >= 0:

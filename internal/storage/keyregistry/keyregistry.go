@@ -1,4 +1,7 @@
-package encryption
+// Package keyregistry keeps lists of encryption key IDs in the store: one of the keys that records may be encrypted
+// with, and one per node of the keys in its key file. They allow an out-of-order rotation step to be refused before it
+// affects users.
+package keyregistry
 
 import (
 	"context"
@@ -8,44 +11,33 @@ import (
 	"strings"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/encryption"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// The store keeps lists of key IDs: one of the keys that records may be encrypted with, and one per node of the keys in
-// its key file. They allow an out-of-order rotation step to be refused before it affects users.
-
-// ErrPeerKey is an [ErrNoKey] for a key that another live node lacks.
-var ErrPeerKey = fmt.Errorf("%w", ErrNoKey)
+// ErrPeerKey is an [encryption.ErrNoKey] for a key that another live node lacks.
+var ErrPeerKey = fmt.Errorf("%w", encryption.ErrNoKey)
 
 var inUse = proto.NodeKey(proto.DefaultTenant, "#keys")
 
 func keysOf(node string) proto.Key { return proto.NodeKey(proto.DefaultTenant, "#keys-"+node) }
 
 // Announce records a node's current keys in the store.
-func (k Keys) Announce(ctx context.Context, s store.Store, node string) error {
-	return updateList(ctx, s, keysOf(node), func([]string) (ids []string, err error) {
-		for _, known := range k {
-			ids = append(ids, known.id)
-		}
-		return ids, nil
-	})
+func Announce(ctx context.Context, s store.Store, keys encryption.Keys, node string) error {
+	return updateList(ctx, s, keysOf(node), func([]string) ([]string, error) { return keys.IDs(), nil })
 }
 
-// Register records that the primary key is in use. A node must call it before encrypting. It returns [ErrNoKey] if k
-// lacks a key that is in use, and [ErrPeerKey] if another live node lacks the primary key.
-func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
+// Register records that the primary key is in use. A node must call it before encrypting. It returns
+// [encryption.ErrNoKey] if a key in use is missing, and [ErrPeerKey] if another live node lacks the primary key.
+func Register(ctx context.Context, s store.Store, keys encryption.Keys, node string) error {
+	primary := keys.IDs()[0]
 	return updateList(ctx, s, inUse, func(ids []string) ([]string, error) {
-		for _, id := range ids {
-			if _, err := k.find(id); err != nil {
-				return nil, err
-			}
+		if err := keys.Require(ids); err != nil || slices.Contains(ids, primary) {
+			return ids, err
 		}
-		if slices.Contains(ids, k[0].id) {
-			return ids, nil
-		}
-		return append(ids, k[0].id), eachNode(ctx, s, func(other string, has []string) error {
-			if other != node && len(has) > 0 && !slices.Contains(has, k[0].id) {
+		return append(ids, primary), eachNode(ctx, s, func(other string, has []string) error {
+			if other != node && len(has) > 0 && !slices.Contains(has, primary) {
 				return fmt.Errorf("%w: %s does not have the first key of this file. Add a new key as the last line on "+
 					"all nodes, before you move it up", ErrPeerKey, other)
 			}
@@ -55,17 +47,19 @@ func (k Keys) Register(ctx context.Context, s store.Store, node string) error {
 }
 
 // CheckNodes returns an error unless all live nodes encrypt with the primary key.
-func (k Keys) CheckNodes(ctx context.Context, s store.Store) error { return k.checkNodes(ctx, s, true) }
+func CheckNodes(ctx context.Context, s store.Store, keys encryption.Keys) error {
+	return checkNodes(ctx, s, keys, true)
+}
 
 // CheckAnnounced is like CheckNodes, but ignores nodes that have announced no keys. Nodes announce none in a store that
 // they refuse to use.
-func (k Keys) CheckAnnounced(ctx context.Context, s store.Store) error {
-	return k.checkNodes(ctx, s, false)
+func CheckAnnounced(ctx context.Context, s store.Store, keys encryption.Keys) error {
+	return checkNodes(ctx, s, keys, false)
 }
 
-func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
+func checkNodes(ctx context.Context, s store.Store, keys encryption.Keys, all bool) error {
 	return eachNode(ctx, s, func(node string, has []string) error {
-		if len(has) == 0 && all || len(has) > 0 && has[0] != k[0].id {
+		if len(has) == 0 && all || len(has) > 0 && has[0] != keys.IDs()[0] {
 			return fmt.Errorf("%s does not use the first key of this file: give all nodes the same file, "+
 				"and try again ten seconds later", node)
 		}
@@ -74,8 +68,8 @@ func (k Keys) checkNodes(ctx context.Context, s store.Store, all bool) error {
 }
 
 // RetireOthers records that every record is encrypted with the primary key.
-func (k Keys) RetireOthers(ctx context.Context, s store.Store) error {
-	return updateList(ctx, s, inUse, func([]string) ([]string, error) { return []string{k[0].id}, nil })
+func RetireOthers(ctx context.Context, s store.Store, keys encryption.Keys) error {
+	return updateList(ctx, s, inUse, func([]string) ([]string, error) { return keys.IDs()[:1], nil })
 }
 
 // CopyInUse copies the list of keys in use from one store to another.
