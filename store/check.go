@@ -55,3 +55,11 @@ func CheckKeys(keys []proto.Key) error {
 	}
 	return nil
 }
+
+// CheckPrefix rejects a prefix without a tenant or a kind. Drivers call it at the start of List.
+func CheckPrefix(prefix proto.Key) error {
+	if prefix.Tenant == "" || prefix.Kind == 0 {
+		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", ErrInvalid, prefix)
+	}
+	return nil
+}

@@ -140,8 +140,8 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 // List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
 // writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	if prefix.Tenant == "" || prefix.Kind == 0 {
-		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
+	if err := store.CheckPrefix(prefix); err != nil {
+		return err
 	}
 	stopped := false
 	err := s.pages(ctx, prefix.Wire(), 0, func(key proto.Key, kv *mvccpb.KeyValue) error {

@@ -170,8 +170,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 
 // List implements store.Lister. It visits a snapshot taken at the time of the call.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	if prefix.Tenant == "" || prefix.Kind == 0 {
-		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
+	if err := store.CheckPrefix(prefix); err != nil {
+		return err
 	}
 	found, err := s.copyEntries(ctx, func(key proto.Key) bool {
 		return key.Tenant == prefix.Tenant && key.Kind == prefix.Kind && strings.HasPrefix(key.ID, prefix.ID)

@@ -8,15 +8,16 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var _ store.Counter = (*Store)(nil)
 
 // Count implements store.Counter.
 func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err error) {
-	from := []byte(prefix.Wire())
+	from, to := driver.Range(prefix)
 	err = s.query(ctx, 0, func(rows pgx.Rows) error { return rows.Scan(&count) },
-		`SELECT count(*) FROM klatch.records WHERE key >= $1 AND key < $2`, from, successor(from))
+		`SELECT count(*) FROM klatch.records WHERE key >= $1 AND key < $2`, []byte(from), []byte(to))
 	if err != nil {
 		return 0, fmt.Errorf("count %s: %w", prefix, err)
 	}

@@ -29,7 +29,6 @@ const (
 )
 
 var (
-	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	// errLate means that a transaction reached the server after its deadline, according to the server's clock.
 	errLate = errors.New("the server has received the write too late, or its clock has changed")
 	// errUnconfirmed means that a commit is on the primary but was not acknowledged by a standby.

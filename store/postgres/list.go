@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (
@@ -35,54 +35,23 @@ const (
 // List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
 // writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	if prefix.Tenant == "" || prefix.Kind == 0 {
-		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
-	}
-	idAt := len(prefix.AppendPrefix(nil))
-	from := []byte(prefix.Wire())
-	to := successor(from)
-	type listed struct {
-		wire   []byte
-		record store.Record
-	}
-	for {
-		var page []listed
-		err := s.query(ctx, pageBytes+store.MaxValueBytes, func(rows pgx.Rows) error {
-			var l listed
-			err := scan(rows, &l.record, &l.wire)
-			page = append(page, l)
+	return driver.List(prefix, visit, func(from, to string) (page driver.Page, err error) {
+		err = s.query(ctx, pageBytes+store.MaxValueBytes, func(rows pgx.Rows) error {
+			var wire []byte
+			var record store.Record
+			err := scan(rows, &record, &wire)
+			page.Last = string(wire)
+			page.Rows = append(page.Rows, driver.Row{Key: page.Last, Record: record})
 			return err
-		}, selectPage, from, to, pageBytes)
-		if err != nil {
-			return fmt.Errorf("list %s: %w", prefix, err)
-		}
-		if len(page) == 0 {
-			return nil
-		}
-		for _, l := range page {
-			// No connection is held here, so visit may use the store.
-			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: string(l.wire[idAt:])}
-			if err := visit(key, l.record); err != nil {
-				return err
-			}
-		}
-		from = append(page[len(page)-1].wire, 0) // the next possible key
-	}
-}
-
-// successor returns the smallest key greater than all keys with this prefix. A key prefix contains a slash, so there is
-// always a byte to increment.
-func successor(prefix []byte) []byte {
-	next := bytes.TrimRight(prefix, "\xff")
-	next = bytes.Clone(next)
-	next[len(next)-1]++
-	return next
+		}, selectPage, []byte(from), []byte(to), pageBytes)
+		return page, err
+	})
 }
 
 // Snapshot implements store.Snapshotter. It runs a single statement on a dedicated connection, so it does not block
 // other readers. PostgreSQL cannot vacuum old row versions until it returns.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) (err error) {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	conn, err := s.dialer.connect(ctx)

@@ -8,6 +8,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Get implements store.Store.
@@ -87,7 +88,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 
 // query calls visit for each result row. size is the maximum result size in bytes, which extends the timeout.
 func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error, sql string, args ...any) error {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	ctx, cancel := s.limit(ctx, size)
@@ -108,20 +109,6 @@ func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error,
 		}
 	}
 	if err := rows.Err(); err != nil {
-		return unavailable(err)
-	}
-	return nil
-}
-
-// usable returns an error if the store is closed or ctx is done. Call it before a select, which chooses at random among
-// ready cases.
-func (s *Store) usable(ctx context.Context) error {
-	select {
-	case <-s.closing:
-		return errClosed
-	default:
-	}
-	if err := ctx.Err(); err != nil {
 		return unavailable(err)
 	}
 	return nil

@@ -22,6 +22,7 @@ import (
 
 	"klatch/internal/sys/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -46,10 +47,9 @@ type Store struct {
 	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still be waiting for a standby
 
 	queue      *batch.Queue[*write]
-	closing    chan struct{} // closed when Close begins
-	stopSweep  context.CancelFunc
+	open       context.Context    // canceled when Close begins
+	stop       context.CancelFunc // cancels open
 	background sync.WaitGroup
-	close      func()
 }
 
 var (
@@ -66,9 +66,7 @@ func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap
 		queue: batch.New[*write](batch.Options{
 			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
 		}),
-		closing: make(chan struct{}),
 	}
-	s.close = sync.OnceFunc(s.shutDown)
 	s.dialer.configure(config)
 	writes := config.Copy()
 	writes.MaxConns, writes.MinConns, writes.MinIdleConns = 1, 0, 0
@@ -80,12 +78,11 @@ func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap
 		s.reads.Close()
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
 	}
+	s.open, s.stop = context.WithCancel(context.Background())
 	s.background.Go(s.write)
-	sweeping, stopSweep := context.WithCancel(context.Background())
-	s.stopSweep = stopSweep
-	s.background.Go(func() { s.sweep(sweeping) })
+	s.background.Go(func() { driver.Sweep(s.open, sweepEvery, s.logger, s.sweepOnce) })
 	if err := s.tryConnection(ctx); err != nil {
-		s.close()
+		_ = s.Close() // never fails
 		return nil, err
 	}
 	return s, nil
@@ -113,16 +110,11 @@ func (s *Store) tryConnection(ctx context.Context) error {
 // Close waits for in-flight calls and closes the connections. Queued writes and subsequent operations fail with
 // store.ErrUnavailable.
 func (s *Store) Close() error {
-	s.close()
-	return nil
-}
-
-func (s *Store) shutDown() {
-	close(s.closing)
-	s.stopSweep()
+	s.stop()
 	s.background.Wait()
 	s.writes.Close()
 	s.reads.Close()
+	return nil
 }
 
 // limit derives a context with the timeout for an operation that transfers the given number of bytes.

@@ -3,8 +3,6 @@ package postgres
 import (
 	"context"
 	"time"
-
-	"go.uber.org/zap"
 )
 
 const (
@@ -23,22 +21,6 @@ const sweepExpired = `WITH me AS MATERIALIZED (SELECT pg_try_advisory_xact_lock(
 	AND hour <= now() - interval '1 hour' AND expires <= clock_timestamp()
 	ORDER BY hour LIMIT $1 FOR UPDATE SKIP LOCKED)
 	DELETE FROM klatch.records r USING old WHERE r.key = old.key`
-
-// sweep periodically deletes expired records until ctx is done.
-func (s *Store) sweep(ctx context.Context) {
-	ticker := time.NewTicker(sweepEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		if err := s.sweepOnce(ctx); err != nil && ctx.Err() == nil {
-			s.logger.Warn("failed to delete expired records; retrying at the next sweep", zap.Error(err))
-		}
-	}
-}
 
 func (s *Store) sweepOnce(ctx context.Context) error {
 	for deleted := int64(sweepRows); deleted == sweepRows; {

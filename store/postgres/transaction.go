@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Transact implements store.Store. The changes are sent as one batch. A failed precondition triggers a division by
@@ -26,7 +27,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 		size += len(c.Value)
 		writes = append(writes, steps...)
 	}
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.limit(ctx, size)

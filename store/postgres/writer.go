@@ -15,6 +15,7 @@ import (
 
 	"klatch/internal/sys/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -25,12 +26,12 @@ const (
 
 // write is the writer loop. It runs until the store is closed.
 func (s *Store) write() {
-	defer s.queue.Close(errClosed)
+	defer s.queue.Close(driver.ErrClosed)
 	for {
 		select {
 		case <-s.queue.Ready():
 			s.writeBatch()
-		case <-s.closing:
+		case <-s.open.Done():
 			return
 		}
 	}
@@ -213,7 +214,7 @@ func (s *Store) explainLosses(losers []*write) {
 
 // submit queues w and waits for its result.
 func (s *Store) submit(ctx context.Context, w *write) error {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	w.pin = store.PinOf(ctx)

@@ -47,47 +47,22 @@ func (s *Store) checkStructure(ctx context.Context, visit func(proto.Key, []byte
 	})
 }
 
-// checkRecords reads all records in key order. It takes the keys from the index, so that a corrupt table page does not
-// hide the records on other pages.
+// checkRecords reads all records in key order. It takes the keys from the index.
 func (s *Store) checkRecords(ctx context.Context, visit func(proto.Key, []byte, error)) error {
-	const atATime = 1000
+	const sql = "SELECT key FROM records WHERE key > ?1 ORDER BY key LIMIT 1000"
 	for after := ""; ; {
-		var keys []string
-		err := s.read(ctx, func(r *reader) (err error) {
-			keys, err = texts(r.conn, "SELECT key FROM records WHERE key > ?1 ORDER BY key LIMIT ?2", after, atATime)
-			return err
-		})
+		last, err := s.getEach(ctx, func(key proto.Key, record store.Record, corruption error) {
+			visit(key, record.Value, corruption)
+		}, sql, after)
 		if errors.Is(err, store.ErrCorrupt) {
 			visit(proto.Key{}, nil, fmt.Errorf("%w: the records after %.80q cannot be listed", err, after))
 			return nil
 		}
-		if err != nil || len(keys) == 0 {
+		if err != nil || last == "" {
 			return err
 		}
-		for _, wire := range keys {
-			if err := s.checkRecord(ctx, wire, visit); err != nil {
-				return err
-			}
-		}
-		after = keys[len(keys)-1]
+		after = last
 	}
-}
-
-func (s *Store) checkRecord(ctx context.Context, wire string, visit func(proto.Key, []byte, error)) error {
-	key, err := proto.ParseKey(wire)
-	if err != nil {
-		visit(proto.Key{}, nil, fmt.Errorf("%w: %w", store.ErrCorrupt, err))
-		return nil
-	}
-	record, err := s.Get(ctx, key)
-	switch {
-	case errors.Is(err, store.ErrNotFound): // deleted or expired in the meantime
-		return nil
-	case err != nil && !errors.Is(err, store.ErrCorrupt):
-		return err
-	}
-	visit(key, record.Value, err)
-	return nil
 }
 
 // texts returns the first column of all rows.

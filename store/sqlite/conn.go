@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/ncruces/go-sqlite3"
+
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -67,7 +69,7 @@ func (p busyWait) nap(ctx context.Context, count int) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-p.closing:
-		return errClosed
+		return driver.ErrClosed
 	}
 }
 

@@ -34,8 +34,6 @@ var (
 	// errChanged fails all operations once another program has modified the open files.
 	errChanged = fmt.Errorf("%w: another program has changed the open files", ErrNoAccess)
 
-	errClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
-
 	// unreadable stands in for a CAS that cannot be read. It matches no record.
 	unreadable store.CAS = 1 << 63
 

@@ -148,16 +148,6 @@ func TestConflictDoesNotFailBatch(t *testing.T) {
 	}
 }
 
-func TestSuccessor(t *testing.T) {
-	for prefix, want := range map[string]string{
-		"t/s/": "t/s0", "t/s/a": "t/s/b", "t/s/\xff": "t/s0", "t/s/a\xff\xff": "t/s/b",
-	} {
-		if got := successor(prefix); got != want {
-			t.Errorf("successor(%q) = %q, want %q", prefix, got, want)
-		}
-	}
-}
-
 func TestExpiryIsNeverEarly(t *testing.T) {
 	for _, test := range []struct {
 		nanos int64

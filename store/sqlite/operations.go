@@ -10,6 +10,7 @@ import (
 	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Get implements store.Store.
@@ -81,89 +82,65 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 // List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
 // writes.
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	if prefix.Tenant == "" || prefix.Kind == 0 {
-		return fmt.Errorf("%w: list %s: the prefix lacks a tenant or a kind", store.ErrInvalid, prefix)
-	}
-	idAt := len(prefix.AppendPrefix(nil))
-	from := prefix.Wire()
-	to := successor(from)
-	for more := true; more; {
-		var page []listed
-		err := s.read(ctx, func(r *reader) (err error) {
-			page, more, err = r.recordsFrom(from, to, s.opts.Now().UnixMilli())
+	return driver.List(prefix, visit, func(from, to string) (page driver.Page, err error) {
+		err = s.read(ctx, func(r *reader) (err error) {
+			page, err = r.recordsFrom(from, to, s.opts.Now().UnixMilli())
 			return err
 		})
 		if errors.Is(err, store.ErrCorrupt) {
-			page, more, err = s.pageByKeys(ctx, from, to)
+			return s.pageByKeys(ctx, from, to)
 		}
-		if err != nil {
-			return fmt.Errorf("list %s: %w", prefix, err)
-		}
-		for _, l := range page {
-			// No connection is held here, so visit may use the store.
-			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: l.wire[idAt:]}
-			if err := visit(key, l.record); err != nil {
-				return err
-			}
-			from = l.wire + "\x00" // the next possible key
-		}
-	}
-	return nil
+		return page, err
+	})
 }
 
-// pageByKeys is like recordsFrom, but reads each record individually, so that corruption in one part of the file does
-// not hide the rest.
-func (s *Store) pageByKeys(ctx context.Context, from, to string) (page []listed, more bool, err error) {
-	for more = true; more && len(page) == 0; {
-		var keys []string
-		err = s.read(ctx, func(r *reader) (err error) {
-			const sql = "SELECT key FROM records WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3"
-			keys, err = texts(r.conn, sql, from, to, pageRecords)
-			return err
-		})
-		if err != nil {
-			return nil, false, err
+// pageByKeys is like recordsFrom, for a corrupt part of the file.
+func (s *Store) pageByKeys(ctx context.Context, from, to string) (page driver.Page, err error) {
+	const sql = "SELECT key FROM records WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3"
+	page.Last, err = s.getEach(ctx, func(key proto.Key, record store.Record, corruption error) {
+		if corruption != nil {
+			record.Value = nil
 		}
-		for _, wire := range keys {
-			if page, err = s.appendListed(ctx, page, wire); err != nil {
-				return nil, false, err
-			}
-			from = wire + "\x00"
+		if key != (proto.Key{}) {
+			page.Rows = append(page.Rows, driver.Row{Key: key.Wire(), Record: record})
 		}
-		more = len(keys) == pageRecords
-	}
-	return page, more, nil
+	}, sql, from, to, pageRecords)
+	return page, err
 }
 
-// appendListed adds the record to the page, if it is live.
-func (s *Store) appendListed(ctx context.Context, page []listed, wire string) ([]listed, error) {
-	key, err := proto.ParseKey(wire)
+// getEach visits the live records whose keys sql selects, and returns the last key, or "" if there is none. It reads
+// each record individually, so that a corrupt table page does not hide the records on other pages. A corrupt key is
+// visited as the zero key.
+func (s *Store) getEach(
+	ctx context.Context, visit func(key proto.Key, record store.Record, corruption error), sql string, args ...any,
+) (last string, err error) {
+	var keys []string
+	err = s.read(ctx, func(r *reader) (err error) {
+		keys, err = texts(r.conn, sql, args...)
+		return err
+	})
 	if err != nil {
-		return page, nil // the key itself is corrupt
+		return "", err
 	}
-	record, err := s.Get(ctx, key)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-		return page, nil
-	case errors.Is(err, store.ErrCorrupt):
-		record.Value, err = nil, nil
+	for _, last = range keys {
+		key, err := proto.ParseKey(last)
+		if err != nil {
+			visit(proto.Key{}, store.Record{}, malformed(err))
+			continue
+		}
+		switch record, err := s.Get(ctx, key); {
+		case err == nil, errors.Is(err, store.ErrCorrupt):
+			visit(key, record, err)
+		case !errors.Is(err, store.ErrNotFound): // otherwise it has expired or was deleted in the meantime
+			return "", err
+		}
 	}
-	return append(page, listed{wire, record}), err
-}
-
-// successor returns the smallest string greater than all strings with this prefix. prefix must contain a byte other
-// than 0xff, which the slash in a key prefix guarantees.
-func successor(prefix string) string {
-	last := len(prefix) - 1
-	for prefix[last] == 0xff {
-		last--
-	}
-	return prefix[:last] + string([]byte{prefix[last] + 1})
+	return last, nil
 }
 
 // read calls do with an idle reader. It maps SQLite errors to store.ErrUnavailable or store.ErrCorrupt.
 func (s *Store) read(ctx context.Context, do func(*reader) error) error {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	files := s.writer.file
@@ -175,8 +152,8 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	case r = <-s.readers:
 	case <-ctx.Done():
 		return unavailable(ctx.Err())
-	case <-s.closing:
-		return errClosed
+	case <-s.open.Done():
+		return driver.ErrClosed
 	}
 	r.conn.SetInterrupt(ctx)
 	err := do(r)
@@ -200,20 +177,6 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	return unavailable(err)
 }
 
-// usable returns an error if the store is closed or ctx is done. Call it before a select, which chooses at random among
-// ready cases.
-func (s *Store) usable(ctx context.Context) error {
-	select {
-	case <-s.closing:
-		return errClosed
-	default:
-	}
-	if err := ctx.Err(); err != nil {
-		return unavailable(err)
-	}
-	return nil
-}
-
 func (s *Store) newWrite(verb verb, key proto.Key, value []byte, cas store.CAS) *write {
 	w := s.writes.Get().(*write)
 	w.prepare(verb, cas)
@@ -225,7 +188,7 @@ func (s *Store) newWrite(verb verb, key proto.Key, value []byte, cas store.CAS) 
 
 // submit queues w and waits for its result. The caller must not use w afterwards.
 func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return 0, err
 	}
 	w.pin = store.PinOf(ctx)

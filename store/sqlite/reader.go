@@ -8,6 +8,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // reader is a read-only connection. It is not safe for concurrent use. A read sees every write acknowledged before it
@@ -101,23 +102,16 @@ func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 	return record, nil
 }
 
-// listed is one record of a page.
-type listed struct {
-	wire   string // the key in wire form
-	record store.Record
-}
-
 const (
 	pageRecords = 256
 	pageSize    = 1 << 20
 )
 
-// recordsFrom reads one page of live records in the key range [from, to), in key order. more is true if there may be
-// another page.
-func (r *reader) recordsFrom(from, to string, now int64) (page []listed, more bool, err error) {
+// recordsFrom reads the first page of the key range [from, to).
+func (r *reader) recordsFrom(from, to string, now int64) (page driver.Page, err error) {
 	err = errors.Join(r.page.BindText(1, from), r.page.BindInt64(2, now), r.page.BindText(3, to))
 	if err != nil {
-		return nil, false, err
+		return page, err
 	}
 	for size := 0; r.page.Step(); {
 		wire := r.page.ColumnText(0)
@@ -126,13 +120,13 @@ func (r *reader) recordsFrom(from, to string, now int64) (page []listed, more bo
 		if corruption != nil {
 			record.Value = nil
 		}
-		page = append(page, listed{wire, record})
-		if more = len(page) >= pageRecords || size >= pageSize; more {
+		page.Rows = append(page.Rows, driver.Row{Key: wire, Record: record})
+		if len(page.Rows) >= pageRecords || size >= pageSize {
+			page.Last = wire
 			break
 		}
 	}
-	err = r.page.Err()
-	return page, more, errors.Join(err, r.page.Reset())
+	return page, errors.Join(r.page.Err(), r.page.Reset())
 }
 
 // expiredRows scans up to windowRows rows following the row ID after, and returns the IDs of at most limit expired

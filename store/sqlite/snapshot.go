@@ -11,6 +11,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var _ store.Snapshotter = (*Store)(nil)
@@ -27,7 +28,7 @@ const (
 // Snapshot implements store.Snapshotter. It reads in a single transaction on a dedicated connection, so it does not
 // block other readers. Newer writes cannot be checkpointed until it returns.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) (err error) {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	if err := s.writer.file.check(); err != nil { // a new connection opens the files by name

@@ -21,10 +21,12 @@ import (
 	"sync"
 
 	"github.com/ncruces/go-sqlite3"
+	"go.uber.org/zap"
 
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/platform"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (
@@ -42,11 +44,11 @@ type Store struct {
 	writes   sync.Pool // reusable *write values
 
 	queue   *batch.Queue[*write]
-	readers chan *reader  // the idle readers
-	closing chan struct{} // closed when Close begins
+	readers chan *reader       // the idle readers
+	open    context.Context    // canceled when Close begins
+	stop    context.CancelFunc // cancels open
 
 	writer     *writer
-	stopSweep  context.CancelFunc
 	background sync.WaitGroup // the writer and the sweeper
 	close      func() error
 }
@@ -63,32 +65,30 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
 		}),
 		readers: make(chan *reader, max(2, runtime.GOMAXPROCS(0))),
-		closing: make(chan struct{}),
 	}
+	s.open, s.stop = context.WithCancel(context.Background())
 	s.writes.New = func() any { return newWrite() }
 	s.close = sync.OnceValue(s.shutDown)
-	if err := s.open(ctx); err != nil {
+	if err := s.connect(ctx); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts.Path, err)
 	}
-
-	sweepCtx, stopSweep := context.WithCancel(context.Background())
-	s.stopSweep = stopSweep
+	logger := opts.Logger.With(zap.String("path", s.path))
 	s.background.Go(s.writer.run)
-	s.background.Go(func() { s.sweep(sweepCtx) })
+	s.background.Go(func() { driver.Sweep(s.open, opts.SweepInterval, logger, s.sweepOnce) })
 	return s, nil
 }
 
-// open prepares the file and opens all connections. On error, it closes those already opened.
-func (s *Store) open(ctx context.Context) (err error) {
+// connect prepares the file and opens all connections. On error, it closes those already opened.
+func (s *Store) connect(ctx context.Context) (err error) {
 	if s.path, err = realPath(s.opts.Path, !s.opts.MustExist); err != nil {
 		return err
 	}
 	d := &dialer{
 		path:     s.path,
 		firstCAS: firstCAS(s.opts.Now()),
-		busyWait: busyWait{bound: s.opts.BusyTimeout, closing: s.closing, waits: &s.counters.busyWaits},
+		busyWait: busyWait{bound: s.opts.BusyTimeout, closing: s.open.Done(), waits: &s.counters.busyWaits},
 	}
-	s.writer = &writer{dialer: d, now: s.opts.Now, queue: s.queue, closing: s.closing, counters: &s.counters}
+	s.writer = &writer{dialer: d, now: s.opts.Now, queue: s.queue, closing: s.open.Done(), counters: &s.counters}
 	defer func() {
 		if err != nil {
 			err = openFailed(ctx, errors.Join(err, s.closeConns(len(s.readers))))
@@ -134,8 +134,7 @@ func (s *Store) open(ctx context.Context) (err error) {
 func (s *Store) Close() error { return s.close() }
 
 func (s *Store) shutDown() error {
-	close(s.closing)
-	s.stopSweep()
+	s.stop()
 	s.background.Wait()
 	if err := s.closeConns(cap(s.readers)); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts.Path, err)

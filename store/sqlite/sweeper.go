@@ -3,9 +3,6 @@ package sqlite
 import (
 	"context"
 	"errors"
-	"time"
-
-	"go.uber.org/zap"
 
 	"klatch/store"
 )
@@ -20,23 +17,6 @@ const (
 	// maxSkipped limits the number of corrupt windows that one sweep skips.
 	maxSkipped = 1000
 )
-
-// sweep deletes expired records every SweepInterval until ctx is done.
-func (s *Store) sweep(ctx context.Context) {
-	ticker := time.NewTicker(s.opts.SweepInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		if err := s.sweepOnce(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Warn("failed to delete expired records; retrying at the next sweep",
-				zap.String("path", s.path), zap.Error(err))
-		}
-	}
-}
 
 // sweepOnce scans the whole table in small steps, so that it never blocks readers or writers for long. It skips corrupt
 // regions.

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/sys/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -44,7 +45,7 @@ type writer struct {
 
 // run processes writes until the store is closed, then fails those still queued.
 func (w *writer) run() {
-	defer w.queue.Close(errClosed)
+	defer w.queue.Close(driver.ErrClosed)
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	for {

@@ -1,0 +1,92 @@
+// Package driver holds the code that several store drivers share.
+package driver
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// ErrClosed is returned by the operations of a closed store.
+var ErrClosed = fmt.Errorf("%w: closed", store.ErrUnavailable)
+
+// Usable returns an error if the store is closed or ctx is done. open is a context that the store's Close cancels. Call
+// Usable before a select, which chooses at random among ready cases.
+func Usable(ctx, open context.Context) error {
+	if open.Err() != nil {
+		return ErrClosed
+	}
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// Sweep calls deleteExpired at every interval until ctx is done, and logs its errors.
+func Sweep(ctx context.Context, interval time.Duration, logger *zap.Logger, deleteExpired func(context.Context) error) {
+	for tick := time.Tick(interval); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		if err := deleteExpired(ctx); err != nil && ctx.Err() == nil {
+			logger.Warn("failed to delete expired records; retrying at the next sweep", zap.Error(err))
+		}
+	}
+}
+
+// Row is a record with its key in wire form.
+type Row struct {
+	Key string
+	store.Record
+}
+
+// Page is a run of live records in key order.
+type Page struct {
+	Rows []Row
+	Last string // the key after which the next page starts, or "" if there is none
+}
+
+// List implements store.Lister for a database with ordered keys. readPage returns the first page of the key range
+// [from, to). It is not running while visit is, so visit may use the store.
+func List(
+	prefix proto.Key, visit func(proto.Key, store.Record) error, readPage func(from, to string) (Page, error),
+) error {
+	if err := store.CheckPrefix(prefix); err != nil {
+		return err
+	}
+	idAt := len(prefix.AppendPrefix(nil))
+	from, to := Range(prefix)
+	for {
+		page, err := readPage(from, to)
+		if err != nil {
+			return fmt.Errorf("list %s: %w", prefix, err)
+		}
+		for _, row := range page.Rows {
+			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: row.Key[idAt:]}
+			if err := visit(key, row.Record); err != nil {
+				return err
+			}
+		}
+		if page.Last == "" {
+			return nil
+		}
+		from = page.Last + "\x00" // the next possible key
+	}
+}
+
+// Range returns the range [from, to) of the keys, in wire form, that have this prefix.
+func Range(prefix proto.Key) (from, to string) {
+	from = prefix.Wire()
+	last := len(from) - 1
+	for from[last] == 0xff { // stops at the slash before the ID, at the latest
+		last--
+	}
+	return from, from[:last] + string([]byte{from[last] + 1})
+}
