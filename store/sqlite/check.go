@@ -36,14 +36,10 @@ func (c connector) Check(ctx context.Context, visit func(proto.Key, []byte, erro
 // checkStructure reports corrupt pages and index entries.
 func (s *Store) checkStructure(ctx context.Context, visit func(proto.Key, []byte, error)) error {
 	const sql = "PRAGMA integrity_check" // returns "ok", or up to 100 errors
-	return s.read(ctx, func(r *reader) error {
-		faults, err := texts(r.conn, sql)
-		for _, fault := range faults {
-			if fault != "ok" {
-				visit(proto.Key{}, nil, fmt.Errorf("%w: %s", store.ErrCorrupt, strings.ReplaceAll(fault, "\n", " ")))
-			}
+	return s.query(ctx, sql, func(row *sqlite3.Stmt) {
+		if fault := row.ColumnText(0); fault != "ok" {
+			visit(proto.Key{}, nil, fmt.Errorf("%w: %s", store.ErrCorrupt, strings.ReplaceAll(fault, "\n", " ")))
 		}
-		return err
 	})
 }
 
@@ -63,24 +59,4 @@ func (s *Store) checkRecords(ctx context.Context, visit func(proto.Key, []byte, 
 		}
 		after = last
 	}
-}
-
-// texts returns the first column of all rows.
-func texts(c *sqlite3.Conn, sql string, args ...any) (all []string, err error) {
-	stmt, _, err := c.Prepare(sql)
-	if err != nil {
-		return nil, err
-	}
-	for i, arg := range args {
-		switch arg := arg.(type) {
-		case string:
-			err = errors.Join(err, stmt.BindText(i+1, arg))
-		case int:
-			err = errors.Join(err, stmt.BindInt(i+1, arg))
-		}
-	}
-	for err == nil && stmt.Step() {
-		all = append(all, stmt.ColumnText(0))
-	}
-	return all, errors.Join(err, stmt.Err(), stmt.Close())
 }

@@ -133,3 +133,23 @@ func closeConn(c *sqlite3.Conn) error {
 	}
 	return c.Close()
 }
+
+// query runs a statement that is not worth preparing in advance, and calls visit for each row. The arguments must be
+// strings or integers of type int64.
+func query(c *sqlite3.Conn, sql string, visit func(row *sqlite3.Stmt), args ...any) error {
+	stmt, _, err := c.Prepare(sql)
+	if err != nil {
+		return err
+	}
+	for i, arg := range args {
+		if text, ok := arg.(string); ok {
+			err = errors.Join(err, stmt.BindText(i+1, text))
+		} else {
+			err = errors.Join(err, stmt.BindInt64(i+1, arg.(int64)))
+		}
+	}
+	for err == nil && stmt.Step() {
+		visit(stmt)
+	}
+	return errors.Join(err, stmt.Err(), stmt.Close())
+}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -181,6 +182,29 @@ func TestListSkipsCorruptPage(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "expired records on other pages are deleted", func() bool {
 		return s.Stats().Sweeps > 0
 	})
+}
+
+func TestSweepContinuesPastCorruptPage(t *testing.T) {
+	const records, corrupt = 13_000, 9_000 // the corrupt page is in the third window of the sweeper
+	path := filepath.Join(t.TempDir(), "klatch.db")
+	s := open(t, sqlite.Options{Path: path})
+	changes := make([]store.Change, records)
+	for i := range changes {
+		changes[i] = store.Change{Verb: store.Put, Key: key(fmt.Sprint(i)), Value: fmt.Appendf(nil, "value %d.", i)}
+		changes[i].TTL = store.Forever
+	}
+	changes[records-1].TTL = time.Hour
+	for part := range slices.Chunk(changes, store.MaxChanges) {
+		if _, err := s.Transact(t.Context(), part); err != nil {
+			t.Fatal(err)
+		}
+	}
+	closeStore(t, s)
+	ruin(t, path, string(changes[corrupt].Value))
+
+	late := func() time.Time { return time.Now().Add(2 * time.Hour) }
+	s = open(t, sqlite.Options{Path: path, Now: late, SweepInterval: 10 * time.Millisecond})
+	testkit.WaitFor(t, maxWait, "the last record is deleted", func() bool { return s.Stats().Swept == 1 })
 }
 
 func TestSnapshotSkipsCorruptRecords(t *testing.T) {

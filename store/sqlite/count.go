@@ -3,7 +3,8 @@ package sqlite
 import (
 	"context"
 	"fmt"
-	"strconv"
+
+	"github.com/ncruces/go-sqlite3"
 
 	"klatch/proto"
 	"klatch/store"
@@ -15,13 +16,8 @@ var _ store.Counter = (*Store)(nil)
 // Count implements store.Counter. It reads only the index of the keys.
 func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err error) {
 	from, to := driver.Range(prefix)
-	err = s.read(ctx, func(r *reader) error {
-		found, err := texts(r.conn, "SELECT count(*) FROM records WHERE key >= ?1 AND key < ?2", from, to)
-		if err == nil {
-			count, err = strconv.Atoi(found[0])
-		}
-		return err
-	})
+	err = s.query(ctx, "SELECT count(*) FROM records WHERE key >= ?1 AND key < ?2",
+		func(row *sqlite3.Stmt) { count = row.ColumnInt(0) }, from, to)
 	if err != nil {
 		return 0, fmt.Errorf("count %s: %w", prefix, err)
 	}

@@ -104,7 +104,7 @@ func (s *Store) pageByKeys(ctx context.Context, from, to string) (page driver.Pa
 		if key != (proto.Key{}) {
 			page.Rows = append(page.Rows, driver.Row{Key: key.Wire(), Record: record})
 		}
-	}, sql, from, to, pageRecords)
+	}, sql, from, to, int64(pageRecords))
 	return page, err
 }
 
@@ -115,10 +115,7 @@ func (s *Store) getEach(
 	ctx context.Context, visit func(key proto.Key, record store.Record, corruption error), sql string, args ...any,
 ) (last string, err error) {
 	var keys []string
-	err = s.read(ctx, func(r *reader) (err error) {
-		keys, err = texts(r.conn, sql, args...)
-		return err
-	})
+	err = s.query(ctx, sql, func(row *sqlite3.Stmt) { keys = append(keys, row.ColumnText(0)) }, args...)
 	if err != nil {
 		return "", err
 	}
@@ -136,6 +133,11 @@ func (s *Store) getEach(
 		}
 	}
 	return last, nil
+}
+
+// query runs a statement on an idle reader, and calls visit for each row.
+func (s *Store) query(ctx context.Context, sql string, visit func(row *sqlite3.Stmt), args ...any) error {
+	return s.read(ctx, func(r *reader) error { return query(r.conn, sql, visit, args...) })
 }
 
 // read calls do with an idle reader. It maps SQLite errors to store.ErrUnavailable or store.ErrCorrupt.

@@ -14,11 +14,8 @@ import (
 // reader is a read-only connection. It is not safe for concurrent use. A read sees every write acknowledged before it
 // began, including those of other processes.
 type reader struct {
-	conn *sqlite3.Conn
-
-	get             *sqlite3.Stmt
-	page            *sqlite3.Stmt
-	window, expired *sqlite3.Stmt
+	conn      *sqlite3.Conn
+	get, page *sqlite3.Stmt
 
 	key []byte // buffer for the key of the current read
 }
@@ -26,11 +23,6 @@ type reader struct {
 const (
 	sqlGet  = `SELECT cas, sum, value FROM records WHERE key = ?1 AND ` + live
 	sqlPage = `SELECT key, cas, sum, value FROM records WHERE key >= ?1 AND key < ?3 AND ` + live + ` ORDER BY key`
-
-	// The sweeper scans one window of rows at a time. sqlWindow finds the window's last row, and sqlExpired its expired
-	// rows.
-	sqlWindow  = `SELECT rowid FROM records WHERE rowid > ?1 ORDER BY rowid LIMIT 1 OFFSET ?2`
-	sqlExpired = `SELECT rowid FROM records WHERE rowid > ?1 AND rowid <= ?3 AND expires <= ?2 LIMIT ?4`
 )
 
 func newReader(d *dialer) (*reader, error) {
@@ -39,9 +31,7 @@ func newReader(d *dialer) (*reader, error) {
 		return nil, err
 	}
 	r := &reader{conn: conn}
-	err = statements(conn, map[**sqlite3.Stmt]string{
-		&r.get: sqlGet, &r.page: sqlPage, &r.window: sqlWindow, &r.expired: sqlExpired,
-	})
+	err = statements(conn, map[**sqlite3.Stmt]string{&r.get: sqlGet, &r.page: sqlPage})
 	if err != nil {
 		return nil, errors.Join(err, closeConn(conn))
 	}
@@ -127,36 +117,4 @@ func (r *reader) recordsFrom(from, to string, now int64) (page driver.Page, err 
 		}
 	}
 	return page, errors.Join(r.page.Err(), r.page.Reset())
-}
-
-// expiredRows scans up to windowRows rows following the row ID after, and returns the IDs of at most limit expired
-// ones. To continue the scan, pass next as after. done is true at the end of the table.
-func (r *reader) expiredRows(after, windowRows, now int64, limit int) (rows []int64, next int64, done bool, err error) {
-	const lastRow = 1<<63 - 1
-	if err := errors.Join(r.window.BindInt64(1, after), r.window.BindInt64(2, windowRows-1)); err != nil {
-		return nil, 0, false, err
-	}
-	next = lastRow
-	if r.window.Step() {
-		next = r.window.ColumnInt64(0)
-	}
-	if err := errors.Join(r.window.Err(), r.window.Reset()); err != nil {
-		return nil, 0, false, err
-	}
-
-	err = errors.Join(r.expired.BindInt64(1, after), r.expired.BindInt64(2, now),
-		r.expired.BindInt64(3, next), r.expired.BindInt64(4, int64(limit)))
-	if err != nil {
-		return nil, 0, false, err
-	}
-	for r.expired.Step() {
-		rows = append(rows, r.expired.ColumnInt64(0))
-	}
-	if err := errors.Join(r.expired.Err(), r.expired.Reset()); err != nil {
-		return nil, 0, false, err
-	}
-	if len(rows) == limit {
-		return rows, rows[limit-1], false, nil
-	}
-	return rows, next, next == lastRow, nil
 }

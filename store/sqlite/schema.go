@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -45,7 +44,7 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 		return err
 	}
 	mode := ""
-	err = queryRow(c, "PRAGMA journal_mode = WAL", func(row *sqlite3.Stmt) { mode = row.ColumnText(0) })
+	err = query(c, "PRAGMA journal_mode = WAL", func(row *sqlite3.Stmt) { mode = row.ColumnText(0) })
 	if err != nil {
 		return err
 	}
@@ -81,7 +80,7 @@ func addMark(c *sqlite3.Conn) (err error) {
 		return err
 	}
 	first := mark{Database: rand.Uint64(), Current: commit{Epoch: rand.Uint64(), Count: 1}}
-	err = queryRow(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
+	err = query(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
 	if err != nil {
 		return err
 	}
@@ -90,7 +89,7 @@ func addMark(c *sqlite3.Conn) (err error) {
 
 func hasColumn(c *sqlite3.Conn, table, column string) (has bool, err error) {
 	sql := fmt.Sprintf("SELECT count(*) FROM pragma_table_info('%s') WHERE name = '%s'", table, column)
-	err = queryRow(c, sql, func(row *sqlite3.Stmt) { has = row.ColumnBool(0) })
+	err = query(c, sql, func(row *sqlite3.Stmt) { has = row.ColumnBool(0) })
 	return has, err
 }
 
@@ -113,7 +112,7 @@ func create(c *sqlite3.Conn, firstCAS int64) (err error) {
 // schema. It uses a single statement, because another process could create the tables between two.
 func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	var application, version, objects int64
-	err = queryRow(c, `SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
+	err = query(c, `SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
 		FROM pragma_application_id, pragma_user_version`, func(row *sqlite3.Stmt) {
 		application, version, objects = row.ColumnInt64(0), row.ColumnInt64(1), row.ColumnInt64(2)
 	})
@@ -129,17 +128,6 @@ func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 			store.ErrSchema, version, schemaVersion)
 	}
 	return false, nil
-}
-
-func queryRow(c *sqlite3.Conn, sql string, read func(*sqlite3.Stmt)) error {
-	stmt, _, err := c.Prepare(sql)
-	if err != nil {
-		return err
-	}
-	if stmt.Step() {
-		read(stmt)
-	}
-	return errors.Join(stmt.Err(), stmt.Close())
 }
 
 // firstCAS returns the initial CAS counter for a new file. Other nodes may still cache records from an earlier file at
