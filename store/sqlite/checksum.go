@@ -1,10 +1,6 @@
 package sqlite
 
-import (
-	"hash/crc32"
-
-	"github.com/ncruces/go-sqlite3"
-)
+import "hash/crc32"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli) // hardware-accelerated
 
@@ -25,19 +21,3 @@ const sumTrigger = `
 CREATE TRIGGER forget_sum AFTER UPDATE OF value ON records WHEN new.sum IS old.sum
 BEGIN UPDATE records SET sum = NULL WHERE rowid = new.rowid; END;
 `
-
-// upgrade migrates a file from an older release. It is a no-op if another process has already done so.
-func upgrade(c *sqlite3.Conn) (err error) {
-	if has, err := hasColumn(c, "records", "sum"); has || err != nil {
-		return err
-	}
-	tx, err := c.BeginImmediate()
-	if err != nil {
-		return err
-	}
-	defer tx.End(&err)
-	if has, err := hasColumn(c, "records", "sum"); has || err != nil {
-		return err
-	}
-	return c.Exec(addSum)
-}

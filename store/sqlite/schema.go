@@ -52,20 +52,21 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 		return fmt.Errorf("%w: the file system cannot share memory, which write-ahead logging needs "+
 			"(journal mode is %q): put the file on a local disk", ErrNoAccess, mode)
 	}
+	// create and addColumn check again under the write lock, because another process may be doing the same.
 	if fresh {
 		err = create(c, firstCAS)
 	} else {
-		err = upgrade(c)
+		err = addColumn(c, "records", "sum", func() error { return c.Exec(addSum) })
 	}
 	if err != nil {
 		return err
 	}
-	return addMark(c)
+	return addColumn(c, "sequence", "mark", func() error { return addMark(c) })
 }
 
-// addMark adds the column sequence.mark if it is missing. See lineage.go.
-func addMark(c *sqlite3.Conn) (err error) {
-	if has, err := hasColumn(c, "sequence", "mark"); has || err != nil {
+// addColumn calls add in a transaction, unless the table already has the column.
+func addColumn(c *sqlite3.Conn, table, column string, add func() error) (err error) {
+	if has, err := hasColumn(c, table, column); has || err != nil {
 		return err
 	}
 	tx, err := c.BeginImmediate()
@@ -73,14 +74,19 @@ func addMark(c *sqlite3.Conn) (err error) {
 		return err
 	}
 	defer tx.End(&err)
-	if has, err := hasColumn(c, "sequence", "mark"); has || err != nil {
+	if has, err := hasColumn(c, table, column); has || err != nil {
 		return err
 	}
+	return add()
+}
+
+// addMark adds the column sequence.mark. See lineage.go.
+func addMark(c *sqlite3.Conn) error {
 	if err := c.Exec("ALTER TABLE sequence ADD COLUMN mark BLOB"); err != nil {
 		return err
 	}
 	first := mark{Database: rand.Uint64(), Current: commit{Epoch: rand.Uint64(), Count: 1}}
-	err = query(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
+	err := query(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
 	if err != nil {
 		return err
 	}
@@ -88,8 +94,8 @@ func addMark(c *sqlite3.Conn) (err error) {
 }
 
 func hasColumn(c *sqlite3.Conn, table, column string) (has bool, err error) {
-	sql := fmt.Sprintf("SELECT count(*) FROM pragma_table_info('%s') WHERE name = '%s'", table, column)
-	err = query(c, sql, func(row *sqlite3.Stmt) { has = row.ColumnBool(0) })
+	const sql = "SELECT 1 FROM pragma_table_info(?1) WHERE name = ?2"
+	err = query(c, sql, func(*sqlite3.Stmt) { has = true }, table, column)
 	return has, err
 }
 
