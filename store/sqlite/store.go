@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
@@ -51,6 +52,11 @@ type Store struct {
 	writer     *writer
 	background sync.WaitGroup // the writer and the sweeper
 	close      func() error
+}
+
+// counters let tests observe the background work. See Stats in export_test.go.
+type counters struct {
+	puts, refused, withdrawn, transactions, failed, swept, sweeps, busyWaits atomic.Uint64
 }
 
 // Open opens the database, creating it if necessary. The caller must Close the store.

@@ -1,6 +1,5 @@
 package sqlite
 
-import "sync/atomic"
 
 // Stats are a Store's counters since it was opened.
 type Stats struct {
@@ -13,10 +12,6 @@ type Stats struct {
 	Sweeps       uint64 // full table scans by the sweeper
 	BusyWaits    uint64 // backoffs while another process held the lock
 	Queued       int    // writes currently queued
-}
-
-type counters struct {
-	puts, refused, withdrawn, transactions, failed, swept, sweeps, busyWaits atomic.Uint64
 }
 
 // Stats returns the current counters.
