@@ -61,10 +61,8 @@ func (p busyWait) handler() func(ctx context.Context, count int) bool {
 }
 
 func (p busyWait) nap(ctx context.Context, count int) error {
-	timer := time.NewTimer(min(minBackoff<<min(count, 10), maxBackoff))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(min(minBackoff<<min(count, 10), maxBackoff)):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -19,14 +19,8 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 		return store.Record{}, err
 	}
 	var rec store.Record
-	err := s.read(ctx, func(r *reader) error {
-		r.key = append(key.AppendPrefix(r.key[:0]), key.ID...)
-		found := false
-		var err error
-		rec, found, err = r.record(s.opts.Now().UnixMilli())
-		if err == nil && !found {
-			return store.ErrNotFound
-		}
+	err := s.read(ctx, func(r *reader) (err error) {
+		rec, err = r.record(key, s.opts.Now().UnixMilli())
 		return err
 	})
 	if errors.Is(err, sqlite3.CORRUPT) {
@@ -157,16 +151,15 @@ func (s *Store) read(ctx context.Context, do func(*reader) error) error {
 	case <-s.open.Done():
 		return driver.ErrClosed
 	}
+	defer func() { s.readers <- r }()
 	r.conn.SetInterrupt(ctx)
 	err := do(r)
 	r.conn.SetInterrupt(context.Background())
 	if err != nil { // an overwritten file shows up as missing or corrupt records
 		if changed := files.check(); errors.Is(changed, errChanged) {
-			s.readers <- r
 			return notWritten(changed)
 		}
 	}
-	s.readers <- r
 
 	switch {
 	case err == nil, errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrCorrupt):

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -38,15 +39,17 @@ func newReader(d *dialer) (*reader, error) {
 	return r, nil
 }
 
-// record reads the live record whose key is in r.key. It returns a corrupt record together with store.ErrCorrupt.
-func (r *reader) record(now int64) (rec store.Record, found bool, err error) {
+// record reads a live record, or returns store.ErrNotFound. It returns a corrupt record together with store.ErrCorrupt.
+func (r *reader) record(key proto.Key, now int64) (rec store.Record, err error) {
+	r.key = append(key.AppendPrefix(r.key[:0]), key.ID...)
 	if err := errors.Join(r.get.BindRawText(1, r.key), r.get.BindInt64(2, now)); err != nil {
-		return rec, false, err
+		return rec, err
 	}
-	if found = r.get.Step(); found {
+	err = store.ErrNotFound
+	if r.get.Step() {
 		rec, err = recordAt(r.get, 0, r.key)
 	}
-	return rec, found, errors.Join(r.get.Err(), r.get.Reset(), err)
+	return rec, cmp.Or(errors.Join(r.get.Err(), r.get.Reset()), err)
 }
 
 // records reads keys in one transaction, as store.Store.GetMany describes.
@@ -62,16 +65,15 @@ func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, e
 	}
 	records = make([]store.Record, len(keys))
 	for i, key := range keys {
-		r.key = append(key.AppendPrefix(r.key[:0]), key.ID...)
-		switch record, found, err := r.record(now); {
+		switch record, err := r.record(key, now); {
 		case errors.Is(err, sqlite3.CORRUPT):
 			records[i].CAS = unreadable
 		case errors.Is(err, store.ErrCorrupt):
 			records[i].CAS = record.CAS
+		case errors.Is(err, store.ErrNotFound):
+			records[i].CAS = store.Absent
 		case err != nil:
 			return nil, err
-		case !found:
-			records[i].CAS = store.Absent
 		default:
 			records[i] = record
 		}

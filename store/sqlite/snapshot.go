@@ -32,16 +32,16 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 		return err
 	}
 	if err := s.writer.file.check(); err != nil { // a new connection opens the files by name
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	conn, err := s.writer.dialer.dialReader()
 	if err != nil {
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	conn.SetInterrupt(ctx)
 	defer func() { err = errors.Join(err, closeConn(conn)) }()
 	if err := conn.Exec("BEGIN"); err != nil {
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	c := snapshot{conn: conn, now: s.opts.Now().UnixMilli(), visit: visit}
 	if err := c.readAll(); err != nil {
@@ -52,6 +52,8 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 	}
 	return nil
 }
+
+func snapshotFailed(err error) error { return fmt.Errorf("copy the store: %w", unavailable(err)) }
 
 // snapshot reads the table in one transaction.
 type snapshot struct {
@@ -86,14 +88,14 @@ func (c *snapshot) readAll() error {
 }
 
 // readOn resumes the scan and continues up to the next corrupt region.
-func (c *snapshot) readOn() (err error) {
+func (c *snapshot) readOn() error {
 	rows, _, err := c.conn.Prepare(sqlSnapshot)
 	if err != nil {
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	defer rows.Close() // only repeats the last step's error
 	if err := errors.Join(rows.BindInt64(1, c.after), rows.BindInt64(2, c.now)); err != nil {
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	for rows.Step() {
 		c.after = rows.ColumnInt64(0)
@@ -102,7 +104,7 @@ func (c *snapshot) readOn() (err error) {
 		}
 	}
 	if err := rows.Err(); err != nil {
-		return fmt.Errorf("copy the store: %w", unavailable(err))
+		return snapshotFailed(err)
 	}
 	return nil
 }

@@ -16,12 +16,12 @@ import (
 type transaction struct {
 	conn *sqlite3.Conn
 
-	begin, commit, rollback  *sqlite3.Stmt
-	readLast, writeLast      *sqlite3.Stmt
-	readCookie               *sqlite3.Stmt
-	replace, upsert, insert  *sqlite3.Stmt // puts with an exact CAS, Any and Absent
-	remove, removeAny, sweep *sqlite3.Stmt
-	current, matches         *sqlite3.Stmt
+	begin, commit, rollback *sqlite3.Stmt
+	readLast, writeLast     *sqlite3.Stmt
+	readCookie              *sqlite3.Stmt
+	replace, upsert, insert *sqlite3.Stmt // puts with an exact CAS, Any and Absent
+	remove, sweep           *sqlite3.Stmt
+	current, matches        *sqlite3.Stmt
 
 	now      time.Time
 	last     int64 // the CAS of the last write
@@ -32,7 +32,8 @@ type transaction struct {
 	volatile bool      // commits skip the fsync
 }
 
-// Parameters: ?1 key, ?2 now, ?3 required CAS, ?4 new CAS, ?5 expires, ?6 value, ?7 sum.
+// Parameters: ?1 key, ?2 now, ?3 required CAS, ?4 new CAS, ?5 expires, ?6 value, ?7 sum. SQLite allows binding a
+// parameter that a statement does not use, if the statement uses a higher one.
 const (
 	live = `(expires IS NULL OR expires > ?2)`
 
@@ -42,8 +43,7 @@ const (
 		ON CONFLICT (key) DO UPDATE
 		SET cas = excluded.cas, expires = excluded.expires, sum = excluded.sum, value = excluded.value`
 	sqlInsertAbsent = sqlInsert + ` WHERE records.expires <= ?2`
-	sqlRemove       = `DELETE FROM records WHERE key = ?1 AND cas = ?3 AND ` + live
-	sqlRemoveAny    = `DELETE FROM records WHERE key = ?1 AND ` + live
+	sqlRemove       = `DELETE FROM records WHERE key = ?1 AND (cas = ?3 OR ?3 = 0) AND ` + live // 0 is store.Any
 	sqlCurrent      = `SELECT cas FROM records WHERE key = ?1 AND ` + live
 	sqlMatches      = `SELECT 1 FROM records WHERE key = ?1 AND value = ?2`
 	sqlSweep        = `DELETE FROM records WHERE rowid = ?1 AND expires <= ?2`
@@ -71,7 +71,7 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		&tx.begin: `BEGIN IMMEDIATE`, &tx.commit: `COMMIT`, &tx.rollback: `ROLLBACK`,
 		&tx.readLast: sqlReadLast, &tx.writeLast: sqlWriteLast, &tx.readCookie: `PRAGMA schema_version`,
 		&tx.replace: sqlReplace, &tx.upsert: sqlInsert, &tx.insert: sqlInsertAbsent,
-		&tx.remove: sqlRemove, &tx.removeAny: sqlRemoveAny, &tx.sweep: sqlSweep,
+		&tx.remove: sqlRemove, &tx.sweep: sqlSweep,
 		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
 	})
 	if err != nil {
@@ -195,15 +195,11 @@ func (tx *transaction) put(w *write) error {
 	}
 	err := errors.Join(
 		stmt.BindRawText(1, w.key),
+		stmt.BindInt64(2, tx.now.UnixMilli()),
+		stmt.BindInt64(3, int64(w.cas)),
 		stmt.BindInt64(4, tx.last+1),
 		stmt.BindBlob(6, w.value),
 		stmt.BindInt64(7, w.sum))
-	if stmt != tx.upsert {
-		err = errors.Join(err, stmt.BindInt64(2, tx.now.UnixMilli()))
-	}
-	if stmt == tx.replace {
-		err = errors.Join(err, stmt.BindInt64(3, int64(w.cas)))
-	}
 	if w.ttl == store.Forever {
 		err = errors.Join(err, stmt.BindNull(5))
 	} else {
@@ -228,12 +224,10 @@ func (tx *transaction) put(w *write) error {
 }
 
 func (tx *transaction) delete(w *write) error {
-	stmt, err := tx.removeAny, error(nil)
-	if w.cas != store.Any {
-		stmt = tx.remove
-		err = stmt.BindInt64(3, int64(w.cas))
-	}
-	changed, err := tx.run(stmt, errors.Join(err, stmt.BindRawText(1, w.key), stmt.BindInt64(2, tx.now.UnixMilli())))
+	changed, err := tx.run(tx.remove, errors.Join(
+		tx.remove.BindRawText(1, w.key),
+		tx.remove.BindInt64(2, tx.now.UnixMilli()),
+		tx.remove.BindInt64(3, int64(w.cas))))
 	if err != nil || changed {
 		return err
 	}

@@ -97,19 +97,15 @@ func (w *writer) claim(volatile bool) {
 
 // begin starts a transaction. A volatile one commits without an fsync.
 func (w *writer) begin(volatile bool) error {
-	if err := w.file.check(); err != nil {
+	err := w.file.check()
+	if err == nil && w.tx == nil {
+		w.tx, err = newTransaction(context.Background(), w.dialer)
+	}
+	if err != nil {
 		w.counters.failed.Add(1)
 		return notWritten(err)
 	}
-	if w.tx == nil {
-		tx, err := newTransaction(context.Background(), w.dialer)
-		if err != nil {
-			w.counters.failed.Add(1)
-			return notWritten(err)
-		}
-		w.tx = tx
-	}
-	err := w.tx.start(volatile)
+	err = w.tx.start(volatile)
 	if err == nil {
 		err = w.file.checkMark(w.last, w.tx.mark)
 	}
