@@ -29,8 +29,6 @@ type connector struct {
 	timeout time.Duration
 }
 
-var _ store.Connector = (*connector)(nil)
-
 // parse parses postgres://USER@HOST:PORT,…/DATABASE?…. It accepts the libpq and pgxpool parameters, plus klatch's own
 // timeout.
 func parse(url string) (store.Connector, error) {
@@ -70,14 +68,10 @@ func parse(url string) (store.Connector, error) {
 // Open implements store.Connector.
 func (c *connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	config := c.config.Copy()
-	if opts.User != "" {
-		config.ConnConfig.User = opts.User
-	}
-	if opts.Password != "" {
-		config.ConnConfig.Password = opts.Password
-	}
-	config.ConnConfig.Database = cmp.Or(config.ConnConfig.Database, config.ConnConfig.User) // as PostgreSQL does
-	s, err := open(ctx, c, config, opts.Logger)
+	login := config.ConnConfig
+	login.User, login.Password = cmp.Or(opts.User, login.User), cmp.Or(opts.Password, login.Password)
+	login.Database = cmp.Or(login.Database, login.User) // as PostgreSQL does
+	s, err := open(ctx, config, c.timeout, opts.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", c, err)
 	}

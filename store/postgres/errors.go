@@ -41,8 +41,8 @@ var (
 )
 
 func unavailable(err error) error {
-	refusal := new(pgconn.PgError)
-	if errors.As(err, &refusal) && (refusal.Code == codeNoTable || refusal.Code == codeNoDatabase) {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && (refusal.Code == codeNoTable || refusal.Code == codeNoDatabase) {
 		err = fmt.Errorf("%w: %w", store.ErrMissing, err)
 	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
@@ -51,8 +51,8 @@ func unavailable(err error) error {
 // code returns the SQLSTATE of a server error, or "". FATAL errors also yield "", because the server then closes the
 // connection without guaranteeing a rollback.
 func code(err error) string {
-	refusal := new(pgconn.PgError)
-	if errors.As(err, &refusal) && refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL" {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL" {
 		return refusal.Code
 	}
 	return ""
@@ -91,21 +91,16 @@ func (e *operatorError) Unwrap() error { return e.cause }
 
 // notConnected wraps a connection error, adding an operatorError if the cause is a misconfiguration.
 func notConnected(conn *pgx.ConnConfig, err error) error {
-	refusal := new(pgconn.PgError)
-	switch {
-	case errors.As(err, new(*operatorError)):
-		return unavailable(err)
-	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return unavailable(&operatorError{"this machine does not trust the certificate of the server: " +
-			"name the server in the URL as its certificate does, " +
-			"and the file of its authority with sslrootcert=FILE", err})
-	case !errors.As(err, &refusal):
-		return unavailable(err)
-	}
+	refusal, refused := errors.AsType[*pgconn.PgError](err)
 	user := pgx.Identifier{conn.User}.Sanitize()
 	database := pgx.Identifier{conn.Database}.Sanitize()
 	advice := ""
 	switch {
+	case errors.As(err, new(*operatorError)):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		advice = "this machine does not trust the certificate of the server: " +
+			"name the server in the URL as its certificate does, and the file of its authority with sslrootcert=FILE"
+	case !refused:
 	case refusal.Code == codeWrongPassword:
 		advice = "wrong user or password: " + whereCredentials
 	case strings.HasPrefix(refusal.Code, classAuthorization):
@@ -119,8 +114,9 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 			database, user)
 	case strings.HasPrefix(refusal.Code, classSyntaxOrUndefined):
 		advice = "klatch needs PostgreSQL 14 or newer, and only parameters in the URL that this server knows"
-	default:
-		return unavailable(err)
 	}
-	return unavailable(&operatorError{advice, err})
+	if advice != "" {
+		err = &operatorError{advice, err}
+	}
+	return unavailable(err)
 }

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -16,12 +17,10 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if err := store.CheckKey(key); err != nil {
 		return store.Record{}, err
 	}
-	rec, found := store.Record{}, false
-	err := s.query(ctx, 0, func(rows pgx.Rows) error {
-		found = true
-		return scan(rows, &rec)
-	}, `SELECT cas, value FROM klatch.records WHERE key = $1 AND `+live, []byte(key.Wire()))
-	if err == nil && !found {
+	rec := store.Record{CAS: store.Absent}
+	err := s.query(ctx, 0, func(rows pgx.Rows) error { return scan(rows, &rec) },
+		`SELECT cas, value FROM klatch.records WHERE key = $1 AND `+live, []byte(key.Wire()))
+	if err == nil && rec.CAS == store.Absent {
 		err = store.ErrNotFound
 	}
 	if err != nil {
@@ -103,12 +102,10 @@ func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error,
 		return unavailable(err)
 	}
 	defer rows.Close()
-	for rows.Next() {
-		if err := visit(rows); err != nil {
-			return unavailable(err)
-		}
+	for err == nil && rows.Next() {
+		err = visit(rows)
 	}
-	if err := rows.Err(); err != nil {
+	if err := cmp.Or(err, rows.Err()); err != nil {
 		return unavailable(err)
 	}
 	return nil

@@ -58,7 +58,7 @@ func createTable(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	_, err = conn.Exec(ctx, compress, pgx.QueryExecModeExec)
-	if refusal := new(pgconn.PgError); errors.As(err, &refusal) {
+	if errors.As(err, new(*pgconn.PgError)) {
 		return nil // compression is optional
 	}
 	return err

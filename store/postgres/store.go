@@ -52,15 +52,12 @@ type Store struct {
 	background sync.WaitGroup
 }
 
-var (
-	_ store.Conn      = (*Store)(nil)
-	_ store.Describer = (*Store)(nil)
-)
+var _ store.Describer = (*Store)(nil)
 
 // open opens a store. It fails on misconfiguration, but succeeds if the server is merely unreachable.
-func open(ctx context.Context, c *connector, config *pgxpool.Config, logger *zap.Logger) (*Store, error) {
+func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, logger *zap.Logger) (*Store, error) {
 	s := &Store{
-		timeout: c.timeout,
+		timeout: timeout,
 		logger:  cmp.Or(logger, zap.NewNop()).Named("postgres"),
 		dialer:  &dialer{config: config.ConnConfig},
 		queue: batch.New[*write](batch.Options{
