@@ -12,11 +12,13 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (
-	_ store.Store  = (*Store)(nil)
-	_ store.Lister = (*Store)(nil)
+	_ store.Lister      = (*Store)(nil)
+	_ store.Counter     = (*Store)(nil)
+	_ store.Snapshotter = (*Store)(nil)
 )
 
 // Options configure a Store. The zero value is usable.
@@ -112,20 +114,23 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	}
 	now := s.now()
 	s.collect(now)
-	e := s.find(key)
-	switch {
-	case opts.CAS == store.Any:
-	case opts.CAS == store.Absent:
-		if e != nil {
-			return 0, fmt.Errorf("put %s: %w: a record exists", key, store.ErrConflict)
-		}
-	case e == nil:
-		return 0, fmt.Errorf("put %s: %w", key, store.ErrNotFound)
-	case e.cas != opts.CAS:
-		return 0, fmt.Errorf("put %s: %w", key, store.ErrConflict)
+	if err := s.check(key, opts.CAS); err != nil {
+		return 0, fmt.Errorf("put %s: %w", key, err)
 	}
-
 	return s.write(key, value, opts.TTL, now), nil
+}
+
+// check returns an error if the record of key does not meet the precondition of a write. The caller holds mu.
+func (s *Store) check(key proto.Key, condition store.CAS) error {
+	switch e := s.find(key); {
+	case condition == store.Any, condition == store.Absent && e == nil:
+		return nil
+	case e == nil:
+		return store.ErrNotFound
+	case condition != e.cas:
+		return store.ErrConflict
+	}
+	return nil
 }
 
 // write replaces the record of key, or creates it. The caller holds mu.
@@ -173,9 +178,8 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	if err := store.CheckPrefix(prefix); err != nil {
 		return err
 	}
-	found, err := s.copyEntries(ctx, func(key proto.Key) bool {
-		return key.Tenant == prefix.Tenant && key.Kind == prefix.Kind && strings.HasPrefix(key.ID, prefix.ID)
-	})
+	var found []entry
+	err := s.each(ctx, prefix, func(e *entry) { found = append(found, *e) })
 	if err != nil {
 		return fmt.Errorf("list %s: %w", prefix, err)
 	}
@@ -190,27 +194,49 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 	return nil
 }
 
-// copyEntries returns copies of the live entries whose keys match, so that the caller can visit them without a lock.
-func (s *Store) copyEntries(ctx context.Context, matches func(proto.Key) bool) ([]entry, error) {
+// Count implements store.Counter.
+func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err error) {
+	if err := s.each(ctx, prefix, func(*entry) { count++ }); err != nil {
+		return 0, fmt.Errorf("count %s: %w", prefix, err)
+	}
+	return count, nil
+}
+
+// Snapshot implements store.Snapshotter.
+func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
+	var found []entry
+	if err := s.each(ctx, proto.Key{}, func(e *entry) { found = append(found, *e) }); err != nil {
+		return err
+	}
+	for _, e := range found {
+		if err := visit(e.key, e.record().Value, e.expires); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// each calls visit, with mu held, for the live entries under prefix. The zero prefix matches all entries.
+func (s *Store) each(ctx context.Context, prefix proto.Key, visit func(*entry)) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if err := s.usable(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	now := s.now()
-	var found []entry
 	for key, e := range s.records {
-		if matches(key) && e.live(now) {
-			found = append(found, *e)
+		matches := key.Tenant == prefix.Tenant && key.Kind == prefix.Kind && strings.HasPrefix(key.ID, prefix.ID)
+		if (matches || prefix == proto.Key{}) && e.live(now) {
+			visit(e)
 		}
 	}
-	return found, nil
+	return nil
 }
 
 // usable returns an error if the store is closed or ctx is done. The caller holds mu.
 func (s *Store) usable(ctx context.Context) error {
 	if s.closed {
-		return fmt.Errorf("%w: closed", store.ErrUnavailable)
+		return driver.ErrClosed
 	}
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)

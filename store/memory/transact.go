@@ -18,11 +18,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 		return nil, fmt.Errorf("transact: %w", err)
 	}
 	for _, c := range changes {
-		current := store.Absent
-		if e := s.find(c.Key); e != nil {
-			current = e.cas
-		}
-		if c.CAS != store.Any && c.CAS != current {
+		if s.check(c.Key, c.CAS) != nil {
 			return nil, fmt.Errorf("transact: %s: %w", c.Key, store.ErrConflict)
 		}
 	}
