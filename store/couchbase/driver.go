@@ -22,8 +22,6 @@ func parse(url string) (store.Connector, error) {
 // connector opens a store with the options parsed from a URL.
 type connector struct{ Options }
 
-var _ store.Connector = connector{}
-
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	options := c.Options

@@ -21,23 +21,13 @@ const (
 
 const durabilities = "auto, none, majority, majorityAndPersistToActive or persistToMajority"
 
-// noLevel is the level of an unknown Durability.
-const noLevel = -1
-
-// level returns the gocb durability level for writes without PutOptions.Durable, or noLevel.
-func (d Durability) level() int {
-	switch d {
-	case Auto, None:
-		return int(gocb.DurabilityLevelNone)
-	case Majority:
-		return int(gocb.DurabilityLevelMajority)
-	case MajorityAndPersistToActive:
-		return int(gocb.DurabilityLevelMajorityAndPersistOnMaster)
-	case PersistToMajority:
-		return int(gocb.DurabilityLevelPersistToMajority)
-	default:
-		return noLevel
-	}
+// levels maps each Durability to the gocb level for writes without PutOptions.Durable.
+var levels = map[Durability]gocb.DurabilityLevel{
+	Auto:                       gocb.DurabilityLevelNone,
+	None:                       gocb.DurabilityLevelNone,
+	Majority:                   gocb.DurabilityLevelMajority,
+	MajorityAndPersistToActive: gocb.DurabilityLevelMajorityAndPersistOnMaster,
+	PersistToMajority:          gocb.DurabilityLevelPersistToMajority,
 }
 
 // forWrite returns the gocb durability level for a write.
@@ -45,5 +35,5 @@ func (d Durability) forWrite(durable bool) gocb.DurabilityLevel {
 	if d == Auto && durable {
 		return gocb.DurabilityLevelMajority
 	}
-	return gocb.DurabilityLevel(d.level())
+	return levels[d]
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/couchbase/gocb/v2"
 
@@ -24,7 +25,6 @@ var (
 )
 
 var (
-	errClosed       = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	errConnecting   = errors.New("not connected yet")
 	errNoConnection = errors.New("no connection")
 )
@@ -83,7 +83,7 @@ func writeFailed(err error) error {
 		kind = store.ErrConflict
 	case errors.Is(err, gocb.ErrValueTooLarge):
 		kind = store.ErrTooLarge
-	case refused(err):
+	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		kind = store.ErrUnavailable
 	}
 	return fmt.Errorf("%w: %w", kind, described(err))
@@ -104,15 +104,6 @@ var refusals = []error{
 	gocb.ErrBucketNotFound,
 	gocb.ErrScopeNotFound,
 	gocb.ErrCollectionNotFound,
-}
-
-func refused(err error) bool {
-	for _, refusal := range refusals {
-		if errors.Is(err, refusal) {
-			return true
-		}
-	}
-	return false
 }
 
 // broken reports whether err is a timeout or a broken connection, as opposed to an error response.

@@ -24,49 +24,32 @@ var (
 // runs until it completes or times out, and Close waits for it.
 func execute[T any](ctx context.Context, s *Store, do func() (T, error)) (T, error) {
 	var none T
-	if err := s.enter(ctx); err != nil {
-		return none, err
+	if err := ctx.Err(); err != nil {
+		return none, fmt.Errorf("%w: %w", errNotBegun, err)
 	}
-	type outcome struct {
-		result T
-		err    error
+	if s.collection.Load() == nil {
+		return none, fmt.Errorf("%w: %w", errNotBegun, cmp.Or(*s.status.Load(), errConnecting))
 	}
-	ended := make(chan outcome, 1)
-	go func() {
-		defer s.running.Done()
-		result, err := do()
-		if broken(err) {
+	var result T
+	var err error
+	ended := make(chan struct{})
+	started := s.running.Go(func() {
+		defer close(ended)
+		if result, err = do(); broken(err) {
 			s.recheck()
 		}
-		ended <- outcome{result, err}
-	}()
+	})
+	if !started {
+		return none, fmt.Errorf("%w: closed", errNotBegun)
+	}
 	select {
-	case o := <-ended:
-		return o.result, o.err
+	case <-ended:
 	case <-ctx.Done():
 	}
 	select {
-	case o := <-ended: // prefer the result if both are ready
-		return o.result, o.err
+	case <-ended: // prefer the result if both are ready
+		return result, err
 	default:
 		return none, fmt.Errorf("%w: %w", errAbandoned, ctx.Err())
 	}
-}
-
-// enter admits an operation, or returns the reason why none can start. After a nil return, the caller must call
-// running.Done when the operation completes.
-func (s *Store) enter(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("%w: %w", errNotBegun, err)
-	}
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if s.closed {
-		return fmt.Errorf("%w: closed", errNotBegun)
-	}
-	if s.collection.Load() == nil {
-		return fmt.Errorf("%w: %w", errNotBegun, cmp.Or(*s.status.Load(), errConnecting))
-	}
-	s.running.Add(1)
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/couchbase/gocb/v2"
 	"go.uber.org/zap"
 
 	"klatch/store"
@@ -135,7 +136,7 @@ func (o Options) validate() error {
 		return refuse("bucket %q: use couchbase://HOST/BUCKET", o.Bucket)
 	case !validName.MatchString(o.Scope), !validName.MatchString(o.Collection):
 		return refuse("scope %q, collection %q: use letters, digits, _, - and %%, at most 251", o.Scope, o.Collection)
-	case o.Durability.level() < 0:
+	case levels[o.Durability] == gocb.DurabilityLevelUnknown:
 		return refuse("durability %q: use %s", o.Durability, durabilities)
 	case o.User == "" || o.Password == "":
 		return refuse("no user or no password given: " + whereCredentials)
@@ -159,9 +160,9 @@ func (o Options) validate() error {
 
 // checkHost returns an error unless host is HOST or HOST:PORT.
 func checkHost(host string) error {
-	name, port := host, ""
-	if h, p, err := net.SplitHostPort(host); err == nil {
-		name, port = h, p
+	name := host
+	if h, port, err := net.SplitHostPort(host); err == nil {
+		name = h
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return fmt.Errorf("host %q: the port must be a number from 1 to 65535", host)
 		}

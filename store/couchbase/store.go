@@ -18,18 +18,18 @@ import (
 	"github.com/couchbase/gocb/v2"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/task"
 	"klatch/store"
 	"klatch/store/intent"
+	"klatch/store/internal/driver"
 )
-
-var _ store.Store = (*Store)(nil)
 
 // Store is the connection to a cluster. It is safe for concurrent use.
 type Store struct {
 	*intent.Store // provides Get, GetMany, Put, Delete and Transact
 
 	opts    Options
-	logger  *zap.Logger
+	logger  *zap.Logger // names the store in each message
 	link    link
 	lineage lineage
 
@@ -41,10 +41,9 @@ type Store struct {
 	first   chan error // delivers the first conclusive probe result to Open: success or a permanent error
 	settled bool       // whether first has been signaled; owned by the maintain goroutine
 
-	mu       sync.RWMutex // guards closed; held across running.Add so that no operation starts after Close
-	closed   bool
-	running  sync.WaitGroup // in-flight gocb operations
-	stop     context.CancelFunc
+	running  task.Group         // in-flight gocb operations
+	open     context.Context    // canceled by Close
+	stop     context.CancelFunc // cancels open
 	prober   sync.WaitGroup
 	shutDown func() error
 }
@@ -58,23 +57,20 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{opts: opts, logger: opts.Logger.Named("couchbase"), first: make(chan error, 1)}
+	s := &Store{opts: opts, first: make(chan error, 1), suspect: make(chan struct{}, 1)}
+	s.logger = opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))
 	if s.link, err = newLink(opts); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
 	}
 	s.Store = intent.New(documents{s})
-	s.suspect = make(chan struct{}, 1)
 	s.status.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
-	probing, stop := context.WithCancel(context.Background())
-	s.stop = stop
-	s.prober.Go(func() { s.maintain(probing) })
+	s.open, s.stop = context.WithCancel(context.Background())
+	s.prober.Go(func() { s.maintain(s.open) })
 
-	wait := time.NewTimer(opts.StartWait)
-	defer wait.Stop()
 	select {
 	case err = <-s.first:
-	case <-wait.C:
+	case <-time.After(opts.StartWait):
 		select {
 		case s.first <- nil: // stop waiting; setStatus logs all errors from now on
 		case err = <-s.first:
@@ -91,10 +87,8 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 
 // Ready returns the error of the last probe, or nil if it succeeded.
 func (s *Store) Ready() error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if s.closed {
-		return errClosed
+	if s.open.Err() != nil {
+		return driver.ErrClosed
 	}
 	if cause := *s.status.Load(); cause != nil {
 		return fmt.Errorf("%w: %s: %w", store.ErrUnavailable, s.opts, cause)
@@ -108,12 +102,9 @@ func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
 	s.Store.Close()
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
 	s.stop()
+	s.running.Close()
 	s.prober.Wait()
-	s.running.Wait()
 	if err := s.link.close(); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts, err)
 	}
@@ -137,11 +128,10 @@ func (s *Store) setStatus(err error) {
 	switch {
 	case fmt.Sprint(err) == fmt.Sprint(previous):
 	case err == nil:
-		s.logger.Info("store reachable", zap.Stringer("store", s.opts))
+		s.logger.Info("store reachable")
 	case permanent(err):
-		s.logger.Error("the store cannot be used", zap.Stringer("store", s.opts), zap.Error(err))
+		s.logger.Error("the store cannot be used", zap.Error(err))
 	default:
-		s.logger.Warn("store unreachable; retrying",
-			zap.Stringer("store", s.opts), zap.Error(err))
+		s.logger.Warn("store unreachable; retrying", zap.Error(err))
 	}
 }

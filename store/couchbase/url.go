@@ -1,6 +1,7 @@
 package couchbase
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -12,19 +13,21 @@ import (
 	"klatch/store"
 )
 
-// parameters maps each URL query parameter to the setter of its option.
-var parameters = map[string]func(o *Options, value string) error{
-	"scope":           func(o *Options, v string) error { o.Scope = v; return nil },
-	"collection":      func(o *Options, v string) error { o.Collection = v; return nil },
-	"durability":      func(o *Options, v string) error { o.Durability = Durability(v); return nil },
-	"ca-file":         func(o *Options, v string) error { o.CAFile = v; return nil },
-	"network":         func(o *Options, v string) error { o.Network = v; return nil },
-	"kv-timeout":      func(o *Options, v string) error { return parseDuration(&o.KVTimeout, v) },
-	"durable-timeout": func(o *Options, v string) error { return parseDuration(&o.DurableTimeout, v) },
-	"connect-timeout": func(o *Options, v string) error { return parseDuration(&o.ConnectTimeout, v) },
-	"start-wait":      func(o *Options, v string) error { return parseDuration(&o.StartWait, v) },
-	"probe-interval":  func(o *Options, v string) error { return parseDuration(&o.ProbeInterval, v) },
-	"connections":     func(o *Options, v string) error { return parseInt(&o.Connections, v) },
+// parameters maps each URL query parameter to its option.
+func (o *Options) parameters() map[string]any {
+	return map[string]any{
+		"scope":           &o.Scope,
+		"collection":      &o.Collection,
+		"durability":      (*string)(&o.Durability),
+		"ca-file":         &o.CAFile,
+		"network":         &o.Network,
+		"kv-timeout":      &o.KVTimeout,
+		"durable-timeout": &o.DurableTimeout,
+		"connect-timeout": &o.ConnectTimeout,
+		"start-wait":      &o.StartWait,
+		"probe-interval":  &o.ProbeInterval,
+		"connections":     &o.Connections,
+	}
 }
 
 // ParseURL parses couchbase://HOST[:PORT],…/BUCKET?scope=…&collection=…&durability=…&kv-timeout=…, or couchbases:// for
@@ -55,8 +58,9 @@ func ParseURL(text string) (Options, error) {
 	if err != nil {
 		return refuse("invalid query string: %w", err)
 	}
+	parameters := o.parameters()
 	for name, given := range values {
-		set, known := parameters[name]
+		option, known := parameters[name]
 		switch {
 		case name == "user" || name == "username" || name == "password":
 			return refuse("the URL must not hold %q: "+whereCredentials, name)
@@ -66,27 +70,26 @@ func ParseURL(text string) (Options, error) {
 		case len(given) > 1 || given[0] == "":
 			return refuse("parameter %q needs one value", name)
 		}
-		if err := set(&o, given[0]); err != nil {
+		if err := parseOption(option, given[0]); err != nil {
 			return refuse("parameter %s=%s: %w", name, given[0], err)
 		}
 	}
 	return o, nil
 }
 
-func parseDuration(to *time.Duration, text string) error {
-	d, err := time.ParseDuration(text)
-	if err != nil || d <= 0 {
-		return fmt.Errorf("use a duration above zero, such as 500ms")
+// parseOption stores the value of text in one of the options that [Options.parameters] lists.
+func parseOption(option any, text string) (err error) {
+	switch to := option.(type) {
+	case *string:
+		*to = text
+	case *time.Duration:
+		if *to, err = time.ParseDuration(text); err != nil || *to <= 0 {
+			return errors.New("use a duration above zero, such as 500ms")
+		}
+	case *int:
+		if *to, err = strconv.Atoi(text); err != nil || *to < 1 {
+			return errors.New("use a whole number above zero")
+		}
 	}
-	*to = d
-	return nil
-}
-
-func parseInt(to *int, text string) error {
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		return fmt.Errorf("use a whole number above zero")
-	}
-	*to = n
 	return nil
 }
