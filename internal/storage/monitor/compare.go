@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/sys/outlier"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -109,17 +110,12 @@ func (s *Store) Report() Report {
 func (s *Store) Compare(ctx context.Context, peers Peers) {
 	c := &comparison{Store: s, peers: peers, reports: map[string]received{}}
 	defer c.running.Wait()
-	timer := time.NewTimer(outlier.Interval)
-	defer timer.Stop()
 	for {
 		due := time.Now().Add(outlier.Interval)
-		timer.Reset(outlier.Interval)
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, outlier.Interval) != nil {
 			return
-		case <-timer.C:
-			c.step(ctx, time.Since(due) > outlier.MaxLate)
 		}
+		c.step(ctx, time.Since(due) > outlier.MaxLate)
 	}
 }
 

@@ -37,6 +37,7 @@ const (
 
 var (
 	verbNames    = [verbs]string{"get", "get_many", "put", "delete", "transact", "list"}
+	spanNames    = [verbs]string{"store get", "store get many", "store put", "store delete", "store transact"}
 	outcomeNames = [outcomes]string{
 		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full",
 	}

@@ -111,81 +111,69 @@ func (s *Store) Refuse(all *store.RefusedError) {
 func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
 
 // Get implements store.Store.
-func (s *Store) Get(ctx context.Context, key proto.Key) (record store.Record, err error) {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
-	ctx, span := tracing.Start(ctx, "store get")
-	began, err := s.reads.allow()
-	if err == nil {
-		record, err = s.opts.Store.Get(ctx, key)
-	}
-	s.finish(ctx, span, s.reads, began, key.Kind, verbGet, err)
-	return record, err
+func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	return run(ctx, s, verbGet, key.Kind, func(ctx context.Context) (store.Record, error) {
+		return s.opts.Store.Get(ctx, key)
+	})
 }
 
 // GetMany implements store.Store. It counts as one operation, with the kind of its first key.
-func (s *Store) GetMany(ctx context.Context, keys []proto.Key) (records []store.Record, err error) {
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	defer tracing.WaitFor(ctx, tracing.Store).End()
-	ctx, span := tracing.Start(ctx, "store get many")
-	began, err := s.reads.allow()
-	if err == nil {
-		records, err = s.opts.Store.GetMany(ctx, keys)
-	}
-	s.finish(ctx, span, s.reads, began, keys[0].Kind, verbGetMany, err)
-	return records, err
+	return run(ctx, s, verbGetMany, keys[0].Kind, func(ctx context.Context) ([]store.Record, error) {
+		return s.opts.Store.GetMany(ctx, keys)
+	})
 }
 
 // Put implements store.Store.
-func (s *Store) Put(
-	ctx context.Context, key proto.Key, value []byte, opts store.PutOptions,
-) (cas store.CAS, err error) {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
-	ctx, span := tracing.Start(ctx, "store put")
-	began, err := s.writes.allow()
-	if err == nil {
-		ctx, err = s.pinned(ctx)
-	}
-	if err == nil {
-		cas, err = s.opts.Store.Put(ctx, key, value, opts)
-	}
-	s.finish(ctx, span, s.writes, began, key.Kind, verbPut, err)
-	return cas, err
+func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	return run(ctx, s, verbPut, key.Kind, func(ctx context.Context) (store.CAS, error) {
+		return s.opts.Store.Put(ctx, key, value, opts)
+	})
 }
 
 // Delete implements store.Store.
 func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
-	ctx, span := tracing.Start(ctx, "store delete")
-	began, err := s.writes.allow()
-	if err == nil {
-		ctx, err = s.pinned(ctx)
-	}
-	if err == nil {
-		err = s.opts.Store.Delete(ctx, key, cas)
-	}
-	s.finish(ctx, span, s.writes, began, key.Kind, verbDelete, err)
+	_, err := run(ctx, s, verbDelete, key.Kind, func(ctx context.Context) (any, error) {
+		return nil, s.opts.Store.Delete(ctx, key, cas)
+	})
 	return err
 }
 
 // Transact implements store.Store. It counts as one operation, with the kind of its first record.
-func (s *Store) Transact(ctx context.Context, changes []store.Change) (written []store.CAS, err error) {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
-	ctx, span := tracing.Start(ctx, "store transact")
-	began, err := s.writes.allow()
-	if err == nil {
-		ctx, err = s.pinned(ctx)
-	}
-	if err == nil {
-		written, err = s.opts.Store.Transact(ctx, changes)
-	}
+func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	var kind proto.Kind
 	if len(changes) > 0 {
 		kind = changes[0].Key.Kind
 	}
-	s.finish(ctx, span, s.writes, began, kind, verbTransact, err)
-	return written, err
+	return run(ctx, s, verbTransact, kind, func(ctx context.Context) ([]store.CAS, error) {
+		return s.opts.Store.Transact(ctx, changes)
+	})
+}
+
+// run calls do if the circuit breaker allows it, and traces, times and counts the operation. It pins writes.
+func run[T any](
+	ctx context.Context, s *Store, v verb, kind proto.Kind, do func(context.Context) (T, error),
+) (result T, err error) {
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	ctx, span := tracing.Start(ctx, spanNames[v])
+	b := s.writes
+	if v == verbGet || v == verbGetMany {
+		b = s.reads
+	}
+	began, err := b.allow()
+	if err == nil && b == s.writes && s.opts.Pin != nil {
+		var pin store.Pin
+		pin, err = s.opts.Pin(ctx)
+		ctx = store.WithPin(ctx, pin)
+	}
+	if err == nil {
+		result, err = do(ctx)
+	}
+	s.finish(ctx, span, b, began, kind, v, err)
+	return result, err
 }
 
 // Barrier implements store.Confirmer. The barrier fails fast while the write breaker is open.
@@ -219,14 +207,6 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 		s.finish(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
 	}
 	return err
-}
-
-func (s *Store) pinned(ctx context.Context) (context.Context, error) {
-	if s.opts.Pin == nil {
-		return ctx, nil
-	}
-	pin, err := s.opts.Pin(ctx)
-	return store.WithPin(ctx, pin), err
 }
 
 // finish counts an operation, ends its span, and records its outcome in the breaker. began is zero if the breaker did
