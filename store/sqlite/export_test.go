@@ -1,6 +1,5 @@
 package sqlite
 
-
 // Stats are a Store's counters since it was opened.
 type Stats struct {
 	Puts         uint64 // committed puts
