@@ -27,6 +27,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Base is a store with single-record atomicity. Its methods and errors match [store.Store], but it need not validate
@@ -132,7 +133,7 @@ func (s *Store) replace(ctx context.Context, key proto.Key, condition store.CAS,
 	for {
 		old, err := s.wait(ctx, key)
 		if err == nil {
-			err = old.check(condition)
+			err = driver.Check(condition, old.CAS)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", key, err)

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -138,7 +139,7 @@ func (t *transaction) check(ctx context.Context) error {
 
 // checked returns err, or a conflict if record i fails its precondition.
 func (t *transaction) checked(i int, err error) error {
-	if err == nil && t.views[i].check(t.changes[i].CAS) != nil {
+	if err == nil && driver.Check(t.changes[i].CAS, t.views[i].CAS) != nil {
 		err = store.ErrConflict
 	}
 	if err != nil {

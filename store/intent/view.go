@@ -38,18 +38,6 @@ type commit struct {
 
 func (v view) exists() bool { return v.CAS != store.Absent }
 
-// check returns an error if the record does not meet the condition of a write.
-func (v view) check(condition store.CAS) error {
-	switch {
-	case condition == store.Any, condition == v.CAS:
-		return nil
-	case v.exists():
-		return store.ErrConflict
-	default:
-		return store.ErrNotFound
-	}
-}
-
 // after returns the view with change c applied.
 func (v view) after(c proto.CommitChange) view {
 	switch store.Verb(c.Verb) {

@@ -114,23 +114,18 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	}
 	now := s.now()
 	s.collect(now)
-	if err := s.check(key, opts.CAS); err != nil {
+	if err := driver.Check(opts.CAS, s.cas(key)); err != nil {
 		return 0, fmt.Errorf("put %s: %w", key, err)
 	}
 	return s.write(key, value, opts.TTL, now), nil
 }
 
-// check returns an error if the record of key does not meet the precondition of a write. The caller holds mu.
-func (s *Store) check(key proto.Key, condition store.CAS) error {
-	switch e := s.find(key); {
-	case condition == store.Any, condition == store.Absent && e == nil:
-		return nil
-	case e == nil:
-		return store.ErrNotFound
-	case condition != e.cas:
-		return store.ErrConflict
+// cas returns the CAS of the live record of key, or store.Absent. The caller holds mu.
+func (s *Store) cas(key proto.Key) store.CAS {
+	if e := s.find(key); e != nil {
+		return e.cas
 	}
-	return nil
+	return store.Absent
 }
 
 // write replaces the record of key, or creates it. The caller holds mu.

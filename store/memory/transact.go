@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Transact implements store.Store.
@@ -18,7 +19,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 		return nil, fmt.Errorf("transact: %w", err)
 	}
 	for _, c := range changes {
-		if s.check(c.Key, c.CAS) != nil {
+		if driver.Check(c.CAS, s.cas(c.Key)) != nil {
 			return nil, fmt.Errorf("transact: %s: %w", c.Key, store.ErrConflict)
 		}
 	}

@@ -27,6 +27,18 @@ func Usable(ctx, open context.Context) error {
 	return nil
 }
 
+// Check returns an error if a record does not meet the precondition of a write. current is the record's CAS, or
+// store.Absent.
+func Check(condition, current store.CAS) error {
+	switch {
+	case condition == store.Any, condition == current:
+		return nil
+	case current == store.Absent:
+		return store.ErrNotFound
+	}
+	return store.ErrConflict
+}
+
 // Sweep calls deleteExpired at every interval until ctx is done, and logs its errors.
 func Sweep(ctx context.Context, interval time.Duration, logger *zap.Logger, deleteExpired func(context.Context) error) {
 	for tick := time.Tick(interval); ; {
