@@ -70,7 +70,7 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 	case err != nil:
 		return err
 	case value == nil && v.now == nil:
-	case value != nil && size(value) > u.manager.opts.MaxBytes:
+	case value != nil && Size(value) > u.manager.opts.MaxBytes:
 		return fmt.Errorf("%w: at most %d bytes are allowed", ErrTooLarge, u.manager.opts.MaxBytes)
 	case value != nil && v.now != nil && v.base != nil && movesDeadline(v.now, value, u.Now):
 		v.touched = true
@@ -87,7 +87,7 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 func (u *Txn) weigh(v *usedValue) error {
 	u.bytes, v.bytes = u.bytes-v.bytes, 0
 	if v.written && v.now != nil {
-		v.bytes = size(v.now)
+		v.bytes = Size(v.now)
 	}
 	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
 		return fmt.Errorf("%w: one step may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
@@ -105,7 +105,7 @@ func (u *Txn) Changed(database int, name []byte) bool {
 // exist instead of reading the store. If it does exist, the commit conflicts and Do retries.
 func (u *Txn) Put(database int, name []byte, value *Value) error {
 	key := txnKey{database, string(name)}
-	if u.used[key] != nil || u.level != record.Session || size(value) > u.manager.opts.MaxBytes {
+	if u.used[key] != nil || u.level != record.Session || Size(value) > u.manager.opts.MaxBytes {
 		return u.Set(database, name, value)
 	}
 	rec := u.manager.key(string(recordID(nil, database, name)))
@@ -131,7 +131,8 @@ func (u *Txn) Release(database int, name []byte) error {
 	return err
 }
 
-func size(v *Value) (bytes int) {
+// Size returns the combined size of the members of v, in bytes.
+func Size(v *Value) (bytes int) {
 	for _, part := range v.Members {
 		bytes += len(part)
 	}

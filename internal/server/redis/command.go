@@ -1,11 +1,10 @@
 package redis
 
 import (
-	"context"
+	"bytes"
+	"slices"
+	"strconv"
 	"strings"
-	"time"
-
-	"klatch/internal/keyspace"
 )
 
 // command describes a Redis command.
@@ -13,92 +12,98 @@ type command struct {
 	name string
 	// arity is the argument count, including the command name. A negative arity -n means at least n.
 	arity int
-	// run executes the command and writes its reply. If it returns an error, the error replaces any reply written so
-	// far.
-	run func(*call) error
-	// writes is set if the command modifies values.
-	writes bool
-	// subcommands maps each subcommand to its arity, counting both names. It is nil if there are no subcommands.
-	subcommands map[string]int
-	// isolated is set if the command's writes depend on other keys that it reads. See keyspace.Txn.Isolate.
-	isolated bool
+	// handler executes the command and writes its reply. See call for how it reports errors.
+	handler func(*call)
+	flags   flags
 }
 
-// connectionCommand is a connection-level command. It runs on its own, outside any unit of work.
-type connectionCommand struct {
-	name    string
-	arity   int
-	run     func(*connection, context.Context, [][]byte) error
-	limited bool // accesses keys, so the tenant's rate limit applies
-	public  bool // allowed before authentication
+// flags is a set of command properties.
+type flags uint8
 
-	subcommands map[string]int // as in command
-}
+const (
+	writes     flags = 1 << iota // modifies values
+	isolated                     // its writes depend on other keys that it reads; see keyspace.Txn.Isolate
+	standalone                   // runs on its own, outside any unit of work, and cannot be called from a script
+	unlimited                    // exempt from the tenant's rate limit
+	public                       // allowed before authentication
+	immediate                    // executed rather than queued inside MULTI
+	container                    // has an entry in subcommands
 
-// call is one invocation of a command. Commands that may write run in a unit of work.
-type call struct {
-	ctx      context.Context
-	values   *keyspace.Manager
-	unit     *keyspace.Txn // nil for a read that precedes all writes in its pipeline
-	database int
-	args     [][]byte // excluding the command name
-	out      *reply
-	now      time.Time
+	reads   flags = 0                      // a plain read-only command
+	control       = standalone | unlimited // concerns the connection or the server, not keys
+)
 
-	server   *Server
-	failed   error // store error that aborted a script
-	readOnly bool  // running in a read-only script
-	script   bool  // invoked from a script
+func (c *command) has(f flags) bool { return c.flags&f != 0 }
 
-	unsaved bool            // read a session modified in the same unit of work, which has no version yet
-	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail
-}
+// commands indexes all commands by lowercase name.
+var commands = map[string]*command{}
 
-// get returns the value of a key, or nil.
-func (c *call) get(key []byte) (*keyspace.Value, error) {
-	if c.unit == nil {
-		return c.values.Get(c.ctx, c.database, key)
+func init() { // init avoids an initialization cycle: scripts can call any command
+	for _, c := range slices.Concat(
+		stringCommands, bitCommands, keyCommands, hashCommands, scriptCommands, connectionCommands,
+	) {
+		commands[c.name] = &c
 	}
-	return c.unit.Get(c.database, key)
 }
 
-// set stores v under key. A nil or already expired v deletes the key.
-func (c *call) set(key []byte, v *keyspace.Value) error {
-	if v != nil && !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
-		v = nil
+// subcommands maps each container command to its subcommands and their arities, which count both names.
+var subcommands = map[string]map[string]int{
+	"client": {
+		"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": -2,
+		"no-evict": 3, "no-touch": 3, "tracking": -3, "caching": 3, "getredir": 2, "trackinginfo": 2,
+	},
+	"command": {"count": 2, "info": -2},
+	"config":  {"get": -3, "set": -4, "resetstat": 2},
+	"memory":  {"usage": -3},
+	"object":  {"encoding": 3, "refcount": 3, "idletime": 3},
+	"script":  {"load": 3, "exists": -3, "flush": -2, "kill": 2},
+	"slowlog": {"get": -2, "len": 2, "reset": 2},
+}
+
+// request is a command with its arguments.
+type request struct {
+	*command
+	args [][]byte // excluding the command name
+}
+
+// check validates the request's arity and subcommand.
+func (r request) check() error {
+	if !r.fits(r.arity) {
+		return errArguments(r.name)
 	}
-	return c.unit.Set(c.database, key, v)
-}
-
-// put is like set, for commands that do not need the old value. See keyspace.Txn.Put.
-func (c *call) put(key []byte, v *keyspace.Value) error {
-	if !v.Expires.IsZero() && !v.Expires.After(c.unit.Now) {
-		return c.set(key, nil)
+	if !r.has(container) || len(r.args) == 0 {
+		return nil
 	}
-	return c.unit.Put(c.database, key, v)
-}
-
-// typed returns the value at key, or nil if there is none. It returns errWrongType if the value is not of type t.
-func (c *call) typed(key []byte, t byte) (*keyspace.Value, error) {
-	v, err := c.get(key)
-	if err == nil && v != nil && byte(v.Type) != t {
-		return nil, errWrongType
+	arity, known := subcommands[r.name][r.subcommand()]
+	if !known {
+		return r.errSubcommand()
 	}
-	return v, err
-}
-
-// commands indexes the data commands by lowercase name.
-var commands = index(stringCommands, bitCommands, keyCommands, hashCommands)
-
-func index(lists ...[]command) map[string]*command {
-	all := map[string]*command{}
-	for _, list := range lists {
-		for i := range list {
-			all[list[i].name] = &list[i]
-		}
+	if !r.fits(arity) {
+		return errArguments(r.name + "|" + r.subcommand())
 	}
-	return all
+	return nil
 }
+
+// fits reports whether the number of arguments satisfies arity.
+func (r request) fits(arity int) bool {
+	n := len(r.args) + 1
+	return n == arity || arity < 0 && n >= -arity
+}
+
+// subcommand returns the first argument in lowercase.
+func (r request) subcommand() string { return string(lower(bytes.Clone(r.args[0]))) }
+
+// severalKeys reports whether the command may use more than one key.
+func (r request) severalKeys() bool {
+	if len(r.args) < 2 {
+		return false
+	}
+	_, several := lastKeys[r.name]
+	return several || r.runsScript()
+}
+
+// runsScript reports whether c is EVAL or one of its variants.
+func (c *command) runsScript() bool { return strings.HasPrefix(c.name, "eval") }
 
 // lower lowercases name in place and returns it, so that a map lookup needs no allocation.
 func lower(name []byte) []byte {
@@ -115,23 +120,12 @@ func is(argument []byte, word string) bool {
 	return len(argument) == len(word) && strings.EqualFold(string(argument), word)
 }
 
-// checkForm validates a command's arity and subcommand.
-func checkForm(name string, arity int, subcommands map[string]int, args [][]byte) error {
-	if !fits(arity, len(args)) {
-		return errArguments(name)
+// integer parses an integer as Redis does, rejecting a plus sign, leading zeros and spaces.
+func integer(text []byte) (n int64, ok bool) {
+	var canonical [20]byte
+	n, err := strconv.ParseInt(string(text), 10, 64)
+	if err != nil || !bytes.Equal(text, strconv.AppendInt(canonical[:0], n, 10)) {
+		return 0, false
 	}
-	if subcommands == nil || len(args) == 1 {
-		return nil
-	}
-	subcommand := strings.ToLower(string(args[1]))
-	switch arity, known := subcommands[subcommand]; {
-	case !known:
-		return errSubcommand(strings.ToUpper(name), args[1])
-	case !fits(arity, len(args)):
-		return errArguments(name + "|" + subcommand)
-	default:
-		return nil
-	}
+	return n, true
 }
-
-func fits(arity, arguments int) bool { return arguments == arity || arity < 0 && arguments >= -arity }

@@ -1,177 +1,134 @@
 package redis
 
-import (
-	"context"
-
-	"klatch/internal/keyspace"
-)
+import "klatch/internal/keyspace"
 
 // redisVersion is the Redis version that the server reports. Clients use it to decide which commands to send.
 const redisVersion = "7.2.4"
 
-// connectionCommands indexes the connection-level commands by lowercase name.
-var connectionCommands map[string]*connectionCommand
-
-func init() { // init avoids an initialization cycle
-	connectionCommands = map[string]*connectionCommand{}
-	for _, command := range []connectionCommand{
-		{name: "hello", arity: -1, run: hello, public: true},
-		{name: "auth", arity: -2, run: auth, public: true},
-		{name: "quit", arity: -1, run: quit, public: true},
-		{name: "reset", arity: 1, run: reset, public: true},
-		{name: "select", arity: 2, run: selectDatabase},
-		{name: "client", arity: -2, run: client, subcommands: map[string]int{
-			"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": -2,
-			"no-evict": 3, "no-touch": 3, "tracking": -3, "caching": 3, "getredir": 2, "trackinginfo": 2,
-		}},
-		{name: "multi", arity: 1, run: multi},
-		{name: "exec", arity: 1, run: exec},
-		{name: "discard", arity: 1, run: discard},
-		{name: "watch", arity: -2, run: watch},
-		{name: "unwatch", arity: 1, run: unwatch},
-		{name: "scan", arity: -2, limited: true, run: scan},
-		{name: "keys", arity: 2, limited: true, run: keys},
-		{name: "dbsize", arity: 1, limited: true, run: dbsize},
-		{name: "randomkey", arity: 1, limited: true, run: randomkey},
-		{name: "flushdb", arity: -1, limited: true, run: flush(func(c *connection) (first, last int) {
-			return c.database, c.database
-		})},
-		{name: "flushall", arity: -1, limited: true, run: flush(func(*connection) (first, last int) {
-			return 0, keyspace.MaxDatabases - 1
-		})},
-		{name: "info", arity: -1, run: info},
-		{name: "config", arity: -2, run: config, subcommands: map[string]int{"get": -3, "set": -4, "resetstat": 2}},
-		{name: "command", arity: -1, run: commandCommand, subcommands: map[string]int{"count": 2, "info": -2}},
-		{name: "slowlog", arity: -2, run: slowlogCommand, subcommands: map[string]int{"get": -2, "len": 2, "reset": 2}},
-		{name: "monitor", arity: 1, run: monitor},
-		{name: "wait", arity: 3, run: wait},
-		{name: "role", arity: 1, run: role},
-		{name: "readonly", arity: 1, run: refuseMode("ERR This instance has cluster support disabled")},
-		{name: "readwrite", arity: 1, run: refuseMode("ERR This instance has cluster support disabled")},
-		{name: "cluster", arity: -2, run: refuseMode("ERR This instance has cluster support disabled")},
-	} {
-		connectionCommands[command.name] = &command
-	}
+// connectionCommands are the commands that run outside any unit of work.
+var connectionCommands = []command{
+	{"hello", -1, hello, control | public},
+	{"auth", -2, auth, control | public},
+	{"quit", -1, quit, control | public | immediate},
+	{"reset", 1, reset, control | public | immediate},
+	{"select", 2, selectDatabase, control},
+	{"client", -2, client, control | container},
+	{"multi", 1, multi, control | immediate},
+	{"exec", 1, exec, control | immediate},
+	{"discard", 1, discard, control | immediate},
+	{"watch", -2, watch, control | immediate},
+	{"unwatch", 1, unwatch, control},
+	{"scan", -2, scan, standalone},
+	{"keys", 2, keys, standalone},
+	{"dbsize", 1, dbsize, standalone},
+	{"randomkey", 1, randomkey, standalone},
+	{"flushdb", -1, flush, standalone},
+	{"flushall", -1, flush, standalone},
+	{"info", -1, info, control},
+	{"config", -2, config, control | container},
+	{"command", -1, commandCommand, control | container},
+	{"slowlog", -2, slowlogCommand, control | container},
+	{"monitor", 1, monitor, control},
+	{"wait", 3, wait, control},
+	{"role", 1, role, control},
+	{"readonly", 1, noCluster, control},
+	{"readwrite", 1, noCluster, control},
+	{"cluster", -2, noCluster, control},
 }
 
-func hello(c *connection, ctx context.Context, args [][]byte) error {
-	resp3 := c.out.resp3
+func hello(c *call) {
+	version, name, args := c.info.Load().protocol, c.info.Load().name, c.args
 	if len(args) > 0 {
-		version, err := integer(args[0])
-		if err != nil {
-			return errorReply("ERR Protocol version is not an integer or out of range")
+		var ok bool
+		if version, ok = integer(args[0]); !ok {
+			c.failf("ERR Protocol version is not an integer or out of range")
+		} else if version != 2 && version != 3 {
+			c.failf("NOPROTO unsupported protocol version")
 		}
-		if version != 2 && version != 3 {
-			return errorReply("NOPROTO unsupported protocol version")
-		}
-		resp3, args = version == 3, args[1:]
+		args = args[1:]
 	}
-	name := c.info.Load().name
-	for len(args) > 0 {
+	for len(args) > 0 && c.err == nil {
 		switch {
 		case is(args[0], "auth") && len(args) > 2:
-			if err := c.login(ctx, string(args[1]), string(args[2])); err != nil {
-				return err
-			}
+			c.login(string(args[1]), args[2])
 			args = args[3:]
 		case is(args[0], "setname") && len(args) > 1:
 			name, args = string(args[1]), args[2:]
 		default:
-			return errorReply("ERR Syntax error in HELLO option '" + printable(string(args[0])) + "'")
+			c.failf("ERR Syntax error in HELLO option '%s'", printable(string(args[0])))
 		}
 	}
 	if c.values == nil {
-		return errorReply("NOAUTH HELLO must be called with the client already authenticated, " +
+		c.failf("NOAUTH HELLO must be called with the client already authenticated, " +
 			"otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client " +
 			"and select the RESP protocol version at the same time")
 	}
-	c.out.resp3 = resp3
-	c.change(func(i *clientInfo) { i.resp3, i.name = resp3, name })
-	c.out.mapping(7)
-	for _, pair := range [][2]string{{"server", "redis"}, {"version", redisVersion}} {
-		c.out.text(pair[0])
-		c.out.text(pair[1])
+	if c.err != nil {
+		return
 	}
-	c.out.text("proto")
-	c.out.integer(map[bool]int64{false: 2, true: 3}[resp3])
-	c.out.text("id")
-	c.out.integer(c.id)
-	for _, pair := range [][2]string{{"mode", "standalone"}, {"role", "master"}} {
-		c.out.text(pair[0])
-		c.out.text(pair[1])
-	}
-	c.out.text("modules")
-	c.out.array(0)
-	return nil
+	c.out.resp3 = version == 3
+	c.change(func(i *clientInfo) { i.protocol, i.name = version, name })
+	c.out.dictionary("server", "redis", "version", redisVersion, "proto", version, "id", c.id,
+		"mode", "standalone", "role", "master", "modules", []any{})
 }
 
-func auth(c *connection, ctx context.Context, args [][]byte) error {
-	name, password := "default", args[0]
-	switch len(args) {
+func auth(c *call) {
+	switch len(c.args) {
 	case 1:
+		c.login("default", c.args[0])
 	case 2:
-		name, password = string(args[0]), args[1]
+		c.login(string(c.args[0]), c.args[1])
 	default:
-		return errSyntax
-	}
-	if err := c.login(ctx, name, string(password)); err != nil {
-		return err
+		c.fail(errSyntax)
 	}
 	c.out.ok()
-	return nil
 }
 
-func (c *connection) login(ctx context.Context, name, password string) error {
-	grant := c.server.Login(ctx, c.net.RemoteAddr().String(), name, password)
-	if grant == nil {
-		return errWrongPass
+func (c *call) login(name string, password []byte) {
+	if grant := c.server.Login(c.ctx, c.net.RemoteAddr().String(), name, string(password)); grant != nil {
+		if values := grant(); values != nil {
+			c.values, c.grant, c.reader.known = values, grant, true
+			c.change(func(i *clientInfo) { i.space = values.Space() })
+			return
+		}
 	}
-	values := grant()
-	if values == nil {
-		return errWrongPass
-	}
-	c.values, c.grant, c.reader.known = values, grant, true
-	c.change(func(i *clientInfo) { i.space = values.Space() })
-	return nil
+	c.fail(errWrongPass)
 }
 
-func quit(c *connection, _ context.Context, _ [][]byte) error {
+func quit(c *call) {
 	c.closing = true
 	c.out.ok()
-	return nil
 }
 
-// reset restores the connection to its initial state.
-func reset(c *connection, _ context.Context, _ [][]byte) error {
+func reset(c *call) {
+	c.initialize()
+	c.out.status("RESET")
+}
+
+// initialize puts the connection into the state of a new client.
+func (c *connection) initialize() {
 	c.endTracking()
 	c.multi, c.watched, c.database, c.out.resp3 = nil, nil, 0, false
 	c.values, c.grant, c.reader.known = c.server.Values, nil, c.server.Values != nil
-	c.info.Store(&clientInfo{space: c.values.Space()})
-	c.out.status("RESET")
-	return nil
+	c.info.Store(&clientInfo{space: c.values.Space(), protocol: 2})
 }
 
-func selectDatabase(c *connection, _ context.Context, args [][]byte) error {
-	n, err := databaseNumber(args[0])
-	if err != nil {
-		return err
+func selectDatabase(c *call) {
+	if n := c.databaseNumber(c.args[0]); c.err == nil {
+		c.database = n
+		c.change(func(i *clientInfo) { i.database = n })
+		c.out.ok()
 	}
-	c.database = n
-	c.change(func(i *clientInfo) { i.database = n })
-	c.out.ok()
-	return nil
 }
 
-func databaseNumber(text []byte) (int, error) {
-	n, err := integer(text)
-	if err != nil {
-		return 0, err
-	}
+// databaseNumber parses a database number. The result is meaningless if the call has failed.
+func (c *call) databaseNumber(text []byte) int {
+	n := c.integer(text)
 	if n != int64(int32(n)) {
-		return 0, errorReply("ERR value is out of range, value must between -2147483648 and 2147483647")
+		c.failf("ERR value is out of range, value must between -2147483648 and 2147483647")
 	}
 	if n < 0 || n >= keyspace.MaxDatabases {
-		return 0, errorReply("ERR DB index is out of range")
+		c.failf("ERR DB index is out of range")
 	}
-	return int(n), nil
+	return int(n)
 }

@@ -4,31 +4,28 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 
 	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
-const isHash = byte(proto.HashValue)
-
 var hashCommands = []command{
-	{name: "hget", arity: 3, run: hget},
-	{name: "hmget", arity: -3, run: hmget},
-	{name: "hgetall", arity: 2, run: hgetall},
-	{name: "hkeys", arity: 2, run: hashParts(0)},
-	{name: "hvals", arity: 2, run: hashParts(1)},
-	{name: "hscan", arity: -3, run: hscan},
-	{name: "hlen", arity: 2, run: hlen},
-	{name: "hexists", arity: 3, run: hexists},
-	{name: "hstrlen", arity: 3, run: hstrlen},
-	{name: "hrandfield", arity: -2, run: hrandfield},
-	{name: "hset", arity: -4, run: hset("hset"), writes: true},
-	{name: "hmset", arity: -4, run: hset("hmset"), writes: true},
-	{name: "hsetnx", arity: 4, run: hsetnx, writes: true},
-	{name: "hdel", arity: -3, run: hdel, writes: true},
-	{name: "hincrby", arity: 4, run: hincrby, writes: true},
-	{name: "hincrbyfloat", arity: 4, run: hincrbyfloat, writes: true},
+	{"hget", 3, hget, reads},
+	{"hmget", -3, hmget, reads},
+	{"hgetall", 2, hgetall, reads},
+	{"hkeys", 2, hashParts(0), reads},
+	{"hvals", 2, hashParts(1), reads},
+	{"hscan", -3, hscan, reads},
+	{"hlen", 2, hlen, reads},
+	{"hexists", 3, hexists, reads},
+	{"hstrlen", 3, hstrlen, reads},
+	{"hrandfield", -2, hrandfield, reads},
+	{"hset", -4, hset, writes},
+	{"hmset", -4, hset, writes},
+	{"hsetnx", 4, hsetnx, writes},
+	{"hdel", -3, hdel, writes},
+	{"hincrby", 4, hincrby, writes},
+	{"hincrbyfloat", 4, hincrbyfloat, writes},
 }
 
 // fields holds a hash as alternating names and values.
@@ -52,125 +49,89 @@ func (f fields) get(name []byte) []byte {
 	return nil
 }
 
-// with sets a field and reports whether it is new. It modifies f, so the caller must pass a copy.
-func (f fields) with(name, text []byte) (changed fields, added bool) {
+// all iterates over the names and values.
+func (f fields) all(yield func(name, text []byte) bool) {
+	for len(f) > 1 && yield(f[0], f[1]) {
+		f = f[2:]
+	}
+}
+
+// with sets a field. It modifies f, so the caller must pass a copy.
+func (f fields) with(name, text []byte) fields {
 	text = append([]byte{}, text...)
 	if i := f.index(name); i >= 0 {
 		f[i+1] = text
-		return f, false
+		return f
 	}
-	return append(f, append([]byte{}, name...), text), true
+	return append(f, append([]byte{}, name...), text)
 }
 
-// fields returns the hash at key. The result is shared and must not be modified.
-func (c *call) fields(key []byte) (fields, error) {
-	v, err := c.typed(key, isHash)
-	if v == nil || err != nil {
-		return nil, err
+// fieldsOf returns the fields of a hash, which may be nil. The result is shared and must not be modified.
+func fieldsOf(v *keyspace.Value) fields {
+	if v == nil {
+		return nil
 	}
-	return v.Members, nil
+	return v.Members
 }
 
-// changeFields replaces a hash's fields, deleting the key if none remain.
-func (c *call) changeFields(key []byte, changed fields) error {
-	if len(changed) == 0 {
-		return c.set(key, nil)
-	}
-	old, err := c.get(key)
-	if err != nil {
-		return err
-	}
-	next := &keyspace.Value{Type: proto.HashValue, Members: changed}
-	if old != nil {
-		next.Expires, next.Lock = old.Expires, old.Lock
-	}
-	return c.set(key, next)
+func newHash(f fields) *keyspace.Value { return &keyspace.Value{Type: proto.HashValue, Members: f} }
+
+// fields returns the hash at the command's key.
+func (c *call) fields() fields { return fieldsOf(c.typed(c.args[0], proto.HashValue)) }
+
+// setField sets the field named by the command's second argument.
+func (c *call) setField(text []byte) {
+	c.update(newHash(slices.Clone(c.fields()).with(c.args[1], text)))
 }
 
-func hget(c *call) error {
-	f, err := c.fields(c.args[0])
-	if err == nil {
-		c.out.textOrNull(f.get(c.args[1]))
-	}
-	return err
-}
+func hget(c *call)    { c.out.textOrNull(c.fields().get(c.args[1])) }
+func hlen(c *call)    { c.out.count(len(c.fields()) / 2) }
+func hexists(c *call) { c.out.truth(c.fields().index(c.args[1]) >= 0) }
+func hstrlen(c *call) { c.out.count(len(c.fields().get(c.args[1]))) }
 
-func hmget(c *call) error {
-	f, err := c.fields(c.args[0])
+func hmget(c *call) {
+	f := c.fields()
 	c.out.array(len(c.args) - 1)
 	for _, name := range c.args[1:] {
 		c.out.textOrNull(f.get(name))
 	}
-	return err
 }
 
-func hgetall(c *call) error {
-	f, err := c.fields(c.args[0])
+func hgetall(c *call) {
+	f := c.fields()
 	c.out.mapping(len(f) / 2)
-	for _, part := range f {
-		c.out.bulk(part)
-	}
-	return err
+	c.out.bulks(f)
 }
 
 // hashParts returns the handler for HKEYS or HVALS.
-func hashParts(first int) func(*call) error {
-	return func(c *call) error {
-		f, err := c.fields(c.args[0])
+func hashParts(first int) func(*call) {
+	return func(c *call) {
+		f := c.fields()
 		c.out.array(len(f) / 2)
 		for i := first; i < len(f); i += 2 {
 			c.out.bulk(f[i])
 		}
-		return err
 	}
-}
-
-func hlen(c *call) error {
-	f, err := c.fields(c.args[0])
-	c.out.integer(int64(len(f) / 2))
-	return err
-}
-
-func hexists(c *call) error {
-	f, err := c.fields(c.args[0])
-	c.out.truth(f.index(c.args[1]) >= 0)
-	return err
-}
-
-func hstrlen(c *call) error {
-	f, err := c.fields(c.args[0])
-	c.out.integer(int64(len(f.get(c.args[1]))))
-	return err
 }
 
 // hrandfield replies with one field name, or with an array if a count is given. A negative count allows duplicates.
-func hrandfield(c *call) error {
-	f, err := c.fields(c.args[0])
-	if err != nil {
-		return err
-	}
+func hrandfield(c *call) {
+	f := c.fields()
 	if len(c.args) == 1 {
 		if len(f) == 0 {
 			c.out.null()
 		} else {
 			c.out.bulk(f[2*rand.IntN(len(f)/2)])
 		}
-		return nil
+		return
 	}
-	count, err := integer(c.args[1])
-	if err != nil {
-		return err
-	}
-	values := len(c.args) == 3 && is(c.args[2], "withvalues")
+	count, values := c.integer(c.args[1]), len(c.args) == 3 && is(c.args[2], "withvalues")
 	if len(c.args) > 2 && !values {
-		return errSyntax
+		c.fail(errSyntax)
 	}
 	chosen, err := f.random(count)
-	if err != nil {
-		return err
-	}
+	c.fail(err)
 	c.out.fields(chosen, values)
-	return nil
 }
 
 // maxRandom caps the number of fields that HRANDFIELD returns when duplicates are allowed.
@@ -198,115 +159,72 @@ func (f fields) random(count int64) (chosen fields, err error) {
 func (r *reply) fields(f fields, values bool) {
 	if values && !r.resp3 {
 		r.array(len(f))
-	} else {
-		r.array(len(f) / 2)
+		r.bulks(f)
+		return
 	}
+	r.array(len(f) / 2)
 	for pair := range slices.Chunk(f, 2) {
-		if values && r.resp3 {
-			r.array(2)
-		}
-		r.bulk(pair[0])
 		if values {
-			r.bulk(pair[1])
-		}
-	}
-}
-
-// hset returns the handler for HSET or HMSET.
-func hset(name string) func(*call) error {
-	return func(c *call) error {
-		if len(c.args)%2 == 0 {
-			return errArguments(name)
-		}
-		old, err := c.fields(c.args[0])
-		if err != nil {
-			return err
-		}
-		changed, added := slices.Clone(old), int64(0)
-		for pair := range slices.Chunk(c.args[1:], 2) {
-			var isNew bool
-			if changed, isNew = changed.with(pair[0], pair[1]); isNew {
-				added++
-			}
-		}
-		if name == "hset" {
-			c.out.integer(added)
+			r.array(2)
+			r.bulks(pair)
 		} else {
-			c.out.ok()
+			r.bulk(pair[0])
 		}
-		return c.changeFields(c.args[0], changed)
 	}
 }
 
-func hsetnx(c *call) error {
-	old, err := c.fields(c.args[0])
-	if err != nil || old.index(c.args[1]) >= 0 {
-		c.out.integer(0)
-		return err
+// hset implements HSET and HMSET.
+func hset(c *call) {
+	pairs, old := c.pairs(c.args[1:]), c.fields()
+	if c.err != nil {
+		return
 	}
-	c.out.integer(1)
-	changed, _ := slices.Clone(old).with(c.args[1], c.args[2])
-	return c.changeFields(c.args[0], changed)
+	changed := slices.Clone(old)
+	for name, text := range pairs {
+		changed = changed.with(name, text)
+	}
+	if c.name == "hset" {
+		c.out.count((len(changed) - len(old)) / 2)
+	} else {
+		c.out.ok()
+	}
+	c.update(newHash(changed))
 }
 
-func hdel(c *call) error {
-	old, err := c.fields(c.args[0])
-	if err != nil {
-		return err
+func hsetnx(c *call) {
+	if c.proceedIf(c.fields().index(c.args[1]) < 0) {
+		c.setField(c.args[2])
 	}
-	changed, deleted := slices.Clone(old), int64(0)
+}
+
+func hdel(c *call) {
+	changed, deleted := slices.Clone(c.fields()), 0
 	for _, name := range c.args[1:] {
 		if i := changed.index(name); i >= 0 {
 			changed = slices.Delete(changed, i, i+2)
 			deleted++
 		}
 	}
-	c.out.integer(deleted)
-	if deleted == 0 {
-		return nil
+	c.out.count(deleted)
+	switch {
+	case deleted == 0:
+	case len(changed) == 0:
+		c.set(c.args[0], nil)
+	default:
+		c.update(newHash(changed))
 	}
-	return c.changeFields(c.args[0], changed)
 }
 
-func hincrby(c *call) error {
-	by, err := integer(c.args[2])
-	if err != nil {
-		return err
-	}
-	old, err := c.fields(c.args[0])
-	if err != nil {
-		return err
-	}
-	sum, err := addInteger(old.get(c.args[1]), by)
-	if err == errNotInteger {
-		return errorReply("ERR hash value is not an integer")
-	}
-	if err != nil {
-		return err
-	}
-	c.out.integer(sum)
-	changed, _ := slices.Clone(old).with(c.args[1], strconv.AppendInt(nil, sum, 10))
-	return c.changeFields(c.args[0], changed)
+func hincrby(c *call) {
+	by := c.integer(c.args[2])
+	c.setField(c.addInteger(c.fields().get(c.args[1]), by, errorReply("ERR hash value is not an integer")))
 }
 
-func hincrbyfloat(c *call) error {
-	if _, err := addFloat(nil, c.args[2]); err == errNotFloat {
-		return err
-	} else if err != nil {
-		return errorReply("ERR value is NaN or Infinity")
+func hincrbyfloat(c *call) {
+	by := c.float(c.args[2], errNotFloat)
+	if by.IsInf() {
+		c.failf("ERR value is NaN or Infinity")
 	}
-	old, err := c.fields(c.args[0])
-	if err != nil {
-		return err
-	}
-	sum, err := addFloat(old.get(c.args[1]), c.args[2])
-	if err == errNotFloat {
-		return errorReply("ERR hash value is not a float")
-	}
-	if err != nil {
-		return err
-	}
-	c.out.bulk(sum)
-	changed, _ := slices.Clone(old).with(c.args[1], sum)
-	return c.changeFields(c.args[0], changed)
+	old := c.float(c.fields().get(c.args[1]), errorReply("ERR hash value is not a float"))
+	c.setField(c.addFloats(old, by))
 }

@@ -2,154 +2,113 @@ package redis
 
 import (
 	"bytes"
-	"strconv"
+	"fmt"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
 var keyCommands = []command{
-	{name: "ping", arity: -1, run: ping},
-	{name: "echo", arity: 2, run: echo},
-	{name: "time", arity: 1, run: timeOfDay},
-	{name: "object", arity: -2, run: objectInfo, subcommands: map[string]int{
-		"encoding": 3, "refcount": 3, "idletime": 3,
-	}},
-	{name: "memory", arity: -2, run: memoryUsage, subcommands: map[string]int{"usage": -3}},
-	{name: "exists", arity: -2, run: exists},
-	{name: "touch", arity: -2, run: exists},
-	{name: "type", arity: 2, run: typeOf},
-	{name: "ttl", arity: 2, run: remaining(time.Second, false)},
-	{name: "pttl", arity: 2, run: remaining(time.Millisecond, false)},
-	{name: "expiretime", arity: 2, run: remaining(time.Second, true)},
-	{name: "pexpiretime", arity: 2, run: remaining(time.Millisecond, true)},
-	{name: "del", arity: -2, run: del, writes: true},
-	{name: "unlink", arity: -2, run: del, writes: true},
-	{name: "persist", arity: 2, run: persist, writes: true},
-	{name: "expire", arity: -3, run: expire("expire", time.Second, false), writes: true},
-	{name: "pexpire", arity: -3, run: expire("pexpire", time.Millisecond, false), writes: true},
-	{name: "expireat", arity: -3, run: expire("expireat", time.Second, true), writes: true},
-	{name: "pexpireat", arity: -3, run: expire("pexpireat", time.Millisecond, true), writes: true},
-	{name: "rename", arity: 3, run: rename, writes: true, isolated: true},
-	{name: "copy", arity: -3, run: copyKey, writes: true, isolated: true},
-	{name: "renamenx", arity: 3, run: renamenx, writes: true, isolated: true},
-	{name: "move", arity: 3, run: moveToDatabase, writes: true, isolated: true},
+	{"ping", -1, ping, unlimited}, // load balancers use PING as a health check
+	{"echo", 2, echo, reads},
+	{"time", 1, timeOfDay, reads},
+	{"object", -2, objectInfo, container},
+	{"memory", -2, memoryUsage, container},
+	{"exists", -2, exists, reads},
+	{"touch", -2, exists, reads},
+	{"type", 2, typeOf, reads},
+	{"ttl", 2, remaining(seconds), reads},
+	{"pttl", 2, remaining(milliseconds), reads},
+	{"expiretime", 2, remaining(unixSeconds), reads},
+	{"pexpiretime", 2, remaining(unixMilliseconds), reads},
+	{"del", -2, del, writes},
+	{"unlink", -2, del, writes},
+	{"persist", 2, persist, writes},
+	{"expire", -3, expire(seconds), writes},
+	{"pexpire", -3, expire(milliseconds), writes},
+	{"expireat", -3, expire(unixSeconds), writes},
+	{"pexpireat", -3, expire(unixMilliseconds), writes},
+	{"rename", 3, rename, writes | isolated},
+	{"copy", -3, copyKey, writes | isolated},
+	{"renamenx", 3, renamenx, writes | isolated},
+	{"move", 3, moveToDatabase, writes | isolated},
 }
 
-func exists(c *call) error {
-	found := int64(0)
+func exists(c *call) {
+	found := 0
 	for _, key := range c.args {
-		v, err := c.get(key)
-		if err != nil {
-			return err
-		}
-		if v != nil {
+		if c.get(key) != nil {
 			found++
 		}
 	}
-	c.out.integer(found)
-	return nil
+	c.out.count(found)
 }
 
-func del(c *call) error {
-	deleted, err := c.delete(c.args)
-	c.out.integer(deleted)
-	return err
-}
+func del(c *call) { c.out.count(c.delete(c.args)) }
 
 // delete removes keys and returns the number that existed.
-func (c *call) delete(keys [][]byte) (deleted int64, err error) {
+func (c *call) delete(keys [][]byte) (deleted int) {
 	for _, key := range keys {
-		v, err := c.get(key)
-		if err != nil {
-			return 0, err
-		}
-		if v == nil {
+		if c.get(key) == nil {
 			continue
 		}
 		deleted++
 		if c.script { // client libraries release locks with a compare-and-delete script
-			err = c.unit.Release(c.database, key)
+			c.fail(c.unit.Release(c.database, key))
 		} else {
-			err = c.set(key, nil)
-		}
-		if err != nil {
-			return 0, err
+			c.set(key, nil)
 		}
 	}
-	return deleted, nil
+	return deleted
 }
 
 var typeNames = map[proto.ValueType]string{proto.StringValue: "string", proto.HashValue: "hash"}
 
-func typeOf(c *call) error {
-	v, err := c.get(c.args[0])
-	if v == nil {
-		c.out.status("none")
-	} else {
-		c.out.status(typeNames[v.Type])
+func typeOf(c *call) {
+	name := "none"
+	if v := c.get(c.args[0]); v != nil {
+		name = typeNames[v.Type]
 	}
-	return err
+	c.out.status(name)
 }
 
 // remaining returns the handler for TTL, PTTL, EXPIRETIME or PEXPIRETIME.
-func remaining(unit time.Duration, absolute bool) func(*call) error {
-	return func(c *call) error {
-		v, err := c.get(c.args[0])
-		switch {
-		case err != nil:
-			return err
+func remaining(format timeFormat) func(*call) {
+	return func(c *call) {
+		switch v := c.get(c.args[0]); {
 		case v == nil:
 			c.out.integer(-2)
 		case v.Expires.IsZero():
 			c.out.integer(-1)
-		case absolute:
-			c.out.integer(v.Expires.UnixMilli() / int64(unit/time.Millisecond))
+		case format.absolute:
+			c.out.integer(v.Expires.UnixMilli() / format.unit.Milliseconds())
 		default:
 			left := time.Duration(v.Expires.UnixMilli()-c.now.UnixMilli()) * time.Millisecond
-			c.out.integer(int64((left + unit/2) / unit))
+			c.out.integer(int64((left + format.unit/2) / format.unit))
 		}
-		return nil
 	}
 }
 
-func persist(c *call) error {
-	v, err := c.get(c.args[0])
-	if err != nil || v == nil || v.Expires.IsZero() {
-		c.out.integer(0)
-		return err
+func persist(c *call) {
+	if v := c.get(c.args[0]); c.proceedIf(v != nil && !v.Expires.IsZero()) {
+		c.expireAt(v, time.Time{})
 	}
-	c.out.integer(1)
-	return c.expireAt(c.args[0], v, time.Time{})
 }
 
 // expire returns the handler for EXPIRE or one of its variants.
-func expire(name string, unit time.Duration, absolute bool) func(*call) error {
-	return func(c *call) error {
-		allowed, err := expireCondition(c.args[2:])
-		if err != nil {
-			return err
+func expire(format timeFormat) func(*call) {
+	return func(c *call) {
+		allowed := c.expireCondition(c.args[2:])
+		at := c.moment(c.integer(c.args[1]), format)
+		if v := c.get(c.args[0]); c.proceedIf(v != nil && allowed(v.Expires, at)) {
+			c.expireAt(v, at)
 		}
-		n, err := integer(c.args[1])
-		if err != nil {
-			return err
-		}
-		at, ok := moment(n, unit, absolute, c.unit.Now)
-		if !ok {
-			return errExpireTime(name)
-		}
-		v, err := c.get(c.args[0])
-		if err != nil || v == nil || !allowed(v.Expires, at) {
-			c.out.integer(0)
-			return err
-		}
-		c.out.integer(1)
-		return c.expireAt(c.args[0], v, at)
 	}
 }
 
 // expireCondition parses the NX, XX, GT and LT options.
-func expireCondition(options [][]byte) (allowed func(old, next time.Time) bool, err error) {
+func (c *call) expireCondition(options [][]byte) (allowed func(old, next time.Time) bool) {
 	var onlyNew, onlyOld, greater, less bool
 	for _, o := range options {
 		switch {
@@ -162,192 +121,132 @@ func expireCondition(options [][]byte) (allowed func(old, next time.Time) bool, 
 		case is(o, "lt"):
 			less = true
 		default:
-			return nil, errorReply("ERR Unsupported option " + printable(string(o)))
+			c.failf("ERR Unsupported option %s", o)
 		}
 	}
 	if onlyNew && (onlyOld || greater || less) {
-		return nil, errorReply("ERR NX and XX, GT or LT options at the same time are not compatible")
+		c.failf("ERR NX and XX, GT or LT options at the same time are not compatible")
 	}
 	if greater && less {
-		return nil, errorReply("ERR GT and LT options at the same time are not compatible")
+		c.failf("ERR GT and LT options at the same time are not compatible")
 	}
 	return func(old, next time.Time) bool {
 		never := old.IsZero()
 		return !(onlyNew && !never || onlyOld && never ||
 			greater && (never || !next.After(old)) || less && !never && !next.Before(old))
-	}, nil
+	}
 }
 
-func rename(c *call) error {
-	v, err := c.get(c.args[0])
-	if err != nil {
-		return err
-	}
-	if v == nil {
-		return errNoKey
-	}
+func rename(c *call) {
+	v := c.existing(c.args[0])
 	c.out.ok()
-	if bytes.Equal(c.args[0], c.args[1]) {
-		return nil // skip the write, which would trigger WATCH
+	if !bytes.Equal(c.args[0], c.args[1]) { // otherwise skip the write, which would trigger WATCH
+		c.set(c.args[0], nil)
+		c.set(c.args[1], v)
 	}
-	return c.move(c.args[0], c.args[1])
 }
 
-func renamenx(c *call) error {
-	v, err := c.get(c.args[0])
-	if err != nil {
-		return err
+func renamenx(c *call) {
+	if v := c.existing(c.args[0]); c.proceedIf(c.get(c.args[1]) == nil) {
+		c.set(c.args[0], nil)
+		c.set(c.args[1], v)
 	}
+}
+
+// existing is like get, but fails the call if the key does not exist.
+func (c *call) existing(key []byte) *keyspace.Value {
+	v := c.get(key)
 	if v == nil {
-		return errNoKey
+		c.fail(errNoKey)
 	}
-	if taken, err := c.get(c.args[1]); err != nil || taken != nil {
-		c.out.integer(0)
-		return err
-	}
-	c.out.integer(1)
-	return c.move(c.args[0], c.args[1])
+	return v
 }
 
-func (c *call) move(from, to []byte) error {
-	v, err := c.get(from)
-	if err != nil {
-		return err
-	}
-	if err := c.set(from, nil); err != nil {
-		return err
-	}
-	return c.set(to, v)
-}
-
-func copyKey(c *call) error {
-	database, replace := c.database, false
+func copyKey(c *call) {
+	from, to, database, replace := c.args[0], c.args[1], c.database, false
 	for args := c.args[2:]; len(args) > 0; args = args[1:] {
 		switch {
 		case is(args[0], "replace"):
 			replace = true
 		case is(args[0], "db") && len(args) > 1:
-			n, err := databaseNumber(args[1])
-			if err != nil {
-				return err
-			}
-			database, args = n, args[1:]
+			database, args = c.databaseNumber(args[1]), args[1:]
 		default:
-			return errSyntax
+			c.fail(errSyntax)
 		}
 	}
-	if database == c.database && bytes.Equal(c.args[0], c.args[1]) {
-		return errSameKey
+	if database == c.database && bytes.Equal(from, to) {
+		c.fail(errSameKey)
 	}
-	v, err := c.get(c.args[0])
-	if err != nil {
-		return err
+	if v, taken := c.get(from), c.getIn(database, to); c.proceedIf(v != nil && (taken == nil || replace)) {
+		c.setIn(database, to, v)
 	}
-	taken, err := c.unit.Get(database, c.args[1])
-	if err != nil || v == nil || taken != nil && !replace {
-		c.out.integer(0)
-		return err
-	}
-	c.out.integer(1)
-	return c.unit.Set(database, c.args[1], v)
 }
 
 // moveToDatabase implements MOVE.
-func moveToDatabase(c *call) error {
-	database, err := databaseNumber(c.args[1])
-	if err != nil {
-		return err
-	}
+func moveToDatabase(c *call) {
+	key, database := c.args[0], c.databaseNumber(c.args[1])
 	if database == c.database {
-		return errSameKey
+		c.fail(errSameKey)
 	}
-	v, err := c.get(c.args[0])
-	if err != nil {
-		return err
+	if v, taken := c.get(key), c.getIn(database, key); c.proceedIf(v != nil && taken == nil) {
+		c.set(key, nil)
+		c.setIn(database, key, v)
 	}
-	taken, err := c.unit.Get(database, c.args[0])
-	if err != nil || v == nil || taken != nil {
-		c.out.integer(0)
-		return err
-	}
-	c.out.integer(1)
-	if err := c.set(c.args[0], nil); err != nil {
-		return err
-	}
-	return c.unit.Set(database, c.args[0], v)
 }
 
-func ping(c *call) error {
+func ping(c *call) {
 	switch len(c.args) {
 	case 0:
 		c.out.status("PONG")
 	case 1:
-		c.out.bulk(c.args[0])
+		echo(c)
 	default:
-		return errArguments("ping")
+		c.fail(errArguments(c.name))
 	}
-	return nil
 }
 
-func echo(c *call) error {
-	c.out.bulk(c.args[0])
-	return nil
-}
+func echo(c *call) { c.out.bulk(c.args[0]) }
 
-func timeOfDay(c *call) error {
-	c.out.texts([]string{strconv.FormatInt(c.now.Unix(), 10), strconv.Itoa(c.now.Nanosecond() / 1000)})
-	return nil
-}
+func timeOfDay(c *call) { c.out.list(fmt.Sprint(c.now.Unix()), fmt.Sprint(c.now.Nanosecond()/1000)) }
 
 // objectInfo implements OBJECT, with fixed replies that hold for any klatch value.
-func objectInfo(c *call) error {
-	if len(c.args) != 2 {
-		return errSubcommand("OBJECT", c.args[0])
+func objectInfo(c *call) {
+	if len(c.args) != 2 { // only a script can get here, because request.check is skipped
+		c.fail(c.errSubcommand())
+		return
 	}
-	v, err := c.get(c.args[1])
-	if err != nil {
-		return err
-	}
-	if v == nil {
+	switch v, what := c.get(c.args[1]), c.subcommand(); {
+	case v == nil:
 		c.out.null()
-		return nil
-	}
-	switch {
-	case is(c.args[0], "encoding") && v.Type == proto.StringValue:
-		if _, err := integer(v.Members[0]); err == nil {
-			c.out.text("int")
-		} else {
-			c.out.text("raw")
-		}
-	case is(c.args[0], "encoding"):
-		c.out.text("listpack")
-	case is(c.args[0], "refcount"):
+	case what == "encoding":
+		c.out.text(encoding(v))
+	case what == "refcount":
 		c.out.integer(1)
-	case is(c.args[0], "idletime"):
+	case what == "idletime":
 		c.out.integer(0)
 	default:
-		return errSubcommand("OBJECT", c.args[0])
+		c.fail(c.errSubcommand())
 	}
-	return nil
+}
+
+func encoding(v *keyspace.Value) string {
+	if v.Type != proto.StringValue {
+		return "listpack"
+	}
+	if _, ok := integer(v.Members[0]); ok {
+		return "int"
+	}
+	return "raw"
 }
 
 // memoryUsage implements MEMORY USAGE as the combined size of the key and its value, in bytes.
-func memoryUsage(c *call) error {
-	if !is(c.args[0], "usage") {
-		return errSubcommand("MEMORY", c.args[0])
+func memoryUsage(c *call) {
+	if c.fail(c.check()); c.err != nil { // calls from scripts have not been checked yet
+		return
 	}
-	v, err := c.get(c.args[1])
-	if err != nil {
-		return err
-	}
-	if v == nil {
+	if v := c.get(c.args[1]); v == nil {
 		c.out.null()
-		return nil
+	} else {
+		c.out.count(len(c.args[1]) + keyspace.Size(v))
 	}
-	bytes := len(c.args[1])
-	for _, part := range v.Members {
-		bytes += len(part)
-	}
-	c.out.integer(int64(bytes))
-	return nil
 }

@@ -5,64 +5,55 @@ import "slices"
 // maxPairs bounds the cost of LCS, which is the product of the two string lengths.
 const maxPairs = 4 << 20
 
-// lcsOptions holds the options that follow LCS key1 key2.
-type lcsOptions struct {
-	length, ranges, lengths bool
-	shortest                int64 // omit shorter ranges
-}
-
-func parseLCSOptions(args [][]byte) (o lcsOptions, err error) {
-	for i := 0; i < len(args); i++ {
-		switch a := args[i]; {
-		case is(a, "len"):
-			o.length = true
-		case is(a, "idx"):
-			o.ranges = true
-		case is(a, "withmatchlen"):
-			o.lengths = true
-		case is(a, "minmatchlen") && i+1 < len(args):
-			i++
-			if o.shortest, err = integer(args[i]); err != nil {
-				return o, err
-			}
-		default:
-			return o, errSyntax
-		}
-	}
-	if o.length && o.ranges {
-		return o, errorReply("ERR If you want both the length and indexes, please just use IDX.")
-	}
-	return o, nil
-}
-
 // lcs replies with the longest common subsequence of two strings.
-func lcs(c *call) error {
-	var texts [2][]byte
-	var err error
-	for i := range texts {
-		if texts[i], err = c.text(c.args[i]); err == errWrongType {
-			return errorReply("ERR The specified keys must contain string values")
-		} else if err != nil {
-			return err
+func lcs(c *call) {
+	a, b := c.text(c.args[0]), c.text(c.args[1])
+	if c.err == errWrongType {
+		c.err = errorReply("ERR The specified keys must contain string values")
+	}
+	var onlyLength, ranges, withLengths bool
+	var shortest int64 // omit shorter ranges
+	for options := c.args[2:]; len(options) > 0; options = options[1:] {
+		switch o := options[0]; {
+		case is(o, "len"):
+			onlyLength = true
+		case is(o, "idx"):
+			ranges = true
+		case is(o, "withmatchlen"):
+			withLengths = true
+		case is(o, "minmatchlen") && len(options) > 1:
+			shortest, options = c.integer(options[1]), options[1:]
+		default:
+			c.fail(errSyntax)
 		}
 	}
-	o, err := parseLCSOptions(c.args[2:])
-	if err != nil {
-		return err
+	if onlyLength && ranges {
+		c.failf("ERR If you want both the length and indexes, please just use IDX.")
 	}
-	if (len(texts[0])+1)*(len(texts[1])+1) > maxPairs {
-		return errorReply("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+	if (len(a)+1)*(len(b)+1) > maxPairs {
+		c.failf("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}
-	common, matches := commonSubsequence(texts[0], texts[1])
-	switch {
-	case o.length:
-		c.out.integer(int64(len(common)))
-	case o.ranges:
-		c.out.matches(matches, len(common), o)
+	if c.err != nil {
+		return
+	}
+	switch common, matches := commonSubsequence(a, b); {
+	case onlyLength:
+		c.out.count(len(common))
+	case ranges:
+		var shown []any
+		for _, m := range matches {
+			entry := []any{[]any{m.a, m.a + m.length - 1}, []any{m.b, m.b + m.length - 1}}
+			if withLengths {
+				entry = append(entry, m.length)
+			}
+			if int64(m.length) >= shortest {
+				shown = append(shown, entry)
+			}
+		}
+		c.out.dictionary("matches", shown, "len", len(common))
 	default:
 		c.out.bulk(common)
 	}
-	return nil
 }
 
 // match is a common substring and its offset in each string.
@@ -99,28 +90,4 @@ func commonSubsequence(a, b []byte) (common []byte, matches []match) {
 	}
 	slices.Reverse(common)
 	return common, matches
-}
-
-func (r *reply) matches(all []match, total int, o lcsOptions) {
-	all = slices.DeleteFunc(all, func(m match) bool { return int64(m.length) < o.shortest })
-	r.mapping(2)
-	r.text("matches")
-	r.array(len(all))
-	for _, m := range all {
-		if o.lengths {
-			r.array(3)
-		} else {
-			r.array(2)
-		}
-		for _, begin := range []int{m.a, m.b} {
-			r.array(2)
-			r.integer(int64(begin))
-			r.integer(int64(begin + m.length - 1))
-		}
-		if o.lengths {
-			r.integer(int64(m.length))
-		}
-	}
-	r.text("len")
-	r.integer(int64(total))
 }

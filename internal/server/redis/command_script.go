@@ -5,7 +5,6 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,21 +14,14 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
-	"klatch/proto"
 )
 
-func init() { // init avoids an initialization cycle: scripts can call any command
-	for _, c := range []command{
-		{name: "eval", arity: -3, run: eval, writes: true, isolated: true},
-		{name: "evalsha", arity: -3, run: evalsha, writes: true, isolated: true},
-		{name: "eval_ro", arity: -3, run: withoutWrites(eval)},
-		{name: "evalsha_ro", arity: -3, run: withoutWrites(evalsha)},
-		{name: "script", arity: -2, run: scriptCommand, writes: true, subcommands: map[string]int{
-			"load": 3, "exists": -3, "flush": -2, "kill": 2,
-		}},
-	} {
-		commands[c.name] = &c
-	}
+var scriptCommands = []command{
+	{"eval", -3, eval, writes | isolated},
+	{"evalsha", -3, evalsha, writes | isolated},
+	{"eval_ro", -3, eval, reads},
+	{"evalsha_ro", -3, evalsha, reads},
+	{"script", -2, scriptCommand, writes | container},
 }
 
 const (
@@ -82,18 +74,24 @@ func (s *scripts) clear() {
 	clear(s.compiled)
 }
 
-// compile compiles a script and caches the result.
-func (s *scripts) compile(id scriptID, text string) (*compiledScript, error) {
-	if known := s.find(id); known != nil {
-		return known, nil
+// compile compiles a script and caches the result. It returns nil if the call fails.
+func (c *call) compile(hash string, source []byte) *compiledScript {
+	if c.err != nil {
+		return nil
 	}
-	text, readOnly, err := cutShebang(text)
+	s, id := c.server.scripts, scriptID{c.values.Space(), hash}
+	if known := s.find(id); known != nil {
+		return known
+	}
+	text, readOnly, err := cutShebang(string(source))
 	if err != nil {
-		return nil, err
+		c.fail(err)
+		return nil
 	}
 	function, err := script.Compile("user_script", text)
 	if err != nil {
-		return nil, errorReply(printable("ERR Error compiling script (new function): " + err.Error()))
+		c.failf("ERR Error compiling script (new function): %v", err)
+		return nil
 	}
 	made := &compiledScript{function, readOnly}
 	s.mu.Lock()
@@ -102,7 +100,7 @@ func (s *scripts) compile(id scriptID, text string) (*compiledScript, error) {
 		clear(s.compiled)
 	}
 	s.compiled[id] = made
-	return made, nil
+	return made
 }
 
 func hashOf(text []byte) string {
@@ -110,120 +108,78 @@ func hashOf(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// storedScripts returns the cluster's stored scripts. It reads outside the unit of work, because a script does not
-// depend on the others.
-func (c *call) storedScripts() (fields, error) {
-	found, err := c.values.Get(c.ctx, scriptDatabase, scriptKey)
-	if found == nil || err != nil {
-		return nil, err
+// storedScript returns the source of a stored script, or nil. It reads outside the unit of work, because a script does
+// not depend on the others.
+func (c *call) storedScript(hash string) []byte {
+	var all *keyspace.Value
+	if c.err == nil {
+		all, c.err = c.values.Get(c.ctx, scriptDatabase, scriptKey)
 	}
-	return found.Members, nil
+	return fieldsOf(all).get([]byte(hash))
 }
 
 // storeScript persists a script for EVALSHA.
-func (c *call) storeScript(hash string, text []byte) error {
-	old, err := c.unit.Get(scriptDatabase, scriptKey)
-	if err != nil {
-		return err
+func (c *call) storeScript(hash string, text []byte) {
+	all := newHash(slices.Clone(fieldsOf(c.getIn(scriptDatabase, scriptKey))).with([]byte(hash), text))
+	for keyspace.Size(all) > maxScripts && len(all.Members) > 2 {
+		all.Members = all.Members[2:]
 	}
-	var changed fields
-	if old != nil {
-		changed = slices.Clone(old.Members)
-	}
-	changed, _ = changed.with([]byte(hash), text)
-	for size := 0; ; size = 0 {
-		for _, part := range changed {
-			size += len(part)
-		}
-		if size <= maxScripts || len(changed) == 2 {
-			return c.unit.Set(scriptDatabase, scriptKey, &keyspace.Value{Type: proto.HashValue, Members: changed})
-		}
-		changed = changed[2:]
-	}
+	c.setIn(scriptDatabase, scriptKey, all)
 }
 
-func eval(c *call) error {
-	if err := c.checkKeys(); err != nil {
-		return err
+// eval implements EVAL and EVAL_RO.
+func eval(c *call) {
+	keys, hash := c.keyCount(), hashOf(c.args[0])
+	compiled := c.compile(hash, c.args[0])
+	if c.has(writes) && c.storedScript(hash) == nil {
+		c.storeScript(hash, c.args[0])
 	}
-	hash := hashOf(c.args[0])
-	compiled, err := c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(c.args[0]))
-	if err != nil {
-		return err
-	}
-	if !c.readOnly {
-		known, err := c.storedScripts()
-		if err != nil {
-			return err
-		}
-		if known.index([]byte(hash)) < 0 {
-			if err := c.storeScript(hash, c.args[0]); err != nil {
-				return err
-			}
-		}
-	}
-	return c.runScript(hash, compiled)
+	c.runScript(hash, compiled, keys)
 }
 
-// withoutWrites returns the handler for EVAL_RO or EVALSHA_RO.
-func withoutWrites(run func(*call) error) func(*call) error {
-	return func(c *call) error {
-		c.readOnly = true
-		return run(c)
-	}
-}
-
-func evalsha(c *call) error {
-	if err := c.checkKeys(); err != nil {
-		return err
-	}
-	hash := string(lower(c.args[0]))
+// evalsha implements EVALSHA and EVALSHA_RO.
+func evalsha(c *call) {
+	keys, hash := c.keyCount(), string(lower(c.args[0]))
 	compiled := c.server.scripts.find(scriptID{c.values.Space(), hash})
 	if compiled == nil {
-		known, err := c.storedScripts()
-		if err != nil {
-			return err
-		}
-		text := known.get([]byte(hash))
+		text := c.storedScript(hash)
 		if text == nil {
-			return errNoScript
+			c.fail(errNoScript)
 		}
-		if compiled, err = c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(text)); err != nil {
-			return err
-		}
+		compiled = c.compile(hash, text)
 	}
-	return c.runScript(hash, compiled)
+	c.runScript(hash, compiled, keys)
 }
 
-// checkKeys validates numkeys, which follows the script and precedes the keys and arguments.
-func (c *call) checkKeys() error {
-	keys, err := integer(c.args[1])
-	switch {
-	case err != nil:
-		return err
-	case keys > int64(len(c.args)-2):
-		return errorReply("ERR Number of keys can't be greater than number of args")
-	case keys < 0:
-		return errorReply("ERR Number of keys can't be negative")
-	default:
-		return nil
+// keyCount parses numkeys, which follows the script and precedes the keys and arguments.
+func (c *call) keyCount() int64 {
+	keys := c.integer(c.args[1])
+	if keys > int64(len(c.args)-2) {
+		c.failf("ERR Number of keys can't be greater than number of args")
+	} else if keys < 0 {
+		c.failf("ERR Number of keys can't be negative")
 	}
+	return keys
 }
 
-// runScript runs a script and writes its result as the reply.
-func (c *call) runScript(hash string, compiled *compiledScript) error {
-	keys, _ := integer(c.args[1]) // validated by checkKeys
-	c.readOnly = c.readOnly || compiled.readOnly
+// runScript runs a script, unless the call has failed, and writes its result as the reply.
+func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
+	if c.err != nil {
+		return
+	}
+	c.readOnly = !c.has(writes) || compiled.readOnly
+	// The script's commands get an empty RESP2 buffer for their replies, and its SELECT lasts only until it returns.
+	out, database := c.out, c.database
+	c.out = reply{}
 	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c)
-	if c.failed != nil {
-		return c.failed
-	}
+	c.out, c.database = out, database
 	if err != nil {
-		return scriptError(err, hash)
+		c.fail(scriptError(err, hash))
+	} else {
+		c.fail(c.out.lua(result, maxDepth, len(c.out.buf)+maxResult))
 	}
-	return c.out.lua(result, maxDepth, len(c.out.buf)+maxResult)
 }
 
 func list(texts [][]byte) *lua.LTable {
@@ -238,8 +194,8 @@ var scriptLine = regexp.MustCompile(`user_script:\d+`)
 
 // scriptError converts a script failure to an error reply.
 func scriptError(err error, hash string) error {
-	var raised *lua.ApiError
-	if !errors.As(err, &raised) {
+	raised, ok := errors.AsType[*lua.ApiError](err)
+	if !ok {
 		return errorReply("ERR " + err.Error())
 	}
 	text := "ERR " + raised.Object.String()
@@ -247,34 +203,30 @@ func scriptError(err error, hash string) error {
 		text = lua.LVAsString(table.RawGetString("err"))
 	}
 	line := scriptLine.FindString(raised.StackTrace)
-	return errorReply(printable(fmt.Sprintf("%s script: %s, on @%s.", text, hash, line)))
+	return errorf("%s script: %s, on @%s.", text, hash, line)
 }
 
-func scriptCommand(c *call) error {
-	switch what := c.args[0]; {
-	case is(what, "load") && len(c.args) == 2:
-		hash := hashOf(c.args[1])
-		if _, err := c.server.scripts.compile(scriptID{c.values.Space(), hash}, string(c.args[1])); err != nil {
-			return err
-		}
+func scriptCommand(c *call) {
+	switch what, args := c.subcommand(), c.args[1:]; { // calls from scripts have not been checked yet
+	case what == "load" && len(args) == 1:
+		hash := hashOf(args[0])
+		c.compile(hash, args[0])
 		c.out.text(hash)
-		return c.storeScript(hash, c.args[1])
-	case is(what, "exists") && len(c.args) > 1:
-		known, err := c.unit.Get(scriptDatabase, scriptKey)
-		c.out.array(len(c.args) - 1)
-		for _, hash := range c.args[1:] {
-			c.out.truth(known != nil && fields(known.Members).index(lower(hash)) >= 0)
+		c.storeScript(hash, args[0])
+	case what == "exists" && len(args) > 0:
+		known := fieldsOf(c.getIn(scriptDatabase, scriptKey))
+		c.out.array(len(args))
+		for _, hash := range args {
+			c.out.truth(known.index(lower(hash)) >= 0)
 		}
-		return err
-	case is(what, "flush") &&
-		(len(c.args) == 1 || len(c.args) == 2 && (is(c.args[1], "sync") || is(c.args[1], "async"))):
+	case what == "flush" && isFlushMode(args):
 		c.out.ok()
 		c.server.scripts.clear()
-		return c.unit.Set(scriptDatabase, scriptKey, nil)
-	case is(what, "kill") && len(c.args) == 1:
-		return errorReply("NOTBUSY No scripts in execution right now.")
+		c.setIn(scriptDatabase, scriptKey, nil)
+	case what == "kill" && len(args) == 0:
+		c.failf("NOTBUSY No scripts in execution right now.")
 	default:
-		return errSubcommand("SCRIPT", what)
+		c.fail(c.errSubcommand())
 	}
 }
 
@@ -338,38 +290,35 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 	if len(args) == 0 {
 		return luaError("ERR Please specify at least one argument for this redis lib call")
 	}
-	called := commands[string(lower(args[0]))]
+	r := request{commands[string(lower(args[0]))], args[1:]}
+	inner := &call{connection: c.connection, request: r, unit: c.unit, now: c.now, script: true}
+	c.out.buf = c.out.buf[:0]
 	switch {
-	case string(args[0]) == "select" && len(args) == 2: // applies to the rest of the script
-		database, err := databaseNumber(args[1])
-		if err != nil {
-			return luaError(replyOf(err))
+	case r.command == nil:
+		inner.failf("ERR Unknown Redis command called from script: '%.128s'", args[0])
+	case r.name == "select" && r.fits(r.arity): // applies to the rest of the script
+		if database := inner.databaseNumber(args[1]); inner.err == nil {
+			c.database = database
+			c.out.ok()
 		}
-		c.database = database
-		return luaStatus("ok", "OK")
-	case called == nil && connectionCommands[string(args[0])] != nil,
-		called != nil && strings.HasPrefix(called.name, "eval"):
-		return luaError("ERR This Redis command is not allowed from script")
-	case called == nil:
-		text := fmt.Sprintf("ERR Unknown Redis command called from script: '%.128s'", args[0])
-		return luaError(errorReply(printable(text)))
-	case !fits(called.arity, len(args)):
-		return luaError("ERR Wrong number of args calling Redis command from script")
-	case called.writes && c.readOnly:
-		return luaError(errReadOnly)
+	case r.has(standalone), r.runsScript():
+		inner.failf("ERR This Redis command is not allowed from script")
+	case !r.fits(r.arity):
+		inner.failf("ERR Wrong number of args calling Redis command from script")
+	case r.has(writes) && c.readOnly:
+		inner.fail(errReadOnly)
+	default:
+		inner.handler(inner)
 	}
-	inner := *c
-	inner.out, inner.args, inner.script = &reply{}, args[1:], true
-	if err := called.run(&inner); err != nil {
-		var own errorReply
-		if !errors.As(err, &own) { // a store failure aborts the script
-			c.failed = err
-			l.RaiseError("%s", err.Error())
-		}
+	if own, ok := errors.AsType[errorReply](inner.err); ok {
 		return luaError(own)
 	}
-	script.Spend(l, len(inner.out.buf))
-	resp, _ := toLua(inner.out.buf)
+	if inner.err != nil { // a store failure aborts the script
+		c.err = inner.err
+		l.RaiseError("%v", c.err)
+	}
+	script.Spend(l, len(c.out.buf))
+	resp, _ := toLua(c.out.buf)
 	return resp
 }
 
@@ -384,28 +333,28 @@ func luaStatus(field, text string) lua.LValue {
 
 // toLua converts the first RESP2 reply in its argument to a Lua value and returns the remaining bytes.
 func toLua(resp []byte) (value lua.LValue, rest []byte) {
-	end := bytes.IndexByte(resp, '\r')
-	line, after := string(resp[1:end]), resp[end+2:]
+	line, rest, _ := bytes.Cut(resp[1:], []byte("\r\n"))
 	switch resp[0] {
-	case '+', '-':
-		return luaStatus(map[byte]string{'+': "ok", '-': "err"}[resp[0]], line), after
+	case '+':
+		return luaStatus("ok", string(line)), rest
+	case '-':
+		return luaStatus("err", string(line)), rest
 	}
-	n, _ := number([]byte(line))
+	n, _ := integer(line)
 	switch {
 	case resp[0] == ':':
-		exact, _ := integer([]byte(line))
-		return lua.LNumber(exact), after
+		return lua.LNumber(n), rest
 	case n < 0:
-		return lua.LFalse, after
+		return lua.LFalse, rest
 	case resp[0] == '$':
-		return lua.LString(after[:n]), after[n+2:]
+		return lua.LString(rest[:n]), rest[n+2:]
 	}
 	table := &lua.LTable{Metatable: lua.LNil}
 	for range n {
-		value, after = toLua(after)
+		value, rest = toLua(rest)
 		table.Append(value)
 	}
-	return table, after
+	return table, rest
 }
 
 // Limits on a script's result, needed because a table can contain itself.

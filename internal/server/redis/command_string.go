@@ -2,68 +2,52 @@ package redis
 
 import (
 	"bytes"
+	"iter"
 	"math"
 	"math/big"
 	"slices"
 	"strconv"
-	"time"
 
 	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
-const isString = byte(proto.StringValue)
-
 var stringCommands = []command{
-	{name: "get", arity: 2, run: get},
-	{name: "strlen", arity: 2, run: strlen},
-	{name: "getrange", arity: 4, run: getRange},
-	{name: "substr", arity: 4, run: getRange},
-	{name: "mget", arity: -2, run: mget},
-	{name: "lcs", arity: -3, run: lcs},
-	{name: "set", arity: -3, run: set, writes: true},
-	{name: "setex", arity: 4, run: setWithExpiry("setex", time.Second), writes: true},
-	{name: "psetex", arity: 4, run: setWithExpiry("psetex", time.Millisecond), writes: true},
-	{name: "setnx", arity: 3, run: setnx, writes: true},
-	{name: "getset", arity: 3, run: getset, writes: true},
-	{name: "getdel", arity: 2, run: getdel, writes: true},
-	{name: "getex", arity: -2, run: getex, writes: true},
-	{name: "mset", arity: -3, run: mset, writes: true},
-	{name: "msetnx", arity: -3, run: msetnx, writes: true, isolated: true},
-	{name: "append", arity: 3, run: appendTo, writes: true},
-	{name: "setrange", arity: 4, run: setRange, writes: true},
-	{name: "incr", arity: 2, run: func(c *call) error { return c.increment(1) }, writes: true},
-	{name: "decr", arity: 2, run: func(c *call) error { return c.increment(-1) }, writes: true},
-	{name: "incrby", arity: 3, run: incrby, writes: true},
-	{name: "decrby", arity: 3, run: decrby, writes: true},
-	{name: "incrbyfloat", arity: 3, run: incrbyfloat, writes: true},
+	{"get", 2, get, reads},
+	{"strlen", 2, strlen, reads},
+	{"getrange", 4, getRange, reads},
+	{"substr", 4, getRange, reads},
+	{"mget", -2, mget, reads},
+	{"lcs", -3, lcs, reads},
+	{"set", -3, set, writes},
+	{"setex", 4, setWithExpiry(seconds), writes},
+	{"psetex", 4, setWithExpiry(milliseconds), writes},
+	{"setnx", 3, setnx, writes},
+	{"getset", 3, getset, writes},
+	{"getdel", 2, getdel, writes},
+	{"getex", -2, getex, writes},
+	{"mset", -3, mset, writes},
+	{"msetnx", -3, msetnx, writes | isolated},
+	{"append", 3, appendTo, writes},
+	{"setrange", 4, setRange, writes},
+	{"incr", 2, incr, writes},
+	{"decr", 2, decr, writes},
+	{"incrby", 3, incrby, writes},
+	{"decrby", 3, decrby, writes},
+	{"incrbyfloat", 3, incrbyfloat, writes},
 }
 
 // text returns the string at a key, or nil if there is none.
-func (c *call) text(key []byte) ([]byte, error) {
-	v, err := c.typed(key, isString)
-	if v == nil || err != nil {
-		return nil, err
+func (c *call) text(key []byte) []byte {
+	if v := c.typed(key, proto.StringValue); v != nil {
+		return v.Members[0]
 	}
-	return v.Members[0], nil
+	return nil
 }
 
 // newString returns a string value. It copies text, since arguments are valid only while their command runs.
-func newString(text []byte, expires time.Time) *keyspace.Value {
-	return &keyspace.Value{Type: proto.StringValue, Expires: expires, Members: [][]byte{append([]byte{}, text...)}}
-}
-
-// changeText replaces a string's contents, preserving its TTL.
-func (c *call) changeText(key, text []byte) error {
-	v, err := c.get(key)
-	if err != nil {
-		return err
-	}
-	next := newString(text, time.Time{})
-	if v != nil {
-		next.Expires, next.Lock = v.Expires, v.Lock
-	}
-	return c.set(key, next)
+func newString(text []byte) *keyspace.Value {
+	return &keyspace.Value{Type: proto.StringValue, Members: [][]byte{append([]byte{}, text...)}}
 }
 
 func (r *reply) textOrNull(text []byte) {
@@ -74,65 +58,35 @@ func (r *reply) textOrNull(text []byte) {
 	}
 }
 
-func get(c *call) error {
-	v, err := c.typed(c.args[0], isString)
-	if err != nil {
-		return err
-	}
-	c.show(c.args[0], v)
-	return nil
-}
+func get(c *call) { c.show(c.args[0], c.typed(c.args[0], proto.StringValue)) }
 
-// show replies with a string value, or with null if v is nil.
+// show replies with a string value, or with null if v is nil or of another type.
 func (c *call) show(key []byte, v *keyspace.Value) {
-	if v == nil {
+	if v == nil || v.Type != proto.StringValue {
 		c.out.null()
 	} else {
 		c.out.bulk(c.shown(key, v))
 	}
 }
 
-func strlen(c *call) error {
-	text, err := c.text(c.args[0])
-	c.out.integer(int64(len(text)))
-	return err
-}
+func strlen(c *call) { c.out.count(len(c.text(c.args[0]))) }
 
-func mget(c *call) error {
+func mget(c *call) {
 	c.out.array(len(c.args))
 	for _, key := range c.args {
-		v, err := c.typed(key, isString)
-		if err != nil && err != errWrongType {
-			return err
-		}
-		if err != nil {
-			v = nil
-		}
-		c.show(key, v)
+		c.show(key, c.get(key))
 	}
-	return nil
 }
 
-func getRange(c *call) error {
-	from, err := integer(c.args[1])
-	if err != nil {
-		return err
-	}
-	to, err := integer(c.args[2])
-	if err != nil {
-		return err
-	}
-	text, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
+func getRange(c *call) {
+	from, to := c.integer(c.args[1]), c.integer(c.args[2])
+	text := c.text(c.args[0])
 	from, to = span(from, to, int64(len(text)))
 	c.out.bulk(text[from:to])
-	return nil
 }
 
 // span converts an inclusive range, in which negative indexes count from the end, to a half-open one.
-func span(from, to, length int64) (first, behind int64) {
+func span(from, to, length int64) (start, end int64) {
 	if from < 0 && to < 0 && from > to {
 		return 0, 0
 	}
@@ -148,336 +102,238 @@ func span(from, to, length int64) (first, behind int64) {
 	return from, to + 1
 }
 
-// setOptions holds the options that follow SET key value.
-type setOptions struct {
-	expiry
-	onlyNew, onlyOld, keepTTL, get bool
-}
-
-func parseSetOptions(c *call, args [][]byte) (o setOptions, err error) {
-	for i := 0; i < len(args); i++ {
-		switch a := args[i]; {
-		case is(a, "nx") && !o.onlyOld:
-			o.onlyNew = true
-		case is(a, "xx") && !o.onlyNew:
-			o.onlyOld = true
-		case is(a, "get"):
-			o.get = true
-		case is(a, "keepttl") && !o.given:
-			o.keepTTL = true
-		case !o.keepTTL && i+1 < len(args) && o.parse(a, args[i+1]):
-			i++
+func set(c *call) {
+	var ttl expiry
+	var onlyNew, onlyOld, keepTTL, getOld bool
+	for options := c.args[2:]; len(options) > 0; options = options[1:] {
+		switch o := options[0]; {
+		case is(o, "nx") && !onlyOld:
+			onlyNew = true
+		case is(o, "xx") && !onlyNew:
+			onlyOld = true
+		case is(o, "get"):
+			getOld = true
+		case is(o, "keepttl") && ttl.text == nil:
+			keepTTL = true
+		case !keepTTL && len(options) > 1 && ttl.parse(o, options[1]):
+			options = options[1:]
 		default:
-			return o, errSyntax
+			c.fail(errSyntax)
 		}
 	}
-	return o, o.resolve(c.unit.Now, "set")
-}
-
-func set(c *call) error {
-	key := c.args[0]
-	o, err := parseSetOptions(c, c.args[2:])
-	if err != nil {
-		return err
+	key, expires := c.args[0], c.deadline(ttl)
+	var old *keyspace.Value
+	if onlyNew || onlyOld || keepTTL { // a plain SET is a blind write
+		old = c.get(key)
 	}
-	if !o.get && !o.onlyNew && !o.onlyOld && !o.keepTTL {
-		c.out.ok()
-		return c.setText(key, newString(c.args[1], o.at))
-	}
-	old, err := c.get(key)
-	if err != nil {
-		return err
-	}
-	if o.get {
-		if old != nil && byte(old.Type) != isString {
-			return errWrongType
+	skipped := onlyNew && old != nil || onlyOld && old == nil
+	switch {
+	case getOld:
+		c.out.textOrNull(c.text(key))
+	case skipped:
+		c.out.null()
+		if ttl.text != nil {
+			c.refused = old
 		}
-		if old == nil {
-			c.out.null()
-		} else {
-			c.out.bulk(old.Members[0])
-		}
-	}
-	if o.onlyNew && old != nil || o.onlyOld && old == nil {
-		if !o.get {
-			if o.onlyNew && o.given {
-				c.refused = old
-			}
-			c.out.null()
-		}
-		return nil
-	}
-	next := newString(c.args[1], o.at)
-	next.Lock = o.onlyNew
-	if o.keepTTL && old != nil {
-		next.Expires = old.Expires
-	}
-	if !o.get {
+	default:
 		c.out.ok()
 	}
-	return c.setText(key, next)
+	if skipped {
+		return
+	}
+	if keepTTL && old != nil {
+		expires = old.Expires
+	}
+	next := newString(c.args[1])
+	next.Expires, next.Lock = expires, onlyNew
+	c.setText(key, next)
 }
 
 // setText stores a new string, which may be a session.
-func (c *call) setText(key []byte, next *keyspace.Value) error {
-	if c.server.isSession(key) {
-		saved, err := c.saveSession(key, next)
-		if saved == nil || err != nil {
-			return err
-		}
-		next = saved
+func (c *call) setText(key []byte, next *keyspace.Value) {
+	if c.err == nil && (!c.server.isSession(key) || c.prepareSession(key, next)) {
+		c.put(key, next)
 	}
-	return c.put(key, next)
 }
 
 // setWithExpiry returns the handler for SETEX or PSETEX.
-func setWithExpiry(name string, unit time.Duration) func(*call) error {
-	return func(c *call) error {
-		e := expiry{given: true, unit: unit, text: c.args[1]}
-		if err := e.resolve(c.unit.Now, name); err != nil {
-			return err
-		}
+func setWithExpiry(format timeFormat) func(*call) {
+	return func(c *call) {
+		next := newString(c.args[2])
+		next.Expires = c.deadline(expiry{format, c.args[1]})
 		c.out.ok()
-		return c.setText(c.args[0], newString(c.args[2], e.at))
+		c.setText(c.args[0], next)
 	}
 }
 
-func setnx(c *call) error {
-	old, err := c.get(c.args[0])
-	if err != nil || old != nil {
-		c.out.integer(0)
-		return err
+func setnx(c *call) {
+	if c.proceedIf(c.get(c.args[0]) == nil) {
+		next := newString(c.args[1])
+		next.Lock = true
+		c.setText(c.args[0], next)
 	}
-	c.out.integer(1)
-	next := newString(c.args[1], time.Time{})
-	next.Lock = true
-	return c.setText(c.args[0], next)
 }
 
-func getset(c *call) error {
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
-	c.out.textOrNull(old)
-	return c.setText(c.args[0], newString(c.args[1], time.Time{}))
+func getset(c *call) {
+	c.out.textOrNull(c.text(c.args[0]))
+	c.setText(c.args[0], newString(c.args[1]))
 }
 
-func getdel(c *call) error {
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
-	c.out.textOrNull(old)
-	return c.set(c.args[0], nil)
+func getdel(c *call) {
+	c.out.textOrNull(c.text(c.args[0]))
+	c.set(c.args[0], nil)
 }
 
-func getex(c *call) error {
-	var e expiry
+func getex(c *call) {
+	var ttl expiry
 	persist := false
 	for options := c.args[1:]; len(options) > 0; options = options[1:] {
 		switch {
-		case !e.given && is(options[0], "persist"):
+		case ttl.text == nil && is(options[0], "persist"):
 			persist = true
-		case !persist && len(options) > 1 && e.parse(options[0], options[1]):
+		case !persist && len(options) > 1 && ttl.parse(options[0], options[1]):
 			options = options[1:]
 		default:
-			return errSyntax
+			c.fail(errSyntax)
 		}
 	}
-	old, err := c.typed(c.args[0], isString)
-	if err != nil {
-		return err
-	}
-	if old == nil {
-		c.out.null()
-		return nil
-	}
-	if err := e.resolve(c.unit.Now, "getex"); err != nil {
-		return err
-	}
+	old := c.typed(c.args[0], proto.StringValue)
 	c.show(c.args[0], old)
-	if !e.given && (!persist || old.Expires.IsZero()) {
-		return nil
+	if old != nil && (ttl.text != nil || persist && !old.Expires.IsZero()) {
+		c.expireAt(old, c.deadline(ttl))
 	}
-	return c.expireAt(c.args[0], old, e.at)
 }
 
-func mset(c *call) error {
-	if len(c.args)%2 != 0 {
-		return errArguments("mset")
-	}
+func mset(c *call) {
 	c.out.ok()
-	return c.setAll()
+	for key, text := range c.pairs(c.args) {
+		c.setText(key, newString(text))
+	}
 }
 
-func (c *call) setAll() error {
-	for pair := range slices.Chunk(c.args, 2) {
-		if err := c.setText(pair[0], newString(pair[1], time.Time{})); err != nil {
-			return err
-		}
+// pairs iterates over alternating names and values. The call fails if the last value is missing.
+func (c *call) pairs(args [][]byte) iter.Seq2[[]byte, []byte] {
+	if len(args)%2 != 0 {
+		c.fail(errArguments(c.name))
 	}
-	return nil
+	return fields(args).all
 }
 
-func msetnx(c *call) error {
-	if len(c.args)%2 != 0 {
-		return errArguments("msetnx")
-	}
-	for pair := range slices.Chunk(c.args, 2) {
-		if old, err := c.get(pair[0]); err != nil || old != nil {
+func msetnx(c *call) {
+	for key := range c.pairs(c.args) {
+		if c.get(key) != nil {
 			c.out.integer(0)
-			return err
+			return
 		}
 	}
 	c.out.integer(1)
-	return c.setAll()
+	for key, text := range c.pairs(c.args) {
+		c.setText(key, newString(text))
+	}
 }
 
-func appendTo(c *call) error {
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
-	text := slices.Concat(old, c.args[1])
-	c.out.integer(int64(len(text)))
-	return c.changeText(c.args[0], text)
+func appendTo(c *call) {
+	text := slices.Concat(c.text(c.args[0]), c.args[1])
+	c.out.count(len(text))
+	c.update(newString(text))
 }
 
-func setRange(c *call) error {
-	offset, err := integer(c.args[1])
-	if err != nil {
-		return err
-	}
+func setRange(c *call) {
+	offset, part := c.integer(c.args[1]), c.args[2]
 	if offset < 0 {
-		return errorReply("ERR offset is out of range")
+		c.failf("ERR offset is out of range")
 	}
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
+	text := c.text(c.args[0])
+	if len(part) > 0 && offset > maxArgument {
+		c.fail(errTooLarge)
 	}
-	if len(c.args[2]) == 0 {
-		c.out.integer(int64(len(old)))
-		return nil
+	if len(part) > 0 && c.err == nil {
+		text = padded(text, int(offset)+len(part))
+		copy(text[offset:], part)
+		c.update(newString(text))
 	}
-	if offset > maxArgument {
-		return errTooLarge
-	}
-	text := make([]byte, max(len(old), int(offset)+len(c.args[2])))
-	copy(text, old)
-	copy(text[offset:], c.args[2])
-	c.out.integer(int64(len(text)))
-	return c.changeText(c.args[0], text)
+	c.out.count(len(text))
 }
 
-func incrby(c *call) error {
-	by, err := integer(c.args[1])
-	if err != nil {
-		return err
-	}
-	return c.increment(by)
+// padded returns a copy of text, extended with zeros to at least length bytes.
+func padded(text []byte, length int) []byte {
+	result := make([]byte, max(len(text), length))
+	copy(result, text)
+	return result
 }
 
-func decrby(c *call) error {
-	by, err := integer(c.args[1])
-	if err != nil {
-		return err
-	}
+func incr(c *call)   { c.increment(1) }
+func decr(c *call)   { c.increment(-1) }
+func incrby(c *call) { c.increment(c.integer(c.args[1])) }
+
+func decrby(c *call) {
+	by := c.integer(c.args[1])
 	if by == math.MinInt64 {
-		return errorReply("ERR decrement would overflow")
+		c.failf("ERR decrement would overflow")
 	}
-	return c.increment(-by)
+	c.increment(-by)
 }
 
-func (c *call) increment(by int64) error {
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
-	next, err := addInteger(old, by)
-	if err != nil {
-		return err
-	}
-	c.out.integer(next)
-	return c.changeText(c.args[0], strconv.AppendInt(nil, next, 10))
+func (c *call) increment(by int64) {
+	c.update(newString(c.addInteger(c.text(c.args[0]), by, errNotInteger)))
 }
 
-// addInteger adds by to the integer in text. A nil text counts as zero.
-func addInteger(text []byte, by int64) (sum int64, err error) {
-	old := int64(0)
-	if text != nil {
-		if old, err = integer(text); err != nil {
-			return 0, err
-		}
+// addInteger adds by to the integer in text, replies with the sum and returns it. A nil text counts as zero. If text is
+// not an integer, the call fails with invalid.
+func (c *call) addInteger(text []byte, by int64, invalid error) []byte {
+	old, ok := integer(text)
+	if !ok && text != nil {
+		c.fail(invalid)
 	}
 	if by > 0 && old > math.MaxInt64-by || by < 0 && old < math.MinInt64-by {
-		return 0, errOverflow
+		c.fail(errOverflow)
 	}
-	return old + by, nil
+	c.out.integer(old + by)
+	return strconv.AppendInt(nil, old+by, 10)
 }
 
-func incrbyfloat(c *call) error {
-	old, err := c.text(c.args[0])
-	if err != nil {
-		return err
-	}
-	sum, err := addFloat(old, c.args[1])
-	if err != nil {
-		return err
-	}
-	c.out.bulk(sum)
-	return c.changeText(c.args[0], sum)
+func incrbyfloat(c *call) {
+	old := c.float(c.text(c.args[0]), errNotFloat)
+	c.update(newString(c.addFloats(old, c.float(c.args[1], errNotFloat))))
 }
 
-// Limits of Redis's long double. Without them, parsing or formatting one number could take minutes.
+// Properties of Redis's long double. Without the limits, parsing or formatting one number could take minutes.
 const (
 	maxFloatBytes = 5 << 10
 	maxExponent   = 1 << 14 // base 2
+	floatBits     = 64      // precision
 )
 
-// addFloat adds by to the number in text and formats the sum with up to 17 decimal places, as Redis does. A nil text
-// counts as zero.
-func addFloat(text, by []byte) ([]byte, error) {
-	sum := new(big.Float).SetPrec(64) // precision of Redis's long double
-	infinite := false
-	for _, part := range [][]byte{text, by} {
-		if part == nil {
-			continue
-		}
-		if len(part) > maxFloatBytes {
-			return nil, errNotFloat
-		}
-		base := 10
-		if digits := bytes.TrimLeft(part, "+-"); len(digits) > 1 && is(digits[:2], "0x") {
-			base = 0
-		}
-		n, _, err := big.ParseFloat(string(part), base, 64, big.ToNearestEven)
-		if err != nil || max(n.MantExp(nil), -n.MantExp(nil)) > maxExponent {
-			return nil, errNotFloat
-		}
-		if n.IsInf() {
-			infinite = true
-		} else {
-			sum.Add(sum, n)
+// float parses a number. A nil text counts as zero. If text is not a number, the call fails with invalid.
+func (c *call) float(text []byte, invalid error) *big.Float {
+	if text == nil {
+		return new(big.Float)
+	}
+	base := 10
+	if digits := bytes.TrimLeft(text, "+-"); len(digits) > 1 && is(digits[:2], "0x") {
+		base = 0
+	}
+	if len(text) <= maxFloatBytes {
+		n, _, err := big.ParseFloat(string(text), base, floatBits, big.ToNearestEven)
+		if err == nil && max(n.MantExp(nil), -n.MantExp(nil)) <= maxExponent {
+			return n
 		}
 	}
-	if infinite {
-		return nil, errInfinity
-	}
-	result := sum.Append(nil, 'f', 17)
-	result = bytes.TrimSuffix(bytes.TrimRight(result, "0"), []byte{'.'})
-	if string(result) == "-0" {
-		return []byte{'0'}, nil
-	}
-	return result, nil
+	c.fail(invalid)
+	return new(big.Float)
 }
 
-// integer parses an integer as Redis does, rejecting a plus sign, leading zeros and spaces.
-func integer(text []byte) (int64, error) {
-	n, err := strconv.ParseInt(string(text), 10, 64)
-	if err != nil || text[0] == '+' ||
-		len(text) > 1 && text[0] == '0' || len(text) > 1 && text[0] == '-' && text[1] == '0' {
-		return 0, errNotInteger
+// addFloats replies with the sum of a and b and returns it, formatted with up to 17 decimal places, as Redis does.
+func (c *call) addFloats(a, b *big.Float) []byte {
+	if a.IsInf() || b.IsInf() {
+		c.fail(errInfinity)
+		return nil
 	}
-	return n, nil
+	sum := new(big.Float).Add(a, b).Append(nil, 'f', 17)
+	sum = bytes.TrimSuffix(bytes.TrimRight(sum, "0"), []byte{'.'})
+	if string(sum) == "-0" {
+		sum = sum[1:]
+	}
+	c.out.bulk(sum)
+	return sum
 }

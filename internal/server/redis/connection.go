@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -45,8 +44,8 @@ type connection struct {
 	database int
 	closing  bool // the client sent QUIT or stopped reading replies
 
-	pipeline []request
-	args     [][]byte // backs the arguments of all commands in pipeline
+	pipeline  []request
+	arguments [][]byte // backs the arguments of all commands in pipeline
 
 	multi        *transaction // non-nil after MULTI
 	watched      []watched
@@ -63,30 +62,15 @@ type connection struct {
 	usage   usage
 }
 
-// request is a parsed command.
-type request struct {
-	command    *command
-	connection *connectionCommand // set instead of command for a connection command queued by MULTI
-	args       [][]byte           // excluding the command name
-}
-
-// severalKeys reports whether the command may use more than one key.
-func (r request) severalKeys() bool {
-	if len(r.args) < 2 {
-		return false
-	}
-	_, several := lastKeys[r.command.name]
-	return several || strings.HasPrefix(r.command.name, "eval")
-}
-
 func newConnection(s *Server, accepted net.Conn) *connection {
-	c := &connection{
-		server: s, net: accepted, id: s.lastID.Add(1), values: s.Values, began: time.Now(), cancel: func() {},
-	}
-	c.info.Store(&clientInfo{space: s.Values.Space()})
-	c.reader = reader{source: accepted, known: c.values != nil}
+	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), began: time.Now(), cancel: func() {}}
+	c.reader.source = accepted
+	c.initialize()
 	return c
 }
+
+// wake interrupts the connection's current or next read. It may be called from any goroutine.
+func (c *connection) wake() { _ = c.net.SetReadDeadline(time.Now()) }
 
 // serve processes commands until the connection closes.
 func (c *connection) serve() {
@@ -106,7 +90,8 @@ func (c *connection) serve() {
 		}).Stop()
 	}
 	for c.allowed() {
-		err := c.process(c.limitTime(time.Now()))
+		c.limitTime(time.Now())
+		err := c.process()
 		c.invalidate()
 		c.flush()
 		switch {
@@ -119,7 +104,7 @@ func (c *connection) serve() {
 		}
 		c.trim()
 		if err := c.reader.wait(); errors.Is(err, os.ErrDeadlineExceeded) {
-			// Other goroutines set closed or changed and then interrupt the read with a deadline.
+			// Other goroutines set closed or changed and then call wake.
 			_ = c.net.SetReadDeadline(time.Time{})
 		} else if err != nil {
 			return
@@ -151,16 +136,15 @@ func (c *connection) flush() {
 	c.out.buf = c.out.buf[:0]
 }
 
-// limitTime returns the context for the next commands and sets the write deadline for their replies. Per-command timers
-// would cost more than a GET, so they are reused for up to commandTimeout.
-func (c *connection) limitTime(now time.Time) context.Context {
+// limitTime sets the context for the next commands and the write deadline for their replies. Per-command timers would
+// cost more than a GET, so they are reused for up to commandTimeout.
+func (c *connection) limitTime(now time.Time) {
 	if c.ctx == nil || now.Sub(c.limited) > commandTimeout {
 		c.cancel()
 		c.ctx, c.cancel = context.WithDeadline(context.Background(), now.Add(2*commandTimeout))
 		c.limited = now
 		_ = c.net.SetWriteDeadline(now.Add(2*commandTimeout + writeTimeout))
 	}
-	return c.ctx
 }
 
 // trim frees large buffers.
@@ -175,69 +159,66 @@ func (c *connection) trim() {
 
 // process runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
 // connection.
-func (c *connection) process(ctx context.Context) error {
-	defer func() { clear(c.args); c.pipeline, c.args = c.pipeline[:0], c.args[:0] }()
+func (c *connection) process() error {
+	defer func() { clear(c.arguments); c.pipeline, c.arguments = c.pipeline[:0], c.arguments[:0] }()
 	defer c.usage.flush()
 	for count := 0; !c.closing && count < maxPipeline && len(c.out.buf) < flushBytes; count++ {
-		begin := len(c.args)
-		args, err := c.reader.next(c.args)
+		begin := len(c.arguments)
+		args, err := c.reader.next(c.arguments)
 		if err != nil {
-			c.run(ctx)
+			c.run()
 			if err != errIncomplete {
 				c.out.failure(errorReply("ERR " + err.Error()))
 			}
 			return err
 		}
-		c.args = args
+		c.arguments = args
 		c.countCommand()
-		c.take(ctx, slices.Clip(args[begin:]))
+		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
 	}
-	c.run(ctx)
+	c.run()
 	return nil
 }
 
-// take dispatches one command. Data commands are queued in the pipeline until the next call to run.
-func (c *connection) take(ctx context.Context, args [][]byte) {
-	name := lower(args[0])
-	if n := string(name); n == "post" || n == "host:" {
+// dispatch handles one command. Data commands are queued in the pipeline until the next call to run.
+func (c *connection) dispatch(name []byte, args [][]byte) {
+	if n := string(lower(name)); n == "post" || n == "host:" {
 		c.refuseHTTP()
 		return
 	}
-	if command := commands[string(name)]; command != nil && c.values != nil {
-		wrong := checkForm(command.name, command.arity, command.subcommands, args)
-		switch {
-		case wrong != nil:
-			c.refuse(ctx, wrong)
-		case command.name != "ping" && !c.usage.admit(): // load balancers use PING as a health check
-			c.refuse(ctx, errRate)
-		case c.multi != nil:
-			c.queue(ctx, request{command: command, args: args[1:]})
-		default:
-			r := request{command: command, args: args[1:]}
-			c.server.monitors.publish(c, r)
-			c.pipeline = append(c.pipeline, r)
-		}
-		return
-	}
-	command := connectionCommands[string(name)]
-	switch {
-	case c.values == nil && (command == nil || !command.public):
-		c.refuse(ctx, errNoAuth)
-	case command == nil:
-		c.refuse(ctx, errUnknown(args[0], args[1:]))
-	case checkForm(command.name, command.arity, command.subcommands, args) != nil:
-		c.refuse(ctx, checkForm(command.name, command.arity, command.subcommands, args))
-	// Other clients may be waiting on the transaction.
-	case c.multi != nil && (command.name == "monitor" || command.name == "auth"):
-		c.refuse(ctx, errorReply("ERR Command not allowed inside a transaction"))
-	case command.limited && !c.usage.admit():
-		c.refuse(ctx, errRate)
-	case c.multi != nil && !unqueued[command.name]:
-		c.queue(ctx, request{connection: command, args: args[1:]})
+	r := request{commands[string(name)], args}
+	switch err := c.admit(name, r); {
+	case err != nil:
+		c.refuse(err)
+	case c.multi != nil && !r.has(immediate):
+		c.queue(r)
+	case r.has(standalone):
+		c.run()
+		c.runStandalone(r)
 	default:
-		c.run(ctx)
-		c.runOnConnection(ctx, command, args[1:])
+		c.server.monitors.publish(c, r)
+		c.pipeline = append(c.pipeline, r)
 	}
+}
+
+// admit returns the reason to refuse a request, or nil. r.command is nil if name is unknown.
+func (c *connection) admit(name []byte, r request) error {
+	if c.values == nil && (r.command == nil || !r.has(public)) {
+		return errNoAuth
+	}
+	if r.command == nil {
+		return errUnknown(name, r.args)
+	}
+	if err := r.check(); err != nil {
+		return err
+	}
+	if c.multi != nil && (r.name == "monitor" || r.name == "auth") { // other clients may be waiting on the transaction
+		return errorReply("ERR Command not allowed inside a transaction")
+	}
+	if !r.has(unlimited) && !c.usage.admit() {
+		return errRate
+	}
+	return nil
 }
 
 // refuseHTTP closes a connection that received an HTTP request. This blocks cross-protocol attacks: a web page can make
@@ -248,25 +229,26 @@ func (c *connection) refuseHTTP() {
 	c.pipeline, c.closing = c.pipeline[:0], true
 }
 
-func (c *connection) runOnConnection(ctx context.Context, command *connectionCommand, args [][]byte) {
-	begin := len(c.out.buf)
-	if err := command.run(c, ctx, args); err != nil {
+// runStandalone runs a command outside any unit of work.
+func (c *connection) runStandalone(r request) {
+	made, begin := &call{connection: c, request: r}, len(c.out.buf)
+	if r.handler(made); made.err != nil {
 		c.out.buf = c.out.buf[:begin]
-		c.fail(err)
+		c.writeError(made.err)
 	}
 }
 
 // refuse rejects a command with err. Inside MULTI, it also makes EXEC fail.
-func (c *connection) refuse(ctx context.Context, err error) {
-	c.run(ctx)
+func (c *connection) refuse(err error) {
+	c.run()
 	if c.multi != nil {
 		c.multi.failed = true
 	}
-	c.fail(err)
+	c.writeError(err)
 }
 
 // run executes the queued pipeline.
-func (c *connection) run(ctx context.Context) {
+func (c *connection) run() {
 	if len(c.pipeline) == 0 {
 		return
 	}
@@ -274,27 +256,27 @@ func (c *connection) run(ctx context.Context) {
 	defer c.server.slowlog.add(began, c, rest[0])
 	c.pipeline = c.pipeline[:0]
 	alone, begin := len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
-	if refused := c.write(ctx, began, rest); refused != nil && alone {
-		c.awaitLock(ctx, rest[0], refused, begin)
+	if refused := c.write(began, rest); refused != nil && alone {
+		c.awaitLock(rest[0], refused, begin)
 	}
 }
 
 // write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock
 // that the last command failed to acquire, if any.
-func (c *connection) write(ctx context.Context, now time.Time, rest []request) (refused *keyspace.Value) {
+func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Value) {
 	for first := true; len(rest) > 0; first = false {
 		if !first && len(c.out.buf) >= flushBytes {
 			c.flush()
 		}
-		if rest[0].command.writes || rest[0].severalKeys() {
+		if rest[0].has(writes) || rest[0].severalKeys() {
 			var done int
-			done, refused = c.writeTogether(ctx, rest)
+			done, refused = c.writeTogether(rest)
 			rest, now = rest[done:], time.Now()
 			continue
 		}
-		c.reading = call{ctx: ctx, values: c.values, server: c.server, database: c.database, out: &c.out, now: now}
-		if err := c.call(&c.reading, rest[0]); err != nil {
-			c.fail(err)
+		c.reading = call{connection: c, request: rest[0], now: now}
+		if err := c.reading.execute(); err != nil {
+			c.writeError(err)
 		}
 		rest = rest[1:]
 	}
@@ -302,13 +284,13 @@ func (c *connection) write(ctx context.Context, now time.Time, rest []request) (
 }
 
 // writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
-func (c *connection) writeTogether(ctx context.Context, rest []request) (done int, refused *keyspace.Value) {
+func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.Value) {
 	begin := len(c.out.buf)
-	err := c.values.Do(ctx, func(u *keyspace.Txn) error {
+	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 		c.out.buf = c.out.buf[:begin]
 		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
-			made, mark := c.newCall(ctx, u), len(c.out.buf)
-			if err := c.call(made, rest[done]); err != nil {
+			made, mark := c.newCall(u, rest[done]), len(c.out.buf)
+			if err := made.execute(); err != nil {
 				done++
 				return err
 			}
@@ -317,9 +299,9 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 				return nil
 			}
 			refused = made.refused
-			if rest[done].command.isolated {
+			if made.has(isolated) {
 				u.Isolate()
-			} else if rest[done].severalKeys() {
+			} else if made.severalKeys() {
 				u.MultiKey()
 			}
 		}
@@ -330,15 +312,15 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 	}
 	c.out.buf = c.out.buf[:begin]
 	tooLarge := isTooLarge(err)
-	switch name := rest[0].command.name; {
+	switch name := rest[0].name; {
 	// Pipelined commands may belong to unrelated requests, so only the oversized one may fail.
 	case tooLarge && done > 1:
-		return c.writeTogether(ctx, rest[:done/2])
+		return c.writeTogether(rest[:done/2])
 	case tooLarge && (name == "del" || name == "unlink"):
-		c.deleteInParts(ctx, rest[0].args)
+		c.deleteInParts(rest[0])
 	default:
 		for range done {
-			c.fail(err)
+			c.writeError(err)
 		}
 	}
 	return done, nil
@@ -346,49 +328,43 @@ func (c *connection) writeTogether(ctx context.Context, rest []request) (done in
 
 // deleteInParts executes, in chunks, a DEL with too many keys for one transaction. Libraries send these to clear a
 // cache.
-func (c *connection) deleteInParts(ctx context.Context, keys [][]byte) {
-	var all, deleted int64
-	for part := range slices.Chunk(keys, store.PortableChanges) {
-		err := c.values.Do(ctx, func(u *keyspace.Txn) (err error) {
-			u.Writing(true)
-			deleted, err = c.newCall(ctx, u).delete(part)
-			return err
+func (c *connection) deleteInParts(r request) {
+	var all, deleted int
+	for part := range slices.Chunk(r.args, store.PortableChanges) {
+		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+			made := c.newCall(u, r)
+			deleted = made.delete(part)
+			return made.err
 		})
 		if err != nil {
-			c.fail(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
+			c.writeError(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
 			return
 		}
 		all += deleted
 	}
-	c.out.integer(all)
+	c.out.count(all)
 }
 
-// newCall returns a call that runs in unit.
-func (c *connection) newCall(ctx context.Context, unit *keyspace.Txn) *call {
-	return &call{
-		ctx: ctx, values: c.values, server: c.server, unit: unit, database: c.database, out: &c.out, now: unit.Now,
-	}
+// newCall starts a command in unit.
+func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
+	unit.Writing(r.has(writes))
+	return &call{connection: c, request: r, unit: unit, now: unit.Now}
 }
 
-// call runs one command. Redis-level errors are written as replies; others, such as store failures, are returned. A
-// returned error may leave the command half-applied, so the caller must not commit the unit of work.
-func (c *connection) call(made *call, r request) error {
+// execute runs a data command. Redis-level errors are written as replies; others, such as store failures, are returned.
+// A returned error may leave the command half-applied, so the caller must not commit the unit of work.
+func (c *call) execute() error {
 	begin := len(c.out.buf)
-	made.args = r.args
-	if made.unit != nil {
-		made.unit.Writing(r.command.writes)
+	if c.handler(c); c.out.overflowed() {
+		c.err = errReplyTooLarge
 	}
-	err := r.command.run(made)
-	if c.out.overflowed() {
-		err = errReplyTooLarge
-	}
-	if err == nil {
+	if c.err == nil {
 		return nil
 	}
 	c.out.buf = c.out.buf[:begin]
-	if resp, ok := errors.AsType[errorReply](err); ok {
+	if resp, ok := errors.AsType[errorReply](c.err); ok {
 		c.out.failure(resp)
 		return nil
 	}
-	return err
+	return c.err
 }

@@ -36,16 +36,21 @@ const (
 var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, request fewer keys",
 	store.ErrTooLarge, maxReply)
 
-func errArguments(command string) errorReply {
-	return errorReply(fmt.Sprintf("ERR wrong number of arguments for '%s' command", command))
+// errorf formats an error reply. The arguments may contain client input.
+func errorf(format string, args ...any) errorReply {
+	return errorReply(printable(fmt.Sprintf(format, args...)))
 }
 
-func errSubcommand(command string, name []byte) errorReply {
-	return errorReply(printable(fmt.Sprintf("ERR unknown subcommand '%.128s'. Try %s HELP.", name, command)))
+func errArguments(command string) errorReply {
+	return errorf("ERR wrong number of arguments for '%s' command", command)
+}
+
+func (r request) errSubcommand() errorReply {
+	return errorf("ERR unknown subcommand '%.128s'. Try %s HELP.", r.args[0], strings.ToUpper(r.name))
 }
 
 func errExpireTime(command string) errorReply {
-	return errorReply(fmt.Sprintf("ERR invalid expire time in '%s' command", command))
+	return errorf("ERR invalid expire time in '%s' command", command)
 }
 
 // errUnknown reports an unknown command and its first arguments, as Redis does.
@@ -59,8 +64,7 @@ func errUnknown(name []byte, arguments [][]byte) errorReply {
 		text, _, _ := bytes.Cut(a, []byte{0})
 		fmt.Fprintf(&begin, "'%.*s' ", most-begin.Len(), text)
 	}
-	return errorReply(printable(fmt.Sprintf("ERR unknown command '%.*s', with args beginning with: %s",
-		most, name, begin.String())))
+	return errorf("ERR unknown command '%.*s', with args beginning with: %s", most, name, begin.String())
 }
 
 // printable replaces line breaks, which would terminate an error reply, and truncates at the first NUL, as Redis does.
@@ -82,6 +86,6 @@ func replyOf(err error) errorReply {
 	case errors.Is(err, store.ErrUnavailable):
 		return "TRYAGAIN store unavailable; write not applied"
 	default:
-		return errorReply(printable("ERR " + err.Error()))
+		return errorf("ERR %v", err)
 	}
 }

@@ -7,79 +7,70 @@ import (
 	"klatch/internal/keyspace"
 )
 
+// timeFormat is the way a command expresses an expiry time.
+type timeFormat struct {
+	unit     time.Duration
+	absolute bool // a Unix time, not a duration
+}
+
+var (
+	seconds          = timeFormat{time.Second, false}
+	milliseconds     = timeFormat{time.Millisecond, false}
+	unixSeconds      = timeFormat{time.Second, true}
+	unixMilliseconds = timeFormat{time.Millisecond, true}
+
+	expiryOptions = map[string]timeFormat{
+		"ex": seconds, "px": milliseconds, "exat": unixSeconds, "pxat": unixMilliseconds,
+	}
+)
+
 // expiry is a command's TTL argument.
 type expiry struct {
-	given    bool
-	absolute bool          // text is a Unix time, not a duration
-	unit     time.Duration // of text
-	text     []byte
-	at       time.Time // set by resolve
+	format timeFormat
+	text   []byte // nil if the argument is missing
 }
 
 // parse reads an option and its argument, such as EX 10. It returns false if the option is unknown or conflicts with an
 // earlier one.
 func (e *expiry) parse(option, text []byte) bool {
-	next := expiry{given: true, unit: time.Second, text: text}
-	switch {
-	case is(option, "ex"):
-	case is(option, "px"):
-		next.unit = time.Millisecond
-	case is(option, "exat"):
-		next.absolute = true
-	case is(option, "pxat"):
-		next.unit, next.absolute = time.Millisecond, true
-	default:
+	format, known := expiryOptions[string(lower(option))]
+	if !known || e.text != nil && e.format != format {
 		return false
 	}
-	if e.given && (e.unit != next.unit || e.absolute != next.absolute) {
-		return false
-	}
-	*e = next
+	*e = expiry{format, text}
 	return true
 }
 
-// resolve computes e.at. command is used in the error for an out-of-range time.
-func (e *expiry) resolve(now time.Time, command string) error {
-	if !e.given {
-		return nil
+// deadline returns the time that e denotes, or the zero time if it is missing. The number must be positive.
+func (c *call) deadline(e expiry) time.Time {
+	if e.text == nil {
+		return time.Time{}
 	}
-	n, err := integer(e.text)
-	if err != nil {
-		return err
-	}
+	n := c.integer(e.text)
 	if n <= 0 {
-		return errExpireTime(command)
+		c.fail(errExpireTime(c.name))
 	}
-	at, ok := moment(n, e.unit, e.absolute, now)
-	if !ok {
-		return errExpireTime(command)
-	}
-	e.at = at
-	return nil
+	return c.moment(n, e.format)
 }
 
 // latest is the latest expiry time that a record can hold.
 const latest = 9_000_000_000_000 // Unix milliseconds
 
-// moment converts an expiry argument to an absolute time. ok is false on overflow.
-func moment(n int64, unit time.Duration, absolute bool, now time.Time) (at time.Time, ok bool) {
-	scale := int64(unit / time.Millisecond)
-	if n > math.MaxInt64/scale || n < math.MinInt64/scale {
-		return time.Time{}, false
+// moment converts an expiry argument to an absolute time. The call fails on overflow.
+func (c *call) moment(n int64, format timeFormat) time.Time {
+	scale, base := format.unit.Milliseconds(), c.now.UnixMilli()
+	if format.absolute {
+		base = 0
 	}
-	ms := n * scale
-	if !absolute {
-		if ms > math.MaxInt64-now.UnixMilli() {
-			return time.Time{}, false
-		}
-		ms += now.UnixMilli()
+	if n > (math.MaxInt64-base)/scale || n < math.MinInt64/scale {
+		c.fail(errExpireTime(c.name))
 	}
-	return time.UnixMilli(min(ms, latest)), true
+	return time.UnixMilli(min(base+n*scale, latest))
 }
 
-// expireAt sets a value's expiry time. The zero time means no expiry.
-func (c *call) expireAt(key []byte, old *keyspace.Value, at time.Time) error {
+// expireAt sets the expiry time of the command's key, which has the value old. The zero time means no expiry.
+func (c *call) expireAt(old *keyspace.Value, at time.Time) {
 	next := old.Clone()
 	next.Expires = at
-	return c.set(key, next)
+	c.set(c.args[0], next)
 }

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"os"
 	"sync/atomic"
@@ -17,12 +16,12 @@ const lockRetryWindow = 15 * time.Millisecond
 // awaitLock retries a failed SET NX whenever its key changes. It returns once the lock is acquired, after
 // lockRetryWindow, or when more input arrives, which means that other requests share the connection and must not be
 // blocked. begin is the reply's offset in c.out.
-func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace.Value, begin int) {
+func (c *connection) awaitLock(r request, refused *keyspace.Value, begin int) {
 	r.args = copyAll(r.args) // fill may move the read buffer
 	var changed atomic.Bool
 	defer c.values.Watch(c.database, r.args[0], func() {
 		changed.Store(true)
-		_ = c.net.SetReadDeadline(time.Now()) // interrupts fill
+		c.wake()
 	})()
 	defer c.net.SetReadDeadline(time.Time{})
 	for end := time.Now().Add(lockRetryWindow); refused != nil && time.Now().Before(end); {
@@ -37,6 +36,6 @@ func (c *connection) awaitLock(ctx context.Context, r request, refused *keyspace
 			}
 		}
 		c.out.buf = c.out.buf[:begin]
-		refused = c.write(ctx, time.Now(), []request{r})
+		refused = c.write(time.Now(), []request{r})
 	}
 }

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -51,7 +50,7 @@ func (m *monitors) add(lines chan string, space string) (remove func()) {
 }
 
 // monitor streams the commands that this node receives for the client's tenant, until the client sends more input.
-func monitor(c *connection, _ context.Context, _ [][]byte) error {
+func monitor(c *call) {
 	c.usage.flush() // time spent monitoring does not count as latency
 	lines := make(chan string, 1000)
 	defer c.server.monitors.add(lines, c.values.Space())()
@@ -69,13 +68,13 @@ func monitor(c *connection, _ context.Context, _ [][]byte) error {
 		if c.closing {
 			c.net.Close()
 			<-ended
-			return nil
+			return
 		}
 		select {
 		case line := <-lines:
 			c.out.buf = append(c.out.buf, line...)
 		case <-ended:
-			return nil
+			return
 		}
 	}
 }

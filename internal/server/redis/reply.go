@@ -12,24 +12,25 @@ type reply struct {
 
 // length writes the header of a length-prefixed type.
 func (r *reply) length(kind byte, n int) {
-	r.buf = append(r.buf, kind)
-	r.buf = strconv.AppendInt(r.buf, int64(n), 10)
-	r.buf = append(r.buf, '\r', '\n')
+	r.buf = append(strconv.AppendInt(append(r.buf, kind), int64(n), 10), "\r\n"...)
 }
 
 func (r *reply) line(kind byte, text string) {
-	r.buf = append(r.buf, kind)
-	r.buf = append(r.buf, text...)
-	r.buf = append(r.buf, '\r', '\n')
+	r.buf = append(append(append(r.buf, kind), text...), "\r\n"...)
 }
 
-func (r *reply) ok()                { r.line('+', "OK") }
-func (r *reply) status(text string) { r.line('+', text) }
-func (r *reply) integer(n int64)    { r.length(':', int(n)) }
-func (r *reply) array(n int)        { r.length('*', n) }
-func (r *reply) text(s string) {
-	r.length('$', len(s))
-	r.buf = append(append(r.buf, s...), '\r', '\n')
+func (r *reply) ok()                    { r.line('+', "OK") }
+func (r *reply) status(text string)     { r.line('+', text) }
+func (r *reply) integer(n int64)        { r.length(':', int(n)) }
+func (r *reply) array(n int)            { r.length('*', n) }
+func (r *reply) count(n int)            { r.length(':', n) }
+func (r *reply) text(s string)          { r.blob('$', s) }
+func (r *reply) failure(err errorReply) { r.line('-', string(err)) }
+
+// blob writes a length-prefixed string.
+func (r *reply) blob(kind byte, s string) {
+	r.length(kind, len(s))
+	r.buf = append(append(r.buf, s...), "\r\n"...)
 }
 
 // texts writes an array of strings.
@@ -53,7 +54,13 @@ func (r *reply) bulk(p []byte) {
 	r.length('$', len(p))
 	r.buf = append(append(r.buf, p...), '\r', '\n')
 }
-func (r *reply) failure(err errorReply) { r.line('-', string(err)) }
+
+// bulks writes strings without an array header.
+func (r *reply) bulks(all [][]byte) {
+	for _, p := range all {
+		r.bulk(p)
+	}
+}
 
 // truth writes 1 for true and 0 for false.
 func (r *reply) truth(is bool) {
@@ -67,9 +74,9 @@ func (r *reply) truth(is bool) {
 // null writes a null reply.
 func (r *reply) null() {
 	if r.resp3 {
-		r.buf = append(r.buf, "_\r\n"...)
+		r.line('_', "")
 	} else {
-		r.buf = append(r.buf, "$-1\r\n"...)
+		r.line('$', "-1")
 	}
 }
 
@@ -78,7 +85,7 @@ func (r *reply) noArray() {
 	if r.resp3 {
 		r.null()
 	} else {
-		r.buf = append(r.buf, "*-1\r\n"...)
+		r.array(-1)
 	}
 }
 
@@ -103,9 +110,38 @@ func (r *reply) set(n int) {
 // verbatim writes a verbatim string, which redis-cli prints unescaped.
 func (r *reply) verbatim(s string) {
 	if r.resp3 {
-		r.length('=', len(s)+len("txt:"))
-		r.buf = append(append(append(r.buf, "txt:"...), s...), '\r', '\n')
+		r.blob('=', "txt:"+s)
 	} else {
 		r.text(s)
 	}
+}
+
+// values writes strings, integers and slices of them. It is for replies with a fixed structure, off the hot path.
+func (r *reply) values(all ...any) {
+	for _, value := range all {
+		switch v := value.(type) {
+		case string:
+			r.text(v)
+		case int:
+			r.count(v)
+		case int64:
+			r.integer(v)
+		case []string:
+			r.texts(v)
+		default:
+			r.list(v.([]any)...)
+		}
+	}
+}
+
+// list writes an array of values.
+func (r *reply) list(values ...any) {
+	r.array(len(values))
+	r.values(values...)
+}
+
+// dictionary writes a map of alternating keys and values.
+func (r *reply) dictionary(pairs ...any) {
+	r.mapping(len(pairs) / 2)
+	r.values(pairs...)
 }

@@ -112,15 +112,11 @@ func (s *Server) clients() []*connection {
 // listener first.
 func (s *Server) Close(ctx context.Context) {
 	s.closed.Store(true)
-	s.mu.Lock()
-	for c := range s.connections {
-		_ = c.net.SetReadDeadline(time.Now()) // wake idle connections
+	for _, c := range s.clients() {
+		c.wake()
 	}
-	s.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for c := range s.connections {
+		for _, c := range s.clients() {
 			c.net.Close()
 		}
 	})

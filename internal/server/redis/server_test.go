@@ -185,7 +185,8 @@ func TestCachedGetDoesNotAllocate(t *testing.T) {
 	defer func() { c.cancel() }()
 	roundTrip := func(commands, want string) {
 		c.reader.buf, c.reader.begin, c.out.buf = append(c.reader.buf[:0], commands...), 0, c.out.buf[:0]
-		if err := c.process(c.limitTime(time.Now())); err != errIncomplete || string(c.out.buf) != want {
+		c.limitTime(time.Now())
+		if err := c.process(); err != errIncomplete || string(c.out.buf) != want {
 			t.Fatalf("%q: got %q, %v, want %q", commands, c.out.buf, err, want)
 		}
 	}

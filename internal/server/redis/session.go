@@ -138,34 +138,31 @@ func hash(text []byte) uint32 { return crc32.Checksum(text, castagnoli) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// saveSession returns the value to store when a client sets a session. It returns nil if the session was deleted after
-// the client read it, so that it is not resurrected.
-func (c *call) saveSession(key []byte, next *keyspace.Value) (*keyspace.Value, error) {
+// prepareSession turns next, a session that a client has set, into the value to store. It returns false if the session
+// was deleted after the client read it, so that it is not resurrected.
+func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 	sent, ok := parseObject(next.Members[0])
 	if !ok {
-		return next, nil
+		return true
 	}
 	read, ok := parseToken(key, sent.get(tokenMember))
 	sent = slices.DeleteFunc(sent, func(m member) bool { return m.name == tokenMember })
-	next.Members = [][]byte{sent.encode()}
+	next.Members[0] = sent.encode()
 	if !ok {
-		return next, nil // a new session
+		return true // a new session
 	}
 	if deleted, err := c.unit.Deleted(c.database, key); err != nil || deleted {
-		return nil, err
+		c.fail(err)
+		return false
 	}
-	old, err := c.get(key)
-	if old == nil || err != nil || byte(old.Type) != isString {
-		return next, err
+	if old := c.get(key); old != nil && old.Type == proto.StringValue {
+		if current, ok := parseObject(old.Members[0]); ok {
+			merged, changes := mergeSession(current, sent, old, read)
+			next.Members[0] = merged.encode()
+			next.Changes, next.ChangesAfter = trimChanges(changes, old.ChangesAfter, c.now)
+		}
 	}
-	current, ok := parseObject(old.Members[0])
-	if !ok {
-		return next, nil
-	}
-	merged, changes := mergeSession(current, sent, old, read)
-	next.Members = [][]byte{merged.encode()}
-	next.Changes, next.ChangesAfter = trimChanges(changes, old.ChangesAfter, c.unit.Now)
-	return next, nil
+	return true
 }
 
 // mergeSession applies a request's changes to the current session; members that the request left alone keep their

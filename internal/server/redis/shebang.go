@@ -1,11 +1,12 @@
 package redis
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // scriptFlags lists the shebang flags that Redis accepts. Only no-writes has an effect here.
-var scriptFlags = map[string]bool{
-	"no-writes": true, "allow-oom": true, "allow-stale": true, "no-cluster": true, "allow-cross-slot-keys": true,
-}
+var scriptFlags = []string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
 // cutShebang parses and strips a leading shebang such as "#!lua flags=no-writes", preserving line numbers.
 func cutShebang(text string) (rest string, readOnly bool, err error) {
@@ -17,16 +18,16 @@ func cutShebang(text string) (rest string, readOnly bool, err error) {
 	rest = text[len("#!")+len(line):]
 	words := strings.Fields(line)
 	if len(words) == 0 || words[0] != "lua" {
-		return "", false, errorReply(printable("ERR Unexpected engine in script shebang: " + line))
+		return "", false, errorf("ERR Unexpected engine in script shebang: %s", line)
 	}
 	for _, word := range words[1:] {
 		flags, found := strings.CutPrefix(word, "flags=")
 		if !found {
-			return "", false, errorReply(printable("ERR Unknown lua shebang option: " + word))
+			return "", false, errorf("ERR Unknown lua shebang option: %s", word)
 		}
 		for flag := range strings.SplitSeq(flags, ",") {
-			if flag != "" && !scriptFlags[flag] {
-				return "", false, errorReply(printable("ERR Unexpected flag in script shebang: " + flag))
+			if flag != "" && !slices.Contains(scriptFlags, flag) {
+				return "", false, errorf("ERR Unexpected flag in script shebang: %s", flag)
 			}
 			readOnly = readOnly || flag == "no-writes"
 		}

@@ -1,10 +1,8 @@
 package redis
 
 import (
-	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -51,8 +49,8 @@ func (l *slowlog) add(began time.Time, c *connection, r request) {
 // words returns the command name and its first argument, which is almost always a key. Keys may contain session
 // secrets, so they are redacted to a prefix and a hash. Values are omitted.
 func (r request) words() []string {
-	words := []string{r.command.name}
-	if len(r.args) > 0 && !strings.HasPrefix(r.command.name, "eval") && r.command.name != "script" {
+	words := []string{r.name}
+	if len(r.args) > 0 && !r.runsScript() && r.name != "script" {
 		words = append(words, keyspace.Hidden(r.args[0]))
 	}
 	if more := len(r.args) - 1; more > 0 {
@@ -61,42 +59,33 @@ func (r request) words() []string {
 	return words
 }
 
-func slowlogCommand(c *connection, _ context.Context, args [][]byte) error {
+func slowlogCommand(c *call) {
 	l := &c.server.slowlog
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	foreign := func(e slowCommand) bool { return e.space != c.values.Space() }
-	mine := slices.DeleteFunc(slices.Clone(l.entries), foreign)
-	switch {
-	case is(args[0], "len") && len(args) == 1:
-		c.out.integer(int64(len(mine)))
-	case is(args[0], "reset") && len(args) == 1:
-		l.entries = slices.DeleteFunc(l.entries, func(e slowCommand) bool { return !foreign(e) })
-		c.out.ok()
-	case is(args[0], "get") && len(args) < 3:
-		most := int64(10)
-		if len(args) == 2 {
-			var err error
-			if most, err = integer(args[1]); err != nil {
-				return err
-			}
-			if most < 0 {
-				most = maxSlow
-			}
+	own := func(e slowCommand) bool { return e.space == c.values.Space() }
+	var entries []any
+	for _, e := range l.entries {
+		if own(e) {
+			entries = append(entries, []any{e.id, e.at.Unix(), e.took.Microseconds(), e.words, e.client, ""})
 		}
-		shown := mine[:min(int64(len(mine)), most)]
-		c.out.array(len(shown))
-		for _, e := range shown {
-			c.out.array(6)
-			c.out.integer(e.id)
-			c.out.integer(e.at.Unix())
-			c.out.integer(e.took.Microseconds())
-			c.out.texts(e.words)
-			c.out.text(e.client)
-			c.out.text("")
-		}
-	default:
-		return errSubcommand("SLOWLOG", args[0])
 	}
-	return nil
+	switch c.subcommand() {
+	case "len":
+		c.out.count(len(entries))
+	case "reset":
+		l.entries = slices.DeleteFunc(l.entries, own)
+		c.out.ok()
+	case "get":
+		most := int64(10)
+		if len(c.args) > 2 {
+			c.fail(c.errSubcommand())
+		} else if len(c.args) == 2 {
+			most = c.integer(c.args[1])
+		}
+		if most >= 0 && most < int64(len(entries)) {
+			entries = entries[:most]
+		}
+		c.out.list(entries...)
+	}
 }

@@ -122,7 +122,7 @@ func asIs(s store.Store) store.Store { return s }
 func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 	var examples []string
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
-		if commands[name].writes && writeCommands[name] == nil {
+		if commands[name].has(writes) && writeCommands[name] == nil {
 			t.Errorf("writeCommands has no example for %s", name)
 		}
 		examples = append(examples, writeCommands[name]...)

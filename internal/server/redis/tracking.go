@@ -1,9 +1,6 @@
 package redis
 
-import (
-	"sync/atomic"
-	"time"
-)
+import "sync/atomic"
 
 // tracker implements invalidation for client-side caching. It does not track which keys the client has read: any change
 // in the tenant sends a single invalidate-all message.
@@ -12,30 +9,35 @@ type tracker struct {
 	stop    func() // nil while tracking is off
 }
 
-func (c *connection) setTracking(args [][]byte) error {
-	on := is(args[0], "on")
+func (c *call) setTracking(mode []byte, options [][]byte) {
+	on := is(mode, "on")
 	switch {
-	case !on && !is(args[0], "off"):
-		return errSyntax
+	case !on && !is(mode, "off"):
+		c.fail(errSyntax)
 	case on && !c.out.resp3:
-		return errorReply("ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
+		c.failf("ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
 	}
-	for _, option := range args[1:] {
+	for _, option := range options {
 		if is(option, "redirect") {
-			return errorReply("ERR klatch does not support CLIENT TRACKING with REDIRECT")
+			c.failf("ERR klatch does not support CLIENT TRACKING with REDIRECT")
 		}
+	}
+	if c.err != nil {
+		return
 	}
 	c.endTracking()
 	if on {
-		c.tracker.stop = c.values.WatchAll(func() {
-			if !c.tracker.changed.Swap(true) {
-				_ = c.net.SetReadDeadline(time.Now()) // wake the connection to send the invalidation
-			}
-		})
+		c.tracker.stop = c.values.WatchAll(c.keysChanged)
 	}
 	c.change(func(i *clientInfo) { i.tracking = on })
 	c.out.ok()
-	return nil
+}
+
+// keysChanged wakes the connection to send an invalidation. It is called from other goroutines.
+func (c *connection) keysChanged() {
+	if !c.tracker.changed.Swap(true) {
+		c.wake()
+	}
 }
 
 func (c *connection) endTracking() {

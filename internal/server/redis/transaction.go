@@ -2,7 +2,6 @@ package redis
 
 import (
 	"bytes"
-	"context"
 
 	"klatch/internal/keyspace"
 	"klatch/proto"
@@ -23,9 +22,9 @@ type watched struct {
 }
 
 // queue holds a command until EXEC. It copies the arguments, because the read buffer is reused.
-func (c *connection) queue(ctx context.Context, r request) {
+func (c *connection) queue(r request) {
 	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
-		c.refuse(ctx, errorReply("ERR the transaction is too large, send fewer commands"))
+		c.refuse(errorReply("ERR the transaction is too large, send fewer commands"))
 		return
 	}
 	r.args = copyAll(r.args)
@@ -51,52 +50,46 @@ func copyAll(args [][]byte) [][]byte {
 	return kept
 }
 
-// unqueued lists the commands that execute immediately inside MULTI.
-var unqueued = map[string]bool{"multi": true, "exec": true, "discard": true, "watch": true, "quit": true, "reset": true}
-
-func multi(c *connection, _ context.Context, _ [][]byte) error {
+func multi(c *call) {
 	if c.multi != nil {
-		return errorReply("ERR MULTI calls can not be nested")
+		c.failf("ERR MULTI calls can not be nested")
+		return
 	}
 	c.multi = &transaction{}
 	c.out.ok()
-	return nil
 }
 
-func discard(c *connection, _ context.Context, _ [][]byte) error {
+func discard(c *call) {
 	if c.multi == nil {
-		return errorReply("ERR DISCARD without MULTI")
+		c.failf("ERR DISCARD without MULTI")
+		return
 	}
-	c.multi, c.watched = nil, nil
-	c.out.ok()
-	return nil
+	c.multi = nil
+	unwatch(c)
 }
 
-func watch(c *connection, ctx context.Context, args [][]byte) error {
+func watch(c *call) {
 	if c.multi != nil {
-		return errorReply("ERR WATCH inside MULTI is not allowed")
+		c.failf("ERR WATCH inside MULTI is not allowed")
+		return
 	}
 	if len(c.watched) == 0 {
 		c.watchedBytes = 0
 	}
-	if c.watchedBytes += weight(args); c.watchedBytes > maxCommand {
-		return errorReply("ERR too many keys are watched, send UNWATCH")
+	if c.watchedBytes += weight(c.args); c.watchedBytes > maxCommand {
+		c.failf("ERR too many keys are watched, send UNWATCH")
 	}
-	for _, key := range args {
-		v, err := c.values.Get(ctx, c.database, key)
-		if err != nil {
-			return err
+	for _, key := range c.args {
+		if v := c.get(key); c.err == nil {
+			c.watched = append(c.watched, watched{c.database, bytes.Clone(key), version(v)})
 		}
-		c.watched = append(c.watched, watched{c.database, bytes.Clone(key), version(v)})
 	}
 	c.out.ok()
-	return nil
 }
 
-func unwatch(c *connection, _ context.Context, _ [][]byte) error {
+func unwatch(c *call) {
 	c.watched = nil
 	c.out.ok()
-	return nil
 }
 
 func version(v *keyspace.Value) proto.Version {
@@ -107,17 +100,19 @@ func version(v *keyspace.Value) proto.Version {
 }
 
 // exec runs the queued commands in one unit of work, which also validates the watched keys.
-func exec(c *connection, ctx context.Context, _ [][]byte) error {
+func exec(c *call) {
 	if c.multi == nil {
-		return errorReply("ERR EXEC without MULTI")
+		c.failf("ERR EXEC without MULTI")
+		return
 	}
 	queued, watched := c.multi, c.watched
 	c.multi, c.watched = nil, nil
 	if queued.failed {
-		return errAborted
+		c.fail(errAborted)
+		return
 	}
 	begin, database, resp3, info := len(c.out.buf), c.database, c.out.resp3, c.info.Load()
-	return c.values.Do(ctx, func(u *keyspace.Txn) error {
+	c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
 		c.info.Store(info)
 		u.Writing(len(watched) > 0) // watched keys must be validated against the store
@@ -133,9 +128,9 @@ func exec(c *connection, ctx context.Context, _ [][]byte) error {
 		}
 		c.out.array(len(queued.requests))
 		for _, r := range queued.requests {
-			if r.connection != nil {
-				c.runOnConnection(ctx, r.connection, r.args)
-			} else if err := c.call(c.newCall(ctx, u), r); err != nil {
+			if r.has(standalone) {
+				c.runStandalone(r)
+			} else if err := c.newCall(u, r).execute(); err != nil {
 				return err
 			}
 			if c.out.overflowed() {

@@ -64,8 +64,8 @@ func (u *usage) flush() {
 	*u = usage{}
 }
 
-// fail writes an error reply. The command counts as failed unless the client was at fault.
-func (c *connection) fail(err error) {
+// writeError writes an error reply. The command counts as failed unless the client was at fault.
+func (c *connection) writeError(err error) {
 	if _, own := errors.AsType[errorReply](err); !own && !isTooLarge(err) {
 		c.usage.failed++
 	}

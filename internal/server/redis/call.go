@@ -1,0 +1,109 @@
+package redis
+
+import (
+	"time"
+
+	"klatch/internal/keyspace"
+	"klatch/proto"
+)
+
+// call is one invocation of a command. Commands that may write run in a unit of work.
+//
+// Errors are sticky, as in bufio.Writer. The first one is kept and replaces the reply. From then on, the methods that
+// read keys find nothing and those that write keys do nothing. A handler therefore needs to check err only before
+// expensive work, or before a side effect such as changing the connection's state.
+type call struct {
+	*connection
+	request
+	unit *keyspace.Txn // nil for a standalone command, and for a read that precedes all writes in its pipeline
+	now  time.Time
+	err  error
+
+	readOnly bool // running a read-only script
+	script   bool // invoked from a script
+
+	unsaved bool            // read a session modified in the same unit of work, which has no version yet
+	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail
+}
+
+// fail records err, unless it is nil or the call has already failed.
+func (c *call) fail(err error) {
+	if c.err == nil {
+		c.err = err
+	}
+}
+
+// failf fails the call with a formatted error reply.
+func (c *call) failf(format string, args ...any) { c.fail(errorf(format, args...)) }
+
+// integer parses an integer argument. If it is invalid, the call fails and the result is zero.
+func (c *call) integer(text []byte) int64 {
+	n, ok := integer(text)
+	if !ok {
+		c.fail(errNotInteger)
+	}
+	return n
+}
+
+// proceedIf is for conditional writes. It replies with 1 or 0, depending on condition, which it returns.
+func (c *call) proceedIf(condition bool) bool {
+	c.out.truth(condition)
+	return condition
+}
+
+// get returns the value of a key in the selected database, or nil.
+func (c *call) get(key []byte) *keyspace.Value { return c.getIn(c.database, key) }
+
+func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
+	switch {
+	case c.err != nil:
+	case c.unit == nil:
+		v, c.err = c.values.Get(c.ctx, database, key)
+	default:
+		v, c.err = c.unit.Get(database, key)
+	}
+	return v
+}
+
+// typed is like get, but fails the call and returns nil if the value is not of type t.
+func (c *call) typed(key []byte, t proto.ValueType) *keyspace.Value {
+	v := c.get(key)
+	if v != nil && v.Type != t {
+		c.fail(errWrongType)
+		return nil
+	}
+	return v
+}
+
+// set stores v under a key in the selected database. A nil or already expired v deletes the key.
+func (c *call) set(key []byte, v *keyspace.Value) {
+	if v != nil && c.expired(v) {
+		v = nil
+	}
+	c.setIn(c.database, key, v)
+}
+
+func (c *call) setIn(database int, key []byte, v *keyspace.Value) {
+	if c.err == nil {
+		c.err = c.unit.Set(database, key, v)
+	}
+}
+
+// put is like set, for commands that do not need the old value. See keyspace.Txn.Put.
+func (c *call) put(key []byte, v *keyspace.Value) {
+	if c.expired(v) {
+		c.set(key, nil)
+	} else if c.err == nil {
+		c.err = c.unit.Put(c.database, key, v)
+	}
+}
+
+func (c *call) expired(v *keyspace.Value) bool { return !v.Expires.IsZero() && !v.Expires.After(c.now) }
+
+// update replaces the value of the command's key, preserving its TTL and its use as a lock.
+func (c *call) update(next *keyspace.Value) {
+	if old := c.get(c.args[0]); old != nil {
+		next.Expires, next.Lock = old.Expires, old.Lock
+	}
+	c.set(c.args[0], next)
+}
