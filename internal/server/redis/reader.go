@@ -68,65 +68,59 @@ func (r *reader) fill(need int) error {
 // next appends the arguments of the next buffered command to dst. It returns errIncomplete if no complete command is
 // buffered.
 func (r *reader) next(dst [][]byte) ([][]byte, error) {
-	for {
-		arguments, end, need, err := r.parse(dst)
-		if err != nil {
-			r.need = need
-			return nil, err
+	for r.need = 1; r.begin < len(r.buf); {
+		parse := r.parseInline
+		if r.buf[r.begin] == '*' {
+			parse = r.parseArray
 		}
-		r.begin = end
-		if len(arguments) > len(dst) { // Redis ignores empty commands
-			return arguments, nil
+		if arguments, err := parse(dst); err != nil || len(arguments) > len(dst) { // Redis ignores empty commands
+			return arguments, err
 		}
 	}
+	return nil, errIncomplete
 }
 
-// parse parses one command and returns the offset just past it. With errIncomplete, need is a lower bound on the
-// missing bytes.
-func (r *reader) parse(dst [][]byte) (arguments [][]byte, end, need int, err error) {
-	if r.begin == len(r.buf) {
-		return nil, 0, 1, errIncomplete
-	}
-	if r.buf[r.begin] != '*' {
-		return r.parseInline(dst)
-	}
+// parseArray parses a command that is a RESP array, and advances r.begin past it.
+func (r *reader) parseArray(dst [][]byte) ([][]byte, error) {
 	line, at, err := r.line(r.begin+1, "too big mbulk count string")
 	if err != nil {
-		return nil, 0, 1, err
+		return nil, err
 	}
 	count, ok := number(line)
 	switch {
 	case !ok || count > maxArguments:
-		return nil, 0, 0, protocolError("invalid multibulk length")
+		return nil, protocolError("invalid multibulk length")
 	case count > maxUnauthArguments && !r.known:
-		return nil, 0, 0, protocolError("unauthenticated multibulk length")
+		return nil, protocolError("unauthenticated multibulk length")
 	}
 	total := 0
 	for range count {
 		if at == len(r.buf) {
-			return nil, 0, 1, errIncomplete
+			return nil, errIncomplete
 		}
 		if r.buf[at] != '$' {
-			return nil, 0, 0, protocolError(fmt.Sprintf("expected '$', got '%c'", r.buf[at]))
+			return nil, protocolError(fmt.Sprintf("expected '$', got '%c'", r.buf[at]))
 		}
 		if line, at, err = r.line(at+1, "too big bulk count string"); err != nil {
-			return nil, 0, 1, err
+			return nil, err
 		}
 		size, ok := number(line)
-		total += max(size, 0)
+		total += size
 		switch {
 		case !ok || size < 0 || size > maxArgument || total > maxCommand:
-			return nil, 0, 0, protocolError("invalid bulk length")
+			return nil, protocolError("invalid bulk length")
 		case size > maxUnauthArgument && !r.known:
-			return nil, 0, 0, protocolError("unauthenticated bulk length")
+			return nil, protocolError("unauthenticated bulk length")
 		}
 		if missing := at + size + 2 - len(r.buf); missing > 0 {
-			return nil, 0, missing, errIncomplete
+			r.need = missing
+			return nil, errIncomplete
 		}
 		dst = append(dst, r.buf[at:at+size:at+size])
 		at += size + 2
 	}
-	return dst, at, 0, nil
+	r.begin = at
+	return dst, nil
 }
 
 // line returns the line that starts at begin and the offset just past it.
@@ -158,17 +152,18 @@ func number(line []byte) (int, bool) {
 }
 
 // parseInline parses an inline command: a single line of text, as typed in telnet.
-func (r *reader) parseInline(dst [][]byte) (arguments [][]byte, end, need int, err error) {
+func (r *reader) parseInline(dst [][]byte) ([][]byte, error) {
 	length := bytes.IndexByte(r.buf[r.begin:], '\n')
 	if length < 0 {
 		if len(r.buf)-r.begin > maxInline {
-			return nil, 0, 0, protocolError("too big inline request")
+			return nil, protocolError("too big inline request")
 		}
-		return nil, 0, 1, errIncomplete
+		return nil, errIncomplete
 	}
 	arguments, ok := splitLine(dst, bytes.TrimSuffix(r.buf[r.begin:r.begin+length], []byte{'\r'}))
 	if !ok {
-		return nil, 0, 0, protocolError("unbalanced quotes in request")
+		return nil, protocolError("unbalanced quotes in request")
 	}
-	return arguments, r.begin + length + 1, 0, nil
+	r.begin += length + 1
+	return arguments, nil
 }
