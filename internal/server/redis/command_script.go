@@ -3,8 +3,8 @@ package redis
 import (
 	"bytes"
 	"crypto/sha1"
-	"encoding/hex"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -40,7 +40,7 @@ const maxScripts = 512 << 10
 
 // scripts holds the interpreter pool and the cache of compiled scripts.
 type scripts struct {
-	pool *script.Pool
+	pool script.Pool
 
 	mu       sync.Mutex // guards compiled
 	compiled map[scriptID]*compiledScript
@@ -58,7 +58,7 @@ type compiledScript struct {
 const maxCompiled = 500
 
 func newScripts() *scripts {
-	return &scripts{pool: script.NewPool(redisLibrary), compiled: map[scriptID]*compiledScript{}}
+	return &scripts{pool: script.Pool{Open: openRedis}, compiled: map[scriptID]*compiledScript{}}
 }
 
 // find returns a cached compiled script, or nil.
@@ -103,10 +103,7 @@ func (c *call) compile(hash string, source []byte) *compiledScript {
 	return made
 }
 
-func hashOf(text []byte) string {
-	sum := sha1.Sum(text)
-	return hex.EncodeToString(sum[:])
-}
+func hashOf(text []byte) string { return fmt.Sprintf("%x", sha1.Sum(text)) }
 
 // storedScript returns the source of a stored script, or nil. It reads outside the unit of work, because a script does
 // not depend on the others.
@@ -230,65 +227,57 @@ func scriptCommand(c *call) {
 	}
 }
 
-// redisLibrary returns the functions that scripts use to call commands.
-func redisLibrary(l *lua.LState) script.Libraries {
-	nothing := l.NewFunction(func(*lua.LState) int { return 0 })
-	single := func(field string, change func(string) string) lua.LValue {
-		return l.NewFunction(func(l *lua.LState) int {
-			table := l.NewTable()
-			table.RawSetString(field, lua.LString(change(l.CheckString(1))))
-			l.Push(table)
-			return 1
-		})
-	}
-	withCode := func(text string) string { // an error reply starts with an error code
-		text = strings.TrimPrefix(text, "-")
-		if code, _, found := strings.Cut(text, " "); !found || strings.ContainsAny(code, "\r\n") {
-			return "ERR " + text
-		}
-		return text
-	}
-	library := map[string]lua.LValue{
-		"call": l.NewFunction(func(l *lua.LState) int {
-			resp := script.Host(l).(*call).fromScript(l)
+// openRedis adds the redis library, which scripts use to call commands.
+func openRedis(l *lua.LState) {
+	library := l.NewTable()
+	nothing := func(*lua.LState) int { return 0 }
+	l.SetFuncs(library, map[string]lua.LGFunction{"log": nothing, "setresp": nothing})
+	for name, function := range map[string]func(*lua.LState) lua.LValue{
+		"pcall": fromScript,
+		"call": func(l *lua.LState) lua.LValue {
+			resp := fromScript(l)
 			if table, ok := resp.(*lua.LTable); ok && table.RawGetString("err") != lua.LNil {
 				l.Error(table, 1)
 			}
-			l.Push(resp)
+			return resp
+		},
+		"error_reply": func(l *lua.LState) lua.LValue {
+			text := strings.TrimPrefix(l.CheckString(1), "-")
+			if code, _, found := strings.Cut(text, " "); !found || strings.ContainsAny(code, "\r\n") {
+				text = "ERR " + text // an error reply starts with an error code
+			}
+			return luaStatus("err", text)
+		},
+		"status_reply":       func(l *lua.LState) lua.LValue { return luaStatus("ok", l.CheckString(1)) },
+		"sha1hex":            func(l *lua.LState) lua.LValue { return lua.LString(hashOf([]byte(l.CheckString(1)))) },
+		"replicate_commands": func(*lua.LState) lua.LValue { return lua.LTrue },
+	} {
+		library.RawSetString(name, l.NewFunction(func(l *lua.LState) int {
+			l.Push(function(l))
 			return 1
-		}),
-		"pcall": l.NewFunction(func(l *lua.LState) int {
-			l.Push(script.Host(l).(*call).fromScript(l))
-			return 1
-		}),
-		"sha1hex": l.NewFunction(func(l *lua.LState) int {
-			l.Push(lua.LString(hashOf([]byte(l.CheckString(1)))))
-			return 1
-		}),
-		"error_reply": single("err", withCode), "status_reply": single("ok", func(text string) string { return text }),
-		"log": nothing, "setresp": nothing,
-		"replicate_commands": l.NewFunction(func(l *lua.LState) int { l.Push(lua.LTrue); return 1 }),
-		"REDIS_VERSION":      lua.LString(redisVersion),
+		}))
 	}
+	library.RawSetString("REDIS_VERSION", lua.LString(redisVersion))
 	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
-		library[name] = lua.LNumber(level)
+		library.RawSetString(name, lua.LNumber(level))
 	}
-	return script.Libraries{"redis": library, "cjson": script.JSON(l), "bit": script.Bit(l)}
+	l.SetGlobal("redis", library)
 }
 
 // fromScript runs a command on behalf of a script and returns the reply as a Lua value.
-func (c *call) fromScript(l *lua.LState) lua.LValue {
+func fromScript(l *lua.LState) lua.LValue {
+	c := script.Host(l).(*call)
 	args := make([][]byte, l.GetTop())
 	for i := range args {
 		value := l.Get(i + 1)
 		if !lua.LVCanConvToString(value) {
-			return luaError("ERR Lua redis lib command arguments must be strings or integers")
+			return luaStatus("err", "ERR Lua redis lib command arguments must be strings or integers")
 		}
 		args[i] = []byte(lua.LVAsString(value))
 		script.Spend(l, len(args[i]))
 	}
 	if len(args) == 0 {
-		return luaError("ERR Please specify at least one argument for this redis lib call")
+		return luaStatus("err", "ERR Please specify at least one argument for this redis lib call")
 	}
 	r := request{commands[string(lower(args[0]))], args[1:]}
 	inner := &call{connection: c.connection, request: r, unit: c.unit, now: c.now, script: true}
@@ -311,7 +300,7 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 		inner.handler(inner)
 	}
 	if own, ok := errors.AsType[errorReply](inner.err); ok {
-		return luaError(own)
+		return luaStatus("err", string(own))
 	}
 	if inner.err != nil { // a store failure aborts the script
 		c.err = inner.err
@@ -321,8 +310,6 @@ func (c *call) fromScript(l *lua.LState) lua.LValue {
 	resp, _ := toLua(c.out.buf)
 	return resp
 }
-
-func luaError(err errorReply) lua.LValue { return luaStatus("err", string(err)) }
 
 // luaStatus returns a table with a single field, "ok" or "err".
 func luaStatus(field, text string) lua.LValue {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"time"
+	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -55,14 +55,11 @@ func (b *budget) Done() <-chan struct{} {
 
 // Err implements context.Context.
 func (b *budget) Err() error {
-	if b.steps < 0 || b.bytes < 0 {
+	if b.steps < 0 {
 		return ErrLimit
 	}
 	return nil
 }
-
-// Deadline implements context.Context.
-func (b *budget) Deadline() (time.Time, bool) { return b.Context.Deadline() }
 
 func budgetOf(l *lua.LState) *budget { return l.Context().(*budget) }
 
@@ -70,8 +67,7 @@ func budgetOf(l *lua.LState) *budget { return l.Context().(*budget) }
 func work(l *lua.LState, steps int) {
 	b := budgetOf(l)
 	if b.steps -= steps; b.steps < 0 {
-		b.steps = -1
-		l.RaiseError("%s", ErrLimit.Error())
+		l.RaiseError("%v", ErrLimit)
 	}
 }
 
@@ -79,11 +75,22 @@ func work(l *lua.LState, steps int) {
 func Spend(l *lua.LState, bytes int) {
 	b := budgetOf(l)
 	if bytes < 0 || bytes > b.bytes {
-		b.bytes, b.steps = -1, -1
-		l.RaiseError("%s", ErrLimit.Error())
+		b.steps = -1
+		l.RaiseError("%v", ErrLimit)
 	}
 	b.bytes -= bytes
 }
 
-// Host returns the host value passed to Run, for use by the functions in Libraries.
+// builder builds a string at the expense of a script's budget.
+type builder struct {
+	strings.Builder
+	l *lua.LState
+}
+
+func (b *builder) write(part string) {
+	Spend(b.l, len(part))
+	b.WriteString(part)
+}
+
+// Host returns the host value passed to Run, for use by the functions that Pool.Open adds.
 func Host(l *lua.LState) any { return budgetOf(l).host }

@@ -1,11 +1,12 @@
 package script
 
 import (
-	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"io"
 	"math"
 	"strconv"
+	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -13,124 +14,109 @@ import (
 // null represents JSON null, since a Lua table cannot hold nil.
 var null = &lua.LUserData{Value: "null", Metatable: lua.LNil}
 
-// JSON returns the cjson library.
-func JSON(l *lua.LState) map[string]lua.LValue {
-	return map[string]lua.LValue{
-		"encode": l.NewFunction(func(l *lua.LState) int {
-			var text bytes.Buffer
-			encode(l, &text, l.CheckAny(1), 0)
-			l.Push(lua.LString(text.String()))
-			return 1
-		}),
-		"decode": l.NewFunction(func(l *lua.LState) int {
+// openJSON returns the cjson library.
+func openJSON(l *lua.LState) *lua.LTable {
+	library := l.SetFuncs(l.NewTable(), map[string]lua.LGFunction{
+		"encode": func(l *lua.LState) int { return push(l, lua.LString(encode(l, l.CheckAny(1), 0))) },
+		"decode": func(l *lua.LState) int {
 			text := l.CheckString(1)
 			Spend(l, 4*elementBytes*len(text)) // tables are larger than their JSON
-			d := json.NewDecoder(bytes.NewReader([]byte(text)))
-			value, err := decode(l, d, 0)
-			if _, more := d.Token(); err != nil || more != io.EOF {
-				l.RaiseError("Expected value but found invalid token")
+			d := json.NewDecoder(strings.NewReader(text))
+			value := decode(l, d, 0)
+			if _, err := d.Token(); err != io.EOF {
+				l.RaiseError(invalidJSON)
 			}
-			l.Push(value)
-			return 1
-		}),
-		"null": null,
-	}
+			return push(l, value)
+		},
+	})
+	library.RawSetString("null", null)
+	return library
 }
+
+const invalidJSON = "Expected value but found invalid token"
 
 // maxNesting is the maximum nesting depth of arrays and objects.
 const maxNesting = 1000
 
-func encode(l *lua.LState, text *bytes.Buffer, value lua.LValue, depth int) {
-	before := text.Len()
-	defer func() { Spend(l, text.Len()-before) }()
+func encode(l *lua.LState, value lua.LValue, depth int) (text string) {
 	switch v := value.(type) {
 	case lua.LBool:
-		text.WriteString(strconv.FormatBool(bool(v)))
+		text = v.String()
 	case lua.LNumber:
 		if math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) {
 			l.RaiseError("Cannot serialise number: must not be NaN or Inf")
 		}
-		text.WriteString(strconv.FormatFloat(float64(v), 'g', 14, 64))
+		text = strconv.FormatFloat(float64(v), 'g', 14, 64)
 	case lua.LString:
-		encodeText(text, string(v))
+		text = encodeText(string(v))
 	case *lua.LTable:
 		if depth > maxNesting {
 			l.RaiseError("Cannot serialise, excessive depth (%d)", depth)
 		}
-		encodeTable(l, text, v, depth)
+		text = encodeTable(l, v, depth)
 	default:
-		if value != lua.LNil && value != lua.LValue(null) {
+		if value != lua.LNil && value != null {
 			l.RaiseError("Cannot serialise %s: type not supported", value.Type())
 		}
-		text.WriteString("null")
+		text = "null"
 	}
+	Spend(l, len(text))
+	return text
 }
 
 // encodeText encodes a string as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
-func encodeText(text *bytes.Buffer, s string) {
-	text.WriteByte('"')
-	for i := range len(s) {
-		switch c := s[i]; c {
-		case '"', '\\', '/':
-			text.Write([]byte{'\\', c})
-		case '\b', '\t', '\n', '\f', '\r':
-			text.Write([]byte{'\\', "btn_fr"[c-'\b']})
-		default:
-			if c < ' ' || c == 0x7f {
-				text.WriteString(`\u00` + string("0123456789abcdef"[c>>4]) + string("0123456789abcdef"[c&15]))
-			} else {
-				text.WriteByte(c)
-			}
+func encodeText(s string) string {
+	text := []byte{'"'}
+	for _, c := range []byte(s) {
+		if i := strings.IndexByte("\"\\/\b\t\n\f\r", c); i >= 0 {
+			text = append(text, '\\', `"\/btnfr`[i])
+		} else if c < ' ' || c == 0x7f {
+			text = hex.AppendEncode(append(text, `\u00`...), []byte{c})
+		} else {
+			text = append(text, c)
 		}
 	}
-	text.WriteByte('"')
+	return string(append(text, '"'))
 }
 
-func encodeTable(l *lua.LState, text *bytes.Buffer, table *lua.LTable, depth int) {
+func encodeTable(l *lua.LState, table *lua.LTable, depth int) string {
+	var members []string
 	keys := 0
-	table.ForEach(func(lua.LValue, lua.LValue) { keys++ })
-	if n := table.Len(); n > 0 && n == keys {
-		text.WriteByte('[')
-		for i := 1; i <= n; i++ {
-			if i > 1 {
-				text.WriteByte(',')
-			}
-			encode(l, text, table.RawGetInt(i), depth+1)
+	table.ForEach(func(_, _ lua.LValue) { keys++ })
+	if keys > 0 && keys == table.Len() {
+		for i := range keys {
+			members = append(members, encode(l, table.RawGetInt(i+1), depth+1))
 		}
-		text.WriteByte(']')
-		return
+		return "[" + strings.Join(members, ",") + "]"
 	}
-	text.WriteByte('{')
-	first := true
 	table.ForEach(func(key, value lua.LValue) {
 		if !lua.LVCanConvToString(key) {
 			l.RaiseError("Cannot serialise table: table key must be a number or string")
 		}
-		if !first {
-			text.WriteByte(',')
-		}
-		first = false
-		encodeText(text, lua.LVAsString(key))
-		text.WriteByte(':')
-		encode(l, text, value, depth+1)
+		members = append(members, encodeText(key.String())+":"+encode(l, value, depth+1))
 	})
-	text.WriteByte('}')
+	return "{" + strings.Join(members, ",") + "}"
 }
 
-func decode(l *lua.LState, d *json.Decoder, depth int) (lua.LValue, error) {
+func nextToken(l *lua.LState, d *json.Decoder) json.Token {
 	token, err := d.Token()
 	if err != nil {
-		return nil, err
+		l.RaiseError(invalidJSON)
 	}
+	return token
+}
+
+func decode(l *lua.LState, d *json.Decoder, depth int) lua.LValue {
+	token := nextToken(l, d)
 	switch t := token.(type) {
 	case bool:
-		return lua.LBool(t), nil
+		return lua.LBool(t)
 	case float64:
-		return lua.LNumber(t), nil
+		return lua.LNumber(t)
 	case string:
-		return lua.LString(t), nil
+		return lua.LString(t)
 	case nil:
-		return null, nil
+		return null
 	}
 	if depth > maxNesting {
 		l.RaiseError("Found too many nested data structures (%d)", depth)
@@ -138,23 +124,11 @@ func decode(l *lua.LState, d *json.Decoder, depth int) (lua.LValue, error) {
 	table := l.NewTable()
 	for d.More() {
 		if token == json.Delim('[') {
-			value, err := decode(l, d, depth+1)
-			if err != nil {
-				return nil, err
-			}
-			table.Append(value)
-			continue
+			table.Append(decode(l, d, depth+1))
+		} else {
+			table.RawSetString(nextToken(l, d).(string), decode(l, d, depth+1))
 		}
-		key, err := d.Token()
-		if err != nil {
-			return nil, err
-		}
-		value, err := decode(l, d, depth+1)
-		if err != nil {
-			return nil, err
-		}
-		table.RawSetString(key.(string), value)
 	}
-	_, err = d.Token() // the closing bracket
-	return table, err
+	nextToken(l, d) // the closing bracket
+	return table
 }

@@ -21,9 +21,9 @@ var numeric = map[string]map[string][]int{
 }
 
 // toNumbers coerces numeric strings at the given argument positions to numbers.
-func toNumbers(l *lua.LState, arguments []int) {
+func toNumbers(l *lua.LState, arguments ...int) {
 	for _, i := range arguments {
-		if text, ok := l.Get(i).(lua.LString); ok && i <= l.GetTop() {
+		if text, ok := l.Get(i).(lua.LString); ok {
 			if n, err := strconv.ParseFloat(strings.TrimSpace(string(text)), 64); err == nil {
 				l.Replace(i, lua.LNumber(n))
 			}
@@ -33,16 +33,14 @@ func toNumbers(l *lua.LState, arguments []int) {
 
 // random implements math.random. The sequence is deterministic for a given seed.
 func random(l *lua.LState) int {
-	source := budgetOf(l).random
-	if source == nil {
-		source = rand.New(rand.NewPCG(rand.Uint64(), 0))
-		budgetOf(l).random = source
+	b := budgetOf(l)
+	if b.random == nil {
+		b.random = rand.New(rand.NewPCG(rand.Uint64(), 0))
 	}
 	from, to := 1, 0
 	switch l.GetTop() {
 	case 0:
-		l.Push(lua.LNumber(source.Float64()))
-		return 1
+		return push(l, lua.LNumber(b.random.Float64()))
 	case 1:
 		to = l.CheckInt(1)
 	default:
@@ -51,8 +49,7 @@ func random(l *lua.LState) int {
 	if from > to || to-from == math.MaxInt || to-from < 0 {
 		l.ArgError(l.GetTop(), "interval is empty")
 	}
-	l.Push(lua.LNumber(from + source.IntN(to-from+1)))
-	return 1
+	return push(l, lua.LNumber(from+b.random.IntN(to-from+1)))
 }
 
 func randomSeed(l *lua.LState) int {
@@ -60,10 +57,10 @@ func randomSeed(l *lua.LState) int {
 	return 0
 }
 
-// Bit returns the bit library, whose functions operate on the low 32 bits of a number.
-func Bit(l *lua.LState) map[string]lua.LValue {
+// openBit returns the bit library, whose functions operate on the low 32 bits of a number.
+func openBit(l *lua.LState) *lua.LTable {
 	argument := func(l *lua.LState, i int) uint32 { return uint32(int64(math.RoundToEven(float64(l.CheckNumber(i))))) }
-	library := map[string]lua.LValue{"tohex": l.NewFunction(func(l *lua.LState) int {
+	library := map[string]lua.LGFunction{"tohex": func(l *lua.LState) int {
 		digits, form := int(int32(l.OptNumber(2, 8))), "%0*x"
 		if digits < 0 {
 			digits, form = -digits, "%0*X"
@@ -72,18 +69,16 @@ func Bit(l *lua.LState) map[string]lua.LValue {
 			digits = 8
 		}
 		text := fmt.Sprintf(form, digits, argument(l, 1))
-		l.Push(lua.LString(text[len(text)-digits:]))
-		return 1
-	})}
+		return push(l, lua.LString(text[len(text)-digits:]))
+	}}
 	for name, change := range map[string]func(a uint32) uint32{
 		"tobit": func(a uint32) uint32 { return a },
 		"bnot":  func(a uint32) uint32 { return ^a },
 		"bswap": bits.ReverseBytes32,
 	} {
-		library[name] = l.NewFunction(func(l *lua.LState) int {
-			l.Push(lua.LNumber(int32(change(argument(l, 1)))))
-			return 1
-		})
+		library[name] = func(l *lua.LState) int {
+			return push(l, lua.LNumber(int32(change(argument(l, 1)))))
+		}
 	}
 	for name, combine := range map[string]func(a, b uint32) uint32{
 		"band":    func(a, b uint32) uint32 { return a & b },
@@ -95,14 +90,13 @@ func Bit(l *lua.LState) map[string]lua.LValue {
 		"rol":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, int(b&31)) },
 		"ror":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, -int(b&31)) },
 	} {
-		library[name] = l.NewFunction(func(l *lua.LState) int {
+		library[name] = func(l *lua.LState) int {
 			result := argument(l, 1)
 			for i := 2; i <= l.GetTop(); i++ {
 				result = combine(result, argument(l, i))
 			}
-			l.Push(lua.LNumber(int32(result)))
-			return 1
-		})
+			return push(l, lua.LNumber(int32(result)))
+		}
 	}
-	return library
+	return l.SetFuncs(l.NewTable(), library)
 }

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -15,10 +16,13 @@ var classes = map[byte]string{
 	'p': "punct", 's': "space", 'u': "upper", 'w': "alnum", 'x': "xdigit",
 }
 
+// quantifiers maps Lua's repetition operators to those of regexp.
+var quantifiers = map[byte]string{'*': "*", '+': "+", '-': "*?", '?': "?"}
+
 // pattern is a compiled Lua pattern.
 type pattern struct {
 	*regexp.Regexp
-	positions []bool // marks the position captures, written ()
+	positions []bool // for each capture, whether it is a position capture, written ()
 	anchored  bool
 }
 
@@ -26,136 +30,118 @@ type pattern struct {
 // back-references are not supported.
 func compilePattern(text string) (*pattern, error) {
 	p := &pattern{}
-	expression := strings.Builder{}
-	expression.WriteString("(?s)")
+	expression := []string{"(?s)"}
 	if text, p.anchored = strings.CutPrefix(text, "^"); p.anchored {
-		expression.WriteString(`\A`)
+		expression = append(expression, `\A`)
 	}
-	for i := 0; i < len(text); {
-		switch c := text[i]; {
-		case c == '$' && i == len(text)-1:
-			expression.WriteString(`\z`)
-			i++
-			continue
-		case c == '(':
-			p.positions = append(p.positions, strings.HasPrefix(text[i:], "()"))
-			expression.WriteByte('(')
-			i++
-			continue
-		case c == ')':
-			expression.WriteByte(')')
-			i++
-			continue
-		}
-		item, next, err := patternItem(text, i)
-		if err != nil {
-			return nil, err
-		}
-		expression.WriteString(item)
-		if i = next; i < len(text) {
-			if times, is := map[byte]string{'*': "*", '+': "+", '-': "*?", '?': "?"}[text[i]]; is {
-				expression.WriteString(times)
-				i++
+	for text != "" {
+		part, rest := text[:1], text[1:]
+		switch {
+		case text == "$":
+			part = `\z`
+		case part == "(":
+			p.positions = append(p.positions, strings.HasPrefix(rest, ")"))
+		case part != ")":
+			var err error
+			if part, rest, err = patternItem(text); err != nil {
+				return nil, err
+			}
+			if rest != "" && quantifiers[rest[0]] != "" {
+				part, rest = part+quantifiers[rest[0]], rest[1:]
 			}
 		}
+		expression, text = append(expression, part), rest
 	}
 	var err error
-	if p.Regexp, err = regexp.Compile(expression.String()); err != nil {
+	if p.Regexp, err = regexp.Compile(strings.Join(expression, "")); err != nil {
 		return nil, fmt.Errorf("malformed pattern: %w", err)
 	}
 	return p, nil
 }
 
-// patternItem translates a single-character item: a literal, a class or a set.
-func patternItem(text string, i int) (item string, next int, err error) {
-	switch c := text[i]; c {
+// patternItem translates the single-character item that text starts with: a literal, a class or a set.
+func patternItem(text string) (item, rest string, err error) {
+	switch text[0] {
 	case '.':
-		return ".", i + 1, nil
-	case '%':
-		item, err = patternClass(text[i+1:])
-		return "[" + item + "]", i + 2, err
+		return ".", text[1:], nil
 	case '[':
-		set := "["
-		i++
-		if strings.HasPrefix(text[i:], "^") {
-			set += "^"
-			i++
-		}
-		for first := true; ; first = false {
-			switch {
-			case i >= len(text):
-				return "", 0, fmt.Errorf("malformed pattern (missing ']')")
-			case text[i] == ']' && !first:
-				return set + "]", i + 1, nil
-			case text[i] == '%':
-				if item, err = patternClass(text[i+1:]); err != nil {
-					return "", 0, err
-				}
-				set += item
-				i += 2
-			case i+2 < len(text) && text[i+1] == '-' && text[i+2] != ']':
-				set += quoted(text[i]) + "-" + quoted(text[i+2])
-				i += 3
-			default:
-				set += quoted(text[i])
-				i++
-			}
-		}
-	default:
-		return "[" + quoted(c) + "]", i + 1, nil
+		return patternSet(text[1:])
 	}
+	item, rest, err = patternMember(text)
+	return "[" + item + "]", rest, err
 }
 
-// patternClass translates the escape after a percent sign, for use in a set.
-func patternClass(text string) (string, error) {
-	if text == "" {
-		return "", fmt.Errorf("malformed pattern (ends with '%%')")
+// patternSet translates a set. text starts after the opening bracket.
+func patternSet(text string) (set, rest string, err error) {
+	set = "["
+	text, negated := strings.CutPrefix(text, "^")
+	if negated {
+		set = "[^"
 	}
-	c := text[0]
-	class, known := classes[c|0x20]
-	switch {
-	case known && c >= 'a' && c <= 'z':
-		return "[:" + class + ":]", nil
-	case known && c >= 'A' && c <= 'Z':
-		return "[:^" + class + ":]", nil
+	for text != "" {
+		var member string
+		if len(text) > 2 && text[0] != '%' && text[1] == '-' && text[2] != ']' {
+			member, text = quoted(text[0])+"-"+quoted(text[2]), text[3:]
+		} else if member, text, err = patternMember(text); err != nil {
+			return "", "", err
+		}
+		set += member
+		if rest, closed := strings.CutPrefix(text, "]"); closed { // a bracket in first place is a literal
+			return set + "]", rest, nil
+		}
+	}
+	return "", "", errors.New("malformed pattern (missing ']')")
+}
+
+// patternMember translates the literal or the escape that text starts with, for use in a set.
+func patternMember(text string) (member, rest string, err error) {
+	if text[0] != '%' {
+		return quoted(text[0]), text[1:], nil
+	}
+	if text == "%" {
+		return "", "", errors.New("malformed pattern (ends with '%')")
+	}
+	c, rest := text[1], text[2:]
+	switch class, known := classes[c|0x20]; {
+	case known && c >= 'a':
+		return "[:" + class + ":]", rest, nil
+	case known: // in uppercase
+		return "[:^" + class + ":]", rest, nil
 	case c == 'z':
-		return `\x00`, nil
+		return `\x00`, rest, nil
 	case c >= '0' && c <= '9', c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z':
-		return "", fmt.Errorf("%%%c is not supported in patterns", c)
+		return "", "", fmt.Errorf("%%%c is not supported in patterns", c)
 	default:
-		return quoted(c), nil
+		return quoted(c), rest, nil
 	}
 }
 
 func quoted(c byte) string { return fmt.Sprintf(`\x{%x}`, c) }
 
-// subject is a string being searched. Lua matches bytes whereas regexp matches runes, so each byte is widened to a
-// rune.
-type subject struct {
-	bytes, characters string
-}
-
-func newSubject(text string) subject {
-	s := subject{text, text}
-	if strings.IndexFunc(text, func(c rune) bool { return c >= utf8.RuneSelf }) >= 0 {
-		wide := make([]rune, len(text))
-		for i := range len(text) {
-			wide[i] = rune(text[i])
-		}
-		s.characters = string(wide)
+// widen converts each byte of text to a rune, because Lua matches bytes whereas regexp matches runes.
+func widen(text string) string {
+	if !strings.ContainsFunc(text, func(c rune) bool { return c >= utf8.RuneSelf }) {
+		return text
 	}
-	return s
+	wide := make([]rune, len(text))
+	for i := range wide {
+		wide[i] = rune(text[i])
+	}
+	return string(wide)
 }
 
 // find returns the byte offsets of the first match at or after from, or nil.
 func (p *pattern) find(l *lua.LState, text string, from int) []int {
+	if from > len(text) {
+		return nil
+	}
 	work(l, (len(text)-from)/8+10)
-	s := newSubject(text[from:])
-	found := p.FindStringSubmatchIndex(s.characters)
+	wide := widen(text[from:])
+	found := p.FindStringSubmatchIndex(wide)
 	for i, at := range found {
 		if at >= 0 {
-			if len(s.characters) != len(s.bytes) {
-				at = utf8.RuneCountInString(s.characters[:at])
+			if len(wide) != len(text)-from {
+				at = utf8.RuneCountInString(wide[:at])
 			}
 			found[i] = at + from
 		}
@@ -163,134 +149,115 @@ func (p *pattern) find(l *lua.LState, text string, from int) []int {
 	return found
 }
 
-// captures pushes the captures of a match, or the whole match if there are none.
-func (p *pattern) captures(l *lua.LState, text string, found []int) int {
-	if len(found) == 2 {
-		l.Push(lua.LString(text[found[0]:found[1]]))
-		return 1
-	}
-	for i := 2; i < len(found); i += 2 {
-		if p.positions[i/2-1] {
-			l.Push(lua.LNumber(found[i] + 1))
-		} else {
-			l.Push(lua.LString(text[max(found[i], 0):max(found[i+1], 0)]))
-		}
-	}
-	return len(found)/2 - 1
+// capture returns the text of a match's capture number i. Capture 0 is the whole match.
+func capture(text string, found []int, i int) string {
+	return text[max(found[2*i], 0):max(found[2*i+1], 0)]
 }
 
-func checkPattern(l *lua.LState, argument int) *pattern {
-	text := l.CheckString(argument)
+// after returns the offset at which the search continues after a match. It skips a byte after an empty match.
+func after(found []int) int { return max(found[1], found[0]+1) }
+
+// captures pushes the captures of a match, or the whole match if there are none, or nil if nothing matched.
+func (p *pattern) captures(l *lua.LState, text string, found []int) int {
+	if found == nil {
+		return push(l, lua.LNil)
+	}
+	if len(p.positions) == 0 {
+		return push(l, lua.LString(capture(text, found, 0)))
+	}
+	for i, isPosition := range p.positions {
+		if isPosition {
+			l.Push(lua.LNumber(found[2*i+2] + 1))
+		} else {
+			l.Push(lua.LString(capture(text, found, i+1)))
+		}
+	}
+	return len(p.positions)
+}
+
+// checkPattern compiles the second argument of a string function.
+func checkPattern(l *lua.LState) *pattern {
+	text := l.CheckString(2)
 	Spend(l, 100*len(text))
 	p, err := compilePattern(text)
 	if err != nil {
-		l.RaiseError("%s", err.Error())
+		l.RaiseError("%v", err)
 	}
 	return p
 }
 
-// start returns the offset at which string.find and string.match begin searching, or -1 if it is past the end of text.
+// start returns the offset at which string.find and string.match begin searching. It may be past the end of text.
 func start(l *lua.LState, text string) int {
 	from := l.OptInt(3, 1)
 	if from < 0 {
-		from = max(from+len(text)+1, 1)
+		from += len(text) + 1
 	}
-	if from = max(from, 1); from > len(text)+1 {
-		return -1
-	}
-	return from - 1
+	return max(from, 1) - 1
 }
 
 func find(l *lua.LState) int {
-	text, from := l.CheckString(1), 0
-	if from = start(l, text); from < 0 {
-		l.Push(lua.LNil)
-		return 1
+	text := l.CheckString(1)
+	from := start(l, text)
+	if from > len(text) {
+		return push(l, lua.LNil)
 	}
-	if what := l.CheckString(2); lua.LVAsBool(l.Get(4)) || !strings.ContainsAny(what, "^$*+?.([%-") {
-		at := strings.Index(text[from:], what)
-		if at < 0 {
-			l.Push(lua.LNil)
-			return 1
+	if what := l.CheckString(2); l.ToBool(4) || !strings.ContainsAny(what, "^$*+?.([%-") {
+		if at := strings.Index(text[from:], what); at >= 0 {
+			return push(l, lua.LNumber(from+at+1), lua.LNumber(from+at+len(what)))
 		}
-		l.Push(lua.LNumber(from + at + 1))
-		l.Push(lua.LNumber(from + at + len(what)))
-		return 2
+		return push(l, lua.LNil)
 	}
-	p := checkPattern(l, 2)
+	p := checkPattern(l)
 	found := p.find(l, text, from)
 	if found == nil {
-		l.Push(lua.LNil)
-		return 1
+		return push(l, lua.LNil)
 	}
-	l.Push(lua.LNumber(found[0] + 1))
-	l.Push(lua.LNumber(found[1]))
-	if len(found) == 2 {
-		return 2
+	results := push(l, lua.LNumber(found[0]+1), lua.LNumber(found[1]))
+	if len(p.positions) > 0 {
+		results += p.captures(l, text, found)
 	}
-	return 2 + p.captures(l, text, found)
+	return results
 }
 
 func match(l *lua.LState) int {
 	text := l.CheckString(1)
-	if from := start(l, text); from >= 0 {
-		p := checkPattern(l, 2)
-		if found := p.find(l, text, from); found != nil {
-			return p.captures(l, text, found)
-		}
+	from := start(l, text)
+	if from > len(text) {
+		return push(l, lua.LNil)
 	}
-	l.Push(lua.LNil)
-	return 1
+	p := checkPattern(l)
+	return p.captures(l, text, p.find(l, text, from))
 }
 
 func gmatch(l *lua.LState) int {
-	text, p, from := l.CheckString(1), checkPattern(l, 2), 0
-	l.Push(l.NewFunction(func(l *lua.LState) int {
-		if from > len(text) {
-			l.Push(lua.LNil)
-			return 1
-		}
+	text, p, from := l.CheckString(1), checkPattern(l), 0
+	return push(l, l.NewFunction(func(l *lua.LState) int {
 		found := p.find(l, text, from)
-		if found == nil {
-			from = len(text) + 1
-			l.Push(lua.LNil)
-			return 1
-		}
-		if from = found[1]; found[0] == found[1] {
-			from++
+		if from = len(text) + 1; found != nil {
+			from = after(found)
 		}
 		return p.captures(l, text, found)
 	}))
-	return 1
 }
 
 func gsub(l *lua.LState) int {
-	text, p, most := l.CheckString(1), checkPattern(l, 2), l.OptInt(4, lua.MaxArrayIndex)
-	var changed strings.Builder
-	write := func(part string) {
-		Spend(l, len(part))
-		changed.WriteString(part)
+	text, p, most := l.CheckString(1), checkPattern(l), l.OptInt(4, lua.MaxArrayIndex)
+	if p.anchored {
+		most = min(most, 1)
 	}
+	changed := builder{l: l}
 	count, done := 0, 0
-	for from := 0; count < most && from <= len(text); count++ {
+	for from := 0; count < most; count++ {
 		found := p.find(l, text, from)
 		if found == nil {
 			break
 		}
-		write(text[done:found[0]])
-		write(p.replacement(l, text, found))
-		done, from = found[1], found[1]
-		if found[0] == found[1] {
-			from++
-		}
-		if p.anchored {
-			from = len(text) + 1
-		}
+		changed.write(text[done:found[0]])
+		changed.write(p.replacement(l, text, found))
+		done, from = found[1], after(found)
 	}
-	write(text[done:])
-	l.Push(lua.LString(changed.String()))
-	l.Push(lua.LNumber(count))
-	return 2
+	changed.write(text[done:])
+	return push(l, lua.LString(changed.String()), lua.LNumber(count))
 }
 
 // replacement returns the substitution for a match, according to gsub's third argument: a string, table or function.
@@ -312,35 +279,28 @@ func (p *pattern) replacement(l *lua.LState, text string, found []int) string {
 		l.ArgError(3, "string/function/table expected")
 	}
 	if lua.LVIsFalse(made) {
-		return text[found[0]:found[1]]
+		return capture(text, found, 0)
 	}
 	return lua.LVAsString(made)
 }
 
 // expand substitutes the captures for %0 through %9.
 func (p *pattern) expand(l *lua.LState, form, text string, found []int) string {
-	var made strings.Builder
+	made := builder{l: l}
 	for {
-		plain, rest, more := strings.Cut(form, "%")
-		Spend(l, len(plain))
-		made.WriteString(plain)
-		if !more || rest == "" {
+		plain, rest, _ := strings.Cut(form, "%")
+		made.write(plain)
+		if rest == "" {
 			return made.String()
 		}
 		form = rest[1:]
-		capture := int(rest[0]) - '0'
-		if capture == 1 && len(found) == 2 {
-			capture = 0
-		}
-		switch {
-		case capture < 0 || capture > 9:
-			made.WriteByte(rest[0])
-		case 2*capture >= len(found):
+		switch i := int(rest[0]) - '0'; {
+		case i < 0 || i > 9:
+			made.write(rest[:1])
+		case i > max(len(p.positions), 1):
 			l.RaiseError("invalid capture index")
-		default:
-			part := text[max(found[2*capture], 0):max(found[2*capture+1], 0)]
-			Spend(l, len(part))
-			made.WriteString(part)
+		default: // without captures, %1 is the whole match
+			made.write(capture(text, found, min(i, len(p.positions))))
 		}
 	}
 }

@@ -2,7 +2,9 @@ package script
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -24,8 +26,6 @@ const (
 	keyName    = "key of a table"
 )
 
-var errDepth = errors.New("chunk has too many syntax levels")
-
 // Compile compiles a script. name identifies it in error messages.
 func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	if len(text) > maxText {
@@ -44,7 +44,7 @@ func Compile(name, text string) (script *lua.FunctionProto, err error) {
 // rewrite replaces the concatenations and table assignments under node with calls to the metered functions.
 func rewrite(node reflect.Value, depth int) error {
 	if depth > maxDepth {
-		return errDepth
+		return errors.New("chunk has too many syntax levels")
 	}
 	switch node.Kind() {
 	case reflect.Interface, reflect.Pointer:
@@ -72,17 +72,14 @@ func rewrite(node reflect.Value, depth int) error {
 	if !node.CanSet() || node.Kind() != reflect.Interface {
 		return nil
 	}
+	var replacement any
 	switch old := node.Interface().(type) {
 	case *ast.StringConcatOpExpr:
-		node.Set(reflect.ValueOf(call(old, concatName, old.Lhs, old.Rhs)))
+		replacement = call(old, concatName, old.Lhs, old.Rhs)
 	case *ast.AssignStmt:
-		if assigned := assign(old); assigned != nil {
-			node.Set(reflect.ValueOf(assigned))
-		}
+		replacement = assign(old)
 	case *ast.FuncDefStmt:
-		if assigned := assign(definition(old)); assigned != nil {
-			node.Set(reflect.ValueOf(assigned))
-		}
+		replacement = assign(definition(old))
 	case *ast.TableExpr:
 		for _, field := range old.Fields {
 			if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
@@ -90,66 +87,49 @@ func rewrite(node reflect.Value, depth int) error {
 			}
 		}
 	}
+	if replacement != nil {
+		node.Set(reflect.ValueOf(replacement))
+	}
 	return nil
 }
 
 // call builds a function call node with the source position of at.
 func call(at ast.PositionHolder, function string, args ...ast.Expr) *ast.FuncCallExpr {
-	name := &ast.IdentExpr{Value: function}
-	made := &ast.FuncCallExpr{Func: name, Args: args, AdjustRet: true}
-	for _, node := range []ast.PositionHolder{name, made} {
-		node.SetLine(at.Line())
-		node.SetLastLine(at.LastLine())
-	}
 	switch last := args[len(args)-1].(type) { // truncate multiple results to the first
 	case *ast.FuncCallExpr:
 		last.AdjustRet = true
 	case *ast.Comma3Expr:
 		last.AdjustRet = true
 	}
-	return made
+	return placed(&ast.FuncCallExpr{Func: placed(&ast.IdentExpr{Value: function}, at), Args: args, AdjustRet: true}, at)
 }
 
 // assign rewrites an assignment to table elements. It returns nil if old assigns to none.
 func assign(old *ast.AssignStmt) ast.Stmt {
-	elements := 0
-	for _, to := range old.Lhs {
-		if isElement(to) {
-			elements++
-		}
-	}
-	if elements == 0 {
+	if !slices.ContainsFunc(old.Lhs, isElement) {
 		return nil
 	}
-	set := func(to *ast.AttrGetExpr, value ast.Expr) ast.Stmt {
-		made := &ast.FuncCallStmt{Expr: call(old, assignName, to.Object, to.Key, value)}
-		made.SetLine(old.Line())
-		made.SetLastLine(old.LastLine())
-		return made
+	set := func(to, value ast.Expr) ast.Stmt {
+		element := to.(*ast.AttrGetExpr)
+		return placed(&ast.FuncCallStmt{Expr: call(old, assignName, element.Object, element.Key, value)}, old)
 	}
 	if len(old.Lhs) == 1 && len(old.Rhs) == 1 {
-		return set(old.Lhs[0].(*ast.AttrGetExpr), old.Rhs[0])
+		return set(old.Lhs[0], old.Rhs[0])
 	}
 	// Evaluate all values, then assign the elements, and assign the variables last: a variable may be an element's key.
-	values, variables := &ast.LocalAssignStmt{Exprs: old.Rhs}, &ast.AssignStmt{}
-	block := &ast.DoBlockStmt{Stmts: []ast.Stmt{values}}
+	values, variables := placed(&ast.LocalAssignStmt{Exprs: old.Rhs}, old), placed(&ast.AssignStmt{}, old)
+	block := placed(&ast.DoBlockStmt{Stmts: []ast.Stmt{values}}, old)
 	for i, to := range old.Lhs {
-		name := "value " + string(rune('0'+i))
-		value := &ast.IdentExpr{Value: name}
-		value.SetLine(old.Line())
-		values.Names = append(values.Names, name)
+		value := placed(&ast.IdentExpr{Value: fmt.Sprint("value ", i)}, old)
+		values.Names = append(values.Names, value.Value)
 		if isElement(to) {
-			block.Stmts = append(block.Stmts, set(to.(*ast.AttrGetExpr), value))
+			block.Stmts = append(block.Stmts, set(to, value))
 		} else {
 			variables.Lhs, variables.Rhs = append(variables.Lhs, to), append(variables.Rhs, value)
 		}
 	}
 	if len(variables.Lhs) > 0 {
 		block.Stmts = append(block.Stmts, variables)
-	}
-	for _, made := range append(block.Stmts, block) {
-		made.SetLine(old.Line())
-		made.SetLastLine(old.LastLine())
 	}
 	return block
 }
@@ -158,18 +138,20 @@ func assign(old *ast.AssignStmt) ast.Stmt {
 func definition(old *ast.FuncDefStmt) *ast.AssignStmt {
 	to := old.Name.Func
 	if to == nil { // function object:method()
-		name := &ast.StringExpr{Value: old.Name.Method}
-		name.SetLine(old.Line())
-		to = &ast.AttrGetExpr{Object: old.Name.Receiver, Key: name}
+		to = &ast.AttrGetExpr{Object: old.Name.Receiver, Key: placed(&ast.StringExpr{Value: old.Name.Method}, old)}
 		old.Func.ParList.Names = append([]string{"self"}, old.Func.ParList.Names...)
 	}
-	made := &ast.AssignStmt{Lhs: []ast.Expr{to}, Rhs: []ast.Expr{old.Func}}
-	made.SetLine(old.Line())
-	made.SetLastLine(old.LastLine())
-	return made
+	return placed(&ast.AssignStmt{Lhs: []ast.Expr{to}, Rhs: []ast.Expr{old.Func}}, old)
 }
 
 func isElement(to ast.Expr) bool {
 	_, is := to.(*ast.AttrGetExpr)
 	return is
+}
+
+// placed gives a new node the source position of the one that it replaces.
+func placed[Node ast.PositionHolder](node Node, old ast.PositionHolder) Node {
+	node.SetLine(old.Line())
+	node.SetLastLine(old.LastLine())
+	return node
 }

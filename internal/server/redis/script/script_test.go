@@ -10,10 +10,6 @@ import (
 	"klatch/internal/testkit"
 )
 
-func testPool() *Pool {
-	return NewPool(func(l *lua.LState) Libraries { return Libraries{"cjson": JSON(l), "bit": Bit(l)} })
-}
-
 func run(t *testing.T, p *Pool, text string) (string, error) {
 	t.Helper()
 	compiled, err := Compile("user_script", text)
@@ -30,7 +26,7 @@ func run(t *testing.T, p *Pool, text string) (string, error) {
 }
 
 func TestScriptsFollowLuaSemantics(t *testing.T) {
-	p := testPool()
+	p := &Pool{}
 	for _, c := range []struct{ text, want string }{
 		{"return 'a'..1 ..'b'..2.5", "a1b2.5"},
 		{"local t={} t[1]=5 t.x='y' t['z']=t.x..t[1] return t.z", "y5"},
@@ -73,7 +69,7 @@ func TestScriptsFollowLuaSemantics(t *testing.T) {
 
 // A script must not affect later scripts.
 func TestScriptsCannotModifySharedState(t *testing.T) {
-	p := testPool()
+	p := &Pool{}
 	for text, want := range map[string]string{
 		"x=1":                           "create global variable 'x'",
 		"return x":                      "nonexistent global variable 'x'",
@@ -108,7 +104,7 @@ func TestScriptsCannotModifySharedState(t *testing.T) {
 
 func TestBudgetBoundsTimeAndMemory(t *testing.T) {
 	testkit.Integration(t)
-	p := testPool()
+	p := &Pool{}
 	for _, text := range []string{
 		"while true do end",
 		"while true do pcall(function() while true do end end) end",
@@ -150,7 +146,7 @@ func TestBudgetBoundsTimeAndMemory(t *testing.T) {
 }
 
 func BenchmarkRun(b *testing.B) {
-	p := testPool()
+	p := &Pool{}
 	compiled, err := Compile("user_script", "if KEYS[1] == 'a' then return 1 else return 0 end")
 	if err != nil {
 		b.Fatal(err)

@@ -2,7 +2,6 @@ package script
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -13,10 +12,10 @@ const elementBytes = 16
 
 // replace substitutes metered versions for the gopher-lua functions that can allocate heavily in one call. Tables in
 // protected are read-only, because they are shared with later scripts.
-func (s *state) replace(protected map[*lua.LTable]bool) {
-	all := s.Get(lua.GlobalsIndex).(*lua.LTable)
-	change := func(l *lua.LState, to lua.LValue, key lua.LValue) {
-		table, ok := to.(*lua.LTable)
+func (s *state) replace(protected map[lua.LValue]bool) {
+	// change is called before a function modifies its first argument at key.
+	change := func(l *lua.LState, key lua.LValue) {
+		table, ok := l.Get(1).(*lua.LTable)
 		if !ok {
 			return
 		}
@@ -27,10 +26,20 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 			Spend(l, (int(n)-table.Len())*elementBytes) // gopher-lua fills the gap
 		}
 	}
-	functions := map[string]lua.LGFunction{
+	checkWritable := func(l *lua.LState) { change(l, lua.LNil) }
+	library := func(name string) *lua.LTable { return s.GetGlobal(name).(*lua.LTable) }
+	wrap := func(library *lua.LTable, name string, before func(*lua.LState)) {
+		old := library.RawGetString(name).(*lua.LFunction)
+		library.RawSetString(name, s.NewFunction(func(l *lua.LState) int {
+			before(l)
+			return old.GFunction(l)
+		}))
+	}
+
+	all := s.SetFuncs(s.G.Global, map[string]lua.LGFunction{
 		concatName: concat,
 		assignName: func(l *lua.LState) int {
-			change(l, l.Get(1), l.Get(2))
+			change(l, l.Get(2))
 			l.SetTable(l.Get(1), l.Get(2), l.Get(3))
 			return 0
 		},
@@ -41,60 +50,39 @@ func (s *state) replace(protected map[*lua.LTable]bool) {
 			l.SetTop(1)
 			return 1
 		},
-	}
-	for name, function := range functions {
-		all.RawSetString(name, s.NewFunction(function))
-	}
-	wrap := func(library *lua.LTable, name string, before lua.LGFunction) {
-		old := library.RawGetString(name).(*lua.LFunction)
-		library.RawSetString(name, s.NewFunction(func(l *lua.LState) int {
-			before(l)
-			return old.GFunction(l)
-		}))
-	}
-	oldToNumber := all.RawGetString("tonumber").(*lua.LFunction).GFunction
-	all.RawSetString("tonumber", s.NewFunction(func(l *lua.LState) int { // gopher-lua's version rejects 1e2
-		if text, ok := l.Get(1).(lua.LString); ok && l.GetTop() == 1 {
-			if n, err := strconv.ParseFloat(strings.TrimSpace(string(text)), 64); err == nil {
-				l.Push(lua.LNumber(n))
-				return 1
-			}
+	})
+	wrap(all, "tonumber", func(l *lua.LState) {
+		if l.GetTop() == 1 {
+			toNumbers(l, 1) // gopher-lua's version rejects 1e2
 		}
-		return oldToNumber(l)
-	}))
-	first := func(l *lua.LState) int { change(l, l.Get(1), lua.LNil); return 0 }
-	wrap(all, "rawset", func(l *lua.LState) int { change(l, l.Get(1), l.Get(2)); return 0 })
-	wrap(all, "setmetatable", func(l *lua.LState) int {
+	})
+	wrap(all, "rawset", func(l *lua.LState) { change(l, l.Get(2)) })
+	wrap(all, "setmetatable", func(l *lua.LState) {
 		l.CheckTable(1) // gopher-lua would set the metatable of all strings or numbers, affecting later scripts
-		return first(l)
+		checkWritable(l)
 	})
-	table := all.RawGetString("table").(*lua.LTable)
-	wrap(table, "insert", func(l *lua.LState) int {
-		if l.GetTop() > 2 {
-			change(l, l.Get(1), l.Get(2))
-		}
-		return first(l)
-	})
-	wrap(table, "remove", first)
-	wrap(table, "sort", first)
-	table.RawSetString("concat", s.NewFunction(tableConcat))
 
-	text := all.RawGetString("string").(*lua.LTable)
-	for _, name := range []string{"upper", "lower", "reverse"} {
-		wrap(text, name, func(l *lua.LState) int { Spend(l, len(l.CheckString(1))); return 0 })
-	}
-	text.RawSetString("dump", lua.LNil)
-	for name, function := range map[string]lua.LGFunction{
+	table := s.SetFuncs(library("table"), map[string]lua.LGFunction{"concat": tableConcat})
+	wrap(table, "insert", func(l *lua.LState) {
+		if checkWritable(l); l.GetTop() > 2 {
+			change(l, l.Get(2))
+		}
+	})
+	wrap(table, "remove", checkWritable)
+	wrap(table, "sort", checkWritable)
+
+	text := s.SetFuncs(library("string"), map[string]lua.LGFunction{
 		"rep": repeat, "format": format, "find": find, "match": match, "gmatch": gmatch, "gfind": gmatch, "gsub": gsub,
-	} {
-		text.RawSetString(name, s.NewFunction(function))
+	})
+	text.RawSetString("dump", lua.LNil)
+	for _, name := range []string{"upper", "lower", "reverse"} {
+		wrap(text, name, func(l *lua.LState) { Spend(l, len(l.CheckString(1))) })
 	}
-	numbers := all.RawGetString("math").(*lua.LTable)
-	numbers.RawSetString("random", s.NewFunction(random))
-	numbers.RawSetString("randomseed", s.NewFunction(randomSeed))
+
+	numbers := s.SetFuncs(library("math"), map[string]lua.LGFunction{"random": random, "randomseed": randomSeed})
 	for name, library := range map[string]*lua.LTable{"": all, "string": text, "table": table, "math": numbers} {
 		for function, arguments := range numeric[name] {
-			wrap(library, function, func(l *lua.LState) int { toNumbers(l, arguments); return 0 })
+			wrap(library, function, func(l *lua.LState) { toNumbers(l, arguments...) })
 		}
 	}
 }
@@ -107,27 +95,23 @@ func concat(l *lua.LState) int {
 	}
 	a, b := lua.LVAsString(l.Get(1)), lua.LVAsString(l.Get(2))
 	Spend(l, len(a)+len(b))
-	l.Push(lua.LString(a + b))
-	return 1
+	return push(l, lua.LString(a+b))
 }
 
 func tableConcat(l *lua.LState) int {
 	table, separator := l.CheckTable(1), l.OptString(2, "")
-	var text strings.Builder
+	text := builder{l: l}
 	for i, last := l.OptInt(3, 1), min(l.OptInt(4, table.Len()), table.Len()); i <= last; i++ {
 		value := table.RawGetInt(i)
 		if !lua.LVCanConvToString(value) {
 			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", value.Type(), i)
 		}
-		part := lua.LVAsString(value)
-		Spend(l, len(part)+len(separator))
-		text.WriteString(part)
+		text.write(value.String())
 		if i < last {
-			text.WriteString(separator)
+			text.write(separator)
 		}
 	}
-	l.Push(lua.LString(text.String()))
-	return 1
+	return push(l, lua.LString(text.String()))
 }
 
 func repeat(l *lua.LState) int {
@@ -136,24 +120,16 @@ func repeat(l *lua.LState) int {
 		times = maxBytes + 1 // avoid overflow in the product
 	}
 	Spend(l, len(text)*times)
-	if text != "" {
-		text = strings.Repeat(text, times)
-	}
-	l.Push(lua.LString(text))
-	return 1
+	return push(l, lua.LString(strings.Repeat(text, times)))
 }
 
 // format implements string.format. As in Lua, the width and the precision have at most two digits.
 func format(l *lua.LState) int {
 	form, next := l.CheckString(1), 2
-	var text strings.Builder
-	write := func(part string) {
-		Spend(l, len(part))
-		text.WriteString(part)
-	}
+	text := builder{l: l}
 	for {
 		plain, rest, found := strings.Cut(form, "%")
-		write(plain)
+		text.write(plain)
 		if !found {
 			break
 		}
@@ -164,14 +140,13 @@ func format(l *lua.LState) int {
 		flags, verb := rest[:end], rest[end]
 		form = rest[end+1:]
 		if verb == '%' {
-			write("%")
+			text.write("%")
 			continue
 		}
-		write(formatted(l, next, flags, verb))
+		text.write(formatted(l, next, flags, verb))
 		next++
 	}
-	l.Push(lua.LString(text.String()))
-	return 1
+	return push(l, lua.LString(text.String()))
 }
 
 // formatted formats one argument according to flags and verb.
