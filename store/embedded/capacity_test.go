@@ -91,7 +91,7 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	}
 }
 
-func TestNoticeWarnsBeforeFull(t *testing.T) {
+func TestObserveWarnsBeforeFull(t *testing.T) {
 	s := newStore(t.TempDir(), &store.Peering{Problems: health.New(zap.NewNop())}, store.OpenOptions{})
 	defer s.Store.Close()
 	for _, step := range []struct {
@@ -99,7 +99,7 @@ func TestNoticeWarnsBeforeFull(t *testing.T) {
 		problem, full bool
 	}{{79, false, false}, {80, true, false}, {99, true, false}, {100, true, true}, {96, true, true}, {94, true, false},
 		{99, true, false}, {10, false, false}} {
-		s.Notice(map[string]state{
+		s.Observe(map[string]state{
 			"n1": {Member: 1, Leader: 1, Used: remote.Capacity/100*step.percent + 100}, "n2": {Member: 2, Leader: 1},
 		})
 		if full, problem := s.Full(), s.peering.Problems.Has(health.StoreFull); full != step.full ||

@@ -25,7 +25,7 @@ const (
 	// changeTimeout bounds both lock acquisition and a single change. A client's endpoints may leave in the meantime,
 	// and Raft silently drops proposals during a leader change. After a timeout, the caller rereads the membership.
 	changeTimeout = 3 * time.Second
-	// departedPrefix, followed by a member ID, records that the member shut down gracefully and kept its seat.
+	// departedPrefix, followed by a member ID, records that the member shut down gracefully but is still a member.
 	departedPrefix = "klatch/departed/"
 )
 

@@ -25,12 +25,12 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*S
 		return nil, fmt.Errorf("%w: read the cluster secret (use --secret-file for another path): %w",
 			store.ErrInvalid, err)
 	}
-	noted, err := os.ReadFile(filepath.Join(dir, remote.MembersFile))
+	text, err := os.ReadFile(filepath.Join(dir, remote.MembersFile))
 	if err != nil {
 		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, "+
 			"or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.MembersFile, err)
 	}
-	seeds := strings.Fields(string(noted))
+	seeds := strings.Fields(string(text))
 	s := newStore(dir, &store.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
 	if !s.start(ctx, nil, commandTimeout) {
 		return nil, errors.Join(fmt.Errorf("%w: none of the nodes that hold the data responds (%s): start them, "+

@@ -79,7 +79,7 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 // etcd counts its write buffer, which has the newest entries, toward the limit of a range before it reads the file. So
 // one range with a limit can skip entries. ForceCommit does not help: readers keep a cached copy of the old buffer.
 func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]byte) {
-	// Or the first entry, if none is buffered.
+	// With a limit of 1, the result is the first buffered entry, or the first entry in the file if none is buffered.
 	if buffered, _ := tx.UnsafeRange(schema.Key, from, end, 1); len(buffered) > 0 {
 		if keys, values = tx.UnsafeRange(schema.Key, from, buffered[0], digestBatch); len(keys) > 0 {
 			return keys, values
@@ -173,15 +173,16 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
 	for began := time.Now(); ; {
 		result := s.compare(ctx, m)
-		if result != disputed || len(m.peers(nil)) < 3 || time.Since(began) > aloneAfter ||
+		if result != disputed || len(m.peers(nil)) < 3 || time.Since(began) > aloneTimeout ||
 			clock.Sleep(ctx, checkInterval) != nil {
 			return result
 		}
 	}
 }
 
-// keepComparing repeats the comparison until ctx is done or m turns out to be corrupt. last is the previous result.
-func (s *Store) keepComparing(ctx context.Context, m *member, last comparison) {
+// comparePeriodically repeats the comparison until ctx is done or m turns out to be corrupt. last is the previous
+// result.
+func (s *Store) comparePeriodically(ctx context.Context, m *member, last comparison) {
 	for ; last != outvoted; last = s.compare(ctx, m) {
 		interval := recompareInterval
 		switch {

@@ -113,7 +113,7 @@ func TestFindRollbackNeedsProof(t *testing.T) {
 
 // For any set of logs, the members that start form a bare quorum that includes the longest log, so the winner needs
 // that member's vote.
-func TestYieldsLeavesQuorumWithLongestLog(t *testing.T) {
+func TestShouldAbstainLeavesQuorumWithLongestLog(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		voters := 1 + random.IntN(5)
@@ -125,7 +125,8 @@ func TestYieldsLeavesQuorumWithLongestLog(t *testing.T) {
 		}
 		started, best := 0, uint64(0)
 		for _, own := range states {
-			if !yields(savedMembers(voters, 0), &raftLog{member: types.ID(own.Saved), last: own.Log.Index}, states) {
+			log := &raftLog{member: types.ID(own.Saved), last: own.Log.Index}
+			if !shouldAbstain(savedMembers(voters, 0), log, states) {
 				started, best = started+1, max(best, own.Log.Index)
 			}
 		}

@@ -32,7 +32,7 @@ func (s *Store) waitsFor() string {
 	}
 	if s.revision.Load() > 0 {
 		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s",
-			aloneAfter, strings.Join(s.peering.Seeds, ", "))
+			aloneTimeout, strings.Join(s.peering.Seeds, ", "))
 	}
 	advice := "if there is none, run klatch init on one machine"
 	if s.used {
@@ -70,11 +70,11 @@ func describe(peers []peer, limit int) string {
 	case len(all) == 1 && spare == 0:
 		return text + " only. Run klatch on two more machines to tolerate one failure."
 	case spare < 0 && len(away) == 1:
-		return fmt.Sprintf("%s. %s, so writes stop until it returns.", text, silent(away))
+		return fmt.Sprintf("%s. %s, so writes stop until it returns.", text, describeUnreachable(away))
 	case spare == -1:
-		return fmt.Sprintf("%s. %s, so writes stop until one of them returns.", text, silent(away))
+		return fmt.Sprintf("%s. %s, so writes stop until one of them returns.", text, describeUnreachable(away))
 	case spare < 0:
-		return fmt.Sprintf("%s. %s, so writes stop until %d of them return.", text, silent(away), -spare)
+		return fmt.Sprintf("%s. %s, so writes stop until %d of them return.", text, describeUnreachable(away), -spare)
 	case len(voters) == 1:
 		return fmt.Sprintf("%s. If %s fails, writes stop until it returns; run a third node, "+
 			"which can be small, on the load balancer's host.", text, voters[0])
@@ -83,9 +83,9 @@ func describe(peers []peer, limit int) string {
 			text, strings.Join(voters, " or "))
 	case len(away) > 0 && spare < 1:
 		return fmt.Sprintf("%s. %s. If another node fails, writes stop until one returns.",
-			text, silent(away))
+			text, describeUnreachable(away))
 	case len(away) > 0 && spare == 1:
-		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, silent(away))
+		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, describeUnreachable(away))
 	case spare == 1:
 		return text + "; any one of them may fail."
 	default:
@@ -107,7 +107,7 @@ func missing(peers []peer) string {
 	}
 	return fmt.Sprintf("the store cannot tolerate another failure, because %s: restart it, "+
 		"or start a replacement. To shrink the cluster permanently, run klatch members remove %s",
-		silent(away), away[0])
+		describeUnreachable(away), away[0])
 }
 
 // lostQuorum returns the names of the missing voters if the remaining ones do not form a quorum.
@@ -135,8 +135,8 @@ func (s *Store) reportNoQuorum(absent []string) {
 	s.peering.Problems.Set(health.NoQuorum, text)
 }
 
-// silent formats a message that the named nodes are unresponsive.
-func silent(names []string) string {
+// describeUnreachable formats a message that the named nodes are unresponsive.
+func describeUnreachable(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is unreachable"
 	}

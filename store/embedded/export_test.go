@@ -18,11 +18,11 @@ import (
 
 // ShrinkLimits lowers the maintenance thresholds and intervals for the duration of the test.
 func ShrinkLimits(t *testing.T) {
-	interval, growth, gain, records, file := maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota
+	interval, growth, gain, records, file := maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota
 	t.Cleanup(func() {
-		maintenanceInterval, minGrowth, worthwhile, remote.Capacity, quota = interval, growth, gain, records, file
+		maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota = interval, growth, gain, records, file
 	})
-	maintenanceInterval, minGrowth, worthwhile = 100*time.Millisecond, 1<<18, 1<<20
+	maintenanceInterval, minGrowth, defragThreshold = 100*time.Millisecond, 1<<18, 1<<20
 	remote.Capacity, quota = 4<<20, 16<<20
 }
 

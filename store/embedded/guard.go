@@ -18,8 +18,8 @@ import (
 
 // guard runs call in a separate goroutine. It returns errMemberFailed if the member fails first.
 //
-// Every call that takes an etcd lock must be guarded. A failed member never releases its locks (see survive), so the
-// caller would block forever instead of failing over to other members.
+// Every call that takes an etcd lock must be guarded. A failed member never releases its locks (see interceptFatal), so
+// the caller would block forever instead of failing over to other members.
 func guard[T any](m *member, call func() (T, error)) (T, error) {
 	return guardContext(context.Background(), m, call)
 }

@@ -22,7 +22,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 			return err
 		}
 		if _, vacant := s.find(ctx); !vacant {
-			return nil // another node took the seat
+			return nil // another node has joined in the meantime
 		}
 		if _, _, removed := readRemoved(memberDir(s.dir)); removed {
 			if err := s.dropMember("the store has removed its member"); err != nil {

@@ -62,14 +62,14 @@ type handover struct {
 // awaitStart sets h.self to the member of this node. If the member is still starting and the others have no quorum
 // without it, awaitStart waits for it. It leaves h.self 0 if there is nothing to hand over.
 func (h *handover) awaitStart(ctx context.Context) error {
-	for h.self = h.served.Load(); h.self == 0 && hasSeat(h.dir); h.self = h.served.Load() {
+	for h.self = h.served.Load(); h.self == 0 && hasCurrentMember(h.dir); h.self = h.served.Load() {
 		if h.observe(ctx, nil); h.served.Load() != 0 {
 			continue
 		}
 		switch late := time.Since(h.began) > absenceTimeout || ctx.Err() != nil; {
 		case h.leader != 0 && hasQuorum(h.peers):
 			return nil
-		case len(h.states) == 1 || late && !h.joining && len(ids(h.peers, stays)) == 0:
+		case len(h.states) == 1 || late && !h.joining && len(ids(h.peers, isActive)) == 0:
 			h.logger.Warn("this node stops before it has reached a quorum: "+
 				"the restart of the cluster may need its disk", zap.String("dir", h.dir))
 			return nil
@@ -101,7 +101,7 @@ func (h *handover) run(ctx context.Context) error {
 		learner, late := find(h.peers, h.self).Learner, time.Since(since) > absenceTimeout
 		switch {
 		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
-		case blocked == noSurvivor && !h.othersDrain():
+		case blocked == fullShutdown && !h.othersDrain():
 			// Unresponsive members may just be busy replicating, so wait for them until the handover deadline.
 			if unknown = h.unaccounted(ctx); len(unknown) == 0 {
 				h.logFullStop()
@@ -109,7 +109,7 @@ func (h *handover) run(ctx context.Context) error {
 			}
 		case blocked == noQuorum && late && !learner:
 			return h.atRisk("the store has no quorum")
-		case learner && blocked != noSurvivor && time.Since(h.began) > absenceTimeout:
+		case learner && blocked != fullShutdown && time.Since(h.began) > absenceTimeout:
 			return nil // a non-voter without a departure record is replaced like a crashed member
 		case blocked == noObstacle:
 			var taken step
@@ -121,8 +121,8 @@ func (h *handover) run(ctx context.Context) error {
 		}
 		_ = clock.Sleep(ctx, handoverInterval)
 	}
-	if blocked == noSurvivor && len(unknown) > 0 {
-		return h.atRisk(silent(unknown) + ", and may still be running")
+	if blocked == fullShutdown && len(unknown) > 0 {
+		return h.atRisk(describeUnreachable(unknown) + ", and may still be running")
 	}
 	return h.timedOut(blocked)
 }
@@ -296,10 +296,10 @@ func (h *handover) logFullStop() {
 // timedOut returns the result of a handover that did not finish.
 func (h *handover) timedOut(blocked obstacle) error {
 	switch {
-	case blocked == noSurvivor:
+	case blocked == fullShutdown:
 		h.logFullStop()
 	case find(h.peers, h.self).Learner:
-	case len(ids(h.peers, isVoter, stays)) > len(ids(h.peers, isVoter))/2:
+	case len(ids(h.peers, isVoter, isActive)) > len(ids(h.peers, isVoter))/2:
 		h.logger.Warn("the handover did not finish, but the other voters have a quorum. If this node will not return, "+
 			"run klatch members remove "+h.peering.Node, zap.Error(h.failed))
 	case blocked == noSuccessor:

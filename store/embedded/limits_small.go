@@ -15,6 +15,6 @@ import (
 func init() {
 	wal.SegmentSizeBytes = 512 << 10
 	snapshotEntries = 100
-	maintenanceInterval, minGrowth, worthwhile = 250*time.Millisecond, 1<<19, 2<<20
+	maintenanceInterval, minGrowth, defragThreshold = 250*time.Millisecond, 1<<19, 2<<20
 	remote.Capacity, quota = 16<<20, 24<<20
 }

@@ -5,9 +5,10 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// survive returns a logger for an in-process etcd member. Where etcd would exit or panic, for example on a full disk,
-// the logger calls failed and blocks the goroutine forever. The member is then unusable until the process restarts.
-func survive(logger *zap.Logger, failed func(reason string)) *zap.Logger {
+// interceptFatal returns a logger for an in-process etcd member. Where etcd would exit or panic, for example on a full
+// disk, the logger calls failed and blocks the goroutine forever. The member is then unusable until the process
+// restarts.
+func interceptFatal(logger *zap.Logger, failed func(reason string)) *zap.Logger {
 	return logger.WithOptions(zap.WithFatalHook(fatalHook(failed)), zap.WithPanicHook(fatalHook(failed)))
 }
 

@@ -37,10 +37,10 @@ func TestQuietDemotesEtcdLog(t *testing.T) {
 	}
 }
 
-func TestSurviveInterceptsFatalErrors(t *testing.T) {
+func TestInterceptFatalReportsErrors(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	reasons := make(chan string, 1)
-	logger := survive(remote.Quiet(zap.New(core)), func(reason string) {
+	logger := interceptFatal(remote.Quiet(zap.New(core)), func(reason string) {
 		reasons <- reason
 		runtime.Goexit() // otherwise the goroutine would block forever
 	})

@@ -22,10 +22,10 @@ const (
 	keptIntervals = 6
 	// measureIntervals is the number of intervals between compactions while the store is nearly full.
 	measureIntervals = 6
-	// gapIntervals is how many intervals a file must stay fragmented before its member stops to defragment it. The
+	// defragIntervals is how many intervals a file must stay fragmented before its member stops to defragment it. The
 	// leader waits longer, so that it goes last and leadership moves only once.
-	gapIntervals       = 2
-	leaderGapIntervals = 60
+	defragIntervals       = 2
+	leaderDefragIntervals = 60
 )
 
 // These are variables so that tests can override them.
@@ -36,9 +36,9 @@ var (
 	maintenanceInterval = 5 * time.Second
 	// minGrowth is how much the database must grow to trigger a compaction, which reads all data.
 	minGrowth int64 = 64 << 20
-	// worthwhile is how many bytes of the file must be free before the member stops to defragment it. Defragmentation
-	// takes about 6 s with 1 GiB in use. A member needed for quorum defers it to its next start.
-	worthwhile int64 = 1 << 30
+	// defragThreshold is how many bytes of the file must be free before the member stops to defragment it.
+	// Defragmentation takes about 6 s with 1 GiB in use. A member needed for quorum defers it to its next start.
+	defragThreshold int64 = 1 << 30
 	// quota is the file size at which etcd rejects all writes. Once half of it is in use, backups no longer hold back
 	// compaction.
 	quota int64 = 8 << 30
@@ -46,18 +46,18 @@ var (
 
 // maintenance bounds the database size. etcd retains every revision of a record until it is compacted.
 type maintenance struct {
-	member    *member
-	storage   *storageState
-	minGrowth int64
-	revisions []int64 // store revision at each recent interval, oldest first
-	compacted int64   // bytes in use after the last compaction; 0 if unknown
-	rested    int     // intervals since the last compaction
-	gaps      int     // consecutive intervals with a fragmented file
-	sparse    bool    // the member should defragment
+	member          *member
+	storage         *storageState
+	minGrowth       int64
+	revisions       []int64 // store revision at each recent interval, oldest first
+	compacted       int64   // bytes in use after the last compaction; 0 if unknown
+	sinceCompaction int     // intervals since the last compaction
+	fragmented      int     // consecutive intervals with a fragmented file
+	sparse          bool    // the member should defragment
 }
 
-// keepSmall runs maintenance on m until ctx is done or the member must be suspended.
-func (s *Store) keepSmall(ctx context.Context, m *member) {
+// maintain runs maintenance on m until ctx is done or the member must be suspended.
+func (s *Store) maintain(ctx context.Context, m *member) {
 	u := maintenance{member: m, storage: &s.storage, minGrowth: minGrowth}
 	defer s.storage.used.Store(0)
 	defer s.storage.noDisk.Store(false)
@@ -76,7 +76,7 @@ func (s *Store) keepSmall(ctx context.Context, m *member) {
 		if err != nil && ctx.Err() == nil {
 			s.logger.Warn("compaction failed; will retry", zap.Error(err))
 		}
-		if u.sparse && s.rest(ctx, m, true, "its file has become much larger than its data") {
+		if u.sparse && s.suspend(ctx, m, true, "its file has become much larger than its data") {
 			return
 		}
 	}
@@ -88,20 +88,20 @@ func (u *maintenance) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	leads, timeout := status.Leader == status.Header.MemberId, gapIntervals
+	leads, timeout := status.Leader == status.Header.MemberId, defragIntervals
 	if leads {
-		timeout = leaderGapIntervals
+		timeout = leaderDefragIntervals
 	}
 	if alarms := u.member.alarms(); len(alarms) > 0 {
 		return u.reclaimSpace(ctx, alarms, status, leads)
 	}
 	u.revisions = append(u.revisions, status.Header.Revision)
-	if unused := status.DbSize - status.DbSizeInUse; unused < worthwhile || unused < status.DbSize/2 {
-		u.gaps = 0
+	if unused := status.DbSize - status.DbSizeInUse; unused < defragThreshold || unused < status.DbSize/2 {
+		u.fragmented = 0
 	} else {
-		u.gaps++
+		u.fragmented++
 	}
-	u.sparse = u.gaps >= timeout
+	u.sparse = u.fragmented >= timeout
 	if len(u.revisions) <= keptIntervals {
 		return nil
 	}
@@ -111,11 +111,11 @@ func (u *maintenance) work(ctx context.Context) error {
 		u.storage.used.Store(0)
 		return nil
 	}
-	u.rested++
+	u.sinceCompaction++
 	// When the store is nearly full, compact often so that old revisions do not count toward its capacity.
 	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
 	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) &&
-		!(nearlyFull && u.rested >= measureIntervals) {
+		!(nearlyFull && u.sinceCompaction >= measureIntervals) {
 		if !nearlyFull {
 			u.storage.used.Store(status.DbSizeInUse)
 		}
@@ -137,7 +137,7 @@ func (u *maintenance) work(ctx context.Context) error {
 	if status, err = u.member.status(ctx); err != nil {
 		return err
 	}
-	u.compacted, u.rested = status.DbSizeInUse, 0
+	u.compacted, u.sinceCompaction = status.DbSizeInUse, 0
 	u.storage.used.Store(u.compacted)
 	return nil
 }

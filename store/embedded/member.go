@@ -64,11 +64,11 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.PeerTLSInfo = certificates
 	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
 	config.QuotaBackendBytes = quota
-	config.BootstrapDefragThresholdMegabytes = uint(worthwhile >> 20)
+	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
 	failed := make(chan struct{})
 	var failing sync.Once
-	logger := survive(remote.Quiet(s.logger), func(reason string) {
+	logger := interceptFatal(remote.Quiet(s.logger), func(reason string) {
 		failing.Do(func() {
 			s.memberFailed(reason)
 			close(failed)

@@ -14,10 +14,10 @@ import (
 
 const (
 	pollInterval = 250 * time.Millisecond
-	// aloneAfter is how long a node that starts with data waits for the first response from another node.
-	aloneAfter = 10 * time.Second
-	// restAfter is how long it waits for the remaining nodes after the first response from the same store.
-	restAfter = time.Second
+	// aloneTimeout is how long a node that starts with data waits for the first response from another node.
+	aloneTimeout = 10 * time.Second
+	// othersTimeout is how long it waits for the remaining nodes after the first response from the same store.
+	othersTimeout = time.Second
 )
 
 // awaitOthers blocks until this node may use its existing data. If another node has a newer store, it moves the data
@@ -40,7 +40,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 	if len(s.KnownPeers()) == 0 {
 		s.SetPeers(known)
 	}
-	for begun, limit := time.Now(), aloneAfter; ctx.Err() == nil; _ = clock.Sleep(ctx, pollInterval) {
+	for begun, limit := time.Now(), aloneTimeout; ctx.Err() == nil; _ = clock.Sleep(ctx, pollInterval) {
 		others := remote.Resolve(ctx, append(s.Others(known), s.peering.Seeds...), s.peering.Address)
 		replies := s.network.States(ctx, others)
 		if newer := s.findNewer(replies); newer != "" {
@@ -52,7 +52,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 		if err := findRollback(found, log, replies); err != nil {
 			return err
 		}
-		if time.Since(begun) < aloneAfter && yields(found, log, replies) {
+		if time.Since(begun) < aloneTimeout && shouldAbstain(found, log, replies) {
 			continue
 		}
 		same, serving := s.findSame(replies)
@@ -60,7 +60,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 			return nil
 		}
 		if same {
-			limit = min(limit, time.Since(begun)+restAfter)
+			limit = min(limit, time.Since(begun)+othersTimeout)
 		}
 		if time.Since(begun) >= limit {
 			s.alone = !same

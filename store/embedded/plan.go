@@ -10,7 +10,7 @@ import (
 const (
 	// pairGrace is how long two voters wait for a third. Two voters are worse than one: losing either loses the quorum.
 	pairGrace = 10 * time.Second
-	// restartGrace is how long a member keeps its seat after a graceful stop. A restart within it moves no data. It is
+	// restartGrace is how long a gracefully stopped node remains a member. A restart within it moves no data. It is
 	// much shorter than store.replace-after, because a node that was stopped on purpose often never returns.
 	restartGrace = 15 * time.Second
 	// maxSpares limits the learners beyond store.voters. The leader sends every write to each of them.
@@ -22,7 +22,7 @@ type step struct {
 	promote  uint64 // learner to promote to voter
 	remove   uint64 // member to remove; its node must rejoin
 	transfer uint64 // voter to transfer leadership to
-	depart   uint64 // a member that records its departure and keeps its seat
+	depart   uint64 // member that records its departure, and remains in the Raft configuration
 }
 
 // plan returns the leader's next membership change. Every step leaves the store operational, so the leader may crash
@@ -33,11 +33,11 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
 	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
 	timeout := pairGrace
-	if len(ids(peers, isLearner, stays)) > len(ready) { // one will soon be the third voter
+	if len(ids(peers, isLearner, isActive)) > len(ready) { // one will soon be the third voter
 		timeout = joinGrace
 	}
 	// Do not shrink the voter set while a voter is leaving: the removed one might be its successor.
-	settled := len(ids(peers, isVoter, isUp, not(stays))) == 0
+	settled := len(ids(peers, isVoter, isUp, not(isActive))) == 0
 	switch odd := len(voters)%2 == 1; {
 	case len(learners) >= maxLearners && len(absentLearners) > 0:
 		return step{remove: absentLearners[0]}
@@ -51,8 +51,8 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 		return step{promote: ready[0]}
 	case len(goneLearners) > 0 && (len(peers) > want.Voters || find(peers, goneLearners[0]).Departed):
 		return step{remove: goneLearners[0]}
-	case len(ready) > 0 && len(ids(peers, stays)) > seats(want): // a lost member returned after its replacement joined
-		return step{remove: ready[0]}
+	case len(ready) > 0 && len(ids(peers, isActive)) > maxMembers(want):
+		return step{remove: ready[0]} // a lost member returned after its replacement joined
 	case settled && len(voters) == 2 && even > timeout:
 		return step{remove: leastNeeded(peers, leader)}
 	}
@@ -70,17 +70,17 @@ func leastNeeded(peers []peer, leader uint64) uint64 {
 	return least.ID
 }
 
-// seats returns how many nodes hold the data: the voters, and spare learners that can replace them at once.
-func seats(want *store.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
+// maxMembers returns how many nodes hold the data: the voters, and spare learners that can replace them at once.
+func maxMembers(want *store.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
 
 // vacant reports whether the store needs another member.
 func vacant(peers []peer, want *store.Peering) bool {
 	if len(ids(peers, isLearner)) >= maxLearners {
 		return false
 	}
-	seated := ids(peers, func(p peer) bool { return !isGone(p, want) })
-	staying := ids(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
-	return len(seated) < seats(want) || len(staying) < want.Voters
+	retained := ids(peers, func(p peer) bool { return !isGone(p, want) })
+	active := ids(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
+	return len(retained) < maxMembers(want) || len(active) < want.Voters
 }
 
 // departure is what a stopping member knows when it chooses its next step.
@@ -90,7 +90,7 @@ type departure struct {
 	leader  uint64 // 0 if no leader responds
 	voters  int    // the store.voters setting
 	joining bool   // a remaining node that is eligible to store data is still catching up
-	begun   bool   // this member has changed the membership, so it gives up its seat
+	begun   bool   // this member has changed the membership, so it must remove itself
 	overdue bool   // stop waiting for optional successors
 }
 
@@ -98,27 +98,28 @@ type departure struct {
 type obstacle int
 
 const (
-	noObstacle  obstacle = iota
-	noSurvivor           // no node that may hold data stays: the whole cluster stops
-	noQuorum             // too few voters respond
-	noLeader             // an election is in progress
-	noSuccessor          // the nodes that stay have too few replicas yet
+	noObstacle   obstacle = iota
+	fullShutdown          // all nodes that may hold data are stopping
+	noQuorum              // too few voters respond
+	noLeader              // an election is in progress
+	noSuccessor           // too few of the remaining nodes have replicated the data yet
 )
 
 // next returns the next step for a stopping member, which may exit once it has departed or been removed. The caller
 // holds the membership lock, which serializes concurrent departures.
 //
-// etcd cannot demote a voter, and a removed member must replicate all data again. A voter therefore keeps its seat if
-// it is the only absent one, as in a rolling restart. Otherwise it promotes successors, transfers leadership and
-// removes itself.
+// etcd cannot demote a voter, and a removed member must replicate all data again. A voter therefore remains in the
+// Raft configuration if it is the only absent one, as in a rolling restart. Otherwise it promotes learners, transfers
+// leadership and removes itself.
 func (d departure) next() (step, obstacle) {
 	self := find(d.peers, d.self)
 	others := slices.DeleteFunc(slices.Clone(d.peers), func(p peer) bool { return p.ID == d.self })
 	voters, up := len(ids(d.peers, isVoter)), len(ids(others, isVoter, isUp))
-	heirs, spares := ids(others, isVoter, isSuccessor), ids(others, isLearner, isSuccessor)
+	successors, spares := ids(others, isVoter, isSuccessor), ids(others, isLearner, isSuccessor)
+	replicas := len(successors) + len(spares)
 	switch {
-	case len(heirs)+len(spares) == 0 && !d.joining:
-		return step{}, noSurvivor
+	case replicas == 0 && !d.joining:
+		return step{}, fullShutdown
 	case d.leader == 0 && !hasQuorum(d.peers):
 		return step{}, noQuorum
 	case d.leader == 0:
@@ -130,19 +131,19 @@ func (d departure) next() (step, obstacle) {
 	}
 	removable := func(p peer) bool { return p.ID != d.leader }
 	departed, absent := ids(others, isVoter, isDeparted, removable), ids(others, isVoter, not(isUp), removable)
-	keepsSeat := !d.begun && voters%2 == 1 && up > voters/2 && len(heirs) > 0 && len(departed) == 0
-	seated := len(ids(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed }))
-	target := min(d.voters, seated+len(spares))
+	remainsVoter := !d.begun && voters%2 == 1 && up > voters/2 && len(successors) > 0 && len(departed) == 0
+	remaining := len(ids(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed }))
+	target := min(d.voters, remaining+len(spares))
 	target -= 1 - target%2 // an even number tolerates no more failures than the odd one below it
 	last := step{remove: d.self}
 	switch {
-	case keepsSeat:
+	case remainsVoter:
 		last = step{depart: d.self}
-	case d.joining && (len(heirs)+len(spares) == 0 || !d.overdue && len(heirs)+len(spares) < d.voters):
+	case d.joining && (replicas == 0 || !d.overdue && replicas < d.voters):
 		return step{}, noSuccessor
 	case len(departed) > 0:
 		return step{remove: departed[0]}, noObstacle
-	case len(spares) > 0 && (seated < target || len(heirs) == 0):
+	case len(spares) > 0 && (remaining < target || len(successors) == 0):
 		return step{promote: spares[0]}, noObstacle
 	case up <= (voters-1)/2 && len(absent) > 0: // the remaining voters would have no quorum
 		return step{remove: absent[0]}, noObstacle
@@ -150,7 +151,7 @@ func (d departure) next() (step, obstacle) {
 		return step{}, noLeader
 	}
 	if d.leader == d.self {
-		return step{transfer: heirs[0]}, noObstacle
+		return step{transfer: successors[0]}, noObstacle
 	}
 	return last, noObstacle
 }
@@ -165,11 +166,11 @@ func isDeparted(p peer) bool { return p.Departed }
 // isUp reports whether a member responds and counts toward the quorum. A departed one may exit at any moment.
 func isUp(p peer) bool { return p.Away == 0 && !p.Departed }
 
-// stays reports whether a member is up and has not begun to stop.
-func stays(p peer) bool { return isUp(p) && !p.Leaving }
+// isActive reports whether a member is up and has not begun to stop.
+func isActive(p peer) bool { return isUp(p) && !p.Leaving }
 
 // isSuccessor reports whether a member can take over a vote or leadership.
-func isSuccessor(p peer) bool { return stays(p) && p.InStep }
+func isSuccessor(p peer) bool { return isActive(p) && p.InStep }
 
 // isGone reports whether a member has been unreachable long enough to be replaced.
 func isGone(p peer, want *store.Peering) bool {

@@ -51,15 +51,15 @@ func (m *model) fatalf(format string, args ...any) {
 		strings.Join(m.trace, "\n"), fmt.Sprintf(format, args...), m.leader, m.peers)
 }
 
-// seat returns the member with the given ID, or a zero peer.
-func (m *model) seat(id uint64) *peer {
+// member returns the member with the given ID, or a zero peer.
+func (m *model) member(id uint64) *peer {
 	if i := slices.IndexFunc(m.peers, func(p peer) bool { return p.ID == id }); i >= 0 {
 		return &m.peers[i]
 	}
 	return &peer{}
 }
 
-func (m *model) staying() (n int) {
+func (m *model) active() (n int) {
 	for _, node := range m.nodes {
 		if node.running && !node.leaving {
 			n++
@@ -70,32 +70,32 @@ func (m *model) staying() (n int) {
 
 func (m *model) apply(next step) {
 	m.logf("%+v", next)
-	if id := next.promote + next.transfer; id != 0 && !isSuccessor(*m.seat(id)) {
-		m.fatalf("got successor %+v, want one that stays and is up to date", *m.seat(id))
+	if id := next.promote + next.transfer; id != 0 && !isSuccessor(*m.member(id)) {
+		m.fatalf("got successor %+v, want one that is active and up to date", *m.member(id))
 	}
 	switch {
 	case next.promote != 0:
-		m.seat(next.promote).Learner = false
+		m.member(next.promote).Learner = false
 	case next.transfer != 0:
 		m.leader = next.transfer
 	case next.depart != 0:
-		m.seat(next.depart).Departed = true
+		m.member(next.depart).Departed = true
 	default:
 		m.peers = slices.DeleteFunc(m.peers, func(p peer) bool { return p.ID == next.remove })
 	}
-	if leader := *m.seat(m.leader); leader.ID == 0 || leader.Learner || !isUp(leader) || !hasQuorum(m.peers) {
+	if leader := *m.member(m.leader); leader.ID == 0 || leader.Learner || !isUp(leader) || !hasQuorum(m.peers) {
 		m.fatalf("got no leader or no quorum after a graceful step, want both")
 	}
 }
 
 func (m *model) exit(n *modelNode) {
 	n.running, n.stopping, n.begun = false, false, false
-	m.seat(n.member).Away, m.seat(n.member).InStep = 1, false
+	m.member(n.member).Away, m.member(n.member).InStep = 1, false
 }
 
 // work runs one step of a node's background work, and reports whether anything changed.
 func (m *model) work(n *modelNode, overdue bool) bool {
-	own := m.seat(n.member)
+	own := m.member(n.member)
 	switch {
 	case !n.running:
 		return false
@@ -121,7 +121,7 @@ func (m *model) handOver(n *modelNode, overdue bool) bool {
 		peers: m.peers, self: n.member, leader: m.leader, voters: m.want.Voters, begun: n.begun, overdue: overdue,
 	}
 	d.joining = slices.ContainsFunc(m.nodes, func(other *modelNode) bool {
-		return other.running && !other.leaving && !isSuccessor(*m.seat(other.member))
+		return other.running && !other.leaving && !isSuccessor(*m.member(other.member))
 	})
 	next, blocked := d.next()
 	if blocked == noSuccessor {
@@ -132,8 +132,8 @@ func (m *model) handOver(n *modelNode, overdue bool) bool {
 	m.apply(next)
 	n.begun = n.begun || next.promote != 0 || next.remove != 0
 	if next.depart == n.member || next.remove == n.member {
-		if own := *m.seat(n.member); own.ID != 0 && !own.Learner && len(ids(m.peers, isVoter, isSuccessor)) == 0 {
-			m.fatalf("%d exits, want a voter that stays first", n.member)
+		if own := *m.member(n.member); own.ID != 0 && !own.Learner && len(ids(m.peers, isVoter, isSuccessor)) == 0 {
+			m.fatalf("%d exits, want an active voter first", n.member)
 		}
 		m.exit(n)
 	}
@@ -158,13 +158,13 @@ func (m *model) pass(d time.Duration) {
 
 func (m *model) signal(n *modelNode) {
 	m.logf("%d drains", n.member)
-	n.leaving, m.seat(n.member).Leaving = true, true
+	n.leaving, m.member(n.member).Leaving = true, true
 }
 
 func (m *model) restart(n *modelNode) {
 	m.logf("%d returns", n.member)
 	n.running, n.leaving = true, false
-	own := m.seat(n.member)
+	own := m.member(n.member)
 	own.Away, own.Leaving, own.Departed = 0, false, false
 }
 
@@ -176,7 +176,7 @@ func (m *model) crash(n *modelNode) {
 			without[i].Away = 1
 		}
 	}
-	if !hasQuorum(without) || !n.leaving && m.staying() == 1 {
+	if !hasQuorum(without) || !n.leaving && m.active() == 1 {
 		return
 	}
 	m.logf("%d crashes", n.member)
@@ -197,11 +197,11 @@ func (m *model) randomEvent() {
 		m.crash(n)
 	case event == 3:
 		m.pass([]time.Duration{time.Second, restartGrace, time.Hour}[m.random.IntN(3)])
-	case event == 4 && n.running && !n.leaving && m.staying() > 1:
+	case event == 4 && n.running && !n.leaving && m.active() > 1:
 		m.signal(n)
 	case event == 5 && m.random.IntN(10) == 0: // many at once
 		for _, n := range m.nodes {
-			if n.running && !n.leaving && m.staying() > 1 {
+			if n.running && !n.leaving && m.active() > 1 {
 				m.signal(n)
 			}
 		}
@@ -253,8 +253,8 @@ func TestPlanKeepsTheQuorumInRandomHistories(t *testing.T) {
 		m.pass(time.Hour)
 		m.settle()
 		tolerated := len(ids(m.peers, isVoter, isUp)) - len(ids(m.peers, isVoter))/2 - 1
-		if want := (min(m.staying(), m.want.Voters) - 1) / 2; tolerated < want {
-			m.fatalf("%d nodes tolerate %d failures in the end, want %d", m.staying(), tolerated, want)
+		if want := (min(m.active(), m.want.Voters) - 1) / 2; tolerated < want {
+			m.fatalf("%d nodes tolerate %d failures in the end, want %d", m.active(), tolerated, want)
 		}
 	}
 }

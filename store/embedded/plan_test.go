@@ -78,8 +78,8 @@ func TestPlan(t *testing.T) {
 		"a voter is lost": {
 			peers: []peer{voter(1, 0), voter(2, long), voter(3, 0), learner(4, 0)}, want: step{remove: 2},
 		},
-		"a voter is lost and has no heir": {peers: []peer{voter(1, 0), voter(2, long), voter(3, 0)}},
-		"one of five is lost":             {peers: append(three[:3:3], voter(4, 0), voter(5, long)), voters: 5},
+		"a voter is lost and has no spare": {peers: []peer{voter(1, 0), voter(2, long), voter(3, 0)}},
+		"one of five is lost":              {peers: append(three[:3:3], voter(4, 0), voter(5, long)), voters: 5},
 		"two of five are lost": {
 			peers: append(three[:3:3], voter(4, long), voter(5, long)), voters: 5, want: step{remove: 4},
 		},

@@ -34,14 +34,14 @@ func (u *maintenance) reclaimSpace(
 		}
 	}
 	data := u.member.etcd.Server.Backend()
-	if data.Size()-data.SizeInUse() >= worthwhile {
+	if data.Size()-data.SizeInUse() >= defragThreshold {
 		return u.member.etcd.Server.Defragment()
 	}
 	if !leads {
 		return nil
 	}
 	u.storage.used.Store(data.SizeInUse())
-	if data.Size() > quota-worthwhile {
+	if data.Size() > quota-defragThreshold {
 		return nil
 	}
 	for _, alarm := range alarms {

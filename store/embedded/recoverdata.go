@@ -140,7 +140,7 @@ func openLog(
 // entries before this member learned of it.
 func commitLog(data string, logger *zap.Logger) (member types.ID, last uint64, err error) {
 	log, err := openLog(wal.Open, data, logger)
-	// Torn write after a power failure.
+	// A power failure may have left a partial record at the end of the log.
 	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, filepath.Join(data, "member", "wal")) {
 		log, err = openLog(wal.Open, data, logger)
 	}

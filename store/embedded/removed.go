@@ -32,8 +32,8 @@ func readRemoved(data string) (name, address string, ok bool) {
 	return strings.Cut(string(text), "\n")
 }
 
-// hasSeat reports whether the directory has the data of a member that is not known to be removed.
-func hasSeat(dir string) bool {
+// hasCurrentMember reports whether the directory has the data of a member that is not known to be removed.
+func hasCurrentMember(dir string) bool {
 	_, _, removed := readRemoved(memberDir(dir))
 	return hasMember(dir) && !removed
 }
@@ -50,7 +50,7 @@ func (m *member) removedFrom(other state) bool {
 // peers and name them while it waits.
 func (s *Store) recallPeers() {
 	if _, _, removed := readRemoved(memberDir(s.dir)); removed && s.listener != nil {
-		// Otherwise fall back to the seeds and the saved addresses.
+		// If the data is unreadable, the node still has the seeds and the saved addresses.
 		if found, err := readMember(memberDir(s.dir)); err == nil {
 			s.SetPeers(found.peers(s.peering.Node))
 		}

@@ -200,7 +200,7 @@ func (n *testNode) command() store.Conn {
 	return opened
 }
 
-func TestRemoveMemberFreesSeatImmediately(t *testing.T) {
+func TestRemoveMemberPromotesSpareImmediately(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	c := newCluster(t)

@@ -20,8 +20,8 @@ import (
 const (
 	// checkInterval is how often a node polls the members.
 	checkInterval = time.Second
-	// nearLog is the maximum replication lag, in log entries, at which a learner can be promoted.
-	nearLog = 1000
+	// maxLag is the maximum replication lag, in log entries, at which a learner can be promoted.
+	maxLag = 1000
 	// joinGrace is the extra time that a learner gets for its first response. Startup takes several seconds on a busy
 	// machine.
 	joinGrace = 30 * time.Second
@@ -34,16 +34,16 @@ func (s *Store) run(ctx context.Context, m *member, ready func()) {
 	s.recallPeers()
 	for ctx.Err() == nil {
 		// A CLI command must not touch the node's data.
-		if m == nil && s.listener != nil && hasSeat(s.dir) && !s.storage.memberOff() {
+		if m == nil && s.listener != nil && hasCurrentMember(s.dir) && !s.storage.memberOff() {
 			m = s.resume(ctx)
 		} else if m == nil {
-			m = s.beClient(ctx, ready)
+			m = s.runClient(ctx, ready)
 		}
 		if m == nil {
 			_ = clock.Sleep(ctx, checkInterval)
 			continue
 		}
-		repair := s.beMember(ctx, m, ready)
+		repair := s.runMember(ctx, m, ready)
 		m = nil
 		if s.storage.lost.Load() || s.storage.corrupt.Load() != nil { // a failed member still has its files open
 			continue
@@ -69,7 +69,7 @@ func (s *Store) resume(ctx context.Context) *member {
 		s.logger.Error("this node cannot use its data", zap.Error(err))
 		return nil
 	}
-	if ctx.Err() != nil || !hasSeat(s.dir) {
+	if ctx.Err() != nil || !hasCurrentMember(s.dir) {
 		return nil
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
@@ -90,9 +90,9 @@ func (s *Store) dropMember(reason string) error {
 	return moveAside(s.dir, memberDir(s.dir))
 }
 
-// beMember serves from the local member until ctx is done, the member is removed, or a newer store appears. It returns
+// runMember serves from the local member until ctx is done, the member is removed, or a newer store appears. It returns
 // a function that must be run on the stopped member's data before the node continues.
-func (s *Store) beMember(ctx context.Context, m *member, ready func()) (repair func() error) {
+func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stopped := m.etcd.Server.StopNotify()
@@ -142,14 +142,14 @@ func (s *Store) beMember(ctx context.Context, m *member, ready func()) (repair f
 		var maintenance sync.WaitGroup
 		maintenance.Go(func() {
 			defer cancel()
-			s.keepSmall(ctx, m)
+			s.maintain(ctx, m)
 		})
 		maintenance.Go(func() {
 			defer cancel()
-			s.keepComparing(ctx, m, compared)
+			s.comparePeriodically(ctx, m, compared)
 		})
 		maintenance.Go(func() { s.watchLeader(ctx, m) })
-		newer = s.lead(ctx, m)
+		newer = s.monitorMembers(ctx, m)
 		s.Use(nil, nil)
 		if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
 			s.useOtherVoters()
@@ -192,12 +192,12 @@ func (s *Store) useOtherVoters() {
 // reportWaiting reports what this node is waiting for as a health problem.
 func (s *Store) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
 
-// lead monitors the other members until ctx is done or the local member must restart. On the leader, it also promotes
-// and replaces members. If another node has a newer store, lead returns a message naming it.
-func (s *Store) lead(ctx context.Context, m *member) (newer string) {
+// monitorMembers polls the other members until ctx is done or the local member must restart. On the leader, it also
+// promotes and replaces members. If another node has a newer store, it returns a message naming that node.
+func (s *Store) monitorMembers(ctx context.Context, m *member) (newer string) {
 	lastContact, odd := map[uint64]time.Time{}, time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
-		peers, newer := s.look(ctx, m, lastContact)
+		peers, newer := s.pollMembers(ctx, m, lastContact)
 		if newer != "" || s.storage.lost.Load() {
 			return newer
 		}
@@ -216,9 +216,11 @@ func (s *Store) lead(ctx context.Context, m *member) (newer string) {
 	return ""
 }
 
-// look polls all other members. lastContact holds the time of each member's last response. If one of them has a newer
-// store, newer names it.
-func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time.Time) (peers []peer, newer string) {
+// pollMembers polls all other members. lastContact holds the time of each member's last response. If one of them has a
+// newer store, newer names it.
+func (s *Store) pollMembers(
+	ctx context.Context, m *member, lastContact map[uint64]time.Time,
+) (peers []peer, newer string) {
 	self := uint64(m.etcd.Server.MemberID())
 	peers = m.peers(nil)
 	others := addresses(peers, func(p peer) bool { return p.ID != self })
@@ -229,7 +231,7 @@ func (s *Store) look(ctx context.Context, m *member, lastContact map[uint64]time
 	newer = s.findNewer(replies)
 	s.reportAlone(replies)
 	replies[s.peering.Address] = s.state()
-	s.Notice(replies)
+	s.Observe(replies)
 	s.announce(ctx, m, m.client, replies)
 	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
 	reading, cancel := context.WithTimeout(ctx, callTimeout)
@@ -282,7 +284,7 @@ func (s *Store) plan(peers []peer, odd time.Time) step {
 // membership or departed.
 func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]time.Time, odd time.Time) error {
 	return exclusively(ctx, m.client, func(ctx context.Context) error {
-		peers, _ := s.look(ctx, m, lastContact)
+		peers, _ := s.pollMembers(ctx, m, lastContact)
 		next := s.plan(peers, odd)
 		err := m.do(func() error { return apply(ctx, m.client, next) })
 		if err == nil {
@@ -292,9 +294,9 @@ func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]ti
 	})
 }
 
-// beClient uses the members on other nodes, and joins them as soon as a seat is vacant. It returns the new local
-// member, or nil once ctx is done.
-func (s *Store) beClient(ctx context.Context, ready func()) *member {
+// runClient uses the members on other nodes, and joins them as soon as they need another member. It returns the new
+// local member, or nil once ctx is done.
+func (s *Store) runClient(ctx context.Context, ready func()) *member {
 	began := time.Now()
 	s.restarting.Store(false)
 	for ctx.Err() == nil {
@@ -307,7 +309,7 @@ func (s *Store) beClient(ctx context.Context, ready func()) *member {
 			}
 		}
 		if s.storage.memberOff() {
-			if m := s.wake(ctx); m != nil {
+			if m := s.resumeSuspended(ctx); m != nil {
 				return m
 			}
 		} else if wanted && s.Remote() != nil {

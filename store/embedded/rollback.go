@@ -33,10 +33,10 @@ func findRollback(found saved, log *raftLog, states map[string]state) error {
 	return nil
 }
 
-// yields reports whether a member should delay its start, so that the others elect a leader without its vote. After a
-// restart of all nodes, no node remembers enough for findRollback. But if the members with the shortest logs abstain,
-// the winner needs the vote of the member with the longest one.
-func yields(found saved, log *raftLog, states map[string]state) bool {
+// shouldAbstain reports whether a member should delay its start, so that the others elect a leader without its vote.
+// After a restart of all nodes, no node remembers enough for findRollback. But if the members with the shortest logs
+// abstain, the winner needs the vote of the member with the longest one.
+func shouldAbstain(found saved, log *raftLog, states map[string]state) bool {
 	ahead := map[uint64]bool{}
 	reading := false // another node has not read its files yet
 	for _, other := range states {

@@ -24,7 +24,7 @@ func (s *Store) Restarting() bool {
 // mustRestart reports whether the member must restart because the cluster secrets have changed. etcd reads its peer CAs
 // only at startup. Members restart one at a time: mustRestart takes the membership lock and lets it expire.
 func (s *Store) mustRestart(ctx context.Context, m *member) bool {
-	// Etcd reloads its own certificate for each connection.
+	// A new certificate needs no restart: etcd reloads it for each connection.
 	if first := s.peering.Secrets()[0].Fingerprint(); first != m.shown {
 		if _, err := writeCertificate(s.dir, s.peering.Secrets()); err != nil {
 			s.logger.Error("cannot write the new certificate for other members", zap.Error(err))
@@ -57,7 +57,7 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 func (s *Store) awaitsAbsentVoter(ctx context.Context, m *member) bool {
 	peers := m.peers(nil)
 	votes := isVoter(find(peers, uint64(m.etcd.Server.MemberID())))
-	return votes && len(ids(peers, isVoter)) >= 3 && !s.spared(ctx, m, false)
+	return votes && len(ids(peers, isVoter)) >= 3 && !s.canStop(ctx, m, false)
 }
 
 // lockUntilExpiry holds the membership lock for changeLockSeconds. It fails if acquisition takes longer than

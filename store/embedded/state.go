@@ -58,7 +58,7 @@ func addresses(peers []peer, condition func(peer) bool) []string {
 	return found
 }
 
-// eligible reports whether this node may take a seat in the store.
+// eligible reports whether this node may become a member of the store.
 func (s *Store) eligible() bool {
 	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.storage.memberOff() && s.leaving.Load() == nil
 }
@@ -71,7 +71,7 @@ func update(p *peer, states map[string]state, applied uint64) bool {
 		p.Leaving = own.Leaving
 	}
 	serves := own.Member == p.ID
-	p.InStep = serves && own.Applied+nearLog >= applied
+	p.InStep = serves && own.Applied+maxLag >= applied
 	if serves && !own.Leaving { // it is back and about to delete its departure record
 		p.Departed = false
 	}

@@ -77,7 +77,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, or join one with --join",
 			store.ErrInvalid, dir)
 	}
-	if p.Voters == 0 && (hasSeat(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
+	if p.Voters == 0 && (hasCurrentMember(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
 			"or an empty directory", store.ErrInvalid, dir)
 	}
@@ -90,7 +90,7 @@ func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, erro
 	s.used = used
 	if noWAL {
 		s.setCorrupt(corrupt(fmt.Errorf("%s has a database, but no WAL", memberDir(dir))))
-	} else if hasSeat(dir) {
+	} else if hasCurrentMember(dir) {
 		s.log.Store(&remote.Log{Waiting: true})
 	}
 	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)

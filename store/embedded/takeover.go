@@ -63,7 +63,8 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
 		late := time.Since(slept) > outlier.Interval+outlier.MaxLate
 		voters := slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner })
-		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 { // a slow leader comes and goes
+		// Keep the measurements while there is no leader: a slow one is often lost briefly and then seen again.
+		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 {
 			w = leaderWatch{leader: leader, links: map[uint64]*voterLink{}}
 			s.distrusts.Store(0)
 		}

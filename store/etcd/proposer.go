@@ -28,11 +28,11 @@ const (
 // proposer sends batches to etcd, resending each until it gets a response. The receipt ensures that a batch is applied
 // at most once.
 type proposer struct {
-	store   *Store
-	receipt string // key of the receipt
-	last    int64  // revision of the receipt, or 0 if there is none
-	number  uint64 // current batch number; the receipt holds that of the last applied batch
-	unsure  bool   // an earlier batch may still be applied
+	store     *Store
+	receipt   string // key of the receipt
+	last      int64  // revision of the receipt, or 0 if there is none
+	number    uint64 // current batch number; the receipt holds that of the last applied batch
+	ambiguous bool   // an earlier batch may still be applied
 }
 
 // result is the outcome of an applied batch.
@@ -78,11 +78,11 @@ func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error
 
 // send sends a batch, retrying until it gets a response or times out.
 func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
-	if p.unsure { // resolve the earlier batch first, or this one could become ambiguous too
-		if _, err := p.look(); err != nil {
+	if p.ambiguous { // resolve the earlier batch first, or this one could become ambiguous too
+		if _, err := p.readReceipt(); err != nil {
 			return result{}, err
 		}
-		p.unsure = false
+		p.ambiguous = false
 	}
 	ops := make([]clientv3.Op, 0, len(batch)+1)
 	for _, w := range batch {
@@ -98,25 +98,25 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		a, err = p.attempt(ctx, ops, replies, attemptTimeout+extra)
 		switch {
 		case err == nil && a.Succeeded:
-			p.last, p.unsure = a.Header.Revision, false
+			p.last, p.ambiguous = a.Header.Revision, false
 			return result{p.last, a.Responses}, nil
 		case err == nil:
-			p.unsure = false // every earlier attempt has been applied or never will be
-			if p.note(a.Responses[0].GetResponseRange().Kvs) == p.number {
+			p.ambiguous = false // every earlier attempt has been applied or never will be
+			if p.loadReceipt(a.Responses[0].GetResponseRange().Kvs) == p.number {
 				return result{revision: p.last}, nil
 			}
 			continue // the previous batch was applied late, or the receipt was swept
 		case errors.Is(err, rpctypes.ErrNoSpace): // the batch may have been applied anyway
-			number, missing := p.look()
+			number, missing := p.readReceipt()
 			if missing == nil && number == p.number {
 				return result{revision: p.last}, nil
 			}
-			p.unsure = p.unsure || missing != nil
+			p.ambiguous = p.ambiguous || missing != nil
 			return result{}, p.failed(err)
 		case refused(err) != nil:
 			return result{}, p.failed(refused(err))
 		}
-		p.unsure = p.unsure || !notSent(err)
+		p.ambiguous = p.ambiguous || !notSent(err)
 		if err != errSlow {
 			_ = clock.Sleep(ctx, attemptPause) // the loop condition checks ctx
 		}
@@ -126,7 +126,7 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 
 // failed returns the error for a batch that timed out or was rejected.
 func (p *proposer) failed(err error) error {
-	if p.unsure {
+	if p.ambiguous {
 		return fmt.Errorf("%w: %v", store.ErrAmbiguous, err) // not %w: err may wrap store.ErrUnavailable
 	}
 	return err
@@ -184,16 +184,16 @@ func (p *proposer) value() string {
 	return string(binary.BigEndian.AppendUint64(value, p.number))
 }
 
-// look reads the receipt and returns the number of the last applied batch.
-func (p *proposer) look() (number uint64, err error) {
+// readReceipt reads the receipt and returns the number of the last applied batch.
+func (p *proposer) readReceipt() (number uint64, err error) {
 	found, err := p.store.get(p.store.closing, p.receipt)
 	if err != nil {
 		return 0, err
 	}
-	return p.note(found.Kvs), nil
+	return p.loadReceipt(found.Kvs), nil
 }
 
-func (p *proposer) note(found []*mvccpb.KeyValue) (number uint64) {
+func (p *proposer) loadReceipt(found []*mvccpb.KeyValue) (number uint64) {
 	if len(found) == 0 {
 		p.last = 0
 		return 0

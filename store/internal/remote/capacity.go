@@ -28,14 +28,14 @@ var errFull = &store.RefusedError{
 	Cause: store.ErrFull,
 }
 
-// Notice updates the store's capacity status and the members' progress from the nodes' states.
-func (c *Client) Notice(replies map[string]State) {
+// Observe updates the store's capacity status and the members' progress from the nodes' states.
+func (c *Client) Observe(replies map[string]State) {
 	c.observeProgress(replies)
-	refuses := false
+	noDisk := false
 	for _, reply := range replies {
-		refuses = refuses || reply.NoDisk
+		noDisk = noDisk || reply.NoDisk
 	}
-	c.refuses.Store(refuses)
+	c.noDisk.Store(noDisk)
 	leader, led := Best(replies)
 	if !led || leader.Used == 0 {
 		return
@@ -56,13 +56,13 @@ func (c *Client) Notice(replies map[string]State) {
 func (c *Client) Full() bool { return c.full.Load() }
 
 // RefuseWrites makes this node reject writes because of a full disk, until a later Notice clears the condition.
-func (c *Client) RefuseWrites() { c.refuses.Store(true) }
+func (c *Client) RefuseWrites() { c.noDisk.Store(true) }
 
 // check returns an error if a node's disk is full, or if the store is full and changes would add client data.
 // Metadata is exempt, because there is little of it and destroying a session writes some. So are Redis values, because
 // FLUSHALL may have to create one. Rotating a session ID replaces a record, so it needs no extra space.
 func (c *Client) check(changes ...store.Change) error {
-	if c.refuses.Load() {
+	if c.noDisk.Load() {
 		return errNoDisk
 	}
 	if !c.full.Load() {
@@ -87,7 +87,7 @@ func (c *Client) check(changes ...store.Change) error {
 
 // Put implements store.Store.
 func (c *Client) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if c.full.Load() || c.refuses.Load() {
+	if c.full.Load() || c.noDisk.Load() {
 		if err := c.check(store.Change{Verb: store.Put, Key: key, PutOptions: opts}); err != nil {
 			return 0, fmt.Errorf("put %s: %w", key, err)
 		}

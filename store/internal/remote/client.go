@@ -56,9 +56,9 @@ type Client struct {
 	logger  *zap.Logger
 	peers   atomic.Pointer[[]Peer] // last known membership
 	full    atomic.Bool            // there is no room for new sessions and documents
-	refuses atomic.Bool            // a member needed for quorum has a full disk
+	noDisk  atomic.Bool            // a member needed for quorum has a full disk
 	remote  *clientv3.Client       // nil while disconnected
-	noted   []string               // the addresses in MembersFile
+	saved   []string               // the addresses in MembersFile
 	unsaved bool                   // the last attempt to write that file failed
 
 	handover bool // Find returned only departing voters
@@ -72,7 +72,7 @@ type Client struct {
 func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Client {
 	return &Client{
 		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
-		dir: dir, peering: peering, logger: opts.Logger, noted: ReadMembers(dir),
+		dir: dir, peering: peering, logger: opts.Logger, saved: ReadMembers(dir),
 	}
 }
 
@@ -98,7 +98,7 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 		}
 		maps.Copy(states, c.Network.States(ctx, more))
 	}
-	c.Notice(states)
+	c.Observe(states)
 	newest, _ = Best(states)
 	var leaving []string
 	for _, p := range newest.Peers {
@@ -135,7 +135,7 @@ func (c *Client) candidates(ctx context.Context) []string {
 		gossiped = gossiped[:min(len(gossiped), maxGossiped)]
 	}
 	// The seeds are last, because the name of a node that has left may take the whole timeout to resolve.
-	return Resolve(ctx, slices.Concat(gossiped, c.noted, c.peering.Seeds), c.peering.Address)
+	return Resolve(ctx, slices.Concat(gossiped, c.saved, c.peering.Seeds), c.peering.Address)
 }
 
 // KnownPeers returns the last known membership. The caller must not modify the result.
@@ -167,10 +167,10 @@ func (c *Client) Learn(peers []Peer) {
 		addresses = append(addresses, p.Address)
 	}
 	slices.Sort(addresses)
-	if c.peering.Listener == nil || len(peers) == 0 || slices.Equal(addresses, c.noted) && !c.unsaved {
+	if c.peering.Listener == nil || len(peers) == 0 || slices.Equal(addresses, c.saved) && !c.unsaved {
 		return
 	}
-	c.noted = addresses
+	c.saved = addresses
 	path, text := filepath.Join(c.dir, MembersFile), []byte(strings.Join(addresses, "\n")+"\n")
 	err := errors.Join(os.MkdirAll(c.dir, 0o700), atomicfile.WriteFile(path, text, 0o600))
 	if err != nil && !c.unsaved {

@@ -28,14 +28,14 @@ type State struct {
 	Cluster  uint64 // etcd's ID of the store that Member belongs to
 	Eligible bool   // the node may hold data, and is not leaving
 	Leaving  bool   // the node has begun a graceful shutdown
-	Stopping bool   // it has drained its requests and is handing over its seat
+	Stopping bool   // it has drained its requests and is handing over its vote and leadership
 	// Gossiped has the addresses of the live nodes, once the node is leaving. Members that stop together then know the
 	// same possible successors, even those that gossip has not announced to all of them yet.
 	Gossiped []string `json:",omitempty"`
 
 	DiskLatency time.Duration // median latency of the member's recent synchronous writes
 	Bypassed    bool          // the node routes through another member because local reads are slow
-	Distrusts   uint64        // the leader's ID if this follower finds it degraded, or 0
+	Distrusts   uint64        // the leader's ID if this follower measures it as slow, or 0
 
 	// Log is the end of the Raft log that the node found at its start.
 	Log Log `json:",omitzero"`

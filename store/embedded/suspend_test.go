@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestSparedRequiresQuorumOfOthers(t *testing.T) {
+func TestCanStopRequiresQuorumOfOthers(t *testing.T) {
 	for _, c := range []struct {
 		voters, learners, away int
 		learns                 bool // the member is a learner
@@ -34,18 +34,18 @@ func TestSparedRequiresQuorumOfOthers(t *testing.T) {
 		if c.learns {
 			self.Member = uint64(len(peers))
 		}
-		if got := spared(peers, self, replies, false); got != c.fullDisk {
-			t.Errorf("%+v: spared with a full disk = %t, want %t", c, got, c.fullDisk)
+		if got := canStop(peers, self, replies, false); got != c.fullDisk {
+			t.Errorf("%+v: canStop with a full disk = %t, want %t", c, got, c.fullDisk)
 		}
-		if got := spared(peers, self, replies, true); got != c.largeFile {
-			t.Errorf("%+v: spared with a large file = %t, want %t", c, got, c.largeFile)
+		if got := canStop(peers, self, replies, true); got != c.largeFile {
+			t.Errorf("%+v: canStop with a large file = %t, want %t", c, got, c.largeFile)
 		}
 	}
 }
 
 // Regression test: a follower replaced a leader with a slow disk, then stopped to defragment, which made the slow node
 // the leader again.
-func TestSparedPostponesDefragmentationWhileAVoterIsDegraded(t *testing.T) {
+func TestCanStopPostponesDefragmentationWhileAVoterIsDegraded(t *testing.T) {
 	peers := []peer{{ID: 1, Address: "a"}, {ID: 2, Address: "b"}, {ID: 3, Address: "c"}}
 	for _, c := range []struct {
 		ownDisk time.Duration
@@ -59,11 +59,11 @@ func TestSparedPostponesDefragmentationWhileAVoterIsDegraded(t *testing.T) {
 	} {
 		c.other.Member = 2
 		own, replies := state{Member: 1, DiskLatency: c.ownDisk}, map[string]state{"b": c.other, "c": {Member: 3}}
-		if got := spared(peers, own, replies, true); got != c.want {
-			t.Errorf("spared(own disk %s, voter %+v) = %t, want %t", c.ownDisk, c.other, got, c.want)
+		if got := canStop(peers, own, replies, true); got != c.want {
+			t.Errorf("canStop(own disk %s, voter %+v) = %t, want %t", c.ownDisk, c.other, got, c.want)
 		}
-		if !spared(peers, own, replies, false) {
-			t.Errorf("spared(own disk %s, voter %+v) with a full disk = false, want true", c.ownDisk, c.other)
+		if !canStop(peers, own, replies, false) {
+			t.Errorf("canStop(own disk %s, voter %+v) with a full disk = false, want true", c.ownDisk, c.other)
 		}
 	}
 }

@@ -9,14 +9,14 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// rest suspends the local member if the others have a quorum without it, in which case the node becomes their client.
-// If all is set, every other voter must also be healthy. rest reports whether the member must stop.
-func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool {
-	if !s.spared(ctx, m, all) {
+// suspend stops the local member if the others have a quorum without it, in which case the node becomes their client.
+// If all is set, every other voter must also be healthy. suspend reports whether the member must stop.
+func (s *Store) suspend(ctx context.Context, m *member, all bool, why string) bool {
+	if !s.canStop(ctx, m, all) {
 		return false
 	}
 	err := exclusively(ctx, m.client, func(ctx context.Context) error {
-		s.storage.suspended.Store(s.spared(ctx, m, all)) // visible to other nodes before the lock is released
+		s.storage.suspended.Store(s.canStop(ctx, m, all)) // visible to other nodes before the lock is released
 		return nil
 	})
 	if err != nil {
@@ -29,15 +29,15 @@ func (s *Store) rest(ctx context.Context, m *member, all bool, why string) bool 
 	return true
 }
 
-// spared reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
-func (s *Store) spared(ctx context.Context, m *member, all bool) bool {
+// canStop reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
+func (s *Store) canStop(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
 	own := state{Member: uint64(m.etcd.Server.MemberID())}
 	own.DiskLatency, _ = s.disk.latency()
-	return spared(peers, own, s.network.States(ctx, s.Others(peers)), all)
+	return canStop(peers, own, s.network.States(ctx, s.Others(peers)), all)
 }
 
-func spared(peers []peer, own state, replies map[string]state, all bool) bool {
+func canStop(peers []peer, own state, replies map[string]state, all bool) bool {
 	voters, others, healthy := 0, 0, true
 	for _, p := range peers {
 		if p.Learner {
@@ -58,8 +58,8 @@ func spared(peers []peer, own state, replies map[string]state, all bool) bool {
 	return others > voters/2 && (healthy || !all)
 }
 
-// wake restarts a suspended member once its disk has free space. The restart also defragments its file.
-func (s *Store) wake(ctx context.Context) *member {
+// resumeSuspended restarts a suspended member once its disk has free space. The restart also defragments its file.
+func (s *Store) resumeSuspended(ctx context.Context) *member {
 	if s.storage.corrupt.Load() != nil {
 		s.replaceCorrupt(ctx)
 		return nil
@@ -90,7 +90,7 @@ func (s *Store) lacksDisk(ctx context.Context, m *member) bool {
 		return false
 	}
 	short := space.Free < remote.DiskReserve || s.storage.noDisk.Load() && space.Free < 2*remote.DiskReserve
-	if short && s.rest(ctx, m, false, fmt.Sprintf("the disk of %s is full: make room on it", s.dir)) {
+	if short && s.suspend(ctx, m, false, fmt.Sprintf("the disk of %s is full: make room on it", s.dir)) {
 		return true
 	}
 	if short {
