@@ -3,12 +3,12 @@ package embedded
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"klatch/internal/telemetry/health"
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 var _ store.Describer = (*Store)(nil)
@@ -27,7 +27,7 @@ func (s *Store) waitsFor() string {
 	if text := s.storage.corrupt.Load(); text != nil {
 		return *text
 	}
-	if voters := names(s.KnownPeers(), isVoter); len(voters) > 0 {
+	if voters := remote.Names(s.KnownPeers(), isVoter); len(voters) > 0 {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}
 	if s.revision.Load() > 0 {
@@ -56,8 +56,8 @@ func describe(peers []peer, limit int) string {
 	}
 	// A learner is named once it has started.
 	hasData := func(p peer) bool { return !p.Learner || isUp(p) && p.Name != "" }
-	all, voters := names(peers, hasData), names(peers, isVoter)
-	away := names(peers, func(p peer) bool { return !p.Learner && !isUp(p) })
+	all, voters := remote.Names(peers, hasData), remote.Names(peers, isVoter)
+	away := remote.Names(peers, isVoter, not(isUp))
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
 	switch {
@@ -100,8 +100,8 @@ func isMissing(p peer) bool { return p.Departed || p.Away > electionGrace }
 
 // missing describes the unreachable members if the store still has a quorum but, because of them, no fault tolerance.
 func missing(peers []peer) string {
-	voters, absent := len(ids(peers, isVoter)), len(ids(peers, isVoter, isMissing))
-	away := names(peers, func(p peer) bool { return isMissing(p) && (!p.Learner || voters == 1 && !p.Departed) })
+	voters, absent := count(peers, isVoter), count(peers, isVoter, isMissing)
+	away := remote.Names(peers, func(p peer) bool { return isMissing(p) && (!p.Learner || voters == 1 && !p.Departed) })
 	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
 	}
@@ -112,11 +112,10 @@ func missing(peers []peer) string {
 
 // lostQuorum returns the names of the missing voters if the remaining ones do not form a quorum.
 func lostQuorum(peers []peer) []string {
-	absent := names(peers, func(p peer) bool { return !p.Learner && isMissing(p) })
-	if len(absent) <= (len(ids(peers, isVoter))-1)/2 {
+	if hasQuorum(peers, not(isMissing)) {
 		return nil
 	}
-	return absent
+	return remote.Names(peers, isVoter, isMissing)
 }
 
 // explainNoQuorum describes a loss of quorum. klatch status uses the part before the colon as its headline.
@@ -141,21 +140,6 @@ func describeUnreachable(names []string) string {
 		return names[0] + " is unreachable"
 	}
 	return list(names) + " are unreachable"
-}
-
-// names returns the sorted names of the peers that satisfy condition.
-func names(peers []peer, condition func(peer) bool) []string {
-	var found []string
-	for _, p := range peers {
-		if name := p.Name; condition(p) {
-			if name == "" {
-				name = p.Address
-			}
-			found = append(found, name)
-		}
-	}
-	slices.Sort(found)
-	return found
 }
 
 // list returns "a", "a and b", or "a, b and c".

@@ -67,9 +67,9 @@ func (h *handover) awaitStart(ctx context.Context) error {
 			continue
 		}
 		switch late := time.Since(h.began) > absenceTimeout || ctx.Err() != nil; {
-		case h.leader != 0 && hasQuorum(h.peers):
+		case h.leader != 0 && hasQuorum(h.peers, isUp):
 			return nil
-		case len(h.states) == 1 || late && !h.joining && len(ids(h.peers, isActive)) == 0:
+		case len(h.states) == 1 || late && !h.joining && count(h.peers, isActive) == 0:
 			h.logger.Warn("this node stops before it has reached a quorum: "+
 				"the restart of the cluster may need its disk", zap.String("dir", h.dir))
 			return nil
@@ -277,14 +277,14 @@ func (h *handover) unaccounted(ctx context.Context) []string {
 		}
 		return errors.Is(err, syscall.ECONNREFUSED)
 	})
-	if len(ids(unknown, isVoter)) > len(ids(h.peers, isVoter))/2 {
+	if count(unknown, isVoter) > count(h.peers, isVoter)/2 {
 		return nil
 	}
-	return names(unknown, func(peer) bool { return true })
+	return remote.Names(unknown)
 }
 
 func (h *handover) logFullStop() {
-	voters := names(h.peers, isVoter)
+	voters := remote.Names(h.peers, isVoter)
 	needs := "the disk of " + list(voters)
 	if len(voters) > 1 {
 		needs = fmt.Sprintf("the disks of at least %d of %s", len(voters)/2+1, list(voters))
@@ -299,7 +299,7 @@ func (h *handover) timedOut(blocked obstacle) error {
 	case blocked == fullShutdown:
 		h.logFullStop()
 	case find(h.peers, h.self).Learner:
-	case len(ids(h.peers, isVoter, isActive)) > len(ids(h.peers, isVoter))/2:
+	case hasQuorum(h.peers, isActive):
 		h.logger.Warn("the handover did not finish, but the other voters have a quorum. If this node will not return, "+
 			"run klatch members remove "+h.peering.Node, zap.Error(h.failed))
 	case blocked == noSuccessor:

@@ -159,7 +159,7 @@ func (s *Store) Measure() (store.Measures, bool) {
 		server := m.etcd.Server
 		return store.Measures{
 			FileBytes: server.Backend().Size(), UsedBytes: server.Backend().SizeInUse(),
-			Leads: server.Leader() == server.MemberID(), Voters: len(addresses(m.peers(nil), isVoter)),
+			Leads: server.Leader() == server.MemberID(), Voters: count(m.peers(nil), isVoter),
 		}, nil
 	})
 	return measures, err == nil

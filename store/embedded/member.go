@@ -99,6 +99,8 @@ var errMemberFailed = fmt.Errorf("%w: check the disk, then restart the node", st
 
 func peerURL(address string) string { return "https://" + address }
 
+func (m *member) id() uint64 { return uint64(m.etcd.Server.MemberID()) }
+
 // await blocks until the member has a leader and has applied all earlier writes. It calls waiting every second.
 func (m *member) await(ctx context.Context, waiting func()) error {
 	for {
@@ -133,13 +135,8 @@ func (m *member) peers(known []peer) []peer {
 	}
 	var peers []peer
 	for _, listed := range members {
-		p := peer{ID: uint64(listed.ID)}
-		for _, k := range known {
-			if k.ID == p.ID {
-				p = k
-			}
-		}
-		p.Name, p.Learner = listed.Name, listed.IsLearner
+		p := find(known, uint64(listed.ID))
+		p.ID, p.Name, p.Learner = uint64(listed.ID), listed.Name, listed.IsLearner
 		p.Address = strings.TrimPrefix(listed.PeerURLs[0], peerURL(""))
 		peers = append(peers, p)
 	}

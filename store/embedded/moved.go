@@ -48,36 +48,33 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 
 // announce registers this node's address if any member still lists a different one.
 func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, replies map[string]state) {
-	self := uint64(m.etcd.Server.MemberID())
 	for _, reply := range replies {
-		for _, p := range reply.Peers {
-			if p.ID != self || p.Address == s.peering.Address || reply.Member == 0 {
-				continue
-			}
-			address := s.peering.Address
-			if slices.ContainsFunc(reply.Peers, func(other peer) bool { return other.Address == address }) {
-				if address = alias(address); p.Address == address {
-					continue // until the other member has moved
-				}
-			}
-			ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
-			defer cancel()
-			err := m.do(func() error {
-				_, err := client.MemberUpdate(ctx, self, []string{peerURL(address)})
-				return err
-			})
-			if err != nil {
-				s.logger.Info("cannot register the new address of this node yet", zap.Error(err))
-			}
-			return
+		listed, address := find(reply.Peers, m.id()), s.peering.Address
+		if listed.ID == 0 || listed.Address == address || reply.Member == 0 {
+			continue
 		}
+		if slices.Contains(remote.Addresses(reply.Peers), address) {
+			if address = alias(address); listed.Address == address {
+				continue // until the other member has moved
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, remote.StateTimeout)
+		defer cancel()
+		err := m.do(func() error {
+			_, err := client.MemberUpdate(ctx, m.id(), []string{peerURL(address)})
+			return err
+		})
+		if err != nil {
+			s.logger.Info("cannot register the new address of this node yet", zap.Error(err))
+		}
+		return
 	}
 }
 
 // announceThrough is announce for a member that has not caught up. It may need a snapshot, which the leader sends to
 // the listed address, so it must update that address through the other voters.
 func (s *Store) announceThrough(ctx context.Context, m *member, voters []string, leader state) {
-	listed := find(leader.Peers, uint64(m.etcd.Server.MemberID()))
+	listed := find(leader.Peers, m.id())
 	if !leader.Leads() || len(voters) == 0 || listed.ID == 0 || listed.Address == s.peering.Address {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"klatch/store"
+	"klatch/store/internal/remote"
 )
 
 const (
@@ -33,11 +34,11 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
 	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
 	timeout := pairGrace
-	if len(ids(peers, isLearner, isActive)) > len(ready) { // one will soon be the third voter
+	if count(peers, isLearner, isActive) > len(ready) { // one will soon be the third voter
 		timeout = joinGrace
 	}
 	// Do not shrink the voter set while a voter is leaving: the removed one might be its successor.
-	settled := len(ids(peers, isVoter, isUp, not(isActive))) == 0
+	settled := count(peers, isVoter, isUp, not(isActive)) == 0
 	switch odd := len(voters)%2 == 1; {
 	case len(learners) >= maxLearners && len(absentLearners) > 0:
 		return step{remove: absentLearners[0]}
@@ -51,7 +52,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 		return step{promote: ready[0]}
 	case len(goneLearners) > 0 && (len(peers) > want.Voters || find(peers, goneLearners[0]).Departed):
 		return step{remove: goneLearners[0]}
-	case len(ready) > 0 && len(ids(peers, isActive)) > maxMembers(want):
+	case len(ready) > 0 && count(peers, isActive) > maxMembers(want):
 		return step{remove: ready[0]} // a lost member returned after its replacement joined
 	case settled && len(voters) == 2 && even > timeout:
 		return step{remove: leastNeeded(peers, leader)}
@@ -62,8 +63,8 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 // leastNeeded returns the best voter to remove: the one that has been unreachable longest, and never the leader.
 func leastNeeded(peers []peer, leader uint64) uint64 {
 	var least peer
-	for _, p := range peers {
-		if !p.Learner && p.ID != leader && (least.ID == 0 || p.Away > least.Away) {
+	for _, p := range remote.Filter(peers, isVoter, not(hasID(leader))) {
+		if least.ID == 0 || p.Away > least.Away {
 			least = p
 		}
 	}
@@ -75,12 +76,12 @@ func maxMembers(want *store.Peering) int { return want.Voters + min(want.Voters,
 
 // vacant reports whether the store needs another member.
 func vacant(peers []peer, want *store.Peering) bool {
-	if len(ids(peers, isLearner)) >= maxLearners {
+	if count(peers, isLearner) >= maxLearners {
 		return false
 	}
-	retained := ids(peers, func(p peer) bool { return !isGone(p, want) })
-	active := ids(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
-	return len(retained) < maxMembers(want) || len(active) < want.Voters
+	retained := count(peers, func(p peer) bool { return !isGone(p, want) })
+	active := count(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
+	return retained < maxMembers(want) || active < want.Voters
 }
 
 // departure is what a stopping member knows when it chooses its next step.
@@ -113,14 +114,14 @@ const (
 // leadership and removes itself.
 func (d departure) next() (step, obstacle) {
 	self := find(d.peers, d.self)
-	others := slices.DeleteFunc(slices.Clone(d.peers), func(p peer) bool { return p.ID == d.self })
-	voters, up := len(ids(d.peers, isVoter)), len(ids(others, isVoter, isUp))
+	others := remote.Filter(d.peers, not(hasID(d.self)))
+	voters, up := count(d.peers, isVoter), count(others, isVoter, isUp)
 	successors, spares := ids(others, isVoter, isSuccessor), ids(others, isLearner, isSuccessor)
 	replicas := len(successors) + len(spares)
 	switch {
 	case replicas == 0 && !d.joining:
 		return step{}, fullShutdown
-	case d.leader == 0 && !hasQuorum(d.peers):
+	case d.leader == 0 && !hasQuorum(d.peers, isUp):
 		return step{}, noQuorum
 	case d.leader == 0:
 		return step{}, noLeader
@@ -129,10 +130,10 @@ func (d departure) next() (step, obstacle) {
 	case self.Learner:
 		return step{depart: d.self}, noObstacle
 	}
-	removable := func(p peer) bool { return p.ID != d.leader }
+	removable := not(hasID(d.leader))
 	departed, absent := ids(others, isVoter, isDeparted, removable), ids(others, isVoter, not(isUp), removable)
 	remainsVoter := !d.begun && voters%2 == 1 && up > voters/2 && len(successors) > 0 && len(departed) == 0
-	remaining := len(ids(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed }))
+	remaining := count(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed })
 	target := min(d.voters, remaining+len(spares))
 	target -= 1 - target%2 // an even number tolerates no more failures than the odd one below it
 	last := step{remove: d.self}
@@ -156,8 +157,10 @@ func (d departure) next() (step, obstacle) {
 	return last, noObstacle
 }
 
-// hasQuorum reports whether a majority of the voters is up.
-func hasQuorum(peers []peer) bool { return len(ids(peers, isVoter, isUp)) > len(ids(peers, isVoter))/2 }
+// hasQuorum reports whether a majority of the voters satisfies condition.
+func hasQuorum(peers []peer, condition func(peer) bool) bool {
+	return count(peers, isVoter, condition) > count(peers, isVoter)/2
+}
 
 func isVoter(p peer) bool    { return !p.Learner }
 func isLearner(p peer) bool  { return p.Learner }
@@ -177,23 +180,30 @@ func isGone(p peer, want *store.Peering) bool {
 	return p.Away > 0 && (p.Away >= want.ReplaceAfter || p.Departed && p.Away >= restartGrace)
 }
 
+func hasID(id uint64) func(peer) bool {
+	return func(p peer) bool { return p.ID == id }
+}
+
 func not(condition func(peer) bool) func(peer) bool {
 	return func(p peer) bool { return !condition(p) }
 }
 
 // ids returns the IDs of the peers that satisfy all conditions.
 func ids(peers []peer, conditions ...func(peer) bool) (found []uint64) {
-	for _, p := range peers {
-		if !slices.ContainsFunc(conditions, func(meets func(peer) bool) bool { return !meets(p) }) {
-			found = append(found, p.ID)
-		}
+	for _, p := range remote.Filter(peers, conditions...) {
+		found = append(found, p.ID)
 	}
 	return found
 }
 
+// count returns the number of peers that satisfy all conditions.
+func count(peers []peer, conditions ...func(peer) bool) int {
+	return len(remote.Filter(peers, conditions...))
+}
+
 // find returns the peer with this ID, or the zero peer.
 func find(peers []peer, id uint64) peer {
-	if i := slices.IndexFunc(peers, func(p peer) bool { return p.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(peers, hasID(id)); i >= 0 {
 		return peers[i]
 	}
 	return peer{}

@@ -83,7 +83,7 @@ func (m *model) apply(next step) {
 	default:
 		m.peers = slices.DeleteFunc(m.peers, func(p peer) bool { return p.ID == next.remove })
 	}
-	if leader := *m.member(m.leader); leader.ID == 0 || leader.Learner || !isUp(leader) || !hasQuorum(m.peers) {
+	if leader := *m.member(m.leader); leader.ID == 0 || leader.Learner || !isUp(leader) || !hasQuorum(m.peers, isUp) {
 		m.fatalf("got no leader or no quorum after a graceful step, want both")
 	}
 }
@@ -132,7 +132,7 @@ func (m *model) handOver(n *modelNode, overdue bool) bool {
 	m.apply(next)
 	n.begun = n.begun || next.promote != 0 || next.remove != 0
 	if next.depart == n.member || next.remove == n.member {
-		if own := *m.member(n.member); own.ID != 0 && !own.Learner && len(ids(m.peers, isVoter, isSuccessor)) == 0 {
+		if own := *m.member(n.member); own.ID != 0 && !own.Learner && count(m.peers, isVoter, isSuccessor) == 0 {
 			m.fatalf("%d exits, want an active voter first", n.member)
 		}
 		m.exit(n)
@@ -176,7 +176,7 @@ func (m *model) crash(n *modelNode) {
 			without[i].Away = 1
 		}
 	}
-	if !hasQuorum(without) || !n.leaving && m.active() == 1 {
+	if !hasQuorum(without, isUp) || !n.leaving && m.active() == 1 {
 		return
 	}
 	m.logf("%d crashes", n.member)
@@ -252,7 +252,7 @@ func TestPlanKeepsTheQuorumInRandomHistories(t *testing.T) {
 		m.settle()
 		m.pass(time.Hour)
 		m.settle()
-		tolerated := len(ids(m.peers, isVoter, isUp)) - len(ids(m.peers, isVoter))/2 - 1
+		tolerated := count(m.peers, isVoter, isUp) - count(m.peers, isVoter)/2 - 1
 		if want := (min(m.active(), m.want.Voters) - 1) / 2; tolerated < want {
 			m.fatalf("%d nodes tolerate %d failures in the end, want %d", m.active(), tolerated, want)
 		}

@@ -123,7 +123,7 @@ func checkLost(ctx context.Context, file secret.File, found saved, self types.ID
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
-	replies := network.StatesWithin(ctx, lostAfter, addresses(found.peers(""), func(peer) bool { return true }))
+	replies := network.StatesWithin(ctx, lostAfter, remote.Addresses(found.peers("")))
 	own := state{Revision: found.revision}
 	for _, m := range found.members {
 		reply := replies[addressOf(m)]

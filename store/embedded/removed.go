@@ -43,7 +43,7 @@ func hasCurrentMember(dir string) bool {
 func (m *member) removedFrom(other state) bool {
 	server := m.etcd.Server
 	return other.Member != 0 && other.Cluster == uint64(server.Cluster().ID()) &&
-		other.Applied >= server.CommittedIndex() && find(other.Peers, uint64(server.MemberID())).ID == 0
+		other.Applied >= server.CommittedIndex() && find(other.Peers, m.id()).ID == 0
 }
 
 // recallPeers loads the last known membership from the data of a removed member, so that the node can contact those

@@ -21,14 +21,13 @@ func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 		if p.Name != node || lives(p) {
 			continue
 		}
-		voters := addresses(peers, func(p peer) bool { return !p.Learner && lives(p) })
-		if len(voters) <= len(ids(peers, isVoter))/2 {
-			absent := names(peers, func(p peer) bool { return !p.Learner && !lives(p) })
+		if !hasQuorum(peers, lives) {
+			absent := remote.Names(peers, isVoter, not(lives))
 			return false, &store.RefusedError{
 				Reason: explainNoQuorum(absent, s.dir), Cause: errors.New("a removal needs a quorum too"),
 			}
 		}
-		client, err := s.network.Connect(voters, remote.Quiet(s.logger))
+		client, err := s.network.Connect(remote.Addresses(peers, isVoter, lives), remote.Quiet(s.logger))
 		if err != nil {
 			return false, err
 		}

@@ -118,8 +118,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 		removed = m.removedFrom(newest)
 		s.announceThrough(ctx, m, voters, newest)
 		if !newest.Leads() && time.Since(began) > electionGrace {
-			self := uint64(m.etcd.Server.MemberID())
-			s.reportNoQuorum(names(m.peers(nil), func(p peer) bool { return !p.Learner && p.ID != self }))
+			s.reportNoQuorum(remote.Names(m.peers(nil), isVoter, not(hasID(m.id()))))
 		}
 		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed || !slices.Equal(m.trusted, s.trusted()) {
 			cancel()
@@ -131,7 +130,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	}
 	if err == nil && compared != outvoted {
 		s.revision.Store(m.revision(s.revision.Load()))
-		s.served.Store(uint64(m.etcd.Server.MemberID()))
+		s.served.Store(m.id())
 		s.member.Store(m)
 		defer s.member.Store(nil)
 		s.Attach(m.client, m.etcd.Server.LeaderChangedNotify)
@@ -178,9 +177,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 
 // useOtherVoters keeps the store available on this node while its member restarts, which takes seconds.
 func (s *Store) useOtherVoters() {
-	voters := s.Others(slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool {
-		return p.Learner || p.Away > 0
-	}))
+	voters := s.Others(remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 }))
 	if len(voters) == 0 {
 		return
 	}
@@ -201,7 +198,7 @@ func (s *Store) monitorMembers(ctx context.Context, m *member) (newer string) {
 		if newer != "" || s.storage.lost.Load() {
 			return newer
 		}
-		if len(addresses(peers, isVoter))%2 == 1 {
+		if count(peers, isVoter)%2 == 1 {
 			odd = time.Now()
 		}
 		if s.plan(peers, odd) != (step{}) {
@@ -221,9 +218,9 @@ func (s *Store) monitorMembers(ctx context.Context, m *member) (newer string) {
 func (s *Store) pollMembers(
 	ctx context.Context, m *member, lastContact map[uint64]time.Time,
 ) (peers []peer, newer string) {
-	self := uint64(m.etcd.Server.MemberID())
+	self := m.id()
 	peers = m.peers(nil)
-	others := addresses(peers, func(p peer) bool { return p.ID != self })
+	others := remote.Addresses(peers, not(hasID(self)))
 	if s.alone {
 		others = append(others, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)...)
 	}

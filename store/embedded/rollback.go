@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+
+	"klatch/store/internal/remote"
 )
 
 // A disk that was rolled back is consistent in itself, but the member has lost entries that it acknowledged.
@@ -15,13 +17,13 @@ import (
 // findRollback returns errCorrupt if another node's state proves that the tail of the log was lost.
 func findRollback(found saved, log *raftLog, states map[string]state) error {
 	self := uint64(log.member)
-	voters := addresses(found.peers(""), isVoter)
+	voters := remote.Addresses(found.peers(""), isVoter)
 	// No entry can be committed without the sole voter.
 	sole := len(voters) == 1 && isVoting(found.member(log.member)) && log.reconfigured <= found.applied
 	for _, other := range states {
 		known := other.Seen[self]
 		sameStore := other.Member != 0 && other.Cluster == log.cluster || found.member(types.ID(other.Saved)) != nil ||
-			slices.ContainsFunc(other.Peers, func(p peer) bool { return p.ID == self })
+			slices.ContainsFunc(other.Peers, hasID(self))
 		if sole && sameStore {
 			known = max(known, other.Applied, other.Log.Committed)
 		}
@@ -51,7 +53,7 @@ func shouldAbstain(found saved, log *raftLog, states map[string]state) bool {
 			ahead[other.Saved] = true
 		}
 	}
-	return reading || isVoting(found.member(log.member)) && len(ahead) > len(addresses(found.peers(""), isVoter))/2
+	return reading || isVoting(found.member(log.member)) && len(ahead) > count(found.peers(""), isVoter)/2
 }
 
 func isVoting(m *membership.Member) bool { return m != nil && !m.IsLearner }

@@ -56,8 +56,8 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 // With fewer than three voters, waiting would not help.
 func (s *Store) awaitsAbsentVoter(ctx context.Context, m *member) bool {
 	peers := m.peers(nil)
-	votes := isVoter(find(peers, uint64(m.etcd.Server.MemberID())))
-	return votes && len(ids(peers, isVoter)) >= 3 && !s.canStop(ctx, m, false)
+	votes := isVoter(find(peers, m.id()))
+	return votes && count(peers, isVoter) >= 3 && !s.canStop(ctx, m, false)
 }
 
 // lockUntilExpiry holds the membership lock for changeLockSeconds. It fails if acquisition takes longer than

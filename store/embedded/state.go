@@ -2,7 +2,6 @@ package embedded
 
 import (
 	"context"
-	"slices"
 
 	"klatch/store/internal/remote"
 )
@@ -34,7 +33,7 @@ func (s *Store) state() state {
 		if err != nil { // a hung member is not serving
 			return now
 		}
-		now.Member, now.Leader, now.Applied = uint64(server.MemberID()), server.Lead(), server.AppliedIndex()
+		now.Member, now.Leader, now.Applied = m.id(), server.Lead(), server.AppliedIndex()
 		now.Revision, now.Saved = revision, now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
@@ -44,18 +43,6 @@ func (s *Store) state() state {
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
 	}
 	return now
-}
-
-// addresses returns the sorted addresses of the peers that satisfy condition.
-func addresses(peers []peer, condition func(peer) bool) []string {
-	var found []string
-	for _, p := range peers {
-		if condition(p) {
-			found = append(found, p.Address)
-		}
-	}
-	slices.Sort(found)
-	return found
 }
 
 // eligible reports whether this node may become a member of the store.

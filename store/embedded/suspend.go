@@ -32,30 +32,22 @@ func (s *Store) suspend(ctx context.Context, m *member, all bool, why string) bo
 // canStop reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
 func (s *Store) canStop(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
-	own := state{Member: uint64(m.etcd.Server.MemberID())}
+	own := state{Member: m.id()}
 	own.DiskLatency, _ = s.disk.latency()
 	return canStop(peers, own, s.network.States(ctx, s.Others(peers)), all)
 }
 
 func canStop(peers []peer, own state, replies map[string]state, all bool) bool {
-	voters, others, healthy := 0, 0, true
-	for _, p := range peers {
-		if p.Learner {
-			continue
-		}
-		voters++
-		if p.ID == own.Member {
-			continue
-		}
+	up := func(p peer) bool {
 		reply := replies[p.Address]
-		up := reply.Member == p.ID && !reply.Leaving
-		if up {
-			others++
-		}
-		// A degraded voter responds too, but every write would have to wait for it.
-		healthy = healthy && up && !reply.Bypassed && reply.DiskLatency < max(slowLeader, outlier.Ratio*own.DiskLatency)
+		return p.ID != own.Member && reply.Member == p.ID && !reply.Leaving
 	}
-	return others > voters/2 && (healthy || !all)
+	// A degraded voter responds too, but every write would have to wait for it.
+	unhealthy := func(p peer) bool {
+		reply := replies[p.Address]
+		return !up(p) || reply.Bypassed || reply.DiskLatency >= max(slowLeader, outlier.Ratio*own.DiskLatency)
+	}
+	return hasQuorum(peers, up) && (!all || count(peers, isVoter, not(hasID(own.Member)), unhealthy) == 0)
 }
 
 // resumeSuspended restarts a suspended member once its disk has free space. The restart also defragments its file.

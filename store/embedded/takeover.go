@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/outlier"
+	"klatch/store/internal/remote"
 )
 
 const (
@@ -59,10 +60,10 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 		w          leaderWatch
 		tried, led time.Time
 	)
-	self := uint64(m.etcd.Server.MemberID())
+	self := m.id()
 	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
 		late := time.Since(slept) > outlier.Interval+outlier.MaxLate
-		voters := slices.DeleteFunc(slices.Clone(s.KnownPeers()), func(p peer) bool { return p.Learner })
+		voters := remote.Filter(s.KnownPeers(), isVoter)
 		// Keep the measurements while there is no leader: a slow one is often lost briefly and then seen again.
 		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 {
 			w = leaderWatch{leader: leader, links: map[uint64]*voterLink{}}
@@ -71,7 +72,7 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 		if w.leader == self && time.Since(tried) < takeoverRetry {
 			led = time.Now()
 		}
-		votes := slices.ContainsFunc(voters, func(p peer) bool { return p.ID == self })
+		votes := slices.ContainsFunc(voters, hasID(self))
 		if w.leader == 0 || w.leader == self || !votes || len(voters) < 3 {
 			continue
 		}
@@ -89,7 +90,7 @@ func (s *Store) watchLeader(ctx context.Context, m *member) {
 			tried = time.Now()
 			s.logger.Warn("this node takes over as the leader of the store, because the network or the disk of the "+
 				"leader is slow",
-				zap.Strings("leader", names(voters, func(p peer) bool { return p.ID == w.leader })))
+				zap.Strings("leader", remote.Names(voters, hasID(w.leader))))
 			m.takeOver(ctx, w.leader)
 		}
 	}
@@ -161,8 +162,7 @@ func (w *leaderWatch) judge(now time.Time, self uint64, voters int, disk time.Du
 // take part although they have a leader. An election is safe at any time. If another follower has a longer log, this
 // member loses, and that follower takes over next.
 func (m *member) takeOver(ctx context.Context, leader uint64) {
-	self := uint64(m.etcd.Server.MemberID())
-	message := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: &self}
+	message := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: new(m.id())}
 	_, _ = guardContext(ctx, m, func() (struct{}, error) { // fails only if the member stops
 		return struct{}{}, m.etcd.Server.Process(ctx, message)
 	})

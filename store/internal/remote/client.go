@@ -162,11 +162,7 @@ func (c *Client) SetPeers(peers []Peer) { c.peers.Store(&peers) }
 // Learn is like SetPeers. In a node, it also saves the addresses to the file MembersFile if they have changed.
 func (c *Client) Learn(peers []Peer) {
 	c.SetPeers(peers)
-	var addresses []string
-	for _, p := range peers {
-		addresses = append(addresses, p.Address)
-	}
-	slices.Sort(addresses)
+	addresses := Addresses(peers)
 	if c.peering.Listener == nil || len(peers) == 0 || slices.Equal(addresses, c.saved) && !c.unsaved {
 		return
 	}
@@ -204,14 +200,7 @@ func (c *Client) observeProgress(states map[string]State) {
 
 // Others returns the sorted addresses of all peers except this node.
 func (c *Client) Others(peers []Peer) []string {
-	var others []string
-	for _, p := range peers {
-		if p.Address != c.peering.Address {
-			others = append(others, p.Address)
-		}
-	}
-	slices.Sort(others)
-	return others
+	return Addresses(peers, func(p Peer) bool { return p.Address != c.peering.Address })
 }
 
 // Connect points the store at the given voters.

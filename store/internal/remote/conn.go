@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,12 +97,7 @@ func (c *conn) Describe(context.Context) string {
 	if !c.Connected() {
 		return "This node " + c.waitsFor() + "."
 	}
-	var names []string
-	for _, p := range c.KnownPeers() {
-		names = append(names, cmp.Or(p.Name, p.Address))
-	}
-	slices.Sort(names)
-	return "The data is on " + strings.Join(names, ", ") + ". This node is a client."
+	return "The data is on " + strings.Join(Names(c.KnownPeers()), ", ") + ". This node is a client."
 }
 
 // RemoveMember implements store.Peered. A client cannot change the membership.

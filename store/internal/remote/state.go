@@ -1,6 +1,8 @@
 package remote
 
 import (
+	"cmp"
+	"slices"
 	"time"
 )
 
@@ -61,6 +63,34 @@ type Peer struct {
 
 	Leaving  bool // it was shutting down gracefully at its last response
 	Departed bool // it has recorded its graceful shutdown in the store and has not returned
+}
+
+// Filter returns the peers that satisfy all conditions.
+func Filter(peers []Peer, conditions ...func(Peer) bool) (found []Peer) {
+	for _, p := range peers {
+		if !slices.ContainsFunc(conditions, func(meets func(Peer) bool) bool { return !meets(p) }) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// Addresses returns the sorted addresses of the peers that satisfy all conditions.
+func Addresses(peers []Peer, conditions ...func(Peer) bool) (found []string) {
+	for _, p := range Filter(peers, conditions...) {
+		found = append(found, p.Address)
+	}
+	slices.Sort(found)
+	return found
+}
+
+// Names is like Addresses, but returns the node name of each peer that has one.
+func Names(peers []Peer, conditions ...func(Peer) bool) (found []string) {
+	for _, p := range Filter(peers, conditions...) {
+		found = append(found, cmp.Or(p.Name, p.Address))
+	}
+	slices.Sort(found)
+	return found
 }
 
 // Leads reports whether the node is the leader of the store.
