@@ -11,8 +11,6 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
-	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.uber.org/zap"
 
 	"klatch/internal/testkit"
@@ -79,9 +77,8 @@ func TestInspectSurvivesCorruption(t *testing.T) {
 
 func savedMembers(voters, learners int) (found saved) {
 	for i := range voters + learners {
-		found.members = append(found.members, membership.Member{
-			ID: types.ID(i + 1), Attributes: membership.Attributes{Name: fmt.Sprint("n", i+1)},
-			RaftAttributes: membership.RaftAttributes{PeerURLs: []string{fmt.Sprint(i + 1)}, IsLearner: i >= voters},
+		found.members = append(found.members, peer{
+			ID: uint64(i + 1), Name: fmt.Sprint("n", i+1), Address: fmt.Sprint(i + 1), Learner: i >= voters,
 		})
 	}
 	return found
@@ -125,7 +122,7 @@ func TestShouldAbstainLeavesQuorumWithLongestLog(t *testing.T) {
 		}
 		started, best := 0, uint64(0)
 		for _, own := range states {
-			log := &raftLog{member: types.ID(own.Saved), last: own.Log.Index}
+			log := &raftLog{member: own.Saved, last: own.Log.Index}
 			if !shouldAbstain(savedMembers(voters, 0), log, states) {
 				started, best = started+1, max(best, own.Log.Index)
 			}

@@ -97,7 +97,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 		return err
 	}
 	for _, m := range listed.Members {
-		address := strings.TrimPrefix(m.PeerURLs[0], peerURL(""))
+		address := addressOf(m.PeerURLs)
 		if address != s.peering.Address {
 			if m.Name != s.peering.Node || s.network.States(ctx, []string{address})[address].Member == m.ID {
 				continue // another node

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -216,7 +215,7 @@ func (h *handover) step(ctx context.Context) (taken step, err error) {
 		var listed []peer
 		for _, m := range members.Members {
 			listed = append(listed, peer{
-				ID: m.ID, Name: m.Name, Address: strings.TrimPrefix(m.PeerURLs[0], peerURL("")),
+				ID: m.ID, Name: m.Name, Address: addressOf(m.PeerURLs),
 				Learner: m.IsLearner, Departed: departures[m.ID] != 0,
 			})
 		}

@@ -10,11 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
+	"go.uber.org/zap"
 
 	"klatch/internal/sys/clock"
 	"klatch/store"
@@ -49,23 +51,6 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	config := embed.NewConfig()
-	config.Name, config.Dir = s.peering.Node, memberDir(s.dir)
-	config.ListenPeerUrls, config.ListenClientUrls = nil, nil // the node's listener serves both
-	self := url.URL{Scheme: "https", Host: s.peering.Address}
-	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}
-	config.InitialCluster, config.InitialClusterToken, config.ClusterState = peers, token, state
-	config.StrictReconfigCheck = false // plan is safe, and can replace a dead member sooner
-	config.MaxLearners = maxLearners
-	config.MaxRequestBytes = remote.MaxRequestBytes
-	config.MaxTxnOps += 2 * store.MaxChanges // the driver uses two operations per change
-	// etcd keeps this many proposals in memory, even if they are large.
-	config.SnapshotCount, config.SnapshotCatchUpEntries = snapshotEntries, snapshotEntries/5
-	config.PeerTLSInfo = certificates
-	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
-	config.QuotaBackendBytes = quota
-	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
-	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
 	failed := make(chan struct{})
 	var failing sync.Once
 	logger := interceptFatal(remote.Quiet(s.logger), func(reason string) {
@@ -74,7 +59,19 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 			close(failed)
 		})
 	})
-	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
+	config := newConfig(memberDir(s.dir), certificates, logger)
+	config.Name = s.peering.Node
+	self := url.URL{Scheme: "https", Host: s.peering.Address}
+	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}
+	config.InitialCluster, config.InitialClusterToken, config.ClusterState = peers, token, state
+	config.StrictReconfigCheck = false       // plan is safe, and can replace a dead member sooner
+	config.MaxTxnOps += 2 * store.MaxChanges // the driver uses two operations per change
+	// etcd keeps this many proposals in memory, even if they are large.
+	config.SnapshotCount, config.SnapshotCatchUpEntries = snapshotEntries, snapshotEntries/5
+	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
+	config.QuotaBackendBytes = quota
+	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
+	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
 	m := &member{failed: failed, trusted: trusted}
 	err = m.do(func() (err error) {
 		defer func() {
@@ -95,9 +92,22 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	return m, nil
 }
 
+// newConfig returns the etcd settings that a serving member and a recovery have in common.
+func newConfig(dir string, certificates transport.TLSInfo, logger *zap.Logger) *embed.Config {
+	config := embed.NewConfig()
+	config.Dir, config.PeerTLSInfo = dir, certificates
+	config.ListenPeerUrls, config.ListenClientUrls = nil, nil // the node's listener serves both
+	config.MaxLearners, config.MaxRequestBytes = maxLearners, remote.MaxRequestBytes
+	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
+	return config
+}
+
 var errMemberFailed = fmt.Errorf("%w: check the disk, then restart the node", store.ErrUnavailable)
 
 func peerURL(address string) string { return "https://" + address }
+
+// addressOf returns the address of a member from its peer URLs. A member has exactly one.
+func addressOf(urls []string) string { return strings.TrimPrefix(urls[0], peerURL("")) }
 
 func (m *member) id() uint64 { return uint64(m.etcd.Server.MemberID()) }
 
@@ -137,7 +147,7 @@ func (m *member) peers(known []peer) []peer {
 	for _, listed := range members {
 		p := find(known, uint64(listed.ID))
 		p.ID, p.Name, p.Learner = uint64(listed.ID), listed.Name, listed.IsLearner
-		p.Address = strings.TrimPrefix(listed.PeerURLs[0], peerURL(""))
+		p.Address = addressOf(listed.PeerURLs)
 		peers = append(peers, p)
 	}
 	return peers

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
-
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
@@ -34,7 +32,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 	waiting.Waiting = true
 	s.log.Store(&waiting)
 	defer s.log.CompareAndSwap(&waiting, &end)
-	s.saved.Store(uint64(log.member))
+	s.saved.Store(log.member)
 	s.revision.Store(found.revision)
 	known := found.peers(s.peering.Node)
 	if len(s.KnownPeers()) == 0 {
@@ -46,7 +44,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 		if newer := s.findNewer(replies); newer != "" {
 			return s.dropMember(newer)
 		}
-		if original := s.findOriginal(found.member(log.member), replies); original != "" {
+		if original := s.findOriginal(find(found.members, log.member), replies); original != "" {
 			return s.dropMember(original)
 		}
 		if err := findRollback(found, log, replies); err != nil {
@@ -85,13 +83,13 @@ func (s *Store) findNewer(replies map[string]state) string {
 // findOriginal returns a message naming the node that this node's data was cloned from, or "". An operator may copy the
 // whole directory to another machine. Both nodes would then act as the same voter, and acknowledged writes could be
 // lost.
-func (s *Store) findOriginal(self *membership.Member, replies map[string]state) string {
-	if self == nil {
+func (s *Store) findOriginal(self peer, replies map[string]state) string {
+	if self.ID == 0 {
 		return ""
 	}
 	own := s.peering.Node
 	for address, other := range replies {
-		if other.Saved != uint64(self.ID) || other.Node == own {
+		if other.Saved != self.ID || other.Node == own {
 			continue
 		}
 		// If neither is serving yet, the node named in the data wins.

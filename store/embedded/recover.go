@@ -66,11 +66,11 @@ func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery
 	}
 	self, _ := readID(data) // 0 if the WAL is unreadable
 	for _, m := range found.members {
-		if m.ID != types.ID(self) {
-			r.Lost = append(r.Lost, cmp.Or(m.Name, m.ID.String()))
+		if m.ID != self {
+			r.Lost = append(r.Lost, cmp.Or(m.Name, types.ID(m.ID).String()))
 		}
 	}
-	return r, checkLost(ctx, secretFile(dir, given), found, types.ID(self))
+	return r, checkLost(ctx, secretFile(dir, given), found, self)
 }
 
 func exists(path string) bool {
@@ -92,13 +92,11 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 	case !errors.Is(err, errCorrupt):
 		return "", err
 	}
-	secrets, err := secretFile(dir, given).Load()
+	replies, err := pollRunning(ctx, secretFile(dir, given), remote.ReadMembers(dir))
 	if err != nil {
-		return "", fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
+		return "", err
 	}
-	network := remote.NewNetwork(func() []secret.Secret { return secrets })
-	defer network.Close()
-	for _, other := range network.StatesWithin(ctx, lostAfter, remote.ReadMembers(dir)) {
+	for _, other := range replies {
 		if other.Revision > 0 {
 			return "", fmt.Errorf("%s still has data: stop it, and run klatch store recover there", other.Node)
 		}
@@ -115,23 +113,31 @@ func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old strin
 // cause a split brain.
 const lostAfter = 5 * time.Second
 
-// checkLost returns an error if another voter responds.
-func checkLost(ctx context.Context, file secret.File, found saved, self types.ID) error {
+// pollRunning returns the states of the nodes that respond within lostAfter. file holds the cluster secret.
+func pollRunning(ctx context.Context, file secret.File, addresses []string) (map[string]state, error) {
 	secrets, err := file.Load()
 	if err != nil {
-		return fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
+		return nil, fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
-	replies := network.StatesWithin(ctx, lostAfter, remote.Addresses(found.peers("")))
+	return network.StatesWithin(ctx, lostAfter, addresses), nil
+}
+
+// checkLost returns an error if another voter responds.
+func checkLost(ctx context.Context, file secret.File, found saved, self uint64) error {
+	replies, err := pollRunning(ctx, file, remote.Addresses(found.peers("")))
+	if err != nil {
+		return err
+	}
 	own := state{Revision: found.revision}
 	for _, m := range found.members {
-		reply := replies[addressOf(m)]
+		reply := replies[m.Address]
 		switch {
 		case m.ID == self || reply.Revision == 0:
 		case reply.NewerThan(own):
 			return fmt.Errorf("%s has a newer store: start klatch here, and it joins that store", reply.Node)
-		case !m.IsLearner:
+		case !m.Learner:
 			return fmt.Errorf("%s still runs, and may have changes that this machine does not have: "+
 				"let the machines reach each other; only if that is impossible, stop klatch there too", reply.Node)
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/etcdutl/v3/snapshot"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
@@ -57,24 +56,15 @@ func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error
 func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, address string, err error) {
 	found, _, err := inspect(data)
 	salvage := errors.Is(err, errCorrupt) && found.applied > 0
-	if !salvage {
-		var last uint64
-		if err == nil {
-			_, last, err = commitLog(data, logger)
-		}
-		if err == nil {
-			err = applyLog(ctx, data, last, logger)
-		}
-		if err == nil {
-			found, err = readMember(data)
-		}
-		if err != nil {
-			return "", "", err
-		}
+	if err == nil {
+		found, err = replayLog(ctx, data, logger)
+	}
+	if err != nil && !salvage {
+		return "", "", err
 	}
 	id, _ := readID(data) // fails only if the WAL is corrupt
-	if self := found.member(types.ID(id)); self != nil {
-		return self.Name, addressOf(*self), nil
+	if self := find(found.members, id); self.ID != 0 {
+		return self.Name, self.Address, nil
 	}
 	if name, address, ok := readRemoved(data); ok {
 		return name, address, nil
@@ -88,7 +78,7 @@ func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, addr
 // raftLog is the open WAL of a stopped member.
 type raftLog struct {
 	*wal.WAL
-	member  types.ID
+	member  uint64
 	cluster uint64
 	last    uint64 // the index of the last entry
 	term    uint64 // the term of the last entry
@@ -132,28 +122,33 @@ func openLog(
 	if err := pb.Unmarshal(metadata, &self); err != nil {
 		return nil, errors.Join(fmt.Errorf("read %s: %w", dir, err), opened.Close())
 	}
-	log.member, log.cluster = types.ID(self.GetNodeID()), self.GetClusterID()
+	log.member, log.cluster = self.GetNodeID(), self.GetClusterID()
 	return log, nil
 }
 
 // commitLog marks every entry in a member's log as committed. The lost voters may have committed and acknowledged those
 // entries before this member learned of it.
-func commitLog(data string, logger *zap.Logger) (member types.ID, last uint64, err error) {
+func commitLog(data string, logger *zap.Logger) (last uint64, err error) {
 	log, err := openLog(wal.Open, data, logger)
 	// A power failure may have left a partial record at the end of the log.
 	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, filepath.Join(data, "member", "wal")) {
 		log, err = openLog(wal.Open, data, logger)
 	}
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	log.state.Commit = &log.last
-	return log.member, log.last, errors.Join(log.Save(log.state, nil), log.Close())
+	return log.last, errors.Join(log.Save(log.state, nil), log.Close())
 }
 
-// applyLog runs a member in isolation until it has applied its log up to index last.
-func applyLog(ctx context.Context, dir string, last uint64, logger *zap.Logger) error {
-	return runAlone(dir, logger, func(server *etcdserver.EtcdServer) error {
+// replayLog commits a member's entire log and runs the member in isolation until it has applied it. It returns the
+// resulting state.
+func replayLog(ctx context.Context, dir string, logger *zap.Logger) (saved, error) {
+	last, err := commitLog(dir, logger)
+	if err != nil {
+		return saved{}, err
+	}
+	err = runAlone(dir, logger, func(server *etcdserver.EtcdServer) error {
 		for server.AppliedIndex() < last {
 			if err := clock.Sleep(ctx, 10*time.Millisecond); err != nil {
 				return fmt.Errorf("apply the log in %s: %w", dir, err)
@@ -161,6 +156,10 @@ func applyLog(ctx context.Context, dir string, last uint64, logger *zap.Logger) 
 		}
 		return nil
 	})
+	if err != nil {
+		return saved{}, err
+	}
+	return readMember(dir)
 }
 
 // runAlone runs a member, isolated from its peers, for the duration of use.
@@ -177,15 +176,10 @@ func runAlone(dir string, logger *zap.Logger, use func(*etcdserver.EtcdServer) e
 	if err != nil {
 		return err
 	}
-	config := embed.NewConfig()
-	config.Dir = dir
-	if self := found.member(types.ID(id)); self != nil {
+	config := newConfig(dir, certificates, logger)
+	if self := find(found.members, id); self.ID != 0 {
 		config.Name = self.Name // etcd persists the name
 	}
-	config.ListenPeerUrls, config.ListenClientUrls = nil, nil
-	config.MaxLearners, config.MaxRequestBytes = maxLearners, 24<<20
-	config.PeerTLSInfo = certificates
-	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
 	member, err := embed.StartEtcd(config)
 	if err != nil {
 		return fmt.Errorf("start the data in %s: %w", dir, err)

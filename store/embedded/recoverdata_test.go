@@ -32,12 +32,15 @@ func TestCommitLogCommitsAllEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if member, last, err := commitLog(data, zap.NewNop()); member != 7 || last != 2 || err != nil {
-		t.Fatalf("commitLog = %v, %d, %v, want 7, 2, nil", member, last, err)
+	if last, err := commitLog(data, zap.NewNop()); last != 2 || err != nil {
+		t.Fatalf("commitLog = %d, %v, want 2, nil", last, err)
 	}
 	committed, err := openLog(wal.OpenForRead, data, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
+	}
+	if committed.member != 7 {
+		t.Errorf("member = %d, want 7", committed.member)
 	}
 	if committed.state.GetCommit() != 2 || committed.state.GetTerm() != 1 {
 		t.Errorf("hard state = %v, want commit 2 in term 1", committed.state)

@@ -4,11 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-
-	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
-
-	"klatch/store/internal/remote"
 )
 
 // A disk that was rolled back is consistent in itself, but the member has lost entries that it acknowledged.
@@ -16,13 +11,13 @@ import (
 
 // findRollback returns errCorrupt if another node's state proves that the tail of the log was lost.
 func findRollback(found saved, log *raftLog, states map[string]state) error {
-	self := uint64(log.member)
-	voters := remote.Addresses(found.peers(""), isVoter)
+	self := log.member
+	voters := count(found.peers(""), isVoter)
 	// No entry can be committed without the sole voter.
-	sole := len(voters) == 1 && isVoting(found.member(log.member)) && log.reconfigured <= found.applied
+	sole := voters == 1 && found.hasVoter(self) && log.reconfigured <= found.applied
 	for _, other := range states {
 		known := other.Seen[self]
-		sameStore := other.Member != 0 && other.Cluster == log.cluster || found.member(types.ID(other.Saved)) != nil ||
+		sameStore := other.Member != 0 && other.Cluster == log.cluster || find(found.members, other.Saved).ID != 0 ||
 			slices.ContainsFunc(other.Peers, hasID(self))
 		if sole && sameStore {
 			known = max(known, other.Applied, other.Log.Committed)
@@ -47,13 +42,13 @@ func shouldAbstain(found saved, log *raftLog, states map[string]state) bool {
 		}
 		reading = reading || other.Log.Waiting && other.Saved == 0
 		order := cmp.Or(cmp.Compare(other.Log.Term, log.term), cmp.Compare(other.Log.Index, log.last),
-			cmp.Compare(other.Saved, uint64(log.member)))
-		if other.Saved != uint64(log.member) && isVoting(found.member(types.ID(other.Saved))) &&
+			cmp.Compare(other.Saved, log.member))
+		if other.Saved != log.member && found.hasVoter(other.Saved) &&
 			(!other.Log.Waiting || order > 0) {
 			ahead[other.Saved] = true
 		}
 	}
-	return reading || isVoting(found.member(log.member)) && len(ahead) > count(found.peers(""), isVoter)/2
+	return reading || found.hasVoter(log.member) && len(ahead) > count(found.peers(""), isVoter)/2
 }
 
-func isVoting(m *membership.Member) bool { return m != nil && !m.IsLearner }
+func (s saved) hasVoter(id uint64) bool { return count(s.members, isVoter, hasID(id)) > 0 }

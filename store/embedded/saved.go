@@ -9,19 +9,19 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
-	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	pb "google.golang.org/protobuf/proto"
+
+	"klatch/store/internal/remote"
 )
 
 // saved is the on-disk state of a stopped member.
@@ -29,7 +29,7 @@ type saved struct {
 	revision int64  // 0 if there are no files
 	applied  uint64 // the last log entry that the database contains
 	broken   error  // see history
-	members  []membership.Member
+	members  []peer
 }
 
 // lockTimeout bounds the wait for the database file lock, which a running member holds.
@@ -108,7 +108,8 @@ func (s *saved) read(tx *bbolt.Tx) error {
 		if err := json.Unmarshal(text, &m); err != nil || m.ID.String() != string(id) || len(m.PeerURLs) == 0 {
 			return fmt.Errorf("member %q is invalid", id)
 		}
-		s.members = append(s.members, m)
+		s.members = append(s.members,
+			peer{ID: uint64(m.ID), Name: m.Name, Address: addressOf(m.PeerURLs), Learner: m.IsLearner})
 		return nil
 	})
 }
@@ -148,27 +149,9 @@ func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
 	return &self, nil
 }
 
-// peers returns all members except the one named self.
+// peers returns all members except the one named self. If self is "", it omits the members that have never started.
 func (s saved) peers(self string) []peer {
-	var peers []peer
-	for _, m := range s.members {
-		if m.Name != self {
-			peers = append(peers, peer{ID: uint64(m.ID), Name: m.Name, Address: addressOf(m), Learner: m.IsLearner})
-		}
-	}
-	return peers
+	return remote.Filter(s.members, func(p peer) bool { return p.Name != self })
 }
-
-func addressOf(m membership.Member) string { return strings.TrimPrefix(m.PeerURLs[0], peerURL("")) }
 
 func recordsFile(memberDir string) string { return filepath.Join(memberDir, "member", "snap", "db") }
-
-// member returns the member with the given ID, or nil.
-func (s saved) member(id types.ID) *membership.Member {
-	for i := range s.members {
-		if s.members[i].ID == id {
-			return &s.members[i]
-		}
-	}
-	return nil
-}
