@@ -1,32 +1,30 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 
 	"klatch/internal/sys/clock"
 	"klatch/store"
 )
 
 func init() {
-	store.Register("etcd", parse)
-	store.Register("etcds", parse)
-}
-
-func parse(url string) (store.Connector, error) {
-	parsed, err := parseURL(url)
-	if err != nil {
-		return nil, err
-	}
-	return parsed, nil
+	store.Register("etcd", parseURL)
+	store.Register("etcds", parseURL)
 }
 
 const (
@@ -54,12 +52,17 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 	if err != nil {
 		return nil, err
 	}
-	logger := opts.Logger
-	if logger == nil {
-		logger = zap.NewNop()
+	logger := cmp.Or(opts.Logger, zap.NewNop())
+	config := clientv3.Config{
+		Endpoints: a.hosts, TLS: secured, Username: opts.User, Password: opts.Password,
+		DialTimeout:          2 * time.Second,
+		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum
+		DialKeepAliveTimeout: 2 * time.Second,
+		DialOptions:          []grpc.DialOption{ReconnectQuickly()},
+		MaxCallSendMsgSize:   store.MaxValueBytes + 1<<20,
+		// Suppress warnings: the store retries failed requests and returns the last error.
+		Logger: logger.Named("etcd").WithOptions(zap.IncreaseLevel(zapcore.ErrorLevel)),
 	}
-	config := ClientConfig(a.hosts, logger)
-	config.TLS, config.Username, config.Password = secured, opts.User, opts.Password
 	if (opts.User == "") != (opts.Password == "") {
 		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
@@ -78,6 +81,17 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 		return nil, errors.Join(fmt.Errorf("open store %s: %w", a, err), r.Close())
 	}
 	return r, nil
+}
+
+// ReconnectQuickly returns a dial option that limits the backoff between connection attempts to a second. With gRPC's
+// default, a client would reconnect up to two minutes after a long outage has ended.
+func ReconnectQuickly() grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff: backoff.Config{
+			BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second,
+		},
+		MinConnectTimeout: 3 * time.Second,
+	})
 }
 
 // connect authenticates and hands the client to the store, retrying as needed. It closes the client when ctx is done.
@@ -126,7 +140,7 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 func misconfigured(err error) error {
 	advice := ""
 	switch {
-	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserNotFound):
+	case isAny(err, rpctypes.ErrAuthFailed, rpctypes.ErrUserNotFound):
 		advice = "etcd authentication failed"
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		advice = "etcd needs a user and a password: " + whereCredentials
@@ -148,6 +162,22 @@ func (r *remote) Describe(ctx context.Context) string {
 		return where
 	}
 	return fmt.Sprintf("%s It is unreachable: %v.", where, r.address.dial(ctx))
+}
+
+// Capacity implements store.Bounded. It returns the unused part of etcd's quota, because overwritten records take up
+// space until the next compaction. Capacity is unbounded if etcd does not report its quota, either because it predates
+// 3.6 or because the user lacks permission.
+func (r *remote) Capacity(ctx context.Context) (int64, error) {
+	var status *etcdserverpb.StatusResponse
+	err := r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
+		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
+			Status(ctx, &etcdserverpb.StatusRequest{})
+		return err
+	})
+	if err != nil || status.DbSizeQuota <= 0 {
+		return math.MaxInt64, nil
+	}
+	return max(0, status.DbSizeQuota-status.DbSizeInUse), nil
 }
 
 // Close implements store.Conn.

@@ -34,10 +34,9 @@ func refused(err error) error {
 	case errors.Is(err, rpctypes.ErrTooManyOps):
 		return fmt.Errorf("%w: etcd allows fewer changes in a transaction, see its option --max-txn-ops: %w",
 			store.ErrTooLarge, err)
-	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrAuthFailed),
-		errors.Is(err, rpctypes.ErrUserEmpty), errors.Is(err, rpctypes.ErrUserNotFound),
-		errors.Is(err, rpctypes.ErrCompacted), errors.Is(err, rpctypes.ErrNoSpace),
-		errors.Is(err, rpctypes.ErrDuplicateKey), errors.Is(err, rpctypes.ErrEmptyKey):
+	case isAny(err, rpctypes.ErrPermissionDenied, rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty,
+		rpctypes.ErrUserNotFound, rpctypes.ErrCompacted, rpctypes.ErrNoSpace, rpctypes.ErrDuplicateKey,
+		rpctypes.ErrEmptyKey):
 		return unavailable(err)
 	}
 	return nil
@@ -45,13 +44,16 @@ func refused(err error) error {
 
 // notSent reports whether err guarantees that the proposal never reached the Raft log.
 func notSent(err error) bool {
-	return errors.Is(err, errNoClient) || errors.Is(err, rpctypes.ErrTooManyRequests) ||
-		errors.Is(err, rpctypes.ErrNoLeader) ||
+	return isAny(err, errNoClient, rpctypes.ErrTooManyRequests, rpctypes.ErrNoLeader) ||
 		slices.ContainsFunc(notSentTexts, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
 // notSentTexts are substrings that identify untyped errors.
 var notSentTexts = []string{"raft proposal dropped", "not supported for learner", "Error while dialing"}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
 
 func unreachable(cause error) error { return unavailable(fmt.Errorf("%w: %w", errUnreachable, cause)) }
 

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -37,7 +36,7 @@ func (s *Store) hold(ctx context.Context) (revision int64, release func(), err e
 		}
 		return err
 	})
-	if errors.Is(err, rpctypes.ErrNoSpace) || errors.Is(err, rpctypes.ErrPermissionDenied) {
+	if isAny(err, rpctypes.ErrNoSpace, rpctypes.ErrPermissionDenied) {
 		return 0, func() {}, nil
 	}
 	if err != nil {

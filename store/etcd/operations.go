@@ -24,17 +24,19 @@ const (
 	claim    = "sweep"
 )
 
+func (s *Store) recordKey(key proto.Key) string { return s.opts.Prefix + records + key.Wire() }
+
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if err := store.CheckKey(key); err != nil {
 		return store.Record{}, err
 	}
-	stored := s.opts.Prefix + records + key.Wire()
+	stored := s.recordKey(key)
 	found, err := s.get(ctx, stored)
 	var rec store.Record
 	switch {
 	case err != nil:
-	case len(found.Kvs) == 0 || !live(found.Kvs[0], s.opts.Now().UnixMilli()):
+	case !live(first(found.Kvs), s.opts.Now().UnixMilli()):
 		err = store.ErrNotFound
 	default:
 		rec, err = decode(found.Kvs[0])
@@ -57,7 +59,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	for chunk := range slices.Chunk(keys, 2*store.PortableChanges) {
 		gets := make([]clientv3.Op, len(chunk))
 		for i, key := range chunk {
-			gets[i] = clientv3.OpGet(s.opts.Prefix+records+key.Wire(), clientv3.WithRev(revision))
+			gets[i] = clientv3.OpGet(s.recordKey(key), clientv3.WithRev(revision))
 		}
 		reply, err := s.txn(ctx, nil, gets...)
 		if err != nil {
@@ -66,8 +68,8 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 		revision = cmp.Or(revision, reply.Header.Revision)
 		for i, response := range reply.Responses {
 			rec := store.Record{CAS: store.Absent}
-			if kvs := response.GetResponseRange().Kvs; len(kvs) > 0 && live(kvs[0], now) {
-				if rec, err = decode(kvs[0]); errors.Is(err, store.ErrCorrupt) {
+			if kv := first(response.GetResponseRange().Kvs); live(kv, now) {
+				if rec, err = decode(kv); errors.Is(err, store.ErrCorrupt) {
 					rec.Value = nil
 				} else if err != nil {
 					return nil, fmt.Errorf("get %s: %w", chunk[i], err)
@@ -135,6 +137,15 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 		return 0, err
 	}
 	return store.CAS(w.revision), nil
+}
+
+// Count implements store.Counter.
+func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	found, err := s.get(ctx, s.recordKey(prefix), clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil {
+		return 0, fmt.Errorf("count %s: %w", prefix, err)
+	}
+	return int(found.Count), nil
 }
 
 // List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent

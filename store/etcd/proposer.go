@@ -152,7 +152,7 @@ func (p *proposer) attempt(
 		leaderChanged = link.leaderChanged()
 	}
 	txn := link.client.Txn(link.context(ctx)).
-		If(clientv3.Compare(clientv3.ModRevision(p.receipt), "=", p.last)).Then(ops...).Else(clientv3.OpGet(p.receipt))
+		If(hasRevision(p.receipt, p.last)).Then(ops...).Else(clientv3.OpGet(p.receipt))
 	p.store.background.Go(func() {
 		done, err := txn.Commit()
 		select {

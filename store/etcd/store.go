@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -66,6 +67,7 @@ type link struct {
 
 var (
 	_ store.Conn        = (*Store)(nil)
+	_ store.Counter     = (*Store)(nil)
 	_ store.Lister      = (*Store)(nil)
 	_ store.Snapshotter = (*Store)(nil)
 )
@@ -75,12 +77,8 @@ func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	if opts.SweepInterval == 0 {
-		opts.SweepInterval = time.Minute
-	}
-	if opts.Logger == nil {
-		opts.Logger = zap.NewNop()
-	}
+	opts.SweepInterval = cmp.Or(opts.SweepInterval, time.Minute)
+	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	s := &Store{opts: opts, queue: batch.New[*write](batch.Options{
 		Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
 	})}

@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -50,21 +51,17 @@ func (w *sweeper) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	revision := int64(0)
-	if len(found.Kvs) > 0 {
-		revision = found.Kvs[0].ModRevision
-	}
+	revision := first(found.Kvs).GetModRevision()
 	changed := revision != w.claimed
 	w.claimed = revision
 	w.revisions = append(w.revisions, found.Header.Revision)
-	if drop := len(w.revisions) - history; drop > 0 {
-		w.revisions = w.revisions[drop:]
+	if len(w.revisions) > history {
+		w.revisions = w.revisions[1:]
 	}
 	if changed || len(w.revisions) < 2 {
 		return nil
 	}
-	unchanged := clientv3.Compare(clientv3.ModRevision(w.claim), "=", revision)
-	renewed, err := w.store.txn(ctx, []clientv3.Cmp{unchanged}, clientv3.OpPut(w.claim, ""))
+	renewed, err := w.store.txn(ctx, []clientv3.Cmp{hasRevision(w.claim, revision)}, clientv3.OpPut(w.claim, ""))
 	switch {
 	case errors.Is(err, rpctypes.ErrNoSpace): // sweep without the claim; concurrent sweeps are harmless
 	case err != nil || !renewed.Succeeded:
@@ -100,8 +97,7 @@ func (w *sweeper) time(ctx context.Context) (int64, error) {
 			continue
 		}
 		key := string(receipt.Key)
-		unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", receipt.ModRevision)
-		_, err := w.store.txn(ctx, []clientv3.Cmp{unchanged}, clientv3.OpDelete(key))
+		_, err := w.store.txn(ctx, []clientv3.Cmp{hasRevision(key, receipt.ModRevision)}, clientv3.OpDelete(key))
 		if err != nil {
 			return 0, err
 		}
@@ -118,16 +114,14 @@ func (w *sweeper) deleteExpired(ctx context.Context, now int64) error {
 		if err != nil {
 			return err
 		}
-		ops := make([]clientv3.Op, 0, sweepBatch)
-		for i, entry := range page.Kvs {
-			ops = append(ops, w.store.deleteIfExpired(string(entry.Key), now))
-			if len(ops) < sweepBatch && i < len(page.Kvs)-1 {
-				continue
+		for entries := range slices.Chunk(page.Kvs, sweepBatch) {
+			var ops []clientv3.Op
+			for _, entry := range entries {
+				ops = append(ops, w.store.deleteIfExpired(string(entry.Key), now))
 			}
 			if _, err := w.store.txn(ctx, nil, ops...); err != nil {
 				return err
 			}
-			ops = ops[:0]
 		}
 		if !page.More {
 			return nil

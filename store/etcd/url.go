@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,8 +17,8 @@ import (
 	"klatch/store"
 )
 
-// DefaultPrefix is the key prefix used if the URL specifies none.
-const DefaultPrefix = "klatch"
+// defaultPrefix is the key prefix used if the URL specifies none.
+const defaultPrefix = "klatch"
 
 // address is a parsed URL: etcd://HOST[:PORT],…[/PREFIX], or etcds:// with TLS.
 type address struct {
@@ -32,8 +33,8 @@ type address struct {
 const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
 	"in a Go program set klatch.Config.Store to etcd://USER:PASSWORD@HOST"
 
-func parseURL(text string) (*address, error) {
-	refuse := func(format string, args ...any) (*address, error) {
+func parseURL(text string) (store.Connector, error) {
+	refuse := func(format string, args ...any) (store.Connector, error) {
 		return nil, fmt.Errorf("%w: "+format, append([]any{store.ErrInvalid}, args...)...)
 	}
 	scheme, rest, _ := strings.Cut(text, "://")
@@ -46,11 +47,8 @@ func parseURL(text string) (*address, error) {
 	}
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, prefix, _ := strings.Cut(rest, "/")
-	a := &address{scheme: scheme, prefix: strings.TrimSuffix(prefix, "/")}
-	if a.prefix == "" {
-		a.prefix = DefaultPrefix
-	}
-	for _, host := range strings.Split(hosts, ",") {
+	a := &address{scheme: scheme, prefix: cmp.Or(strings.TrimSuffix(prefix, "/"), defaultPrefix)}
+	for host := range strings.SplitSeq(hosts, ",") {
 		if _, _, err := net.SplitHostPort(host); err != nil {
 			host = net.JoinHostPort(strings.Trim(host, "[]"), "2379")
 		}

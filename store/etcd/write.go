@@ -66,7 +66,7 @@ func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change
 		}
 	}
 	if pin := store.PinOf(ctx); pin != (store.Pin{}) {
-		w.pinKey, w.pinned = s.opts.Prefix+records+pin.Key().Wire(), encode([]byte(pin.ID), never)
+		w.pinKey, w.pinned = s.recordKey(pin.Key()), encode([]byte(pin.ID), never)
 	}
 	w.prepare()
 	return w
@@ -107,15 +107,20 @@ func (c *change) conditional() bool { return c.cas != store.Any || c.must }
 func (c *change) appendConditions(to []clientv3.Cmp, now int64) []clientv3.Cmp {
 	switch c.cas {
 	case store.Absent:
-		return append(to, clientv3.Compare(clientv3.ModRevision(c.key), "=", c.expired))
+		return append(to, hasRevision(c.key, c.expired))
 	case store.Any:
 		return append(to, isLive(c.key, now))
 	}
-	to = append(to, clientv3.Compare(clientv3.ModRevision(c.key), "=", int64(c.cas)))
+	to = append(to, hasRevision(c.key, int64(c.cas)))
 	if c.live {
 		return to
 	}
 	return append(to, isLive(c.key, now))
+}
+
+// hasRevision is the condition that key was last modified at revision. Revision 0 means that it does not exist.
+func hasRevision(key string, revision int64) clientv3.Cmp {
+	return clientv3.Compare(clientv3.ModRevision(key), "=", revision)
 }
 
 func isLive(key string, now int64) clientv3.Cmp {
@@ -131,11 +136,7 @@ func (c *change) check(found *mvccpb.KeyValue, now int64) error {
 	case c.cas == store.Absent && live:
 		return store.ErrConflict
 	case c.cas == store.Absent:
-		revision := int64(0)
-		if found != nil {
-			revision = found.ModRevision
-		}
-		if revision != c.expired {
+		if revision := found.GetModRevision(); revision != c.expired {
 			c.expired = revision
 			return errExpired
 		}

@@ -57,9 +57,7 @@ func (w *writer) gather() bool {
 	held := w.held
 	w.held = nil
 	for _, next := range held {
-		if !w.add(next) {
-			w.held = append(w.held, next)
-		}
+		w.add(next)
 	}
 	if len(w.batch) == 0 {
 		select {
@@ -74,32 +72,26 @@ func (w *writer) gather() bool {
 		if !ok {
 			break
 		}
-		if !w.add(next) {
-			w.held = append(w.held, next)
-		}
+		w.add(next)
 	}
 	return w.store.closing.Err() == nil
 }
 
-// add adds a write to the batch, unless it was withdrawn. It returns false if the write has to wait for the next batch.
-func (w *writer) add(next *write) bool {
+// add adds a write to the batch, unless it was withdrawn. If it does not fit, it is held for the next batch.
+func (w *writer) add(next *write) {
 	most := max(w.most, next.ops)
-	if len(w.batch) > 0 && (w.bytes+next.bytes > maxBytes || len(w.batch)+2+most > maxOps) {
-		return false
-	}
-	for i := range next.changes {
-		if _, twice := w.keys[next.changes[i].key]; twice {
-			return false
-		}
+	wait := len(w.batch) > 0 && (w.bytes+next.bytes > maxBytes || len(w.batch)+2+most > maxOps)
+	if wait || slices.ContainsFunc(next.changes, func(c change) bool { return w.keys[c.key] != nil }) {
+		w.held = append(w.held, next)
+		return
 	}
 	if !next.Claim() {
-		return true
+		return
 	}
 	for i := range next.changes {
 		w.keys[next.changes[i].key] = next
 	}
 	w.batch, w.bytes, w.most = append(w.batch, next), w.bytes+next.bytes, most
-	return true
 }
 
 // dropOvertaken fails the held writes whose preconditions the last batch has invalidated. As a result, only one of many

@@ -88,8 +88,7 @@ func (n *Network) Connect(addresses []string, logger *zap.Logger) (*clientv3.Cli
 		Endpoints:          addresses,
 		Logger:             logger,
 		MaxCallSendMsgSize: MaxRequestBytes,
-		// With gRPC's default backoff, a client would reconnect up to two minutes after a long outage has ended.
-		DialOptions: etcd.ClientConfig(addresses, logger, dialer).DialOptions,
+		DialOptions:        []grpc.DialOption{etcd.ReconnectQuickly(), dialer},
 	})
 }
 
