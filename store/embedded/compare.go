@@ -140,7 +140,7 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 	for _, address := range others {
 		requests.Go(func() {
 			reply := new(digest)
-			if s.network.Get(ctx, address, fmt.Sprintf("%s?revision=%d", digestPath, revision), reply) != nil {
+			if s.Network.Get(ctx, address, fmt.Sprintf("%s?revision=%d", digestPath, revision), reply) != nil {
 				reply = nil
 			}
 			replies <- reply

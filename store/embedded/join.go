@@ -99,7 +99,7 @@ func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) erro
 	for _, m := range listed.Members {
 		address := addressOf(m.PeerURLs)
 		if address != s.peering.Address {
-			if m.Name != s.peering.Node || s.network.States(ctx, []string{address})[address].Member == m.ID {
+			if m.Name != s.peering.Node || s.Network.States(ctx, []string{address})[address].Member == m.ID {
 				continue // another node
 			}
 		}

@@ -182,8 +182,8 @@ func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 			}
 			polled[address] = true
 		}
-		maps.Copy(states, h.network.States(ctx, expected))
-		maps.Copy(states, h.network.StatesWithin(ctx, remote.StateTimeout/5, exiting))
+		maps.Copy(states, h.Network.States(ctx, expected))
+		maps.Copy(states, h.Network.StatesWithin(ctx, remote.StateTimeout/5, exiting))
 	}
 	for address := range polled {
 		other, responds := states[address]
@@ -196,7 +196,7 @@ func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 // the local member cannot confirm its own removal. It returns the zero step if nothing changed.
 func (h *handover) step(ctx context.Context) (taken step, err error) {
 	leader := h.leader
-	client, err := h.network.Connect([]string{cmp.Or(find(h.peers, leader).Address, h.peering.Address)}, zap.NewNop())
+	client, err := h.Network.Connect([]string{cmp.Or(find(h.peers, leader).Address, h.peering.Address)}, zap.NewNop())
 	if err != nil {
 		return step{}, err
 	}

@@ -19,7 +19,7 @@ import (
 // and no leader can be elected until the members find each other.
 func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 	current := map[string]string{s.peering.Node: s.peering.Address}
-	for _, reply := range s.network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
+	for _, reply := range s.Network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
 		current[reply.Node] = reply.Address
 	}
 	moved := map[uint64]string{}
@@ -78,7 +78,7 @@ func (s *Store) announceThrough(ctx context.Context, m *member, voters []string,
 	if !leader.Leads() || len(voters) == 0 || listed.ID == 0 || listed.Address == s.peering.Address {
 		return
 	}
-	client, err := s.network.Connect(voters, remote.Quiet(s.logger))
+	client, err := s.Network.Connect(voters, remote.Quiet(s.logger))
 	if err != nil {
 		s.logger.Info("cannot register the new address of this node yet", zap.Error(err))
 		return

@@ -40,7 +40,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 	}
 	for begun, limit := time.Now(), aloneTimeout; ctx.Err() == nil; _ = clock.Sleep(ctx, pollInterval) {
 		others := remote.Resolve(ctx, append(s.Others(known), s.peering.Seeds...), s.peering.Address)
-		replies := s.network.States(ctx, others)
+		replies := s.Network.States(ctx, others)
 		if newer := s.findNewer(replies); newer != "" {
 			return s.dropMember(newer)
 		}

@@ -14,7 +14,7 @@ var _ store.Peered = (*Store)(nil)
 // RemoveMember implements store.Peered. The leader then promotes a spare without waiting for store.replace-after.
 func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 	peers := s.KnownPeers()
-	replies := s.network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
+	replies := s.Network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
 	replies[s.peering.Address] = s.state()
 	lives := func(p peer) bool { return replies[p.Address].Member == p.ID }
 	for _, p := range peers {
@@ -27,7 +27,7 @@ func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 				Reason: explainNoQuorum(absent, s.dir), Cause: errors.New("a removal needs a quorum too"),
 			}
 		}
-		client, err := s.network.Connect(remote.Addresses(peers, isVoter, lives), remote.Quiet(s.logger))
+		client, err := s.Network.Connect(remote.Addresses(peers, isVoter, lives), remote.Quiet(s.logger))
 		if err != nil {
 			return false, err
 		}

@@ -113,7 +113,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	began := time.Now()
 	err := m.await(ctx, func() {
 		s.reportWaiting()
-		newer = s.findNewer(s.network.States(ctx, s.Others(m.peers(nil))))
+		newer = s.findNewer(s.Network.States(ctx, s.Others(m.peers(nil))))
 		voters, newest := s.Find(ctx)
 		removed = m.removedFrom(newest)
 		s.announceThrough(ctx, m, voters, newest)
@@ -151,7 +151,9 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 		newer = s.monitorMembers(ctx, m)
 		s.Use(nil, nil)
 		if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
-			s.useOtherVoters()
+			// Keep the store available on this node while its member restarts, which takes seconds.
+			reachable := remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 })
+			s.TryConnect(s.Others(reachable))
 		}
 		cancel()
 		maintenance.Wait()
@@ -172,17 +174,6 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 			return nil
 		}
 		return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
-	}
-}
-
-// useOtherVoters keeps the store available on this node while its member restarts, which takes seconds.
-func (s *Store) useOtherVoters() {
-	voters := s.Others(remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 }))
-	if len(voters) == 0 {
-		return
-	}
-	if err := s.Connect(voters); err != nil {
-		s.logger.Error("cannot connect to the store", zap.Error(err))
 	}
 }
 
@@ -224,7 +215,7 @@ func (s *Store) pollMembers(
 	if s.alone {
 		others = append(others, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)...)
 	}
-	replies := s.network.States(ctx, others)
+	replies := s.Network.States(ctx, others)
 	newer = s.findNewer(replies)
 	s.reportAlone(replies)
 	replies[s.peering.Address] = s.state()
@@ -298,12 +289,8 @@ func (s *Store) runClient(ctx context.Context, ready func()) *member {
 	s.restarting.Store(false)
 	for ctx.Err() == nil {
 		voters, wanted := s.find(ctx)
-		if len(voters) > 0 {
-			if err := s.Connect(voters); err != nil {
-				s.logger.Error("cannot connect to the store", zap.Error(err))
-			} else {
-				ready()
-			}
+		if s.TryConnect(voters) {
+			ready()
 		}
 		if s.storage.memberOff() {
 			if m := s.resumeSuspended(ctx); m != nil {

@@ -29,8 +29,7 @@ type Store struct {
 	used     bool // dir was part of a cluster before Open
 	peering  *store.Peering
 	logger   *zap.Logger
-	listener *remote.Listener // nil if opened by a CLI command
-	network  *remote.Network
+	listener *remote.Listener       // nil if opened by a CLI command
 	member   atomic.Pointer[member] // nil unless the local member has caught up
 	storage  storageState
 	saved    atomic.Uint64             // ID of the member that wrote the local data; 0 if there is none
@@ -51,8 +50,7 @@ type Store struct {
 }
 
 func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {
-	client := remote.NewClient(dir, peering, opts)
-	return &Store{Client: client, dir: dir, peering: peering, logger: opts.Logger, network: client.Network}
+	return &Store{Client: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
 }
 
 func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
@@ -182,6 +180,6 @@ func (s *Store) Close() error {
 	if s.listener != nil {
 		s.listener.Close()
 	}
-	s.network.Close()
+	s.Network.Close()
 	return err
 }

@@ -34,7 +34,7 @@ func (s *Store) canStop(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
 	own := state{Member: m.id()}
 	own.DiskLatency, _ = s.disk.latency()
-	return canStop(peers, own, s.network.States(ctx, s.Others(peers)), all)
+	return canStop(peers, own, s.Network.States(ctx, s.Others(peers)), all)
 }
 
 func canStop(peers []peer, own state, replies map[string]state, all bool) bool {

@@ -106,7 +106,7 @@ func (w *leaderWatch) link(id uint64) *voterLink {
 // ping measures one round trip to a voter.
 func (s *Store) ping(ctx context.Context, p peer, link *voterLink) {
 	end := link.meter.Begin()
-	reply := s.network.StatesWithin(ctx, pingTimeout, []string{p.Address})[p.Address]
+	reply := s.Network.StatesWithin(ctx, pingTimeout, []string{p.Address})[p.Address]
 	link.state.Store(&reply)
 	end(reply.Member != p.ID)
 }

@@ -87,10 +87,8 @@ func (c *Client) check(changes ...store.Change) error {
 
 // Put implements store.Store.
 func (c *Client) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if c.full.Load() || c.noDisk.Load() {
-		if err := c.check(store.Change{Verb: store.Put, Key: key, PutOptions: opts}); err != nil {
-			return 0, fmt.Errorf("put %s: %w", key, err)
-		}
+	if err := c.check(store.Change{Verb: store.Put, Key: key, PutOptions: opts}); err != nil {
+		return 0, fmt.Errorf("put %s: %w", key, err)
 	}
 	return c.Store.Put(ctx, key, value, opts)
 }

@@ -45,8 +45,9 @@ const (
 	maxGossiped = 8
 )
 
-// Client accesses the members on other nodes. Its owner calls Find and Connect periodically. Find, Learn, Connect,
-// Remote and Disconnect must be called from that one goroutine; the other methods are safe for concurrent use.
+// Client accesses the members on other nodes. Its owner calls Find and Connect periodically. The methods that
+// find members or change the connection (Find, Learn, Connect, TryConnect, Attach, Use, Remote and Disconnect) must be
+// called from that one goroutine; the others are safe for concurrent use.
 type Client struct {
 	*etcd.Store
 	Network *Network
@@ -217,6 +218,18 @@ func (c *Client) Connect(voters []string) (err error) {
 	return err
 }
 
+// TryConnect is like Connect, but logs the error and reports whether it succeeded. It does nothing without voters.
+func (c *Client) TryConnect(voters []string) bool {
+	if len(voters) == 0 {
+		return false
+	}
+	err := c.Connect(voters)
+	if err != nil {
+		c.logger.Error("cannot connect to the store", zap.Error(err))
+	}
+	return err == nil
+}
+
 // Attach is like Use, and also clears health.StoreWaiting.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
@@ -229,7 +242,9 @@ func (c *Client) Remote() *clientv3.Client { return c.remote }
 // Disconnect closes the etcd client that Connect has created.
 func (c *Client) Disconnect() {
 	if c.remote != nil {
-		c.stopRouting(c.remote)
+		if c.routing.client == c.remote { // otherwise the store has switched to the local member
+			c.stopRouting()
+		}
 		c.remote.Close()
 		c.remote = nil
 	}

@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
@@ -75,12 +73,8 @@ func (c *conn) follow(ctx context.Context, found func()) {
 		if newest.Member != 0 {
 			c.Learn(newest.Peers)
 		}
-		if len(voters) > 0 {
-			if err := c.Connect(voters); err != nil {
-				c.logger.Error("cannot connect to the store", zap.Error(err))
-			} else {
-				found()
-			}
+		if c.TryConnect(voters) {
+			found()
 		}
 		if !c.Connected() && time.Since(began) > FindTimeout {
 			c.peering.Problems.Set(health.StoreWaiting, "this node "+c.waitsFor())

@@ -55,9 +55,9 @@ func (r *route) probe(ctx context.Context, timeout time.Duration) time.Duration 
 type routing struct {
 	bypassed atomic.Bool // see State.Bypassed
 
-	mu     sync.Mutex // guards the fields below
-	client *clientv3.Client
-	stop   func() // stops the goroutine and waits for it; nil if none is running
+	// Only the goroutine that owns the Client uses these fields.
+	client *clientv3.Client // of the default route
+	stop   func()           // stops the goroutine and waits for it; nil if none is running
 }
 
 // Use sets the default route to the store. Use(nil, nil) disconnects it.
@@ -66,9 +66,7 @@ type routing struct {
 // voter instead. Otherwise client spans several voters, and operations are always pinned to a fast one: round robin
 // would send a share of them to a degraded voter.
 func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
-	c.stopRouting(nil)
-	c.routing.mu.Lock()
-	defer c.routing.mu.Unlock()
+	c.stopRouting()
 	c.Store.Use(client, leaderChanged)
 	if client == nil {
 		return
@@ -85,11 +83,9 @@ func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct
 // Bypassed reports whether the store is using a non-default route.
 func (c *Client) Bypassed() bool { return c.routing.bypassed.Load() }
 
-// stopRouting stops steering for the given default route, or for any route if client is nil.
-func (c *Client) stopRouting(client *clientv3.Client) {
-	c.routing.mu.Lock()
-	defer c.routing.mu.Unlock()
-	if c.routing.stop != nil && (client == nil || client == c.routing.client) {
+// stopRouting stops the goroutine of steer, if it is running.
+func (c *Client) stopRouting() {
+	if c.routing.stop != nil {
 		c.routing.stop()
 		c.routing.client, c.routing.stop = nil, nil
 	}
