@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -153,7 +151,7 @@ func (s *Store) replaceCorrupt(ctx context.Context) {
 	if _, err := s.Remote().Get(ctx, "a"); err != nil { // a linearizable read needs a quorum
 		return
 	}
-	if _, err := os.Stat(memberDir(s.dir)); !errors.Is(err, fs.ErrNotExist) {
+	if exists(memberDir(s.dir)) {
 		if err := s.dropMember("it is corrupt, and the other nodes have a quorum"); err != nil {
 			s.logger.Error("cannot move the corrupt data aside", zap.Error(err))
 			return

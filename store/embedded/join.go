@@ -24,7 +24,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 		if _, vacant := s.find(ctx); !vacant {
 			return nil // another node has joined in the meantime
 		}
-		if _, _, removed := readRemoved(memberDir(s.dir)); removed {
+		if isRemoved(s.dir) {
 			if err := s.dropMember("the store has removed its member"); err != nil {
 				return err
 			}
@@ -115,4 +115,4 @@ func memberDir(dir string) string { return filepath.Join(dir, remote.MemberName)
 // hasMember reports whether dir contains member data. It checks for the WAL, which a first start creates last.
 func hasMember(dir string) bool { return hasData(memberDir(dir)) }
 
-func hasData(memberDir string) bool { return wal.Exist(filepath.Join(memberDir, "member", "wal")) }
+func hasData(memberDir string) bool { return wal.Exist(walDir(memberDir)) }

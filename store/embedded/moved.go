@@ -2,7 +2,6 @@ package embedded
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -34,7 +33,7 @@ func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
 // readdress rewrites peer addresses in the database of the local member, which must be stopped. Once the members have
 // reconnected, each one registers its own new address; see announce.
 func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
-	data := backend.NewDefaultBackend(logger, filepath.Join(memberDir(dir), "member", "snap", "db"))
+	data := backend.NewDefaultBackend(logger, recordsFile(memberDir(dir)))
 	members := schema.NewMembershipBackend(logger, data)
 	known, _ := members.MustReadMembersFromBackend()
 	for id, address := range moved {

@@ -36,7 +36,7 @@ func checkOwner(dir string, uid int) error {
 // checkReadable returns an error if this process lacks permission to read the data in dir, which would otherwise look
 // like an empty directory.
 func checkReadable(dir string) error {
-	if _, err := os.ReadDir(filepath.Join(memberDir(dir), "member", "wal")); errors.Is(err, fs.ErrPermission) {
+	if _, err := os.ReadDir(walDir(memberDir(dir))); errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w: give the data to the user of the node with chown -R %d %s",
 			store.ErrInvalid, err, os.Geteuid(), dir)
 	}

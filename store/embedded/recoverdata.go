@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -92,7 +91,7 @@ type raftLog struct {
 func openLog(
 	open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), data string, logger *zap.Logger,
 ) (*raftLog, error) {
-	dir, begin := filepath.Join(data, "member", "wal"), &walpb.Snapshot{}
+	dir, begin := walDir(data), &walpb.Snapshot{}
 	snapshots, err := wal.ValidSnapshotEntries(logger, dir)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", dir, err)
@@ -131,7 +130,7 @@ func openLog(
 func commitLog(data string, logger *zap.Logger) (last uint64, err error) {
 	log, err := openLog(wal.Open, data, logger)
 	// A power failure may have left a partial record at the end of the log.
-	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, filepath.Join(data, "member", "wal")) {
+	if errors.Is(err, io.ErrUnexpectedEOF) && wal.Repair(logger, walDir(data)) {
 		log, err = openLog(wal.Open, data, logger)
 	}
 	if err != nil {

@@ -34,8 +34,13 @@ func readRemoved(data string) (name, address string, ok bool) {
 
 // hasCurrentMember reports whether the directory has the data of a member that is not known to be removed.
 func hasCurrentMember(dir string) bool {
+	return !isRemoved(dir) && hasMember(dir)
+}
+
+// isRemoved reports whether the directory has the data of a removed member.
+func isRemoved(dir string) bool {
 	_, _, removed := readRemoved(memberDir(dir))
-	return hasMember(dir) && !removed
+	return removed
 }
 
 // removedFrom reports whether another node's state shows that m was removed. etcd learns of a removal only from a
@@ -49,7 +54,7 @@ func (m *member) removedFrom(other state) bool {
 // recallPeers loads the last known membership from the data of a removed member, so that the node can contact those
 // peers and name them while it waits.
 func (s *Store) recallPeers() {
-	if _, _, removed := readRemoved(memberDir(s.dir)); removed && s.listener != nil {
+	if isRemoved(s.dir) && s.listener != nil {
 		// If the data is unreadable, the node still has the seeds and the saved addresses.
 		if found, err := readMember(memberDir(s.dir)); err == nil {
 			s.SetPeers(found.peers(s.peering.Node))

@@ -122,7 +122,7 @@ func readID(memberDir string) (uint64, error) {
 
 // readIdentity returns the IDs of the member and its cluster, or nil if there is no WAL.
 func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
-	logs, err := filepath.Glob(filepath.Join(memberDir, "member", "wal", "*.wal"))
+	logs, err := filepath.Glob(filepath.Join(walDir(memberDir), "*.wal"))
 	if err != nil || len(logs) == 0 {
 		return nil, err
 	}
@@ -153,5 +153,7 @@ func readIdentity(memberDir string) (*etcdserverpb.Metadata, error) {
 func (s saved) peers(self string) []peer {
 	return remote.Filter(s.members, func(p peer) bool { return p.Name != self })
 }
+
+func walDir(memberDir string) string { return filepath.Join(memberDir, "member", "wal") }
 
 func recordsFile(memberDir string) string { return filepath.Join(memberDir, "member", "snap", "db") }
