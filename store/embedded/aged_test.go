@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/store/embedded"
 )
 
 // age writes until etcd has taken a snapshot and purged the first WAL segment of the node. The segments have their
@@ -37,7 +38,7 @@ func (n *testNode) age() {
 // Each step reads a stopped member's files, which look different once the head of the log has been purged.
 func TestStoreRestartsAfterWALPurge(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	n1 := c.node("n1")
 	n1.open()
@@ -91,7 +92,7 @@ func TestStoreRestartsAfterWALPurge(t *testing.T) {
 // The leader sends a snapshot to a member's listed address, not over the stream that the member has opened.
 func TestMemberAtANewAddressCatchesUpFromASnapshot(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	for _, n := range []*testNode{n1, n2, n3} {

@@ -5,6 +5,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/store"
+	"klatch/store/embedded"
 	"klatch/store/internal/remote"
 )
 
@@ -26,7 +27,7 @@ func (n *testNode) openClient(seeds ...string) {
 
 func TestClientUsesTheStoreWithoutJoiningIt(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	n1, app := c.node("n1"), c.node("app")
 	n1.open()

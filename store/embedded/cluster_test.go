@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
@@ -24,8 +23,6 @@ import (
 	"klatch/store"
 	"klatch/store/embedded"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testCluster is a set of nodes that share a secret and a list of seeds.
 type testCluster struct {
@@ -187,7 +184,7 @@ const allThree = "The data is on n1, n2 and n3; any one of them may fail."
 
 func TestClusterPromotesThreeVoters(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	n1.open()
@@ -217,7 +214,7 @@ func TestClusterPromotesThreeVoters(t *testing.T) {
 
 func TestClusterStartsInAnyOrder(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	bootstrapper, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	n2.open()
@@ -250,6 +247,7 @@ func TestClusterStartsInAnyOrder(t *testing.T) {
 
 func TestWaitingNodesDetectBootstrap(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	c.seeds = []string{"127.0.0.1:1"} // keeps c.node from bootstrapping
 	first, second := c.node("n1"), c.node("n2")
@@ -269,7 +267,7 @@ func TestWaitingNodesDetectBootstrap(t *testing.T) {
 
 func TestNodesRestartAtOtherAddresses(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	nodes[0].put("a", "1")

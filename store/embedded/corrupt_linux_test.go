@@ -100,7 +100,6 @@ func must(t *testing.T, err error) {
 
 // inChild runs a test in a subprocess with small WAL segments, because a failed member leaks its goroutines.
 func inChild(t *testing.T, test func(t *testing.T)) {
-	t.Parallel()
 	disktest.Run(t, func(t *testing.T, _ string) {
 		wal.SegmentSizeBytes = 64 << 10
 		test(t)
@@ -167,6 +166,7 @@ func checksums(t *testing.T, dir string) map[string]uint32 {
 
 func TestNodeWithCorruptDataRejoins(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelBusy(t)
 	inChild(t, func(t *testing.T) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, victim := nodes[0], nodes[2]
@@ -204,6 +204,7 @@ func TestNodeWithCorruptDataRejoins(t *testing.T) {
 // n2 is down during a write, and n3 loses it in a rollback. Together they would elect a leader that lacks the write.
 func TestRolledBackVoterDoesNotVote(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelIdle(t)
 	inChild(t, func(t *testing.T) {
 		c := newCluster(t)
 		nodes := c.start(allThree, "n1", "n2", "n3")
@@ -254,6 +255,7 @@ func TestRolledBackVoterDoesNotVote(t *testing.T) {
 // Without a quorum elsewhere, the node leaves its files alone, and the commands that it suggests work.
 func TestLastNodeKeepsCorruptData(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelIdle(t)
 	inChild(t, func(t *testing.T) {
 		c := newCluster(t)
 		n := c.node("n1")
@@ -308,6 +310,7 @@ func TestLastNodeKeepsCorruptData(t *testing.T) {
 // If no check catches the corruption first, raft panics in one of its own goroutines.
 func TestNodeRejoinsAfterRaftPanic(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelIdle(t)
 	inChild(t, func(t *testing.T) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, n3 := nodes[0], nodes[2]

@@ -21,7 +21,7 @@ import (
 // bbolt must be able to open whatever inspect accepts for writing, which traverses all pages and panics on an error.
 func TestInspectSurvivesCorruption(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	ParallelBusy(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
 	for _, size := range []int{10, 300, 5000} {

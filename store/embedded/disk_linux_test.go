@@ -71,7 +71,7 @@ func leave(t *testing.T, dir string, free int64) (release func()) {
 
 func TestFullDiskFailsOver(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		c := newCluster(t)
 		n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
@@ -122,7 +122,7 @@ func TestFullDiskFailsOver(t *testing.T) {
 
 func TestFullDiskAtStartFailsOver(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, certificates := nodes[0], filepath.Join(nodes[0].dir, "tls") // the first files that a member writes
@@ -138,7 +138,7 @@ func TestFullDiskAtStartFailsOver(t *testing.T) {
 // Another program may fill the disk before the node notices. etcd would normally exit the process.
 func TestDiskFailureFailsOver(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		c := newCluster(t)
 		n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
@@ -166,7 +166,7 @@ func TestDiskFailureFailsOver(t *testing.T) {
 // A failed member never releases its locks.
 func TestGuardUnblocksCallsWhenMemberFails(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		embedded.ShrinkLimits(t) // so that maintenance calls the member too
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
@@ -190,7 +190,7 @@ func TestGuardUnblocksCallsWhenMemberFails(t *testing.T) {
 // The goroutine that applies the log fails, while etcd's other goroutines keep sending it work.
 func TestSnapshotFailureFailsOver(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 		n1, n2 := nodes[0], nodes[1]
@@ -230,7 +230,7 @@ func exitIfPassed(t *testing.T) {
 
 func TestFullDiskSingleNodeServesReads(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	disktest.Run(t, func(t *testing.T, _ string) {
 		n := newCluster(t).node("n1")
 		n.mountSmallDisk(t, n.dir)

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/store"
+	"klatch/store/embedded"
 )
 
 // stopGracefully shuts the nodes down concurrently.
@@ -62,7 +63,7 @@ func (n *testNode) awaitProblem(kind health.Kind, part string) {
 
 func TestLeaveMovesNoDataInRestarts(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 	for i, n := range nodes {
 		stopGracefully(n)
@@ -85,7 +86,7 @@ func TestLeaveMovesNoDataInRestarts(t *testing.T) {
 
 func TestLeaveShrinksTheVotersInAStaggeredStop(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 	stopGracefully(nodes[0])
 	nodes[2].awaitProblem(health.MemberAway, "n1")
@@ -113,7 +114,7 @@ func TestLeaveShrinksTheVotersInAStaggeredStop(t *testing.T) {
 
 func TestLeaveHandsOverToNewNodesAtOnce(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	blue := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}
 	green, app := []*testNode{c.node("n4"), c.node("n5"), c.node("n6")}, c.node("app")
@@ -150,7 +151,7 @@ func TestLeaveHandsOverToNewNodesAtOnce(t *testing.T) {
 
 func TestLeaveRemovesACrashedVoter(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 	nodes[1].close()
 	stopGracefully(nodes[0])
@@ -159,7 +160,7 @@ func TestLeaveRemovesACrashedVoter(t *testing.T) {
 
 func TestLeaveKeepsRemovedDataForARecovery(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	voter, learner := pair(t)
 	stopGracefully(voter)
 	learner.awaitPut("b", "1")
@@ -173,7 +174,7 @@ func TestLeaveKeepsRemovedDataForARecovery(t *testing.T) {
 
 func TestLeaveFailsWithoutAQuorum(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	nodes := append(c.start(allThree, "n1", "n2", "n3"), c.start(allFour, "n4")...)
 	nodes[1].close()
@@ -194,7 +195,7 @@ func TestLeaveFailsWithoutAQuorum(t *testing.T) {
 
 func TestLeaveFailsIfTheOnlySuccessorHangs(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	voter, learner := pair(t)
 	learner.close()
 	defer listen(t, learner.peering.Address).Close() // accepts connections and never responds, like a paused process
@@ -205,7 +206,7 @@ func TestLeaveFailsIfTheOnlySuccessorHangs(t *testing.T) {
 
 func TestLeaveFailsBeforeAVoterHasReachedAQuorum(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 	stopGracefully(nodes...)
 	nodes[1].dir = t.TempDir()

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/store/embedded"
 )
 
 // Docker gives a container the lowest free address, so nodes often come back with each other's addresses.
 func TestNodesSwapAddresses(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
 	nodes[0].put("a", "1")
 	a, b := nodes[1], nodes[2]

@@ -8,12 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"klatch/internal/testkit"
+	"klatch/store/embedded"
 )
 
 // The test re-executes itself in a new process and network namespace, because net/http never proxies 127.0.0.1 and
 // reads the environment only once.
 func TestMembersHonorNoProxy(t *testing.T) {
 	testkit.Integration(t)
+	embedded.ParallelIdle(t)
 	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET, "HTTPS_PROXY=http://127.0.0.1:1",
 		"NO_PROXY=example.org,192.0.2.0/24") {
 		return

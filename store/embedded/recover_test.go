@@ -55,7 +55,7 @@ func pair(t *testing.T) (voter, learner *testNode) {
 
 func TestLostVoterJoinsRecoveredStore(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	voter, learner := pair(t)
 	voter.close()
 	learner.close()
@@ -72,7 +72,7 @@ func TestLostVoterJoinsRecoveredStore(t *testing.T) {
 
 func TestSoleVoterServesAfterRestart(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	voter, learner := pair(t)
 	voter.close()
 	learner.close()
@@ -101,7 +101,7 @@ func TestSoleVoterServesAfterRestart(t *testing.T) {
 // The lost voter returns while the others are unreachable, and serves its old data.
 func TestStaleVoterYieldsToRecoveredStore(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	voter, learner := pair(t)
 	voter.close()
 	learner.close()
@@ -116,7 +116,7 @@ func TestStaleVoterYieldsToRecoveredStore(t *testing.T) {
 
 func TestRecoveryFromLastOfThreeVoters(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	all := []*testNode{c.node("n1"), c.node("n2"), c.node("n3")}
 	for _, n := range all {

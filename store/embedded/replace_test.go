@@ -15,6 +15,7 @@ import (
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/embedded"
 )
 
 const allFour = "The data is on n1, n2, n3 and n4; any one of them may fail."
@@ -35,7 +36,7 @@ func (c *testCluster) start(text string, names ...string) []*testNode {
 
 func TestNodeRejoinsAfterLosingDirectory(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	for i, n := range nodes {
@@ -64,7 +65,7 @@ func (n *testNode) awaitVoter() {
 // An operator copies the whole directory instead of just the secret.
 func TestClonedDataDoesNotDuplicateVoter(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	first, second, third := c.node("n1"), c.node("n2"), c.node("n3")
 	first.open()
@@ -87,7 +88,7 @@ func TestClonedDataDoesNotDuplicateVoter(t *testing.T) {
 
 func TestSpareReplacesLostVoter(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	c.replaceAfter = 3 * time.Second
 	nodes := c.start(allThree, "n1", "n2", "n3")
@@ -110,7 +111,7 @@ func TestSpareReplacesLostVoter(t *testing.T) {
 
 func TestClusterShrinksAndGrowsUnderLoad(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	c.voters, c.replaceAfter = 5, 2*time.Second
 	nodes := c.start("The data is on n1, n2, n3, n4 and n5; any 2 of them may fail.", "n1", "n2", "n3", "n4", "n5")
@@ -168,7 +169,7 @@ func (n *testNode) keepWriting() (stop func()) {
 
 func TestCommandUsesRunningNodes(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	nodes := c.start(allThree, "n1", "n2", "n3")
 	nodes[0].put("a", "1")
@@ -202,7 +203,7 @@ func (n *testNode) command() store.Conn {
 
 func TestRemoveMemberPromotesSpareImmediately(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	nodes := append(c.start(allThree, "n1", "n2", "n3"), c.start(allFour, "n4")...)
 	nodes[1].close()
@@ -218,7 +219,7 @@ func TestRemoveMemberPromotesSpareImmediately(t *testing.T) {
 
 func TestVotersShrinkAfterSettingLowered(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	c.voters = 5
 	nodes := c.start("The data is on n1, n2, n3, n4 and n5; any 2 of them may fail.", "n1", "n2", "n3", "n4", "n5")

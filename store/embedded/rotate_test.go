@@ -12,11 +12,12 @@ import (
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/store"
+	"klatch/store/embedded"
 )
 
 func TestSecretRotationUnderLoad(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	var now atomic.Pointer[[]secret.Secret]
 	now.Store(&c.secrets)
@@ -63,7 +64,7 @@ func TestSecretRotationUnderLoad(t *testing.T) {
 
 func TestSecretRotationPreservesQuorum(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelIdle(t)
 	c := newCluster(t)
 	var now atomic.Pointer[[]secret.Secret]
 	now.Store(&c.secrets)
@@ -93,7 +94,7 @@ func TestSecretRotationPreservesQuorum(t *testing.T) {
 // An operator may edit the secret files faster than the members restart. They then reject each other's certificates.
 func TestMembersRecoverFromAnAbruptSecretChange(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
+	embedded.ParallelBusy(t)
 	c := newCluster(t)
 	var now atomic.Pointer[[]secret.Secret]
 	now.Store(&c.secrets)
