@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -12,24 +11,38 @@ import (
 	"klatch/store/embedded"
 )
 
-// age writes until etcd has taken a snapshot and purged the first WAL segment of the node. The segments have their
-// production size, 64 MB, and etcd purges every 30 seconds.
+// has reports whether any file of the node's member matches pattern.
+func (n *testNode) has(pattern string) bool {
+	found, err := filepath.Glob(filepath.Join(n.dir, "etcd", "member", pattern))
+	if err != nil {
+		n.cluster.t.Fatal(err)
+	}
+	return len(found) > 0
+}
+
+// ageBriefly writes small records until the node has a snapshot.
+func (n *testNode) ageBriefly() {
+	for !n.has("snap/*.snap") {
+		for i := range 100 {
+			n.awaitPut(fmt.Sprint("filler", i), strings.Repeat("x", 100))
+		}
+	}
+}
+
+// age makes etcd take a snapshot and purge the first WAL segment of the node. The segments have their production size,
+// 64 MB, and a member keeps two of them.
 func (n *testNode) age() {
 	t := n.cluster.t
 	t.Helper()
-	large := strings.Repeat("x", 500_000)
-	for range 400 {
+	for large := strings.Repeat("x", 500_000); !n.has("wal/0000000000000002-*.wal"); {
 		n.awaitPut("large", large)
 	}
+	n.ageBriefly()
+	n.close()
+	n.open() // etcd purges when it starts, and then only every 30 seconds
 	within(t, 3*time.Minute, func() string {
-		var writers sync.WaitGroup
-		for i := range 4 {
-			writers.Go(func() { _ = n.tryPut(fmt.Sprint("small", i), "1") }) // only the number of log entries matters
-		}
-		writers.Wait()
-		first, err := filepath.Glob(filepath.Join(n.dir, "etcd", "member", "wal", "0000000000000000-*.wal"))
-		if err != nil || len(first) > 0 {
-			return fmt.Sprintf("first WAL segment = %v, %v, want it purged", first, err)
+		if n.has("wal/0000000000000000-*.wal") {
+			return "the first WAL segment exists, want it purged"
 		}
 		return ""
 	})
@@ -43,7 +56,7 @@ func TestStoreRestartsAfterWALPurge(t *testing.T) {
 	n1 := c.node("n1")
 	n1.open()
 	n1.age()
-	n1.put("a", "aged")
+	n1.awaitPut("a", "aged")
 
 	t.Log("restart of a single node")
 	n1.close()

@@ -107,18 +107,6 @@ func inChild(t *testing.T, test func(t *testing.T)) {
 	})
 }
 
-// ageBriefly writes until the node has several WAL segments and a snapshot.
-func (n *testNode) ageBriefly() {
-	for {
-		if snapshots, _ := filepath.Glob(filepath.Join(n.dir, fileKinds["snapshots"])); len(snapshots) > 0 {
-			return
-		}
-		for i := range 100 {
-			n.awaitPut(fmt.Sprint("filler", i), strings.Repeat("x", 100))
-		}
-	}
-}
-
 // copyStopped stops the node, copies its directory and restarts it. It returns the copy.
 func (n *testNode) copyStopped() string {
 	older := n.cluster.t.TempDir()
