@@ -128,8 +128,7 @@ func (u *maintenance) work(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = u.member.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
-	if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
+	if err := u.member.compact(ctx, revision); err != nil {
 		return err
 	}
 	if revision < u.revisions[0] {
@@ -162,8 +161,7 @@ func (u *maintenance) reclaimSpace(
 	ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool,
 ) error {
 	if leads {
-		_, err := u.member.client.Compact(ctx, status.Header.Revision, clientv3.WithCompactPhysical())
-		if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
+		if err := u.member.compact(ctx, status.Header.Revision); err != nil {
 			return err
 		}
 	}
@@ -184,6 +182,15 @@ func (u *maintenance) reclaimSpace(
 		}
 	}
 	return nil
+}
+
+// compact discards the revisions before the given one, and waits until their pages are free.
+func (m *member) compact(ctx context.Context, revision int64) error {
+	_, err := m.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
+	if errors.Is(err, rpctypes.ErrCompacted) {
+		return nil
+	}
+	return err
 }
 
 // status returns the member's etcd status.

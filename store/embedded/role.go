@@ -97,11 +97,10 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	defer cancel()
 	stopped := m.etcd.Server.StopNotify()
 	s.running.Go(func() {
+		defer cancel()
 		select {
 		case <-stopped:
-			cancel()
 		case <-m.failed:
-			cancel()
 		case <-ctx.Done():
 		}
 	})
@@ -138,25 +137,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
 		ready()
-		var maintenance sync.WaitGroup
-		maintenance.Go(func() {
-			defer cancel()
-			s.maintain(ctx, m)
-		})
-		maintenance.Go(func() {
-			defer cancel()
-			s.comparePeriodically(ctx, m, compared)
-		})
-		maintenance.Go(func() { s.watchLeader(ctx, m) })
-		newer = s.monitorMembers(ctx, m)
-		s.Use(nil, nil)
-		if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
-			// Keep the store available on this node while its member restarts, which takes seconds.
-			reachable := remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 })
-			s.TryConnect(s.Others(reachable))
-		}
-		cancel()
-		maintenance.Wait()
+		newer = s.serve(ctx, cancel, m, compared)
 	}
 	if newer != "" {
 		return func() error { return s.dropMember(newer) }
@@ -175,6 +156,31 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 		}
 		return m.do(func() error { return readdress(s.dir, moved, m.etcd.GetLogger()) })
 	}
+}
+
+// serve runs the background work of a serving member until ctx is done or the member must stop. It calls cancel, which
+// must cancel ctx. If another node has a newer store, it returns a message naming that node.
+func (s *Store) serve(ctx context.Context, cancel func(), m *member, compared comparison) (newer string) {
+	var maintenance sync.WaitGroup
+	maintenance.Go(func() {
+		defer cancel()
+		s.maintain(ctx, m)
+	})
+	maintenance.Go(func() {
+		defer cancel()
+		s.comparePeriodically(ctx, m, compared)
+	})
+	maintenance.Go(func() { s.watchLeader(ctx, m) })
+	newer = s.monitorMembers(ctx, m)
+	s.Use(nil, nil)
+	if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
+		// Keep the store available on this node while its member restarts, which takes seconds.
+		reachable := remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 })
+		s.TryConnect(s.Others(reachable))
+	}
+	cancel()
+	maintenance.Wait()
+	return newer
 }
 
 // reportWaiting reports what this node is waiting for as a health problem.
