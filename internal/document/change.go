@@ -47,7 +47,7 @@ func (m *Manager) Put(
 	if err != nil {
 		return nil, false, fmt.Errorf("writing the document: %w", err)
 	}
-	return show(id, saved.record), created, nil
+	return show(id, saved.Document), created, nil
 }
 
 // Delete deletes a document if the condition holds, and returns the tombstone's version. An unconditional delete of a
@@ -68,7 +68,7 @@ func (m *Manager) Delete(
 	if err != nil {
 		return 0, nil, fmt.Errorf("deleting the document: %w", err)
 	}
-	end = tombstone.record.Version
+	end = tombstone.Version
 	return end, m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Version: end}), nil
 }
 
@@ -80,13 +80,13 @@ func (m *Manager) change(
 	if record.OperationFrom(ctx) != nil {
 		return m.changeInTransaction(ctx, id, condition, draft)
 	}
-	saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*record.Write[*revision], error) {
+	saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*revisionWrite, error) {
 		exists := old != nil && old.exists(m.records.Now())
 		created = !exists
 		if err := condition.check(id, old, exists); err != nil {
 			return nil, err
 		}
-		if old != nil && len(old.record.Readers) > 0 {
+		if old != nil && len(old.Readers) > 0 {
 			return nil, errLeased
 		}
 		return m.revise(id, old, exists, draft), nil
@@ -115,7 +115,7 @@ func (m *Manager) changeInTransaction(
 }
 
 // revise returns the write that replaces old with draft, or with a tombstone if draft is nil.
-func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *record.Write[*revision] {
+func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *revisionWrite {
 	switch {
 	case draft != nil && exists:
 		return m.next(id, old, proto.Changed, draft)
@@ -131,7 +131,7 @@ func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *r
 func (c Condition) check(id string, old *revision, exists bool) error {
 	var current proto.Version
 	if exists {
-		current = old.record.Version
+		current = old.Version
 	}
 	switch {
 	case c != Condition{} && exists && old.corrupt != nil:
@@ -143,7 +143,7 @@ func (c Condition) check(id string, old *revision, exists bool) error {
 }
 
 // expiryWrite returns the write that replaces an expired document with a tombstone, or nil if old has not expired.
-func (m *Manager) expiryWrite(id string, old *revision) *record.Write[*revision] {
+func (m *Manager) expiryWrite(id string, old *revision) *revisionWrite {
 	if old == nil || !old.Expired(m.records.Now()) {
 		return nil
 	}
@@ -152,12 +152,12 @@ func (m *Manager) expiryWrite(id string, old *revision) *record.Write[*revision]
 
 // rewriteTombstone returns a tombstone write for a nonexistent document, which fences off any create that is still in
 // flight. An existing tombstone is rewritten unchanged, since a new CAS is enough.
-func (m *Manager) rewriteTombstone(id string, old *revision) *record.Write[*revision] {
+func (m *Manager) rewriteTombstone(id string, old *revision) *revisionWrite {
 	if write := m.expiryWrite(id, old); write != nil {
 		return write
 	}
-	if old != nil && old.record.Deleted {
-		return &record.Write[*revision]{Value: old, Encoded: old.record.Encode(), TTL: m.ttl(old.record), Durable: true}
+	if old != nil && old.Deleted {
+		return &revisionWrite{Value: old, Encoded: old.Encode(), TTL: m.ttl(old.Document), Durable: true}
 	}
 	write := m.next(id, old, proto.Destroyed, nil)
 	write.Notifications = nil // no event for subscribers
@@ -166,10 +166,10 @@ func (m *Manager) rewriteTombstone(id string, old *revision) *record.Write[*revi
 
 // next returns the write for the revision that follows old, which is nil if there is no record. The new revision holds
 // draft, or is a tombstone if draft is nil.
-func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft) *record.Write[*revision] {
+func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft) *revisionWrite {
 	next := &proto.Document{}
 	if old != nil {
-		next = old.record.Clone()
+		next = old.Clone()
 	}
 	var events []proto.Notification
 	addEvent := func(cause proto.Cause) {
@@ -189,8 +189,8 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 		}
 	}
 	encoded := next.Encode()
-	return &record.Write[*revision]{
-		Value: &revision{record: next, size: len(encoded)}, Encoded: encoded,
+	return &revisionWrite{
+		Value: &revision{Document: next, size: len(encoded)}, Encoded: encoded,
 		TTL: m.ttl(next), Durable: next.Deleted, Notifications: events,
 	}
 }

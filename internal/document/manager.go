@@ -83,9 +83,9 @@ func (m *Manager) key(id string) proto.Key {
 
 func decode(_ proto.Key, data []byte) (*revision, error) {
 	document, err := proto.DecodeDocument(data)
-	return &revision{record: document, size: len(data)}, err
+	return &revision{Document: document, size: len(data)}, err
 }
 
 func corrupt(err error) (*revision, error) {
-	return &revision{record: &proto.Document{}, corrupt: fmt.Errorf("%w: %w", ErrCorrupt, err)}, nil
+	return &revision{Document: &proto.Document{}, corrupt: fmt.Errorf("%w: %w", ErrCorrupt, err)}, nil
 }

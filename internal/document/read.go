@@ -42,9 +42,9 @@ func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Docume
 	case r.corrupt != nil:
 		return nil, r.corrupt
 	case !r.exists(now):
-		return nil, &AbsentError{Since: r.record.Version}
+		return nil, &AbsentError{Since: r.Version}
 	}
-	return show(id, r.record), nil
+	return show(id, r.Document), nil
 }
 
 func show(id string, record *proto.Document) *Document {
@@ -62,7 +62,7 @@ const (
 
 // watch sets the document's expiry timer, so that subscribers are notified promptly.
 func (m *Manager) watch(id string, r *revision) {
-	if expires := r.record.Expires; !expires.IsZero() {
+	if expires := r.Expires; !expires.IsZero() {
 		m.deadlines.Set(name{m.opts.Tenant, id}, m.records.Now(), expires, m.expire)
 	}
 }
@@ -72,7 +72,7 @@ func (m *Manager) watch(id string, r *revision) {
 func (m *Manager) expire(ended name) {
 	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
 		r, err := m.find(ctx, ended.id, record.Want{Arrived: m.records.Now()})
-		if err == nil && r != nil && r.record.Writer == m.records.Writer && r.exists(m.records.Now()) {
+		if err == nil && r != nil && r.Writer == m.records.Writer && r.exists(m.records.Now()) {
 			m.watch(ended.id, r)
 		}
 	})
@@ -81,7 +81,7 @@ func (m *Manager) expire(ended name) {
 // find returns a revision that satisfies want, which may be a tombstone, or nil if there is no record. It replaces an
 // expired document with a tombstone. If that fails, it returns the expired revision and the next reader retries.
 func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revision, error) {
-	var entry *record.Entry[*revision]
+	var entry *storedRevision
 	var err error
 	if want.Level == record.Latest {
 		entry, err = m.latest(ctx, m.key(id), want.Arrived)
@@ -98,7 +98,7 @@ func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revis
 	}
 	limited, cancel := context.WithTimeout(ctx, tombstoneTimeout)
 	defer cancel()
-	tombstone, err := m.table.Update(limited, m.key(id), func(old *revision) (*record.Write[*revision], error) {
+	tombstone, err := m.table.Update(limited, m.key(id), func(old *revision) (*revisionWrite, error) {
 		return m.expiryWrite(id, old), nil
 	})
 	if err != nil {

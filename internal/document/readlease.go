@@ -55,13 +55,13 @@ func (m *Manager) self() proto.Sender {
 }
 
 // latest returns a record's latest revision, from the cache if this node holds a lease and from the store otherwise.
-func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*record.Entry[*revision], error) {
+func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*storedRevision, error) {
 	known, ok := m.table.Peek(key)
 	if ok && m.grants(known.Value, now) && known.Age(now) < leaseTime {
 		return known, nil
 	}
 	read, err := m.table.Get(ctx, key, record.Want{Level: record.Latest, Arrived: now})
-	if err != nil || !ok || known.Value.record.Version != read.Value.record.Version || known.Age(now) > hotPause {
+	if err != nil || !ok || known.Value.Version != read.Value.Version || known.Age(now) > hotPause {
 		return read, err
 	}
 	if reads := known.Value.reads.Load() + 1; reads < hotReads {
@@ -74,12 +74,12 @@ func (m *Manager) latest(ctx context.Context, key proto.Key, now time.Time) (*re
 
 // grants reports whether a revision gives this node a lease.
 func (m *Manager) grants(r *revision, now time.Time) bool {
-	return slices.Contains(r.record.Readers, m.self()) && r.record.Revoked.IsZero() && r.exists(now.Add(expiryMargin))
+	return slices.Contains(r.Readers, m.self()) && r.Revoked.IsZero() && r.exists(now.Add(expiryMargin))
 }
 
 // becomeReader adds this node to the readers of a record.
-func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *record.Entry[*revision]) {
-	now, next := m.records.Now(), base.Value.record.Clone()
+func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *storedRevision) {
+	now, next := m.records.Now(), base.Value.Clone()
 	if base.Value.corrupt != nil || !base.Value.exists(now.Add(expiryMargin)) || m.grants(base.Value, now) ||
 		len(next.Readers) >= maxReaders || now.Sub(next.Revoked) < abandonedAfter {
 		return
@@ -93,11 +93,11 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *record.
 
 // rewrite writes a record without changing its content or version.
 func (m *Manager) rewrite(
-	ctx context.Context, key proto.Key, base *record.Entry[*revision], next *proto.Document,
-) (*record.Entry[*revision], error) {
+	ctx context.Context, key proto.Key, base *storedRevision, next *proto.Document,
+) (*storedRevision, error) {
 	encoded := next.Encode()
-	written, err := m.table.Put(ctx, record.Write[*revision]{
-		Key: key, Base: base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded,
+	written, err := m.table.Put(ctx, revisionWrite{
+		Key: key, Base: base, Value: &revision{Document: next, size: len(encoded)}, Encoded: encoded,
 		TTL: m.ttl(next), Durable: true,
 	})
 	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
@@ -108,7 +108,7 @@ func (m *Manager) rewrite(
 
 // revoke revokes all leases on the records to be written. It marks each record to block new leases, rebases the write
 // on the marked record, and waits for the readers. After store.ErrConflict the caller must reread the records.
-func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) error {
+func (m *Manager) revoke(ctx context.Context, writes []revisionWrite) error {
 	held := map[proto.Sender][]proto.Key{}
 	for i := range writes {
 		w := &writes[i]
@@ -118,7 +118,7 @@ func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) 
 		if err := m.stopGrants(ctx, w); err != nil {
 			return err
 		}
-		for _, reader := range w.Base.Value.record.Readers {
+		for _, reader := range w.Base.Value.Readers {
 			held[reader] = append(held[reader], w.Key)
 		}
 	}
@@ -141,7 +141,7 @@ func (m *Manager) revoke(ctx context.Context, writes []record.Write[*revision]) 
 // records' reader lists. Otherwise every retry would wait again, and a caller with a short deadline or a transaction on
 // a contended document would never succeed.
 func (m *Manager) awaitReaders(
-	ctx context.Context, held map[proto.Sender][]proto.Key, writes []record.Write[*revision],
+	ctx context.Context, held map[proto.Sender][]proto.Key, writes []revisionWrite,
 ) (err error) {
 	leases, cancel := context.WithTimeout(ctx, revokeTime)
 	defer cancel()
@@ -156,7 +156,7 @@ func (m *Manager) awaitReaders(
 	defer cancel()
 	for i := range writes {
 		if w := &writes[i]; leased(w) && err == nil {
-			free := w.Base.Value.record.Clone()
+			free := w.Base.Value.Clone()
 			free.Readers, free.Revoked = nil, time.Time{}
 			w.Base, err = m.rewrite(ctx, w.Key, w.Base, free)
 		}
@@ -164,13 +164,13 @@ func (m *Manager) awaitReaders(
 	return err
 }
 
-func leased(w *record.Write[*revision]) bool {
-	return w.Base != nil && len(w.Base.Value.record.Readers) > 0
+func leased(w *revisionWrite) bool {
+	return w.Base != nil && len(w.Base.Value.Readers) > 0
 }
 
 // stopGrants marks the base of a write as revoked, unless another writer already has.
-func (m *Manager) stopGrants(ctx context.Context, w *record.Write[*revision]) (err error) {
-	marked := w.Base.Value.record.Clone()
+func (m *Manager) stopGrants(ctx context.Context, w *revisionWrite) (err error) {
+	marked := w.Base.Value.Clone()
 	if !marked.Revoked.IsZero() {
 		return nil
 	}

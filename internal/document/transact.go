@@ -97,7 +97,7 @@ func (m *Manager) checkChanges(changes []Change) error {
 
 // transaction holds the store writes and checks for one attempt of Transact.
 type transaction struct {
-	writes  []record.Write[*revision]
+	writes  []revisionWrite
 	checks  []store.Change
 	written []Written
 }
@@ -127,7 +127,7 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		write := m.revise(c.ID, old, exists, c.Draft)
 		write.Key, write.Base = key, base
 		t.writes = append(t.writes, *write)
-		t.written[i].Version, t.written[i].Created = write.Value.record.Version, !exists && !c.Delete
+		t.written[i].Version, t.written[i].Created = write.Value.Version, !exists && !c.Delete
 	}
 	return t, nil
 }
@@ -141,7 +141,7 @@ func (m *Manager) finish(ctx context.Context, changes []Change, t *transaction) 
 		}
 	}
 	for _, w := range t.writes {
-		m.watch(w.Value.record.ID, w.Value)
+		m.watch(w.Value.ID, w.Value)
 	}
 	if len(deleted) == 0 {
 		return nil

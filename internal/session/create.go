@@ -108,7 +108,7 @@ const maxNewIDs = 3
 // saveNew creates a session in the store and adds it to its user's session list.
 func (m *Manager) saveNew(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
-) (*record.Entry[*revision], error) {
+) (*storedRevision, error) {
 	b := &binding{
 		name: s.record.User, secret: s.secret,
 		session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created},

@@ -98,10 +98,10 @@ func (m *Manager) delete(
 	var lost error // set after an ambiguous attempt: the session may be gone even if a retry fails
 	err = record.Retry(ctx, func(record.Level) (err error) {
 		if check != nil {
-			var newest *record.Entry[*revision]
+			var newest *storedRevision
 			barrier := store.NewBarrier(m.records.Store)
 			if newest, err = m.get(ctx, key, m.latest()); err == nil {
-				known, cas, err = newest.Value, newest.CAS, check(newest.Value.record)
+				known, cas, err = newest.Value, newest.CAS, check(newest.Value.Session)
 			} else if errors.Is(err, ErrNotFound) {
 				err = cmp.Or(barrier.Wait(ctx), err)
 			}

@@ -17,7 +17,7 @@ func (m *Manager) watch(r *revision) {
 	if deadline, ok := r.deadline(); ok {
 		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
 	}
-	if r.record.Successor != nil { // the session continues under a new ID
+	if r.Successor != nil { // the session continues under a new ID
 		m.deadlines.Yield(r.key)
 	}
 }
@@ -26,7 +26,7 @@ func (m *Manager) watch(r *revision) {
 func (m *Manager) expire(key proto.Key) {
 	m.background(expireWithin, func(ctx context.Context) {
 		entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
-		if err == nil && entry.Value.record.Writer == m.records.Writer { // otherwise the last writer owns the timer
+		if err == nil && entry.Value.Writer == m.records.Writer { // otherwise the last writer owns the timer
 			m.watch(entry.Value)
 		}
 	})

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 
-	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -13,12 +12,12 @@ import (
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 	return store.List(ctx, m.records.Store, m.key(""), func(key proto.Key, rec store.Record) error {
 		found, err := m.table.Decode(key, rec.Value)
-		if err != nil || found.record.Successor != nil || found.Expired(m.records.Now()) {
+		if err != nil || found.Successor != nil || found.Expired(m.records.Now()) {
 			return nil
 		}
 		if revoked, err := m.Users().revoked(ctx, found, m.latest()); err != nil || revoked {
 			return err
 		}
-		return visit(view(key.ID, &record.Entry[*revision]{Value: found, CAS: rec.CAS}))
+		return visit(view(key.ID, &storedRevision{Value: found, CAS: rec.CAS}))
 	})
 }

@@ -56,7 +56,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if err != nil {
 		return nil, err
 	}
-	if lease := entry.Value.record.Lease; !entry.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
+	if lease := entry.Value.Lease; !entry.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
 		return nil, ErrNotFound
 	}
 	if err := m.checkSuccessor(ctx, entry, record.Want{Level: opts.Level, Arrived: now}); err != nil {
@@ -73,7 +73,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 }
 
 // get returns a revision that satisfies want, or ErrNotFound. It deletes a session that has expired or was revoked.
-func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (live *record.Entry[*revision], err error) {
+func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (live *storedRevision, err error) {
 	var unpublished proto.Notification // the event of an ambiguous delete
 	err = record.Retry(ctx, func(level record.Level) error {
 		if level == record.Latest {
@@ -121,16 +121,16 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 
 // newest returns the latest revision of a previously loaded session, following any rotations. It returns ErrGone if the
 // session has expired or was deleted.
-func (m *Manager) newest(ctx context.Context, key proto.Key) (*record.Entry[*revision], error) {
+func (m *Manager) newest(ctx context.Context, key proto.Key) (*storedRevision, error) {
 	for {
 		entry, err := m.get(ctx, key, m.latest())
 		if errors.Is(err, ErrNotFound) {
 			return nil, ErrGone
 		}
-		if err != nil || entry.Value.record.Successor == nil {
+		if err != nil || entry.Value.Successor == nil {
 			return entry, err
 		}
-		key = m.key(entry.Value.record.Successor.ID)
+		key = m.key(entry.Value.Successor.ID)
 	}
 }
 

@@ -56,11 +56,11 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	if err != nil {
 		return nil, err
 	}
-	if waiting := k.requesterInStore(locked.Value.record); waiting.Incarnation != 0 {
+	if waiting := k.requesterInStore(locked.Value.Session); waiting.Incarnation != 0 {
 		k.queues.addRemote(w.key, waiting)
 	}
 	l := &Lease{
-		locker: k, waiter: w, token: locked.Value.record.Lease.Token,
+		locker: k, waiter: w, token: locked.Value.Lease.Token,
 		session: view(id, locked), passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
 	}
 	l.session.lease = l
@@ -73,7 +73,7 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 			_ = l.Release(ctx) // on failure the lease expires
 			return nil, err
 		}
-		l.session.record = before.Value.record
+		l.session.record = before.Value.Session
 	}
 	return l, nil
 }
@@ -118,9 +118,9 @@ func (k Locker) AcquireForClient(
 		return 0, nil, err
 	}
 	k.queues.remove(w)
-	token = locked.Value.record.Lease.Token
+	token = locked.Value.Lease.Token
 	if w.key.ID != id {
-		if locked, err = k.lendUnderOldID(ctx, id, locked.Value.record.Lease); err != nil {
+		if locked, err = k.lendUnderOldID(ctx, id, locked.Value.Lease); err != nil {
 			_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
 			return 0, nil, err
 		}

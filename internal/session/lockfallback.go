@@ -23,9 +23,9 @@ func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 	if err != nil {
 		return
 	}
-	lease := entry.Value.record.Lease
+	lease := entry.Value.Lease
 	if lease == nil || lease.Writer == 0 || k.holds(lease) ||
-		slices.ContainsFunc(entry.Value.record.Writes, func(w proto.Write) bool {
+		slices.ContainsFunc(entry.Value.Session.Writes, func(w proto.Write) bool {
 			return w.Writer == k.m.records.Writer && w.Version > lease.Token
 		}) {
 		return

@@ -233,7 +233,7 @@ func (m *Manager) adopt(ctx context.Context, s *Session) {
 	next.LastAccess = later(next.LastAccess, m.records.Now())
 	key := s.base.Value.key
 	if adopted, err := m.write(ctx, key, s.base, next, proto.Touched{Key: key}); err == nil {
-		s.base, s.record = adopted, adopted.Value.record
+		s.base, s.record = adopted, adopted.Value.Session
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 //   - The save fails with a ConflictError if the login, or a request with the new ID, modified the same attribute.
 
 // loadReplaced returns the latest record under a rotated ID, or ErrGone once that ID is no longer valid.
-func (m *Manager) loadReplaced(ctx context.Context, id string) (*record.Entry[*revision], error) {
+func (m *Manager) loadReplaced(ctx context.Context, id string) (*storedRevision, error) {
 	entry, err := m.get(ctx, m.key(id), m.latest())
 	if err == nil && !entry.Value.shows(m.records.Now()) {
 		err = ErrNotFound
@@ -33,9 +33,9 @@ func (m *Manager) loadReplaced(ctx context.Context, id string) (*record.Entry[*r
 
 // checkSuccessor returns ErrNotFound if the record was rotated and its successor no longer exists. Without this check,
 // the old secret would still reveal the user after a logout.
-func (m *Manager) checkSuccessor(ctx context.Context, entry *record.Entry[*revision], want record.Want) error {
-	for entry.Value.record.Successor != nil {
-		next, err := m.get(ctx, m.key(entry.Value.record.Successor.ID), want)
+func (m *Manager) checkSuccessor(ctx context.Context, entry *storedRevision, want record.Want) error {
+	for entry.Value.Successor != nil {
+		next, err := m.get(ctx, m.key(entry.Value.Successor.ID), want)
 		if err != nil {
 			return err
 		}
@@ -45,7 +45,7 @@ func (m *Manager) checkSuccessor(ctx context.Context, entry *record.Entry[*revis
 }
 
 // lendUnderOldID makes a client's lease valid under the rotated ID too, since the client does not know the new one.
-func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*record.Entry[*revision], error) {
+func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*storedRevision, error) {
 	entry, err := k.m.loadReplaced(ctx, id)
 	if err != nil {
 		return nil, err
@@ -60,19 +60,19 @@ func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Leas
 func (m *Manager) saveUnderOldID(ctx context.Context, id string, mutate mutation) {
 	key := m.key(id)
 	entry, err := m.get(ctx, key, m.latest())
-	if err != nil || entry.Value.record.Successor == nil {
+	if err != nil || entry.Value.Successor == nil {
 		return
 	}
-	next := entry.Value.record.Clone()
+	next := entry.Value.Clone()
 	if changed, err := mutate(next); err == nil && changed {
 		_, _ = m.write(ctx, key, entry, next, m.stampChange(key, next, false))
 	}
 }
 
 // recordAfter returns the record that the view should expose after a save.
-func (s *Session) recordAfter(saved *record.Entry[*revision]) *proto.Session {
+func (s *Session) recordAfter(saved *storedRevision) *proto.Session {
 	if saved.Value.key.ID == s.id { // not rotated
-		return saved.Value.record
+		return saved.Value.Session
 	}
 	record := s.record.Clone()
 	s.changes.applyTo(record)

@@ -16,8 +16,8 @@ var _ record.Tracked = (*revision)(nil)
 
 // revision is a decoded session record. It is shared between requests and immutable, except for touched and recorded.
 type revision struct {
-	key    proto.Key // after a rotation, may differ from the ID known to the client
-	record *proto.Session
+	*proto.Session
+	key proto.Key // after a rotation, may differ from the ID known to the client
 
 	// superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
 	// next save must reload first. Superseded revisions are never cached.
@@ -29,25 +29,28 @@ type revision struct {
 	touched atomic.Int64
 }
 
+// storedRevision is a revision together with its CAS in the store.
+type storedRevision = record.Entry[*revision]
+
 func newRevision(key proto.Key, record *proto.Session) *revision {
-	r := &revision{key: key, record: record}
+	r := &revision{Session: record, key: key}
 	r.touched.Store(record.LastAccess.UnixMilli())
 	return r
 }
 
 // Versions implements record.Value.
 func (r *revision) Versions() (version, changed proto.Version) {
-	return r.record.Version, r.record.Changed
+	return r.Version, r.Changed
 }
 
 // Writes implements record.Tracked.
-func (r *revision) Writes() []proto.Write { return r.record.Writes }
+func (r *revision) Writes() []proto.Write { return r.Session.Writes }
 
 // Size implements record.Value.
 func (r *revision) Size() int {
 	const structs, perWrite = 304, 16 // TestCachedSessionMemory compares the result with the heap
-	return structs + r.record.Attributes.Size() + perWrite*cap(r.record.Writes) +
-		len(r.record.User) + len(r.record.Route)
+	return structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) +
+		len(r.User) + len(r.Route)
 }
 
 // Expired implements record.Value.
@@ -60,7 +63,7 @@ func (r *revision) Expired(now time.Time) bool {
 // a client holds a lease under the old ID, because the client reaches the session through it.
 func (r *revision) deadline() (time.Time, bool) {
 	end, ok := r.shownUntil()
-	if lease := r.record.Lease; r.record.Successor != nil && lease != nil {
+	if lease := r.Lease; r.Successor != nil && lease != nil {
 		// Peers measure the TTL from when they first saw the lease, so it may last twice as long.
 		end = later(end, lease.Renewed.Time().Add(2*lease.TTL))
 	}
@@ -70,7 +73,7 @@ func (r *revision) deadline() (time.Time, bool) {
 // shows reports whether the record is still readable. A rotated record is readable only for a grace period.
 func (r *revision) shows(now time.Time) bool {
 	end, _ := r.shownUntil()
-	return r.record.Successor == nil || now.Before(end)
+	return r.Successor == nil || now.Before(end)
 }
 
 // shownUntil returns when the record stops being readable, or false if it never does.
@@ -79,13 +82,13 @@ func (r *revision) shownUntil() (time.Time, bool) {
 	if idle := r.idle(); idle > 0 {
 		deadline = time.UnixMilli(r.touched.Load()).Add(idle + idle/idleTolerance)
 	}
-	if absolute := r.record.Absolute; absolute > 0 {
-		end := r.record.Created.Add(absolute)
+	if absolute := r.Absolute; absolute > 0 {
+		end := r.Created.Add(absolute)
 		if deadline.IsZero() || end.Before(deadline) {
 			deadline = end
 		}
 	}
-	if next := r.record.Successor; next != nil && (deadline.IsZero() || next.Until.Before(deadline)) {
+	if next := r.Successor; next != nil && (deadline.IsZero() || next.Until.Before(deadline)) {
 		deadline = next.Until
 	}
 	return deadline, !deadline.IsZero()
@@ -93,16 +96,16 @@ func (r *revision) shownUntil() (time.Time, bool) {
 
 // idle returns the effective idle timeout, or zero for none.
 func (r *revision) idle() time.Duration {
-	if first := r.record.FirstIdle; r.unvisited() && (r.record.Idle == 0 || first < r.record.Idle) {
+	if first := r.FirstIdle; r.unvisited() && (r.Idle == 0 || first < r.Idle) {
 		return first
 	}
-	return r.record.Idle
+	return r.Idle
 }
 
 // unvisited reports whether the visitor has neither returned with the cookie nor logged in. Such sessions get a shorter
 // idle timeout, because bots never return.
 func (r *revision) unvisited() bool {
-	return r.record.FirstIdle > 0 && r.record.User == "" && r.record.Successor == nil
+	return r.FirstIdle > 0 && r.User == "" && r.Successor == nil
 }
 
 // endEvent returns the session's Destroyed event if deleted is set, and its Expired event otherwise.
@@ -111,18 +114,18 @@ func (r *revision) endEvent(deleted bool) proto.Event {
 	if deleted {
 		cause = proto.Destroyed
 	}
-	return proto.Event{Key: r.key, Cause: cause, Previous: r.record.Changed, User: r.record.User}
+	return proto.Event{Key: r.key, Cause: cause, Previous: r.Changed, User: r.User}
 }
 
 // claimTouch reports whether the caller should write now as the access time. Only one concurrent caller wins the claim.
 // If its write fails, it must call unclaim so that another caller can retry.
 func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
-	idle := r.record.Idle
+	idle := r.Idle
 	known := r.touched.Load()
 	ms := now.UnixMilli()
-	if r.unvisited() && known == r.record.LastAccess.UnixMilli() { // otherwise already claimed
+	if r.unvisited() && known == r.LastAccess.UnixMilli() { // otherwise already claimed
 		ms = max(ms, known+1)
-	} else if idle == 0 || r.record.Successor != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
+	} else if idle == 0 || r.Successor != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
 		return nil, false
 	}
 	if !r.touched.CompareAndSwap(known, ms) {

@@ -80,19 +80,19 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	}
 	fork.state = state{
 		id: r.binding.session.ID, secret: r.binding.secret,
-		record: r.next.Value.record, base: r.next, lease: fork.lease,
+		record: r.next.Value.Session, base: r.next, lease: fork.lease,
 	}
-	return m.records.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.record.Version}), nil
+	return m.records.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.Version}), nil
 }
 
 // rotation holds the state of an ID rotation in progress.
 type rotation struct {
 	session *Session // a fork with the request's changes
 	login   Login
-	binding *binding                 // the new ID and secret, and the edit to the user's list
-	old     *record.Entry[*revision] // the record under the old id
-	next    *record.Entry[*revision] // the record under the new id; nil until it is written
-	lease   *Lease                   // held by the request or acquired by the rotation; may be nil
+	binding *binding        // the new ID and secret, and the edit to the user's list
+	old     *storedRevision // the record under the old id
+	next    *storedRevision // the record under the new id; nil until it is written
+	lease   *Lease          // held by the request or acquired by the rotation; may be nil
 }
 
 // maxLostRotations is the number of CAS conflicts after which a rotation acquires the lease. A rotation needs more
@@ -146,7 +146,7 @@ func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) erro
 // writeSuccessor writes the session, including the request's changes, under the new ID.
 func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	for {
-		record := r.old.Value.record.Clone()
+		record := r.old.Value.Clone()
 		if record.Successor != nil {
 			return fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
 		}
@@ -186,7 +186,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 // writeAlias points the old record at the new one.
 func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	key, alias := r.old.Value.key, m.nextRecord(r.old)
-	if alias.Lease = r.next.Value.record.Lease; alias.Lease != nil && alias.Lease.Writer != 0 {
+	if alias.Lease = r.next.Value.Lease; alias.Lease != nil && alias.Lease.Writer != 0 {
 		alias.Lease = nil // only clients look up a lease under the old ID
 	}
 	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
@@ -244,7 +244,7 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	if err != nil {
 		return err
 	}
-	shown := old.Value.record
+	shown := old.Value.Session
 	again.record.Idle, again.record.Absolute, again.record.Attributes = shown.Idle, shown.Absolute, shown.Attributes
 	again.changes, again.timeouts = s.changes, s.timeouts
 	if err := m.Commit(ctx, again, CommitOptions{}); err != nil {
@@ -265,7 +265,7 @@ func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
 		return s.base != nil
 	}
 	entry, ok := m.table.Peek(s.base.Value.key)
-	if !ok || entry.Value.record.Version < s.record.Version {
+	if !ok || entry.Value.Version < s.record.Version {
 		want := record.Want{Level: record.Session, After: s.record.Changed, Arrived: m.records.Now()}
 		newest, err := m.get(ctx, s.base.Value.key, want)
 		if err != nil {
@@ -273,5 +273,5 @@ func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
 		}
 		entry = newest
 	}
-	return entry.Value.record.Successor != nil
+	return entry.Value.Successor != nil
 }

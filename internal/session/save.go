@@ -32,8 +32,8 @@ type CommitOptions struct {
 	behind  bool // as in LeaseOptions
 	visited bool // the request's cookie identifies this session
 
-	operation *record.Operation                             // makes the save idempotent; may be nil
-	show      func(saved *record.Entry[*revision]) *Session // builds the operation's result
+	operation *record.Operation                    // makes the save idempotent; may be nil
+	show      func(saved *storedRevision) *Session // builds the operation's result
 }
 
 // Commit merges the changes in s into the latest revision, preserving concurrent changes, and updates s with the
@@ -57,7 +57,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 		}
 	}
 	mutate := func(next *proto.Session) (bool, error) { return m.merge(fork, fork.record, next, opts) }
-	var saved *record.Entry[*revision]
+	var saved *storedRevision
 	var err error
 	if fork.base == nil {
 		if saved, err = m.saveNew(ctx, fork, opts, mutate); err == nil {
@@ -95,7 +95,7 @@ func (m *Manager) Update(
 		return nil, err
 	}
 	var made *Session // the latest attempt
-	show := func(saved *record.Entry[*revision]) *Session {
+	show := func(saved *storedRevision) *Session {
 		made.record = loaded.record
 		updated := view(id, saved)
 		updated.record = made.recordAfter(saved)
@@ -129,7 +129,7 @@ type mutation func(next *proto.Session) (changed bool, err error)
 // It returns the stored revision. If another request holds the lock, save waits for it.
 func (m *Manager) save(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
-) (saved *record.Entry[*revision], err error) {
+) (saved *storedRevision, err error) {
 	ctx, span := tracing.Start(ctx, "save session")
 	defer func() {
 		span.Fail(err)
@@ -192,7 +192,7 @@ func (m *Manager) save(
 // saveLocked saves a session locked by another request. It waits for the lease and releases it in the same write.
 func (m *Manager) saveLocked(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
-) (*record.Entry[*revision], error) {
+) (*storedRevision, error) {
 	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{
 		saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind,
 	})
@@ -207,14 +207,14 @@ func (m *Manager) saveLocked(
 // revise applies mutate to a clone of base, or of the new session's record if base is nil. It returns the result and
 // the notifications to publish, or nil if there is nothing to write.
 func (m *Manager) revise(
-	s *Session, base *record.Entry[*revision], passive bool, lease heldLease, mutate mutation,
+	s *Session, base *storedRevision, passive bool, lease heldLease, mutate mutation,
 ) (*proto.Session, []proto.Notification, error) {
 	if s.record.Successor != nil && lease.token == 0 {
 		return nil, nil, ErrReplaced
 	}
 	key, record := s.key(m), s.record
 	if base != nil {
-		key, record = base.Value.key, base.Value.record
+		key, record = base.Value.key, base.Value.Session
 	}
 	next := record.Clone()
 	changed, err := mutate(next)
@@ -266,13 +266,13 @@ func dependsOnRevision(err error) bool {
 
 // writeOnce is like write, but commits the idempotency record of opts.operation, if any, atomically with the session.
 func (m *Manager) writeOnce(
-	ctx context.Context, opts *CommitOptions, key proto.Key, base *record.Entry[*revision],
+	ctx context.Context, opts *CommitOptions, key proto.Key, base *storedRevision,
 	rec *proto.Session, notifications ...proto.Notification,
-) (*record.Entry[*revision], error) {
+) (*storedRevision, error) {
 	if opts.operation == nil {
 		return m.write(ctx, key, base, rec, notifications...)
 	}
-	idempotency, err := opts.operation.Prepare(ctx, opts.show(&record.Entry[*revision]{Value: newRevision(key, rec)}))
+	idempotency, err := opts.operation.Prepare(ctx, opts.show(&storedRevision{Value: newRevision(key, rec)}))
 	if err != nil {
 		return nil, err
 	}
@@ -286,17 +286,17 @@ func (m *Manager) writeOnce(
 // write stores a versioned record in place of base, or creates it if base is nil. It then caches the record and
 // notifies peers. It returns store.ErrConflict if base is no longer current.
 func (m *Manager) write(
-	ctx context.Context, key proto.Key, base *record.Entry[*revision],
+	ctx context.Context, key proto.Key, base *storedRevision,
 	record *proto.Session, notifications ...proto.Notification,
-) (*record.Entry[*revision], error) {
+) (*storedRevision, error) {
 	return m.writeWith(ctx, nil, key, base, record, notifications...)
 }
 
 // writeWith is like write, but commits others in the same transaction.
 func (m *Manager) writeWith(
-	ctx context.Context, others []store.Change, key proto.Key, base *record.Entry[*revision],
+	ctx context.Context, others []store.Change, key proto.Key, base *storedRevision,
 	rec *proto.Session, notifications ...proto.Notification,
-) (*record.Entry[*revision], error) {
+) (*storedRevision, error) {
 	encoded := rec.Encode()
 	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
 		if err := m.checkSize(len(encoded)); err != nil {
@@ -307,7 +307,7 @@ func (m *Manager) writeWith(
 	write := record.Write[*revision]{
 		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
 		TTL:     m.ttl(next),
-		Durable: rec.Lease != nil || base != nil && base.Value.record.Lease != nil,
+		Durable: rec.Lease != nil || base != nil && base.Value.Lease != nil,
 	}
 	saved, newest, err := m.table.Commit(ctx, write, others...)
 	switch {
@@ -323,7 +323,7 @@ func (m *Manager) writeWith(
 		saved.Value = newRevision(key, rec) // next may be in the cache
 		saved.Value.superseded = true
 	}
-	if base != nil && base.Value.record.Lease != nil && rec.Lease == nil {
+	if base != nil && base.Value.Lease != nil && rec.Lease == nil {
 		m.locks.queues.wake(key)
 	}
 	m.watch(saved.Value)
@@ -351,8 +351,8 @@ func (m *Manager) ttl(r *revision) time.Duration {
 }
 
 // nextRecord returns a clone of a record with a new version written by this node.
-func (m *Manager) nextRecord(entry *record.Entry[*revision]) *proto.Session {
-	next := entry.Value.record.Clone()
+func (m *Manager) nextRecord(entry *storedRevision) *proto.Session {
+	next := entry.Value.Clone()
 	m.stamp(next)
 	return next
 }

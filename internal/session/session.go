@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -35,10 +34,10 @@ type Session struct {
 
 type state struct {
 	id       string
-	secret   Secret                   // empty if the session was loaded by ID
-	given    bool                     // the secret came from Draft.Secret and must not be replaced
-	record   *proto.Session           // the visible revision; shared and immutable
-	base     *record.Entry[*revision] // the stored revision; nil if never saved
+	secret   Secret          // empty if the session was loaded by ID
+	given    bool            // the secret came from Draft.Secret and must not be replaced
+	record   *proto.Session  // the visible revision; shared and immutable
+	base     *storedRevision // the stored revision; nil if never saved
 	changes  changes
 	timeouts timeouts
 	lease    *Lease // the request's lease, or nil
@@ -50,8 +49,8 @@ type state struct {
 // timeouts holds the unsaved arguments of SetTimeouts. Zero leaves the stored timeout unchanged.
 type timeouts struct{ idle, absolute time.Duration }
 
-func view(id string, entry *record.Entry[*revision]) *Session {
-	return &Session{state: state{id: id, record: entry.Value.record, base: entry}}
+func view(id string, entry *storedRevision) *Session {
+	return &Session{state: state{id: id, record: entry.Value.Session, base: entry}}
 }
 
 // fork returns a snapshot of the view to save, so that other goroutines can keep using s in the meantime.
@@ -129,7 +128,7 @@ func (s *Session) discard() (stored bool) {
 }
 
 // stored returns the revision that the view is based on, or nil if the session was never saved.
-func (s *Session) stored() *record.Entry[*revision] {
+func (s *Session) stored() *storedRevision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.base

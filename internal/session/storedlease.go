@@ -21,7 +21,7 @@ import (
 // when it is done with the lease.
 func (k Locker) acquire(
 	ctx context.Context, id string, opts LeaseOptions, lease proto.Lease,
-) (_ *waiter, locked *record.Entry[*revision], err error) {
+) (_ *waiter, locked *storedRevision, err error) {
 	if !ValidID(id) {
 		return nil, nil, ErrNotFound
 	}
@@ -97,7 +97,7 @@ func (k Locker) awaitHead(
 			span.End()
 		}()
 		entry, failed := k.m.get(ctx, key, record.Want{Level: record.Local, Arrived: k.m.records.Now()})
-		known = failed == nil && entry.Value.record.Successor == nil
+		known = failed == nil && entry.Value.Successor == nil
 		err = k.queues.await(ctx, w, wait, stopped)
 	}
 	if err != nil {
@@ -126,15 +126,15 @@ func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopp
 // and is rewritten so that peers know where to send their requests.
 func (k Locker) tryAcquire(
 	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
-) (locked *record.Entry[*revision], held *proto.Lease, err error) {
+) (locked *storedRevision, held *proto.Lease, err error) {
 	entry, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
 	}
-	held = entry.Value.record.Lease
+	held = entry.Value.Lease
 	own := k.holds(held)
 	switch {
-	case entry.Value.record.Successor != nil:
+	case entry.Value.Successor != nil:
 		return nil, nil, ErrGone
 	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
@@ -153,8 +153,8 @@ func (k Locker) tryAcquire(
 
 // writeLease writes a new lease to the record. The caller must have checked that no other valid lease exists.
 func (k Locker) writeLease(
-	ctx context.Context, key proto.Key, entry *record.Entry[*revision], passive bool, lease proto.Lease,
-) (*record.Entry[*revision], error) {
+	ctx context.Context, key proto.Key, entry *storedRevision, passive bool, lease proto.Lease,
+) (*storedRevision, error) {
 	next := k.m.nextRecord(entry)
 	if !passive {
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.records.Now()), 0
@@ -165,7 +165,7 @@ func (k Locker) writeLease(
 		next.Route = k.m.records.Node
 	}
 	var notification proto.Notification = proto.Touched{Key: key}
-	if entry.Value.record.Lease != nil {
+	if entry.Value.Lease != nil {
 		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
 	}
 	locked, err := k.m.write(ctx, key, entry, next, notification)
@@ -260,11 +260,11 @@ func (k Locker) changeLease(
 		if err != nil {
 			return err
 		}
-		lease := entry.Value.record.Lease
+		lease := entry.Value.Lease
 		held := lease != nil && lease.Token == token
 		switch {
-		case entry.Value.record.Successor != nil: // rotated: the lease is in the successor's record
-			err := k.changeLease(ctx, k.m.key(entry.Value.record.Successor.ID), token, change)
+		case entry.Value.Successor != nil: // rotated: the lease is in the successor's record
+			err := k.changeLease(ctx, k.m.key(entry.Value.Successor.ID), token, change)
 			if err == nil && held {
 				next := k.m.nextRecord(entry)
 				change(next)
@@ -349,9 +349,9 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 		if err != nil {
 			return
 		}
-		switch lease := entry.Value.record.Lease; {
+		switch lease := entry.Value.Lease; {
 		case lease == nil: // already free, but the peer missed the notification
-			k.m.records.Publish(leaseNotification(key, nil, entry.Value.record))
+			k.m.records.Publish(leaseNotification(key, nil, entry.Value.Session))
 		case k.holds(lease):
 			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // on failure the peer repeats its request
 		}

@@ -17,7 +17,7 @@ import (
 const tombstoneTTL = time.Minute
 
 // isTombstone reports whether the record is a tombstone. Real sessions always have a content version.
-func (r *revision) isTombstone() bool { return r.record.Changed == 0 }
+func (r *revision) isTombstone() bool { return r.Changed == 0 }
 
 // writeTombstone unconditionally overwrites key with a tombstone.
 func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
@@ -25,7 +25,7 @@ func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
 	tombstone := &proto.Session{Created: now.Add(-time.Second), LastAccess: now, Absolute: time.Millisecond}
 	m.stamp(tombstone)
 	_, err := m.table.Put(ctx, record.Write[*revision]{
-		Key: key, Base: &record.Entry[*revision]{CAS: store.Any}, Value: newRevision(key, tombstone),
+		Key: key, Base: &storedRevision{CAS: store.Any}, Value: newRevision(key, tombstone),
 		Encoded: tombstone.Encode(), TTL: tombstoneTTL, Durable: true,
 	})
 	return err

@@ -18,7 +18,7 @@ const (
 )
 
 // touch records an access at now. It writes asynchronously, and only if the stored access time is not recent.
-func (m *Manager) touch(key proto.Key, entry *record.Entry[*revision], now time.Time) {
+func (m *Manager) touch(key proto.Key, entry *storedRevision, now time.Time) {
 	unclaim, due := entry.Value.claimTouch(now)
 	if !due {
 		return
@@ -42,7 +42,7 @@ func (m *Manager) background(within time.Duration, do func(context.Context)) boo
 // writeTouch stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
 // access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries.
 func (m *Manager) writeTouch(
-	ctx context.Context, key proto.Key, entry *record.Entry[*revision], unclaim func(), now time.Time,
+	ctx context.Context, key proto.Key, entry *storedRevision, unclaim func(), now time.Time,
 ) (failed error) {
 	defer func() {
 		if failed == nil {

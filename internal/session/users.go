@@ -54,7 +54,7 @@ func (m *Manager) Users() UserIndex { return UserIndex{m} }
 
 // userRecord is a cached user record, which lists the user's sessions.
 type userRecord struct {
-	record  *proto.User
+	*proto.User
 	size    int
 	corrupt bool // the stored record cannot be decoded
 }
@@ -63,7 +63,7 @@ var _ record.Value = (*userRecord)(nil)
 
 // Versions implements record.Value.
 func (p *userRecord) Versions() (version, changed proto.Version) {
-	return p.record.Version, p.record.Version
+	return p.Version, p.Version
 }
 
 // Size implements record.Value.
@@ -74,14 +74,14 @@ func (p *userRecord) Expired(time.Time) bool { return false }
 
 func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
 	user, err := proto.DecodeUser(data)
-	return &userRecord{record: user, size: len(data)}, err
+	return &userRecord{User: user, size: len(data)}, err
 }
 
 // corruptUser substitutes a record that revokes all sessions of the user, because the corrupt one may have revoked any
 // of them. The next login replaces it.
 func (m *Manager) corruptUser(error) (*userRecord, error) {
 	m.corrupt.Add(1)
-	return &userRecord{record: &proto.User{}, corrupt: true}, nil
+	return &userRecord{User: &proto.User{}, corrupt: true}, nil
 }
 
 // Device is one live session of a user.
@@ -311,7 +311,7 @@ func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error
 
 // unlistLater asynchronously removes a dead session from its user's list. On failure, the session is pruned later.
 func (u UserIndex) unlistLater(ended *revision) {
-	if name := ended.record.User; name != "" {
+	if name := ended.User; name != "" {
 		u.m.background(record.WriteTimeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
 	}
 }
@@ -322,21 +322,21 @@ var errListed = errors.New("the session is listed, or was revoked")
 // repair restores a live session to its user's list. A login unlists the sessions it replaces before saving the new
 // one, so a crash in between leaves them alive but unlisted.
 func (u UserIndex) repair(ctx context.Context, live *revision) {
-	name, id := live.record.User, live.key.ID
+	name, id := live.User, live.key.ID
 	if name == "" {
 		return
 	}
 	if known, err := u.get(ctx, name, record.Want{Level: record.Local}); err != nil || lists(known, id) {
 		return
 	}
-	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.record.Successor != nil {
+	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.Successor != nil {
 		return // gone or rotated
 	}
 	_, _ = u.update(ctx, name, func(p *proto.User) error { // on failure the next touch retries
-		if lists(p, id) || p.Epoch > live.record.UserEpoch {
+		if lists(p, id) || p.Epoch > live.UserEpoch {
 			return errListed
 		}
-		p.Sessions = append(p.Sessions, proto.UserSession{ID: id, Bound: live.record.Created})
+		p.Sessions = append(p.Sessions, proto.UserSession{ID: id, Bound: live.Created})
 		sortByLogin(p)
 		return nil
 	})
@@ -353,7 +353,7 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 	saved, err := u.m.users.Update(ctx, u.key(name), func(old *userRecord) (*record.Write[*userRecord], error) {
 		next := &proto.User{}
 		if old != nil {
-			next = old.record.Clone()
+			next = old.Clone()
 		}
 		if old != nil && old.corrupt { // the epoch is lost; a version exceeds any epoch, so this revokes all sessions
 			next.Epoch = uint64(u.m.records.Clock.Next(0))
@@ -364,13 +364,13 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 		next.Version = u.m.records.Clock.Next(next.Version)
 		encoded := next.Encode()
 		return &record.Write[*userRecord]{
-			Value: &userRecord{record: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
+			Value: &userRecord{User: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
 		}, nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return saved.record, nil
+	return saved.User, nil
 }
 
 // get returns a user's record, which is empty if the user has no sessions.
@@ -382,15 +382,15 @@ func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*pro
 	if err != nil {
 		return nil, err
 	}
-	return entry.Value.record, nil
+	return entry.Value.User, nil
 }
 
 // revoked reports whether the session was revoked by RevokeAll.
 func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (bool, error) {
-	if r.record.User == "" {
+	if r.User == "" {
 		return false, nil
 	}
-	key := u.key(r.record.User)
+	key := u.key(r.User)
 	known, err := u.m.users.Get(ctx, key, record.Want{Level: want.Level, Arrived: want.Arrived})
 	if err == nil && known.Value.corrupt { // a login may have replaced the corrupt record since
 		known, err = u.m.users.Get(ctx, key, u.m.latest())
@@ -401,7 +401,7 @@ func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (
 	if err != nil {
 		return false, err
 	}
-	return known.Value.corrupt || known.Value.record.Epoch > r.record.UserEpoch, nil
+	return known.Value.corrupt || known.Value.Epoch > r.UserEpoch, nil
 }
 
 func (u UserIndex) key(name string) proto.Key {

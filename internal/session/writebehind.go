@@ -238,7 +238,7 @@ func (w *writeBehind) show(s *Session, before []*batch) {
 	}
 	s.record = s.record.Clone()
 	for _, made := range before {
-		if !made.settledIn(s.base.Value.record.Version) {
+		if !made.settledIn(s.base.Value.Version) {
 			made.changes.applyTo(s.record)
 		}
 	}
@@ -308,7 +308,7 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
-	if err == nil && entry.Value.record.Successor != nil { // rotated since the change was queued
+	if err == nil && entry.Value.Successor != nil { // rotated since the change was queued
 		entry, err = m.newest(ctx, key)
 	}
 	if err != nil {
@@ -317,12 +317,12 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	s := view(entry.Value.key.ID, entry)
 	// Time out before ctx does, so that the error is ErrLocked.
 	opts := CommitOptions{Passive: passive, Wait: within / 2, behind: true}
-	if lease := entry.Value.record.Lease; evenLocked && lease != nil {
+	if lease := entry.Value.Lease; evenLocked && lease != nil {
 		opts.Lease = lease.Token
 	}
 	entry, err = m.save(ctx, s, opts, mutate)
 	if err != nil {
 		return 0, err
 	}
-	return entry.Value.record.Version, nil
+	return entry.Value.Version, nil
 }
