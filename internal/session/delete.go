@@ -90,7 +90,7 @@ func (m *Manager) delete(
 	key, cas := m.key(id), store.Any
 	var known *revision // nil if the record is unreadable; it is deleted regardless
 	if check == nil {
-		if entry, err := m.table.Get(ctx, key, record.Want{Level: record.Local}); err == nil {
+		if entry, err := m.table.Get(ctx, key, record.Want{Level: Local}); err == nil {
 			known = entry.Value
 		}
 	}
@@ -100,7 +100,7 @@ func (m *Manager) delete(
 		if check != nil {
 			var newest *storedRevision
 			barrier := store.NewBarrier(m.records.Store)
-			if newest, err = m.get(ctx, key, m.latest()); err == nil {
+			if newest, err = m.read(ctx, key, Latest); err == nil {
 				known, cas, err = newest.Value, newest.CAS, check(newest.Value.Session)
 			} else if errors.Is(err, ErrNotFound) {
 				err = cmp.Or(barrier.Wait(ctx), err)

@@ -30,6 +30,14 @@ var (
 // session. Deleting the session removes the record.
 var ErrCorrupt = fmt.Errorf("%w: the stored record is corrupt", ErrNotFound)
 
+// goneIfNotFound converts ErrNotFound to ErrGone, for a session that the caller has already loaded.
+func goneIfNotFound(err error) error {
+	if errors.Is(err, ErrNotFound) {
+		return ErrGone
+	}
+	return err
+}
+
 // ConflictError is returned when the precondition of a commit or delete fails. Nothing was written.
 type ConflictError struct {
 	// Current is the session's current version.
@@ -71,8 +79,7 @@ func Status(err error) int {
 	case errors.Is(err, ErrLeaseLost), errors.Is(err, ErrTooMany):
 		return http.StatusConflict
 	}
-	var conflict *ConflictError
-	if errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*ConflictError](err); ok {
 		if conflict.Precondition {
 			return http.StatusPreconditionFailed
 		}

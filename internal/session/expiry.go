@@ -25,7 +25,7 @@ func (m *Manager) watch(r *revision) {
 // expire deletes the session if its deadline has passed, and otherwise rearms the timer.
 func (m *Manager) expire(key proto.Key) {
 	m.background(expireWithin, func(ctx context.Context) {
-		entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
+		entry, err := m.read(ctx, key, record.Session)
 		if err == nil && entry.Value.Writer == m.records.Writer { // otherwise the last writer owns the timer
 			m.watch(entry.Value)
 		}

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -15,7 +16,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 		if err != nil || found.Successor != nil || found.Expired(m.records.Now()) {
 			return nil
 		}
-		if revoked, err := m.Users().revoked(ctx, found, m.latest()); err != nil || revoked {
+		if revoked, err := m.Users().revoked(ctx, found, record.Want{Level: Latest}); err != nil || revoked {
 			return err
 		}
 		return visit(view(key.ID, &storedRevision{Value: found, CAS: rec.CAS}))

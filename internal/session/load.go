@@ -59,7 +59,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if lease := entry.Value.Lease; !entry.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
 		return nil, ErrNotFound
 	}
-	if err := m.checkSuccessor(ctx, entry, record.Want{Level: opts.Level, Arrived: now}); err != nil {
+	// A rotated ID is valid only while its successor exists, or the old secret would reveal the user after a logout.
+	if _, err := m.followRotations(ctx, entry, opts.Level); err != nil {
 		return nil, err
 	}
 	if !opts.Passive {
@@ -77,7 +78,7 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 	var unpublished proto.Notification // the event of an ambiguous delete
 	err = record.Retry(ctx, func(level record.Level) error {
 		if level == record.Latest {
-			want = m.latest()
+			want = record.Want{Level: Latest, Arrived: m.records.Now()}
 		}
 		entry, err := m.table.Get(ctx, key, want)
 		if errors.Is(err, store.ErrNotFound) {
@@ -119,22 +120,27 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 	return live, err
 }
 
+// read is like get for a reader without a version token.
+func (m *Manager) read(ctx context.Context, key proto.Key, level Level) (*storedRevision, error) {
+	return m.get(ctx, key, record.Want{Level: level, Arrived: m.records.Now()})
+}
+
 // newest returns the latest revision of a previously loaded session, following any rotations. It returns ErrGone if the
 // session has expired or was deleted.
 func (m *Manager) newest(ctx context.Context, key proto.Key) (*storedRevision, error) {
-	for {
-		entry, err := m.get(ctx, key, m.latest())
-		if errors.Is(err, ErrNotFound) {
-			return nil, ErrGone
-		}
-		if err != nil || entry.Value.Successor == nil {
-			return entry, err
-		}
-		key = m.key(entry.Value.Successor.ID)
+	entry, err := m.read(ctx, key, Latest)
+	if err == nil {
+		entry, err = m.followRotations(ctx, entry, Latest)
 	}
+	return entry, goneIfNotFound(err)
 }
 
-// latest returns the options for a read that bypasses the cache.
-func (m *Manager) latest() record.Want {
-	return record.Want{Level: record.Latest, Arrived: m.records.Now()}
+// followRotations returns the record under the session's current ID, which is entry itself unless it was rotated.
+func (m *Manager) followRotations(
+	ctx context.Context, entry *storedRevision, level Level,
+) (_ *storedRevision, err error) {
+	for err == nil && entry.Value.Successor != nil {
+		entry, err = m.read(ctx, m.key(entry.Value.Successor.ID), level)
+	}
+	return entry, err
 }

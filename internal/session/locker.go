@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -86,11 +85,8 @@ func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
 		return nil, ErrGone
 	}
 	lease, err := k.Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, loaded: true})
-	if errors.Is(err, ErrNotFound) {
-		err = ErrGone
-	}
 	if err != nil {
-		return nil, err
+		return nil, goneIfNotFound(err)
 	}
 	locked := lease.session
 	if err := k.m.checkConflict(before, before.record, locked.record, CommitOptions{}); err != nil {

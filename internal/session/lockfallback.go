@@ -19,7 +19,7 @@ func (k Locker) inSync() bool {
 
 // requestViaStore requests a lease from its holder through the store. After a CAS conflict, the caller retries later.
 func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
-	entry, err := k.m.get(ctx, key, k.m.latest())
+	entry, err := k.m.read(ctx, key, Latest)
 	if err != nil {
 		return
 	}

@@ -2,9 +2,7 @@ package session
 
 import (
 	"context"
-	"errors"
 
-	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -16,32 +14,22 @@ import (
 //   - They read the record under the old ID, and mirror their changes to it for the next such request.
 //   - The save fails with a ConflictError if the login, or a request with the new ID, modified the same attribute.
 
-// loadReplaced returns the latest record under a rotated ID, or ErrGone once that ID is no longer valid.
-func (m *Manager) loadReplaced(ctx context.Context, id string) (*storedRevision, error) {
-	entry, err := m.get(ctx, m.key(id), m.latest())
+// readOldID returns the latest record under a rotated ID, or ErrGone once its grace period is over.
+func (m *Manager) readOldID(ctx context.Context, id string) (*storedRevision, error) {
+	entry, err := m.read(ctx, m.key(id), Latest)
 	if err == nil && !entry.Value.shows(m.records.Now()) {
-		err = ErrNotFound
-	}
-	if err == nil {
-		err = m.checkSuccessor(ctx, entry, m.latest())
-	}
-	if errors.Is(err, ErrNotFound) {
 		return nil, ErrGone
 	}
-	return entry, err
+	return entry, goneIfNotFound(err)
 }
 
-// checkSuccessor returns ErrNotFound if the record was rotated and its successor no longer exists. Without this check,
-// the old secret would still reveal the user after a logout.
-func (m *Manager) checkSuccessor(ctx context.Context, entry *storedRevision, want record.Want) error {
-	for entry.Value.Successor != nil {
-		next, err := m.get(ctx, m.key(entry.Value.Successor.ID), want)
-		if err != nil {
-			return err
-		}
-		entry = next
+// loadReplaced is like readOldID, but also returns ErrGone if the session no longer exists under its new ID.
+func (m *Manager) loadReplaced(ctx context.Context, id string) (*storedRevision, error) {
+	entry, err := m.readOldID(ctx, id)
+	if err == nil {
+		_, err = m.followRotations(ctx, entry, Latest)
 	}
-	return nil
+	return entry, goneIfNotFound(err)
 }
 
 // lendUnderOldID makes a client's lease valid under the rotated ID too, since the client does not know the new one.
@@ -59,7 +47,7 @@ func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Leas
 // may get a ConflictError, but no change is lost.
 func (m *Manager) saveUnderOldID(ctx context.Context, id string, mutate mutation) {
 	key := m.key(id)
-	entry, err := m.get(ctx, key, m.latest())
+	entry, err := m.read(ctx, key, Latest)
 	if err != nil || entry.Value.Successor == nil {
 		return
 	}

@@ -63,7 +63,7 @@ func (m *Manager) flush() error {
 
 // writeLateTouch writes a pending access time, unless the store has a later one or the session is gone.
 func (m *Manager) writeLateTouch(ctx context.Context, key proto.Key, at time.Time) error {
-	entry, err := m.get(ctx, key, m.latest())
+	entry, err := m.read(ctx, key, Latest)
 	if err == nil {
 		if unclaim, due := entry.Value.claimTouch(at); due {
 			return m.writeTouch(ctx, key, entry, unclaim, at)

@@ -116,7 +116,7 @@ func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 			}
 			r.old = r.lease.session.base
 		case overtaken:
-			newest, err := m.get(ctx, r.old.Value.key, m.latest())
+			newest, err := m.read(ctx, r.old.Value.key, Latest)
 			if err != nil {
 				return err
 			}
@@ -134,9 +134,7 @@ func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) erro
 		// If the delete fails, the record lingers until it expires. That is harmless, since no client has its secret.
 		_ = m.table.Delete(ctx, r.next.Value.key, store.Any, nil)
 	}
-	if errors.Is(err, ErrNotFound) {
-		err = ErrGone
-	}
+	err = goneIfNotFound(err)
 	if undone := m.Users().unbind(r.binding, err); errors.Is(err, ErrGone) {
 		<-undone // loginAgain updates the same list
 	}
@@ -148,7 +146,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	for {
 		record := r.old.Value.Clone()
 		if record.Successor != nil {
-			return fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
+			return ErrReplaced
 		}
 		// With nothing to save, a client lease can carry over to the new record. A node's lease must be released first,
 		// or a request for the new ID on that node would use it concurrently with its holder.
@@ -233,10 +231,7 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 		return ErrReplaced
 	}
 	// The successor may be gone: with a limit of one session per user, the second of three logins evicts the first.
-	old, err := m.get(ctx, m.key(s.id), m.latest())
-	if errors.Is(err, ErrNotFound) || err == nil && !old.Value.shows(m.records.Now()) {
-		return ErrGone
-	}
+	old, err := m.readOldID(ctx, s.id)
 	if err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ func (m *Manager) save(
 	barrier := store.NewBarrier(m.records.Store)
 	var refusal error // from mutate; may be an application error, so Retry must not interpret it
 	err = record.Retry(ctx, func(level record.Level) (err error) {
-		reload := outdated || level == record.Latest
+		reload := outdated || level == Latest
 		if reload {
 			before := base
 			if base, err = m.newest(ctx, key); err != nil || refusal != nil && base.CAS == before.CAS {

@@ -57,7 +57,7 @@ func (k Locker) acquire(
 	}()
 	woken := true
 	want := record.Want{Level: record.Session, After: opts.After, Arrived: k.m.records.Now()}
-	for ; ; want = k.m.latest() {
+	for ; ; want = (record.Want{Level: Latest, Arrived: k.m.records.Now()}) {
 		w.clearWake() // earlier signals are covered by the read in tryAcquire
 		locked, held, err := k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
 		if errors.Is(err, ErrGone) && known {
@@ -69,7 +69,7 @@ func (k Locker) acquire(
 			return w, locked, err
 		}
 		known = true
-		if held == nil || want.Level != record.Latest { // the cache may be stale, so read the store before waiting
+		if held == nil || want.Level != Latest { // the cache may be stale, so read the store before waiting
 			continue
 		}
 		if waits.IsZero() {
@@ -96,7 +96,7 @@ func (k Locker) awaitHead(
 			k.queueWaits.Observe(k.m.records.Now().Sub(began))
 			span.End()
 		}()
-		entry, failed := k.m.get(ctx, key, record.Want{Level: record.Local, Arrived: k.m.records.Now()})
+		entry, failed := k.m.read(ctx, key, Local)
 		known = failed == nil && entry.Value.Successor == nil
 		err = k.queues.await(ctx, w, wait, stopped)
 	}
@@ -256,7 +256,7 @@ func (k Locker) changeLease(
 	ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session),
 ) error {
 	return record.Retry(ctx, func(level record.Level) error {
-		entry, err := k.m.get(ctx, key, record.Want{Level: level, Arrived: k.m.records.Now()})
+		entry, err := k.m.read(ctx, key, level)
 		if err != nil {
 			return err
 		}
@@ -276,7 +276,7 @@ func (k Locker) changeLease(
 			change(next)
 			_, err := k.m.write(ctx, key, entry, next, leaseNotification(key, lease, next))
 			return err
-		case level == record.Latest:
+		case level == Latest:
 			return ErrLeaseLost
 		}
 		return record.ErrStale
@@ -345,7 +345,7 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 			return
 		}
 		defer k.queues.remove(w)
-		entry, err := k.m.get(ctx, key, record.Want{Level: record.Session, Arrived: k.m.records.Now()})
+		entry, err := k.m.read(ctx, key, record.Session)
 		if err != nil {
 			return
 		}

@@ -52,8 +52,8 @@ func (m *Manager) writeTouch(
 		}
 	}()
 	err := record.Retry(ctx, func(level record.Level) (err error) {
-		if level == record.Latest {
-			if entry, err = m.get(ctx, key, m.latest()); err != nil {
+		if level == Latest {
+			if entry, err = m.read(ctx, key, Latest); err != nil {
 				return err
 			}
 			var due bool

@@ -95,7 +95,7 @@ type Device struct {
 
 // Devices returns a user's live sessions, oldest first, and prunes expired ones from the list.
 func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
-	known, err := u.get(ctx, name, u.m.latest())
+	known, err := u.get(ctx, name, record.Want{Level: Latest})
 	if err != nil {
 		return nil, err
 	}
@@ -156,8 +156,7 @@ func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 			return
 		default:
 		}
-		want := record.Want{Level: record.Session, Arrived: u.m.records.Now()}
-		if _, err := u.m.get(ctx, u.m.key(s.ID), want); errors.Is(err, store.ErrUnavailable) {
+		if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, store.ErrUnavailable) {
 			return
 		}
 	}
@@ -181,7 +180,7 @@ type binding struct {
 // bind adds a session to its user's list. The caller must then save the session, and call bound on success or unbind on
 // failure.
 func (u UserIndex) bind(ctx context.Context, b *binding) error {
-	known, err := u.get(ctx, b.name, record.Want{Level: record.Session, Arrived: u.m.records.Now()})
+	known, err := u.get(ctx, b.name, record.Want{})
 	if err != nil {
 		return err
 	}
@@ -326,10 +325,10 @@ func (u UserIndex) repair(ctx context.Context, live *revision) {
 	if name == "" {
 		return
 	}
-	if known, err := u.get(ctx, name, record.Want{Level: record.Local}); err != nil || lists(known, id) {
+	if known, err := u.get(ctx, name, record.Want{Level: Local}); err != nil || lists(known.User, id) {
 		return
 	}
-	if newest, err := u.m.get(ctx, live.key, u.m.latest()); err != nil || newest.Value.Successor != nil {
+	if newest, err := u.m.read(ctx, live.key, Latest); err != nil || newest.Value.Successor != nil {
 		return // gone or rotated
 	}
 	_, _ = u.update(ctx, name, func(p *proto.User) error { // on failure the next touch retries
@@ -374,15 +373,15 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 }
 
 // get returns a user's record, which is empty if the user has no sessions.
-func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*proto.User, error) {
+func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*userRecord, error) {
 	entry, err := u.m.users.Get(ctx, u.key(name), want)
 	if errors.Is(err, store.ErrNotFound) {
-		return &proto.User{}, nil
+		return &userRecord{User: &proto.User{}}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return entry.Value.User, nil
+	return entry.Value, nil
 }
 
 // revoked reports whether the session was revoked by RevokeAll.
@@ -390,18 +389,14 @@ func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (
 	if r.User == "" {
 		return false, nil
 	}
-	key := u.key(r.User)
-	known, err := u.m.users.Get(ctx, key, record.Want{Level: want.Level, Arrived: want.Arrived})
-	if err == nil && known.Value.corrupt { // a login may have replaced the corrupt record since
-		known, err = u.m.users.Get(ctx, key, u.m.latest())
-	}
-	if errors.Is(err, store.ErrNotFound) {
-		return false, nil
+	known, err := u.get(ctx, r.User, record.Want{Level: want.Level, Arrived: want.Arrived})
+	if err == nil && known.corrupt { // a login may have replaced the corrupt record since
+		known, err = u.get(ctx, r.User, record.Want{Level: Latest})
 	}
 	if err != nil {
 		return false, err
 	}
-	return known.Value.corrupt || known.Value.Epoch > r.UserEpoch, nil
+	return known.corrupt || known.Epoch > r.UserEpoch, nil
 }
 
 func (u UserIndex) key(name string) proto.Key {

@@ -41,7 +41,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 // listed returns the number of sessions in a user's record, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
-	p, err := n.all[0].Users().get(n.t.Context(), name, n.all[0].latest())
+	p, err := n.all[0].Users().get(n.t.Context(), name, record.Want{Level: Latest})
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -307,7 +307,7 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	entry, err := m.get(ctx, key, record.Want{Level: record.Session, Arrived: m.records.Now()})
+	entry, err := m.read(ctx, key, record.Session)
 	if err == nil && entry.Value.Successor != nil { // rotated since the change was queued
 		entry, err = m.newest(ctx, key)
 	}
