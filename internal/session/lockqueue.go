@@ -59,19 +59,8 @@ type waiter struct {
 	leaving bool          // handOver has chosen the next holder
 }
 
-// acquire enqueues a request and blocks until it reaches the head. It returns ErrLocked after maxWait or when stopped
-// is closed.
-func (q *lockQueues) acquire(
-	ctx context.Context, key proto.Key, maxWait time.Duration, stopped <-chan struct{},
-) (*waiter, error) {
-	w := q.enqueue(key)
-	if w == nil {
-		return nil, ErrLocked
-	}
-	return w, q.await(ctx, w, maxWait, stopped)
-}
-
-// await blocks until w is at the head of its queue. On failure it dequeues w and returns the same errors as acquire.
+// await blocks until w is at the head of its queue. It returns ErrLocked after maxWait or when stopped is closed. On
+// failure it dequeues w.
 func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration, stopped <-chan struct{}) error {
 	if w.isHead() { // uncontended fast path; no timer needed
 		return nil

@@ -12,10 +12,15 @@ import (
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // This file manages the lease stored in a session's record.
+
+// waitLimit determines when a request stops waiting for a lock.
+type waitLimit struct {
+	until   time.Time
+	stopped <-chan struct{} // closed on shutdown; nil if the wait must continue
+}
 
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
 // when it is done with the lease.
@@ -29,17 +34,16 @@ func (k Locker) acquire(
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: lease wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
-	until := k.m.records.Now().Add(max(wait, 0))
+	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
+	if !opts.behind {
+		limit.stopped = k.queues.stopped
+	}
 	if !opts.saving {
 		if err := k.m.catchUp(ctx, k.m.key(id), wait); err != nil {
 			return nil, nil, err
 		}
 	}
-	stopped := k.queues.stopped
-	if opts.behind {
-		stopped = nil
-	}
-	w, known, err := k.awaitHead(ctx, k.m.key(id), until.Sub(k.m.records.Now()), stopped)
+	w, known, err := k.awaitHead(ctx, k.m.key(id), limit)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -55,28 +59,30 @@ func (k Locker) acquire(
 			k.queues.remove(w)
 		}
 	}()
-	woken := true
-	want := record.Want{Level: record.Session, After: opts.After, Arrived: k.m.records.Now()}
-	for ; ; want = (record.Want{Level: Latest, Arrived: k.m.records.Now()}) {
+	var held *proto.Lease
+	want := record.Want{After: opts.After}
+	attempt := func(Level) (err error) {
 		w.clearWake() // earlier signals are covered by the read in tryAcquire
-		locked, held, err := k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
+		locked, held, err = k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
+		known = known || !errors.Is(err, ErrGone)
+		want = record.Want{Level: Latest} // only the first attempt may use the cache
+		return err
+	}
+	for woken := true; ; {
+		err = record.Retry(ctx, attempt)
 		if errors.Is(err, ErrGone) && known {
-			if w, err = k.follow(ctx, w, until.Sub(k.m.records.Now()), stopped); err == nil {
+			if w, err = k.follow(ctx, w, limit); err == nil {
 				continue
 			}
 		}
 		if locked != nil || err != nil {
 			return w, locked, err
 		}
-		known = true
-		if held == nil || want.Level != Latest { // the cache may be stale, so read the store before waiting
-			continue
-		}
 		if waits.IsZero() {
 			waits = k.m.records.Now()
 			_, span = tracing.Start(ctx, "wait for a lock")
 		}
-		if woken, err = k.awaitRelease(ctx, w, held, woken, until, stopped); err != nil {
+		if woken, err = k.awaitRelease(ctx, w, held, woken, limit); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -84,9 +90,7 @@ func (k Locker) acquire(
 
 // awaitHead blocks until the request is at the head of the local queue. known reports whether the ID was current when
 // the request arrived, which entitles it to follow a rotation that happens while it waits.
-func (k Locker) awaitHead(
-	ctx context.Context, key proto.Key, wait time.Duration, stopped <-chan struct{},
-) (w *waiter, known bool, err error) {
+func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (w *waiter, known bool, err error) {
 	if w = k.queues.enqueue(key); w == nil {
 		err = ErrLocked
 	} else if !w.isHead() {
@@ -98,7 +102,7 @@ func (k Locker) awaitHead(
 		}()
 		entry, failed := k.m.read(ctx, key, Local)
 		known = failed == nil && entry.Value.Successor == nil
-		err = k.queues.await(ctx, w, wait, stopped)
+		err = k.queues.await(ctx, w, limit.until.Sub(began), limit.stopped)
 	}
 	if err != nil {
 		k.counts.refused.Add(1)
@@ -108,18 +112,18 @@ func (k Locker) awaitHead(
 }
 
 // follow moves a waiter to the queue for its session's new ID.
-func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopped <-chan struct{}) (*waiter, error) {
+func (k Locker) follow(ctx context.Context, w *waiter, limit waitLimit) (*waiter, error) {
 	newest, err := k.m.newest(ctx, w.key)
 	k.queues.remove(w)
 	if err != nil {
 		return nil, err
 	}
-	w, _, err = k.awaitHead(ctx, newest.Value.key, wait, stopped)
+	w, _, err = k.awaitHead(ctx, newest.Value.key, limit)
 	return w, err
 }
 
 // tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
-// After a CAS conflict both results are nil, and the caller must retry.
+// It is one attempt of [record.Retry].
 //
 // A lease that this node still holds from an earlier request is reused. That is safe because the caller is at the head
 // of the queue, so no other local request is using it. A lease without a holder name was handed over through the store,
@@ -127,6 +131,7 @@ func (k Locker) follow(ctx context.Context, w *waiter, wait time.Duration, stopp
 func (k Locker) tryAcquire(
 	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
 ) (locked *storedRevision, held *proto.Lease, err error) {
+	want.Arrived = k.m.records.Now()
 	entry, err := k.m.get(ctx, key, want)
 	if err != nil {
 		return nil, nil, err
@@ -142,12 +147,12 @@ func (k Locker) tryAcquire(
 		}
 		return entry, nil, nil
 	case !own && held != nil && !k.expired(key, held):
+		if want.Level != Latest { // read the store before waiting
+			return nil, nil, record.ErrStale
+		}
 		return nil, held, nil
 	}
 	locked, err = k.writeLease(ctx, key, entry, passive, lease)
-	if errors.Is(err, store.ErrConflict) {
-		return nil, nil, nil
-	}
 	return locked, nil, err
 }
 
@@ -178,14 +183,14 @@ func (k Locker) writeLease(
 
 // awaitRelease requests the lease from its holder and waits for it to be freed. It returns a nil error when the caller
 // should reread the lease: on a notification (woken is true), on lease expiry, or after pollInterval. It returns
-// ErrLocked once until has passed.
+// ErrLocked once the limit is reached.
 func (k Locker) awaitRelease(
-	ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, until time.Time, stopped <-chan struct{},
+	ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, limit waitLimit,
 ) (woken bool, err error) {
 	// Publish even if this request is about to give up. The holder may be serving from its cache without renewing, and
 	// must learn of the waiter before the expired lease is taken over.
 	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
-	if !k.m.records.Now().Before(until) {
+	if !k.m.records.Now().Before(limit.until) {
 		k.counts.refused.Add(1)
 		return false, ErrLocked
 	}
@@ -194,7 +199,7 @@ func (k Locker) awaitRelease(
 		k.requestViaStore(ctx, w.key)
 	}
 	now := k.m.records.Now()
-	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), until.Sub(now)))
+	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), limit.until.Sub(now)))
 	defer timeout.Stop()
 	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	select {
@@ -202,7 +207,7 @@ func (k Locker) awaitRelease(
 		return true, nil
 	case <-timeout.C:
 		return false, nil
-	case <-stopped:
+	case <-limit.stopped:
 		return false, errLeaving
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
@@ -340,8 +345,8 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 		return
 	}
 	k.m.background(ownLease, func(ctx context.Context) {
-		w, err := k.queues.acquire(ctx, key, pollEvery, nil)
-		if err != nil {
+		w := k.queues.enqueue(key)
+		if w == nil || k.queues.await(ctx, w, pollEvery, nil) != nil {
 			return
 		}
 		defer k.queues.remove(w)
