@@ -149,7 +149,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	counter(sessionsCreated, sessions.Created)
 	counter(corrupt, sessions.Corrupt)
 	gauge(unsaved, float64(sessions.Unsaved))
-	counter(reverted, uint64(sessions.Reverted))
+	counter(reverted, sessions.Reverted)
 	gauge(leaseQueue, float64(sessions.Waiting))
 
 	for setting, refused := range n.files.Refused() {

@@ -86,7 +86,7 @@ func (m *Manager) Close() error {
 	m.writeBehind.close()
 	m.tasks.Close()
 	var err error
-	if _, lost := m.writeBehind.count(); lost > 0 {
+	if lost := m.writeBehind.lost.Load(); lost > 0 {
 		err = fmt.Errorf("acknowledged changes were lost %d times, because the store writes failed", lost)
 	}
 	return errors.Join(err, m.flush())

@@ -26,7 +26,7 @@ var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request
 		for range s.All() {
 			s.Len()
 		}
-		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.User(), s, s.Reverted())
+		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.User(), s)
 	},
 	"writes over what it has read and set": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
 		mine := []byte("0")

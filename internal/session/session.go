@@ -42,8 +42,7 @@ type state struct {
 	timeouts timeouts
 	lease    *Lease // the request's lease, or nil
 
-	label    string // see Draft.Label
-	reverted bool   // earlier requests' changes were lost; see Reverted
+	label string // see Draft.Label
 }
 
 // timeouts holds the unsaved arguments of SetTimeouts. Zero leaves the stored timeout unchanged.
@@ -244,14 +243,6 @@ func (s *Session) Lease() *proto.Lease { return s.shown().Lease }
 
 // Route returns the name of the node that last saved the session.
 func (s *Session) Route() string { return s.shown().Route }
-
-// Reverted reports whether acknowledged commits of earlier requests were lost, which can happen with
-// Settings.WriteBehind. The loss is reported to one request only.
-func (s *Session) Reverted() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.reverted
-}
 
 // Token returns the cookie's content. It includes the secret only if the session is new or authenticated. Do not send
 // the cookie if [Manager.Rotated] returns true, because the client already has a newer one.

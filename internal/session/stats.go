@@ -20,16 +20,16 @@ type Stats struct {
 
 	Corrupt uint64 // reads of corrupt records
 
-	Unsaved  int // sessions with pending write-behind changes
-	Reverted int // write-behind saves that were abandoned, losing their changes
+	Unsaved  int    // sessions with pending write-behind changes
+	Reverted uint64 // write-behind saves that were abandoned, losing their changes
 }
 
 // Stats returns a snapshot of the statistics.
 func (m *Manager) Stats() Stats {
-	unsaved, reverted := m.writeBehind.count()
 	return Stats{
-		Corrupt: m.corrupt.Load(),
-		Unsaved: unsaved, Reverted: reverted,
+		Corrupt:        m.corrupt.Load(),
+		Unsaved:        m.writeBehind.count(),
+		Reverted:       m.writeBehind.lost.Load(),
 		LeasesTaken:    m.locks.counts.taken.Load(),
 		LeaseWaits:     m.locks.counts.waits.Load(),
 		LeasesRefused:  m.locks.counts.refused.Load(),

@@ -151,10 +151,8 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 // It is best effort. A missed session is still invalid, and is removed on its next read or when it expires.
 func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
 	for _, s := range ended {
-		select {
-		case <-u.m.writeBehind.closing:
+		if u.m.writeBehind.closing.Err() != nil {
 			return
-		default:
 		}
 		if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, store.ErrUnavailable) {
 			return

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -24,21 +25,17 @@ const (
 
 // writeBehind holds committed changes that have not been written to the store yet.
 type writeBehind struct {
-	closing chan struct{} // closed on shutdown, after which each change gets one final attempt
-	close   func()        // closes closing; idempotent
+	closing context.Context // canceled on shutdown, after which each change gets one final attempt
+	close   context.CancelFunc
+	lost    atomic.Uint64 // number of lost batches
 
-	mu       sync.Mutex // guards the fields below
+	mu       sync.Mutex // guards sessions
 	sessions map[proto.Key]*backlog
-	reverted map[proto.Key]bool // sessions that lost changes; reported and cleared by the next load
-	lost     int                // number of lost batches
 }
 
 func newWriteBehind() writeBehind {
-	closing := make(chan struct{})
-	return writeBehind{
-		closing: closing, close: sync.OnceFunc(func() { close(closing) }),
-		sessions: map[proto.Key]*backlog{}, reverted: map[proto.Key]bool{},
-	}
+	closing, cancel := context.WithCancel(context.Background())
+	return writeBehind{closing: closing, close: cancel, sessions: map[proto.Key]*backlog{}}
 }
 
 // backlog holds one session's pending changes. A single goroutine writes them, preserving their order.
@@ -58,9 +55,12 @@ type batch struct {
 
 func newBatch() *batch { return &batch{changes: changes{}, done: make(chan struct{})} }
 
-// all returns the pending batches in order.
+// all returns the pending batches in order. A nil backlog has none.
 func (b *backlog) all() []*batch {
-	if b.saving == nil {
+	switch {
+	case b == nil:
+		return nil
+	case b.saving == nil:
 		return []*batch{b.waiting}
 	}
 	return []*batch{b.saving, b.waiting}
@@ -161,7 +161,7 @@ func (m *Manager) saveBacklog(key proto.Key, b *backlog) {
 		}
 		version, err := m.saveChanges(key, made)
 		if err != nil && !errors.Is(err, ErrGone) && !errors.Is(err, ErrNotFound) {
-			m.writeBehind.lose(key)
+			m.writeBehind.lost.Add(1)
 		}
 		made.version = version
 		close(made.done)
@@ -197,40 +197,21 @@ func (m *Manager) DiscardUnsaved() {
 	}
 }
 
-// lose records that a session's changes could not be saved.
-func (w *writeBehind) lose(key proto.Key) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lost++
-	if len(w.reverted) < maxWriteBehind {
-		w.reverted[key] = true
-	}
-}
-
 // unsaved returns a session's pending batches. A reader must call it before reading the session and pass the result to
 // show, or it could miss changes that are flushed during the read.
 func (w *writeBehind) unsaved(key proto.Key) []*batch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if b := w.sessions[key]; b != nil {
-		return b.all()
-	}
-	return nil
+	return w.sessions[key].all()
 }
 
-// show overlays pending changes on a view, and marks it reverted if changes were lost. before is the result of unsaved.
+// show overlays pending changes on a view. before is the result of unsaved.
 func (w *writeBehind) show(s *Session, before []*batch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	key := s.base.Value.key
-	if s.reverted = w.reverted[key]; s.reverted {
-		delete(w.reverted, key)
-	}
-	if b := w.sessions[key]; b != nil {
-		for _, made := range b.all() {
-			if !slices.Contains(before, made) {
-				before = append(before, made)
-			}
+	for _, made := range w.sessions[s.base.Value.key].all() {
+		if !slices.Contains(before, made) {
+			before = append(before, made)
 		}
 	}
 	if len(before) == 0 {
@@ -244,11 +225,11 @@ func (w *writeBehind) show(s *Session, before []*batch) {
 	}
 }
 
-// count returns the number of sessions with pending changes and the number of lost batches.
-func (w *writeBehind) count() (waiting, lost int) {
+// count returns the number of sessions with pending changes.
+func (w *writeBehind) count() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.sessions), w.lost
+	return len(w.sessions)
 }
 
 // saveChanges merges a batch into the latest revision. It retries while the store is unavailable or the session is
@@ -280,17 +261,14 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 		if !errors.Is(err, store.ErrUnavailable) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrLocked) {
 			return saved, err
 		}
-		select {
-		case <-m.writeBehind.closing:
-			if errors.Is(err, store.ErrReplaced) && !repinned {
-				repinned = true // a node leaving a moved store may be able to write again by now
-				continue
-			}
-			if evenLocked || !errors.Is(err, ErrLocked) {
-				return 0, err
-			}
+		switch closing := clock.Sleep(m.writeBehind.closing, savePause) != nil; {
+		case !closing:
+		case errors.Is(err, store.ErrReplaced) && !repinned:
+			repinned = true // a node leaving a moved store may be able to write again by now
+		case errors.Is(err, ErrLocked) && !evenLocked:
 			evenLocked = true
-		case <-time.After(savePause):
+		default:
+			return 0, err
 		}
 	}
 }
@@ -300,10 +278,8 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 // holder's next save merges both changes.
 func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutation) (saved proto.Version, err error) {
 	within := saveTimeout
-	select {
-	case <-m.writeBehind.closing:
+	if m.writeBehind.closing.Err() != nil {
 		within = flushTimeout
-	default:
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()

@@ -162,16 +162,8 @@ func TestWriteBehindReportsRejectedWrite(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		reverted := 0
-		for node := range 2 {
-			for range 2 {
-				if n.load(node, id).Reverted() {
-					reverted++
-				}
-			}
-		}
-		if reverted != 1 {
-			t.Errorf("Reverted() was true %d times, want 1", reverted)
+		if reverted := n.all[0].Stats().Reverted + n.all[1].Stats().Reverted; reverted != 1 {
+			t.Errorf("Stats().Reverted = %d on both nodes together, want 1", reverted)
 		}
 		s, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest})
 		if err != nil || s.Len() != 1 {
