@@ -41,29 +41,20 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 // Do not expose the ID or the secret before the first Commit: after an ambiguous write, Commit retries with a new ID
 // and secret. If the draft has a Secret, Commit returns ErrOutcomeUnknown instead.
 func (m *Manager) Start(draft Draft) (*Session, error) {
-	idle, err := resolveTimeout("idle", draft.Idle, m.settings.Idle)
-	if err != nil {
-		return nil, err
-	}
-	absolute, err := resolveTimeout("absolute", draft.Absolute, m.settings.Absolute)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkUser(draft.User, draft.Label); err != nil {
+	idle, absolute := cmp.Or(draft.Idle, m.settings.Idle), cmp.Or(draft.Absolute, m.settings.Absolute)
+	if err := cmp.Or(checkTimeouts(idle, absolute), checkUser(draft.User, draft.Label)); err != nil {
 		return nil, err
 	}
 	secret := draft.Secret
 	if secret == "" {
-		if secret, err = newSecret(m.opts.Rand); err != nil {
-			return nil, err
-		}
+		secret = m.opts.NewSecret()
 	}
 	now := m.records.Now().Truncate(time.Millisecond) // records have millisecond precision
 	record := &proto.Session{
 		Created:    now,
 		LastAccess: now,
-		Idle:       idle,
-		Absolute:   absolute,
+		Idle:       max(idle, 0), // Never is stored as zero
+		Absolute:   max(absolute, 0),
 		User:       draft.User,
 		Attributes: proto.Attributes{}.With(draft.Attributes, nil),
 	}
@@ -82,12 +73,9 @@ func checkUser(name, label string) error {
 	return nil
 }
 
-// resolveTimeout returns the timeout to store, with Never mapped to zero. It uses fallback if requested is zero.
-func resolveTimeout(name string, requested, fallback time.Duration) (time.Duration, error) {
-	if requested = cmp.Or(requested, fallback); requested == Never {
-		return 0, nil
-	}
-	return requested, CheckTimeout(name, requested)
+// checkTimeouts validates a session's timeouts. Zero, which leaves a timeout unchanged, is valid.
+func checkTimeouts(idle, absolute time.Duration) error {
+	return cmp.Or(CheckTimeout("idle", cmp.Or(idle, Never)), CheckTimeout("absolute", cmp.Or(absolute, Never)))
 }
 
 // maxTimeout is the longest finite timeout.
@@ -147,14 +135,10 @@ func (m *Manager) tryNewID(b *binding, err error) error {
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}
-	secret, failed := newSecret(m.opts.Rand)
-	if failed != nil {
-		return errors.Join(err, failed)
-	}
-	old := m.key(b.session.ID)
-	m.abandon(old)
-	b.abandoned = append(b.abandoned, old.ID)
-	b.secret, b.session.ID = secret, secret.ID()
+	m.abandon(m.key(b.session.ID))
+	b.abandoned = append(b.abandoned, b.session.ID)
+	b.secret = m.opts.NewSecret()
+	b.session.ID = b.secret.ID()
 	if errors.Is(err, record.ErrUnseen) && len(b.abandoned) < maxNewIDs {
 		return nil
 	}

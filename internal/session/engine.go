@@ -1,10 +1,8 @@
 package session
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +26,7 @@ type Options struct {
 	// immediately. Default: always false, so leases expire only by TTL.
 	Gone func(proto.Sender) bool
 
-	Rand io.Reader // source of secrets. Default crypto/rand
+	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
 
 // shared is the state common to all tenants' managers on a node. Record keys include the tenant.
@@ -63,8 +61,8 @@ func New(opts Options) (*Manager, error) {
 	if opts.Gone == nil {
 		opts.Gone = func(proto.Sender) bool { return false }
 	}
-	if opts.Rand == nil {
-		opts.Rand = rand.Reader
+	if opts.NewSecret == nil {
+		opts.NewSecret = newSecret
 	}
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(),

@@ -56,10 +56,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 			return nil, err
 		}
 	}
-	secret, err := newSecret(m.opts.Rand)
-	if err != nil {
-		return nil, err
-	}
+	secret := m.opts.NewSecret()
 	r := &rotation{session: fork, login: login, old: fork.base, lease: fork.lease, binding: &binding{
 		secret:   secret,
 		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.records.Now()},

@@ -1,10 +1,9 @@
 package session
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"fmt"
-	"io"
 	"strconv"
 )
 
@@ -19,12 +18,10 @@ const (
 )
 
 // newSecret returns a random secret.
-func newSecret(random io.Reader) (Secret, error) {
+func newSecret() Secret {
 	var raw [idBytes]byte
-	if _, err := io.ReadFull(random, raw[:]); err != nil {
-		return "", fmt.Errorf("generating a session secret: %w", err)
-	}
-	return Secret(base64.RawURLEncoding.EncodeToString(raw[:])), nil
+	rand.Read(raw[:]) // never fails
+	return Secret(base64.RawURLEncoding.EncodeToString(raw[:]))
 }
 
 // ID returns the session ID: the first 160 bits of the secret's SHA-256 hash, in base64url.

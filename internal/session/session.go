@@ -223,10 +223,7 @@ func (s *Session) Absolute() time.Duration {
 // SetTimeouts changes the idle and absolute timeouts. Zero leaves a timeout unchanged and Never disables it. Any other
 // value must be between one second and 100 years, or SetTimeouts returns ErrInvalid.
 func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
-	if err := CheckTimeout("idle", cmp.Or(idle, Never)); err != nil {
-		return err
-	}
-	if err := CheckTimeout("absolute", cmp.Or(absolute, Never)); err != nil {
+	if err := checkTimeouts(idle, absolute); err != nil {
 		return err
 	}
 	s.modify(func() {

@@ -1,8 +1,6 @@
 package session
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"strconv"
@@ -39,11 +37,10 @@ type nodes struct {
 // secrets is a random source that records each generated secret by session ID.
 type secrets struct{ byID sync.Map }
 
-func (s *secrets) Read(p []byte) (int, error) {
-	_, _ = rand.Read(p) // never fails
-	made := Secret(base64.RawURLEncoding.EncodeToString(p))
+func (s *secrets) next() Secret {
+	made := newSecret()
 	s.byID.Store(made.ID(), made)
-	return len(p), nil
+	return made
 }
 
 // authenticate attaches the secret to a view loaded by ID, as the middleware does.
@@ -100,7 +97,7 @@ func newNodes(t *testing.T, configure func(*Options)) *nodes {
 		engine := record.New(record.Options{
 			Store: n.store, Publisher: n.publisher(i), Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
 		})
-		opts := Options{Records: engine, Rand: &n.secrets}
+		opts := Options{Records: engine, NewSecret: n.secrets.next}
 		if configure != nil {
 			configure(&opts)
 		}
