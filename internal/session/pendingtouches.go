@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -53,24 +52,10 @@ func (m *Manager) flush() error {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	for key, at := range m.pendingTouches.all() {
-		if err := m.of(key).writeLateTouch(ctx, key, at); err != nil {
+		if err := m.of(key).writeTouch(ctx, key, nil, nil, at); err != nil {
 			return fmt.Errorf("%d sessions may expire early, because their last access could not be written: %w",
 				len(m.pendingTouches.all()), err)
 		}
 	}
-	return nil
-}
-
-// writeLateTouch writes a pending access time, unless the store has a later one or the session is gone.
-func (m *Manager) writeLateTouch(ctx context.Context, key proto.Key, at time.Time) error {
-	entry, err := m.read(ctx, key, Latest)
-	if err == nil {
-		if unclaim, due := entry.Value.claimTouch(at); due {
-			return m.writeTouch(ctx, key, entry, unclaim, at)
-		}
-	} else if !errors.Is(err, ErrNotFound) {
-		return err
-	}
-	m.pendingTouches.remove(key)
 	return nil
 }

@@ -40,19 +40,13 @@ func (m *Manager) background(within time.Duration, do func(context.Context)) boo
 }
 
 // writeTouch stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
-// access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries.
+// access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries. If entry and
+// unclaim are nil, it first reads the session and claims the touch.
 func (m *Manager) writeTouch(
 	ctx context.Context, key proto.Key, entry *storedRevision, unclaim func(), now time.Time,
-) (failed error) {
-	defer func() {
-		if failed == nil {
-			m.pendingTouches.remove(key)
-		} else {
-			m.pendingTouches.add(key, now)
-		}
-	}()
+) error {
 	err := record.Retry(ctx, func(level record.Level) (err error) {
-		if level == Latest {
+		if level == Latest || entry == nil {
 			if entry, err = m.read(ctx, key, Latest); err != nil {
 				return err
 			}
@@ -69,8 +63,12 @@ func (m *Manager) writeTouch(
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
+		m.pendingTouches.remove(key)
 		return nil
 	}
-	unclaim()
+	if unclaim != nil {
+		unclaim()
+	}
+	m.pendingTouches.add(key, now)
 	return err
 }
