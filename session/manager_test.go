@@ -45,7 +45,7 @@ func TestCreateReturnsWorkingCookie(t *testing.T) {
 		n, err := session.Get[int](c, "n")
 		fmt.Fprintln(w, c.User(), n, err)
 	})
-	got, _ := get(nodes.Internal(1).Middleware(isession.MiddlewareOptions{})(handler), "klatch="+cookie)
+	got, _ := get(withSession(nodes.Internal(1), handler), "klatch="+cookie)
 	if want := "ann 1 <nil>\n"; got != want {
 		t.Errorf("GET with the cookie = %q, want %q", got, want)
 	}
@@ -151,4 +151,9 @@ func TestUpdateLockedCancelsWhenLeaseIsLost(t *testing.T) {
 			t.Errorf("UpdateLocked() = %v, want ErrLeaseLost", err)
 		}
 	})
+}
+
+func withSession(m *isession.Manager, next http.Handler) http.Handler {
+	mw := isession.NewMiddleware(isession.MiddlewareOptions{})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
 }

@@ -23,7 +23,7 @@ const (
 
 // CheckCookie returns ErrInvalid if browsers would reject a cookie with these options.
 func (opts *MiddlewareOptions) CheckCookie() error {
-	full := NewMiddleware(*opts).opts
+	full := NewMiddleware(*opts)
 	cookie := http.Cookie{Name: full.CookieName, Path: full.Path, Domain: full.Domain}
 	if err := cookie.Valid(); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -41,15 +41,13 @@ func (opts *MiddlewareOptions) CheckCookie() error {
 
 // Cookie returns the session cookie to set in the response to r. If s is nil, it returns a cookie that clears the
 // session cookie.
-func (mw *Middleware) Cookie(r *http.Request, s *Session) *http.Cookie { return mw.opts.cookie(r, s) }
-
-func (opts *MiddlewareOptions) cookie(r *http.Request, s *Session) *http.Cookie {
+func (mw *Middleware) Cookie(r *http.Request, s *Session) *http.Cookie {
 	cookie := &http.Cookie{
-		Name:     opts.CookieName,
-		Path:     opts.Path,
-		Domain:   opts.Domain,
-		SameSite: opts.SameSite,
-		Secure:   opts.secure(r),
+		Name:     mw.CookieName,
+		Path:     mw.Path,
+		Domain:   mw.Domain,
+		SameSite: mw.SameSite,
+		Secure:   mw.secure(r),
 		HttpOnly: true,
 		MaxAge:   -1,
 	}
@@ -78,9 +76,9 @@ func (s *Session) maxAge(now time.Time) int {
 }
 
 // needsSecure reports whether browsers reject this cookie unless it is Secure.
-func (opts *MiddlewareOptions) needsSecure() bool {
-	return opts.SameSite == http.SameSiteNoneMode ||
-		hasPrefix(opts.CookieName, "__Host-") || hasPrefix(opts.CookieName, "__Secure-")
+func (mw *Middleware) needsSecure() bool {
+	return mw.SameSite == http.SameSiteNoneMode ||
+		hasPrefix(mw.CookieName, "__Host-") || hasPrefix(mw.CookieName, "__Secure-")
 }
 
 // hasPrefix is case-insensitive, matching browser behavior.
@@ -89,16 +87,16 @@ func hasPrefix(name, prefix string) bool {
 }
 
 // secure reports whether the cookie in the response to r should be Secure.
-func (opts *MiddlewareOptions) secure(r *http.Request) bool {
-	if opts.Secure != SecureAuto || opts.needsSecure() {
-		return opts.Secure != SecureNever
+func (mw *Middleware) secure(r *http.Request) bool {
+	if mw.Secure != SecureAuto || mw.needsSecure() {
+		return mw.Secure != SecureNever
 	}
 	if OverTLS(r) {
 		return true
 	}
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if opts.OnPlainHTTP != nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
-		opts.OnPlainHTTP(r)
+	if mw.OnPlainHTTP != nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
+		mw.OnPlainHTTP(r)
 	}
 	return false
 }

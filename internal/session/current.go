@@ -27,7 +27,7 @@ type Current struct {
 	manager  *Manager // nil without the middleware
 	readOnly bool     // the request must not modify the session
 	request  *http.Request
-	opts     *MiddlewareOptions
+	mw       *Middleware
 	late     atomic.Bool // the handler tried to modify the session after the response started
 
 	// mu guards the fields below. It is held during a save, so concurrent changes are ordered before or after it.
@@ -308,8 +308,8 @@ func (c *Current) beforeResponse(do func()) error {
 }
 
 func (c *Current) reportLate() {
-	if !c.late.Swap(true) && c.opts.OnLate != nil {
-		c.opts.OnLate(c.request)
+	if !c.late.Swap(true) && c.mw.OnLate != nil {
+		c.mw.OnLate(c.request)
 	}
 }
 
@@ -403,7 +403,7 @@ func (c *Current) deleteAll(ctx context.Context, ended *Session) error {
 
 // deleteCookies deletes the sessions of all cookies in the request, except the one with the given ID.
 func (c *Current) deleteCookies(ctx context.Context, except string) error {
-	for _, token := range c.opts.tokens(nil, c.request) {
+	for _, token := range c.mw.tokens(nil, c.request) {
 		if token.Secret.ID() == except {
 			continue
 		}

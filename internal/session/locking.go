@@ -9,10 +9,8 @@ import (
 type Locking uint8
 
 const (
-	// DefaultLocking uses the manager's setting.
-	DefaultLocking Locking = iota
 	// Optimistic runs requests concurrently and merges their changes on save.
-	Optimistic
+	Optimistic Locking = iota + 1
 	// Exclusive serializes a session's requests across all nodes. See [Lease].
 	Exclusive
 )

@@ -12,7 +12,7 @@ import (
 	"klatch/proto"
 )
 
-// MiddlewareOptions configure [Manager.Middleware]. The zero value is a safe default.
+// MiddlewareOptions configure a [Middleware]. The zero value is a safe default.
 type MiddlewareOptions struct {
 	CookieName string        // default "klatch"
 	Path       string        // default "/"
@@ -23,12 +23,9 @@ type MiddlewareOptions struct {
 	// Level is the consistency level for loading the session.
 	Level Level
 
-	// Locking controls whether a session's requests run concurrently. It defaults to the manager's setting. An
-	// exclusive request locks its session before the handler runs, and unlocks it on [Current.Save] or when the
-	// response starts. The lock is also released while the upload of a large body is stalled.
-	Locking Locking
-	// Exclusive reports whether a request should lock its session. If set, it overrides Locking. Use it to lock only
-	// some paths.
+	// Exclusive reports whether a request locks its session. If set, it overrides Settings.Locking, for example to lock
+	// only some paths. An exclusive request locks its session before the handler runs, and unlocks it on [Current.Save]
+	// or when the response starts. The lock is also released while the upload of a large body is stalled.
 	Exclusive func(*http.Request) bool
 	// ReadOnly reports whether a request is forbidden to modify its session. Read-only requests never wait for the
 	// lock; saving a change fails with ErrReadOnly.
@@ -57,28 +54,15 @@ const maxCookies = 4
 //
 // A handler may use its session and ResponseWriter from multiple goroutines, even after it has returned. Only the map
 // returned by ResponseWriter.Header needs external synchronization.
-func (m *Manager) Middleware(opts MiddlewareOptions) func(http.Handler) http.Handler {
-	mw := NewMiddleware(opts)
-	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
-	}
-}
-
-// Middleware holds middleware options with their defaults applied. It is separate from [Manager] because tenants
-// without settings of their own share one Middleware.
-type Middleware struct{ opts MiddlewareOptions }
+//
+// A Middleware is separate from [Manager], because tenants without settings of their own share one.
+type Middleware struct{ MiddlewareOptions }
 
 // NewMiddleware applies the defaults to opts.
 func NewMiddleware(opts MiddlewareOptions) *Middleware {
-	if opts.CookieName == "" {
-		opts.CookieName = "klatch"
-	}
-	if opts.Path == "" {
-		opts.Path = "/"
-	}
-	if opts.SameSite == 0 {
-		opts.SameSite = http.SameSiteLaxMode
-	}
+	opts.CookieName = cmp.Or(opts.CookieName, "klatch")
+	opts.Path = cmp.Or(opts.Path, "/")
+	opts.SameSite = cmp.Or(opts.SameSite, http.SameSiteLaxMode)
 	if opts.OnError == nil {
 		opts.OnError = plainError
 	}
@@ -112,17 +96,17 @@ func (e *exchange) String() string { return "context with a klatch session" }
 // GoString is like String, for %#v.
 func (e *exchange) GoString() string { return e.String() }
 
-// Serve is [Manager.Middleware] for one request.
+// Serve calls next with the session that m holds for the request.
 func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
-	opts, e := &mw.opts, &exchange{Context: r.Context()}
-	e.current = Current{manager: m, readOnly: opts.ReadOnly(r), request: r, opts: opts, lastUse: m.records.Now()}
+	e := &exchange{Context: r.Context()}
+	e.current = Current{manager: m, readOnly: mw.ReadOnly(r), request: r, mw: mw, lastUse: m.records.Now()}
 	if err := e.current.load(&e.session); err != nil {
-		opts.fail(w, r, err)
+		e.current.fail(w, err)
 		return
 	}
 	m.inFlight.add(&e.current)
 	e.request = *r.WithContext(e)
-	e.writer = responseWriter{to: w, request: r, opts: opts, current: &e.current}
+	e.writer = responseWriter{to: w, current: &e.current}
 	a := &e.writer
 	if len(w.Header()) > 0 {
 		a.header = maps.Clone(w.Header())
@@ -133,30 +117,18 @@ func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter
 }
 
 // fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.
-func (opts *MiddlewareOptions) fail(w http.ResponseWriter, r *http.Request, err error) {
+func (c *Current) fail(w http.ResponseWriter, err error) {
 	limitCaches(w.Header(), true, new([2]string))
-	opts.OnError(w, r, err)
-}
-
-// exclusive reports whether a request locks its session before the handler runs.
-func (m *Manager) exclusive(r *http.Request, opts *MiddlewareOptions) bool {
-	switch {
-	case opts.Exclusive != nil:
-		return opts.Exclusive(r)
-	case opts.Locking != DefaultLocking:
-		return opts.Locking == Exclusive
-	default:
-		return m.settings.Locking == Exclusive
-	}
+	c.mw.OnError(w, c.request, err)
 }
 
 // tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
 // allocate.
-func (opts *MiddlewareOptions) tokens(found []Token, r *http.Request) []Token {
+func (mw *Middleware) tokens(found []Token, r *http.Request) []Token {
 	for _, line := range r.Header["Cookie"] {
 		for pair := range strings.SplitSeq(line, ";") {
 			name, value, _ := strings.Cut(textproto.TrimString(pair), "=")
-			if textproto.TrimString(name) != opts.CookieName {
+			if textproto.TrimString(name) != mw.CookieName {
 				continue
 			}
 			if token, ok := ParseToken(strings.Trim(value, `"`)); ok && len(found) < maxCookies {
@@ -171,10 +143,13 @@ func (opts *MiddlewareOptions) tokens(found []Token, r *http.Request) []Token {
 // may have set its cookie for another path, in which case the browser sends both. spare is an empty Session that load
 // may use.
 func (c *Current) load(spare *Session) error {
-	m, r, opts := c.manager, c.request, c.opts
-	exclusive := !c.readOnly && m.exclusive(r, opts)
+	m, r := c.manager, c.request
+	exclusive := !c.readOnly && m.settings.Locking == Exclusive
+	if !c.readOnly && c.mw.Exclusive != nil {
+		exclusive = c.mw.Exclusive(r)
+	}
 	var replaced *Session
-	for _, token := range opts.tokens(make([]Token, 0, maxCookies), r) {
+	for _, token := range c.mw.tokens(make([]Token, 0, maxCookies), r) {
 		s, err := c.visit(spare, token, exclusive)
 		switch {
 		case errors.Is(err, ErrNotFound):
@@ -189,7 +164,7 @@ func (c *Current) load(spare *Session) error {
 			m.adopt(r.Context(), s)
 			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
 			// read per change of owner.
-			c.wrote = m.outdated(s, token, opts.Level)
+			c.wrote = m.outdated(s, token, c.mw.Level)
 			c.session, c.visited = s, s
 			return nil
 		}
@@ -213,7 +188,7 @@ func (c *Current) visit(spare *Session, token Token, exclusive bool) (s *Session
 		}
 	}
 	// Load passively; Current.finish records the access.
-	opts := LoadOptions{Level: c.opts.Level, After: token.Version, Passive: true}
+	opts := LoadOptions{Level: c.mw.Level, After: token.Version, Passive: true}
 	if s, err = m.loadInto(r.Context(), spare, id, opts); err != nil {
 		return nil, err
 	}

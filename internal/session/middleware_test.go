@@ -345,3 +345,13 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 		})).ServeHTTP(sent, httptest.NewRequest(http.MethodGet, "/", nil))
 	}
 }
+
+// Middleware binds a middleware with the given options to m.
+func (m *Manager) Middleware(opts MiddlewareOptions) func(http.Handler) http.Handler {
+	mw := NewMiddleware(opts)
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
+	}
+}
+
+func always(*http.Request) bool { return true }

@@ -18,8 +18,6 @@ import (
 // another user.
 type responseWriter struct {
 	to      http.ResponseWriter
-	request *http.Request
-	opts    *MiddlewareOptions
 	current *Current
 	room    [2]string // for limitCaches
 
@@ -54,13 +52,14 @@ func (w *responseWriter) send(do func() error) error {
 }
 
 func (w *responseWriter) begin() error {
-	o, err := w.current.saveLast(w.request.Context())
+	c := w.current
+	o, err := c.saveLast(c.request.Context())
 	if err != nil {
-		w.opts.fail(w.to, w.request, err)
+		c.fail(w.to, err)
 		return err
 	}
 	if o.setCookie {
-		w.Header().Add("Set-Cookie", w.opts.cookie(w.request, o.session).String())
+		w.Header().Add("Set-Cookie", c.mw.Cookie(c.request, o.session).String())
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

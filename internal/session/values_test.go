@@ -114,7 +114,7 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 
 // Each request also modifies and saves its session from several goroutines. No addition may be lost.
 func TestCurrentAddIsAtomic(t *testing.T) {
-	for name, opts := range map[string]MiddlewareOptions{"optimistic": {}, "exclusive": {Locking: Exclusive}} {
+	for name, opts := range map[string]MiddlewareOptions{"optimistic": {}, "exclusive": {Exclusive: always}} {
 		t.Run(name, func(t *testing.T) {
 			const requests, goroutines = 40, 4
 			urls, browser, _ := serveNodes(t, opts, func(w http.ResponseWriter, r *http.Request) {

@@ -180,7 +180,7 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 }
 
 func TestMiddlewareReplacesCorruptSession(t *testing.T) {
-	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Locking: Exclusive}} {
+	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Exclusive: always}} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				corrupt := n.create(0, map[string]string{"x": "0"})

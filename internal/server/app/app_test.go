@@ -43,9 +43,12 @@ func newClient(t *testing.T) *client {
 			t.Error(err)
 		}
 	})
-	middleware := m.Middleware(session.MiddlewareOptions{
+	mw := session.NewMiddleware(session.MiddlewareOptions{
 		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
 	})
+	middleware := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
+	}
 	return &client{t: t, sessions: m, handler: New(Options{Middleware: middleware, Node: "n1"})}
 }
 
