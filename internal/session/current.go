@@ -353,8 +353,7 @@ func (c *Current) finish() (missed bool) {
 	c.removeInFlight()
 	c.unlock()
 	if c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
-		entry := c.session.stored()
-		c.manager.touch(entry.Value.key, entry, c.lastUse)
+		c.manager.touch(c.session.stored(), c.lastUse)
 	}
 	return c.session != nil && c.session.seal(c)
 }

@@ -110,13 +110,13 @@ func (m *Manager) delete(
 		if known != nil {
 			notification = known.endEvent(true)
 		}
-		var idempotency []store.Change
+		var others []store.Change
 		if err == nil {
-			idempotency, err = operation.Prepare(ctx, nil)
+			others, err = operation.Prepare(ctx, nil)
 		}
 		if err == nil {
 			m.deadlines.Yield(key)
-			unconfirmed, err = m.table.DeleteConfirmed(ctx, key, cas, notification, idempotency...)
+			unconfirmed, err = m.table.DeleteConfirmed(ctx, key, cas, notification, others...)
 		}
 		if err == nil {
 			operation.Applied()

@@ -90,6 +90,6 @@ func (c *Current) keepAlive(now time.Time) {
 	c.lastUse = now
 	entry := c.session.stored()
 	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*checkEvery {
-		c.manager.touch(entry.Value.key, entry, now)
+		c.manager.touch(entry, now)
 	}
 }

@@ -64,7 +64,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		return nil, err
 	}
 	if !opts.Passive {
-		m.touch(key, entry, now)
+		m.touch(entry, now)
 	}
 	s.state = view(id, entry).state
 	if m.settings.WriteBehind {

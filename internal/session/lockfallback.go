@@ -30,7 +30,7 @@ func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 		}) {
 		return
 	}
-	_, _ = k.m.write(ctx, key, entry, k.m.nextRecord(entry), proto.Touched{Key: key})
+	_, _ = k.m.rewrite(ctx, entry, k.m.nextRecord(entry), proto.Touched{Key: key})
 }
 
 // requesterInStore returns the node that has requested this node's lease through the store, or the zero value if there

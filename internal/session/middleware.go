@@ -206,8 +206,7 @@ func (m *Manager) adopt(ctx context.Context, s *Session) {
 	next := m.nextRecord(s.base)
 	next.Route, next.FirstIdle = m.records.Node, 0
 	next.LastAccess = later(next.LastAccess, m.records.Now())
-	key := s.base.Value.key
-	if adopted, err := m.write(ctx, key, s.base, next, proto.Touched{Key: key}); err == nil {
+	if adopted, err := m.rewrite(ctx, s.base, next, proto.Touched{Key: s.base.Value.key}); err == nil {
 		s.base, s.record = adopted, adopted.Value.Session
 	}
 }

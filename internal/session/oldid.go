@@ -40,7 +40,7 @@ func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Leas
 	}
 	next := k.m.nextRecord(entry)
 	next.Lease = lease
-	return k.m.write(ctx, entry.Value.key, entry, next, proto.Invalidate{Key: entry.Value.key, Version: next.Version})
+	return k.m.rewrite(ctx, entry, next, proto.Invalidate{Key: entry.Value.key, Version: next.Version})
 }
 
 // saveUnderOldID mirrors a change to the record under a rotated ID. It is best effort: on failure the next lock waiter
@@ -53,7 +53,7 @@ func (m *Manager) saveUnderOldID(ctx context.Context, id string, mutate mutation
 	}
 	next := entry.Value.Clone()
 	if changed, err := mutate(next); err == nil && changed {
-		_, _ = m.write(ctx, key, entry, next, m.stampChange(key, next, false))
+		_, _ = m.rewrite(ctx, entry, next, m.stampChange(key, next, false))
 	}
 }
 

@@ -167,7 +167,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 		key := m.key(r.binding.session.ID)
 		event := m.stampChange(key, record, r.next == nil)
 		record.FirstIdle, record.LastAccess = 0, later(record.LastAccess, m.records.Now())
-		next, err := m.write(ctx, key, r.next, record, event)
+		next, err := m.write(ctx, key, r.next, record, idempotency{}, event)
 		if err == nil {
 			r.next = next
 			return nil
@@ -188,7 +188,7 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	event := proto.Event{
 		Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User,
 	}
-	old, err := m.write(ctx, key, r.old, alias, event)
+	old, err := m.rewrite(ctx, r.old, alias, event)
 	if err != nil {
 		return err
 	}

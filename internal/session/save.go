@@ -32,7 +32,12 @@ type CommitOptions struct {
 	behind  bool // as in LeaseOptions
 	visited bool // the request's cookie identifies this session
 
-	operation *record.Operation                    // makes the save idempotent; may be nil
+	once idempotency
+}
+
+// idempotency makes a write idempotent. The zero value does not.
+type idempotency struct {
+	operation *record.Operation
 	show      func(saved *storedRevision) *Session // builds the operation's result
 }
 
@@ -101,7 +106,7 @@ func (m *Manager) Update(
 		updated.record = made.recordAfter(saved)
 		return updated
 	}
-	opts.operation, opts.show = record.OperationFrom(ctx), show
+	opts.once = idempotency{record.OperationFrom(ctx), show}
 	saved, err := m.save(ctx, loaded, opts, func(next *proto.Session) (bool, error) {
 		// Clone the record, because change may retain the session.
 		attempt := &Session{state: state{id: id, record: next.Clone(), base: loaded.base}}
@@ -166,7 +171,7 @@ func (m *Manager) save(
 				keptOldID = true
 				m.saveUnderOldID(ctx, s.id, mutate)
 			}
-			saved, err = m.writeOnce(ctx, &opts, key, base, next, notifications...)
+			saved, err = m.write(ctx, key, base, next, opts.once, notifications...)
 			return err
 		case !isNewest:
 			if !dependsOnRevision(err) {
@@ -264,46 +269,33 @@ func dependsOnRevision(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrLocked) || errors.Is(err, ErrLeaseLost)
 }
 
-// writeOnce is like write, but commits the idempotency record of opts.operation, if any, atomically with the session.
-func (m *Manager) writeOnce(
-	ctx context.Context, opts *CommitOptions, key proto.Key, base *storedRevision,
-	rec *proto.Session, notifications ...proto.Notification,
+// rewrite is like write for an existing record, without an idempotency record.
+func (m *Manager) rewrite(
+	ctx context.Context, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
 ) (*storedRevision, error) {
-	if opts.operation == nil {
-		return m.write(ctx, key, base, rec, notifications...)
-	}
-	idempotency, err := opts.operation.Prepare(ctx, opts.show(&storedRevision{Value: newRevision(key, rec)}))
-	if err != nil {
-		return nil, err
-	}
-	saved, err := m.writeWith(ctx, idempotency, key, base, rec, notifications...)
-	if err == nil {
-		opts.operation.Applied()
-	}
-	return saved, err
+	return m.write(ctx, base.Value.key, base, rec, idempotency{}, notifications...)
 }
 
-// write stores a versioned record in place of base, or creates it if base is nil. It then caches the record and
-// notifies peers. It returns store.ErrConflict if base is no longer current.
+// write stores a versioned record in place of base, or creates it if base is nil. It commits the idempotency record, if
+// any, in the same transaction. It then caches the record and notifies peers. It returns store.ErrConflict if base is
+// no longer current.
 func (m *Manager) write(
-	ctx context.Context, key proto.Key, base *storedRevision,
-	record *proto.Session, notifications ...proto.Notification,
-) (*storedRevision, error) {
-	return m.writeWith(ctx, nil, key, base, record, notifications...)
-}
-
-// writeWith is like write, but commits others in the same transaction.
-func (m *Manager) writeWith(
-	ctx context.Context, others []store.Change, key proto.Key, base *storedRevision,
-	rec *proto.Session, notifications ...proto.Notification,
-) (*storedRevision, error) {
+	ctx context.Context, key proto.Key, base *storedRevision, rec *proto.Session, once idempotency,
+	notifications ...proto.Notification,
+) (_ *storedRevision, err error) {
+	next := newRevision(key, rec)
+	var others []store.Change
+	if once.operation != nil {
+		if others, err = once.operation.Prepare(ctx, once.show(&storedRevision{Value: next})); err != nil {
+			return nil, err
+		}
+	}
 	encoded := rec.Encode()
 	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
 		if err := m.checkSize(len(encoded)); err != nil {
 			return nil, err
 		}
 	}
-	next := newRevision(key, rec)
 	write := record.Write[*revision]{
 		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
 		TTL:     m.ttl(next),
@@ -319,6 +311,7 @@ func (m *Manager) writeWith(
 	case err != nil:
 		return nil, err
 	}
+	once.operation.Applied()
 	if !newest {
 		saved.Value = newRevision(key, rec) // next may be in the cache
 		saved.Value.superseded = true

@@ -143,7 +143,7 @@ func (k Locker) tryAcquire(
 		return nil, nil, ErrGone
 	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
-			k.m.touch(key, entry, want.Arrived)
+			k.m.touch(entry, want.Arrived)
 		}
 		return entry, nil, nil
 	case !own && held != nil && !k.expired(key, held):
@@ -173,7 +173,7 @@ func (k Locker) writeLease(
 	if entry.Value.Lease != nil {
 		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
 	}
-	locked, err := k.m.write(ctx, key, entry, next, notification)
+	locked, err := k.m.rewrite(ctx, entry, next, notification)
 	if err == nil {
 		k.observed.forget(key)
 		k.counts.taken.Add(1)
@@ -273,13 +273,13 @@ func (k Locker) changeLease(
 			if err == nil && held {
 				next := k.m.nextRecord(entry)
 				change(next)
-				_, _ = k.m.write(ctx, key, entry, next) // best effort; the next renewal retries
+				_, _ = k.m.rewrite(ctx, entry, next) // best effort; the next renewal retries
 			}
 			return err
 		case held:
 			next := k.m.nextRecord(entry)
 			change(next)
-			_, err := k.m.write(ctx, key, entry, next, leaseNotification(key, lease, next))
+			_, err := k.m.rewrite(ctx, entry, next, leaseNotification(key, lease, next))
 			return err
 		case level == Latest:
 			return ErrLeaseLost

@@ -18,11 +18,12 @@ const (
 )
 
 // touch records an access at now. It writes asynchronously, and only if the stored access time is not recent.
-func (m *Manager) touch(key proto.Key, entry *storedRevision, now time.Time) {
+func (m *Manager) touch(entry *storedRevision, now time.Time) {
 	unclaim, due := entry.Value.claimTouch(now)
 	if !due {
 		return
 	}
+	key := entry.Value.key
 	if !m.background(touchTimeout, func(ctx context.Context) {
 		// On failure, the next read or Close retries.
 		if m.writeTouch(ctx, key, entry, unclaim, now) == nil {
@@ -59,7 +60,7 @@ func (m *Manager) writeTouch(
 		}
 		next := m.nextRecord(entry)
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
-		_, err = m.write(ctx, key, entry, next, proto.Touched{Key: key})
+		_, err = m.rewrite(ctx, entry, next, proto.Touched{Key: key})
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
