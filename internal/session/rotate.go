@@ -132,8 +132,9 @@ func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) erro
 		_ = m.table.Delete(ctx, r.next.Value.key, store.Any, nil)
 	}
 	err = goneIfNotFound(err)
-	if undone := m.Users().unbind(r.binding, err); errors.Is(err, ErrGone) {
-		<-undone // loginAgain updates the same list
+	m.Users().unbind(r.binding, err)
+	if errors.Is(err, ErrGone) {
+		r.binding.relisting.Wait() // loginAgain updates the same list
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"klatch/internal/record"
@@ -103,23 +104,19 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	var dead []string
 	for _, listed := range known.Sessions {
 		s, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
+		device := Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound}
 		switch {
 		case errors.Is(err, ErrCorrupt): // one corrupt session must not hide the others
-			devices = append(devices, Device{
-				ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound,
-			})
+			devices = append(devices, device)
 		case errors.Is(err, ErrNotFound):
 			if u.m.records.Now().Sub(listed.Bound) > bindingTime {
 				dead = append(dead, listed.ID)
 			}
 		case err != nil:
 			return nil, err
-		case s.record.Successor != nil: // rotated; also listed under its new ID
-		default:
-			devices = append(devices, Device{
-				ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound,
-				LastAccess: s.LastAccess(), Route: s.Route(),
-			})
+		case s.record.Successor == nil: // a rotated session is also listed under its new ID
+			device.LastAccess, device.Route = s.LastAccess(), s.Route()
+			devices = append(devices, device)
 		}
 	}
 	if len(dead) > 0 {
@@ -173,6 +170,8 @@ type binding struct {
 	// saved.
 	replaced, overLimit []proto.UserSession
 	abandoned           []string // IDs used by earlier save attempts
+
+	relisting sync.WaitGroup // see relist
 }
 
 // bind adds a session to its user's list. The caller must then save the session, and call bound on success or unbind on
@@ -255,12 +254,10 @@ func (u UserIndex) bound(ctx context.Context, b *binding) {
 }
 
 // unbind reverts bind after the save failed with err, so that a failed login evicts no session. It runs in the
-// background and closes undone when finished.
-func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
+// background, like relist.
+func (u UserIndex) unbind(b *binding, err error) {
 	if !b.listed {
-		nothing := make(chan struct{})
-		close(nothing)
-		return nothing
+		return
 	}
 	back, unsaved := b.overLimit, b.session.ID
 	if !errors.Is(err, ErrGone) {
@@ -269,15 +266,15 @@ func (u UserIndex) unbind(b *binding, err error) (undone <-chan struct{}) {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		unsaved = ""
 	}
-	return u.relist(b, back, unsaved)
+	u.relist(b, back, unsaved)
 }
 
 // relist fixes up a user's list after a login. It removes the session with ID off, if any, and restores the sessions in
-// back unless they have since been revoked. It runs in the background and closes the returned channel when finished.
-func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-chan struct{} {
-	done := make(chan struct{})
+// back unless they have since been revoked. It runs in the background; wait for b.relisting if the result matters.
+func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) {
+	b.relisting.Add(1)
 	if !u.m.background(record.WriteTimeout, func(ctx context.Context) {
-		defer close(done)
+		defer b.relisting.Done()
 		// On failure, the list may omit a live session, or keep a dead one until it is next pruned.
 		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
 			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
@@ -292,9 +289,8 @@ func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) <-ch
 			return nil
 		})
 	}) {
-		close(done)
+		b.relisting.Done()
 	}
-	return done
 }
 
 // unlist removes sessions from a user's list.
