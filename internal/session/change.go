@@ -1,11 +1,13 @@
 package session
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 
 	"klatch/proto"
@@ -37,16 +39,16 @@ const (
 	appendItems
 )
 
-// apply returns the result of applying c to old, or false if c deletes the attribute. had reports whether the attribute
-// existed.
-func (c change) apply(old Value, had bool) (Value, bool) {
+// apply returns the result of applying c to old, or false if c deletes the attribute. old is zero if the attribute
+// does not exist.
+func (c change) apply(old Value) (Value, bool) {
 	switch c.kind {
 	case setValue:
 		return *c.value, true
 	case addNumber:
-		return number(plus(intOf(old), c.sum)), true
+		return JSON(strconv.AppendInt(nil, plus(intOf(old), c.sum), 10)), true
 	case appendItems:
-		return list(append(itemsOf(old), c.items...)), true
+		return JSON(fmt.Appendf(nil, "[%s]", bytes.Join(append(itemsOf(old), c.items...), []byte(",")))), true
 	default:
 		return Value{}, false
 	}
@@ -58,10 +60,11 @@ func (c change) then(next change) change {
 	case next.kind == setValue || next.kind == deleteValue:
 		return next
 	case c.kind == next.kind:
-		items := append(c.items[:len(c.items):len(c.items)], next.items...)
+		items := slices.Concat(c.items, next.items)
 		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: items}
 	default:
-		value, _ := next.apply(c.apply(Value{}, false))
+		value, _ := c.apply(Value{})
+		value, _ = next.apply(value)
 		return change{value: &value}
 	}
 }
@@ -119,7 +122,8 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	}
 	set, remove := map[string]Value{}, map[string]bool{}
 	for name, made := range c {
-		if value, has := made.apply(attributes.Get(name)); has {
+		old, _ := attributes.Get(name)
+		if value, has := made.apply(old); has {
 			set[name] = value
 		} else {
 			remove[name] = true
@@ -144,8 +148,8 @@ func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOption
 
 // checkConflict returns a ConflictError if the latest revision violates the preconditions in opts.
 func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts CommitOptions) error {
-	if opts.IfMatch != 0 && newest.Changed != opts.IfMatch {
-		return &ConflictError{Current: newest.Changed, Precondition: true}
+	if err := checkVersion(newest, opts.IfMatch); err != nil {
+		return err
 	}
 	strict := cmp.Or(opts.Conflict, m.settings.Conflict) != Merge || seen.Successor != nil // see oldid.go
 	if !strict || newest.Changed == seen.Changed {
@@ -157,9 +161,17 @@ func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts Co
 		}
 		before, had := seen.Attributes.Get(name)
 		now, has := newest.Attributes.Get(name)
-		if had != has || !same(before, now) {
+		if had != has || before.Kind != now.Kind || !bytes.Equal(before.Data, now.Data) {
 			return &ConflictError{Current: newest.Changed, Attribute: name}
 		}
+	}
+	return nil
+}
+
+// checkVersion returns a ConflictError unless the session is at version ifMatch, or ifMatch is zero.
+func checkVersion(newest *proto.Session, ifMatch proto.Version) error {
+	if ifMatch != 0 && newest.Changed != ifMatch {
+		return &ConflictError{Current: newest.Changed, Precondition: true}
 	}
 	return nil
 }
@@ -176,9 +188,6 @@ func checkAttributes(attributes proto.Attributes) error {
 	}
 	return nil
 }
-
-// number encodes n as a JSON value.
-func number(n int64) Value { return JSON(strconv.AppendInt(nil, n, 10)) }
 
 // intOf parses v as an integer. It returns 0 if v is not one.
 func intOf(v Value) int64 {
@@ -200,18 +209,6 @@ func itemsOf(v Value) [][]byte {
 		items[i] = item
 	}
 	return items
-}
-
-// list encodes items as a JSON array.
-func list(items [][]byte) Value {
-	text := []byte{'['}
-	for i, item := range items {
-		if i > 0 {
-			text = append(text, ',')
-		}
-		text = append(text, item...)
-	}
-	return JSON(append(text, ']'))
 }
 
 // plus returns a+b, saturating on overflow.

@@ -20,10 +20,9 @@ type inFlight struct {
 type inFlightShard struct {
 	mu      sync.Mutex // guards the fields below and the requests' list links
 	first   *Current
-	timer   *time.Timer // calls check; nil before the first request
-	running bool        // timer is armed
+	running bool // a check is scheduled
 
-	_ [32]byte // padding against false sharing
+	_ [40]byte // padding against false sharing
 }
 
 func (u *inFlight) add(c *Current) {
@@ -59,11 +58,7 @@ func (c *Current) removeInFlight() {
 // wait schedules the next check. The caller must hold p.mu.
 func (p *inFlightShard) wait() {
 	p.running = true
-	if p.timer == nil {
-		p.timer = time.AfterFunc(checkEvery, p.check)
-	} else {
-		p.timer.Reset(checkEvery)
-	}
+	time.AfterFunc(checkEvery, p.check)
 }
 
 func (p *inFlightShard) check() {

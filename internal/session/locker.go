@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -146,12 +147,9 @@ func (k Locker) Release(ctx context.Context, id string, token proto.Version) err
 }
 
 func clientTTL(requested time.Duration) (time.Duration, error) {
-	if requested == 0 {
-		return defaultClientLease, nil
+	ttl := cmp.Or(requested, defaultClientLease)
+	if ttl < minClientLease || ttl > MaxLease {
+		return 0, fmt.Errorf("%w: lease TTL of %s: use %s to %s", ErrInvalid, ttl, minClientLease, MaxLease)
 	}
-	if requested < minClientLease || requested > MaxLease {
-		return 0, fmt.Errorf("%w: lease TTL of %s: use %s to %s",
-			ErrInvalid, requested, minClientLease, MaxLease)
-	}
-	return requested, nil
+	return ttl, nil
 }

@@ -114,7 +114,7 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 				v, _ := s.Get("n")
 				commit := CommitOptions{Lease: token, Release: true}
 				saved, err := m.Update(t.Context(), id, LoadOptions{}, commit, func(s *Session) error {
-					s.Set("n", number(intOf(v)+1))
+					s.Set("n", JSON(fmt.Append(nil, intOf(v)+1)))
 					return nil
 				})
 				if err != nil {

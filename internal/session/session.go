@@ -276,7 +276,7 @@ func (s *Session) find(name string) (Value, bool) {
 	defer s.mu.Unlock()
 	v, ok := s.record.Attributes.Get(name)
 	if made, changed := s.changes[name]; changed {
-		return made.apply(v, ok)
+		return made.apply(v)
 	}
 	return v, ok
 }
@@ -392,5 +392,3 @@ func effectiveTimeout(recorded, requested time.Duration) time.Duration {
 	}
 	return max(requested, 0)
 }
-
-func same(a, b Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Data, b.Data) }

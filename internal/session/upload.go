@@ -37,7 +37,7 @@ func readEarly(r *http.Request) {
 
 // readBody is a request body buffered by readEarly.
 type readBody struct {
-	*bytes.Reader
+	io.Reader
 	io.Closer
 	err error // returned after the last byte
 }
@@ -46,15 +46,6 @@ type readBody struct {
 func (b *readBody) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = b.err
-	}
-	return n, err
-}
-
-// WriteTo implements io.WriterTo.
-func (b *readBody) WriteTo(w io.Writer) (int64, error) {
-	n, err := b.Reader.WriteTo(w)
-	if err == nil && !errors.Is(b.err, io.EOF) {
 		err = b.err
 	}
 	return n, err
