@@ -135,10 +135,10 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	loaded, found := s.requests.lookup(ctx, token)
 	found = found || strings.HasPrefix(token, idMark)
 	if !found {
-		err = s.create(ctx, token, b, lifetime{expiry, ours.deadline})
+		err = s.create(ctx, token, b, expiry, ours.deadline)
 	}
 	if found || errors.Is(err, session.ErrConflict) {
-		err = s.update(ctx, token, loaded, ours, lifetime{expiry, ours.deadline})
+		err = s.update(ctx, token, loaded, ours, expiry)
 	}
 	if errors.Is(err, session.ErrGone) && loaded != nil {
 		if base, failed := s.decode(loaded); failed == nil && ours.equal(base) {
@@ -153,12 +153,12 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 }
 
 // create saves a new session. It fails with session.ErrConflict if one exists for token.
-func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) error {
+func (s *Store) create(ctx context.Context, token string, b []byte, expiry, deadline time.Time) error {
 	made, err := s.sessions.Start(isession.Draft{Secret: isession.Secret(token), Idle: session.Never})
 	if err != nil {
 		return err
 	}
-	_, latest := l.timeouts(made.Created())
+	_, latest := timeouts(made.Created(), expiry, deadline)
 	if err := made.SetTimeouts(0, latest); err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (s *Store) create(ctx context.Context, token string, b []byte, l lifetime) 
 
 // update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded
 // is nil, it overwrites the whole session.
-func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, l lifetime) error {
+func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, expiry time.Time) error {
 	merge := func(current *isession.Session) error {
 		stored, _ := current.Get(contentName)
 		newest, err := s.decode(stored.Data)
@@ -181,7 +181,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 				return err
 			}
 		}
-		merged := ours.since(base).onto(newest)
+		merged := ours.mergeInto(newest, base)
 		if !merged.equal(newest) {
 			b, err := s.codec.Encode(merged.deadline, merged.values)
 			if err != nil {
@@ -192,8 +192,8 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 		if !merged.deadline.Equal(ours.deadline) {
 			return nil // a concurrent request changed the deadline and set the timeout to match
 		}
-		earliest, latest := l.timeouts(current.Created())
-		if timeout := current.Absolute(); earliest <= timeout && timeout <= latest {
+		earliest, latest := timeouts(current.Created(), expiry, ours.deadline)
+		if stored := current.Absolute(); earliest <= stored && stored <= latest {
 			return nil
 		}
 		return current.SetTimeouts(0, latest)
@@ -226,7 +226,7 @@ func (s *Store) keepAlive(ctx context.Context, token string, loaded []byte, left
 			expiry = unchanged.deadline
 		}
 		// If this fails, the request's own commit reports the error.
-		if s.update(ctx, token, loaded, unchanged, lifetime{expiry, unchanged.deadline}) == nil {
+		if s.update(ctx, token, loaded, unchanged, expiry) == nil {
 			s.keepAlive(ctx, token, loaded, left)
 		}
 	})
@@ -253,23 +253,15 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	return all, nil
 }
 
-// lifetime describes when a session ends: at expiry, unless a request extends it, and never after deadline.
-type lifetime struct{ expiry, deadline time.Time }
-
-// timeouts returns the range of acceptable absolute timeouts for a session created at the given time. The range spans
-// 10% of the remaining idle time. A stored timeout within it is left alone, so most read-only requests need no write.
-func (l lifetime) timeouts(created time.Time) (earliest, latest time.Duration) {
-	end := l.expiry
-	if end.Before(l.deadline) {
-		end = end.Add(time.Until(end) / 10)
-		if end.After(l.deadline) {
-			end = l.deadline
-		}
-	}
-	return l.from(created, l.expiry), l.from(created, end)
+// timeouts returns the range of acceptable absolute timeouts for a session that ends at expiry, unless a request
+// extends it, and never after deadline. The range spans 10% of the remaining idle time. A stored timeout within it is
+// left alone, so most read-only requests need no write.
+func timeouts(created, expiry, deadline time.Time) (earliest, latest time.Duration) {
+	slack := max(min(time.Until(expiry)/10, deadline.Sub(expiry)), 0)
+	return timeout(created, expiry), timeout(created, expiry.Add(slack))
 }
 
-// from returns the time from created to end, rounded up to a millisecond and at least one second.
-func (lifetime) from(created, end time.Time) time.Duration {
+// timeout returns the time from created to end, rounded up to a millisecond and at least one second.
+func timeout(created, end time.Time) time.Duration {
 	return max(end.Sub(created)+time.Millisecond-1, time.Second).Truncate(time.Millisecond)
 }
