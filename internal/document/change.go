@@ -77,40 +77,30 @@ func (m *Manager) Delete(
 func (m *Manager) change(
 	ctx context.Context, id string, condition Condition, draft *Draft,
 ) (saved *revision, created bool, err error) {
-	if record.OperationFrom(ctx) != nil {
-		return m.changeInTransaction(ctx, id, condition, draft)
-	}
-	saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*revisionWrite, error) {
-		exists := old != nil && old.exists(m.records.Now())
-		created = !exists
-		if err := condition.check(id, old, exists); err != nil {
-			return nil, err
+	if record.OperationFrom(ctx) == nil {
+		saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*revisionWrite, error) {
+			exists := old.exists(m.records.Now())
+			created = !exists
+			if err := condition.check(id, old, exists); err != nil {
+				return nil, err
+			}
+			if old != nil && len(old.Readers) > 0 {
+				return nil, errLeased
+			}
+			return m.revise(id, old, exists, draft), nil
+		})
+		if err == nil {
+			m.watch(id, saved)
 		}
-		if old != nil && len(old.Readers) > 0 {
-			return nil, errLeased
+		if !errors.Is(err, errLeased) {
+			return saved, created, err
 		}
-		return m.revise(id, old, exists, draft), nil
-	})
-	if errors.Is(err, errLeased) {
-		return m.changeInTransaction(ctx, id, condition, draft)
 	}
-	if err != nil {
-		return nil, false, err
-	}
-	m.watch(id, saved)
-	return saved, created, nil
-}
-
-// changeInTransaction is like change, but also revokes read leases and writes the idempotency record for the operation
-// in ctx.
-func (m *Manager) changeInTransaction(
-	ctx context.Context, id string, condition Condition, draft *Draft,
-) (saved *revision, created bool, err error) {
+	// Only a transaction can revoke read leases or write an idempotency record.
 	t, err := m.transact(ctx, []Change{{ID: id, Condition: condition, Draft: draft, Delete: draft == nil}})
 	if err != nil {
 		return nil, false, err
 	}
-	m.watch(id, t.writes[0].Value)
 	return t.writes[0].Value, t.written[0].Created, nil
 }
 
@@ -157,7 +147,7 @@ func (m *Manager) rewriteTombstone(id string, old *revision) *revisionWrite {
 		return write
 	}
 	if old != nil && old.Deleted {
-		return &revisionWrite{Value: old, Encoded: old.Encode(), TTL: m.ttl(old.Document), Durable: true}
+		return m.newWrite(old.Document)
 	}
 	write := m.next(id, old, proto.Destroyed, nil)
 	write.Notifications = nil // no event for subscribers
@@ -188,19 +178,20 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 			next.Expires = m.records.Now().Add(draft.TTL + time.Millisecond - 1).Truncate(time.Millisecond)
 		}
 	}
-	encoded := next.Encode()
-	return &revisionWrite{
-		Value: &revision{Document: next, size: len(encoded)}, Encoded: encoded,
-		TTL: m.ttl(next), Durable: next.Deleted, Notifications: events,
-	}
+	write := m.newWrite(next)
+	write.Notifications = events
+	return write
 }
 
-// ttl returns the record's store TTL.
-func (m *Manager) ttl(d *proto.Document) time.Duration {
-	if !d.Deleted && d.Expires.IsZero() {
-		return store.Forever
+// newWrite returns the write that stores d, without Key and Base. Tombstones are written durably.
+func (m *Manager) newWrite(d *proto.Document) *revisionWrite {
+	encoded, ttl := d.Encode(), store.Forever
+	if d.Deleted || !d.Expires.IsZero() {
+		ttl = m.records.Retention(d.Expires, d.Version)
 	}
-	return m.records.Retention(d.Expires, d.Version)
+	return &revisionWrite{
+		Value: &revision{Document: d, size: len(encoded)}, Encoded: encoded, TTL: ttl, Durable: d.Deleted,
+	}
 }
 
 func (m *Manager) check(id string, draft Draft) error {

@@ -72,7 +72,7 @@ func (m *Manager) watch(id string, r *revision) {
 func (m *Manager) expire(ended name) {
 	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
 		r, err := m.find(ctx, ended.id, record.Want{Arrived: m.records.Now()})
-		if err == nil && r != nil && r.Writer == m.records.Writer && r.exists(m.records.Now()) {
+		if err == nil && r.exists(m.records.Now()) && r.Writer == m.records.Writer {
 			m.watch(ended.id, r)
 		}
 	})

@@ -95,11 +95,9 @@ func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *storedR
 func (m *Manager) rewrite(
 	ctx context.Context, key proto.Key, base *storedRevision, next *proto.Document,
 ) (*storedRevision, error) {
-	encoded := next.Encode()
-	written, err := m.table.Put(ctx, revisionWrite{
-		Key: key, Base: base, Value: &revision{Document: next, size: len(encoded)}, Encoded: encoded,
-		TTL: m.ttl(next), Durable: true,
-	})
+	write := m.newWrite(next)
+	write.Key, write.Base, write.Durable = key, base, true
+	written, err := m.table.Put(ctx, *write)
 	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
 		err = store.ErrConflict // the next read resolves the outcome
 	}

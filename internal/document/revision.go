@@ -41,5 +41,5 @@ func (r *revision) Expired(now time.Time) bool {
 	return !r.Expires.IsZero() && !now.Before(r.Expires)
 }
 
-// exists reports whether the record holds a live document at now.
-func (r *revision) exists(now time.Time) bool { return !r.Deleted && !r.Expired(now) }
+// exists reports whether the record holds a live document at now. r is nil if there is no record.
+func (r *revision) exists(now time.Time) bool { return r != nil && !r.Deleted && !r.Expired(now) }

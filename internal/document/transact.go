@@ -46,10 +46,19 @@ func (m *Manager) Transact(ctx context.Context, changes []Change) (written []Wri
 	if err != nil {
 		return nil, nil, fmt.Errorf("changing documents: %w", err)
 	}
-	return t.written, m.finish(ctx, changes, t), nil
+	var deleted []proto.Notification
+	for i, c := range changes {
+		if c.Delete {
+			deleted = append(deleted, proto.Invalidate{Key: m.key(c.ID), Version: t.written[i].Version})
+		}
+	}
+	if len(deleted) > 0 {
+		unconfirmed = m.records.Confirm(ctx, deleted...)
+	}
+	return t.written, unconfirmed, nil
 }
 
-// transact commits the changes, after revoking the read leases on their documents.
+// transact commits the changes, after revoking the read leases on their documents. It sets their expiry timers.
 func (m *Manager) transact(ctx context.Context, changes []Change) (t *transaction, err error) {
 	err = m.records.Txn(ctx, func(tx *record.Txn) (err error) {
 		if t, err = m.prepare(ctx, changes, record.Want{Level: tx.Level}); err != nil {
@@ -70,7 +79,13 @@ func (m *Manager) transact(ctx context.Context, changes []Change) (t *transactio
 		}
 		return nil
 	})
-	return t, err
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range t.writes {
+		m.watch(w.Value.ID, w.Value)
+	}
+	return t, nil
 }
 
 func (m *Manager) checkChanges(changes []Change) error {
@@ -115,7 +130,7 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		case !errors.Is(err, store.ErrNotFound):
 			return nil, err
 		}
-		exists := old != nil && old.exists(m.records.Now())
+		exists := old.exists(m.records.Now())
 		if err := c.Condition.check(c.ID, old, exists); err != nil {
 			return nil, err
 		}
@@ -130,21 +145,4 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		t.written[i].Version, t.written[i].Created = write.Value.Version, !exists && !c.Delete
 	}
 	return t, nil
-}
-
-// finish sets expiry timers and waits for all nodes to invalidate the deleted documents.
-func (m *Manager) finish(ctx context.Context, changes []Change, t *transaction) (unconfirmed []string) {
-	var deleted []proto.Notification
-	for i, c := range changes {
-		if c.Delete {
-			deleted = append(deleted, proto.Invalidate{Key: m.key(c.ID), Version: t.written[i].Version})
-		}
-	}
-	for _, w := range t.writes {
-		m.watch(w.Value.ID, w.Value)
-	}
-	if len(deleted) == 0 {
-		return nil
-	}
-	return m.records.Confirm(ctx, deleted...)
 }
