@@ -102,7 +102,9 @@ func New[K comparable, V any](
 			return uint32(min(sizeOf(key)+sizeOf(v.scopes)+v.size+entryOverhead, 1<<31))
 		},
 	})
-	c.hub.add(name, c)
+	if _, taken := hub.caches.LoadOrStore(c.space, anyCache(c)); taken {
+		panic(fmt.Sprintf("klatch: this node already has a cache with the name %q", name))
+	}
 	return c
 }
 
@@ -174,11 +176,17 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry
 // determined.
 func (c *Cache[K, V]) valid(ctx context.Context, found *entry[V]) bool {
 	view, err := c.purges.View(ctx, c.space)
-	if err != nil || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
+	if err != nil || !c.alive(found) {
 		return false
 	}
 	found.checked.Store(view)
 	return true
+}
+
+// alive reports whether found has survived the invalidations that this node knows of. Unlike valid, it never reads the
+// store.
+func (c *Cache[K, V]) alive(found *entry[V]) bool {
+	return c.purges.Alive(c.space, found.epoch, found.scopes...)
 }
 
 // Invalidate drops the values for the keys on all nodes. It returns the sorted names of the nodes that have not

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -56,9 +55,7 @@ type Hub struct {
 	purges *purge.Register
 	life   context.Context // canceled by Close
 	end    context.CancelFunc
-
-	mu     sync.RWMutex // guards caches
-	caches map[string]anyCache
+	caches sync.Map // anyCache by Cache.space
 }
 
 // anyCache is a [Cache] of any type.
@@ -70,46 +67,29 @@ type anyCache interface {
 // NewHub returns a hub for the node named self.
 func NewHub(self string, peers cluster.Peers, purges *purge.Register) *Hub {
 	life, end := context.WithCancel(context.Background())
-	return &Hub{self: self, peers: peers, purges: purges, life: life, end: end, caches: map[string]anyCache{}}
+	return &Hub{self: self, peers: peers, purges: purges, life: life, end: end}
 }
 
 // Register adds the RPC handler of h to mux.
 func (h *Hub) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, loadMethod, func(ctx context.Context, req loadRequest) (loadReply, error) {
-		c := h.named(req.Name)
-		if c == nil {
+		c, ok := h.caches.Load(spacePrefix + req.Name)
+		if !ok {
 			return loadReply{}, fmt.Errorf("this node has no cache named %.40q", req.Name)
 		}
-		return c.serve(ctx, req)
+		return c.(anyCache).serve(ctx, req)
 	})
 }
 
 // Renew implements purge.Options.Renew. It ignores a space that belongs to no cache.
 func (h *Hub) Renew(space string, epoch uint64) {
-	if name, ok := strings.CutPrefix(space, spacePrefix); ok {
-		if c := h.named(name); c != nil {
-			c.renew(epoch)
-		}
+	if c, ok := h.caches.Load(space); ok {
+		c.(anyCache).renew(epoch)
 	}
 }
 
 // Close cancels the loads in flight. It does not wait for them, because a load function may ignore its context.
 func (h *Hub) Close() { h.end() }
-
-func (h *Hub) add(name string, c anyCache) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.caches[name] != nil {
-		panic(fmt.Sprintf("klatch: this node already has a cache with the name %q", name))
-	}
-	h.caches[name] = c
-}
-
-func (h *Hub) named(name string) anyCache {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	return h.caches[name]
-}
 
 // nodes returns the nodes that can load values, always including this one.
 func (h *Hub) nodes() []string {

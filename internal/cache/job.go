@@ -19,8 +19,8 @@ import (
 
 // job loads a set of values, locally or from peers.
 type job[K comparable, V any] struct {
-	cache    *Cache[K, V]
-	loads    map[K]*flight[V]
+	*Cache[K, V]
+	flights  map[K]*flight[V]
 	epoch    uint64 // purge epoch before the job began
 	informed bool   // this node had seen all invalidations when the job began
 	unsure   bool   // the epoch is unknown, so results are not cached
@@ -31,13 +31,13 @@ type job[K comparable, V any] struct {
 func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 	byOwner := map[string][]K{}
 	for _, key := range keys {
-		node := j.cache.owner(nodes, key)
+		node := j.owner(nodes, key)
 		byOwner[node] = append(byOwner[node], key)
 	}
 	var working sync.WaitGroup
 	for node, keys := range byOwner {
 		working.Go(func() {
-			if node == j.cache.hub.self {
+			if node == j.hub.self {
 				j.loadLocal(ctx, keys)
 			} else if missing, err := j.loadRemote(ctx, node, keys); err == nil {
 				j.loadLocal(ctx, missing)
@@ -53,13 +53,13 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 // loadRemote gets values from a peer. It returns the keys that this node must load itself, because the peer could not
 // load them or they were invalidated meanwhile.
 func (j *job[K, V]) loadRemote(ctx context.Context, node string, keys []K) (missing []K, err error) {
-	req := loadRequest{Name: j.cache.name, Format: j.cache.format, MaxAge: j.maxAge}
+	req := loadRequest{Name: j.name, Format: j.format, MaxAge: j.maxAge}
 	for _, key := range keys {
 		packed, _ := marshalValue(key) // already validated by owner
 		req.Keys = append(req.Keys, packed)
 	}
 	sent := time.Now()
-	reply, err := cluster.Call(ctx, j.cache.hub.peers, node, loadMethod, req)
+	reply, err := cluster.Call(ctx, j.hub.peers, node, loadMethod, req)
 	if err != nil {
 		return nil, err
 	}
@@ -79,15 +79,14 @@ func (j *job[K, V]) take(key K, remote peerValue, measured time.Time) bool {
 	case kindAbsent:
 		found.err = ErrNotFound
 	case kindPresent:
-		if err := guard(func() error { return j.cache.opts.Unmarshal(remote.Data, &found.value) }); err != nil {
+		if err := guard(func() error { return j.opts.Unmarshal(remote.Data, &found.value) }); err != nil {
 			return false
 		}
 	default:
 		return false
 	}
 	j.complete(key, found)
-	if !j.cache.purges.Alive(j.cache.space, found.epoch, found.scopes...) ||
-		found.err == nil && remote.Age >= found.expires {
+	if !j.alive(found) || found.err == nil && remote.Age >= found.expires {
 		return false
 	}
 	j.finish(key, found)
@@ -96,7 +95,7 @@ func (j *job[K, V]) take(key K, remote peerValue, measured time.Time) bool {
 
 // loadLocal calls the application's load functions.
 func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
-	if len(keys) > 1 && j.cache.opts.LoadMany != nil {
+	if len(keys) > 1 && j.opts.LoadMany != nil {
 		j.loadMany(ctx, keys)
 		return
 	}
@@ -106,7 +105,7 @@ func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 		loading.Go(func() error {
 			found := j.started()
 			found.err = guard(func() (err error) {
-				found.value, err = j.cache.load(ctx, key)
+				found.value, err = j.load(ctx, key)
 				return err
 			})
 			j.loaded(key, found)
@@ -120,7 +119,7 @@ func (j *job[K, V]) loadMany(ctx context.Context, keys []K) {
 	var values map[K]V
 	began := j.started()
 	err := guard(func() (err error) {
-		values, err = j.cache.opts.LoadMany(ctx, slices.Clone(keys))
+		values, err = j.opts.LoadMany(ctx, slices.Clone(keys))
 		return err
 	})
 	for _, key := range keys {
@@ -152,9 +151,9 @@ func (j *job[K, V]) loaded(key K, found *entry[V]) {
 // complete fills in the entry's scopes, size and lifetimes.
 func (j *job[K, V]) complete(key K, found *entry[V]) {
 	found.scopes, found.checked = []string{"", keyScope(key)}, new(atomic.Pointer[purge.View])
-	if found.err == nil && j.cache.opts.Tags != nil {
+	if found.err == nil && j.opts.Tags != nil {
 		found.err = guard(func() error {
-			for _, tag := range j.cache.opts.Tags(key, found.value) {
+			for _, tag := range j.opts.Tags(key, found.value) {
 				found.scopes = append(found.scopes, scope('t', []byte(tag)))
 			}
 			return nil
@@ -163,18 +162,18 @@ func (j *job[K, V]) complete(key K, found *entry[V]) {
 	if found.err != nil {
 		found.scopes = append(found.scopes, errorScope)
 		// Older purge generations are not retained.
-		found.expires = min(j.cache.opts.ErrorTTL, purge.DefaultLifetime-maxLoadTime)
+		found.expires = min(j.opts.ErrorTTL, purge.DefaultLifetime-maxLoadTime)
 		found.refresh = found.expires
 		return
 	}
 	found.size = sizeOf(found.value)
-	found.expires = j.cache.lifetime()
+	found.expires = j.lifetime()
 	found.refresh = found.expires - found.expires/5
 }
 
 // finish caches the result of a load and wakes its waiters.
 func (j *job[K, V]) finish(key K, result *entry[V]) {
-	c, load := j.cache, j.loads[key]
+	c, load := j.Cache, j.flights[key]
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)

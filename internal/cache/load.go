@@ -3,6 +3,7 @@ package cache
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -131,7 +132,7 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 // justLoaded returns a finished flight if a load has completed since the reader's cache miss, or nil.
 func (c *Cache[K, V]) justLoaded(key K, need want) *flight[V] {
 	found, ok := c.values.GetIfPresent(key)
-	if !ok || found.asOf.Before(need.since) || !c.purges.Alive(c.space, found.epoch, found.scopes...) {
+	if !ok || found.asOf.Before(need.since) || !c.alive(found) {
 		return nil
 	}
 	if age := clock.Elapsed(found.asOf, time.Now()); age >= found.expires || need.maxAge > 0 && age >= need.maxAge {
@@ -157,7 +158,7 @@ func (c *Cache[K, V]) owner(nodes []string, key K) string {
 
 // run executes the loads and finishes their flights.
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flight[V], maxAge time.Duration) {
-	j := job[K, V]{cache: c, loads: loads, maxAge: maxAge}
+	j := job[K, V]{Cache: c, flights: loads, maxAge: maxAge}
 	_, err := c.purges.View(ctx, c.space)
 	if j.informed = err == nil; j.informed {
 		j.epoch, err = c.purges.Current(ctx, c.space)
@@ -165,11 +166,7 @@ func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flig
 	if j.unsure = err != nil; j.unsure { // peers' entries may already be invalid
 		nodes = []string{c.hub.self}
 	}
-	keys := make([]K, 0, len(loads))
-	for key := range loads {
-		keys = append(keys, key)
-	}
-	j.dispatch(ctx, nodes, keys)
+	j.dispatch(ctx, nodes, slices.Collect(maps.Keys(loads)))
 }
 
 // extend returns a copy of old to serve stale after a failed load, or nil if old is no longer usable.
@@ -178,7 +175,7 @@ func (c *Cache[K, V]) extend(old *entry[V]) *entry[V] {
 		return nil
 	}
 	age, end := clock.Elapsed(old.asOf, time.Now()), c.lifetime()+c.opts.StaleIfError
-	if age >= end || !c.purges.Alive(c.space, old.epoch, old.scopes...) {
+	if age >= end || !c.alive(old) {
 		return nil
 	}
 	extended := *old
@@ -200,7 +197,7 @@ func (c *Cache[K, V]) renew(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, found := range c.values.All() {
-		if found.epoch < epoch && c.purges.Alive(c.space, found.epoch, found.scopes...) {
+		if found.epoch < epoch && c.alive(found) {
 			renewed := *found
 			renewed.epoch = epoch
 			c.values.Set(key, &renewed)
