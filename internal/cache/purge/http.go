@@ -22,9 +22,6 @@ const (
 	tagScope    = "tag:"
 	groupScope  = "group:"
 
-	// allScope covers all of a tenant's objects.
-	allScope = ""
-
 	// SoftPrefix precedes the kind in the scopes of soft purges, which mark objects stale instead of removing them.
 	SoftPrefix = "soft:"
 
@@ -55,7 +52,7 @@ func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []stri
 		scopes = append(scopes, scope(soft+groupScope, group))
 	}
 	if soft != "" {
-		scopes = append(scopes, soft+allScope) // hard purges of everything are checked by Alive itself
+		scopes = append(scopes, soft+whole) // hard purges of everything are checked by Alive itself
 	}
 	return scopes
 }
@@ -112,7 +109,7 @@ func (s Selector) Scopes() ([]string, error) {
 		soft = SoftPrefix
 	}
 	if s.All {
-		return []string{soft + allScope}, nil
+		return []string{soft + whole}, nil
 	}
 	var scopes []string
 	for _, text := range s.URLs {

@@ -114,22 +114,24 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 	var before proto.PurgeRecord
 	update := func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
 		before = old
-		next := r.nextRecord(old, t, scopes)
-		return &record.Write[proto.PurgeRecord]{
-			Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true,
-		}, nil
+		return newWrite(r.nextRecord(old, t, scopes)), nil
 	}
 	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
 		return nil, 0, fmt.Errorf("purge: %w", err)
 	}
 	if next.Floor > before.Floor {
-		t.merge(before, 0)
+		t.merge(before, &read{})
 		r.renew(t, next)
 	}
-	t.merge(next, 0)
+	t.merge(next, &read{})
 	r.stats.purged.Add(uint64(len(scopes)))
 	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
+}
+
+// newWrite returns the write that stores next, without Key and Base.
+func newWrite(next proto.PurgeRecord) *record.Write[proto.PurgeRecord] {
+	return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}
 }
 
 // remembered accesses a tenant's record, caching this node's last write so that the next one needs no read. It bypasses
@@ -151,7 +153,7 @@ func (r remembered) Get(
 
 func (r remembered) Put(
 	ctx context.Context, w record.Write[proto.PurgeRecord],
-) (copy *record.Entry[proto.PurgeRecord], err error) {
+) (_ *record.Entry[proto.PurgeRecord], err error) {
 	r.tenant.last, err = r.Uncached.Put(ctx, w)
 	return r.tenant.last, err
 }
@@ -196,8 +198,6 @@ func (r *Register) announce(
 			items = append(items, proto.Purge{Tenant: tenant, Scope: scope, Epoch: next.Epoch})
 		}
 	}
-	for _, item := range items {
-		r.recent.add(item.(proto.Purge))
-	}
+	r.recent.add(items)
 	return items
 }

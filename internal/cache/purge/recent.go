@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"slices"
 	"sync"
 
 	"klatch/proto"
@@ -9,22 +10,21 @@ import (
 // maxRecent limits the purge generations sent in a state exchange, to about 20 KB.
 const maxRecent = 256
 
-// recent is a ring buffer of the generations most recently issued by this node.
+// recent holds the generations most recently issued by this node, oldest first.
 type recent struct {
-	mu          sync.Mutex // guards the fields below
-	generations [maxRecent]proto.Notification
-	n           int // total added
+	mu          sync.Mutex // guards generations
+	generations []proto.Notification
 }
 
-func (r *recent) add(generation proto.Purge) {
+func (r *recent) add(generations []proto.Notification) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.generations[r.n%maxRecent] = generation
-	r.n++
+	all := append(r.generations, generations...)
+	r.generations = all[max(len(all)-maxRecent, 0):]
 }
 
 func (r *recent) items() []proto.Notification {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]proto.Notification(nil), r.generations[:min(r.n, maxRecent)]...)
+	return slices.Clone(r.generations)
 }

@@ -276,7 +276,7 @@ func (r *Register) tenant(name string) *tenant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if t = r.tenants[name]; t == nil {
-		t = &tenant{name: name, scopes: map[string]uint64{}}
+		t = &tenant{name: name, scopes: map[string]uint64{}, announced: map[string]announced{}}
 		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting})
 		t.view.Store(&View{})
 		r.tenants[name] = t
@@ -315,7 +315,7 @@ func (r *Register) read(t *tenant, l *read) error {
 		return err
 	}
 	r.renew(t, record)
-	t.read(record, l)
+	t.merge(record, l)
 	if record.Epoch < known {
 		// The store has lost acknowledged writes, for example in a restore or failover. Any purge may be missing, so
 		// purge the whole tenant. This also advances the epoch past the lost ones, so that none is reused.
@@ -337,11 +337,11 @@ func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, 
 	key, corrupt := proto.PurgesKey(tenant), false
 	records := r.records
 	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.opts.all() }
-	copy, err := records.Get(ctx, key, record.Want{})
+	entry, err := records.Get(ctx, key, record.Want{})
 	if corrupt {
-		copy, err = records.Put(ctx, record.Write[proto.PurgeRecord]{
-			Key: key, Base: copy, Value: copy.Value, Encoded: copy.Value.Encode(), TTL: store.Forever, Durable: true,
-		})
+		write := newWrite(entry.Value)
+		write.Key, write.Base = key, entry
+		entry, err = records.Put(ctx, *write)
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return proto.PurgeRecord{}, nil
@@ -349,7 +349,7 @@ func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, 
 	if err != nil {
 		return proto.PurgeRecord{}, err
 	}
-	return copy.Value, nil
+	return entry.Value, nil
 }
 
 // all returns a record that purges everything, as the replacement for a corrupt one. Its epoch, the time in

@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -104,9 +105,6 @@ func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 		t.blind, t.looked = t.received, time.Time{} // force a store read
 		return true
 	}
-	if t.announced == nil {
-		t.announced = map[string]announced{}
-	}
 	t.announced[generation.Scope] = announced{generation.Epoch, t.received}
 	t.latest = max(t.latest, generation.Epoch)
 	return true
@@ -140,53 +138,29 @@ func (t *tenant) below(floor uint64) bool {
 	return t.floor < floor
 }
 
-func (t *tenant) raiseFloor(floor uint64) {
-	t.floor = max(t.floor, floor)
-	for scope, epoch := range t.scopes {
-		if epoch <= t.floor {
-			delete(t.scopes, scope)
-		}
-	}
-}
-
-// merge applies a record from the store. received is t.received at the start of the read. Earlier notifications are
-// dropped, since they are either in the record or bogus. So are known generations missing from the record, which no
-// object is old enough to need.
-func (t *tenant) merge(record proto.PurgeRecord, received uint64) {
+// merge applies the record returned by the store read from, which is the zero value for a record from this node's own
+// write. Notifications from before the read are dropped, since they are either in the record or bogus. So are known
+// generations missing from the record, which no object is old enough to need.
+func (t *tenant) merge(record proto.PurgeRecord, from *read) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mergeLocked(record, received)
-	t.changed()
-}
-
-func (t *tenant) mergeLocked(record proto.PurgeRecord, received uint64) {
-	for scope, epoch := range t.scopes {
-		if epoch <= record.Epoch {
-			delete(t.scopes, scope)
-		}
-	}
+	maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= record.Epoch })
 	for _, s := range record.Generations {
 		t.scopes[s.Scope] = max(t.scopes[s.Scope], s.Epoch)
 	}
 	t.epoch = max(t.epoch, record.Epoch)
 	t.latest = t.epoch
 	for scope, generation := range t.announced {
-		if generation.epoch <= record.Epoch || generation.received <= received {
+		if generation.epoch <= record.Epoch || generation.received <= from.received {
 			delete(t.announced, scope)
 		} else {
 			t.latest = max(t.latest, generation.epoch)
 		}
 	}
-	t.raiseFloor(record.Floor)
-}
-
-// read applies the record returned by the store read l.
-func (t *tenant) read(record proto.PurgeRecord, l *read) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.mergeLocked(record, l.received)
-	if l.received >= t.blind && l.Began().After(t.looked) {
-		t.looked = l.Began()
+	t.floor = max(t.floor, record.Floor)
+	maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= t.floor })
+	if from.received >= t.blind && from.Began().After(t.looked) {
+		t.looked = from.Began()
 	}
 	t.changed()
 }
