@@ -17,24 +17,19 @@ import (
 // Delete waits up to one second for all live nodes to invalidate their cache entries, and returns the names of those
 // that did not confirm. Within three seconds, such nodes revalidate their entries against the store.
 func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
-	unconfirmed, err = m.delete(ctx, id, nil)
-	if errors.Is(err, ErrNotFound) {
-		err = nil
-	}
-	return unconfirmed, err
+	return m.DeleteIfMatch(ctx, id, 0)
 }
 
 // DeleteIfMatch deletes a session only if it is at the given version. It returns a ConflictError on a mismatch and
-// ErrNotFound if the session does not exist.
+// ErrNotFound if the session does not exist. With version zero, it is the same as Delete.
 func (m *Manager) DeleteIfMatch(
 	ctx context.Context, id string, version proto.Version,
 ) (unconfirmed []string, err error) {
-	return m.delete(ctx, id, func(newest *proto.Session) error {
-		if newest.Changed != version {
-			return &ConflictError{Current: newest.Changed, Precondition: true}
-		}
-		return nil
-	})
+	unconfirmed, err = m.delete(ctx, id, version)
+	if version == 0 && errors.Is(err, ErrNotFound) {
+		err = nil
+	}
+	return unconfirmed, err
 }
 
 // DeleteLoaded deletes a previously loaded session, following any rotation since the load. It is a no-op if the ID had
@@ -76,12 +71,9 @@ func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed [
 	return m.records.Confirm(ctx, proto.Invalidate{Key: m.key(id), Dead: true}), nil
 }
 
-// delete removes a session's record from the store and notifies all nodes. A non-nil check is called with the latest
-// revision and aborts the delete by returning an error. Ambiguous deletes are retried, which is safe because IDs are
-// never reused.
-func (m *Manager) delete(
-	ctx context.Context, id string, check func(newest *proto.Session) error,
-) (unconfirmed []string, err error) {
+// delete removes a session's record from the store and notifies all nodes. Unless ifMatch is zero, the session must be
+// at that version. Ambiguous deletes are retried, which is safe because IDs are never reused.
+func (m *Manager) delete(ctx context.Context, id string, ifMatch proto.Version) (unconfirmed []string, err error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
@@ -89,7 +81,7 @@ func (m *Manager) delete(
 	defer cancel()
 	key, cas := m.key(id), store.Any
 	var known *revision // nil if the record is unreadable; it is deleted regardless
-	if check == nil {
+	if ifMatch == 0 {
 		if entry, err := m.table.Get(ctx, key, record.Want{Level: Local}); err == nil {
 			known = entry.Value
 		}
@@ -97,11 +89,11 @@ func (m *Manager) delete(
 	operation := record.OperationFrom(ctx)
 	var lost error // set after an ambiguous attempt: the session may be gone even if a retry fails
 	err = record.Retry(ctx, func(record.Level) (err error) {
-		if check != nil {
+		if ifMatch != 0 {
 			var newest *storedRevision
 			barrier := store.NewBarrier(m.records.Store)
 			if newest, err = m.read(ctx, key, Latest); err == nil {
-				known, cas, err = newest.Value, newest.CAS, check(newest.Value.Session)
+				known, cas, err = newest.Value, newest.CAS, checkVersion(newest.Value.Session, ifMatch)
 			} else if errors.Is(err, ErrNotFound) {
 				err = cmp.Or(barrier.Wait(ctx), err)
 			}

@@ -169,13 +169,7 @@ func (c call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	ctx := c.writeContext()
-	var unconfirmed []string
-	if condition == 0 {
-		unconfirmed, err = c.Sessions.Delete(ctx, c.PathValue("id"))
-	} else {
-		unconfirmed, err = c.Sessions.DeleteIfMatch(ctx, c.PathValue("id"), condition)
-	}
+	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition)
 	if err != nil {
 		return err
 	}
