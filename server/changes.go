@@ -170,7 +170,7 @@ func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Wat
 		Purge:     func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
 		Publisher: f.Bus, Clock: f.Versions, Stats: &f.feedStats, Now: f.Now,
 		Logger: f.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
-	})
+	}), nil
 }
 
 // purge invalidates a tenant's cached responses for paths on all nodes, or all of its responses if paths is empty.

@@ -12,11 +12,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
+	"go.uber.org/zap"
 
+	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/web/traffic"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -123,6 +127,9 @@ func newProxyFor(t testing.TB, target *url.URL, options ...func(*Options)) *test
 	here := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("::1/128")}
 	opts := Options{
 		Purges: &fakePurges{scopes: map[string]uint64{}}, Node: "n1", Trusted: here, Purgers: here,
+		Policy: httpcache.New(httpcache.Options{}), Counts: func(string) *traffic.Cache { return &traffic.Cache{} },
+		MaxBytes: 256 << 20, MaxObject: 8 << 20, Timeout: time.Minute, MaxConnections: 4096,
+		Now: time.Now, Logger: zap.NewNop(),
 	}
 	for _, option := range options {
 		option(&opts)

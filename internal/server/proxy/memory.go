@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -84,17 +83,17 @@ const (
 // memory is a node's size-bounded in-memory object cache.
 type memory struct {
 	entries   *otter.Cache[cacheKey, *entry]
-	evictions *atomic.Uint64
+	evictions atomic.Uint64
 	maxURL    int // byte limit for all variants of one URL
 }
 
-func newMemory(maxBytes uint64) (memory, error) {
-	evictions := new(atomic.Uint64)
-	entries, err := otter.New(&otter.Options[cacheKey, *entry]{
+func newMemory(maxBytes uint64) *memory {
+	m := &memory{maxURL: int(maxBytes / variantShare)}
+	m.entries = otter.Must(&otter.Options[cacheKey, *entry]{
 		MaximumWeight: maxBytes,
 		OnDeletion: func(e otter.DeletionEvent[cacheKey, *entry]) {
 			if e.Cause == otter.CauseOverflow {
-				evictions.Add(1)
+				m.evictions.Add(1)
 			}
 		},
 		Weigher: func(key cacheKey, e *entry) uint32 {
@@ -105,10 +104,7 @@ func newMemory(maxBytes uint64) (memory, error) {
 			return uint32(min(size, 1<<31))
 		},
 	})
-	if err != nil {
-		return memory{}, fmt.Errorf("create proxy memory cache: %w", err)
-	}
-	return memory{entries, evictions, int(maxBytes / variantShare)}, nil
+	return m
 }
 
 func (o *object) size() int {
@@ -123,14 +119,14 @@ func (o *object) size() int {
 }
 
 // get returns the entry of a URL, or nil.
-func (m memory) get(key cacheKey) *entry {
+func (m *memory) get(key cacheKey) *entry {
 	e, _ := m.entries.GetIfPresent(key)
 	return e
 }
 
 // put stores o, replacing any object with the same variant unless that one is newer. Request collapsing for the URL is
 // disabled until notShared.
-func (m memory) put(key cacheKey, o *object, notShared time.Time) {
+func (m *memory) put(key cacheKey, o *object, notShared time.Time) {
 	m.entries.Compute(key, func(old *entry, found bool) (*entry, otter.ComputeOp) {
 		next := &entry{objects: []*object{o}, notSharedUntil: notShared}
 		if found {
@@ -153,7 +149,7 @@ func (m memory) put(key cacheKey, o *object, notShared time.Time) {
 
 // limitVariants enforces the per-URL limits by dropping the least recently used objects. The first object is the new
 // one and is always kept.
-func (m memory) limitVariants(objects []*object) []*object {
+func (m *memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
 	for i, o := range objects {
@@ -206,7 +202,7 @@ func raise(value *atomic.Uint64, epoch uint64) {
 }
 
 // drop removes one object.
-func (m memory) drop(key cacheKey, o *object) {
+func (m *memory) drop(key cacheKey, o *object) {
 	m.entries.ComputeIfPresent(key, func(old *entry) (*entry, otter.ComputeOp) {
 		i := slices.Index(old.objects, o)
 		switch {
@@ -224,7 +220,7 @@ func (m memory) drop(key cacheKey, o *object) {
 
 // markNotShared sets a hit-for-miss marker: until the given time, requests with at least these credentials are not
 // collapsed.
-func (m memory) markNotShared(key cacheKey, credentials httpcache.Credentials, until time.Time) {
+func (m *memory) markNotShared(key cacheKey, credentials httpcache.Credentials, until time.Time) {
 	m.entries.Compute(key, func(old *entry, found bool) (*entry, otter.ComputeOp) {
 		next := entry{}
 		if found {

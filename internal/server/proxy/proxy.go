@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"net/http/httputil"
 	"net/netip"
 	"net/url"
@@ -28,9 +27,7 @@ type Purges interface {
 	Purge(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error)
 }
 
-var _ Purges = (*purge.Register)(nil)
-
-// Options configure a [Proxy]. Purges and Node are required.
+// Options configure a [Proxy]. All fields are required, except where a comment gives a default.
 type Options struct {
 	Purges Purges
 	Node   string // the name of this node
@@ -47,57 +44,25 @@ type Options struct {
 	Purgers []netip.Prefix
 	// Details exposes the node name and the reasons for cache decisions in Via and Cache-Status. Default: false.
 	Details bool
-	// Counts returns a tenant's counters, which may be shared with other tenants. Default: one set per tenant.
+	// Counts returns a tenant's counters, which may be shared with other tenants.
 	Counts func(tenant string) *traffic.Cache
-	// Changed is called with the paths purged by a write through this proxy.
+	// Changed is called with the paths purged by a write through this proxy. Default: none.
 	Changed func(tenant string, paths []string)
-	// Policy decides what is stored and reused. Default: httpcache.New(httpcache.Options{}).
+	// Policy decides what is stored and reused.
 	Policy *httpcache.Policy
 	// MaxBytes limits the memory for stored responses. Bodies being received and large bodies being sent may each use
-	// the same amount again. Default: 256 MiB.
+	// the same amount again.
 	MaxBytes uint64
-	// MaxObject is the largest cacheable body, in bytes. Larger bodies are passed through. Default: 8 MiB.
+	// MaxObject is the largest cacheable body, in bytes. Larger bodies are passed through.
 	MaxObject int
-	// Timeout bounds the wait for the origin's response header. Default: 60 s.
+	// Timeout bounds the wait for the origin's response header.
 	Timeout time.Duration
 	// MaxConnections limits connections per origin. At the limit, a request waits a few seconds and then fails.
-	// Default: 4096.
 	MaxConnections int
-	// Now is the clock. Default: time.Now.
+	// Now is the clock.
 	Now func() time.Time
-	// Logger receives log output. Default: no logging.
+	// Logger receives log output.
 	Logger *zap.Logger
-}
-
-func (o Options) withDefaults() (Options, error) {
-	if o.Purges == nil || o.Node == "" {
-		return o, errors.New("proxy: Purges and Node are required")
-	}
-	if o.Policy == nil {
-		o.Policy = httpcache.New(httpcache.Options{})
-	}
-	if o.Counts == nil {
-		o.Counts = func(string) *traffic.Cache { return &traffic.Cache{} }
-	}
-	if o.MaxBytes == 0 {
-		o.MaxBytes = 256 << 20
-	}
-	if o.MaxObject == 0 {
-		o.MaxObject = 8 << 20
-	}
-	if o.Timeout == 0 {
-		o.Timeout = time.Minute
-	}
-	if o.MaxConnections == 0 {
-		o.MaxConnections = 4096
-	}
-	if o.Now == nil {
-		o.Now = time.Now
-	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
-	return o, nil
 }
 
 // Site identifies a request's tenant and origin.
@@ -113,7 +78,7 @@ type Proxy struct {
 	via         string   // Via entry for requests, used for loop detection
 	responseVia []string // Via field for responses
 
-	memory    memory
+	memory    *memory
 	disk      *diskTier // nil if there is none
 	flights   singleflight.Group[flightKey, *flight]
 	receiving budget // bodies being received
@@ -135,27 +100,20 @@ const maxBackground = 256
 
 // New returns a proxy with an empty in-memory cache. Call Close after the last request.
 func New(opts Options) (*Proxy, error) {
-	opts, err := opts.withDefaults()
-	if err != nil {
-		return nil, err
-	}
-	memory, err := newMemory(opts.MaxBytes)
-	if err != nil {
-		return nil, err
-	}
 	name, node := "klatch", "klatch-"+opts.Node
 	if opts.Details {
 		name = node
 	}
 	p := &Proxy{
 		opts: opts, name: name, via: "1.1 " + node, responseVia: []string{"1.1 " + name},
-		memory: memory, origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
+		memory: newMemory(opts.MaxBytes), origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
 		leases:     newLeases(),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
 	}
 	p.receiving.release(int64(opts.MaxBytes))
 	p.sending.release(int64(opts.MaxBytes))
 	if opts.Disk.Dir != "" {
+		var err error
 		if p.disk, err = newDiskTier(opts); err != nil {
 			return nil, err
 		}

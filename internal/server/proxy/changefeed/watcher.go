@@ -37,7 +37,7 @@ type Publisher interface {
 	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
 }
 
-// Options configure a [Watcher]. All but Client, Logger and Now are required.
+// Options configure a [Watcher]. All but Client are required.
 type Options struct {
 	Database *url.URL // database to watch
 	Mapping  *purge.Mapping
@@ -52,10 +52,10 @@ type Options struct {
 	Publisher Publisher
 	Clock     *proto.Clock // generates event versions
 	Stats     *Stats
+	Logger    *zap.Logger
+	Now       func() time.Time
 
-	Client *http.Client     // default: a new client
-	Logger *zap.Logger      // default: no logging
-	Now    func() time.Time // default time.Now
+	Client *http.Client // default: a new client
 }
 
 // Watcher publishes the database's changes while this node holds the feed record, and stands by otherwise.
@@ -73,22 +73,12 @@ type Watcher struct {
 }
 
 // Start starts a watcher in the background without waiting for the store or the database. Call Close to stop it.
-func Start(opts Options) (*Watcher, error) {
-	if opts.Database == nil || opts.Mapping == nil || opts.Store == nil || opts.Tenant == "" ||
-		opts.Self.Incarnation == 0 ||
-		opts.Gone == nil || opts.Purge == nil || opts.Publisher == nil || opts.Clock == nil || opts.Stats == nil {
-		return nil, errors.New(
-			"changefeed: Database, Mapping, Store, Tenant, Self, Gone, Purge, Publisher, Clock and Stats are required")
-	}
+func Start(opts Options) *Watcher {
 	opts.Client = cmp.Or(opts.Client, &http.Client{Transport: &http.Transport{}})
-	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
-	if opts.Now == nil {
-		opts.Now = time.Now
-	}
 	w := &Watcher{opts: opts, feed: feed{opts.Client, opts.Database, opts.Now}}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.tasks.Go(w.run)
-	return w, nil
+	return w
 }
 
 // Stats holds counters shared by all watchers on a node.

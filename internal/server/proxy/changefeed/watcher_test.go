@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/cache/purge"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -79,18 +81,15 @@ func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness)
 		s.t.Fatal(err)
 	}
 	seen := &witness{}
-	w, err := Start(Options{
+	w := Start(Options{
 		Database: &url.URL{Scheme: "http", Host: "couch", Path: "/shop",
 			User: url.UserPassword("a", fmt.Sprint(incarnation))}, Mapping: mapping,
 		Store: with, Tenant: "default",
 		Self:  proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
 		Gone:  func(o proto.Sender) bool { _, gone := s.gone.Load(o.Incarnation); return gone },
 		Purge: seen.purge, Publisher: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{},
-		Client: &http.Client{Transport: s.database},
+		Client: &http.Client{Transport: s.database}, Logger: zap.NewNop(), Now: time.Now,
 	})
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	return w, seen
 }
 
