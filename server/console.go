@@ -11,6 +11,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/server/console"
+	"klatch/internal/server/proxy"
 )
 
 // purgePages invalidates a tenant's cached pages on all nodes, on behalf of the console.
@@ -30,25 +31,6 @@ func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector
 	return receipt.Unconfirmed, err
 }
 
-// headOnly is an http.ResponseWriter that records the status and header and discards the body.
-type headOnly struct {
-	header http.Header
-	status int
-}
-
-func (h *headOnly) Header() http.Header { return h.header }
-
-func (h *headOnly) WriteHeader(status int) {
-	if h.status < http.StatusOK {
-		h.status = status
-	}
-}
-
-func (h *headOnly) Write(body []byte) (int, error) {
-	h.WriteHeader(http.StatusOK)
-	return len(body), nil
-}
-
 // lookInCache requests a page from this node's proxy on behalf of the console.
 func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cached, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -59,18 +41,18 @@ func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cac
 	if r.URL.Scheme == "https" {
 		r.TLS = &tls.ConnectionState{} // the cache key includes the scheme
 	}
-	asked, resp := time.Now(), headOnly{header: http.Header{}}
+	asked, resp := time.Now(), proxy.HeadRecorder{Fields: http.Header{}}
 	h.proxied().ServeHTTP(&resp, r)
-	header := resp.header
+	header := resp.Fields
 	status := header.Get("Cache-Status")
 	age, _ := strconv.Atoi(header.Get("Age"))
 	found := console.Cached{
 		Hit:  strings.Contains(status, "; hit"),
 		Kept: strings.Contains(status, "; hit") || strings.Contains(status, "; stored"),
-		Age:  time.Duration(age) * time.Second, Status: resp.status, Header: header,
+		Age:  time.Duration(age) * time.Second, Status: resp.Status, Header: header,
 	}
 	storage := httpcache.New(h.config.Cache.Policy).Store(httpcache.Exchange{
-		Method: r.Method, Request: r.Header, Status: resp.status, Header: header,
+		Method: r.Method, Request: r.Header, Status: resp.Status, Header: header,
 		Requested: asked, Received: time.Now(),
 	})
 	if found.Reason = storage.Reason; storage.Response != nil {

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -78,13 +79,12 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 				d.dropped.Add(1)
 			}
 			d.queued.Add(-one.size())
-			if (err != nil) != failing {
-				if failing = err != nil; failing {
-					logger.Warn("disk cache write failed; responses stay in memory only", zap.Error(err))
-				} else {
-					logger.Info("disk cache writes recovered")
-				}
+			if err != nil && !failing {
+				logger.Warn("disk cache write failed; responses stay in memory only", zap.Error(err))
+			} else if err == nil && failing {
+				logger.Info("disk cache writes recovered")
 			}
+			failing = err != nil
 		case <-trim.C:
 			d.files.Trim()
 		case <-ctx.Done():
@@ -117,12 +117,13 @@ func (d *diskTier) write(ctx context.Context, one queuedObject) error {
 	if err != nil {
 		return err
 	}
+	file := diskKey(id, one.key, one.o.variant)
 	defer func() {
 		if one.o.outdated.Load() {
-			d.files.Remove(diskKey(id, one.key, one.o.variant))
+			d.files.Remove(file)
 		}
 	}()
-	err = d.files.Put(diskKey(id, one.key, one.o.variant), one.o.record(one.key.url).Encode())
+	err = d.files.Put(file, one.o.record(one.key.url).Encode())
 	if err != nil || one.o.variant == "" {
 		return err
 	}
@@ -138,25 +139,39 @@ func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
 
 // fetchFromDisk returns an object from disk that can be served for m, or nil.
 func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
-	if p.disk == nil || m.stored != nil {
+	if m.stored != nil {
 		return nil
 	}
-	record, ok := p.disk.read(ctx, m.key, "")
-	if ok && record.Status == 0 { // a marker
-		variant, _ := p.opts.Policy.VariantFor(m.client.Header, record.Header["Vary"])
-		record, ok = p.disk.read(ctx, m.key, variant)
-	}
-	// A record epoch ahead of the store's means that the store was restored from a backup and has lost purges.
-	if !ok || record.Status == 0 || record.Epoch > epoch {
-		return nil
-	}
-	o := p.restore(m.key, record)
+	o := p.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
 	if !p.servable(o, m.client.Header) {
 		return nil
 	}
 	o.offered.Store(true) // already on disk
 	o.counts.FromDisk.Add(1)
 	return o
+}
+
+// readFromDisk loads a variant from disk, or returns nil if it is missing or purged. If it finds a marker, it loads the
+// variant that request selects instead.
+func (p *Proxy) readFromDisk(
+	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
+) *object {
+	if p.disk == nil {
+		return nil
+	}
+	record, ok := p.disk.read(ctx, key, variant)
+	if ok && record.Status == 0 { // a marker
+		variant, _ = p.opts.Policy.VariantFor(request, record.Header["Vary"])
+		record, ok = p.disk.read(ctx, key, variant)
+	}
+	// A record epoch ahead of the store's means that the store was restored from a backup and has lost purges.
+	if !ok || record.Status == 0 || record.Epoch > epoch {
+		return nil
+	}
+	if o := p.restore(key, record); o != nil && p.alive(o) {
+		return o
+	}
+	return nil
 }
 
 // read returns a variant's record and whether it exists.

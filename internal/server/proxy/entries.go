@@ -27,12 +27,12 @@ func (p *Proxy) Entries(ctx context.Context, tenant string, target *url.URL) ([]
 		for _, o := range e.Value.objects {
 			if p.alive(o) {
 				found := p.describe(o)
-				found.Memory, found.Disk = true, p.onDisk(ctx, key, o.variant, epoch) != nil
+				found.Memory, found.Disk = true, p.readFromDisk(ctx, key, o.variant, nil, epoch) != nil
 				entries[o.variant] = found
 			}
 		}
 	}
-	if o := p.onDisk(ctx, key, "", epoch); o != nil && !entries[o.variant].Memory {
+	if o := p.readFromDisk(ctx, key, "", nil, epoch); o != nil && !entries[o.variant].Memory {
 		found := p.describe(o)
 		found.Disk = true
 		entries[o.variant] = found
@@ -40,26 +40,6 @@ func (p *Proxy) Entries(ctx context.Context, tenant string, target *url.URL) ([]
 	return slices.SortedFunc(maps.Values(entries), func(a, b inspect.CacheEntry) int {
 		return strings.Compare(a.Variant, b.Variant)
 	}), nil
-}
-
-// onDisk loads a variant from disk, or returns nil if it is missing or purged. See fetchFromDisk for markers and the
-// epoch check.
-func (p *Proxy) onDisk(ctx context.Context, key cacheKey, variant string, epoch uint64) *object {
-	if p.disk == nil {
-		return nil
-	}
-	record, ok := p.disk.read(ctx, key, variant)
-	if ok && record.Status == 0 {
-		variant, _ = p.opts.Policy.VariantFor(nil, record.Header["Vary"])
-		record, ok = p.disk.read(ctx, key, variant)
-	}
-	if !ok || record.Status == 0 || record.Epoch > epoch {
-		return nil
-	}
-	if o := p.restore(key, record); o != nil && p.alive(o) {
-		return o
-	}
-	return nil
 }
 
 func (p *Proxy) describe(o *object) inspect.CacheEntry {

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/telemetry/tracing"
 )
 
 var (
@@ -100,19 +99,9 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 		request.Header.Del("If-None-Match")
 		request.Header.Del("If-Modified-Since")
 	}
-	exchange := httpcache.Exchange{Method: out.Method, Request: m.client.Header, Requested: p.opts.Now()}
-	counts := p.countsOf(m.site.Tenant)
-	counts.Fetches.Add(1)
-	span := tracing.StartCall(ctx, "origin", request.Header)
-	response, err := p.origin.RoundTrip(request)
-	span.Fail(err)
-	span.End()
-	counts.Origin.Observe(p.opts.Now().Sub(exchange.Requested))
-	if err != nil {
+	switch response, exchange, err := p.callOrigin(m, request); {
+	case err != nil:
 		return p.useStale(m, nil, err)
-	}
-	exchange.Received, exchange.Status, exchange.Header = p.opts.Now(), response.StatusCode, response.Header
-	switch {
 	case m.stored != nil && response.StatusCode == http.StatusNotModified:
 		response.Body.Close()
 		if validated := p.validated(m, f, exchange); validated != nil {
@@ -125,8 +114,9 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 	case m.stored != nil &&
 		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
 		return p.useStale(m, response, nil)
+	default:
+		return p.received(m, f, response, exchange)
 	}
-	return p.received(m, f, response, exchange)
 }
 
 // validated updates the stored response from a 304. It returns nil if the 304 does not match.
@@ -161,7 +151,7 @@ const maxAwaited = minSpool
 func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := p.opts.Policy.Store(exchange)
 	tooLong := response.ContentLength > int64(p.opts.MaxObject)
-	reloaded := m.stored != nil && p.isFresh(m.stored)
+	reloaded := m.stored != nil && p.isFresh(m.stored, nil)
 	if storage.HitForMiss || tooLong {
 		p.dontShare(m, f)
 		if reloaded && m.credentials == httpcache.Anonymous {

@@ -32,7 +32,9 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 			p.opts.Policy.PrepareResponse(response.Header)
 			m := missOf(response.Request)
 			closeAfterUpload(m.client, m.reply)
-			stopPacing(m.client)
+			if body := pacedBody(m.client); body != nil {
+				body.StopPacing() // the client may now wait for output before it sends more
+			}
 			if response.Header["Content-Type"] == nil {
 				m.reply["Content-Type"] = nil // disable content sniffing
 			}
@@ -70,7 +72,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 			"it ends too early, or its chunks are malformed.").Write(w)
 		return
 	}
-	p.addStatus(w.Header(), httpcache.Status{Cache: p.name, Forward: m.reason, Detail: "origin-failed"})
+	p.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
 	failed := originUnreachable
 	if errors.Is(err, errOriginBusy) {
 		failed = originBusy
@@ -84,8 +86,8 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 }
 
 func isTimeout(err error) bool {
-	var failed net.Error
-	return errors.As(err, &failed) && failed.Timeout()
+	failed, ok := errors.AsType[net.Error](err)
+	return ok && failed.Timeout()
 }
 
 var (

@@ -2,22 +2,17 @@ package proxy
 
 import (
 	"net/http"
-	"time"
 
 	"klatch/httpcache"
 )
 
 // updateFromHead freshens the stored response from a HEAD response, or removes it if it is outdated (RFC 9111, section
 // 4.3.5).
-func (p *Proxy) updateFromHead(m *miss, response *http.Response, requested time.Time) {
+func (p *Proxy) updateFromHead(m *miss, exchange httpcache.Exchange) {
 	if m.client.Method != http.MethodHead || m.stored == nil {
 		return
 	}
-	updated := p.opts.Policy.FreshenFromHead(m.stored.Response, httpcache.Exchange{
-		Method: http.MethodHead, Request: m.client.Header, Status: response.StatusCode, Header: response.Header,
-		Requested: requested, Received: p.opts.Now(),
-	})
-	switch updated {
+	switch updated := p.opts.Policy.FreshenFromHead(m.stored.Response, exchange); updated {
 	case m.stored.Response:
 	case nil:
 		p.replace(m.key, m.stored, nil)

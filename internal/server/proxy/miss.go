@@ -22,7 +22,7 @@ type miss struct {
 	stored      *object // stale response to revalidate, or nil
 	fetchAlone  bool    // do not join another request's flight
 	reload      bool    // the client requires the origin; skip peers
-	local       bool    // peers would not share their response; see staysHere
+	local       bool    // peers would not share their response; see isLocalOnly
 	purged      bool    // the cached response had been purged
 }
 
@@ -36,7 +36,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 	if found.entry != nil && len(found.entry.objects) > 0 {
 		latest := found.entry.objects[0]
 		m.variant, m.local = p.opts.Policy.VariantFor(r.Header, latest.Header["Vary"])
-		m.local = m.local || staysHere(latest.Response, int64(len(latest.body)))
+		m.local = m.local || isLocalOnly(latest.Response, int64(len(latest.body)))
 	}
 	if p.visits(r.Header) > 0 {
 		m.fetchAlone = true // a looping request could deadlock on its own flight

@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"time"
+
+	"klatch/httpcache"
+	"klatch/internal/telemetry/tracing"
 )
 
 const (
@@ -44,10 +47,28 @@ func newOriginTransport(timeout time.Duration, maxConnections int) originTranspo
 func (t originTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
 	waiting := time.AfterFunc(busyTime, func() { cancel(errOriginBusy) })
-	dialing := func(string, string) { waiting.Stop() } // once dialing starts, dialTime applies instead
+	// Once dialing starts, dialTime applies instead.
 	return t.Transport.RoundTrip(request.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn:      func(httptrace.GotConnInfo) { waiting.Stop() },
 		DNSStart:     func(httptrace.DNSStartInfo) { waiting.Stop() },
-		ConnectStart: dialing,
+		ConnectStart: func(string, string) { waiting.Stop() },
 	})))
+}
+
+// callOrigin sends a request to the origin on behalf of m, and counts and traces it. The exchange describes the
+// response to the caching policy.
+func (p *Proxy) callOrigin(m *miss, request *http.Request) (*http.Response, httpcache.Exchange, error) {
+	exchange := httpcache.Exchange{Method: request.Method, Request: m.client.Header, Requested: p.opts.Now()}
+	counts := p.countsOf(m.site.Tenant)
+	counts.Fetches.Add(1)
+	span := tracing.StartCall(request.Context(), "origin", request.Header)
+	response, err := p.origin.RoundTrip(request)
+	span.Fail(err)
+	span.End()
+	exchange.Received = p.opts.Now()
+	counts.Origin.Observe(exchange.Received.Sub(exchange.Requested))
+	if err == nil {
+		exchange.Status, exchange.Header = response.StatusCode, response.Header
+	}
+	return response, exchange, err
 }

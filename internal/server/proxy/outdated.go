@@ -3,11 +3,9 @@ package proxy
 import (
 	"bytes"
 	"context"
-	"net/http"
 	"sync"
 
 	"klatch/cluster"
-	"klatch/httpcache"
 )
 
 // A client can reach the origin while the stored response is still fresh, with a reload or a HEAD with no-cache. If
@@ -19,18 +17,13 @@ import (
 func (p *Proxy) replace(key cacheKey, old, next *object) {
 	if next != nil {
 		p.keep(key, next)
-		if !p.isFresh(old) || p.isFresh(next) && bytes.Equal(old.body, next.body) {
+		if !p.isFresh(old, nil) || p.isFresh(next, nil) && bytes.Equal(old.body, next.body) {
 			return
 		}
 	}
 	p.memory.drop(key, old)
 	p.removeFromDisk(key, old.variant, old)
 	p.removeFromPeers(peerRequest{Tenant: key.tenant, Key: key.url, Variant: old.variant})
-}
-
-// isFresh reports whether o can be served without contacting the origin.
-func (p *Proxy) isFresh(o *object) bool {
-	return p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, p.opts.Now()).Action == httpcache.Use
 }
 
 // removeFromPeers removes a variant from all peers, waiting up to ackTimeout.

@@ -178,7 +178,7 @@ func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	separate := f.separate
 	switch r := f.result.(type) {
 	case *wholeResponse:
-		if p.reusable(r.object, p.opts.Now()) {
+		if p.reusable(r.object) {
 			return replyWith(r.object, q)
 		}
 		separate = httpcache.Anonymous
@@ -225,7 +225,7 @@ func replyWith(o *object, q peerRequest) peerReply {
 // different variant, the reply carries the Vary field.
 func refusalFor(r *httpcache.Response, length int64, q peerRequest) (refusal peerReply, refused bool) {
 	switch {
-	case staysHere(r, length):
+	case isLocalOnly(r, length):
 		return peerReply{Kind: replyNothing}, true
 	case r.Variant() != q.Variant:
 		return peerReply{Kind: replyVaries, Record: varyMarker(q.Key, r).Encode()}, true
@@ -233,7 +233,7 @@ func refusalFor(r *httpcache.Response, length int64, q peerRequest) (refusal pee
 	return peerReply{}, false
 }
 
-// staysHere reports whether a response is too large or too user-specific to send to peers.
-func staysHere(r *httpcache.Response, length int64) bool {
+// isLocalOnly reports whether a response is too large or too user-specific to send to peers.
+func isLocalOnly(r *httpcache.Response, length int64) bool {
 	return length+int64(r.Size()) > maxPeerObject || r.VariesByCredentials()
 }

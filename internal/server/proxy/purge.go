@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
@@ -36,7 +35,7 @@ func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	// A write error means the client has disconnected.
-	_, _ = fmt.Fprintf(w, "{\"epoch\":%q}\n", strconv.FormatUint(receipt.Epoch, 10))
+	_, _ = fmt.Fprintf(w, "{\"epoch\":\"%d\"}\n", receipt.Epoch)
 }
 
 // mayPurge reports whether r comes directly from an address allowed to purge. Proxied requests are rejected, since they

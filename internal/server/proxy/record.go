@@ -47,8 +47,7 @@ func (p *Proxy) newObject(key cacheKey, response *httpcache.Response, body []byt
 
 // servable reports whether o can be served for the request without contacting the origin.
 func (p *Proxy) servable(o *object, request http.Header) bool {
-	return o != nil && o.Matches(request) && p.alive(o) && !p.softPurged(o) &&
-		p.opts.Policy.Reuse(http.MethodGet, request, o.Response, p.opts.Now()).Action == httpcache.Use
+	return o != nil && o.Matches(request) && p.alive(o) && !p.softPurged(o) && p.isFresh(o, request)
 }
 
 // keep caches o in memory unless it was purged during the fetch. If o needs revalidation on every use, request
@@ -58,14 +57,20 @@ func (p *Proxy) keep(key cacheKey, o *object) {
 		return
 	}
 	var notShared time.Time
-	if now := p.opts.Now(); !p.reusable(o, now) {
-		notShared = now.Add(notSharedTime)
+	if !p.reusable(o) {
+		notShared = p.opts.Now().Add(notSharedTime)
 	}
 	p.memory.put(key, o, notShared)
 }
 
 // reusable reports whether o can be served, without prior revalidation, for a request with no cache directives.
-func (p *Proxy) reusable(o *object, now time.Time) bool {
-	action := p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, now).Action
+func (p *Proxy) reusable(o *object) bool {
+	action := p.opts.Policy.Reuse(http.MethodGet, nil, o.Response, p.opts.Now()).Action
 	return action == httpcache.Use || action == httpcache.UseAndRefresh
+}
+
+// isFresh reports whether o is fresh enough for a request, so that the origin need not be contacted. A nil request has
+// no cache directives.
+func (p *Proxy) isFresh(o *object, request http.Header) bool {
+	return p.opts.Policy.Reuse(http.MethodGet, request, o.Response, p.opts.Now()).Action == httpcache.Use
 }

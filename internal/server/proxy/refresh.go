@@ -28,18 +28,28 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	found.decision.Action, found.decision.Forward = httpcache.Validate, httpcache.Stale
 	p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
 		request = request.WithContext(ctx)
-		p.forward(&discardResponse{header: http.Header{}}, request, p.newMiss(request, site, found))
+		p.forward(&HeadRecorder{Fields: http.Header{}}, request, p.newMiss(request, site, found))
 	})
 }
 
-// discardResponse is an http.ResponseWriter that discards its output.
-type discardResponse struct{ header http.Header }
+// HeadRecorder is an http.ResponseWriter that records the status and the header, and discards the body.
+type HeadRecorder struct {
+	Status int
+	Fields http.Header // must not be nil
+}
 
 // Header implements http.ResponseWriter.
-func (d *discardResponse) Header() http.Header { return d.header }
-
-// Write implements http.ResponseWriter.
-func (d *discardResponse) Write(p []byte) (int, error) { return len(p), nil }
+func (h *HeadRecorder) Header() http.Header { return h.Fields }
 
 // WriteHeader implements http.ResponseWriter.
-func (d *discardResponse) WriteHeader(int) {}
+func (h *HeadRecorder) WriteHeader(status int) {
+	if h.Status < http.StatusOK {
+		h.Status = status
+	}
+}
+
+// Write implements http.ResponseWriter.
+func (h *HeadRecorder) Write(body []byte) (int, error) {
+	h.WriteHeader(http.StatusOK)
+	return len(body), nil
+}

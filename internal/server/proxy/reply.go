@@ -80,6 +80,7 @@ func (p *Proxy) responseFrom(m *miss, o *object, cookies []string) *http.Respons
 
 // addStatus adds this cache to the Cache-Status and Via fields of a response (RFC 9211; RFC 9110, section 7.6.3).
 func (p *Proxy) addStatus(header http.Header, status httpcache.Status) {
+	status.Cache = p.name
 	if !p.opts.Details {
 		status.Detail = ""
 	}
@@ -120,7 +121,7 @@ func (p *Proxy) hitStatus(o *object, ttl time.Duration, now time.Time) []string 
 
 // refuseUncached responds with 504 to an only-if-cached request that missed (RFC 9111, section 5.2.1.7).
 func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
-	p.addStatus(w.Header(), httpcache.Status{Cache: p.name, Forward: found.decision.Forward, Detail: "refused"})
+	p.addStatus(w.Header(), httpcache.Status{Forward: found.decision.Forward, Detail: "refused"})
 	problem.New(http.StatusGatewayTimeout, "not-cached", "No stored response can be used",
 		"The request has only-if-cached, so the origin was not contacted. Send it without only-if-cached.").Write(w)
 }

@@ -65,6 +65,14 @@ func (s *spool) wake() {
 	s.moved = make(chan struct{})
 }
 
+// await blocks until the next change, or until ctx is done. The caller must hold s.mu, which is released meanwhile.
+func (s *spool) await(ctx context.Context) error {
+	moved := s.moved
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	return wait(ctx, moved)
+}
+
 const (
 	// firstBuffer caps the initial buffer allocation.
 	firstBuffer = 64 << 10
@@ -166,15 +174,10 @@ func (s *spool) write(part []byte) error {
 // awaitReaders blocks until a reader advances or closes. After stallTime it removes the readers that are blocking the
 // others. The caller must hold s.mu.
 func (s *spool) awaitReaders() {
-	moved, stalled := s.moved, time.NewTimer(stallTime)
-	defer stalled.Stop()
-	s.mu.Unlock()
-	select {
-	case <-moved:
-		s.mu.Lock()
+	ctx, cancel := context.WithTimeout(context.Background(), stallTime)
+	defer cancel()
+	if s.await(ctx) == nil {
 		return
-	case <-stalled.C:
-		s.mu.Lock()
 	}
 	var slow []*spoolReader
 	for r := range s.readers {
@@ -284,14 +287,8 @@ func (r *spoolReader) Read(p []byte) (int, error) {
 		if s.err != nil {
 			return 0, s.err
 		}
-		moved := s.moved
-		s.mu.Unlock()
-		select {
-		case <-moved:
-			s.mu.Lock()
-		case <-r.ctx.Done():
-			s.mu.Lock()
-			return 0, context.Cause(r.ctx)
+		if err := s.await(r.ctx); err != nil {
+			return 0, err
 		}
 	}
 }
@@ -333,11 +330,7 @@ func (s *spool) arrives(ctx context.Context, limit int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for !s.over && s.err == nil && len(s.buf) <= limit {
-		moved := s.moved
-		s.mu.Unlock()
-		err := wait(ctx, moved)
-		s.mu.Lock()
-		if err != nil {
+		if s.await(ctx) != nil {
 			return false
 		}
 	}

@@ -103,23 +103,16 @@ func worthRetry(err error) bool {
 
 // passThrough forwards an uncacheable request, such as a write.
 func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) {
-	counts := p.countsOf(m.site.Tenant)
-	counts.Fetches.Add(1)
-	requested := p.opts.Now()
-	span := tracing.StartCall(out.Context(), "origin", out.Header)
 	waiting := tracing.WaitFor(out.Context(), tracing.Origin)
-	response, err := p.origin.RoundTrip(out)
+	response, exchange, err := p.callOrigin(m, out)
 	waiting.End()
-	span.Fail(err)
-	span.End()
-	counts.Origin.Observe(p.opts.Now().Sub(requested))
 	if err != nil {
 		return nil, err
 	}
 	detail := p.invalidate(m, response)
-	p.updateFromHead(m, response, requested)
+	p.updateFromHead(m, exchange)
 	if response.StatusCode != http.StatusSwitchingProtocols {
-		p.addStatus(response.Header, httpcache.Status{Cache: p.name, Forward: m.reason, Detail: detail})
+		p.addStatus(response.Header, httpcache.Status{Forward: m.reason, Detail: detail})
 	}
 	return response, nil
 }
@@ -156,7 +149,7 @@ func awaitResult(ctx context.Context, f *flight) error {
 func (p *Proxy) resultForFirst(
 	ctx context.Context, m *miss, f *flight,
 ) (response *http.Response, status httpcache.Status) {
-	status = httpcache.Status{Cache: p.name, Forward: m.reason}
+	status = httpcache.Status{Forward: m.reason}
 	if m.purged {
 		status.Detail = "purged, epoch " + strconv.FormatUint(m.epoch, 10)
 	}
@@ -200,7 +193,7 @@ func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Re
 	}
 	m.stored = nil // do not retain it for a slow client
 	p.countsOf(m.site.Tenant).Collapsed.Add(1)
-	p.addStatus(response.Header, httpcache.Status{Cache: p.name, Forward: m.reason, Collapsed: true})
+	p.addStatus(response.Header, httpcache.Status{Forward: m.reason, Collapsed: true})
 	return response, nil
 }
 
@@ -209,16 +202,17 @@ func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Re
 func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (response *http.Response) {
 	switch r := f.result.(type) {
 	case *wholeResponse:
-		if !p.suits(m, r.object.Response) || !p.alive(r.object) || p.softPurged(r.object) {
+		if !p.matchesWaiter(m, r.object.Response) || !p.alive(r.object) || p.softPurged(r.object) {
 			return nil
 		}
-		if p.servableToWaiter(m, r) {
+		validated := r.source == "" // just now, by the origin, so it satisfies a reload too
+		if validated && p.reusable(r.object) || !validated && p.isFresh(r.object, m.client.Header) {
 			response = p.responseFrom(m, r.object, nil)
-		} else if r.source == "" {
+		} else if validated {
 			m.fetchAlone = true
 		}
 	case *staleResponse:
-		if !p.suits(m, r.object.Response) || !p.alive(r.object) {
+		if !p.matchesWaiter(m, r.object.Response) || !p.alive(r.object) {
 			return nil
 		}
 		if p.opts.Policy.OnError(m.client.Header, r.object.Response, r.status, p.opts.Now()) == httpcache.Use {
@@ -230,7 +224,7 @@ func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (respo
 		switch {
 		case !r.shared:
 			m.fetchAlone = m.credentials >= f.separate
-		case p.suits(m, r.stored) && p.aliveSince(f.epoch, m.key, r.stored):
+		case p.matchesWaiter(m, r.stored) && p.aliveSince(f.epoch, m.key, r.stored):
 			response = p.streamedResponse(ctx, m, f, r)
 			m.fetchAlone = response == nil // too large to share; another flight would not help
 		}
@@ -240,24 +234,15 @@ func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (respo
 	return response
 }
 
-// suits reports whether r matches a waiter's request. If not, it records in m what the request needs instead: a
-// different variant or, because of its credentials, its own fetch.
-func (p *Proxy) suits(m *miss, r *httpcache.Response) bool {
+// matchesWaiter reports whether r matches a waiter's request. If not, it records in m what the request needs instead:
+// a different variant or, because of its credentials, its own fetch.
+func (p *Proxy) matchesWaiter(m *miss, r *httpcache.Response) bool {
 	if r.Matches(m.client.Header) {
 		return true
 	}
 	m.variant, _ = p.opts.Policy.VariantFor(m.client.Header, r.Header["Vary"])
 	m.fetchAlone = m.variant == r.Variant()
 	return false
-}
-
-// servableToWaiter reports whether r can be served to a waiter.
-func (p *Proxy) servableToWaiter(m *miss, r *wholeResponse) bool {
-	now := p.opts.Now()
-	if r.source == "" {
-		return p.reusable(r.object, now) // just validated by the origin, so it satisfies a reload too
-	}
-	return p.opts.Policy.Reuse(http.MethodGet, m.client.Header, r.object.Response, now).Action == httpcache.Use
 }
 
 // aliveSince reports whether response is unaffected by hard and soft purges after epoch. Before the response arrives

@@ -37,14 +37,6 @@ func withUpload(w http.ResponseWriter, r *http.Request) *http.Request {
 	return r
 }
 
-// stopPacing lifts the minimum rate for the rest of the request body. Call it once the origin starts responding, since
-// the client may then wait for output before sending more.
-func stopPacing(client *http.Request) {
-	if body := pacedBody(client); body != nil {
-		body.StopPacing()
-	}
-}
-
 // pacedBody returns the request body if it is subject to a minimum rate, or nil.
 func pacedBody(client *http.Request) *pace.Body {
 	if body, ok := client.Body.(*upload); ok {
