@@ -58,14 +58,14 @@ func (s *sequence) UnmarshalJSON(text []byte) error {
 // behind reports whether s precedes known, a previously seen position, which means that the database was recreated.
 // CouchDB prefixes positions with the change count, as in 23-g1AAAACTeJz. For positions without such a prefix, behind
 // returns false.
-func (s sequence) behind(known string) bool {
-	number := func(position string) (uint64, error) {
-		digits, _, _ := strings.Cut(position, "-")
+func (s sequence) behind(known sequence) bool {
+	number := func(position sequence) (uint64, error) {
+		digits, _, _ := strings.Cut(string(position), "-")
 		return strconv.ParseUint(digits, 10, 64)
 	}
-	is, opaque := number(string(s))
-	was, wasOpaque := number(known)
-	return opaque == nil && wasOpaque == nil && is < was
+	is, isErr := number(s)
+	was, wasErr := number(known)
+	return isErr == nil && wasErr == nil && is < was
 }
 
 // about is the database info response.
@@ -80,7 +80,7 @@ type about struct {
 func (a about) replaces(known about) bool {
 	isSet := func(created sequence) bool { return created != "" && created != "0" }
 	return isSet(a.Created) && isSet(known.Created) && a.Created != known.Created ||
-		a.Sequence.behind(string(known.Sequence))
+		a.Sequence.behind(known.Sequence)
 }
 
 // feed reads the changes of one database.
@@ -118,7 +118,8 @@ func (f *feed) get(ctx context.Context, target *url.URL) (*http.Response, error)
 	request.Header.Set("Accept-Encoding", "identity") // compression would buffer the changes
 	response, err := f.client.Do(request)
 	if err != nil {
-		return nil, redacted(err)
+		// Strip the *url.Error, whose URL may contain a password.
+		return nil, fmt.Errorf("read change feed: %w", errors.Unwrap(err))
 	}
 	if response.StatusCode != http.StatusOK {
 		response.Body.Close()
@@ -126,14 +127,6 @@ func (f *feed) get(ctx context.Context, target *url.URL) (*http.Response, error)
 			f.database.Redacted(), response.Status)
 	}
 	return response, nil
-}
-
-// redacted strips the URL, which may contain a password, from err.
-func redacted(err error) error {
-	if wrapped := (*url.Error)(nil); errors.As(err, &wrapped) {
-		return fmt.Errorf("read change feed: %w", wrapped.Err)
-	}
-	return err
 }
 
 // read sends every change after known.Sequence to rows, reconnecting as needed. It returns when ctx is done, after

@@ -66,7 +66,7 @@ func TestSequenceBehind(t *testing.T) {
 		{"0", "23-g1AAAACbeJz", true},
 		{"opaque", "23", false},
 	} {
-		if got := c.is.behind(c.known); got != c.behind {
+		if got := c.is.behind(sequence(c.known)); got != c.behind {
 			t.Errorf("%s is behind %s: %v, want %v", c.is, c.known, got, c.behind)
 		}
 	}

@@ -161,22 +161,17 @@ func (t *term) watch() error {
 	}
 }
 
-// checkpoint checkpoints a batch of changes and their event versions in the record, then publishes the events. The
+// checkpoint saves a batch of changes and their event versions in the record, then publishes the events. The
 // batch consists of first and any changes already buffered in more.
 func (t *term) checkpoint(first row, more <-chan row) error {
 	next := t.record
 	next.Pending = nil
-	for r, ok := first, true; ok; {
+	for r := first; ; r = <-more {
 		next.Last = t.opts.Clock.Next(next.Last)
 		next.Pending = append(next.Pending, proto.OriginChange{ID: r.ID, Deleted: r.Deleted, Version: next.Last})
 		next.Sequence = string(r.Sequence)
-		ok = false
-		if len(next.Pending) < maxBatch {
-			select {
-			case r = <-more:
-				ok = true
-			default:
-			}
+		if len(next.Pending) == maxBatch || len(more) == 0 { // no other goroutine receives from more
+			break
 		}
 	}
 	if err := t.write(next); err != nil {

@@ -96,8 +96,7 @@ func (w *Watcher) Close() {
 
 func (w *Watcher) run() {
 	for w.ctx.Err() == nil {
-		err := w.watchIfFree()
-		w.report(err)
+		w.report(w.watchIfFree())
 		_ = clock.Sleep(w.ctx, checkEvery) // the loop condition handles cancellation
 	}
 }
