@@ -63,17 +63,17 @@ func writeCache(s proxy.Stats, tenants []*traffic.Tenant, out metrics.Writer) {
 		if t.Name == traffic.NoTenant {
 			continue
 		}
-		c := t.Cache.Read()
-		counter(cacheHits, c.Hits, t.Name)
-		for reason, n := range c.Misses {
+		c := &t.Cache
+		counter(cacheHits, c.Hits.Load(), t.Name)
+		for reason, n := range c.Misses() {
 			counter(cacheMisses, n, t.Name, reason)
 		}
-		counter(cacheSaved, c.Collapsed, t.Name, "request")
-		counter(cacheSaved, c.FromDisk, t.Name, "disk")
-		counter(cacheSaved, c.FromPeer, t.Name, "node")
-		counter(cacheFetches, c.Fetches, t.Name)
-		out.Histogram(cacheOrigin, c.Origin, t.Name)
-		counter(cacheRefreshes, c.Refreshes, t.Name)
+		counter(cacheSaved, c.Collapsed.Load(), t.Name, "request")
+		counter(cacheSaved, c.FromDisk.Load(), t.Name, "disk")
+		counter(cacheSaved, c.FromPeer.Load(), t.Name, "node")
+		counter(cacheFetches, c.Fetches.Load(), t.Name)
+		out.Histogram(cacheOrigin, c.Origin.Read(), t.Name)
+		counter(cacheRefreshes, c.Refreshes.Load(), t.Name)
 	}
 	out.Gauge(cacheBytes, float64(s.Bytes))
 	out.Gauge(cacheURLs, float64(s.URLs))

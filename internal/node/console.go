@@ -74,10 +74,10 @@ func (n *Node) counts() vitals.Counts {
 	}
 	for _, t := range n.tenants.traffic.Tenants() {
 		c.Requests = c.Requests.With(t.Redis.Latency.Read())
-		cached := t.Cache.Read()
-		c.Hits += cached.Hits
-		c.Reads += cached.Hits
-		for _, misses := range cached.Misses {
+		hits := t.Cache.Hits.Load()
+		c.Hits += hits
+		c.Reads += hits
+		for _, misses := range t.Cache.Misses() {
 			c.Reads += misses
 		}
 	}

@@ -29,7 +29,7 @@ func TestEntriesReportsVariantsAndTiers(t *testing.T) {
 			}
 		}
 		hit := func(fields ...string) {
-			for hits := p.countsOf(tenant).Read().Hits; p.countsOf(tenant).Read().Hits == hits; {
+			for hits := p.countsOf(tenant).Hits.Load(); p.countsOf(tenant).Hits.Load() == hits; {
 				send(p, http.MethodGet, "/tea", fields...)
 			}
 			written(t, p)

@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/netip"
@@ -40,8 +41,8 @@ func (l *AccessLog) write(a *recorder, r *http.Request, listener string) {
 		line = strconv.AppendQuote(append(line, "] "...), r.Method+" "+r.RequestURI+" "+r.Proto)
 		line = strconv.AppendInt(append(line, ' '), int64(a.status), 10)
 		line = strconv.AppendInt(append(line, ' '), a.sent, 10)
-		line = strconv.AppendQuote(append(line, ' '), orDash(r.Referer()))
-		line = strconv.AppendQuote(append(line, ' '), orDash(r.UserAgent()))
+		line = strconv.AppendQuote(append(line, ' '), cmp.Or(r.Referer(), "-"))
+		line = strconv.AppendQuote(append(line, ' '), cmp.Or(r.UserAgent(), "-"))
 		_, _ = l.Out.Write(append(line, '\n')) // a logging failure must not fail the request
 		return
 	}
@@ -61,13 +62,6 @@ func (l *AccessLog) write(a *recorder, r *http.Request, listener string) {
 	l.json.Info("", fields...)
 }
 
-func orDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}
-
 // traceOf returns the trace ID from the request's W3C Trace Context, or "".
 func traceOf(r *http.Request) string {
 	parts := strings.Split(r.Header.Get("Traceparent"), "-")
@@ -84,7 +78,7 @@ func traceOf(r *http.Request) string {
 func (l *AccessLog) client(r *http.Request) string {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
-		return orDash(r.RemoteAddr)
+		return cmp.Or(r.RemoteAddr, "-")
 	}
 	client := remote.Addr().Unmap()
 	passed := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")

@@ -16,10 +16,15 @@ var reasons = [...]httpcache.Forward{
 
 // Cache holds the caching proxy's counters for one or more tenants. The zero value is ready to use.
 type Cache struct {
-	Hits, Fetches, Collapsed, Refreshes atomic.Uint64
-	FromDisk, FromPeer                  atomic.Uint64
-	misses                              [len(reasons)]atomic.Uint64
-	Origin                              metrics.Histogram
+	Hits      atomic.Uint64     // requests served from memory
+	Collapsed atomic.Uint64     // misses that shared another local request's fetch
+	FromDisk  atomic.Uint64     // misses served from disk
+	FromPeer  atomic.Uint64     // misses served by a peer
+	Fetches   atomic.Uint64     // requests to the origin
+	Refreshes atomic.Uint64     // background refreshes
+	Origin    metrics.Histogram // time to the origin's response header or error
+
+	misses [len(reasons)]atomic.Uint64
 }
 
 // Miss counts a request that was not served from memory.
@@ -29,26 +34,11 @@ func (c *Cache) Miss(reason httpcache.Forward) {
 	}
 }
 
-// CacheCounts is a snapshot of a [Cache].
-type CacheCounts struct {
-	Hits      uint64               // requests served from memory
-	Misses    map[string]uint64    // all other requests, by Cache-Status reason
-	Collapsed uint64               // misses that shared another local request's fetch
-	FromDisk  uint64               // misses served from disk
-	FromPeer  uint64               // misses served by a peer
-	Fetches   uint64               // requests to the origin
-	Refreshes uint64               // background refreshes
-	Origin    metrics.Distribution // time to the origin's response header or error
-}
-
-// Read returns a snapshot of the counters.
-func (c *Cache) Read() CacheCounts {
-	read := CacheCounts{
-		Hits: c.Hits.Load(), Misses: map[string]uint64{}, Collapsed: c.Collapsed.Load(), FromDisk: c.FromDisk.Load(),
-		FromPeer: c.FromPeer.Load(), Fetches: c.Fetches.Load(), Refreshes: c.Refreshes.Load(), Origin: c.Origin.Read(),
-	}
+// Misses returns the number of requests that were not served from memory, by Cache-Status reason.
+func (c *Cache) Misses() map[string]uint64 {
+	misses := map[string]uint64{}
 	for i, reason := range reasons {
-		read.Misses[string(reason)] = c.misses[i].Load()
+		misses[string(reason)] = c.misses[i].Load()
 	}
-	return read
+	return misses
 }
