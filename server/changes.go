@@ -125,21 +125,16 @@ func (f *feeds) update() {
 		if _, known := f.watchers[t]; known || t == nil {
 			continue
 		}
-		watcher, err := f.followTenant(t)
+		cfg, _, err := f.config.ForTenant(t.Settings)
+		f.watchers[t] = nil
+		if cfg.Changes.Feed != nil { // nil if only a node that runs another release accepts the URL
+			f.watchers[t], err = f.follow(t.Space(), &cfg.Changes)
+		}
 		if err != nil {
 			f.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*",
 				zap.String("tenant", t.Name), zap.Error(err))
 		}
-		f.watchers[t] = watcher
 	}
-}
-
-func (f *feeds) followTenant(t *proto.Tenant) (*changefeed.Watcher, error) {
-	config, _, err := f.config.ForTenant(t.Settings)
-	if config.Changes.Feed == nil { // the URL was accepted by a node running another release
-		return nil, err
-	}
-	return f.follow(t.Space(), &config.Changes)
 }
 
 // keep closes all watchers except the wanted ones.

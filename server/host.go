@@ -35,8 +35,8 @@ type host struct {
 
 	guard     *access.Guard
 	transport transport
-	sockets   map[string]net.Listener // keyed by setting name
-	listeners []*listener
+	sockets   map[string]net.Listener       // keyed by setting name
+	shutdowns []func(context.Context) error // one per HTTP server
 	serving   sync.WaitGroup
 
 	api       *api.API
@@ -98,11 +98,8 @@ func (h *host) Serve(members node.Membership) error {
 		return err
 	}
 	h.api, h.console = h.newAPI(members), h.newConsole(members)
-	for _, configured := range h.config.HTTPListeners() {
-		key := configured.Key
-		l := newListener(key, h.sockets[key], h.transport.config(key), h.logger)
-		h.listeners = append(h.listeners, l)
-		l.serve(h.handler(key), h.config.ClientMinRate, &h.serving, h.logger)
+	for _, l := range h.config.HTTPListeners() {
+		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
 	}
 	if socket := h.sockets["redis"]; socket != nil {
 		h.serveRedis(socket)
@@ -116,8 +113,8 @@ func (h *host) Shutdown(ctx context.Context) error {
 		h.console.Close() // its live-update streams would block the listener's shutdown
 	}
 	var errs []error
-	for _, l := range h.listeners {
-		errs = append(errs, l.shutdown(ctx))
+	for _, shutdown := range h.shutdowns {
+		errs = append(errs, shutdown(ctx))
 	}
 	for _, socket := range h.sockets {
 		_ = socket.Close() // may already have been closed by its HTTP server

@@ -3,14 +3,12 @@ package server
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -21,13 +19,6 @@ import (
 	"klatch/internal/sys/platform"
 	"klatch/internal/web/traffic"
 )
-
-// listener is one of the node's HTTP servers.
-type listener struct {
-	key    string // name of the address setting, such as "http" or "admin"
-	server *http.Server
-	socket net.Listener
-}
 
 // listen binds the address configured by the setting key.
 func listen(key, address string) (net.Listener, error) {
@@ -41,19 +32,18 @@ func listen(key, address string) (net.Listener, error) {
 	return socket, nil
 }
 
-// newListener returns an unstarted HTTP server for a bound socket.
-func newListener(key string, socket net.Listener, tlsConfig *tls.Config, logger *zap.Logger) *listener {
+// newHTTPServer returns an unstarted HTTP server for the listener configured by the setting key.
+func newHTTPServer(key string, logger *zap.Logger) *http.Server {
 	errorLog := &connectionLog{
 		logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second},
 	}
-	return &listener{key: key, socket: socket, server: &http.Server{
-		TLSConfig:         tlsConfig,
+	return &http.Server{
 		ConnContext:       traffic.Connection,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ErrorLog:          log.New(errorLog, "", 0),
-	}}
+	}
 }
 
 // connectionLog receives net/http's connection errors, such as failed TLS handshakes. It is rate-limited so that
@@ -73,29 +63,31 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// serve serves handler until shutdown. It disconnects clients that read responses at less than minRate bytes per
-// second; see package pace.
-func (l *listener) serve(handler http.Handler, minRate int, running *sync.WaitGroup, logger *zap.Logger) {
-	l.server.Handler = handler
-	socket := pace.Listener(l.socket, minRate)
-	running.Go(func() {
-		serve := func() error { return l.server.Serve(socket) }
-		if l.server.TLSConfig != nil {
-			serve = func() error { return l.server.ServeTLS(socket, "", "") }
-		}
-		if err := serve(); !errors.Is(err, http.ErrServerClosed) {
-			logger.Error("a listener failed", zap.String("listener", l.key), zap.Error(err))
-		}
-	})
-}
-
+// serveHTTP serves the listener configured by the setting key. It disconnects clients that read responses too slowly;
+// see package pace.
+//
 // shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
 // connections and returns an error.
-func (l *listener) shutdown(ctx context.Context) error {
-	err := l.server.Shutdown(ctx)
-	if err != nil {
-		_ = l.server.Close() // ctx is done; force-close the remaining connections
-		err = fmt.Errorf("requests on --%s did not end in time: %w", l.key, err)
+func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) {
+	server := newHTTPServer(key, h.logger)
+	server.Handler, server.TLSConfig = h.handler(key), h.transport.config(key)
+	socket := pace.Listener(h.sockets[key], h.config.ClientMinRate)
+	h.serving.Go(func() {
+		var err error
+		if server.TLSConfig == nil {
+			err = server.Serve(socket)
+		} else {
+			err = server.ServeTLS(socket, "", "")
+		}
+		if !errors.Is(err, http.ErrServerClosed) {
+			h.logger.Error("a listener failed", zap.String("listener", key), zap.Error(err))
+		}
+	})
+	return func(ctx context.Context) error {
+		if err := server.Shutdown(ctx); err != nil {
+			_ = server.Close() // ctx is done; force-close the remaining connections
+			return fmt.Errorf("requests on --%s did not end in time: %w", key, err)
+		}
+		return nil
 	}
-	return err
 }

@@ -10,9 +10,9 @@ import (
 // net/http logs one line for each failed handshake.
 func TestConnectionLogIsRateLimited(t *testing.T) {
 	core, lines := observer.New(zap.InfoLevel)
-	l := newListener("http", nil, nil, zap.New(core))
+	server := newHTTPServer("http", zap.New(core))
 	for port := range 10_000 {
-		l.server.ErrorLog.Printf("http: TLS handshake error from 192.0.2.1:%d: EOF", port)
+		server.ErrorLog.Printf("http: TLS handshake error from 192.0.2.1:%d: EOF", port)
 	}
 	if logged := lines.Len(); logged == 0 || logged > 100 {
 		t.Errorf("logged %d lines for 10,000 failed handshakes, want 1 to 100", logged)
