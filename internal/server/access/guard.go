@@ -2,11 +2,14 @@ package access
 
 import (
 	"errors"
+	"hash/maphash"
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 )
 
 // Reason is why an API request was rejected.
@@ -28,9 +31,10 @@ type Guard struct {
 
 // NewGuard returns a Guard that allows everything until SetTokens is called.
 func NewGuard(logger *zap.Logger) *Guard {
-	g := &Guard{}
-	g.refusals.init(logger)
-	return g
+	logger = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+		return zapcore.NewSamplerWithOptions(core, time.Minute, maxLogged, 0)
+	}))
+	return &Guard{refusals: refusals{seed: maphash.MakeSeed(), logger: logger, reasons: map[Reason]uint64{}}}
 }
 
 // SetTokens replaces all tokens. The first call requires at least one, so that an empty token file cannot lock out

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
+
+	"klatch/internal/sys/clock"
 )
 
 const (
-	// unpunished is the number of rejections per address before delays start. The count decays by one per second.
-	unpunished = 5
+	// freeRefusals is the number of rejections per address before delays start. The count decays by one per second.
+	freeRefusals = 5
 	// delayStep is added to the delay for each further refusal.
 	delayStep = 100 * time.Millisecond
 	maxDelay  = 2 * time.Second
@@ -44,13 +45,6 @@ type source struct {
 	last, logged time.Time
 }
 
-func (f *refusals) init(logger *zap.Logger) {
-	f.seed, f.reasons = maphash.MakeSeed(), map[Reason]uint64{}
-	f.logger = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
-		return zapcore.NewSamplerWithOptions(core, time.Minute, maxLogged, 0)
-	}))
-}
-
 // Refuse counts and logs a rejection, and sleeps if the address has been rejected repeatedly. The name is that of the
 // caller's token, if any.
 func (f *refusals) Refuse(ctx context.Context, address string, reason Reason, name string) {
@@ -62,17 +56,10 @@ func (f *refusals) Refuse(ctx context.Context, address string, reason Reason, na
 	if delay <= 0 {
 		return
 	}
-	defer func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.delayed--
-	}()
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	_ = clock.Sleep(ctx, delay) // ends early if the caller disconnects
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.delayed--
 }
 
 // count records a rejection and returns how long to delay the response and whether to log it.
@@ -87,7 +74,7 @@ func (f *refusals) count(address string, reason Reason) (delay time.Duration, re
 	if report = now.Sub(s.logged) >= logEvery; report {
 		s.logged = now
 	}
-	delay = min(time.Duration((s.refusals-unpunished)*float64(delayStep)), maxDelay)
+	delay = min(time.Duration((s.refusals-freeRefusals)*float64(delayStep)), maxDelay)
 	if delay <= 0 || f.delayed == maxDelayed {
 		return 0, report
 	}

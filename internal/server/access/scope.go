@@ -4,7 +4,6 @@ package access
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"klatch/internal/tenant"
@@ -52,27 +51,8 @@ func parseGrant(text string) (grant, error) {
 			"scope %.40q: use metrics, read, write or admin, or one for a single tenant, such as read:shop", text)
 	case one && scope == Metrics:
 		return grant{}, fmt.Errorf("scope %.40q: metrics are always for the whole node; use metrics", text)
-	case one:
-		if err := tenant.CheckName(site); err != nil && site != proto.DefaultTenant {
-			return grant{}, err
-		}
-		return grant{scope, site}, nil
-	default:
-		return grant{scope: scope}, nil
+	case one && site != proto.DefaultTenant:
+		return grant{scope, site}, tenant.CheckName(site)
 	}
-}
-
-// parseGrants parses a comma-separated list of grants.
-func parseGrants(text string) ([]grant, error) {
-	var grants []grant
-	for _, each := range strings.Split(text, ",") {
-		g, err := parseGrant(each)
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(grants, g) {
-			grants = append(grants, g)
-		}
-	}
-	return grants, nil
+	return grant{scope, site}, nil
 }

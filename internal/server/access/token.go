@@ -124,9 +124,14 @@ func parseToken(name, hash, scopes string) (Token, error) {
 	} else {
 		copy(token.hash[:], sum)
 	}
-	var err error
-	token.grants, err = parseGrants(scopes)
-	return token, err
+	for text := range strings.SplitSeq(scopes, ",") {
+		g, err := parseGrant(text)
+		if err != nil {
+			return Token{}, err
+		}
+		token.grants = append(token.grants, g)
+	}
+	return token, nil
 }
 
 // NewToken generates a token and returns its secret and its token file line. The secret is not stored.
