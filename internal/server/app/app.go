@@ -18,6 +18,8 @@
 package app
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -47,14 +49,17 @@ type Options struct {
 
 type app struct{ Options }
 
+// arrivalKey is the context key for the time at which a request arrived, before its session was loaded.
+type arrivalKey struct{}
+
 // New returns the application.
 func New(opts Options) http.Handler {
 	a := app{opts}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /app", a.create)
-	mux.HandleFunc("GET /app", a.read)
-	mux.HandleFunc("PUT /app", a.update)
-	mux.HandleFunc("DELETE /app", a.end)
+	mux.Handle("POST /app", a.handle(http.StatusCreated, create))
+	mux.Handle("GET /app", a.handle(http.StatusOK, withSession(save)))
+	mux.Handle("PUT /app", a.handle(http.StatusOK, withSession(update)))
+	mux.Handle("DELETE /app", a.handle(http.StatusOK, withSession(destroy)))
 	mux.HandleFunc("/app", func(w http.ResponseWriter, r *http.Request) {
 		const allowed = "DELETE, GET, HEAD, POST, PUT"
 		w.Header().Set("Allow", allowed)
@@ -62,51 +67,77 @@ func New(opts Options) http.Handler {
 	})
 	mux.HandleFunc("GET /{$}", a.home)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { problem.NotFound(r.URL.Path).Write(w) })
-	return timed(opts.Middleware(begun(mux)))
+	next := opts.Middleware(mux)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), arrivalKey{}, time.Now())))
+	})
 }
 
-func (a app) create(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	count, err := number(query, "attributes", 10, maxAttributes)
-	if err != nil {
-		problem.BadRequest("%v.", err).Write(w)
-		return
+// operation serves one method of /app.
+type operation func(r *http.Request, s *session.Current) (response, error)
+
+// response holds the fields of a JSON response.
+type response map[string]any
+
+// handle responds with the result of op, to which it adds the node and the times.
+func (a app) handle(status int, op operation) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		came, began := r.Context().Value(arrivalKey{}).(time.Time), time.Now()
+		switch body, err := op(r, session.From(r)); {
+		case errors.Is(err, errDisconnected):
+		case err != nil:
+			problem.Of(err).Write(w)
+		default:
+			body["came"], body["began"], body["ended"] = came.UnixMicro(), began.UnixMicro(), time.Now().UnixMicro()
+			body["node"] = a.Node
+			writeJSON(w, status, body)
+		}
 	}
-	size, err := number(query, "size", 100, maxBytes)
-	if err != nil {
-		problem.BadRequest("%v.", err).Write(w)
-		return
+}
+
+func writeJSON(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
+}
+
+// withSession runs op after the requested sleep, provided that the request has a session.
+func withSession(op operation) operation {
+	return func(r *http.Request, s *session.Current) (response, error) {
+		if s.ID() == "" {
+			return nil, session.ErrNotFound
+		}
+		if err := sleep(r); err != nil {
+			return nil, err
+		}
+		return op(r, s)
+	}
+}
+
+func create(r *http.Request, s *session.Current) (response, error) {
+	query := r.URL.Query()
+	count, countErr := number(query, "attributes", 10, maxAttributes)
+	size, sizeErr := number(query, "size", 100, maxBytes)
+	if err := cmp.Or(countErr, sizeErr); err != nil {
+		return nil, err
 	}
 	if count*size > maxBytes {
-		a.fail(w, fmt.Errorf("%w: %d attributes of %d bytes", session.ErrTooLarge, count, size))
-		return
+		return nil, fmt.Errorf("%w: %d attributes of %d bytes", session.ErrTooLarge, count, size)
 	}
-	if !a.wait(w, r) {
-		return
+	if err := sleep(r); err != nil {
+		return nil, err
 	}
-	s := session.From(r)
-	err = s.Logout(r.Context()) // the browser may still have an older session
+	err := s.Logout(r.Context()) // the browser may still have an older session
 	for i := range count {
 		err = errors.Join(err, s.Set(fmt.Sprintf("a%d", i), randomText(size)))
 	}
 	if err != nil {
-		a.fail(w, err)
-		return
+		return nil, err
 	}
-	a.respond(w, r, http.StatusCreated)
+	return save(r, s)
 }
 
-func (a app) read(w http.ResponseWriter, r *http.Request) {
-	if a.requireSession(w, r) && a.wait(w, r) {
-		a.respond(w, r, http.StatusOK)
-	}
-}
-
-func (a app) update(w http.ResponseWriter, r *http.Request) {
-	if !a.requireSession(w, r) || !a.wait(w, r) {
-		return
-	}
-	s := session.From(r)
+func update(r *http.Request, s *session.Current) (response, error) {
 	query := r.URL.Query()
 	name := query.Get("name")
 	if name == "" {
@@ -117,8 +148,7 @@ func (a app) update(w http.ResponseWriter, r *http.Request) {
 	case query.Has("add"):
 		more, err := number(query, "add", 0, maxAdd)
 		if err != nil {
-			problem.BadRequest("%v.", err).Write(w)
-			return
+			return nil, err
 		}
 		// Not s.Add: the locking tests need a read-modify-write.
 		value = s.Int(name) + more
@@ -129,69 +159,39 @@ func (a app) update(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err := s.Set(name, value); err != nil {
-		a.fail(w, err)
-		return
+		return nil, err
 	}
-	a.respond(w, r, http.StatusOK)
+	return save(r, s)
 }
 
-func (a app) end(w http.ResponseWriter, r *http.Request) {
-	if !a.requireSession(w, r) || !a.wait(w, r) {
-		return
-	}
-	s := session.From(r)
-	ended := map[string]any{"session": s.ID(), "version": s.Version().String(), "attributes": 0}
-	if err := s.Logout(r.Context()); err != nil {
-		a.fail(w, err)
-		return
-	}
-	a.write(w, r, http.StatusOK, ended)
+func destroy(r *http.Request, s *session.Current) (response, error) {
+	body := response{"session": s.ID(), "version": s.Version().String(), "attributes": 0}
+	return body, s.Logout(r.Context())
 }
 
-// requireSession reports whether the request has a session, and responds with 404 if not.
-func (a app) requireSession(w http.ResponseWriter, r *http.Request) bool {
-	if session.From(r).ID() != "" {
-		return true
-	}
-	a.fail(w, session.ErrNotFound)
-	return false
-}
-
-// wait sleeps for the duration in the sleep parameter. It returns false if the client disconnects, or after writing an
-// error if the parameter is malformed.
-func (a app) wait(w http.ResponseWriter, r *http.Request) bool {
-	ms, err := number(r.URL.Query(), "sleep", 0, int(maxSleep/time.Millisecond))
-	if err != nil {
-		problem.BadRequest("%v.", err).Write(w)
-		return false
-	}
-	return clock.Sleep(r.Context(), time.Duration(ms)*time.Millisecond) == nil
-}
-
-// respond saves the session and writes the response.
-func (a app) respond(w http.ResponseWriter, r *http.Request, status int) {
-	s := session.From(r)
+// save saves the session and describes it.
+func save(r *http.Request, s *session.Current) (response, error) {
 	if err := s.Save(r.Context()); err != nil {
-		a.fail(w, err)
-		return
+		return nil, err
 	}
-	body := map[string]any{"session": s.ID(), "version": s.Version().String(), "attributes": len(s.Keys())}
+	body := response{"session": s.ID(), "version": s.Version().String(), "attributes": len(s.Keys())}
 	if name := r.URL.Query().Get("name"); s.Has(name) {
 		body["value"] = text(s, name)
 	}
-	a.write(w, r, status, body)
+	return body, nil
 }
 
-func (a app) write(w http.ResponseWriter, r *http.Request, status int, body map[string]any) {
-	times := timesOf(r)
-	body["came"], body["began"], body["ended"] = times.came.UnixMicro(), times.began.UnixMicro(), time.Now().UnixMicro()
-	body["node"] = a.Node
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
-}
+// errDisconnected ends a request without a response.
+var errDisconnected = errors.New("the client has disconnected")
 
-func (a app) fail(w http.ResponseWriter, err error) { problem.Of(err).Write(w) }
+// sleep waits for the duration in the sleep parameter.
+func sleep(r *http.Request) error {
+	ms, err := number(r.URL.Query(), "sleep", 0, int(maxSleep/time.Millisecond))
+	if err == nil && clock.Sleep(r.Context(), time.Duration(ms)*time.Millisecond) != nil {
+		return errDisconnected
+	}
+	return err
+}
 
 // number parses an integer query parameter in [0, most], returning fallback if it is missing.
 func number(query url.Values, name string, fallback, most int) (int, error) {
@@ -201,7 +201,7 @@ func number(query url.Values, name string, fallback, most int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > most {
-		return 0, fmt.Errorf("query parameter %s: use a whole number from 0 to %d", name, most)
+		return 0, problem.BadRequest("query parameter %s: use a whole number from 0 to %d.", name, most)
 	}
 	return n, nil
 }

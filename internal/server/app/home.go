@@ -1,7 +1,6 @@
 package app
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"html/template"
@@ -12,6 +11,7 @@ import (
 
 	"klatch/internal/server/readable"
 	"klatch/internal/session"
+	"klatch/internal/web/problem"
 )
 
 const (
@@ -52,19 +52,18 @@ func (a app) home(w http.ResponseWriter, r *http.Request) {
 	now := visit{Number: s.Add("visits", 1), Node: a.Node, Host: r.Host[:min(len(r.Host), maxHost)]}
 	recent = slices.Insert(recent[:min(len(recent), maxRecent-1)], 0, now)
 	if err := errors.Join(s.Set("recent", recent), s.Save(r.Context())); err != nil {
-		a.fail(w, err)
+		problem.Of(err).Write(w)
 		return
 	}
 	page := homePage{Node: a.Node, Session: s.ID(), Visits: now.Number, Recent: recent}
 	w.Header().Set("Cache-Control", "no-store")
 	if !readable.ForPeople(r) {
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(page) // fails only if the client is gone
+		writeJSON(w, http.StatusOK, page)
 		return
 	}
 	var content strings.Builder
 	if err := homeTemplate().Execute(&content, page); err != nil {
-		a.fail(w, err)
+		problem.Of(err).Write(w)
 		return
 	}
 	title := fmt.Sprintf("Visit %d, served by %s", now.Number, a.Node)
