@@ -19,15 +19,13 @@ import (
 )
 
 func newBench() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "bench",
 		Short:   "Benchmark sessions, caches and tenants",
 		Example: "  klatch bench sessions -h\n  klatch bench tenants\n  klatch bench cache --workload html",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.PersistentPreRun = outliveTerminal
-	cmd.AddCommand(&cobra.Command{
+
+		PersistentPreRun: outliveTerminal,
+	}, &cobra.Command{
 		Use:                "sessions",
 		Short:              "Load the test application through a balancer",
 		Example:            "  klatch bench sessions -b http://127.0.0.1:8002 -t 16 -ct 2 -i 5 -ci 20 -ts 5",
@@ -39,7 +37,6 @@ func newBench() *cobra.Command {
 			return nil
 		},
 	}, newBenchTenants(), newBenchCache(), newBenchProxy(), newBenchHouse())
-	return cmd
 }
 
 func newBenchTenants() *cobra.Command {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,15 +15,11 @@ import (
 )
 
 func newCheck() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "check",
 		Short:   "Check a configuration or cache coherence",
 		Example: "  klatch check config --config /etc/klatch.yaml\n  klatch check coherence",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newCheckConfig(), newCheckCoherence())
-	return cmd
+	}, newCheckConfig(), newCheckCoherence())
 }
 
 func newCheckCoherence() *cobra.Command {
@@ -41,18 +36,13 @@ a newer version. If there are any, it counts again after 10 and 50 seconds.
 The exit status is 1 if an entry is still stale after three seconds, or if a node could not run the check.`,
 		Example: "  klatch check coherence\n  klatch check coherence --samples 100 --after 1s,10s -o json",
 		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !cmd.Flags().Changed("after") {
-				after = nil
-			}
-			return client.checkCoherence(cmd.Context(), cmd.ErrOrStderr(), samples, after)
-		},
 	}
 	cmd.Flags().IntVar(&samples, "samples", 1000, "`entries` to sample on each node")
 	cmd.Flags().DurationSliceVar(&after, "after", nil,
 		"`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 50s if needed)")
-	addClientFlags(cmd, &client)
-	return cmd
+	return client.command(cmd, func(ctx context.Context, _ []string) error {
+		return client.checkCoherence(ctx, samples, after)
+	})
 }
 
 // coherenceResponse is the response body of GET /v1/coherence/{id}.
@@ -70,53 +60,34 @@ type coherenceResponse struct {
 	}
 }
 
-func (c *nodeClient) checkCoherence(ctx context.Context, progress io.Writer, samples int, after []time.Duration) error {
+func (c *nodeClient) checkCoherence(ctx context.Context, samples int, after []time.Duration) error {
 	times := make([]string, 0, len(after))
 	for _, d := range after {
 		times = append(times, d.String())
 	}
-	text, err := c.call(ctx, http.MethodPost, "/v1/coherence", map[string]any{"samples": samples, "after": times})
+	var begun struct{ ID, Lasts string }
+	body := map[string]any{"samples": samples, "after": times}
+	text, err := c.call(ctx, http.MethodPost, "/v1/coherence", body, &begun)
 	if err != nil {
 		return err
 	}
-	var begun struct{ ID, Lasts string }
-	if err := json.Unmarshal(text, &begun); err != nil {
-		return err
-	}
-	fmt.Fprintf(progress, "checking for at most %s…\n", begun.Lasts)
+	fmt.Fprintf(c.notes, "checking for at most %s…\n", begun.Lasts)
 	var result coherenceResponse
 	for !result.Done {
 		if err := clock.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
 		}
-		if text, err = c.call(ctx, http.MethodGet, "/v1/coherence/"+url.PathEscape(begun.ID), nil); err != nil {
-			return err
-		}
-		if err := json.Unmarshal(text, &result); err != nil {
+		if text, err = c.get(ctx, "/v1/coherence/"+url.PathEscape(begun.ID), &result); err != nil {
 			return err
 		}
 	}
 	if err := c.print(text, result.table); err != nil {
 		return err
 	}
-	if result.served() == 0 {
-		fmt.Fprintln(progress, "nothing was checked: no node had a servable cache entry; "+
-			"try again while sessions are in use")
-	}
-	return result.verdict()
+	return result.verdict(c.notes)
 }
 
-// served returns the number of entries compared with the store, summed over all nodes and delays.
-func (a coherenceResponse) served() (n int) {
-	for _, node := range a.Nodes {
-		for _, l := range node.Looks {
-			n += l.Served
-		}
-	}
-	return n
-}
-
-func (a coherenceResponse) table(w io.Writer) error {
+func (a coherenceResponse) table(w io.Writer) {
 	fmt.Fprintln(w, "NODE\tSAMPLED\tAFTER\tSERVED\tSTALE\tRATE\tERROR")
 	for _, n := range a.Nodes {
 		for _, l := range n.Looks {
@@ -130,18 +101,19 @@ func (a coherenceResponse) table(w io.Writer) error {
 			fmt.Fprintf(w, "%s\t%d\t-\t-\t-\t-\t%s\n", n.Node, n.Sampled, n.Error)
 		}
 	}
-	return nil
 }
 
-// verdict returns an error if an entry exceeded the staleness bound or a node could not run the check.
-func (a coherenceResponse) verdict() error {
+// verdict returns an error if an entry exceeded the staleness bound or a node could not run the check. It
+// writes a note if there was nothing to check.
+func (a coherenceResponse) verdict(notes io.Writer) error {
 	bound, err := time.ParseDuration(a.Bound)
 	if err != nil {
 		return err
 	}
-	stale, failed := 0, 0
+	served, stale, failed := 0, 0, 0
 	for _, n := range a.Nodes {
 		for _, l := range n.Looks {
+			served += l.Served
 			if after, err := time.ParseDuration(l.After); err != nil {
 				return err
 			} else if after > bound {
@@ -151,6 +123,10 @@ func (a coherenceResponse) verdict() error {
 		if n.Error != "" {
 			failed++
 		}
+	}
+	if served == 0 {
+		fmt.Fprintln(notes, "nothing was checked: no node had a servable cache entry; "+
+			"try again while sessions are in use")
 	}
 	switch {
 	case stale > 0:

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"klatch/internal/config"
@@ -28,8 +26,7 @@ If the node would not start, the command lists all errors and exits with status 
 			if err := node.Check(&cfg, server.New(server.Options{}).Hooks()); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "a node can start with these settings")
-			return err
+			return printf(cmd, "a node can start with these settings\n")
 		},
 	}
 	addSettings(cmd.Flags(), config.Settings())

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -31,44 +29,61 @@ type nodeClient struct {
 	printer
 }
 
-// addClientFlags adds the flags common to all commands that call a node.
-func addClientFlags(cmd *cobra.Command, c *nodeClient) {
+// command adds the flags common to all commands that call a node, and makes cmd set up c and call run.
+func (c *nodeClient) command(cmd *cobra.Command, run action) *cobra.Command {
 	cmd.Flags().StringVar(&c.base, "admin", "http://127.0.0.1:7071", "`URL` of the node's admin API")
 	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: $"+tokenFileEnv+")")
 	c.tls.addFlags(cmd.Flags())
-	c.printer.addFlag(cmd)
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	return c.printer.command(cmd, func(ctx context.Context, args []string) (err error) {
 		if !strings.Contains(c.base, "://") {
 			c.base = "http://" + c.base
 		}
 		if u, err := url.Parse(c.base); err != nil || u.Host == "" {
-			return usageError{fmt.Errorf("--admin %q is not a URL, such as http://127.0.0.1:7071", c.base)}
+			return usagef("--admin %q is not a URL, such as http://127.0.0.1:7071", c.base)
 		}
 		c.base = strings.TrimSuffix(c.base, "/")
-		var err error
 		if c.http, err = c.tls.client(); err != nil {
 			return err
 		}
 		defer c.http.CloseIdleConnections()
-		return run(cmd, args)
-	}
+		return run(ctx, args)
+	})
 }
 
 // maxResponse caps the size of a response that is read into memory.
 const maxResponse = 64 << 20
 
-// call sends a request and returns the response body. Headers have the form "Name: value". An RFC 9457 problem document
-// is converted to an error with its title and detail.
-func (c *nodeClient) call(ctx context.Context, method, path string, body any, headers ...string) ([]byte, error) {
+// call sends a request, decodes the response body into result unless that is nil, and returns the body. Headers have
+// the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail.
+func (c *nodeClient) call(
+	ctx context.Context, method, path string, body, result any, headers ...string,
+) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	result, err := c.open(ctx, method, path, body, headers...)
+	response, err := c.open(ctx, method, path, body, headers...)
 	if err != nil {
 		return nil, err
 	}
-	defer result.Close()
-	return io.ReadAll(io.LimitReader(result, maxResponse))
+	defer response.Close()
+	text, err := io.ReadAll(io.LimitReader(response, maxResponse))
+	if err == nil && result != nil {
+		err = c.decode(text, result)
+	}
+	return text, err
+}
+
+// get is call for a GET request.
+func (c *nodeClient) get(ctx context.Context, path string, result any) ([]byte, error) {
+	return c.call(ctx, http.MethodGet, path, nil, result)
+}
+
+// changeCluster posts a membership operation and, if it succeeds, prints message.
+func (c *nodeClient) changeCluster(ctx context.Context, operation string, body any, message string) error {
+	text, err := c.call(ctx, http.MethodPost, "/v1/cluster/"+operation, body, nil)
+	if err != nil {
+		return err
+	}
+	return c.printf(text, "%s\n", message)
 }
 
 // open is like call but streams the response, with no timeout. The caller must close the body.
@@ -87,7 +102,7 @@ func (c *nodeClient) open(
 	if err != nil {
 		return nil, err
 	}
-	token, err := readToken(cmp.Or(c.tokenFile, os.Getenv(tokenFileEnv)))
+	token, err := readToken(c.tokenFile)
 	if err != nil {
 		return nil, err
 	}
@@ -172,16 +187,4 @@ type clusterResponse struct {
 	}
 	Store    string // the store's self-description, if any
 	Problems problems
-}
-
-func (c *nodeClient) cluster(ctx context.Context) (clusterResponse, []byte, error) {
-	var result clusterResponse
-	text, err := c.call(ctx, http.MethodGet, "/v1/cluster", nil)
-	if err != nil {
-		return result, nil, err
-	}
-	if err := json.Unmarshal(text, &result); err != nil {
-		return result, nil, fmt.Errorf("unexpected response from %s: %w", c.base, err)
-	}
-	return result, text, nil
 }

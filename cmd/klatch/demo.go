@@ -1,12 +1,11 @@
 package main
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -17,8 +16,9 @@ import (
 )
 
 func newDemo() *cobra.Command {
-	opts := demo.Options{}
-	var output string
+	var opts demo.Options
+	var client demo.Client
+	var out printer
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local three-node cluster with a demo application",
@@ -38,78 +38,64 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
   klatch demo add`,
 		Args:   noArguments,
 		PreRun: outliveTerminal,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if output != "text" && output != "json" {
-				return usageError{fmt.Errorf("-o %q: use text or json", output)}
-			}
-			binary, err := os.Executable()
-			if err != nil {
-				return err
-			}
-			opts.Binary, opts.JSON, opts.Stdout = binary, output == "json", cmd.OutOrStdout()
-			return demo.Run(cmd.Context(), opts)
-		},
 	}
-	client := demo.Client{}
-	cmd.PersistentFlags().IntVar(&opts.BasePort, "base-port", demo.DefaultBasePort, "first `port` of the demo")
-	cmd.PersistentFlags().StringVarP(&output, "output", "o", "text", "output `format`: text or json")
+	cmd.PersistentFlags().IntVar(&client.BasePort, "base-port", demo.DefaultBasePort, "first `port` of the demo")
 	cmd.Flags().IntVar(&opts.Nodes, "nodes", 3, "`number` of nodes to start with")
 	cmd.Flags().StringVar(&opts.Store, "store", "",
 		"store `URL`, or cluster: for the embedded store (default: a SQLite file)")
 	cmd.Flags().StringVar(&opts.Dir, "dir", "",
 		"`directory` for the store and the logs, kept afterwards (default: a temporary one)")
-
-	steer := func(use, short, example string, least, most int,
-		run func(cmd *cobra.Command, args []string) (any, func(io.Writer), error)) *cobra.Command {
-		return &cobra.Command{
-			Use: use, Short: short, Example: "  klatch demo " + example, Args: arguments(least, most),
-			RunE: func(cmd *cobra.Command, args []string) error {
-				client.BasePort = opts.BasePort
-				result, text, err := run(cmd, args)
-				if err != nil {
-					return err
-				}
-				if output == "json" {
-					return json.NewEncoder(cmd.OutOrStdout()).Encode(result)
-				}
-				table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-				text(table)
-				return table.Flush()
-			},
+	cmd.AddCommand(newDemoNode(&client), out.command(&cobra.Command{
+		Use:     "add",
+		Short:   "Restart a stopped node of a running demo, or add a new one",
+		Example: "  klatch demo add",
+		Args:    noArguments,
+	}, func(ctx context.Context, _ []string) error {
+		info, err := client.Add(ctx)
+		if err != nil {
+			return err
 		}
-	}
-	cmd.AddCommand(
-		newDemoNode(&opts),
-		steer("add", "Restart a stopped node of a running demo, or add a new one", "add", 0, 0,
-			func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
-				info, err := client.Add(cmd.Context())
-				return info, func(w io.Writer) { fmt.Fprintf(w, "%s has joined: %s\n", info.Name, info.App) }, err
-			}),
-		steer("kill NAME", "Kill a node of a running demo to simulate a crash", "kill n2", 1, 1,
-			func(cmd *cobra.Command, args []string) (any, func(io.Writer), error) {
-				err := client.Kill(cmd.Context(), args[0])
-				return map[string]string{"killed": args[0]}, func(w io.Writer) {
-					fmt.Fprintf(w, "%s was killed\n", args[0])
-				}, err
-			}),
-		steer("nodes", "List the nodes of a running demo", "nodes -o json", 0, 0,
-			func(cmd *cobra.Command, _ []string) (any, func(io.Writer), error) {
-				nodes, err := client.Nodes(cmd.Context())
-				return nodes, func(w io.Writer) {
-					fmt.Fprintln(w, "NAME\tPID\tAPI\tAPP\tADMIN\tGOSSIP")
-					for _, n := range nodes {
-						fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", n.Name, n.PID, n.API, n.App, n.Admin, n.Gossip)
-					}
-				}, err
-			}),
-	)
-	return cmd
+		return out.printf(info, "%s has joined: %s\n", info.Name, info.App)
+	}), out.command(&cobra.Command{
+		Use:     "kill NAME",
+		Short:   "Kill a node of a running demo to simulate a crash",
+		Example: "  klatch demo kill n2",
+		Args:    arguments(1, 1),
+	}, func(ctx context.Context, args []string) error {
+		if err := client.Kill(ctx, args[0]); err != nil {
+			return err
+		}
+		return out.printf(map[string]string{"killed": args[0]}, "%s was killed\n", args[0])
+	}), out.command(&cobra.Command{
+		Use:     "nodes",
+		Short:   "List the nodes of a running demo",
+		Example: "  klatch demo nodes -o json",
+		Args:    noArguments,
+	}, func(ctx context.Context, _ []string) error {
+		nodes, err := client.Nodes(ctx)
+		if err != nil {
+			return err
+		}
+		return out.print(nodes, func(w io.Writer) {
+			fmt.Fprintln(w, "NAME\tPID\tAPI\tAPP\tADMIN\tGOSSIP")
+			for _, n := range nodes {
+				fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", n.Name, n.PID, n.API, n.App, n.Admin, n.Gossip)
+			}
+		})
+	}))
+	return out.command(cmd, func(ctx context.Context, _ []string) (err error) {
+		if opts.Binary, err = os.Executable(); err != nil {
+			return err
+		}
+		opts.BasePort, opts.JSON, opts.Stdout = client.BasePort, out.form == "json", out.out
+		return demo.Run(ctx, opts)
+	})
 }
 
 // newDemoNode returns the command that the demo runs for each node: klatch serve, with the casino as its site.
-func newDemoNode(opts *demo.Options) *cobra.Command {
+func newDemoNode(client *demo.Client) *cobra.Command {
 	cmd := newServe(server.Options{Site: func(n *klatch.Node) http.Handler {
-		return web.Handler(n, demo.ControlURL(opts.BasePort))
+		return web.Handler(n, demo.ControlURL(client.BasePort))
 	}})
 	cmd.Use, cmd.Short, cmd.Hidden = "node", "Run one node of the demo", true
 	return cmd

@@ -26,28 +26,19 @@ func newHealth() *cobra.Command {
 or /healthz with --live. It needs no token, and is meant for container health checks.`,
 		Example: "  klatch health\n  klatch health --live --admin http://127.0.0.1:8012",
 		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if timeout <= 0 {
-				return usageError{fmt.Errorf("--timeout %s: use a duration above zero, such as 2s", timeout)}
-			}
-			path := "/readyz"
-			if live {
-				path = "/healthz"
-			}
-			result, text, err := client.health(cmd.Context(), path, timeout)
-			if err != nil {
-				return err
-			}
-			return client.print(text, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "node %s is %s\n", result.Node, result)
-				return err
-			})
-		},
 	}
-	addClientFlags(cmd, &client)
 	cmd.Flags().BoolVar(&live, "live", false, "check liveness instead of readiness")
 	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Second, "request `timeout`")
-	return cmd
+	return client.command(cmd, func(ctx context.Context, _ []string) error {
+		if timeout <= 0 {
+			return usagef("--timeout %s: use a duration above zero, such as 2s", timeout)
+		}
+		path := "/readyz"
+		if live {
+			path = "/healthz"
+		}
+		return client.health(ctx, path, timeout)
+	})
 }
 
 // healthResponse is the response body of GET /readyz and GET /healthz.
@@ -76,36 +67,36 @@ func (p problems) String() string {
 // String returns the state or the status, whichever is set, followed by the problems.
 func (a healthResponse) String() string { return a.State + a.Status + a.Problems.String() }
 
-// health returns an error unless the node responds with 200. It bypasses call because a node that is not ready returns
-// 503 without a problem document.
-func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) (healthResponse, []byte, error) {
-	var result healthResponse
+// health prints the node's state, or returns an error unless the node responds with 200. It bypasses call because a
+// node that is not ready returns 503 without a problem document.
+func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
 	if err != nil {
-		return result, nil, err
+		return err
 	}
 	response, err := c.http.Do(request)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return result, nil, fmt.Errorf("no node is listening at %s", c.base)
+		return fmt.Errorf("no node is listening at %s", c.base)
 	case errors.Is(err, context.DeadlineExceeded):
-		return result, nil, fmt.Errorf("%s did not respond within %s", c.base, timeout)
+		return fmt.Errorf("%s did not respond within %s", c.base, timeout)
 	case err != nil:
-		return result, nil, c.tls.explain(c.base, err)
+		return c.tls.explain(c.base, err)
 	}
 	defer response.Body.Close()
 	const most = 64 << 10
 	text, err := io.ReadAll(io.LimitReader(response.Body, most))
 	if err != nil {
-		return result, nil, err
+		return err
 	}
+	var result healthResponse
 	if json.Unmarshal(text, &result) != nil || result.Node == "" {
-		return result, nil, c.notNode(response.Status, text)
+		return c.notNode(response.Status, text)
 	}
 	if response.StatusCode != http.StatusOK {
-		return result, nil, fmt.Errorf("node %s is not ready: %s", result.Node, result)
+		return fmt.Errorf("node %s is not ready: %s", result.Node, result)
 	}
-	return result, text, nil
+	return c.printf(text, "node %s is %s\n", result.Node, result)
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -48,7 +46,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			}
 			if secretsDir != "" {
 				if config.SecretFile != "" {
-					return usageError{errors.New("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")}
+					return usagef("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")
 				}
 				config.SecretFile = filepath.Join(secretsDir, clusterSecretName)
 				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil || len(args) == 0 {
@@ -69,10 +67,9 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			}
 			name, _ := os.Hostname() // only used in an example
 			if config.SecretFile != "" {
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), title)
-				return err
+				return printf(cmd, "%s\n", title)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), `%s
+			return printf(cmd, `%s
 
 To copy its secret to another machine, such as web2:
   ssh web2 mkdir -p %[2]s && scp %[3]s web2:%[3]s
@@ -80,7 +77,6 @@ To copy its secret to another machine, such as web2:
 To start a node, on each machine, with the names of all of them:
   klatch serve --store cluster:%[2]s --join %[4]s,web2,web3
 `, title, dir, filepath.Join(dir, secret.FileName), cmp.Or(name, "web1"))
-			return err
 		},
 	}
 	addSomeSettings(cmd.Flags(), "secret-file")

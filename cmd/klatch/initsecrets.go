@@ -87,7 +87,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 		switch supplied := getenv(s.variable()); {
 		case supplied != "" && supplied != value:
 			if err := s.check(supplied); err != nil {
-				return usageError{fmt.Errorf("%s: %w", s.variable(), err)}
+				return usagef("%s: %w", s.variable(), err)
 			}
 			value = supplied
 			writes = append(writes, write{s.name, value, "Supplied", s.mode})
@@ -99,7 +99,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 			continue
 		}
 		if other := owners[value]; other != "" {
-			return usageError{fmt.Errorf("%s and %s are equal: give each token its own value", other, s.name)}
+			return usagef("%s and %s are equal: give each token its own value", other, s.name)
 		}
 		owners[value] = s.name
 		line, err := access.TokenLine(strings.TrimSuffix(s.name, "_token"), value, s.scope)

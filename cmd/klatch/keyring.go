@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +21,7 @@ import (
 )
 
 func newKeyring() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:   "keyring",
 		Short: "List or rotate the cluster secrets",
 		Long: `List or rotate the cluster secrets without downtime. Secrets are identified by their fingerprints.
@@ -33,32 +33,26 @@ On a cluster: store, install and remove wait until each member has restarted, ab
   head -c 32 /dev/urandom | base64 | klatch keyring install -
   klatch keyring use 1f0c9a
   klatch keyring remove 77be02`,
-		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newKeyringList(), newKeyringInstall(),
+	}, newKeyringList(), newKeyringInstall(),
 		newKeyringStep("use", "Make an installed secret the primary one on all nodes"),
 		newKeyringStep("remove", "Remove an unused secret from all nodes"))
-	return cmd
 }
 
 func newKeyringList() *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.command(&cobra.Command{
 		Use:     "list",
 		Short:   "List the fingerprints of the secrets on all nodes",
 		Example: "  klatch keyring list\n  klatch keyring list -o json",
 		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			text, err := client.call(cmd.Context(), http.MethodGet, "/v1/keyring", nil)
-			if err != nil {
-				return err
-			}
-			return client.printKeyring(text)
-		},
-	}
-	addClientFlags(cmd, &client)
-	return cmd
+	}, func(ctx context.Context, _ []string) error {
+		var ring keyringResponse
+		text, err := client.get(ctx, "/v1/keyring", &ring)
+		if err != nil {
+			return err
+		}
+		return client.printKeyring(text, ring)
+	})
 }
 
 func newKeyringInstall() *cobra.Command {
@@ -68,27 +62,18 @@ func newKeyringInstall() *cobra.Command {
 		Short:   "Install an additional secret on all nodes; - reads standard input",
 		Example: "  (umask 077; head -c 32 /dev/urandom | base64 > new.secret)\n  klatch keyring install new.secret",
 		Args:    arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !client.private() {
-				return usageError{
-					fmt.Errorf("--admin %s would carry the secret over the network in clear text: use https, "+
-						"or run this on the node's own machine", client.base),
-				}
-			}
-			text, err := readSecret(args[0], cmd.InOrStdin())
-			if err != nil {
-				return err
-			}
-			result, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/install",
-				map[string]any{"secret": text})
-			if err != nil {
-				return err
-			}
-			return client.finishKeyringStep(cmd.Context(), result)
-		},
 	}
-	addClientFlags(cmd, &client)
-	return cmd
+	return client.command(cmd, func(ctx context.Context, args []string) error {
+		if !client.private() {
+			return usagef("--admin %s would carry the secret over the network in clear text: use https, "+
+				"or run this on the node's own machine", client.base)
+		}
+		text, err := readSecret(args[0], cmd.InOrStdin())
+		if err != nil {
+			return err
+		}
+		return client.rotate(ctx, "install", map[string]any{"secret": text})
+	})
 }
 
 // private reports whether requests to the node use TLS or loopback, and so can safely carry a secret.
@@ -117,50 +102,46 @@ func readSecret(path string, stdin io.Reader) (string, error) {
 
 func newKeyringStep(step, short string) *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.command(&cobra.Command{
 		Use:     step + " FINGERPRINT",
 		Short:   short,
 		Example: "  klatch keyring " + step + " 1f0c9a",
 		Args:    arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.call(cmd.Context(), http.MethodPost, "/v1/keyring/"+step,
-				map[string]any{"fingerprint": args[0]})
-			if err != nil {
-				return err
-			}
-			return client.finishKeyringStep(cmd.Context(), text)
-		},
-	}
-	addClientFlags(cmd, &client)
-	return cmd
+	}, func(ctx context.Context, args []string) error {
+		return client.rotate(ctx, step, map[string]any{"fingerprint": args[0]})
+	})
 }
 
 // restartTimeout bounds the wait for the embedded store's rolling restart, one member every 5 s.
 const restartTimeout = 2 * time.Minute
 
-// finishKeyringStep prints the response to a rotation step and waits for the step to take effect in the store.
-func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
-	if err := c.printKeyring(text); err != nil {
+// keyringResponse is the response body of GET /v1/keyring and of the rotation steps.
+type keyringResponse struct{ Nodes []keyring.Node }
+
+// rotate performs a rotation step, prints the response, and waits for the step to take effect in the store.
+func (c *nodeClient) rotate(ctx context.Context, step string, body any) error {
+	var ring keyringResponse
+	text, err := c.call(ctx, http.MethodPost, "/v1/keyring/"+step, body, &ring)
+	if err != nil {
+		return err
+	}
+	if err := c.printKeyring(text, ring); err != nil {
 		return err
 	}
 	for began := time.Now(); ; {
-		var response struct{ Nodes []keyring.Node }
-		if err := json.Unmarshal(text, &response); err != nil {
-			return err
-		}
-		i := slices.IndexFunc(response.Nodes, func(n keyring.Node) bool { return n.Restarting })
+		i := slices.IndexFunc(ring.Nodes, func(n keyring.Node) bool { return n.Restarting })
 		if i < 0 {
 			return nil
 		}
 		if time.Since(began) > restartTimeout {
 			return fmt.Errorf("the step is saved, but the store on %s has not restarted with it: check klatch status",
-				response.Nodes[i].Name)
+				ring.Nodes[i].Name)
 		}
-		err := clock.Sleep(ctx, 500*time.Millisecond)
-		if err == nil {
-			text, err = c.call(ctx, http.MethodGet, "/v1/keyring", nil)
+		if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
+			return err
 		}
-		if err != nil {
+		ring.Nodes = nil // decoding into the old elements would keep the fields that the response omits
+		if _, err := c.get(ctx, "/v1/keyring", &ring); err != nil {
 			return err
 		}
 	}
@@ -168,43 +149,17 @@ func (c *nodeClient) finishKeyringStep(ctx context.Context, text []byte) error {
 
 // printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if any node reports a
 // keyring problem.
-func (c *nodeClient) printKeyring(text []byte) error {
-	var result struct {
-		Nodes []struct {
-			Name           string
-			Secrets, Saved []string
-			Problem        string
-		}
-	}
-	if err := json.Unmarshal(text, &result); err != nil {
-		return fmt.Errorf("unexpected response from %s: %w", c.base, err)
-	}
-	troubled := 0
-	err := c.print(text, func(w io.Writer) error {
+func (c *nodeClient) printKeyring(text []byte, ring keyringResponse) error {
+	err := c.print(text, func(w io.Writer) {
 		fmt.Fprintln(w, "NODE\tUSES\tACCEPTS ALSO\tPROBLEM")
-		for _, n := range result.Nodes {
-			uses, accepts := "-", "-"
-			if len(n.Secrets) > 0 {
-				uses = n.Secrets[0]
-			}
-			if len(n.Secrets) > 1 {
-				accepts = strings.Join(n.Secrets[1:], " ")
-			}
-			problem := n.Problem
-			if problem == "" {
-				problem = "-"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", n.Name, uses, accepts, problem)
+		for _, n := range ring.Nodes {
+			primary := min(1, len(n.Secrets))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n",
+				n.Name, orDash(n.Secrets[:primary]), orDash(n.Secrets[primary:]), cmp.Or(n.Problem, "-"))
 		}
-		return nil
 	})
-	for _, n := range result.Nodes {
-		if n.Problem != "" {
-			troubled++
-		}
-	}
-	if err == nil && troubled > 0 {
-		err = errors.New("some nodes report problems; see above")
+	if err == nil && slices.ContainsFunc(ring.Nodes, func(n keyring.Node) bool { return n.Problem != "" }) {
+		return errors.New("some nodes report problems; see above")
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strings"
 
@@ -28,25 +27,23 @@ why a node has exited, read the log on its machine. Requires the admin scope.`,
 		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != " +
 			"\"info\")'",
 		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			page, err := client.logs(cmd.Context(), nil)
-			if err != nil {
-				return err
-			}
-			if all := uint(len(page.Lines)); all > last {
-				page.Lines = page.Lines[all-last:]
-			}
-			out := logPrinter{printer: client.printer, warnings: terminal.New(cmd.ErrOrStderr())}
-			if err := out.printPage(page); err != nil || !follow {
-				return err
-			}
-			return client.followLogs(cmd.Context(), page.Next, &out)
-		},
 	}
-	addClientFlags(cmd, &client)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")
 	cmd.Flags().UintVarP(&last, "lines", "n", 100, "`number` of recent lines to show")
-	return cmd
+	return client.command(cmd, func(ctx context.Context, _ []string) error {
+		page, err := client.logs(ctx, nil)
+		if err != nil {
+			return err
+		}
+		if all := uint(len(page.Lines)); all > last {
+			page.Lines = page.Lines[all-last:]
+		}
+		out := logPrinter{printer: client.printer}
+		if err := out.printPage(page); err != nil || !follow {
+			return err
+		}
+		return client.followLogs(ctx, page.Next, &out)
+	})
 }
 
 func (c *nodeClient) logs(ctx context.Context, after logtail.Positions) (page logtail.Page, err error) {
@@ -55,10 +52,7 @@ func (c *nodeClient) logs(ctx context.Context, after logtail.Positions) (page lo
 		query.Add("after", fmt.Sprintf("%d@%s", position, node))
 	}
 	path := url.URL{Path: "/v1/logs", RawQuery: query.Encode()}
-	text, err := c.call(ctx, http.MethodGet, path.String(), nil)
-	if err == nil {
-		err = c.decode(text, &page)
-	}
+	_, err = c.get(ctx, path.String(), &page)
 	return page, err
 }
 
@@ -83,14 +77,13 @@ func (c *nodeClient) followLogs(ctx context.Context, after logtail.Positions, ou
 // logPrinter prints log lines and warns about gaps.
 type logPrinter struct {
 	printer
-	warnings terminal.Output
-	warning  string // the last warning, to suppress repeats
+	warning string // the last warning, to suppress repeats
 }
 
 func (p *logPrinter) warn(warning string) {
 	if warning != "" && warning != p.warning {
 		// Nowhere to report a failure.
-		_ = p.warnings.Print(terminal.Line{Style: terminal.Yellow, Text: "klatch: " + warning})
+		_ = terminal.New(p.notes).Print(terminal.Line{Style: terminal.Yellow, Text: "klatch: " + warning})
 	}
 	p.warning = warning
 }

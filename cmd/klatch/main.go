@@ -53,8 +53,7 @@ const maxFlush = time.Second
 
 // printError prints err and returns the exit code.
 func printError(err error) int {
-	var code exitCode
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[exitCode](err); ok {
 		return int(code)
 	}
 	out := output.New(os.Stderr, nil)
@@ -87,8 +86,11 @@ func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 // usageError reports invalid flags or arguments.
 type usageError struct{ error }
 
+// usagef returns a usageError with a message formatted as by [fmt.Errorf].
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
 func newRoot() *cobra.Command {
-	root := &cobra.Command{
+	root := parent(&cobra.Command{
 		Use:   "klatch",
 		Short: "A clustered session store and shared cache for servers behind a load balancer",
 		Long: `klatch stores HTTP sessions and cached responses for application servers behind a load balancer. ` +
@@ -100,18 +102,16 @@ Start with: klatch demo`,
 		Version:       release,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Args:          noArguments,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	})
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		hint := ""
-		if unknown := (*pflag.NotExistError)(nil); errors.As(err, &unknown) {
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			var known []string
 			cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
 			hint = didYouMean("--"+unknown.GetSpecifiedName(), known)
 		}
-		return usageError{fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath())}
+		return usagef("%w%s (see %s --help)", err, hint, cmd.CommandPath())
 	})
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
@@ -124,6 +124,14 @@ Start with: klatch demo`,
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
 	return root
+}
+
+// parent adds subcommands to cmd, which only prints its help when it is run itself.
+func parent(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	cmd.Args = noArguments
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	cmd.AddCommand(subcommands...)
+	return cmd
 }
 
 // addGroup adds commands that the help lists under a title, and returns the group's ID.
@@ -146,19 +154,17 @@ func noArguments(cmd *cobra.Command, args []string) error {
 		for _, c := range cmd.Commands() {
 			known = append(known, c.Name())
 		}
-		return usageError{
-			fmt.Errorf("unknown command %q for %s%s (see %s --help)",
-				args[0], cmd.CommandPath(), didYouMean(args[0], known), cmd.CommandPath()),
-		}
+		return usagef("unknown command %q for %s%s (see %[2]s --help)",
+			args[0], cmd.CommandPath(), didYouMean(args[0], known))
 	}
-	return usageError{fmt.Errorf("%s takes no arguments (see %s --help)", cmd.CommandPath(), cmd.CommandPath())}
+	return usagef("%s takes no arguments (see %[1]s --help)", cmd.CommandPath())
 }
 
 // arguments returns a validator that accepts between least and most arguments.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
-			return usageError{fmt.Errorf("usage: %s", cmd.UseLine())}
+			return usagef("usage: %s", cmd.UseLine())
 		}
 		return nil
 	}

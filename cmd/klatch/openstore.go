@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -39,8 +38,8 @@ func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
 		return cfg, err
 	}
 	if _, err := os.Stat(filepath.Dir(strings.TrimPrefix(cfg.Store, "sqlite:"))); errors.Is(err, fs.ErrNotExist) {
-		return cfg, usageError{fmt.Errorf("no node uses the default store %s in this directory: "+
-			"add the --store or the --config of the nodes", cfg.Store)}
+		return cfg, usagef("no node uses the default store %s in this directory: "+
+			"add the --store or the --config of the nodes", cfg.Store)
 	}
 	return cfg, nil
 }

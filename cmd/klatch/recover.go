@@ -50,10 +50,8 @@ If the command fails or is interrupted, run it again.`,
 			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(proto.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(),
-				"This machine has a new store now. Start klatch here as before. New or emptied machines join it.\n"+
-					"The previous data is in "+filepath.Join(dir, "etcd.old")+".")
-			return err
+			return printf(cmd, "This machine has a new store now. Start klatch here as before. "+
+				"New or emptied machines join it.\nThe previous data is in %s.\n", filepath.Join(dir, "etcd.old"))
 		},
 	}
 	addSomeSettings(cmd.Flags(), "secret-file")
@@ -68,10 +66,9 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Any previous data is now in %s. Start klatch here as before: it has an "+
+	return printf(cmd, "Any previous data is now in %s. Start klatch here as before: it has an "+
 		"empty store, which the other nodes join. Then run klatch store restore --replace --store %s FILE.\n",
 		old, quote("cluster:"+dir))
-	return err
 }
 
 // explain describes the recovery and what data may be lost.

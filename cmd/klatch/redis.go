@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,15 +23,11 @@ import (
 const redisPasswordEnv = "REDISCLI_AUTH"
 
 func newRedis() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "redis",
 		Short:   "Migrate from Redis",
 		Example: "  klatch redis import 127.0.0.1:6379",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newRedisImport())
-	return cmd
+	}, newRedisImport())
 }
 
 // redisImport holds the flags of klatch redis import.
@@ -81,7 +76,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 		}
 		password = strings.TrimRight(string(text), "\r\n")
 	}
-	token, err := readToken(cmp.Or(i.tokenFile, os.Getenv(tokenFileEnv)))
+	token, err := readToken(i.tokenFile)
 	if err != nil {
 		return err
 	}
@@ -91,7 +86,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	}
 	target, err := parseRedis(i.to, token)
 	if err != nil {
-		return usageError{fmt.Errorf("--to: %w", err)}
+		return usagef("--to: %w", err)
 	}
 	if strings.Trim(target.Path, "/") == "" {
 		target.Path = source.Path // keep the database number, so that applications only change the address
@@ -114,7 +109,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 		return fmt.Errorf("counting the keys of Redis: %w", err)
 	}
 	progress := newProgress(report, fmt.Sprintf("of %d keys read", all), 1)
-	result, err := redisimport.Copy(from, to, i.replace, progress.add)
+	result, err := redisimport.Copy(from, to, i.replace, progress)
 	if ctx.Err() != nil {
 		err = errors.New("interrupted: run the command again to resume")
 	}

@@ -43,73 +43,61 @@ func sessionID(arg string) string {
 }
 
 func newSession() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "session",
 		Short:   "Inspect, watch or destroy sessions",
 		Example: "  klatch session get Zk3J…\n  klatch session watch --user ann\n  klatch session delete Zk3J…",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newSessionGet(), newSessionWatch(), newSessionDelete())
-	return cmd
+	}, newSessionGet(), newSessionWatch(), newSessionDelete())
 }
 
-func addSessionFlags(cmd *cobra.Command, c *nodeClient) {
-	addClientFlags(cmd, c)
+// sessionCommand is like command, and adds the --tenant flag.
+func (c *nodeClient) sessionCommand(cmd *cobra.Command, run action) *cobra.Command {
 	cmd.Flags().StringVar(&c.tenantName, "tenant", "", "`name` of the tenant (default: the default tenant)")
+	return c.command(cmd, run)
 }
 
-// session reads a session from the store, without extending it.
-func (c *nodeClient) session(ctx context.Context, id string) ([]byte, error) {
-	return c.call(ctx, http.MethodGet, "/v1/sessions/"+url.PathEscape(id)+"?consistency=latest&passive=true", nil)
+func sessionPath(arg string) string { return "/v1/sessions/" + url.PathEscape(sessionID(arg)) }
+
+// session reads a session from the store, without extending it. arg is its ID or its cookie.
+func (c *nodeClient) session(ctx context.Context, arg string) ([]byte, error) {
+	return c.get(ctx, sessionPath(arg)+"?consistency=latest&passive=true", nil)
 }
 
 func newSessionGet() *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.sessionCommand(&cobra.Command{
 		Use:     "get ID",
 		Short:   "Read a session from the store without extending it",
 		Example: "  klatch session get Zk3J…",
 		Args:    arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := client.session(cmd.Context(), sessionID(args[0]))
-			if err != nil {
-				return err
+	}, func(ctx context.Context, args []string) error {
+		text, err := client.session(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		var indented bytes.Buffer
+		if err := json.Indent(&indented, bytes.TrimSpace(text), "", "  "); err != nil {
+			return err
+		}
+		return client.print(text, func(w io.Writer) {
+			for line := range strings.SplitSeq(indented.String(), "\n") {
+				fmt.Fprintln(w, terminal.Escape(line))
 			}
-			return client.print(text, func(w io.Writer) error {
-				var indented bytes.Buffer
-				if err := json.Indent(&indented, bytes.TrimSpace(text), "", "  "); err != nil {
-					return err
-				}
-				for line := range strings.SplitSeq(indented.String(), "\n") {
-					fmt.Fprintln(w, terminal.Escape(line))
-				}
-				return nil
-			})
-		},
-	}
-	addSessionFlags(cmd, &client)
-	return cmd
+		})
+	})
 }
 
 func newSessionDelete() *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.sessionCommand(&cobra.Command{
 		Use:     "delete ID",
 		Short:   "Destroy a session on all nodes; succeeds if it does not exist",
 		Example: "  klatch session delete Zk3J…",
 		Args:    arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := client.call(cmd.Context(), http.MethodDelete,
-				"/v1/sessions/"+url.PathEscape(sessionID(args[0])), nil); err != nil {
-				return err
-			}
-			return client.print([]byte(`{"deleted":true}`), func(w io.Writer) error {
-				_, err := fmt.Fprintln(w, "deleted")
-				return err
-			})
-		},
-	}
-	addSessionFlags(cmd, &client)
-	return cmd
+	}, func(ctx context.Context, args []string) error {
+		if _, err := client.call(ctx, http.MethodDelete, sessionPath(args[0]), nil, nil); err != nil {
+			return err
+		}
+		return client.printf([]byte(`{"deleted":true}`), "deleted\n")
+	})
 }

@@ -3,9 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -27,26 +25,24 @@ func newSessionWatch() *cobra.Command {
 session, one user's sessions, or all. Each line has the session ID and the user; klatch session get shows attributes.`,
 		Example: "  klatch session watch\n  klatch session watch --user ann\n  klatch session watch Zk3J… -o json",
 		Args:    arguments(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			topic := "tenant"
-			switch {
-			case len(args) == 1 && user != "":
-				return usageError{errors.New("name a session or --user, not both")}
-			case len(args) == 1:
-				// Fail early: with a mistyped ID, the command would wait forever.
-				if _, err := client.session(cmd.Context(), sessionID(args[0])); err != nil {
-					return err
-				}
-				topic = "session:" + sessionID(args[0])
-			case user != "":
-				topic = "principal:" + user
-			}
-			return client.watch(cmd.Context(), topic, cmd.ErrOrStderr())
-		},
 	}
-	addSessionFlags(cmd, &client)
 	cmd.Flags().StringVar(&user, "user", "", "watch only the sessions of the user with this `name`")
-	return cmd
+	return client.sessionCommand(cmd, func(ctx context.Context, args []string) error {
+		topic := "tenant"
+		switch {
+		case len(args) == 1 && user != "":
+			return usagef("name a session or --user, not both")
+		case len(args) == 1:
+			// Fail early: with a mistyped ID, the command would wait forever.
+			if _, err := client.session(ctx, args[0]); err != nil {
+				return err
+			}
+			topic = "session:" + sessionID(args[0])
+		case user != "":
+			topic = "principal:" + user
+		}
+		return client.watch(ctx, topic)
+	})
 }
 
 // sessionEvent is one line of klatch session watch output.
@@ -59,13 +55,13 @@ type sessionEvent struct {
 }
 
 // watch prints a topic's session events until ctx is done.
-func (c *nodeClient) watch(ctx context.Context, topic string, notes io.Writer) error {
+func (c *nodeClient) watch(ctx context.Context, topic string) error {
 	stream, err := c.open(ctx, http.MethodGet, "/v1/events?topic="+url.QueryEscape(topic), nil)
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	fmt.Fprintln(notes, "watching; press Ctrl-C to stop")
+	fmt.Fprintln(c.notes, "watching; press Ctrl-C to stop")
 	lines := bufio.NewScanner(stream)
 	lines.Buffer(nil, maxResponse)
 	var e sessionEvent

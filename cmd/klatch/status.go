@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,29 +14,27 @@ import (
 
 func newStatus() *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.command(&cobra.Command{
 		Use:   "status",
 		Short: "Show cluster health and the status of one node",
 		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, " +
 			"which make run starts\n  klatch status -o json",
 		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			result, text, err := client.cluster(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if client.form == "json" {
-				return client.print(text, nil)
-			}
-			summary, _, err := client.overview(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return terminal.New(client.out).Print(statusLines(summary, result)...)
-		},
-	}
-	addClientFlags(cmd, &client)
-	return cmd
+	}, func(ctx context.Context, _ []string) error {
+		var result clusterResponse
+		text, err := client.get(ctx, "/v1/cluster", &result)
+		if err != nil {
+			return err
+		}
+		if client.form == "json" {
+			return client.print(text, nil)
+		}
+		var summary console.Summary
+		if _, err := client.get(ctx, "/v1/overview", &summary); err != nil {
+			return err
+		}
+		return terminal.New(client.out).Print(statusLines(summary, result)...)
+	})
 }
 
 func statusLines(summary console.Summary, result clusterResponse) []terminal.Line {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -38,8 +37,7 @@ restore a backup, or run this command. ` +
 			if err := errors.Join(backup.Accept(cmd.Context(), opened), opened.Close()); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes now use %s as it is\n", store.Redact(config.Store))
-			return err
+			return printf(cmd, "Nodes now use %s as it is\n", store.Redact(config.Store))
 		},
 	}
 	target.addFlags(cmd.Flags())

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -36,35 +37,32 @@ The exit status is 1 if a record is corrupt or differs.`,
   klatch store check sqlite:/var/lib/klatch/klatch.db postgres://klatch@db1/klatch`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return usageError{
-					errors.New("name two stores to compare them, or one with --store to check for corruption"),
-				}
+				return usagef("name two stores to compare them, or one with --store to check for corruption")
 			}
 			return arguments(0, 2)(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var checked interface {
-				table(io.Writer) error
-				verdict() error
-			}
-			var err error
-			if len(args) == 2 {
-				checked, err = stores.compare(cmd, args)
-			} else {
-				checked, err = stores.check(cmd)
-			}
+	}
+	stores.addFlags(cmd.Flags())
+	return out.command(cmd, func(_ context.Context, args []string) error {
+		if len(args) == 2 {
+			compared, err := stores.compare(cmd, args)
 			if err != nil {
 				return err
 			}
-			if err := out.printValue(checked, checked.table); err != nil {
+			if err := out.print(compared, compared.table); err != nil || len(compared.Differences) == 0 {
 				return err
 			}
-			return checked.verdict()
-		},
-	}
-	stores.addFlags(cmd.Flags())
-	out.addFlag(cmd)
-	return cmd
+			return errors.New("the stores differ")
+		}
+		checked, err := stores.check(cmd)
+		if err != nil {
+			return err
+		}
+		if err := out.print(checked, checked.table); err != nil || len(checked.Corrupt) == 0 {
+			return err
+		}
+		return errors.New("the store is corrupt: check its disk, and restore a backup if you need what is listed")
+	})
 }
 
 // checkedStore is the result of klatch store check with one store.
@@ -133,7 +131,7 @@ func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
 	return checked, errors.Join(err, missing, opened.Close())
 }
 
-func (c checkedStore) table(w io.Writer) error {
+func (c checkedStore) table(w io.Writer) {
 	if len(c.Corrupt) > 0 {
 		fmt.Fprintln(w, "KEY\tFAULT")
 	}
@@ -143,15 +141,7 @@ func (c checkedStore) table(w io.Writer) error {
 	for _, warning := range c.Warnings {
 		fmt.Fprintln(w, "warning:", warning)
 	}
-	_, err := fmt.Fprintf(w, "%d records read, %d faults\n", c.Records, len(c.Corrupt))
-	return err
-}
-
-func (c checkedStore) verdict() error {
-	if len(c.Corrupt) > 0 {
-		return fmt.Errorf("the store is corrupt: check its disk, and restore a backup if you need what is listed")
-	}
-	return nil
+	fmt.Fprintf(w, "%d records read, %d faults\n", c.Records, len(c.Corrupt))
 }
 
 // comparedStores is the result of klatch store check with two stores.
@@ -173,7 +163,7 @@ func (t *twoStores) compare(cmd *cobra.Command, urls []string) (c comparedStores
 	defer func() { err = errors.Join(err, from.Close(), to.Close()) }()
 	c.Differences = []differentParts{}
 	read := newProgress(cmd.ErrOrStderr(), "records read", 1)
-	c.Records, err = backup.Compare(cmd.Context(), from, to, func() { read.add(1) }, func(d backup.Difference) error {
+	c.Records, err = backup.Compare(cmd.Context(), from, to, read.step, func(d backup.Difference) error {
 		if !d.Expiring {
 			c.Differences = append(c.Differences, differentParts{d.Key.Wire(), d.Kind})
 		}
@@ -182,20 +172,12 @@ func (t *twoStores) compare(cmd *cobra.Command, urls []string) (c comparedStores
 	return c, err
 }
 
-func (c comparedStores) table(w io.Writer) error {
+func (c comparedStores) table(w io.Writer) {
 	if len(c.Differences) > 0 {
 		fmt.Fprintln(w, "KEY\tIN TO")
 	}
 	for _, d := range c.Differences {
 		fmt.Fprintf(w, "%s\t%s\n", d.Key, d.Kind)
 	}
-	_, err := fmt.Fprintf(w, "%d records compared, %d differ\n", c.Records, len(c.Differences))
-	return err
-}
-
-func (c comparedStores) verdict() error {
-	if len(c.Differences) > 0 {
-		return errors.New("the stores differ")
-	}
-	return nil
+	fmt.Fprintf(w, "%d records compared, %d differ\n", c.Records, len(c.Differences))
 }

@@ -63,7 +63,7 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
 			c := backup.Copier{
 				From: from, To: to, Now: time.Now, Keys: keys, SkipCorrupt: skipCorrupt,
-				Read: func() { read.add(1) },
+				Read: read.step,
 				Say:  func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) },
 			}
 			step := c.Copy
@@ -78,13 +78,11 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 				return err
 			}
 			if !finish {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Nodes still use the old store. To move them, "+
+				return printf(cmd, "Nodes still use the old store. To move them, "+
 					"start one with --store=%s, and run this command again with --finish\n", store.Redact(args[1]))
-				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The new store has everything. Start all nodes with --store=%s\n",
+			return printf(cmd, "The new store has everything. Start all nodes with --store=%s\n",
 				store.Redact(args[1]))
-			return err
 		},
 	}
 	stores.addFlags(cmd.Flags())

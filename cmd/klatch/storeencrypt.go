@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,7 +28,7 @@ the environment or --config. If it fails, run it again.`,
 				return err
 			}
 			if config.StoreKeyFile == "" {
-				return usageError{errors.New("name the key file of the nodes with --store-key-file")}
+				return usagef("name the key file of the nodes with --store-key-file")
 			}
 			keys, err := config.StoreKeys()
 			if err != nil {
@@ -40,13 +39,12 @@ the environment or --config. If it fails, run it again.`,
 				return err
 			}
 			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
-			written, err := backup.Encrypt(cmd.Context(), opened, keys, time.Now, func() { read.add(1) })
+			written, err := backup.Encrypt(cmd.Context(), opened, keys, time.Now, read.step)
 			if err := errors.Join(err, opened.Close()); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records were written again. "+
+			return printf(cmd, "%d records were written again. "+
 				"The store needs only the first key now; older backups still need theirs.\n", written)
-			return err
 		},
 	}
 	target.addFlags(cmd.Flags())

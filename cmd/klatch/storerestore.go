@@ -49,7 +49,7 @@ time of the backup: users who have logged out since then are logged in again, un
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if restorer.SaveTo != "" && !restorer.Replace {
-				return usageError{errors.New("--save-to needs --replace")}
+				return usagef("--save-to needs --replace")
 			}
 			load := target.config
 			if restorer.Replace {
@@ -69,9 +69,8 @@ time of the backup: users who have logged out since then are logged in again, un
 			case err != nil:
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d records are restored in %s\n",
+			return printf(cmd, "%d records are restored in %s\n",
 				records, store.Redact(config.Store))
-			return err
 		},
 	}
 	target.addFlags(cmd.Flags())
@@ -104,9 +103,8 @@ func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path stri
 		return 0, err
 	}
 	defer file.Close()
-	progress := newProgress(cmd.ErrOrStderr(), "records restored", 1)
 	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, cfg, zap.NewNop()) }
-	r.Written = func() { progress.add(1) }
+	r.Written = newProgress(cmd.ErrOrStderr(), "records restored", 1).step
 	r.Say = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
 	return r.Restore(cmd.Context(), file)
 }
@@ -126,9 +124,7 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 		if names, err := file.Readdirnames(0); err == nil { // a directory; list it, since containers have no ls
 			names = slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".backup" })
 			slices.Sort(names)
-			return nil, usageError{
-				fmt.Errorf("%s is a directory: name one of its backups: %s", path, strings.Join(names, " ")),
-			}
+			return nil, usagef("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))
 		}
 		in = file
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,32 +38,35 @@ To track growth, save a report and pass it to --since later. ` +
 		Example: "  klatch store stat\n  klatch store stat -o json > monday.json\n  klatch store stat --since " +
 			"monday.json",
 		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
-			if since != "" {
-				if stat.before, err = readStat(since); err != nil {
-					return err
-				}
-			}
-			config, err := measured.config(cmd.Flags())
-			if err != nil {
-				return err
-			}
-			opened, err := node.OpenExistingStore(cmd.Context(), config, zap.NewNop())
-			if err != nil {
-				return err
-			}
-			err = store.Snapshot(cmd.Context(), opened, stat.add)
-			if err := errors.Join(err, opened.Close()); err != nil {
-				return err
-			}
-			return out.printValue(&stat, stat.table)
-		},
 	}
 	measured.addFlags(cmd.Flags())
-	out.addFlag(cmd)
 	cmd.Flags().StringVar(&since, "since", "", "`file` with an earlier report in JSON, to show the growth since then")
-	return cmd
+	return out.command(cmd, func(ctx context.Context, _ []string) error {
+		stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
+		var before storeStat
+		if since != "" {
+			text, err := os.ReadFile(since)
+			if err != nil {
+				return err
+			}
+			if err := json.Unmarshal(text, &before); err != nil || before.At.IsZero() {
+				return fmt.Errorf("%s is not a report of klatch store stat -o json", since)
+			}
+		}
+		config, err := measured.config(cmd.Flags())
+		if err != nil {
+			return err
+		}
+		opened, err := node.OpenExistingStore(ctx, config, zap.NewNop())
+		if err != nil {
+			return err
+		}
+		err = store.Snapshot(ctx, opened, stat.add)
+		if err := errors.Join(err, opened.Close()); err != nil {
+			return err
+		}
+		return out.print(stat, func(w io.Writer) { stat.table(w, &before) })
+	})
 }
 
 // storeStat is the result of klatch store stat.
@@ -70,8 +74,6 @@ type storeStat struct {
 	At      time.Time    `json:"at"`
 	Groups  []groupStat  `json:"groups"`
 	Largest []recordStat `json:"largest"`
-
-	before *storeStat // baseline for growth; may be nil
 }
 
 // groupStat counts the records of one kind and tenant.
@@ -85,18 +87,6 @@ type groupStat struct {
 type recordStat struct {
 	Key   string `json:"key"`
 	Bytes int    `json:"bytes"`
-}
-
-func readStat(path string) (*storeStat, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	var stat storeStat
-	if err := json.Unmarshal(text, &stat); err != nil || stat.At.IsZero() {
-		return nil, fmt.Errorf("%s is not a report of klatch store stat -o json", path)
-	}
-	return &stat, nil
 }
 
 // add counts one record.
@@ -127,40 +117,38 @@ func (s *storeStat) group(tenant, kind string) *groupStat {
 	return &s.Groups[i]
 }
 
-func (s *storeStat) table(w io.Writer) error {
-	title := "TENANT\tKIND\tRECORDS\tBYTES"
-	if s.before != nil {
-		title += fmt.Sprintf("\tRECORDS SINCE %s\tBYTES SINCE THEN", s.before.At.Local().Format("2 Jan 15:04"))
-		for _, old := range s.before.Groups {
-			s.group(old.Tenant, old.Kind) // list it even if it is now empty
-		}
-	}
-	fmt.Fprintln(w, title)
-	all, grown := groupStat{Tenant: "all", Kind: "-"}, groupStat{}
+// total returns the sum of all groups.
+func (s *storeStat) total() groupStat {
+	all := groupStat{Tenant: "all", Kind: "-"}
 	for _, g := range s.Groups {
 		all.Records += g.Records
 		all.Bytes += g.Bytes
-		growth := groupStat{}
-		if s.before != nil {
-			old := s.before.group(g.Tenant, g.Kind)
-			growth = groupStat{Records: g.Records - old.Records, Bytes: g.Bytes - old.Bytes}
-			grown.Records += growth.Records
-			grown.Bytes += growth.Bytes
-		}
-		s.line(w, g, growth)
 	}
-	s.line(w, all, grown)
-	fmt.Fprintln(w, "\nLARGEST RECORDS\tBYTES")
+	return all
+}
+
+// table prints the report. If before is an earlier report, it includes the growth since then.
+func (s *storeStat) table(w io.Writer, before *storeStat) {
+	growth := !before.At.IsZero()
+	row := func(g, old groupStat) {
+		fmt.Fprintf(w, "\n%s\t%s\t%d\t%d", g.Tenant, g.Kind, g.Records, g.Bytes)
+		if growth {
+			fmt.Fprintf(w, "\t%+d\t%+d", g.Records-old.Records, g.Bytes-old.Bytes)
+		}
+	}
+	fmt.Fprint(w, "TENANT\tKIND\tRECORDS\tBYTES")
+	if growth {
+		fmt.Fprintf(w, "\tRECORDS SINCE %s\tBYTES SINCE THEN", before.At.Local().Format("2 Jan 15:04"))
+	}
+	for _, old := range before.Groups {
+		s.group(old.Tenant, old.Kind) // list it even if it is now empty
+	}
+	for _, g := range s.Groups {
+		row(g, *before.group(g.Tenant, g.Kind))
+	}
+	row(s.total(), before.total())
+	fmt.Fprintln(w, "\n\nLARGEST RECORDS\tBYTES")
 	for _, r := range s.Largest {
 		fmt.Fprintf(w, "%s\t%d\n", r.Key, r.Bytes)
 	}
-	return nil
-}
-
-func (s *storeStat) line(w io.Writer, g, growth groupStat) {
-	fmt.Fprintf(w, "%s\t%s\t%d\t%d", g.Tenant, g.Kind, g.Records, g.Bytes)
-	if s.before != nil {
-		fmt.Fprintf(w, "\t%+d\t%+d", growth.Records, growth.Bytes)
-	}
-	fmt.Fprintln(w)
 }

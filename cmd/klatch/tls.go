@@ -29,7 +29,7 @@ func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
 // config returns the TLS client configuration.
 func (f *tlsFiles) config() (*tls.Config, error) {
 	if (f.cert == "") != (f.key == "") {
-		return nil, usageError{errors.New("--cert-file and --key-file must be used together")}
+		return nil, usagef("--cert-file and --key-file must be used together")
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.authority != "" {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,8 +19,9 @@ import (
 // tokenFileEnv is the environment variable that provides the default for --token-file.
 const tokenFileEnv = "KLATCH_TOKEN_FILE"
 
-// readToken reads a token from a file. It returns "" if path is empty.
+// readToken reads a token from path, or else from the file that tokenFileEnv names. It returns "" if neither is set.
 func readToken(path string) (string, error) {
+	path = cmp.Or(path, os.Getenv(tokenFileEnv))
 	if path == "" {
 		return "", nil
 	}
@@ -34,15 +37,11 @@ func readToken(path string) (string, error) {
 }
 
 func newToken() *cobra.Command {
-	cmd := &cobra.Command{
+	return parent(&cobra.Command{
 		Use:     "token",
 		Short:   "Manage API tokens",
 		Example: "  klatch token new shop --scope write",
-		Args:    noArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newTokenNew(), newTokenShow())
-	return cmd
+	}, newTokenNew(), newTokenShow())
 }
 
 func newTokenShow() *cobra.Command {
@@ -59,14 +58,13 @@ func newTokenShow() *cobra.Command {
 				path = args[0]
 			}
 			if path == "" {
-				return usageError{fmt.Errorf("name a file, or set %s", tokenFileEnv)}
+				return usagef("name a file, or set %s", tokenFileEnv)
 			}
 			lines, err := secret.ReadLines(path)
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(lines, "\n"))
-			return err
+			return printf(cmd, "%s\n", strings.Join(lines, "\n"))
 		},
 	}
 }
@@ -94,36 +92,27 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
   (umask 077; klatch token new ops --scope admin --append-to /etc/klatch/tokens > ops.token)   ` +
 			`# for --token-file ops.token`,
 		Args: arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(scopes) == 0 {
-				return usageError{errors.New("--scope is missing: use metrics, read, write or admin")}
-			}
-			made, line, err := access.NewToken(args[0], scopes...)
-			if err != nil {
-				return usageError{err}
-			}
-			if path != "" {
-				if err := appendToken(path, line); err != nil {
-					return fmt.Errorf("--append-to: %w", err)
-				}
-			}
-			return out.printValue(map[string]string{
-				"name": args[0], "secret": made, "line": line,
-			}, func(w io.Writer) error {
-				if path != "" {
-					_, err := fmt.Fprintln(w, made) // only the token, so that the output can be a --token-file
-					return err
-				}
-				_, err := fmt.Fprintf(w, "secret\t%s\nline\t%s\n", made, line)
-				return err
-			})
-		},
 	}
 	cmd.Flags().StringSliceVar(&scopes, "scope", nil,
 		"`scope` of the token: metrics, read, write or admin; may be repeated")
 	cmd.Flags().StringVar(&path, "append-to", "", "token `file` to append the line to; only the secret is printed")
-	out.addFlag(cmd)
-	return cmd
+	return out.command(cmd, func(_ context.Context, args []string) error {
+		if len(scopes) == 0 {
+			return usagef("--scope is missing: use metrics, read, write or admin")
+		}
+		made, line, err := access.NewToken(args[0], scopes...)
+		if err != nil {
+			return usageError{err}
+		}
+		result := map[string]string{"name": args[0], "secret": made, "line": line}
+		if path == "" {
+			return out.printf(result, "secret\t%s\nline\t%s\n", made, line)
+		}
+		if err := appendToken(path, line); err != nil {
+			return fmt.Errorf("--append-to: %w", err)
+		}
+		return out.printf(result, "%s\n", made) // only the token, so that the output can be a --token-file
+	})
 }
 
 // appendToken appends a line to a token file, creating the file if necessary. If the result would be invalid, it

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"os"
 	"time"
 
@@ -25,7 +24,7 @@ const (
 
 func newTop() *cobra.Command {
 	var client nodeClient
-	cmd := &cobra.Command{
+	return client.command(&cobra.Command{
 		Use:   "top",
 		Short: "Show live cluster health and per-node load",
 		Long: `Show the console's overview in the terminal: problems, the last 15 minutes, and each node. ` +
@@ -34,30 +33,21 @@ Figures cover five seconds; "99 %" is the 99th percentile latency.
 With -o json, or if the output is not a terminal, the command prints once and exits.`,
 		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8003  # of klatch demo\n  klatch top -o json",
 		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			summary, text, err := client.overview(cmd.Context())
-			out := terminal.New(client.out)
-			switch {
-			case err != nil:
-				return err
-			case client.form == "json":
-				return client.print(text, nil)
-			case out.IsScreen():
-				return client.top(cmd.Context(), out)
-			}
-			width, _ := out.Size()
-			return out.Print(summary.Top(width, math.MaxInt)...)
-		},
-	}
-	addClientFlags(cmd, &client)
-	return cmd
-}
-
-func (c *nodeClient) overview(ctx context.Context) (summary console.Summary, text []byte, err error) {
-	if text, err = c.call(ctx, http.MethodGet, "/v1/overview", nil); err == nil {
-		err = c.decode(text, &summary)
-	}
-	return summary, text, err
+	}, func(ctx context.Context, _ []string) error {
+		var summary console.Summary
+		text, err := client.get(ctx, "/v1/overview", &summary)
+		out := terminal.New(client.out)
+		switch {
+		case err != nil:
+			return err
+		case client.form == "json":
+			return client.print(text, nil)
+		case out.IsScreen():
+			return client.top(ctx, out)
+		}
+		width, _ := out.Size()
+		return out.Print(summary.Top(width, math.MaxInt)...)
+	})
 }
 
 // top redraws the overview until the user quits.
@@ -66,9 +56,10 @@ func (c *nodeClient) top(ctx context.Context, out terminal.Output) error {
 	defer quit()
 	defer out.FullScreen(os.Stdin, quit)()
 	for {
-		asking, cancel := context.WithTimeout(ctx, topTimeout)
-		summary, _, err := c.overview(asking)
-		if errors.Is(asking.Err(), context.DeadlineExceeded) {
+		request, cancel := context.WithTimeout(ctx, topTimeout)
+		var summary console.Summary
+		_, err := c.get(request, "/v1/overview", &summary)
+		if errors.Is(request.Err(), context.DeadlineExceeded) {
 			err = fmt.Errorf("%s did not respond within %s", c.base, topTimeout)
 		}
 		cancel()

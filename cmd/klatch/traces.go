@@ -36,14 +36,14 @@ func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.Trace
 		err = fmt.Errorf("%q is not supported: use http/protobuf or grpc", protocol)
 	}
 	if err != nil {
-		return nil, usageError{fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL: %w", err)}
+		return nil, usagef("OTEL_EXPORTER_OTLP_PROTOCOL: %w", err)
 	}
 	about, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
 		attribute.String("service.name", "klatch"), attribute.String("service.version", release),
 		attribute.String("service.instance.id", node),
 	), resource.WithFromEnv())
 	if err != nil {
-		return nil, usageError{fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)}
+		return nil, usagef("OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
 	return sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(about)), nil
 }

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"runtime"
 
 	"github.com/spf13/cobra"
@@ -13,19 +13,12 @@ func versionLine() string { return fmt.Sprintf("klatch %s (%s)\n", release, runt
 
 func newVersion() *cobra.Command {
 	var out printer
-	cmd := &cobra.Command{
+	return out.command(&cobra.Command{
 		Use:     "version",
 		Short:   "Print the version",
 		Example: "  klatch version\n  klatch version -o json",
 		Args:    noArguments,
-		RunE: func(*cobra.Command, []string) error {
-			return out.printValue(map[string]string{"release": release, "go": runtime.Version()},
-				func(w io.Writer) error {
-					_, err := io.WriteString(w, versionLine())
-					return err
-				})
-		},
-	}
-	out.addFlag(cmd)
-	return cmd
+	}, func(_ context.Context, _ []string) error {
+		return out.printf(map[string]string{"release": release, "go": runtime.Version()}, "%s", versionLine())
+	})
 }
