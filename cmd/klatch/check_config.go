@@ -15,8 +15,8 @@ func newCheckConfig() *cobra.Command {
 		Short: "Validate a node's configuration without starting it",
 		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
 If the node would not start, the command lists all errors and exits with status 2.`,
-		Example: "  klatch check config --config /etc/klatch.yaml\n  KLATCH_PROXY=0.0.0.0:80 klatch check config " +
-			"--origin http://127.0.0.1:3000",
+		Example: `  klatch check config --config /etc/klatch.yaml
+  KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, _, err := readConfig(cmd.Flags(), configPath)

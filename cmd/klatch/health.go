@@ -21,9 +21,8 @@ func newHealth() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check readiness (exit status 0 or 1)",
-		Long: `Exit with status 0 if the node is ready, and 1 if it is not ready or unreachable. ` +
-			`The command requests /readyz,
-or /healthz with --live. It needs no token, and is meant for container health checks.`,
+		Long: `Exit with status 0 if the node is ready, and 1 if it is not ready or unreachable. The command
+requests /readyz, or /healthz with --live. It needs no token, and is meant for container health checks.`,
 		Example: "  klatch health\n  klatch health --live --admin http://127.0.0.1:8012",
 		Args:    noArguments,
 	}

@@ -16,10 +16,9 @@ func newInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
 		Short: "Bootstrap a cluster with embedded storage",
-		Long: `Bootstrap a cluster with embedded storage, which needs no database. ` +
-			`Run the command once, on one machine. It
-creates the cluster secret in DIR and prints the commands for the other machines. The first node that starts
-with DIR creates the store.
+		Long: `Bootstrap a cluster with embedded storage, which needs no database. Run the command once, on one
+machine. It creates the cluster secret in DIR and prints the commands for the other machines. The first node that
+starts with DIR creates the store.
 
 With --secret-file, the cluster uses the secret in that file, which is created if it is missing.
 
@@ -31,8 +30,8 @@ With --secrets-dir, the command first generates the secrets of a container deplo
 directory: cluster_secret, the tokens admin_token, app_token and metrics_token with their hashes in api_tokens, and
 grafana_password, store_password and couchbase_admin_password. To supply a value, set KLATCH_INIT_ and the name in
 capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, the command writes only the secrets.`,
-		Example: "  klatch init /var/lib/klatch\n  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 " +
-			"/data/n3",
+		Example: `  klatch init /var/lib/klatch
+  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if secretsDir != "" {
 				return arguments(0, 64)(cmd, args)

@@ -21,11 +21,11 @@ func newLogs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs",
 		Short: "Show recent log lines from all nodes",
-		Long: `Show recent log lines from all nodes, sorted by time. ` +
-			`Each node keeps about 1,000 lines in memory. To find out
-why a node has exited, read the log on its machine. Requires the admin scope.`,
-		Example: "  klatch logs\n  klatch logs --follow\n  klatch logs -n 1000 -o json | jq 'select(.level != " +
-			"\"info\")'",
+		Long: `Show recent log lines from all nodes, sorted by time. Each node keeps about 1,000 lines in memory. To
+find out why a node has exited, read the log on its machine. Requires the admin scope.`,
+		Example: `  klatch logs
+  klatch logs --follow
+  klatch logs -n 1000 -o json | jq 'select(.level != "info")'`,
 		Args: noArguments,
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")

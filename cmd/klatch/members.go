@@ -13,8 +13,9 @@ func newMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "List the members of the cluster",
-		Example: "  klatch members\n  klatch members --admin http://127.0.0.1:8003  # of klatch demo, " +
-			"which make run starts\n  klatch members -o json",
+		Example: `  klatch members
+  klatch members --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
+  klatch members -o json`,
 		Args: noArguments,
 	}
 	cmd.AddCommand(newMembersRemove())

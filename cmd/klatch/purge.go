@@ -18,9 +18,8 @@ func newPurge() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge [URL…]",
 		Short: "Purge cached responses on all nodes",
-		Long: `Purge cached responses on all nodes, by URL, tag, cache group or path prefix. ` +
-			`The next request goes to the
-origin. A response that is in flight during the purge is not cached.`,
+		Long: `Purge cached responses on all nodes, by URL, tag, cache group or path prefix. The next request goes
+to the origin. A response that is in flight during the purge is not cached.`,
 		Example: `  klatch purge http://shop.example/products/7
   klatch purge /products/7 /products/8
   klatch purge --tag product-7 --tag sale

@@ -20,9 +20,9 @@ func newStoreRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
 		Short: "Recover the embedded store after a permanent loss of quorum",
-		Long: `Rebuild the embedded store from this machine's data after a majority of the voters ` +
-			`is permanently lost. DIR is
-the directory of --store cluster:DIR. Stop the node first, run the command as the node's user, then start the node.
+		Long: `Rebuild the embedded store from this machine's data after a majority of the voters is permanently
+lost. DIR is the directory of --store cluster:DIR. Stop the node first, run the command as the node's user, then
+start the node.
 
 If the lost machines can return in time, wait for them instead: then no write is lost.
 If several machines survive, use the one that shows the highest number of changes. The others rejoin automatically.

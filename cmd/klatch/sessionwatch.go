@@ -20,9 +20,9 @@ func newSessionWatch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [ID]",
 		Short: "Stream session events",
-		Long: `Print a line whenever a session is created, updated or destroyed on any node, ` +
-			`until interrupted. Watch one
-session, one user's sessions, or all. Each line has the session ID and the user; klatch session get shows attributes.`,
+		Long: `Print a line whenever a session is created, updated or destroyed on any node, until interrupted.
+Watch one session, one user's sessions, or all. Each line has the session ID and the user; klatch session get shows
+attributes.`,
 		Example: "  klatch session watch\n  klatch session watch --user ann\n  klatch session watch Zk3J… -o json",
 		Args:    arguments(0, 1),
 	}

@@ -17,8 +17,9 @@ func newStatus() *cobra.Command {
 	return client.command(&cobra.Command{
 		Use:   "status",
 		Short: "Show cluster health and the status of one node",
-		Example: "  klatch status\n  klatch status --admin http://127.0.0.1:8003  # of klatch demo, " +
-			"which make run starts\n  klatch status -o json",
+		Example: `  klatch status
+  klatch status --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
+  klatch status -o json`,
 		Args: noArguments,
 	}, func(ctx context.Context, _ []string) error {
 		var result clusterResponse

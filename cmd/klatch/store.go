@@ -16,8 +16,9 @@ func newStore() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:   "store",
 		Short: "Back up, restore, recover, move, encrypt, check and measure the store",
-		Example: "  klatch store backup klatch.backup\n  klatch store stat\n  klatch store copy " +
-			"sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch",
+		Example: `  klatch store backup klatch.backup
+  klatch store stat
+  klatch store copy sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch`,
 	}, newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCopy(), newStoreCheck(),
 		newStoreStat(), newStoreRecover(), newStoreEncrypt())
 }
@@ -27,9 +28,9 @@ func newStoreBackup() *cobra.Command {
 	return client.command(&cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the store while nodes run",
-		Long: `Write a consistent snapshot of the store to a file: ` +
-			`sessions, users, documents, Redis keys, tenants and purges.
-Nodes keep serving. An existing FILE is replaced only if it is a backup, and only once the new one is complete.
+		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants
+and purges. Nodes keep serving. An existing FILE is replaced only if it is a backup, and only once the new one is
+complete.
 
 If FILE is -, the backup goes to standard output, and is complete only if the exit status is 0.
 
@@ -37,8 +38,8 @@ If some records are corrupt, the others go to FILE.incomplete, the older backup 
 
 Without a store-key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
 so the command warns about them. For Couchbase, use its own backup tools.`,
-		Example: "  klatch store backup klatch.backup\n  klatch store backup --admin http://web1:7071 --token-file " +
-			"ops.token /backup/klatch.backup",
+		Example: `  klatch store backup klatch.backup
+  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup`,
 		Args: arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
 		if args[0] == "-" {

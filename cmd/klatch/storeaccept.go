@@ -16,13 +16,12 @@ func newStoreAccept() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept",
 		Short: "Continue with an empty store after the old one was lost",
-		Long: `Make the nodes use the store as it is now, even if it is empty. ` +
-			`If it does not exist, create it. The command finds
-the store as klatch serve does: by --store, KLATCH_STORE or --config.
+		Long: `Make the nodes use the store as it is now, even if it is empty. If it does not exist, create it. The
+command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
 
-Nodes whose store is missing or empty report the problem store-lost, and respond with 503 until you put the store back,
-restore a backup, or run this command. ` +
-			`It deletes nothing, but users whose sessions are not in the store are logged out.`,
+Nodes whose store is missing or empty report the problem store-lost, and respond with 503 until you put the store
+back, restore a backup, or run this command. It deletes nothing, but users whose sessions are not in the store are
+logged out.`,
 		Example: "  klatch store accept\n  klatch store accept --store postgres://klatch@db1/klatch",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

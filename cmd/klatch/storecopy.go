@@ -19,8 +19,8 @@ func newStoreCopy() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "copy FROM TO",
 		Short: "Migrate to another store while nodes run",
-		Long: `Copy all records, with their versions and deadlines, to an empty store. ` +
-			`FROM and TO are store URLs. To migrate:
+		Long: `Copy all records, with their versions and deadlines, to an empty store. FROM and TO are store URLs.
+To migrate:
 
   1. klatch store copy FROM TO
      Nodes keep using the old store. If the command is interrupted, run it again: it copies only the differences.

@@ -19,8 +19,8 @@ func newStoreEncrypt() *cobra.Command {
 		Long: `Encrypt all records with the first key of the key file, while nodes run. The other keys can then be
 deleted. All nodes must have the same file. The command finds the store and the file as klatch serve does: by flags,
 the environment or --config. If it fails, run it again.`,
-		Example: "  klatch store encrypt --store-key-file store.key\n  klatch store encrypt --config " +
-			"/etc/klatch/klatch.yaml",
+		Example: `  klatch store encrypt --store-key-file store.key
+  klatch store encrypt --config /etc/klatch/klatch.yaml`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			config, err := target.config(cmd.Flags())

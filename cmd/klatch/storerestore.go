@@ -31,9 +31,8 @@ func newStoreRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a backup, while nodes run",
-		Long: `Make the store hold exactly the records of a backup. ` +
-			`The command finds the store as klatch serve does: by --store,
-KLATCH_STORE or --config. If FILE is -, the backup comes from standard input.
+		Long: `Make the store hold exactly the records of a backup. The command finds the store as klatch serve
+does: by --store, KLATCH_STORE or --config. If FILE is -, the backup comes from standard input.
 
 The store must be empty, unless you add --replace. Its records are then saved first, as a backup in the directory of
 the store, or in the working directory if the store is a database server. Restore that file to undo the command.

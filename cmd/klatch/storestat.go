@@ -29,14 +29,14 @@ func newStoreStat() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stat",
 		Short: "Count the records and bytes in the store, by tenant and kind",
-		Long: `Count the records and bytes in the store, by tenant and kind, and list the largest records. ` +
-			`Nodes can keep
-running. The command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
+		Long: `Count the records and bytes in the store, by tenant and kind, and list the largest records. Nodes can
+keep running. The command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
 
-To track growth, save a report and pass it to --since later. ` +
-			`Sizes cover keys and values, without the store's overhead.`,
-		Example: "  klatch store stat\n  klatch store stat -o json > monday.json\n  klatch store stat --since " +
-			"monday.json",
+To track growth, save a report and pass it to --since later. Sizes cover keys and values, without the store's
+overhead.`,
+		Example: `  klatch store stat
+  klatch store stat -o json > monday.json
+  klatch store stat --since monday.json`,
 		Args: noArguments,
 	}
 	measured.addFlags(cmd.Flags())

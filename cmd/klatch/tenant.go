@@ -60,8 +60,8 @@ func newTenantSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Update a tenant's settings or hosts",
-		Example: "  klatch tenant set shop --set limits.rate=500 --unset session.idle\n  klatch tenant set shop " +
-			"--host shop.example.com --host shop.example.org",
+		Example: `  klatch tenant set shop --set limits.rate=500 --unset session.idle
+  klatch tenant set shop --host shop.example.com --host shop.example.org`,
 		Args: arguments(1, 1),
 	}
 	cmd.Flags().StringArrayVar(&hosts, "host", nil,

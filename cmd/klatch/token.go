@@ -49,8 +49,8 @@ func newTokenShow() *cobra.Command {
 		Use:   "show [FILE]",
 		Short: "Print the token in a file, for containers without a shell",
 		Long:  "Print the token or password in FILE. The default is the file that " + tokenFileEnv + " names.",
-		Example: "  docker compose exec klatch1 /klatch token show\n" +
-			"  docker compose exec klatch1 /klatch token show /run/secrets/app_token",
+		Example: `  docker compose exec klatch1 /klatch token show
+  docker compose exec klatch1 /klatch token show /run/secrets/app_token`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := os.Getenv(tokenFileEnv)
@@ -76,9 +76,8 @@ func newTokenNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new NAME",
 		Short: "Create a token; its secret is shown only once",
-		Long: `Create a token. Its secret is shown once and is not stored. ` +
-			`Nodes need only the line with its hash, in the
---api-tokens file, which they reload when it changes. To revoke a token, delete its line.
+		Long: `Create a token. Its secret is shown once and is not stored. Nodes need only the line with its hash,
+in the --api-tokens file, which they reload when it changes. To revoke a token, delete its line.
 
 Each scope includes the previous ones:
   metrics  read metrics

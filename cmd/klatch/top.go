@@ -27,10 +27,9 @@ func newTop() *cobra.Command {
 	return client.command(&cobra.Command{
 		Use:   "top",
 		Short: "Show live cluster health and per-node load",
-		Long: `Show the console's overview in the terminal: problems, the last 15 minutes, and each node. ` +
-			`Press q to quit.
-Figures cover five seconds; "99 %" is the 99th percentile latency.
-With -o json, or if the output is not a terminal, the command prints once and exits.`,
+		Long: `Show the console's overview in the terminal: problems, the last 15 minutes, and each node. Press q to
+quit. Figures cover five seconds; "99 %" is the 99th percentile latency. With -o json, or if the output is not a
+terminal, the command prints once and exits.`,
 		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8003  # of klatch demo\n  klatch top -o json",
 		Args:    noArguments,
 	}, func(ctx context.Context, _ []string) error {
