@@ -3,14 +3,12 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/server"
 )
 
 func newCheckConfig() *cobra.Command {
-	var configPath string
-	cmd := &cobra.Command{
+	return addAllSettings(&cobra.Command{
 		Use:   "config",
 		Short: "Validate a node's configuration without starting it",
 		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
@@ -19,7 +17,7 @@ If the node would not start, the command lists all errors and exits with status 
   KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, _, err := readConfig(cmd.Flags(), configPath)
+			cfg, err := readConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -28,9 +26,5 @@ If the node would not start, the command lists all errors and exits with status 
 			}
 			return printf(cmd, "a node can start with these settings\n")
 		},
-	}
-	addSettings(cmd.Flags(), config.Settings())
-	cmd.Flags().StringVar(&configPath, "config", "", "YAML `file` with settings")
-	cmd.SetUsageFunc(printSettings)
-	return cmd
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
@@ -28,9 +29,18 @@ var notSettings = map[string]bool{
 	storePasswordEnv:   true, // not a setting, because --print-config must not show it
 }
 
-// readConfig returns the node configuration and the raw values of the explicitly given settings.
-func readConfig(flags *pflag.FlagSet, path string) (config.Config, map[string]string, error) {
-	texts, problems := readSettings(flags, path, os.Environ())
+// addConfigFlag adds the flag that names the file for readConfig.
+func addConfigFlag(cmd *cobra.Command) { cmd.Flags().String("config", "", "YAML `file` with settings") }
+
+// readConfig returns the node configuration from the flags of cmd, the environment and the --config file.
+func readConfig(cmd *cobra.Command) (config.Config, error) {
+	cfg, _, err := readConfigTexts(cmd)
+	return cfg, err
+}
+
+// readConfigTexts is like readConfig, and also returns the raw values of the explicitly given settings.
+func readConfigTexts(cmd *cobra.Command) (config.Config, map[string]string, error) {
+	texts, problems := readSettings(cmd.Flags())
 	cfg, err := config.Parse(texts, problems...)
 	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
 	return cfg, texts, err
@@ -38,20 +48,21 @@ func readConfig(flags *pflag.FlagSet, path string) (config.Config, map[string]st
 
 // readSettings merges raw settings from the flags, the environment and a file, in that order of precedence. It returns
 // errors in any source as problems.
-func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts map[string]string, problems []error) {
+func readSettings(flags *pflag.FlagSet) (texts map[string]string, problems []error) {
 	texts = map[string]string{}
 	keys, variables := []string{}, map[string]string{}
 	for _, s := range config.Settings() {
 		keys = append(keys, s.Key)
 		variables[envPrefix+strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(s.Key))] = s.Key
 	}
-	if path != "" {
+	if path, _ := flags.GetString("config"); path != "" { // some commands have no such flag
 		fromFile, err := readFile(path)
 		if err != nil {
 			problems = append(problems, fmt.Errorf("--config: %w", err))
 		}
 		for _, key := range slices.Sorted(maps.Keys(fromFile)) {
 			if slices.Contains(keys, key) {
+				texts[key] = fromFile[key]
 				continue
 			}
 			// A group is empty if all its settings are commented out.
@@ -62,11 +73,9 @@ func readSettings(flags *pflag.FlagSet, path string, environ []string) (texts ma
 				problems = append(problems,
 					fmt.Errorf("--config %s: there is no setting %q%s", path, key, didYouMean(key, keys)))
 			}
-			delete(fromFile, key)
 		}
-		maps.Copy(texts, fromFile)
 	}
-	for _, entry := range environ {
+	for _, entry := range os.Environ() {
 		name, text, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, suppliedPrefix) {
 			continue

@@ -18,8 +18,6 @@ type settingFlag struct {
 	given   bool
 }
 
-var _ pflag.Value = (*settingFlag)(nil)
-
 // String implements pflag.Value.
 func (f *settingFlag) String() string { return f.text }
 
@@ -51,10 +49,18 @@ func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 }
 
 // addSomeSettings adds flags for the given settings only.
-func addSomeSettings(flags *pflag.FlagSet, keys ...string) {
-	addSettings(flags, slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
+func addSomeSettings(cmd *cobra.Command, keys ...string) {
+	addSettings(cmd.Flags(), slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
 		return !slices.Contains(keys, s.Key)
 	}))
+}
+
+// addAllSettings adds --config and flags for all settings, which the help lists by group.
+func addAllSettings(cmd *cobra.Command) *cobra.Command {
+	addSettings(cmd.Flags(), config.Settings())
+	addConfigFlag(cmd)
+	cmd.SetUsageFunc(printSettings)
+	return cmd
 }
 
 // helpWidth is the column at which the settings help wraps.

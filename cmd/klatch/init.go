@@ -39,7 +39,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			return arguments(1, 64)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config, _, err := readConfig(cmd.Flags(), "")
+			config, err := readConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -78,7 +78,7 @@ To start a node, on each machine, with the names of all of them:
 `, title, dir, filepath.Join(dir, secret.FileName), cmp.Or(name, "web1"))
 		},
 	}
-	addSomeSettings(cmd.Flags(), "secret-file")
+	addSomeSettings(cmd, "secret-file")
 	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
 	return cmd
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
@@ -17,23 +16,17 @@ import (
 	"klatch/store"
 )
 
-// oneStore holds the flags of a command that opens a store directly. It locates the store as klatch serve does.
-type oneStore struct{ configPath string }
-
-func (o *oneStore) addFlags(flags *pflag.FlagSet) {
-	addSomeSettings(flags, "store", "store-user", "store-password-file", "store-key-file", "secret-file")
-	flags.StringVar(&o.configPath, "config", "", "YAML `file` with settings")
+// addStoreFlags adds the flags of a command that opens a store directly. It locates the store as klatch serve does.
+func addStoreFlags(cmd *cobra.Command) *cobra.Command {
+	addSomeSettings(cmd, "store", "store-user", "store-password-file", "store-key-file", "secret-file")
+	addConfigFlag(cmd)
+	return cmd
 }
 
-func (o *oneStore) config(flags *pflag.FlagSet) (config.Config, error) {
-	cfg, _, err := readConfig(flags, o.configPath)
-	return cfg, err
-}
-
-// nodesConfig is like config, for commands that modify the store of running nodes and create it if missing. It rejects
-// the default store outside a node's working directory, where the command would succeed with no effect.
-func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
-	cfg, texts, err := readConfig(flags, o.configPath)
+// nodesConfig is like readConfig, for commands that modify the store of running nodes and create it if missing. It
+// rejects the default store outside a node's working directory, where the command would succeed with no effect.
+func nodesConfig(cmd *cobra.Command) (config.Config, error) {
+	cfg, texts, err := readConfigTexts(cmd)
 	if err != nil || texts["store"] != "" {
 		return cfg, err
 	}
@@ -46,12 +39,11 @@ func (o *oneStore) nodesConfig(flags *pflag.FlagSet) (config.Config, error) {
 
 // twoStores holds the flags of a command that opens two stores, given by URL as arguments.
 type twoStores struct {
-	oneStore
 	user, passwordFile string // for the second store
 }
 
-func (t *twoStores) addFlags(flags *pflag.FlagSet) {
-	t.oneStore.addFlags(flags)
+func (t *twoStores) addFlags(cmd *cobra.Command) {
+	flags := addStoreFlags(cmd).Flags()
 	_ = flags.MarkHidden("store") // the arguments name the stores
 	flags.StringVar(&t.user, "to-user", "", "`user` of TO, if it differs from --store-user")
 	flags.StringVar(&t.passwordFile, "to-password-file", "",
@@ -62,7 +54,7 @@ func (t *twoStores) addFlags(flags *pflag.FlagSet) {
 func (t *twoStores) open(
 	cmd *cobra.Command, urls []string, second func(context.Context, config.Config, *zap.Logger) (store.Conn, error),
 ) (from, to store.Conn, err error) {
-	cfg, err := t.config(cmd.Flags())
+	cfg, err := readConfig(cmd)
 	if err != nil {
 		return nil, nil, err
 	}

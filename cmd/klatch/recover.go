@@ -30,7 +30,7 @@ If the command fails or is interrupted, run it again.`,
 		Example: "  klatch store recover /var/lib/klatch\n  klatch store recover --yes /var/lib/klatch",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config, _, err := readConfig(cmd.Flags(), "")
+			config, err := readConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -54,7 +54,7 @@ If the command fails or is interrupted, run it again.`,
 				"New or emptied machines join it.\nThe previous data is in %s.\n", filepath.Join(dir, "etcd.old"))
 		},
 	}
-	addSomeSettings(cmd.Flags(), "secret-file")
+	addSomeSettings(cmd, "secret-file")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&empty, "empty", false,
 		"if no node has intact data: move the corrupt data aside, and start with an empty store")

@@ -26,7 +26,6 @@ import (
 )
 
 func newServe(servers server.Options) *cobra.Command {
-	var configPath string
 	var printConfig bool
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -44,7 +43,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
   klatch serve --print-config`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, texts, err := readConfig(cmd.Flags(), configPath)
+			cfg, texts, err := readConfigTexts(cmd)
 			if err != nil {
 				return err
 			}
@@ -79,11 +78,8 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 			return serve(cmd.Context(), cfg, servers, logger)
 		},
 	}
-	addSettings(cmd.Flags(), config.Settings())
-	cmd.Flags().StringVar(&configPath, "config", "", "YAML `file` with settings")
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the merged settings and exit")
-	cmd.SetUsageFunc(printSettings)
-	return cmd
+	return addAllSettings(cmd)
 }
 
 // heapFloor is the size of a GC ballast. Without it, a node with little data collects after every 4 MiB of garbage,

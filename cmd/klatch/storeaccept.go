@@ -12,8 +12,7 @@ import (
 )
 
 func newStoreAccept() *cobra.Command {
-	var target oneStore
-	cmd := &cobra.Command{
+	return addStoreFlags(&cobra.Command{
 		Use:   "accept",
 		Short: "Continue with an empty store after the old one was lost",
 		Long: `Make the nodes use the store as it is now, even if it is empty. If it does not exist, create it. The
@@ -25,7 +24,7 @@ logged out.`,
 		Example: "  klatch store accept\n  klatch store accept --store postgres://klatch@db1/klatch",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := target.nodesConfig(cmd.Flags())
+			config, err := nodesConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -38,7 +37,5 @@ logged out.`,
 			}
 			return printf(cmd, "Nodes now use %s as it is\n", store.Redact(config.Store))
 		},
-	}
-	target.addFlags(cmd.Flags())
-	return cmd
+	})
 }

@@ -42,7 +42,7 @@ The exit status is 1 if a record is corrupt or differs.`,
 			return arguments(0, 2)(cmd, args)
 		},
 	}
-	stores.addFlags(cmd.Flags())
+	stores.addFlags(cmd)
 	return out.command(cmd, func(_ context.Context, args []string) error {
 		if len(args) == 2 {
 			compared, err := stores.compare(cmd, args)
@@ -54,7 +54,7 @@ The exit status is 1 if a record is corrupt or differs.`,
 			}
 			return errors.New("the stores differ")
 		}
-		checked, err := stores.check(cmd)
+		checked, err := checkStore(cmd)
 		if err != nil {
 			return err
 		}
@@ -77,9 +77,9 @@ type corruptPart struct {
 	Fault string `json:"fault"`
 }
 
-func (o *oneStore) check(cmd *cobra.Command) (checkedStore, error) {
+func checkStore(cmd *cobra.Command) (checkedStore, error) {
 	checked := checkedStore{Corrupt: []corruptPart{}}
-	config, err := o.config(cmd.Flags())
+	config, err := readConfig(cmd)
 	if err != nil {
 		return checked, err
 	}

@@ -45,7 +45,7 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 		Args: arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			ctx := cmd.Context()
-			config, err := stores.config(cmd.Flags())
+			config, err := readConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -85,7 +85,7 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 				store.Redact(args[1]))
 		},
 	}
-	stores.addFlags(cmd.Flags())
+	stores.addFlags(cmd)
 	cmd.Flags().BoolVar(&finish, "finish", false, "cut over: stop using the old store and copy the last writes")
 	cmd.Flags().BoolVar(&skipCorrupt, "skip-corrupt", false, skipCorruptHelp)
 	return cmd

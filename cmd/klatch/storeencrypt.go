@@ -12,8 +12,7 @@ import (
 )
 
 func newStoreEncrypt() *cobra.Command {
-	var target oneStore
-	cmd := &cobra.Command{
+	return addStoreFlags(&cobra.Command{
 		Use:   "encrypt",
 		Short: "Encrypt all records with the first key of the key file, while nodes run",
 		Long: `Encrypt all records with the first key of the key file, while nodes run. The other keys can then be
@@ -23,7 +22,7 @@ the environment or --config. If it fails, run it again.`,
   klatch store encrypt --config /etc/klatch/klatch.yaml`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := target.config(cmd.Flags())
+			config, err := readConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -46,7 +45,5 @@ the environment or --config. If it fails, run it again.`,
 			return printf(cmd, "%d records were written again. "+
 				"The store needs only the first key now; older backups still need theirs.\n", written)
 		},
-	}
-	target.addFlags(cmd.Flags())
-	return cmd
+	})
 }

@@ -26,7 +26,6 @@ import (
 const skipCorruptHelp = "leave out encrypted records that fail authentication, instead of failing"
 
 func newStoreRestore() *cobra.Command {
-	var target oneStore
 	var restorer backup.Restorer
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
@@ -50,11 +49,11 @@ time of the backup: users who have logged out since then are logged in again, un
 			if restorer.SaveTo != "" && !restorer.Replace {
 				return usagef("--save-to needs --replace")
 			}
-			load := target.config
+			load := readConfig
 			if restorer.Replace {
-				load = target.nodesConfig
+				load = nodesConfig
 			}
-			config, err := load(cmd.Flags())
+			config, err := load(cmd)
 			if err != nil {
 				return err
 			}
@@ -72,7 +71,7 @@ time of the backup: users who have logged out since then are logged in again, un
 				records, store.Redact(config.Store))
 		},
 	}
-	target.addFlags(cmd.Flags())
+	addStoreFlags(cmd)
 	cmd.Flags().BoolVar(&restorer.Replace, "replace", false,
 		"save the records of the store to a file, and replace them")
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")

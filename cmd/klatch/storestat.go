@@ -23,7 +23,6 @@ import (
 const maxLargest = 10
 
 func newStoreStat() *cobra.Command {
-	var measured oneStore
 	var out printer
 	var since string
 	cmd := &cobra.Command{
@@ -39,7 +38,7 @@ overhead.`,
   klatch store stat --since monday.json`,
 		Args: noArguments,
 	}
-	measured.addFlags(cmd.Flags())
+	addStoreFlags(cmd)
 	cmd.Flags().StringVar(&since, "since", "", "`file` with an earlier report in JSON, to show the growth since then")
 	return out.command(cmd, func(ctx context.Context, _ []string) error {
 		stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
@@ -53,7 +52,7 @@ overhead.`,
 				return fmt.Errorf("%s is not a report of klatch store stat -o json", since)
 			}
 		}
-		config, err := measured.config(cmd.Flags())
+		config, err := readConfig(cmd)
 		if err != nil {
 			return err
 		}
