@@ -157,30 +157,24 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 // writeConfig writes all settings in configuration file format.
 func writeConfig(out io.Writer, texts map[string]string) error {
 	var file bytes.Buffer
-	group := ""
-	for _, s := range config.Settings() {
-		if s.Group != group {
-			group = s.Group
-			fmt.Fprintf(&file, "# %s\n", group)
-		}
-		text, given := texts[s.Key]
-		if !given {
-			text = s.Default
-		}
-		text = s.Clean(text)
-		value := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
-		if s.IsList && text != "" {
-			value = &yaml.Node{Kind: yaml.SequenceNode}
-			for one := range strings.SplitSeq(text, ",") {
-				value.Content = append(value.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: one})
+	for _, group := range config.Groups() {
+		fmt.Fprintf(&file, "# %s\n", group.Title)
+		for _, s := range group.Settings {
+			text := s.Text(texts)
+			value := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
+			if s.IsList && text != "" {
+				value = &yaml.Node{Kind: yaml.SequenceNode}
+				for one := range strings.SplitSeq(text, ",") {
+					value.Content = append(value.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: one})
+				}
 			}
+			line, err := yaml.Marshal(map[string]*yaml.Node{s.Key: value})
+			if err != nil {
+				return err
+			}
+			file.Write(line)
 		}
-		line, err := yaml.Marshal(map[string]*yaml.Node{s.Key: value})
-		if err != nil {
-			return err
-		}
-		file.Write(line)
 	}
-	_, err := out.Write(file.Bytes())
+	_, err := file.WriteTo(out)
 	return err
 }

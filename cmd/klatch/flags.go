@@ -76,16 +76,11 @@ func printSettings(cmd *cobra.Command) error {
 			others.AddFlag(f)
 		}
 	})
-	for settings := config.Settings(); len(settings) > 0; {
-		title, n := settings[0].Group, 1
-		for n < len(settings) && settings[n].Group == title {
-			n++
-		}
-		group := pflag.NewFlagSet("", pflag.ContinueOnError)
-		group.SortFlags = false
-		addSettings(group, settings[:n])
-		fmt.Fprintf(out, "\n%s:\n%s", title, group.FlagUsagesWrapped(helpWidth))
-		settings = settings[n:]
+	for _, group := range config.Groups() {
+		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+		flags.SortFlags = false
+		addSettings(flags, group.Settings)
+		fmt.Fprintf(out, "\n%s:\n%s", group.Title, flags.FlagUsagesWrapped(helpWidth))
 	}
 	fmt.Fprintf(out, "\nOther flags:\n%s", others.FlagUsagesWrapped(helpWidth))
 	return nil

@@ -145,9 +145,6 @@ type NearConfig struct {
 // OutageOption returns Outage as a cache option. It never returns zero, which would select the default.
 func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
 
-// Validate returns an error that lists every invalid setting and how to fix it.
-func (c *Config) Validate() error { return Invalid(c.Problems()) }
-
 // Problems validates the settings individually and then in combination.
 func (c *Config) Problems() (all []error) {
 	for _, s := range c.settings() {
@@ -159,7 +156,7 @@ func (c *Config) Problems() (all []error) {
 		all = append(all, fmt.Errorf("--store: %w", err))
 	}
 	taken := map[string]string{}
-	for _, l := range c.listeners() {
+	for _, l := range bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip})) {
 		if other := taken[l.Address]; other != "" && !strings.HasSuffix(l.Address, ":0") {
 			all = append(all, fmt.Errorf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address))
 		}
@@ -185,11 +182,6 @@ func (c *Config) Problems() (all []error) {
 // Listener is a listen address and the key of its setting.
 type Listener struct{ Key, Address string }
 
-// listeners returns the TCP addresses of all listeners.
-func (c *Config) listeners() []Listener {
-	return bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip}))
-}
-
 // ClientListeners returns the client-facing listeners, that is, all except gossip.
 func (c *Config) ClientListeners() []Listener {
 	return bound(append(c.HTTPListeners(), Listener{"redis", c.Redis}))
@@ -208,28 +200,20 @@ func bound(all []Listener) []Listener {
 // because the cluster secret protects it.
 func (c *Config) exposed() (problems []error) {
 	for _, l := range c.ClientListeners() {
-		if IsLoopback(l.Address) {
-			continue
+		var missing, waivers []string // the settings that the listener lacks, and the --insecure values that waive them
+		if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
+			missing, waivers = append(missing, "--tls-cert", "--tls-key"), append(waivers, "http")
 		}
-		if missing, waivers := c.missingProtection(l.Key); len(missing) > 0 {
+		if c.APITokens == "" && IsAPI(l.Key) && !slices.Contains(c.Insecure, "api") {
+			missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
+		}
+		if len(missing) > 0 && !IsLoopback(l.Address) {
 			problems = append(problems, fmt.Errorf("--%s %s is reachable from other machines: set %s; "+
 				"or listen on 127.0.0.1; or accept the risk with --insecure=%s",
 				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ",")))
 		}
 	}
 	return problems
-}
-
-// missingProtection returns the settings that an exposed listener lacks, and the --insecure values that would waive
-// them.
-func (c *Config) missingProtection(key string) (missing, waivers []string) {
-	if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
-		missing, waivers = append(missing, "--tls-cert", "--tls-key"), append(waivers, "http")
-	}
-	if c.APITokens == "" && IsAPI(key) && !slices.Contains(c.Insecure, "api") {
-		missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
-	}
-	return missing, waivers
 }
 
 // IsAPI reports whether a listener serves programs, which authenticate with tokens or client certificates. The other
@@ -295,7 +279,7 @@ func (c *Config) conflicts() (all []error) {
 		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
 			"name the nodes that hold the data in --join"))
 	}
-	if c.Gossip != "" && IsLoopback(c.Gossip) && c.Advertise == "" {
+	if IsLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {
 			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
 				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s",

@@ -52,10 +52,10 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 	} {
 		config := Default()
 		c.change(&config)
-		err := config.Validate()
+		err := Invalid(config.Problems())
 		switch {
 		case c.lacks == "" && err != nil:
-			t.Errorf("%s: Validate() = %v, want nil", name, err)
+			t.Errorf("%s: Problems() = %v, want nil", name, err)
 		case c.lacks != "" && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.lacks) ||
 			!strings.Contains(err.Error(), "--insecure")):
 			t.Errorf("%s: %v, want a refusal that names %s", name, err, c.lacks)

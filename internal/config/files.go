@@ -50,14 +50,10 @@ func (c *Config) ReadStorePassword() (string, error) {
 // store.
 func (c *Config) StoreDir() (dir string, local bool) {
 	connector, err := store.Parse(c.Store)
-	if err != nil {
-		return "", false // openStore reports this error
+	if on, local := connector.(store.LocalConnector); err == nil && local { // Problems reports the error
+		return on.Dir(), true
 	}
-	on, local := connector.(store.LocalConnector)
-	if !local {
-		return "", false
-	}
-	return on.Dir(), true
+	return "", false
 }
 
 // DefaultDir holds the files of a node whose store has no directory.

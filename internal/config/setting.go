@@ -15,7 +15,6 @@ import (
 // configuration file, tenant overrides, validation and docs/reference/settings.md are all derived from that
 // declaration.
 type Setting struct {
-	Group   string // help section heading
 	Key     string // flag name and configuration file key
 	Default string
 	Help    string // one line; the `backquoted` word names the value
@@ -29,7 +28,6 @@ type Setting struct {
 
 // Value parses and validates a setting and stores it in a [Config] field.
 type Value struct {
-	Accepts  string // completes "use ..." in errors; empty if anything is valid
 	Bounds   string // the valid range, if any
 	IsList   bool   // a comma-separated list
 	IsSwitch bool   // a boolean
@@ -38,8 +36,8 @@ type Value struct {
 	check func() error            // validates the field's current value
 }
 
-// Clean trims whitespace from text, or from each element if it is a list.
-func (v Value) Clean(text string) string {
+// clean trims whitespace from text, or from each element if it is a list.
+func (v Value) clean(text string) string {
 	if !v.IsList {
 		return strings.TrimSpace(text)
 	}
@@ -50,21 +48,29 @@ func (v Value) Clean(text string) string {
 	return strings.Join(values, ",")
 }
 
-// group is a section of the help.
-type group struct {
-	title    string
-	settings []Setting
+// Text returns the setting's raw value in texts without surrounding whitespace, or its default if texts lacks the key.
+func (s Setting) Text(texts map[string]string) string {
+	if text, given := texts[s.Key]; given {
+		return s.clean(text)
+	}
+	return s.Default
 }
+
+// Group is a section of the help.
+type Group struct {
+	Title    string
+	Settings []Setting
+}
+
+// Groups returns all settings by group, in help order.
+func Groups() []Group { return new(Config).groups() }
 
 // Settings returns all settings in help order.
 func Settings() []Setting { return new(Config).settings() }
 
 func (c *Config) settings() (all []Setting) {
 	for _, g := range c.groups() {
-		for _, s := range g.settings {
-			s.Group = g.title
-			all = append(all, s)
-		}
+		all = append(all, g.Settings...)
 	}
 	return all
 }
@@ -82,20 +88,16 @@ func Default() Config {
 // setting, along with any problems that the caller passes as found.
 func Parse(texts map[string]string, found ...error) (Config, error) {
 	config := Config{given: map[string]string{}}
-	settings, values := config.settings(), map[string]string{}
+	settings, on := config.settings(), map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
 			found = append(found, fmt.Errorf("--%s is unknown; docs/reference/settings.md lists all settings", key))
 		}
 	}
 	for _, s := range settings {
-		text, given := texts[s.Key]
-		if !given {
-			text = s.Default
-		}
-		text = s.Clean(text)
-		values[s.Key] = text
-		if given && s.PerTenant {
+		text := s.Text(texts)
+		on[s.Key] = text != "" && text != "0"
+		if _, given := texts[s.Key]; given && s.PerTenant {
 			config.given[s.Key] = text
 		}
 		if err := s.set(text); err != nil {
@@ -106,10 +108,9 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, isElsewhere) {
 		config.Gossip = everywhere // protected by the cluster secret
 	}
-	isOff := func(key string) bool { return values[key] == "" || values[key] == "0" }
 	for _, s := range settings {
-		if len(s.Needs) > 0 && values[s.Key] != s.Default && !isOff(s.Key) &&
-			!slices.ContainsFunc(s.Needs, func(key string) bool { return !isOff(key) }) {
+		if len(s.Needs) > 0 && on[s.Key] && s.Text(texts) != s.Default &&
+			!slices.ContainsFunc(s.Needs, func(key string) bool { return on[key] }) {
 			found = append(found, fmt.Errorf("--%s does nothing without --%s: set that too, or leave out --%[1]s",
 				s.Key, strings.Join(s.Needs, " or --")))
 		}
@@ -174,7 +175,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 			continue
 		}
 		delete(rest, s.Key)
-		if err := s.set(s.Clean(text)); err != nil {
+		if err := s.set(s.clean(text)); err != nil {
 			problems = append(problems, fmt.Errorf("%s %w", s.Key, err))
 		}
 	}
@@ -227,7 +228,7 @@ func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
 			found.Value, found.Source = text, "node "+c.Name
 		}
-		if text, given := overrides[s.Key]; given && s.set(s.Clean(text)) == nil {
+		if text, given := overrides[s.Key]; given && s.set(s.clean(text)) == nil {
 			found.Value, found.Source = text, "the tenant"
 		}
 		all = append(all, found)

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
+	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
@@ -18,9 +19,9 @@ import (
 
 // groups declares all settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./internal/config.
-func (c *Config) groups() []group {
+func (c *Config) groups() []Group {
 	sessions, cookie, cache, copies, changes, limits := &c.Session, &c.Cookie, &c.Cache, &c.Near, &c.Changes, &c.Limits
-	return []group{
+	return []Group{
 		{"Node", []Setting{
 			{Key: "name", Value: nodeName(&c.Name),
 				Help: "`name` of this node, unique in the cluster (default: the host name)"},
@@ -73,8 +74,8 @@ func (c *Config) groups() []group {
 				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
 					"--gossip)"},
 			{Key: "join", Needs: []string{"gossip"},
-				Value: list(&c.Join, "the machines of other nodes, such as web1,web2, "+
-					"or their gossip addresses as host:port", seedAddresses),
+				Value: listOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
+					"or their gossip addresses as host:port", cluster.SeedAddress),
 				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
 					"web1:7900"},
 			{Key: "cluster", Default: "klatch", Value: valueOf(&c.Cluster, "a name", asIs, isText),
@@ -93,29 +94,29 @@ func (c *Config) groups() []group {
 				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
 		}},
 		{"Security", []Setting{
-			{Key: "tls-cert", Reloaded: true, Value: list(&c.TLSCert, "paths of files", each(isText)),
+			{Key: "tls-cert", Reloaded: true, Value: words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},
-			{Key: "tls-key", Reloaded: true, Value: list(&c.TLSKey, "paths of files", each(isText)),
+			{Key: "tls-key", Reloaded: true, Value: words(&c.TLSKey, "paths of files", isText),
 				Help: "PEM private key `files`, in the order of the certificates"},
 			{Key: "api-tokens", Reloaded: true, Value: text(&c.APITokens),
 				Help: "token `file` with one line per API client; see klatch token new"},
 			{Key: "tls-client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
 				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
 			{Key: "insecure",
-				Value: list(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
-					each(func(what string) bool { return InsecureRisk(what) != "" })),
+				Value: words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
+					func(what string) bool { return InsecureRisk(what) != "" }),
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
 		{"Redis protocol", []Setting{
 			{Key: "redis", Value: address(&c.Redis),
 				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
 			{Key: "redis-sessions", Needs: []string{"redis"},
-				Value: list(&c.RedisSessions, "patterns of keys with their form, such as sess:*=json", sessionPatterns),
+				Value: listOf(&c.RedisSessions, "patterns of keys with their form, such as sess:*=json", sessionPattern),
 				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
 			{Key: "redis-consistency", Needs: []string{"redis"},
-				Value: list(&c.RedisConsistency,
-					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRules),
+				Value: listOf(&c.RedisConsistency,
+					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "`patterns` of keys whose writes are acknowledged before peers confirm the invalidation " +
 					"(cache:*=async), or whose reads always go to the store (cart:*=latest)"},
 		}},
@@ -224,14 +225,14 @@ func (c *Config) groups() []group {
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it; any client can then " +
 					"provoke an error that is served to others"},
 			{Key: "cache.ignore-cookies", Needs: []string{"proxy"},
-				Value: list(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*",
-					each(isCookiePattern)),
+				Value: words(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*",
+					isCookiePattern),
 				Help: "`names` of cookies that do not identify the user; patterns such as _ga* are allowed"},
 			{Key: "cache.share-cookies", Default: "false", Needs: []string{"proxy"},
 				Value: yesNo(&cache.Policy.ShareCookies),
 				Help:  "cache responses with Set-Cookie even without the origin's permission"},
 			{Key: "cache.targets", Default: "Klatch-Cache-Control,CDN-Cache-Control", Needs: []string{"proxy"},
-				Value: list(&cache.Policy.Targets, "names of header fields", each(isText)),
+				Value: words(&cache.Policy.Targets, "names of header fields", isText),
 				Help:  "targeted header `fields` that override Cache-Control, in order of precedence"},
 			{Key: "cache.surrogate", Needs: []string{"proxy"}, Value: text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
@@ -251,7 +252,7 @@ func (c *Config) groups() []group {
 				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
 					"documents)"},
 			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"},
-				Value: list(&changes.URLs, "paths such as /shop/$0", each(isText)),
+				Value: words(&changes.URLs, "paths such as /shop/$0", isText),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
 			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.User),
 				Help: "`template` of the user who owns a document, such as $1"},

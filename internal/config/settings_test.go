@@ -53,26 +53,24 @@ The last column shows how a change takes effect:
 - **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" +
 		`. Changing the node's own value needs a restart.
 `)
-	group := ""
-	for _, s := range Settings() {
-		if s.Group != group {
-			group = s.Group
-			fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group)
+	for _, group := range Groups() {
+		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group.Title)
+		for _, s := range group.Settings {
+			standard, change := "", "restart"
+			if s.Default != "" {
+				standard = "`" + s.Default + "`"
+			}
+			if s.PerTenant {
+				change = "tenant"
+			} else if s.Reloaded {
+				change = "file"
+			}
+			help := strings.ReplaceAll(s.Help, "`", "")
+			if s.Bounds != "" {
+				help += " (" + s.Bounds + ")"
+			}
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, standard, strings.ReplaceAll(help, "|", `\|`), change)
 		}
-		standard, change := "", "restart"
-		if s.Default != "" {
-			standard = "`" + s.Default + "`"
-		}
-		if s.PerTenant {
-			change = "tenant"
-		} else if s.Reloaded {
-			change = "file"
-		}
-		help := strings.ReplaceAll(s.Help, "`", "")
-		if s.Bounds != "" {
-			help += " (" + s.Bounds + ")"
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, standard, strings.ReplaceAll(help, "|", `\|`), change)
 	}
 	return b.String()
 }
@@ -167,7 +165,7 @@ func TestSettingsReportAllErrorsTogether(t *testing.T) {
 	}
 	config := Default()
 	config.Name, config.Session.Idle = "A B", 1
-	if err := config.Validate(); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
-		t.Errorf("Validate() = %v, want two problems", err)
+	if err := Invalid(config.Problems()); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
+		t.Errorf("Problems() = %v, want two problems", err)
 	}
 }

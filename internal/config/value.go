@@ -16,7 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/keyspace"
 	"klatch/internal/session"
 )
@@ -25,7 +24,6 @@ import (
 // the valid input in error messages.
 func valueOf[V any](field *V, accepts string, parse func(text string) (V, error), valid func(V) bool) Value {
 	return Value{
-		Accepts: accepts,
 		set: func(text string) error {
 			v, err := parse(text)
 			if err != nil || !valid(v) {
@@ -84,28 +82,31 @@ func list[L any](field *L, accepts string, parse func(texts []string) (L, error)
 	return v
 }
 
-// each returns a list parser that requires every element to be valid.
-func each(valid func(text string) bool) func([]string) ([]string, error) {
-	return func(texts []string) ([]string, error) {
+// errSyntax is returned by parsers that have no more specific error. valueOf replaces it with the accepted syntax.
+var errSyntax = errors.New("invalid syntax")
+
+// listOf accepts a comma-separated list and parses each element.
+func listOf[E any](field *[]E, accepts string, parse func(text string) (E, error)) Value {
+	return list(field, accepts, func(texts []string) (elements []E, err error) {
 		for _, text := range texts {
-			if !valid(text) {
-				return nil, fmt.Errorf("%q is not valid", text)
+			element, err := parse(text)
+			if err != nil {
+				return nil, err
 			}
+			elements = append(elements, element)
 		}
-		return texts, nil
-	}
+		return elements, nil
+	})
 }
 
-// seedAddresses adds the default port to the seeds that have none.
-func seedAddresses(seeds []string) (all []string, err error) {
-	for _, seed := range seeds {
-		address, err := cluster.SeedAddress(seed)
-		if err != nil {
-			return nil, err
+// words accepts a comma-separated list of valid strings.
+func words(field *[]string, accepts string, valid func(text string) bool) Value {
+	return listOf(field, accepts, func(text string) (string, error) {
+		if !valid(text) {
+			return "", errSyntax
 		}
-		all = append(all, address)
-	}
-	return all, nil
+		return text, nil
+	})
 }
 
 func isText(text string) bool { return text != "" }
@@ -117,29 +118,23 @@ func isCookiePattern(text string) bool {
 	return err == nil && text != "" && text != "*"
 }
 
-// sessionPatterns parses session key patterns such as sess:*=json. JSON is the only supported format.
-func sessionPatterns(texts []string) (patterns []string, err error) {
-	for _, text := range texts {
-		pattern, found := strings.CutSuffix(text, "=json")
-		if !found || pattern == "" {
-			return nil, fmt.Errorf("%q is not valid", text)
-		}
-		patterns = append(patterns, pattern)
+// sessionPattern parses a session key pattern such as sess:*=json. JSON is the only supported format.
+func sessionPattern(text string) (string, error) {
+	pattern, found := strings.CutSuffix(text, "=json")
+	if !found || pattern == "" {
+		return "", errSyntax
 	}
-	return patterns, nil
+	return pattern, nil
 }
 
-// consistencyRules parses entries such as cache:*=async.
-func consistencyRules(texts []string) (rules []keyspace.Rule, err error) {
-	for _, text := range texts {
-		end := strings.LastIndexByte(text, '=')
-		mode, known := keyspace.Modes[text[end+1:]]
-		if end < 1 || !known {
-			return nil, fmt.Errorf("%q is not valid", text)
-		}
-		rules = append(rules, keyspace.Rule{Pattern: text[:end], Mode: mode})
+// consistencyRule parses an entry such as cache:*=async.
+func consistencyRule(text string) (keyspace.Rule, error) {
+	end := strings.LastIndexByte(text, '=')
+	mode, known := keyspace.Modes[text[end+1:]]
+	if end < 1 || !known {
+		return keyspace.Rule{}, errSyntax
 	}
-	return rules, nil
+	return keyspace.Rule{Pattern: text[:end], Mode: mode}, nil
 }
 
 // patterns accepts request patterns.
@@ -152,20 +147,12 @@ func patterns(field *session.Patterns) Value {
 
 // networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
 func networks(field *[]netip.Prefix) Value {
-	return list(field, "addresses or networks such as 10.0.0.0/8",
-		func(texts []string) (all []netip.Prefix, err error) {
-			for _, text := range texts {
-				network, err := netip.ParsePrefix(text)
-				if address, notAddress := netip.ParseAddr(text); notAddress == nil {
-					network, err = address.Prefix(address.BitLen())
-				}
-				if err != nil {
-					return nil, err
-				}
-				all = append(all, network)
-			}
-			return all, nil
-		})
+	return listOf(field, "addresses or networks such as 10.0.0.0/8", func(text string) (netip.Prefix, error) {
+		if address, err := netip.ParseAddr(text); err == nil {
+			return address.Prefix(address.BitLen())
+		}
+		return netip.ParsePrefix(text)
+	})
 }
 
 // httpURL accepts an HTTP or HTTPS URL, or an empty value for none. Errors do not echo the input, which may contain a
@@ -203,7 +190,7 @@ func choice[V comparable](field *V, values map[string]V) Value {
 	return valueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
 		v, known := values[text]
 		if !known {
-			return v, errors.New("unknown")
+			return v, errSyntax
 		}
 		return v, nil
 	}, all)
@@ -245,13 +232,7 @@ func number(field *int, least, most int) Value {
 
 func duration(field *time.Duration, least, most time.Duration) Value {
 	return bounded(field, "a duration such as 90s", least, most, time.ParseDuration, func(d time.Duration) string {
-		text := d.String()
-		for _, zero := range []string{"m0s", "h0m"} {
-			if strings.HasSuffix(text, zero) {
-				text = text[:len(text)-2]
-			}
-		}
-		return text
+		return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 	})
 }
 
@@ -272,7 +253,7 @@ func size[N integer](field *N, least, most N) Value {
 		}
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err == nil && (n < 0 || n > unbounded/unit) {
-			err = errors.New("out of range")
+			err = errSyntax
 		}
 		return N(n * unit), err
 	}, func(n N) string {
@@ -307,11 +288,6 @@ func nodeName(field *string) Value {
 func hostName() string {
 	host, _ := os.Hostname() // on error, fall back to "node"
 	host, _, _ = strings.Cut(strings.ToLower(host), ".")
-	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-' {
-			return r
-		}
-		return -1
-	}, host)
+	name := regexp.MustCompile(`[^a-z0-9-]`).ReplaceAllString(host, "")
 	return cmp.Or(name[:min(len(name), 32)], "node")
 }
