@@ -40,7 +40,7 @@ func readConfig(cmd *cobra.Command) (config.Config, error) {
 
 // readConfigTexts is like readConfig, and also returns the raw values of the explicitly given settings.
 func readConfigTexts(cmd *cobra.Command) (config.Config, map[string]string, error) {
-	texts, problems := readSettings(cmd.Flags())
+	texts, problems := readSettings(cmd.Flags(), os.Environ())
 	cfg, err := config.Parse(texts, problems...)
 	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
 	return cfg, texts, err
@@ -48,7 +48,7 @@ func readConfigTexts(cmd *cobra.Command) (config.Config, map[string]string, erro
 
 // readSettings merges raw settings from the flags, the environment and a file, in that order of precedence. It returns
 // errors in any source as problems.
-func readSettings(flags *pflag.FlagSet) (texts map[string]string, problems []error) {
+func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]string, problems []error) {
 	texts = map[string]string{}
 	keys, variables := []string{}, map[string]string{}
 	for _, s := range config.Settings() {
@@ -75,7 +75,7 @@ func readSettings(flags *pflag.FlagSet) (texts map[string]string, problems []err
 			}
 		}
 	}
-	for _, entry := range os.Environ() {
+	for _, entry := range environ {
 		name, text, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, suppliedPrefix) {
 			continue

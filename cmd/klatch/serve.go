@@ -31,8 +31,8 @@ func newServe(servers server.Options) *cobra.Command {
 		Use:   "serve",
 		Short: "Run one node",
 		Long: `Run one node until SIGTERM or SIGINT. The node then shuts down gracefully: /readyz fails while it
-keeps serving for the drain grace period, requests in flight finish, and it leaves the cluster and exits with status
-0.
+keeps serving for the drain grace period, requests in flight finish, and it leaves the cluster and exits with
+status 0.
 
 Settings come from flags, environment variables (KLATCH_SESSION_IDLE) and a YAML file (session.idle), in this
 order of precedence. See docs/reference/settings.md.

@@ -27,7 +27,7 @@ func startNode(t *testing.T, args ...string) (adminPort string) {
 	if err := flags.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	texts, problems := readSettings(flags, "", nil)
+	texts, problems := readSettings(flags, nil)
 	cfg, err := config.Parse(texts, problems...)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,9 @@ import (
 // groups declares all settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./internal/config.
 func (c *Config) groups() []Group {
-	sessions, cookie, cache, copies, changes, limits := &c.Session, &c.Cookie, &c.Cache, &c.Near, &c.Changes, &c.Limits
+	const year = 365 * 24 * time.Hour
+	sessions, cookie, cache, changes := &c.Session, &c.Cookie, &c.Cache, &c.Changes
+	proxy := []string{"proxy"}
 	return []Group{
 		{"Node", []Setting{
 			{Key: "name", Value: nodeName(&c.Name),
@@ -42,8 +44,8 @@ func (c *Config) groups() []Group {
 				Help:  "log `format`: console or json"},
 			{Key: "access-log", Default: "none",
 				Value: choice(&c.AccessLog, map[string]string{"none": "none", "combined": "combined", "json": "json"}),
-				Help: "`format` of the access log on standard output: combined (as in Apache and nginx), json or " +
-					"none"},
+				Help: "`format` of the access log on standard output: " +
+					"combined (as in Apache and nginx), json or none"},
 		}},
 		{"Cluster and store", []Setting{
 			{Key: "store", Default: "sqlite:klatch-data/klatch.db", Value: text(&c.Store),
@@ -65,7 +67,7 @@ func (c *Config) groups() []Group {
 				Help: "maximum `number` of Raft voters in a cluster: store: 1, 3 or 5. As many more nodes, at most " +
 					"3, are spares; the rest are clients. With 0, this node never holds data"},
 			{Key: "store.replace-after", Default: "10m",
-				Value: duration(&c.StoreReplaceAfter, time.Second, 365*24*time.Hour),
+				Value: duration(&c.StoreReplaceAfter, time.Second, year),
 				Help:  "`time` after which a failed member of a cluster: store is replaced"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Value: address(&c.Gossip),
 				Help: "listen `address` for peer traffic, TCP and UDP (default if --join names other machines: " +
@@ -88,7 +90,7 @@ func (c *Config) groups() []Group {
 			{Key: "backup.dir", Value: text(&c.Backup.Dir),
 				Help: "`directory` for scheduled backups of the store; nodes may share one (default: no backups)"},
 			{Key: "backup.every", Default: "24h", Needs: []string{"backup.dir"},
-				Value: duration(&c.Backup.Every, time.Second, 365*24*time.Hour),
+				Value: duration(&c.Backup.Every, time.Second, year),
 				Help:  "`interval` between backups"},
 			{Key: "backup.keep", Default: "7", Needs: []string{"backup.dir"}, Value: number(&c.Backup.Keep, 1, 10_000),
 				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
@@ -111,7 +113,8 @@ func (c *Config) groups() []Group {
 			{Key: "redis", Value: address(&c.Redis),
 				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
 			{Key: "redis-sessions", Needs: []string{"redis"},
-				Value: listOf(&c.RedisSessions, "patterns of keys with their form, such as sess:*=json", sessionPattern),
+				Value: listOf(&c.RedisSessions,
+					"patterns of keys with their form, such as sess:*=json", sessionPattern),
 				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
 			{Key: "redis-consistency", Needs: []string{"redis"},
@@ -153,8 +156,7 @@ func (c *Config) groups() []Group {
 				Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
 					"(serialized)"},
 			{Key: "session.exclusive", PerTenant: true, Value: patterns(&sessions.Exclusive),
-				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST " +
-					"/order/{id}"},
+				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST /order/{id}"},
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
 			{Key: "session.lease-wait", Default: "5s", PerTenant: true,
@@ -186,57 +188,56 @@ func (c *Config) groups() []Group {
 			{Key: "proxy", Needs: []string{"origin", "host"}, Value: address(&c.Proxy),
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
-			{Key: "origin", Needs: []string{"proxy"}, PerTenant: true,
+			{Key: "origin", Needs: proxy, PerTenant: true,
 				Value: httpURL(&c.Origin, "a URL such as http://127.0.0.1:3000, without user, password and query",
 					func(*url.URL) bool { return true }),
 				Help: "`URL` of the origin server, such as http://127.0.0.1:3000"},
-			{Key: "origin-timeout", Default: "1m", Needs: []string{"proxy"},
+			{Key: "origin-timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header"},
-			{Key: "origin-connections", Default: "4096", Needs: []string{"proxy"},
+			{Key: "origin-connections", Default: "4096", Needs: proxy,
 				Value: number(&c.OriginConnections, 1, unbounded),
 				Help:  "maximum `number` of connections per origin; further requests wait up to 5 s, then get 503"},
-			{Key: "trusted-proxies", Needs: []string{"proxy"}, Value: networks(&c.TrustedProxies),
+			{Key: "trusted-proxies", Needs: proxy, Value: networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
-			{Key: "purge-from", Needs: []string{"proxy"}, Value: networks(&c.PurgeFrom),
+			{Key: "purge-from", Needs: proxy, Value: networks(&c.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE (default: none)"},
 			{Key: "client.min-rate", Default: "500", Value: number(&c.ClientMinRate, 0, unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
-			{Key: "cache.max-bytes", Default: "256MiB", Needs: []string{"proxy"},
+			{Key: "cache.max-bytes", Default: "256MiB", Needs: proxy,
 				Value: size(&cache.MaxBytes, 1<<20, unbounded),
 				Help:  "memory for cached responses, in `bytes`"},
-			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: []string{"proxy"},
+			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
 				Value: size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a cached response in `bytes`; larger responses pass through"},
-			{Key: "cache.disk", Needs: []string{"proxy"}, Value: text(&cache.Disk),
+			{Key: "cache.disk", Needs: proxy, Value: text(&cache.Disk),
 				Help: "`directory` of the disk cache, which keeps responses requested twice across restarts " +
 					"(default: none)"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: size(&cache.DiskBytes, 1<<20, unbounded),
 				Help:  "maximum size of the disk cache in `bytes`"},
-			{Key: "cache.default-ttl", Default: "0s", Needs: []string{"proxy"},
-				Value: duration(&cache.Policy.DefaultLifetime, 0, 365*24*time.Hour),
-				Help: "freshness `lifetime` of a response that specifies none; only for requests without " +
-					"credentials"},
-			{Key: "cache.error-ttl", Default: "0s", Needs: []string{"proxy"},
-				Value: duration(&cache.Policy.ErrorLifetime, 0, 365*24*time.Hour),
+			{Key: "cache.default-ttl", Default: "0s", Needs: proxy,
+				Value: duration(&cache.Policy.DefaultLifetime, 0, year),
+				Help:  "freshness `lifetime` of a response that specifies none; only for requests without credentials"},
+			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
+				Value: duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it; any client can then " +
 					"provoke an error that is served to others"},
-			{Key: "cache.ignore-cookies", Needs: []string{"proxy"},
+			{Key: "cache.ignore-cookies", Needs: proxy,
 				Value: words(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*",
 					isCookiePattern),
 				Help: "`names` of cookies that do not identify the user; patterns such as _ga* are allowed"},
-			{Key: "cache.share-cookies", Default: "false", Needs: []string{"proxy"},
+			{Key: "cache.share-cookies", Default: "false", Needs: proxy,
 				Value: yesNo(&cache.Policy.ShareCookies),
 				Help:  "cache responses with Set-Cookie even without the origin's permission"},
-			{Key: "cache.targets", Default: "Klatch-Cache-Control,CDN-Cache-Control", Needs: []string{"proxy"},
+			{Key: "cache.targets", Default: "Klatch-Cache-Control,CDN-Cache-Control", Needs: proxy,
 				Value: words(&cache.Policy.Targets, "names of header fields", isText),
 				Help:  "targeted header `fields` that override Cache-Control, in order of precedence"},
-			{Key: "cache.surrogate", Needs: []string{"proxy"}, Value: text(&cache.Policy.Surrogate),
+			{Key: "cache.surrogate", Needs: proxy, Value: text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
-			{Key: "cache.details", Default: "false", Needs: []string{"proxy"}, Value: yesNo(&cache.Details),
+			{Key: "cache.details", Default: "false", Needs: proxy, Value: yesNo(&cache.Details),
 				Help: "reveal to clients which node responded and why a response was not cached"},
 		}},
 		{"CouchDB change feed", []Setting{
@@ -261,23 +262,23 @@ func (c *Config) groups() []Group {
 			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
-			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&limits.Rate),
+			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node; 0 means unlimited"},
-			{Key: "limits.burst", Default: "0", PerTenant: true, Value: number(&limits.Burst, 0, unbounded),
+			{Key: "limits.burst", Default: "0", PerTenant: true, Value: number(&c.Limits.Burst, 0, unbounded),
 				Help: "burst size in `requests`; 0 means one second at the full rate"},
-			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: number(&limits.Concurrent, 0, unbounded),
+			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: number(&c.Limits.Concurrent, 0, unbounded),
 				Help: "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
 		{"Near cache", []Setting{
-			{Key: "near.max-bytes", Default: "256MiB", Value: size(&copies.MaxBytes, 1<<20, unbounded),
+			{Key: "near.max-bytes", Default: "256MiB", Value: size(&c.Near.MaxBytes, 1<<20, unbounded),
 				Help: "memory for the near cache, in `bytes`"},
-			{Key: "near.share", Default: "0", PerTenant: true, Value: size(&copies.Share, 0, unbounded),
+			{Key: "near.share", Default: "0", PerTenant: true, Value: size(&c.Near.Share, 0, unbounded),
 				Help: "additional `bytes` of near cache reserved for each tenant"},
-			{Key: "near.max-age", Default: "1m", Value: duration(&copies.MaxAge, time.Second, 24*time.Hour),
+			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
-			{Key: "near.stale-if-error", Default: "5m", Value: duration(&copies.Outage, 0, 24*time.Hour),
+			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.Outage, 0, 24*time.Hour),
 				Help: "additional `time` for which entries are served during a store outage"},
-			{Key: "near.prefer", Default: "consistency", Value: choice(&copies.PreferAvailability, map[string]bool{
+			{Key: "near.prefer", Default: "consistency", Value: choice(&c.Near.PreferAvailability, map[string]bool{
 				"consistency": false, "availability": true}),
 				Help: "`priority` during a store outage if peers may still write: consistency (fail with 503) or " +
 					"availability (serve from memory, even sessions that were logged out)"},

@@ -230,9 +230,12 @@ func number(field *int, least, most int) Value {
 	return bounded(field, "a whole number", least, most, strconv.Atoi, strconv.Itoa)
 }
 
+// zeroUnits shortens formatted durations, such as 1h0m0s to 1h.
+var zeroUnits = strings.NewReplacer("h0m0s", "h", "m0s", "m")
+
 func duration(field *time.Duration, least, most time.Duration) Value {
 	return bounded(field, "a duration such as 90s", least, most, time.ParseDuration, func(d time.Duration) string {
-		return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+		return zeroUnits.Replace(d.String())
 	})
 }
 
