@@ -3,8 +3,8 @@ package proto
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"sort"
 )
@@ -125,29 +125,28 @@ func (a Attributes) With(set map[string]Attribute, remove map[string]bool) Attri
 	return packAttributes(all)
 }
 
-func (e *encoder) attributes(a Attributes) {
-	e.array(3 * a.Len())
-	for i := range a.Len() {
+// attributes codes a flat array with the name, kind and data of each attribute.
+func (c *codec) attributes(a *Attributes) {
+	n := c.groups(a.Len(), 3)
+	if c.decoding {
+		*a = c.decodeAttributes(n)
+		return
+	}
+	for i := range n {
 		one := a.at(i)
-		e.string(string(one.name))
-		e.uint(uint64(one.Kind))
-		e.bytes(one.Data)
+		must(c.enc.EncodeString(string(one.name)))
+		must(c.enc.EncodeUint(uint64(one.Kind)))
+		c.bytes(&one.Data)
 	}
 }
 
-func (d *decoder) attributes() Attributes {
-	n := d.array(0)
-	if n%3 != 0 {
-		d.fail(fmt.Errorf("%w: attribute list of length %d", ErrCorrupt, n))
-	}
+// decodeAttributes decodes n attributes, copying their bytes only once.
+func (c *codec) decodeAttributes(n int) Attributes {
 	all := make([]namedAttribute, 0, fewAttributes)
-	for i := 0; i < n/3 && d.err == nil; i++ {
-		name, kind, data := d.view(), d.uint(), d.view()
-		if kind > 255 {
-			d.fail(fmt.Errorf("%w: content kind %d", ErrCorrupt, kind))
-		}
+	for i := 0; i < n && c.err == nil; i++ {
+		name, kind, data := c.view(), c.bounded("content kind", 0, math.MaxUint8), c.view()
 		if i > 0 && bytes.Compare(all[i-1].name, name) >= 0 {
-			d.fail(fmt.Errorf("%w: the attributes are not sorted", ErrCorrupt))
+			c.corrupt("the attributes are not sorted")
 		}
 		all = append(all, namedAttribute{name, Attribute{ContentKind(kind), data}})
 	}

@@ -1,5 +1,7 @@
 package proto
 
+import "slices"
+
 // Batch carries notifications. Each sender numbers its batches consecutively from 1.
 type Batch struct {
 	Sender Sender
@@ -14,18 +16,12 @@ type Batch struct {
 
 func (Batch) kind() (number, fields int) { return 1, 5 }
 
-func (b Batch) encode(e *encoder) {
-	e.sender(b.Sender)
-	e.uint(b.Seq)
-	e.items(b.Items)
-	e.bool(b.Confirm)
-}
-
-func (Batch) decode(d *decoder) Message {
-	b := Batch{Sender: d.sender(), Seq: d.uint()}
-	b.Items, b.Unknown = d.items()
-	b.Confirm = d.bool()
-	return b
+func (b Batch) wire(c *codec) Message {
+	c.sender(&b.Sender)
+	c.uint(&b.Seq)
+	b.Unknown = c.items(&b.Items)
+	c.bool(&b.Confirm)
+	return result[Message](c, b)
 }
 
 // batchOverhead bounds the size of a batch, excluding its items and the sender's name.
@@ -39,38 +35,31 @@ func PackBatch(sender Sender, seq uint64, items [][]byte, confirm bool, limit in
 		size += len(items[packed])
 		packed++
 	}
-	e := newFrame(Batch{})
-	e.sender(sender)
-	e.uint(seq)
-	e.array(packed)
+	c := newFrame()
+	encodeHeader(c, Batch{})
+	c.sender(&sender)
+	c.uint(&seq)
+	c.array(packed, 0)
 	for _, item := range items[:packed] {
-		e.raw(item)
+		c.buf.Write(item)
 	}
-	e.bool(confirm)
-	return e.finish(), packed
+	c.bool(&confirm)
+	return c.finish(), packed
 }
 
-func (e *encoder) items(items []Notification) {
-	e.array(len(items))
-	for _, item := range items {
-		e.raw(EncodeNotification(item))
-	}
-}
-
-// items decodes a list of notifications, skipping and counting those of unknown type.
-func (d *decoder) items() (items []Notification, unknown int) {
-	n := d.array(0)
-	items = make([]Notification, 0, n)
-	for range n {
-		item, ok := decodeNotification(d)
-		switch {
-		case d.err != nil:
-			return nil, 0
-		case ok:
-			items = append(items, item)
-		default:
-			unknown++
+// items codes a list of notifications. A decoder skips those of unknown type and returns their number.
+func (c *codec) items(items *[]Notification) (unknown int) {
+	list(c, items, 1, func(c *codec, item *Notification) {
+		if c.decoding {
+			*item = decodeNotification(c)
+		} else {
+			encodeHeader(c, *item)
+			(*item).wire(c)
 		}
+	})
+	all := len(*items)
+	if c.decoding {
+		*items = slices.DeleteFunc(*items, func(item Notification) bool { return item == nil })
 	}
-	return items, unknown
+	return all - len(*items)
 }

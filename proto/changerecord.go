@@ -21,10 +21,9 @@ type OriginChange struct {
 }
 
 const (
-	changeRecordFields      = 7
-	olderChangeRecordFields = 6 // without Created
-	originChangeFields      = 3
-	changeSchema            = 1
+	changeRecordFields = 6 // without Created, which older releases do not write
+	originChangeFields = 3
+	changeSchema       = 1
 )
 
 // ChangeKey returns the key of a database's [ChangeRecord].
@@ -33,33 +32,25 @@ func ChangeKey(tenant, database string) Key {
 }
 
 // Encode returns the msgpack encoding.
-func (r ChangeRecord) Encode() []byte {
-	e := newRecord(changeSchema, changeRecordFields, newerElements{})
-	e.sender(r.Holder)
-	e.uint(r.Term)
-	e.string(r.Sequence)
-	e.version(r.Last)
-	e.array(len(r.Pending))
-	for _, c := range r.Pending {
-		e.array(originChangeFields)
-		e.string(c.ID)
-		e.bool(c.Deleted)
-		e.version(c.Version)
-	}
-	e.string(r.Created)
-	return e.finish()
-}
+func (r ChangeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 
 // DecodeChangeRecord decodes the output of [ChangeRecord.Encode].
 func DecodeChangeRecord(p []byte) (ChangeRecord, error) {
-	d := openRecord(p, changeSchema, olderChangeRecordFields)
-	r := ChangeRecord{Holder: d.sender(), Term: d.uint(), Sequence: d.string(), Last: d.version()}
-	r.Pending = list(d, originChangeFields, func(d *decoder) OriginChange {
-		return OriginChange{ID: d.string(), Deleted: d.bool(), Version: d.version()}
+	return byValue(decodeRecord(p, "changes of the origin", (*ChangeRecord).wire))
+}
+
+func (r *ChangeRecord) wire(c *codec) {
+	c.record(changeSchema, changeRecordFields, 1)
+	c.sender(&r.Holder)
+	c.uint(&r.Term)
+	c.string(&r.Sequence)
+	c.version(&r.Last)
+	tuples(c, &r.Pending, originChangeFields, func(c *codec, change *OriginChange) {
+		c.string(&change.ID)
+		c.bool(&change.Deleted)
+		c.version(&change.Version)
 	})
-	if d.extra > 0 {
-		r.Created = d.string()
-		d.extra--
+	if c.appended(1) {
+		c.string(&r.Created)
 	}
-	return closeRecord(d, "changes of the origin", r)
 }

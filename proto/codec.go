@@ -9,78 +9,52 @@ import (
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// maxTrailing caps the bytes of unknown trailing elements, so that a corrupt record cannot cause unbounded recursion in
-// the decoder.
-const maxTrailing = 64 << 10
+// A codec either encodes or decodes msgpack in memory; below, "to code" means whichever of the two it does. Every type
+// describes its format once, in a method named wire that passes a pointer to each field, in order, to a method of the
+// codec. An encoder only reads through these pointers, so values can be shared while they are encoded. A decoder writes
+// through them.
+//
+// Encoding cannot fail. Decoding errors are sticky: after the first, all fields decode as zero, so a wire method needs
+// no error checks.
+type codec struct {
+	decoding bool
+	extra    int // remaining elements of a record beyond the required ones
 
-// encoder writes msgpack to memory. Its methods return no errors, because writes to a bytes.Buffer cannot fail.
-type encoder struct {
+	// For encoding.
 	buf bytes.Buffer
 	enc *msgpack.Encoder
+
+	// For decoding.
+	input  []byte
+	src    bytes.Reader // reads input
+	dec    msgpack.Decoder
+	err    error
+	absent int // trailing message fields that an older release omitted; see more
 }
 
 var encoders = sync.Pool{New: func() any {
-	e := &encoder{}
-	e.enc = msgpack.NewEncoder(&e.buf)
-	return e
+	c := &codec{}
+	c.enc = msgpack.NewEncoder(&c.buf)
+	return c
 }}
 
 // maxPooledBytes is the largest buffer returned to the pool.
 const maxPooledBytes = 16 << 10
 
-func newEncoder() *encoder { return encoders.Get().(*encoder) }
+func newEncoder() *codec { return encoders.Get().(*codec) }
 
 // finish returns the encoded bytes. The encoder must not be used afterwards.
-func (e *encoder) finish() []byte {
-	if e.buf.Cap() > maxPooledBytes {
-		return e.buf.Bytes()
+func (c *codec) finish() []byte {
+	if c.buf.Cap() > maxPooledBytes {
+		return c.buf.Bytes()
 	}
-	encoded := bytes.Clone(e.buf.Bytes())
-	e.buf.Reset()
-	encoders.Put(e)
+	encoded := bytes.Clone(c.buf.Bytes())
+	c.buf.Reset()
+	encoders.Put(c)
 	return encoded
-}
-
-// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim.
-type newerElements struct {
-	count   int
-	encoded []byte
-}
-
-// newRecord starts encoding a record. elements is the number of known fields, plus one for the schema number.
-func newRecord(schema uint64, elements int, newer newerElements) *encoder {
-	e := newEncoder()
-	e.array(elements + newer.count)
-	e.uint(schema)
-	return e
-}
-
-func (e *encoder) array(n int)       { must(e.enc.EncodeArrayLen(n)) }
-func (e *encoder) uint(n uint64)     { must(e.enc.EncodeUint(n)) }
-func (e *encoder) version(v Version) { e.uint(uint64(v)) }
-func (e *encoder) key(k Key)         { e.string(k.Wire()) }
-func (e *encoder) string(s string)   { must(e.enc.EncodeString(s)) }
-func (e *encoder) strings(all []string) {
-	e.array(len(all))
-	for _, s := range all {
-		e.string(s)
-	}
-}
-func (e *encoder) bytes(p []byte)         { must(e.enc.EncodeBytes(p)) }
-func (e *encoder) bool(b bool)            { must(e.enc.EncodeBool(b)) }
-func (e *encoder) nil()                   { must(e.enc.EncodeNil()) }
-func (e *encoder) raw(p []byte)           { e.buf.Write(p) }
-func (e *encoder) millis(d time.Duration) { e.uint(uint64(max(d, 0) / time.Millisecond)) }
-func (e *encoder) time(t time.Time)       { e.uint(uint64(max(t.UnixMilli(), 0))) }
-
-// deadline encodes an expiry time. The zero time means never.
-func (e *encoder) deadline(t time.Time) {
-	if t.IsZero() {
-		t = time.UnixMilli(0)
-	}
-	e.time(t)
 }
 
 func must(err error) {
@@ -89,226 +63,243 @@ func must(err error) {
 	}
 }
 
-// decoder reads msgpack from memory. Errors are sticky: after the first, all methods return zero values, so callers can
-// read every field and check err once.
-type decoder struct {
-	input []byte
-	src   bytes.Reader // reads input
-	dec   msgpack.Decoder
-	err   error
-	extra int // number of elements appended by a newer release
-	// absent counts the trailing message fields that an older release omitted. See optionalUint.
-	absent int
+func newDecoder(p []byte) *codec {
+	c := &codec{decoding: true, input: p}
+	c.src.Reset(p)
+	c.dec.Reset(&c.src)
+	return c
 }
 
-func newDecoder(p []byte) *decoder {
-	d := &decoder{input: p}
-	d.src.Reset(p)
-	d.dec.Reset(&d.src)
-	return d
-}
-
-func (d *decoder) fail(err error) {
-	if d.err != nil || err == nil {
+// fail records err, unless it is nil or another error came first.
+func (c *codec) fail(err error) {
+	if c.err != nil || err == nil {
 		return
 	}
 	if !errors.Is(err, ErrSchema) && !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	d.err = err
+	c.err = err
+}
+
+// corrupt fails with ErrCorrupt and a description.
+func (c *codec) corrupt(format string, args ...any) { c.fail(fmt.Errorf(format, args...)) }
+
+// expectEnd fails if any input remains, and returns the first decoding error.
+func (c *codec) expectEnd() error {
+	if c.src.Len() > 0 {
+		c.corrupt("%d bytes after the end", c.src.Len())
+	}
+	return c.err
 }
 
 // read calls a msgpack decoder method, or returns the zero value if an error has already occurred.
-func read[T any](d *decoder, verb func() (T, error)) T {
+func read[T any](c *codec, verb func() (T, error)) T {
 	var zero T
-	if d.err != nil {
+	if c.err != nil {
 		return zero
 	}
 	v, err := verb()
 	if err != nil {
-		d.fail(err)
+		c.fail(err)
 		return zero
 	}
 	return v
 }
 
-func (d *decoder) uint() uint64   { return read(d, d.dec.DecodeUint64) }
-func (d *decoder) string() string { return string(d.view()) }
-func (d *decoder) bytes() []byte  { return bytes.Clone(d.view()) }
-func (d *decoder) strings() []string {
-	all := make([]string, d.array(0))
-	for i := range all {
-		all[i] = d.string()
-	}
-	return all
-}
-func (d *decoder) bool() bool { return read(d, d.dec.DecodeBool) }
-
-// optionalUint reads a field that was appended to a message. It returns zero if the message ends before the field.
-func (d *decoder) optionalUint() uint64 {
-	if d.src.Len() == 0 {
-		d.absent++
-		return 0
-	}
-	return d.uint()
-}
-
 // view decodes a string or byte slice. The result aliases the input.
-func (d *decoder) view() []byte {
-	n := read(d, d.dec.DecodeBytesLen)
-	if d.err != nil || n < 0 { // a negative length means nil
+func (c *codec) view() []byte {
+	n := read(c, c.dec.DecodeBytesLen)
+	if c.err != nil || n < 0 { // a negative length means nil
 		return nil
 	}
-	if n > d.src.Len() {
-		d.fail(fmt.Errorf("%w: %d bytes are claimed, %d remain", ErrCorrupt, n, d.src.Len()))
+	if n > c.src.Len() {
+		c.corrupt("%d bytes are claimed, %d remain", n, c.src.Len())
 		return nil
 	}
-	end, _ := d.src.Seek(int64(n), io.SeekCurrent) // fails only for a negative position
-	return d.input[int(end)-n : end]
+	end, _ := c.src.Seek(int64(n), io.SeekCurrent) // fails only for a negative position
+	return c.input[int(end)-n : end]
 }
 
-// array decodes an array length. It fails if the length is below atLeast or exceeds the remaining input, since each
-// element takes at least one byte.
-func (d *decoder) array(atLeast int) int {
-	n := read(d, d.dec.DecodeArrayLen)
-	if d.err == nil && (n < atLeast || n > d.src.Len()) {
-		d.fail(fmt.Errorf("%w: array of %d elements, at least %d expected, %d bytes remain",
-			ErrCorrupt, n, atLeast, d.src.Len()))
+// maxTrailing caps the bytes of unknown trailing elements, so that a corrupt record cannot cause unbounded recursion in
+// the decoder.
+const maxTrailing = 64 << 10
+
+// trailing reads n elements without decoding them, and returns their bytes.
+func (c *codec) trailing(n int) []byte {
+	if n > 0 && c.src.Len() > maxTrailing {
+		c.corrupt("more than %d bytes of unknown elements", maxTrailing)
+	}
+	var kept []byte
+	for ; n > 0 && c.err == nil; n-- {
+		kept = append(kept, read(c, c.dec.DecodeRaw)...)
+	}
+	return kept
+}
+
+// uint, bool, string and bytes code the primitive types of msgpack.
+func (c *codec) uint(n *uint64) {
+	if c.decoding {
+		*n = read(c, c.dec.DecodeUint64)
+	} else {
+		must(c.enc.EncodeUint(*n))
+	}
+}
+
+func (c *codec) bool(b *bool) {
+	if c.decoding {
+		*b = read(c, c.dec.DecodeBool)
+	} else {
+		must(c.enc.EncodeBool(*b))
+	}
+}
+
+func (c *codec) string(s *string) {
+	if c.decoding {
+		*s = string(c.view())
+	} else {
+		must(c.enc.EncodeString(*s))
+	}
+}
+
+func (c *codec) bytes(p *[]byte) {
+	if c.decoding {
+		*p = bytes.Clone(c.view())
+	} else {
+		must(c.enc.EncodeBytes(*p))
+	}
+}
+
+// set stores a decoded value in a field. An encoder leaves the field alone.
+func set[T any](c *codec, field *T, value T) {
+	if c.decoding {
+		*field = value
+	}
+}
+
+// clamped codes an integer of any type. A value above limit decodes as limit.
+func clamped[T ~uint8 | ~uint32 | ~int](c *codec, field *T, limit T) {
+	n := uint64(*field)
+	c.uint(&n)
+	set(c, field, T(min(n, uint64(limit))))
+}
+
+// bounded encodes n and returns it, or returns the decoded number. A decoded number above limit is an error.
+func (c *codec) bounded(what string, n, limit uint64) uint64 {
+	c.uint(&n)
+	if c.decoding && n > limit {
+		c.corrupt("%s %d is out of range", what, n)
 		return 0
 	}
 	return n
 }
 
-func (d *decoder) version() Version {
-	v := Version(d.uint())
-	if v > MaxVersion {
-		d.fail(fmt.Errorf("%w: version %d out of range", ErrCorrupt, uint64(v)))
-		return 0
-	}
-	return v
+func (c *codec) version(v *Version) {
+	set(c, v, Version(c.bounded("version", uint64(*v), uint64(MaxVersion))))
 }
 
 // maxMillis limits decoded times to about 285 years, so that time.Time and time.Duration do not overflow.
 const maxMillis = 9e12
 
-func (d *decoder) millis() int64 {
-	n := d.uint()
-	if n > maxMillis {
-		d.fail(fmt.Errorf("%w: %d ms is out of range", ErrCorrupt, n))
-		return 0
-	}
-	return int64(n)
+// millis is like bounded for a number of milliseconds. A negative one is encoded as 0.
+func (c *codec) millis(ms int64) int64 {
+	return int64(c.bounded("time in ms", uint64(max(ms, 0)), maxMillis))
 }
 
-func (d *decoder) time() time.Time         { return time.UnixMilli(d.millis()) }
-func (d *decoder) duration() time.Duration { return time.Duration(d.millis()) * time.Millisecond }
-
-// deadline decodes an expiry time, returning the zero time for never.
-func (d *decoder) deadline() time.Time {
-	if ms := d.millis(); ms != 0 {
-		return time.UnixMilli(ms)
-	}
-	return time.Time{}
+func (c *codec) duration(d *time.Duration) {
+	set(c, d, time.Duration(c.millis(d.Milliseconds()))*time.Millisecond)
 }
 
-// isNil reports whether the next element is nil and, if so, consumes it.
-func (d *decoder) isNil() bool {
-	if d.err != nil {
+func (c *codec) time(t *time.Time) { set(c, t, time.UnixMilli(c.millis(t.UnixMilli()))) }
+
+// deadline codes an expiry time. The zero time means never, and is encoded as 0.
+func (c *codec) deadline(t *time.Time) {
+	if ms := c.millis(t.UnixMilli()); ms != 0 {
+		set(c, t, time.UnixMilli(ms))
+	}
+}
+
+func (c *codec) key(k *Key) {
+	if !c.decoding {
+		must(c.enc.EncodeString(k.Wire()))
+		return
+	}
+	key, err := ParseKey(string(c.view()))
+	c.fail(err)
+	*k = key
+}
+
+// null reports whether a value is absent, which is encoded as nil. If it is not, the caller codes the value.
+func (c *codec) null(absent bool) bool {
+	if !c.decoding {
+		if absent {
+			must(c.enc.EncodeNil())
+		}
+		return absent
+	}
+	if read(c, c.dec.PeekCode) != msgpcode.Nil {
 		return false
 	}
-	code, err := d.dec.PeekCode()
-	if err != nil {
-		d.fail(err)
-		return false
-	}
-	const nilCode = 0xc0
-	if code != nilCode {
-		return false
-	}
-	d.fail(d.dec.DecodeNil())
+	c.fail(c.dec.DecodeNil())
 	return true
 }
 
-// trailing reads n elements without decoding them, and returns their bytes.
-func (d *decoder) trailing(n int) []byte {
-	if n > 0 && d.src.Len() > maxTrailing {
-		d.fail(fmt.Errorf("%w: more than %d bytes of unknown elements", ErrCorrupt, maxTrailing))
+// array encodes the array length n and returns it, or returns the decoded length. A decoded length is an error if it
+// is below atLeast or exceeds the remaining input, since each element takes at least one byte.
+func (c *codec) array(n, atLeast int) int {
+	if !c.decoding {
+		must(c.enc.EncodeArrayLen(n))
+		return n
 	}
-	var kept []byte
-	for ; n > 0 && d.err == nil; n-- {
-		kept = append(kept, read(d, d.dec.DecodeRaw)...)
+	n = read(c, c.dec.DecodeArrayLen)
+	if c.err == nil && (n < atLeast || n > c.src.Len()) {
+		c.corrupt("array of %d elements, at least %d expected, %d bytes remain", n, atLeast, c.src.Len())
+		return 0
 	}
-	return kept
+	return n
 }
 
-// skipNewer skips the elements appended by a newer release. elements is the array length, and known the number that
-// this release expects; fewer is an error.
-func (d *decoder) skipNewer(elements, known int) {
-	if d.err == nil && elements < known {
-		d.fail(fmt.Errorf("%w: %d elements, at least %d expected", ErrCorrupt, elements, known))
+// groups is like array for a flat array that holds n groups of width elements. It returns the number of groups.
+func (c *codec) groups(n, width int) int {
+	elements := c.array(n*width, 0)
+	if elements%width != 0 {
+		c.corrupt("array of %d elements, a multiple of %d expected", elements, width)
 	}
-	d.trailing(elements - known)
+	return elements / width
 }
 
-// list decodes an array of arrays, each with the given number of elements. Extra elements from newer releases are
-// skipped.
-func list[T any](d *decoder, elements int, read func(*decoder) T) []T {
-	n := d.array(0)
-	all := make([]T, 0, n)
-	for range n {
-		found := d.array(elements)
-		all = append(all, read(d))
-		d.trailing(found - elements)
+// list codes a slice as a flat array, in which each item takes width elements.
+func list[T any](c *codec, all *[]T, width int, item func(*codec, *T)) {
+	if n := c.groups(len(*all), width); c.decoding {
+		*all = make([]T, n)
 	}
-	return all
+	for i := 0; i < len(*all) && c.err == nil; i++ {
+		item(c, &(*all)[i])
+	}
 }
 
-// openRecord starts decoding a record. schema and elements must match those passed to newRecord.
-func openRecord(p []byte, schema uint64, elements int) *decoder {
-	d := newDecoder(p)
-	found := d.array(1)
-	switch n := d.uint(); {
-	case d.err != nil:
-	case n == 0 || n > schema:
-		d.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, n, schema))
-	case found < elements:
-		d.fail(fmt.Errorf("%w: record of %d elements, at least %d expected", ErrCorrupt, found, elements))
-	}
-	d.extra = found - elements
-	return d
+// tuples codes a slice as an array of arrays, each with the given number of elements. Extra elements from newer
+// releases are skipped.
+func tuples[T any](c *codec, all *[]T, elements int, item func(*codec, *T)) {
+	list(c, all, 1, func(c *codec, one *T) {
+		found := c.array(elements, elements)
+		item(c, one)
+		c.trailing(found - elements)
+	})
 }
 
-// newer returns the elements appended to the record by a newer release.
-func (d *decoder) newer() newerElements {
-	newer := newerElements{d.extra, d.trailing(d.extra)}
-	d.extra = 0
-	return newer
-}
+func (c *codec) strings(all *[]string) { list(c, all, 1, (*codec).string) }
 
-// closeRecord finishes decoding and returns record, or an error prefixed with name.
-func closeRecord[T any](d *decoder, name string, record T) (T, error) {
-	d.newer() // no-op if already called
-	if err := d.expectEnd(); err != nil {
-		var none T
-		return none, fmt.Errorf("%s: %w", name, err)
+// optional codes a pointer to a struct, as nil or as an array of exactly the given number of elements. If it returns
+// true, the pointer is set, and the caller must code the elements.
+func optional[T any](c *codec, field **T, elements int) bool {
+	if c.null(*field == nil) {
+		return false
 	}
-	return record, nil
-}
-
-func (d *decoder) key() Key {
-	s := d.string()
-	if d.err != nil {
-		return Key{}
+	if n := c.array(elements, elements); n != elements {
+		c.corrupt("array of %d elements, %d expected", n, elements)
 	}
-	key, err := ParseKey(s)
-	d.fail(err)
-	return key
-}
-
-// expectEnd fails if any input remains.
-func (d *decoder) expectEnd() error {
-	if d.err == nil && d.src.Len() > 0 {
-		d.fail(fmt.Errorf("%w: %d bytes after the end", ErrCorrupt, d.src.Len()))
+	if c.decoding {
+		*field = new(T)
 	}
-	return d.err
+	return true
 }

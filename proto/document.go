@@ -47,38 +47,29 @@ func (d *Document) Stamp(v Version, writer uint64) {
 }
 
 // Encode returns the msgpack encoding.
-func (d *Document) Encode() []byte {
-	e := newRecord(documentSchema, documentFields+readLeaseFields, d.newer)
-	e.buf.Grow(len(d.Body) + 512) // 512 bytes for the other fields
-	e.version(d.Version)
-	e.uint(d.Writer)
-	e.writes(d.Writes)
-	e.string(d.ID)
-	e.bool(d.Deleted)
-	e.deadline(d.Expires)
-	e.string(d.ContentType)
-	e.bytes(d.Body)
-	e.array(2 * len(d.Readers))
-	for _, reader := range d.Readers {
-		e.sender(reader)
-	}
-	e.deadline(d.Revoked)
-	e.raw(d.newer.encoded)
-	return e.finish()
-}
+func (d *Document) Encode() []byte { return encodeRecord(d.wire, len(d.Body)) }
 
 // DecodeDocument decodes the output of [Document.Encode]. The result does not alias p.
 func DecodeDocument(p []byte) (*Document, error) {
-	d := openRecord(p, documentSchema, documentFields)
-	record := &Document{Version: d.version(), Writer: d.uint(), Writes: d.writes(), ID: d.string(), Deleted: d.bool()}
-	record.Expires, record.ContentType, record.Body = d.deadline(), d.string(), d.bytes()
-	if d.extra >= readLeaseFields {
-		d.extra -= readLeaseFields
-		for range d.array(0) / 2 {
-			record.Readers = append(record.Readers, d.sender())
-		}
-		record.Revoked = d.deadline()
+	return decodeRecord(p, "document record", (*Document).wire)
+}
+
+func (d *Document) wire(c *codec) {
+	c.record(documentSchema, documentFields, readLeaseFields+d.newer.count)
+	c.version(&d.Version)
+	c.uint(&d.Writer)
+	c.writes(&d.Writes)
+	c.string(&d.ID)
+	c.bool(&d.Deleted)
+	c.deadline(&d.Expires)
+	c.string(&d.ContentType)
+	c.bytes(&d.Body)
+	if c.appended(readLeaseFields) {
+		list(c, &d.Readers, 2, (*codec).sender)
+		c.deadline(&d.Revoked)
 	}
-	record.newer = d.newer()
-	return closeRecord(d, "document record", record)
+	if len(d.Readers) == 0 {
+		set(c, &d.Readers, nil) // the same in both formats
+	}
+	c.newer(&d.newer)
 }

@@ -27,27 +27,27 @@ type Heartbeat struct {
 // maxMicros limits decoded durations, so that time.Duration does not overflow.
 const maxMicros = 9e15
 
-func (Heartbeat) kind() (number, fields int) { return 2, 10 }
-
-func (h Heartbeat) encode(e *encoder) {
-	e.sender(h.Sender)
-	e.uint(h.Last)
-	e.uint(h.To)
-	e.uint(h.Sent)
-	e.uint(h.Echo)
-	e.uint(uint64(max(h.Held, 0) / time.Microsecond))
-	e.uint(h.Applied)
-	e.uint(uint64(h.Reply))
-	e.uint(uint64(max(h.StoreDownFor, 0) / time.Microsecond))
+func (c *codec) micros(d *time.Duration) {
+	n := uint64(max(d.Microseconds(), 0))
+	c.uint(&n)
+	set(c, d, time.Duration(min(n, maxMicros))*time.Microsecond)
 }
 
-func (Heartbeat) decode(d *decoder) Message {
-	return Heartbeat{
-		Sender: d.sender(), Last: d.uint(), To: d.uint(), Sent: d.uint(), Echo: d.uint(),
-		Held:    time.Duration(min(d.uint(), maxMicros)) * time.Microsecond,
-		Applied: d.uint(), Reply: d.replyPath(),
-		StoreDownFor: time.Duration(min(d.optionalUint(), maxMicros)) * time.Microsecond,
+func (Heartbeat) kind() (number, fields int) { return 2, 10 }
+
+func (h Heartbeat) wire(c *codec) Message {
+	c.sender(&h.Sender)
+	c.uint(&h.Last)
+	c.uint(&h.To)
+	c.uint(&h.Sent)
+	c.uint(&h.Echo)
+	c.micros(&h.Held)
+	c.uint(&h.Applied)
+	clamped(c, &h.Reply, ReplyStream)
+	if c.more() {
+		c.micros(&h.StoreDownFor)
 	}
+	return result[Message](c, h)
 }
 
 // ReplyPath selects the transport for the reply to a [Heartbeat], [RepairRequest] or [Request].
@@ -59,5 +59,3 @@ const (
 	ReplyDatagram ReplyPath = 1
 	ReplyStream   ReplyPath = 2 // TCP, for when datagrams are being lost
 )
-
-func (d *decoder) replyPath() ReplyPath { return ReplyPath(min(d.uint(), uint64(ReplyStream))) }

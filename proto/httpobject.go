@@ -1,7 +1,6 @@
 package proto
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -26,51 +25,41 @@ type HTTPObject struct {
 }
 
 // Encode returns the msgpack encoding.
-func (o HTTPObject) Encode() []byte {
-	e := newRecord(httpObjectSchema, httpObjectFields, newerElements{})
-	e.buf.Grow(len(o.Body) + 1024)
-	e.string(o.URL)
-	e.uint(o.Epoch)
-	e.uint(uint64(o.Status))
-	e.header(o.Header)
-	e.header(o.Selecting)
-	e.time(o.Requested)
-	e.time(o.Received)
-	e.bytes(o.Body)
-	return e.finish()
-}
-
-// header encodes h as an array of arrays, each holding a field name followed by its values.
-func (e *encoder) header(h map[string][]string) {
-	e.array(len(h))
-	for _, name := range slices.Sorted(maps.Keys(h)) {
-		e.array(1 + len(h[name]))
-		e.string(name)
-		for _, value := range h[name] {
-			e.string(value)
-		}
-	}
-}
-
-func (d *decoder) header() map[string][]string {
-	n := d.array(0)
-	h := make(map[string][]string, n)
-	for range n {
-		field := d.strings()
-		if len(field) == 0 {
-			d.fail(fmt.Errorf("%w: header field without a name", ErrCorrupt))
-			return nil
-		}
-		h[field[0]] = field[1:]
-	}
-	return h
-}
+func (o HTTPObject) Encode() []byte { return encodeRecord(o.wire, len(o.Body)) }
 
 // DecodeHTTPObject decodes the output of [HTTPObject.Encode]. The result does not alias p.
 func DecodeHTTPObject(p []byte) (HTTPObject, error) {
-	d := openRecord(p, httpObjectSchema, httpObjectFields)
-	return closeRecord(d, "HTTP object", HTTPObject{
-		URL: d.string(), Epoch: d.uint(), Status: int(min(d.uint(), 999)), Header: d.header(), Selecting: d.header(),
-		Requested: d.time(), Received: d.time(), Body: d.bytes(),
-	})
+	return byValue(decodeRecord(p, "HTTP object", (*HTTPObject).wire))
+}
+
+func (o *HTTPObject) wire(c *codec) {
+	c.record(httpObjectSchema, httpObjectFields, 0)
+	c.string(&o.URL)
+	c.uint(&o.Epoch)
+	clamped(c, &o.Status, 999)
+	c.header(&o.Header)
+	c.header(&o.Selecting)
+	c.time(&o.Requested)
+	c.time(&o.Received)
+	c.bytes(&o.Body)
+}
+
+// header codes h as an array of arrays, each holding a field name followed by its values.
+func (c *codec) header(h *map[string][]string) {
+	var fields [][]string
+	for _, name := range slices.Sorted(maps.Keys(*h)) {
+		fields = append(fields, append([]string{name}, (*h)[name]...))
+	}
+	list(c, &fields, 1, (*codec).strings)
+	if !c.decoding {
+		return
+	}
+	*h = make(map[string][]string, len(fields))
+	for _, field := range fields {
+		if len(field) == 0 {
+			c.corrupt("header field without a name")
+			return
+		}
+		(*h)[field[0]] = field[1:]
+	}
 }

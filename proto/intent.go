@@ -2,6 +2,7 @@ package proto
 
 import (
 	"encoding/binary"
+	"math"
 	"time"
 )
 
@@ -51,54 +52,39 @@ func IsIntent(value []byte) bool {
 }
 
 // Encode returns the msgpack encoding.
-func (i Intent) Encode() []byte {
-	e := newRecord(intentSchema, intentFields, newerElements{})
-	e.buf.Grow(len(i.Value) + 512)
-	if i.Commit == (Key{}) {
-		e.nil()
-	} else {
-		e.key(i.Commit)
-	}
-	e.bool(i.Exists)
-	e.uint(i.CAS)
-	e.deadline(i.Expires)
-	e.bytes(i.Value)
-	return e.finish()
-}
+func (i Intent) Encode() []byte { return encodeRecord(i.wire, len(i.Value)) }
 
 // DecodeIntent decodes the output of [Intent.Encode].
 func DecodeIntent(p []byte) (Intent, error) {
-	d := openRecord(p, intentSchema, intentFields)
-	var i Intent
-	if !d.isNil() {
-		i.Commit = d.key()
+	return byValue(decodeRecord(p, "intent", (*Intent).wire))
+}
+
+func (i *Intent) wire(c *codec) {
+	c.record(intentSchema, intentFields, 0)
+	if !c.null(i.Commit == Key{}) {
+		c.key(&i.Commit)
 	}
-	i.Exists, i.CAS, i.Expires, i.Value = d.bool(), d.uint(), d.deadline(), d.bytes()
-	return closeRecord(d, "intent", i)
+	c.bool(&i.Exists)
+	c.uint(&i.CAS)
+	c.deadline(&i.Expires)
+	c.bytes(&i.Value)
 }
 
 // Encode returns the msgpack encoding.
-func (c Commit) Encode() []byte {
-	e := newRecord(commitSchema, commitFields, newerElements{})
-	e.bool(c.Done)
-	e.array(len(c.Changes))
-	for _, change := range c.Changes {
-		e.buf.Grow(len(change.Value) + 512)
-		e.array(commitChangeFields)
-		e.key(change.Key)
-		e.uint(uint64(change.Verb))
-		e.deadline(change.Expires)
-		e.bytes(change.Value)
-	}
-	return e.finish()
-}
+func (r Commit) Encode() []byte { return encodeRecord(r.wire, 0) }
 
 // DecodeCommit decodes the output of [Commit.Encode].
 func DecodeCommit(p []byte) (Commit, error) {
-	d := openRecord(p, commitSchema, commitFields)
-	c := Commit{Done: d.bool()}
-	c.Changes = list(d, commitChangeFields, func(d *decoder) CommitChange {
-		return CommitChange{Key: d.key(), Verb: uint8(d.uint()), Expires: d.deadline(), Value: d.bytes()}
+	return byValue(decodeRecord(p, "commit", (*Commit).wire))
+}
+
+func (r *Commit) wire(c *codec) {
+	c.record(commitSchema, commitFields, 0)
+	c.bool(&r.Done)
+	tuples(c, &r.Changes, commitChangeFields, func(c *codec, change *CommitChange) {
+		c.key(&change.Key)
+		clamped(c, &change.Verb, math.MaxUint8)
+		c.deadline(&change.Expires)
+		c.bytes(&change.Value)
 	})
-	return closeRecord(d, "commit", c)
 }

@@ -11,11 +11,7 @@ const WireVersion = 1
 const MaxMessageBytes = 1200
 
 // Message is a message between nodes, such as [Batch] or [Heartbeat].
-type Message interface {
-	kind() (number, fields int) // wire type number and field count
-	encode(e *encoder)          // writes the fields
-	decode(d *decoder) Message  // reads the fields into a new message, ignoring the receiver
-}
+type Message interface{ tagged[Message] }
 
 // Messages returns the zero value of every message type, for exhaustive tests.
 func Messages() []Message {
@@ -28,19 +24,17 @@ var messageTypes = Messages()
 
 // EncodeMessage encodes m without limiting its size. Use [PackBatch] for a [Batch] that must fit in a datagram.
 func EncodeMessage(m Message) []byte {
-	e := newFrame(m)
-	m.encode(e)
-	return e.finish()
+	c := newFrame()
+	encodeHeader(c, m)
+	m.wire(c)
+	return c.finish()
 }
 
-// newFrame starts encoding a message by writing its header.
-func newFrame(m Message) *encoder {
-	e := newEncoder()
-	number, fields := m.kind()
-	e.buf.WriteByte(WireVersion)
-	e.array(1 + fields)
-	e.uint(uint64(number))
-	return e
+// newFrame starts encoding a message.
+func newFrame() *codec {
+	c := newEncoder()
+	c.buf.WriteByte(WireVersion)
+	return c
 }
 
 // DecodeMessage decodes a message. The result does not alias p. It fails with [ErrCorrupt], with [ErrSchema] for a
@@ -52,23 +46,15 @@ func DecodeMessage(p []byte) (Message, error) {
 	if p[0] != WireVersion {
 		return nil, fmt.Errorf("%w: wire version %d, this release speaks %d", ErrSchema, p[0], WireVersion)
 	}
-	d := newDecoder(p[1:])
-	elements := d.array(1)
-	received := d.uint()
-	if d.err != nil {
-		return nil, fmt.Errorf("message: %w", d.err)
+	c := newDecoder(p[1:])
+	m, number, _ := decodeTagged(c, messageTypes)
+	if m == nil && c.err == nil {
+		return nil, fmt.Errorf("%w (%d)", ErrUnknownMessage, number)
 	}
-	for _, t := range messageTypes {
-		if number, fields := t.kind(); uint64(number) == received {
-			m := t.decode(d)
-			d.skipNewer(elements, 1+fields-d.absent)
-			if err := d.expectEnd(); err != nil {
-				return nil, fmt.Errorf("message: %w", err)
-			}
-			return m, nil
-		}
+	if err := c.expectEnd(); err != nil {
+		return nil, fmt.Errorf("message: %w", err)
 	}
-	return nil, fmt.Errorf("%w (%d)", ErrUnknownMessage, received)
+	return m, nil
 }
 
 // Sender identifies one incarnation of a node, from start to exit. Each sender numbers its batches independently.
@@ -77,13 +63,11 @@ type Sender struct {
 	Incarnation uint64 // chosen at random on every start
 }
 
-// sender writes two fields.
-func (e *encoder) sender(o Sender) {
-	e.string(o.Node)
-	e.uint(o.Incarnation)
+// sender codes two fields.
+func (c *codec) sender(s *Sender) {
+	c.string(&s.Node)
+	c.uint(&s.Incarnation)
 }
-
-func (d *decoder) sender() Sender { return Sender{Node: d.string(), Incarnation: d.uint()} }
 
 // Point is a sender's highest batch number so far.
 type Point struct {
@@ -91,20 +75,16 @@ type Point struct {
 	Last   uint64
 }
 
-// point writes three fields.
-func (e *encoder) point(p Point) {
-	e.sender(p.Sender)
-	e.uint(p.Last)
-}
-
-func (d *decoder) point() Point { return Point{Sender: d.sender(), Last: d.uint()} }
-
 // Leave is the final message of a node that leaves the cluster gracefully.
 type Leave Point
 
 func (Leave) kind() (number, fields int) { return 3, 3 }
-func (l Leave) encode(e *encoder)        { e.point(Point(l)) }
-func (Leave) decode(d *decoder) Message  { return Leave(d.point()) }
+
+func (l Leave) wire(c *codec) Message {
+	c.sender(&l.Sender)
+	c.uint(&l.Last)
+	return result[Message](c, l)
+}
 
 // State is the payload of a push/pull sync. It contains no records.
 type State struct {
@@ -115,13 +95,9 @@ type State struct {
 
 func (State) kind() (number, fields int) { return 4, 4 }
 
-func (s State) encode(e *encoder) {
-	e.point(s.Point)
-	e.items(s.Items)
-}
-
-func (State) decode(d *decoder) Message {
-	s := State{Point: d.point()}
-	s.Items, _ = d.items()
-	return s
+func (s State) wire(c *codec) Message {
+	c.sender(&s.Point.Sender)
+	c.uint(&s.Point.Last)
+	c.items(&s.Items)
+	return result[Message](c, s)
 }

@@ -73,7 +73,7 @@ func TestNotificationRoundTrip(t *testing.T) {
 		if got, err := DecodeMessage(message); err != nil ||
 			!reflect.DeepEqual(got.(Batch).Items, []Notification{want}) {
 			t.Errorf("encoded %#v and decoded %+v, %v: "+
-				"do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
+				"does wire of %T code every field, and does kind count them?", want, got, err, want)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestMessageRoundTrip(t *testing.T) {
 	for _, want := range allMessages(t) {
 		if got, err := DecodeMessage(EncodeMessage(want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("encoded %#v and decoded %#v, %v: "+
-				"do kind, encode and decode of %T name the same fields in the same order?", want, got, err, want)
+				"does wire of %T code every field, and does kind count them?", want, got, err, want)
 		}
 	}
 }
@@ -244,12 +244,13 @@ func TestNodeMetaRoundTripWithinLimit(t *testing.T) {
 }
 
 func TestNodeMetaDecodesOlderFormat(t *testing.T) {
-	e := newRecord(WireVersion, olderMetaFields, newerElements{})
-	e.string("v1")
-	e.string("127.0.0.1:7070")
-	e.string("127.0.0.1:7071")
-	e.uint(uint64(Ready))
-	e.uint(42)
+	e := newEncoder()
+	e.record(WireVersion, nodeMetaFields, 0)
+	e.string(new("v1"))
+	e.string(new("127.0.0.1:7070"))
+	e.string(new("127.0.0.1:7071"))
+	e.uint(new(uint64(Ready)))
+	e.uint(new(uint64(42)))
 	want := NodeMeta{Release: "v1", HTTP: "127.0.0.1:7070", Admin: "127.0.0.1:7071", State: Ready, Started: 42}
 	if got, err := DecodeNodeMeta(e.finish()); err != nil || got != want {
 		t.Errorf("DecodeNodeMeta() = %+v, %v, want %+v", got, err, want)

@@ -2,6 +2,7 @@ package proto
 
 import (
 	"fmt"
+	"math"
 	"strings"
 )
 
@@ -49,29 +50,14 @@ type NodeMeta struct {
 	Application bool
 }
 
-// nodeMetaFields is the number of elements that this release sends. Releases without StoreID, Store and Application
-// send olderMetaFields.
-const (
-	nodeMetaFields  = 9
-	olderMetaFields = 6
-)
+// nodeMetaFields is the number of elements that every release sends. Older ones omit StoreID, Store and Application.
+const nodeMetaFields = 6
 
 // maxStoreBytes limits NodeMeta.Store, so that the encoded form stays below MaxNodeMetaBytes.
 const maxStoreBytes = 160
 
 // Encode returns the msgpack encoding.
-func (m NodeMeta) Encode() []byte {
-	e := newRecord(WireVersion, nodeMetaFields, newerElements{})
-	e.string(m.Release)
-	e.string(m.HTTP)
-	e.string(m.Admin)
-	e.uint(uint64(m.State))
-	e.uint(m.Started)
-	e.string(m.StoreID)
-	e.string(shortened(m.Store, maxStoreBytes))
-	e.bool(m.Application)
-	return e.finish()
-}
+func (m NodeMeta) Encode() []byte { return encodeRecord(m.wire, 0) }
 
 // shortened elides the middle of a long text with "…".
 func shortened(text string, most int) string {
@@ -85,20 +71,24 @@ func shortened(text string, most int) string {
 
 // DecodeNodeMeta decodes the output of [NodeMeta.Encode].
 func DecodeNodeMeta(p []byte) (NodeMeta, error) {
-	d := openRecord(p, WireVersion, olderMetaFields)
-	m := NodeMeta{Release: d.string(), HTTP: d.string(), Admin: d.string()}
-	state := d.uint()
-	if state > 255 {
-		d.fail(fmt.Errorf("%w: node state %d", ErrCorrupt, state))
+	return byValue(decodeRecord(p, "node meta", (*NodeMeta).wire))
+}
+
+func (m *NodeMeta) wire(c *codec) {
+	c.record(WireVersion, nodeMetaFields, 3)
+	c.string(&m.Release)
+	c.string(&m.HTTP)
+	c.string(&m.Admin)
+	set(c, &m.State, NodeState(c.bounded("node state", uint64(m.State), math.MaxUint8)))
+	c.uint(&m.Started)
+	if !c.appended(2) {
+		return
 	}
-	m.State = NodeState(state)
-	m.Started = d.uint()
-	if d.extra >= 2 {
-		m.StoreID, m.Store = d.string(), shortened(d.string(), maxStoreBytes)
-		if d.extra -= 2; d.extra > 0 {
-			m.Application = d.bool()
-			d.extra--
-		}
+	c.string(&m.StoreID)
+	store := shortened(m.Store, maxStoreBytes)
+	c.string(&store)
+	set(c, &m.Store, shortened(store, maxStoreBytes))
+	if c.appended(1) {
+		c.bool(&m.Application)
 	}
-	return closeRecord(d, "node meta", m)
 }

@@ -17,8 +17,7 @@ type NodeIndex struct {
 
 const (
 	nodeRecordFields = 3
-	nodeIndexFields  = 4
-	olderIndexFields = 2 // without Registrations and Recent
+	nodeIndexFields  = 2 // without Registrations and Recent, which older releases do not write
 	nodeSchema       = 1
 )
 
@@ -33,39 +32,33 @@ func NodeIndexKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode
 func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#store"} }
 
 // Encode returns the msgpack encoding.
-func (r NodeRecord) Encode() []byte {
-	e := newRecord(nodeSchema, nodeRecordFields, newerElements{})
-	e.uint(r.Incarnation)
-	e.string(r.Address)
-	return e.finish()
-}
+func (r NodeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 
 // DecodeNodeRecord decodes the output of [NodeRecord.Encode].
 func DecodeNodeRecord(p []byte) (NodeRecord, error) {
-	d := openRecord(p, nodeSchema, nodeRecordFields)
-	return closeRecord(d, "node record", NodeRecord{Incarnation: d.uint(), Address: d.string()})
+	return byValue(decodeRecord(p, "node record", (*NodeRecord).wire))
+}
+
+func (r *NodeRecord) wire(c *codec) {
+	c.record(nodeSchema, nodeRecordFields, 0)
+	c.uint(&r.Incarnation)
+	c.string(&r.Address)
 }
 
 // Encode returns the msgpack encoding.
-func (i NodeIndex) Encode() []byte {
-	e := newRecord(nodeSchema, nodeIndexFields, newerElements{})
-	e.strings(i.Names)
-	e.uint(i.Registrations)
-	e.array(len(i.Recent))
-	for _, node := range i.Recent {
-		e.array(2)
-		e.sender(node)
-	}
-	return e.finish()
-}
+func (i NodeIndex) Encode() []byte { return encodeRecord(i.wire, 0) }
 
 // DecodeNodeIndex decodes the output of [NodeIndex.Encode].
 func DecodeNodeIndex(p []byte) (NodeIndex, error) {
-	d := openRecord(p, nodeSchema, olderIndexFields)
-	index := NodeIndex{Names: d.strings(), Recent: []Sender{}}
-	if newer := nodeIndexFields - olderIndexFields; d.extra >= newer {
-		index.Registrations, index.Recent = d.uint(), list(d, 2, (*decoder).sender)
-		d.extra -= newer
+	return byValue(decodeRecord(p, "node index", (*NodeIndex).wire))
+}
+
+func (i *NodeIndex) wire(c *codec) {
+	c.record(nodeSchema, nodeIndexFields, 2)
+	c.strings(&i.Names)
+	set(c, &i.Recent, []Sender{})
+	if c.appended(2) {
+		c.uint(&i.Registrations)
+		tuples(c, &i.Recent, 2, (*codec).sender)
 	}
-	return closeRecord(d, "node index", index)
 }

@@ -1,6 +1,7 @@
 package proto
 
 import (
+	"math"
 	"strings"
 	"time"
 )
@@ -12,9 +13,7 @@ type Notification interface {
 	// immediately; others may be delayed a few milliseconds to share a datagram.
 	Urgent() bool
 
-	kind() (number, fields int)     // wire type number and field count
-	encode(e *encoder)              // writes the fields
-	decode(d *decoder) Notification // reads the fields into a new value, ignoring the receiver
+	tagged[Notification]
 }
 
 // Notifications returns the zero value of every notification type, for exhaustive tests.
@@ -28,27 +27,17 @@ var notificationTypes = Notifications()
 
 // EncodeNotification encodes a notification for [PackBatch].
 func EncodeNotification(item Notification) []byte {
-	e := newEncoder()
-	number, fields := item.kind()
-	e.array(1 + fields)
-	e.uint(uint64(number))
-	item.encode(e)
-	return e.finish()
+	c := newEncoder()
+	encodeHeader(c, item)
+	item.wire(c)
+	return c.finish()
 }
 
-// decodeNotification decodes one notification. It skips one of unknown type and returns false.
-func decodeNotification(d *decoder) (Notification, bool) {
-	elements := d.array(1)
-	received := d.uint()
-	for _, t := range notificationTypes {
-		if number, fields := t.kind(); uint64(number) == received {
-			item := t.decode(d)
-			d.skipNewer(elements, 1+fields)
-			return item, true
-		}
-	}
-	d.trailing(elements - 1)
-	return nil, false
+// decodeNotification decodes one notification. It skips one of unknown type and returns nil.
+func decodeNotification(c *codec) Notification {
+	item, _, unread := decodeTagged(c, notificationTypes)
+	c.trailing(unread)
+	return item
 }
 
 // Invalidate announces that the record at Key has at least this Version or, if Dead is set, is permanently deleted.
@@ -63,14 +52,11 @@ func (i Invalidate) Urgent() bool { return i.Dead }
 
 func (Invalidate) kind() (number, fields int) { return 1, 3 }
 
-func (i Invalidate) encode(e *encoder) {
-	e.key(i.Key)
-	e.version(i.Version)
-	e.bool(i.Dead)
-}
-
-func (Invalidate) decode(d *decoder) Notification {
-	return Invalidate{Key: d.key(), Version: d.version(), Dead: d.bool()}
+func (i Invalidate) wire(c *codec) Notification {
+	c.key(&i.Key)
+	c.version(&i.Version)
+	c.bool(&i.Dead)
+	return result[Notification](c, i)
 }
 
 // Touched announces that a session's last access time was updated in the store. Its content is unchanged.
@@ -79,9 +65,12 @@ type Touched struct{ Key Key }
 // Urgent implements [Notification].
 func (Touched) Urgent() bool { return false }
 
-func (Touched) kind() (number, fields int)     { return 2, 1 }
-func (t Touched) encode(e *encoder)            { e.key(t.Key) }
-func (Touched) decode(d *decoder) Notification { return Touched{Key: d.key()} }
+func (Touched) kind() (number, fields int) { return 2, 1 }
+
+func (t Touched) wire(c *codec) Notification {
+	c.key(&t.Key)
+	return result[Notification](c, t)
+}
 
 // Purge invalidates the objects of Tenant in Scope, such as a tag, whose fetch began before purge epoch Epoch.
 type Purge struct {
@@ -95,14 +84,11 @@ func (Purge) Urgent() bool { return true }
 
 func (Purge) kind() (number, fields int) { return 3, 3 }
 
-func (s Purge) encode(e *encoder) {
-	e.string(s.Tenant)
-	e.string(s.Scope)
-	e.uint(s.Epoch)
-}
-
-func (Purge) decode(d *decoder) Notification {
-	return Purge{Tenant: d.string(), Scope: d.string(), Epoch: d.uint()}
+func (p Purge) wire(c *codec) Notification {
+	c.string(&p.Tenant)
+	c.string(&p.Scope)
+	c.uint(&p.Epoch)
+	return result[Notification](c, p)
 }
 
 // LeaseFreed announces the release of a session's lease. Version is the session's content version.
@@ -118,15 +104,12 @@ func (l LeaseFreed) Urgent() bool { return l.Awaited }
 
 func (LeaseFreed) kind() (number, fields int) { return 4, 4 }
 
-func (l LeaseFreed) encode(e *encoder) {
-	e.key(l.Key)
-	e.version(l.Version)
-	e.uint(l.Heir)
-	e.bool(l.Awaited)
-}
-
-func (LeaseFreed) decode(d *decoder) Notification {
-	return LeaseFreed{Key: d.key(), Version: d.version(), Heir: d.uint(), Awaited: d.bool()}
+func (l LeaseFreed) wire(c *codec) Notification {
+	c.key(&l.Key)
+	c.version(&l.Version)
+	c.uint(&l.Heir)
+	c.bool(&l.Awaited)
+	return result[Notification](c, l)
 }
 
 // Waiting announces that requests on the sending node are waiting for a session's lease, which the node Holder holds.
@@ -140,12 +123,11 @@ func (Waiting) Urgent() bool { return true }
 
 func (Waiting) kind() (number, fields int) { return 5, 2 }
 
-func (w Waiting) encode(e *encoder) {
-	e.key(w.Key)
-	e.string(w.Holder)
+func (w Waiting) wire(c *codec) Notification {
+	c.key(&w.Key)
+	c.string(&w.Holder)
+	return result[Notification](c, w)
 }
-
-func (Waiting) decode(d *decoder) Notification { return Waiting{Key: d.key(), Holder: d.string()} }
 
 // Event describes a change to a session, a document or the proxy's origin database. Near caches treat it as an
 // [Invalidate]. It is delivered to clients that subscribe to the record, its User or one of its URLs.
@@ -167,21 +149,15 @@ func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindOrigin }
 
 func (Event) kind() (number, fields int) { return 6, 7 }
 
-func (e Event) encode(to *encoder) {
-	to.uint(e.Number)
-	to.key(e.Key)
-	to.uint(uint64(e.Cause))
-	to.version(e.Version)
-	to.version(e.Previous)
-	to.string(e.User)
-	to.strings(e.URLs)
-}
-
-func (Event) decode(d *decoder) Notification {
-	return Event{
-		Number: d.uint(), Key: d.key(), Cause: Cause(min(d.uint(), 255)),
-		Version: d.version(), Previous: d.version(), User: d.string(), URLs: d.strings(),
-	}
+func (e Event) wire(c *codec) Notification {
+	c.uint(&e.Number)
+	c.key(&e.Key)
+	clamped(c, &e.Cause, math.MaxUint8)
+	c.version(&e.Version)
+	c.version(&e.Previous)
+	c.string(&e.User)
+	c.strings(&e.URLs)
+	return result[Notification](c, e)
 }
 
 // Dead reports whether the record is permanently deleted.
@@ -228,14 +204,11 @@ func (EventCursor) Urgent() bool { return true }
 
 func (EventCursor) kind() (number, fields int) { return 7, 3 }
 
-func (c EventCursor) encode(e *encoder) {
-	e.uint(c.Incarnation)
-	e.uint(c.Number)
-	e.time(c.LastSeen)
-}
-
-func (EventCursor) decode(d *decoder) Notification {
-	return EventCursor{Incarnation: d.uint(), Number: d.uint(), LastSeen: d.time()}
+func (e EventCursor) wire(c *codec) Notification {
+	c.uint(&e.Incarnation)
+	c.uint(&e.Number)
+	c.time(&e.LastSeen)
+	return result[Notification](c, e)
 }
 
 // TenantChanged announces that a tenant was created, changed or removed. The [TenantLog] now has at least this Version.
@@ -250,12 +223,9 @@ func (TenantChanged) Urgent() bool { return true }
 
 func (TenantChanged) kind() (number, fields int) { return 8, 3 }
 
-func (t TenantChanged) encode(e *encoder) {
-	e.string(t.Name)
-	e.version(t.Version)
-	e.bool(t.Removed)
-}
-
-func (TenantChanged) decode(d *decoder) Notification {
-	return TenantChanged{Name: d.string(), Version: d.version(), Removed: d.bool()}
+func (t TenantChanged) wire(c *codec) Notification {
+	c.string(&t.Name)
+	c.version(&t.Version)
+	c.bool(&t.Removed)
+	return result[Notification](c, t)
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"math"
 )
 
 const (
@@ -27,20 +28,17 @@ func OperationKey(tenant string, parts ...string) Key {
 }
 
 // Encode returns the msgpack encoding.
-func (o *Operation) Encode() []byte {
-	e := newRecord(operationSchema, operationFields, newerElements{})
-	e.buf.Grow(len(o.Body) + 512) // 512 bytes for the other fields
-	e.bytes(o.Content)
-	e.uint(uint64(o.Status))
-	e.strings(o.Header)
-	e.bytes(o.Body)
-	return e.finish()
-}
+func (o *Operation) Encode() []byte { return encodeRecord(o.wire, len(o.Body)) }
 
 // DecodeOperation decodes the output of [Operation.Encode].
 func DecodeOperation(p []byte) (*Operation, error) {
-	d := openRecord(p, operationSchema, operationFields)
-	return closeRecord(d, "operation record", &Operation{
-		Content: d.bytes(), Status: int(d.uint()), Header: d.strings(), Body: d.bytes(),
-	})
+	return decodeRecord(p, "operation record", (*Operation).wire)
+}
+
+func (o *Operation) wire(c *codec) {
+	c.record(operationSchema, operationFields, 0)
+	c.bytes(&o.Content)
+	clamped(c, &o.Status, math.MaxInt)
+	c.strings(&o.Header)
+	c.bytes(&o.Body)
 }

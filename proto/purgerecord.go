@@ -31,26 +31,20 @@ const (
 func PurgesKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindPurges, ID: "stamps"} }
 
 // Encode returns the msgpack encoding.
-func (r PurgeRecord) Encode() []byte {
-	e := newRecord(purgeSchema, purgeRecordFields, newerElements{})
-	e.uint(r.Epoch)
-	e.uint(r.Floor)
-	e.array(len(r.Generations))
-	for _, s := range r.Generations {
-		e.array(generationFields)
-		e.string(s.Scope)
-		e.uint(s.Epoch)
-		e.time(s.Time)
-	}
-	return e.finish()
-}
+func (r PurgeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 
 // DecodePurgeRecord decodes the output of [PurgeRecord.Encode].
 func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
-	d := openRecord(p, purgeSchema, purgeRecordFields)
-	r := PurgeRecord{Epoch: d.uint(), Floor: d.uint()}
-	r.Generations = list(d, generationFields, func(d *decoder) Generation {
-		return Generation{Scope: d.string(), Epoch: d.uint(), Time: d.time()}
+	return byValue(decodeRecord(p, "stamps", (*PurgeRecord).wire))
+}
+
+func (r *PurgeRecord) wire(c *codec) {
+	c.record(purgeSchema, purgeRecordFields, 0)
+	c.uint(&r.Epoch)
+	c.uint(&r.Floor)
+	tuples(c, &r.Generations, generationFields, func(c *codec, g *Generation) {
+		c.string(&g.Scope)
+		c.uint(&g.Epoch)
+		c.time(&g.Time)
 	})
-	return closeRecord(d, "stamps", r)
 }

@@ -13,15 +13,12 @@ type RepairRequest struct {
 
 func (RepairRequest) kind() (number, fields int) { return 5, 5 }
 
-func (r RepairRequest) encode(e *encoder) {
-	e.sender(r.From)
-	e.uint(r.To)
-	e.ranges(r.Missing)
-	e.uint(uint64(r.Reply))
-}
-
-func (RepairRequest) decode(d *decoder) Message {
-	return RepairRequest{From: d.sender(), To: d.uint(), Missing: d.ranges(), Reply: d.replyPath()}
+func (r RepairRequest) wire(c *codec) Message {
+	c.sender(&r.From)
+	c.uint(&r.To)
+	c.ranges(&r.Missing)
+	clamped(c, &r.Reply, ReplyStream)
+	return result[Message](c, r)
 }
 
 // RepairReply carries retransmitted batches. A requested batch that is in neither Batches nor Gone did not fit, and may
@@ -34,36 +31,16 @@ type RepairReply struct {
 
 func (RepairReply) kind() (number, fields int) { return 6, 4 }
 
-func (r RepairReply) encode(e *encoder) {
-	e.sender(r.Sender)
-	e.array(len(r.Batches))
-	for _, batch := range r.Batches {
-		e.bytes(batch)
-	}
-	e.ranges(r.Gone)
+func (r RepairReply) wire(c *codec) Message {
+	c.sender(&r.Sender)
+	list(c, &r.Batches, 1, (*codec).bytes)
+	c.ranges(&r.Gone)
+	return result[Message](c, r)
 }
 
-func (RepairReply) decode(d *decoder) Message {
-	reply := RepairReply{Sender: d.sender()}
-	for range d.array(0) {
-		if d.err != nil {
-			break
-		}
-		reply.Batches = append(reply.Batches, d.bytes())
-	}
-	reply.Gone = d.ranges()
-	return reply
-}
-
-func (e *encoder) ranges(ranges []Range) {
-	e.array(len(ranges))
-	for _, r := range ranges {
-		e.array(2)
-		e.uint(r.First)
-		e.uint(r.Last)
-	}
-}
-
-func (d *decoder) ranges() []Range {
-	return list(d, 2, func(d *decoder) Range { return Range{First: d.uint(), Last: d.uint()} })
+func (c *codec) ranges(all *[]Range) {
+	tuples(c, all, 2, func(c *codec, r *Range) {
+		c.uint(&r.First)
+		c.uint(&r.Last)
+	})
 }

@@ -11,16 +11,13 @@ type Request struct {
 
 func (Request) kind() (number, fields int) { return 7, 6 }
 
-func (r Request) encode(e *encoder) {
-	e.sender(r.From)
-	e.uint(r.ID)
-	e.string(r.Method)
-	e.bytes(r.Body)
-	e.uint(uint64(r.Reply))
-}
-
-func (Request) decode(d *decoder) Message {
-	return Request{From: d.sender(), ID: d.uint(), Method: d.string(), Body: d.bytes(), Reply: d.replyPath()}
+func (r Request) wire(c *codec) Message {
+	c.sender(&r.From)
+	c.uint(&r.ID)
+	c.string(&r.Method)
+	c.bytes(&r.Body)
+	clamped(c, &r.Reply, ReplyStream)
+	return result[Message](c, r)
 }
 
 // Reply is a reply to the [Request] with the same ID.
@@ -44,17 +41,13 @@ const (
 
 func (Reply) kind() (number, fields int) { return 8, 6 }
 
-func (r Reply) encode(e *encoder) {
-	e.sender(r.From)
-	e.uint(r.ID)
-	e.bytes(r.Body)
-	e.string(r.Error)
-	e.uint(uint64(r.Status))
-}
-
-func (Reply) decode(d *decoder) Message {
-	return Reply{
-		From: d.sender(), ID: d.uint(), Body: d.bytes(), Error: d.string(),
-		Status: ReplyStatus(min(d.optionalUint(), uint64(ReplyBusy))),
+func (r Reply) wire(c *codec) Message {
+	c.sender(&r.From)
+	c.uint(&r.ID)
+	c.bytes(&r.Body)
+	c.string(&r.Error)
+	if c.more() {
+		clamped(c, &r.Status, ReplyBusy)
 	}
+	return result[Message](c, r)
 }

@@ -1,9 +1,6 @@
 package proto
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 const (
 	sessionSchema = 1
@@ -73,86 +70,38 @@ func (s *Session) Stamp(v Version, writer uint64) {
 }
 
 // Encode returns the msgpack encoding, which is deterministic.
-func (s *Session) Encode() []byte {
-	e := newRecord(sessionSchema, sessionFields, s.newer)
-	e.buf.Grow(s.Attributes.Size() + 512)
-	e.version(s.Version)
-	e.uint(s.Writer)
-	e.version(s.Changed)
-	e.writes(s.Writes)
-	e.time(s.Created)
-	e.time(s.LastAccess)
-	e.millis(s.Idle)
-	e.millis(s.Absolute)
-	e.string(s.User)
-	e.uint(s.UserEpoch)
-	e.string(s.Route)
-	if s.Lease == nil {
-		e.nil()
-	} else {
-		e.array(leaseFields)
-		e.version(s.Lease.Token)
-		e.string(s.Lease.Holder)
-		e.uint(s.Lease.Writer)
-		e.millis(s.Lease.TTL)
-		e.version(s.Lease.Renewed)
-	}
-	e.attributes(s.Attributes)
-	if s.Successor == nil {
-		e.nil()
-	} else {
-		e.array(successorFields)
-		e.string(s.Successor.ID)
-		e.time(s.Successor.Until)
-	}
-	e.millis(s.FirstIdle)
-	e.raw(s.newer.encoded)
-	return e.finish()
-}
+func (s *Session) Encode() []byte { return encodeRecord(s.wire, s.Attributes.Size()) }
 
 // DecodeSession decodes the output of [Session.Encode]. The result does not alias p.
 func DecodeSession(p []byte) (*Session, error) {
-	d := openRecord(p, sessionSchema, sessionFields)
-	return closeRecord(d, "session record", &Session{
-		Version: d.version(),
-		Writer:  d.uint(),
-		Changed: d.version(),
-		Writes:  d.writes(),
-
-		Created:    d.time(),
-		LastAccess: d.time(),
-		Idle:       d.duration(),
-		Absolute:   d.duration(),
-
-		User:      d.string(),
-		UserEpoch: d.uint(),
-		Route:     d.string(),
-		Lease:     decodeLease(d),
-
-		Attributes: d.attributes(),
-		Successor:  decodeSuccessor(d),
-		FirstIdle:  d.duration(),
-
-		newer: d.newer(),
-	})
+	return decodeRecord(p, "session record", (*Session).wire)
 }
 
-func decodeLease(d *decoder) *Lease {
-	if d.isNil() {
-		return nil
+func (s *Session) wire(c *codec) {
+	c.record(sessionSchema, sessionFields, s.newer.count)
+	c.version(&s.Version)
+	c.uint(&s.Writer)
+	c.version(&s.Changed)
+	c.writes(&s.Writes)
+	c.time(&s.Created)
+	c.time(&s.LastAccess)
+	c.duration(&s.Idle)
+	c.duration(&s.Absolute)
+	c.string(&s.User)
+	c.uint(&s.UserEpoch)
+	c.string(&s.Route)
+	if optional(c, &s.Lease, leaseFields) {
+		c.version(&s.Lease.Token)
+		c.string(&s.Lease.Holder)
+		c.uint(&s.Lease.Writer)
+		c.duration(&s.Lease.TTL)
+		c.version(&s.Lease.Renewed)
 	}
-	if n := d.array(leaseFields); d.err == nil && n != leaseFields {
-		d.fail(fmt.Errorf("%w: lease of %d elements", ErrCorrupt, n))
+	c.attributes(&s.Attributes)
+	if optional(c, &s.Successor, successorFields) {
+		c.string(&s.Successor.ID)
+		c.time(&s.Successor.Until)
 	}
-	return &Lease{Token: d.version(), Holder: d.string(), Writer: d.uint(), TTL: d.duration(), Renewed: d.version()}
-}
-
-func decodeSuccessor(d *decoder) *Successor {
-	if d.isNil() {
-		return nil
-	}
-	if n := d.array(successorFields); d.err == nil && n != successorFields {
-		d.fail(fmt.Errorf("%w: successor of %d elements", ErrCorrupt, n))
-	}
-	return &Successor{ID: d.string(), Until: d.time()}
+	c.duration(&s.FirstIdle)
+	c.newer(&s.newer)
 }

@@ -3,6 +3,7 @@ package proto
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 )
@@ -109,99 +110,77 @@ func (l *TenantLog) Without(through, version Version, writer uint64) *TenantLog 
 }
 
 // Encode returns the msgpack encoding.
-func (l *TenantLog) Encode() []byte {
-	e := newRecord(tenantSchema, tenantLogFields, l.newer)
-	e.version(l.Version)
-	e.uint(l.Writer)
-	e.writes(l.Writes)
-	e.version(l.Compacted)
-	e.tenants(l.Recent)
-	e.raw(l.newer.encoded)
-	return e.finish()
-}
+func (l *TenantLog) Encode() []byte { return encodeRecord(l.wire, 0) }
 
 // DecodeTenantLog decodes the output of [TenantLog.Encode].
 func DecodeTenantLog(p []byte) (*TenantLog, error) {
-	d := openRecord(p, tenantSchema, tenantLogFields)
-	return closeRecord(d, "tenant log", &TenantLog{
-		Version: d.version(), Writer: d.uint(), Writes: d.writes(), Compacted: d.version(),
-		Recent: d.tenants(), newer: d.newer(),
-	})
+	return decodeRecord(p, "tenant log", (*TenantLog).wire)
+}
+
+func (l *TenantLog) wire(c *codec) {
+	c.record(tenantSchema, tenantLogFields, l.newer.count)
+	c.version(&l.Version)
+	c.uint(&l.Writer)
+	c.writes(&l.Writes)
+	c.version(&l.Compacted)
+	list(c, &l.Recent, 1, (*codec).tenant)
+	c.newer(&l.newer)
 }
 
 // Encode returns the msgpack encoding.
-func (s *TenantShard) Encode() []byte {
-	e := newRecord(tenantSchema, tenantShardFields, s.newer)
-	e.version(s.Through)
-	e.tenants(s.Tenants)
-	e.raw(s.newer.encoded)
-	return e.finish()
-}
+func (s *TenantShard) Encode() []byte { return encodeRecord(s.wire, 0) }
 
 // DecodeTenantShard decodes the output of [TenantShard.Encode].
 func DecodeTenantShard(p []byte) (*TenantShard, error) {
-	d := openRecord(p, tenantSchema, tenantShardFields)
-	return closeRecord(d, "tenant shard", &TenantShard{Through: d.version(), Tenants: d.tenants(), newer: d.newer()})
+	return decodeRecord(p, "tenant shard", (*TenantShard).wire)
+}
+
+func (s *TenantShard) wire(c *codec) {
+	c.record(tenantSchema, tenantShardFields, s.newer.count)
+	c.version(&s.Through)
+	list(c, &s.Tenants, 1, (*codec).tenant)
+	c.newer(&s.newer)
 }
 
 // Encode returns the msgpack encoding.
-func (t *Tenant) Encode() []byte {
-	e := newRecord(tenantSchema, tenantFields, t.newer)
-	e.string(t.Name)
-	e.version(t.Made)
-	e.version(t.Version)
-	e.uint(uint64(t.State))
-	e.strings(t.Hosts)
-	e.array(2 * len(t.Settings))
-	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
-		e.string(key)
-		e.string(t.Settings[key])
-	}
-	e.raw(t.newer.encoded)
-	return e.finish()
-}
+func (t *Tenant) Encode() []byte { return encodeRecord(t.wire, 0) }
 
 func decodeTenant(p []byte) (*Tenant, error) {
-	d := openRecord(p, tenantSchema, tenantFields)
-	t := &Tenant{
-		Name: d.string(), Made: d.version(), Version: d.version(), State: TenantState(min(d.uint(), 255)),
-		Hosts: d.strings(),
-	}
-	settings := d.array(0)
-	if settings%2 != 0 {
-		d.fail(fmt.Errorf("%w: settings of length %d", ErrCorrupt, settings))
-	}
-	t.Settings = make(map[string]string, settings/2)
-	for range settings / 2 {
-		key := d.string()
-		t.Settings[key] = d.string()
-	}
-	t.newer = d.newer()
-	return closeRecord(d, "tenant", t)
+	return decodeRecord(p, "tenant", (*Tenant).wire)
 }
 
-// tenants encodes each tenant as a separate byte string, so that newer releases can append elements to it.
-func (e *encoder) tenants(all []*Tenant) {
-	e.array(len(all))
-	for _, t := range all {
-		e.bytes(t.Encode())
-	}
+func (t *Tenant) wire(c *codec) {
+	c.record(tenantSchema, tenantFields, t.newer.count)
+	c.string(&t.Name)
+	c.version(&t.Made)
+	c.version(&t.Version)
+	clamped(c, &t.State, math.MaxUint8)
+	c.strings(&t.Hosts)
+	c.settings(&t.Settings)
+	c.newer(&t.newer)
 }
 
-func (d *decoder) tenants() []*Tenant {
-	n := d.array(0)
-	all := make([]*Tenant, 0, n)
-	for range n {
-		encoded := d.bytes()
-		if d.err != nil {
-			return nil
+// settings codes a map as a flat array of keys and values, sorted by key.
+func (c *codec) settings(m *map[string]string) {
+	keys := slices.Sorted(maps.Keys(*m))
+	set(c, m, map[string]string{})
+	list(c, &keys, 2, func(c *codec, key *string) {
+		c.string(key)
+		value := (*m)[*key]
+		c.string(&value)
+		if c.decoding {
+			(*m)[*key] = value
 		}
-		t, err := decodeTenant(encoded)
-		if err != nil {
-			d.fail(err)
-			return nil
-		}
-		all = append(all, t)
+	})
+}
+
+// tenant codes a tenant as a byte string, so that newer releases can append elements to it.
+func (c *codec) tenant(t **Tenant) {
+	if !c.decoding {
+		c.bytes(new((*t).Encode()))
+		return
 	}
-	return all
+	decoded, err := decodeTenant(c.view())
+	c.fail(err)
+	*t = decoded
 }

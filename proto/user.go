@@ -31,35 +31,28 @@ type UserSession struct {
 }
 
 // Clone returns a mutable copy.
-func (p *User) Clone() *User {
-	c := *p
-	c.Sessions = slices.Clone(p.Sessions)
+func (u *User) Clone() *User {
+	c := *u
+	c.Sessions = slices.Clone(u.Sessions)
 	return &c
 }
 
 // Encode returns the msgpack encoding.
-func (p *User) Encode() []byte {
-	e := newRecord(userSchema, userFields, p.newer)
-	e.version(p.Version)
-	e.uint(p.Epoch)
-	e.array(len(p.Sessions))
-	for _, s := range p.Sessions {
-		e.array(memberFields)
-		e.string(s.ID)
-		e.string(s.Label)
-		e.time(s.Bound)
-	}
-	e.raw(p.newer.encoded)
-	return e.finish()
-}
+func (u *User) Encode() []byte { return encodeRecord(u.wire, 0) }
 
 // DecodeUser decodes the output of [User.Encode].
-func DecodeUser(b []byte) (*User, error) {
-	d := openRecord(b, userSchema, userFields)
-	p := &User{Version: d.version(), Epoch: d.uint()}
-	p.Sessions = list(d, memberFields, func(d *decoder) UserSession {
-		return UserSession{ID: d.string(), Label: d.string(), Bound: d.time()}
+func DecodeUser(p []byte) (*User, error) {
+	return decodeRecord(p, "user", (*User).wire)
+}
+
+func (u *User) wire(c *codec) {
+	c.record(userSchema, userFields, u.newer.count)
+	c.version(&u.Version)
+	c.uint(&u.Epoch)
+	tuples(c, &u.Sessions, memberFields, func(c *codec, s *UserSession) {
+		c.string(&s.ID)
+		c.string(&s.Label)
+		c.time(&s.Bound)
 	})
-	p.newer = d.newer()
-	return closeRecord(d, "user", p)
+	c.newer(&u.newer)
 }

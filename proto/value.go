@@ -1,6 +1,7 @@
 package proto
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -70,60 +71,36 @@ func (v *Value) Stamp(version Version, writer uint64) {
 
 // Encode returns the msgpack encoding.
 func (v *Value) Encode() []byte {
-	e := newRecord(valueSchema, valueFields, v.newer)
-	size := 512
+	size := 0
 	for _, m := range v.Members {
-		size += len(m) + 5
+		size += len(m) + 5 // a header takes up to 5 bytes
 	}
-	e.buf.Grow(size)
-	e.version(v.Version)
-	e.uint(v.Writer)
-	e.writes(v.Writes)
-	e.string(v.Name)
-	e.uint(uint64(v.Type))
-	if v.Expires.IsZero() {
-		e.uint(0)
-	} else {
-		e.time(v.Expires)
-	}
-	e.millis(v.Slack)
-	e.bool(v.Lock)
-	e.array(len(v.Members))
-	for _, m := range v.Members {
-		e.bytes(m)
-	}
-	e.array(4 * len(v.Changes))
-	for _, c := range v.Changes {
-		e.version(c.Version)
-		e.uint(uint64(c.Request))
-		e.uint(uint64(c.Member))
-		e.uint(uint64(c.Before))
-	}
-	e.version(v.ChangesAfter)
-	e.version(v.MultiKey)
-	e.raw(v.newer.encoded)
-	return e.finish()
+	return encodeRecord(v.wire, size)
 }
 
 // DecodeValue decodes the output of [Value.Encode]. The result does not alias p.
 func DecodeValue(p []byte) (*Value, error) {
-	d := openRecord(p, valueSchema, valueFields)
-	record := &Value{
-		Version: d.version(), Writer: d.uint(), Writes: d.writes(), Name: d.string(), Type: ValueType(d.uint()),
-	}
-	if ms := d.millis(); ms != 0 {
-		record.Expires = time.UnixMilli(ms)
-	}
-	record.Slack, record.Lock = d.duration(), d.bool()
-	record.Members = make([][]byte, d.array(0))
-	for i := range record.Members {
-		record.Members[i] = d.bytes()
-	}
-	for range d.array(0) / 4 {
-		record.Changes = append(record.Changes,
-			MemberChange{d.version(), uint32(d.uint()), uint32(d.uint()), uint32(d.uint())})
-	}
-	record.ChangesAfter, record.MultiKey = d.version(), d.version()
-	record.newer = d.newer()
-	return closeRecord(d, "value record", record)
+	return decodeRecord(p, "value record", (*Value).wire)
+}
+
+func (v *Value) wire(c *codec) {
+	c.record(valueSchema, valueFields, v.newer.count)
+	c.version(&v.Version)
+	c.uint(&v.Writer)
+	c.writes(&v.Writes)
+	c.string(&v.Name)
+	clamped(c, &v.Type, math.MaxUint8)
+	c.deadline(&v.Expires)
+	c.duration(&v.Slack)
+	c.bool(&v.Lock)
+	list(c, &v.Members, 1, (*codec).bytes)
+	list(c, &v.Changes, 4, func(c *codec, change *MemberChange) {
+		c.version(&change.Version)
+		clamped(c, &change.Request, math.MaxUint32)
+		clamped(c, &change.Member, math.MaxUint32)
+		clamped(c, &change.Before, math.MaxUint32)
+	})
+	c.version(&v.ChangesAfter)
+	c.version(&v.MultiKey)
+	c.newer(&v.newer)
 }

@@ -1,7 +1,5 @@
 package proto
 
-import "fmt"
-
 // MaxWrites is the number of recent writes that a record lists. After an ambiguous store error, a writer rereads the
 // record and looks for its own write, which other nodes may have overwritten since. Only each node's latest write is
 // listed, so frequent writes by a few nodes cannot evict it.
@@ -27,23 +25,12 @@ func remember(writes []Write, w Write) []Write {
 	return append(next, w)
 }
 
-func (e *encoder) writes(writes []Write) {
-	e.array(2 * len(writes))
-	for _, w := range writes {
-		e.version(w.Version)
-		e.uint(w.Writer)
+func (c *codec) writes(all *[]Write) {
+	list(c, all, 2, func(c *codec, w *Write) {
+		c.version(&w.Version)
+		c.uint(&w.Writer)
+	})
+	if c.decoding && len(*all) > MaxWrites {
+		c.corrupt("list of %d writes", len(*all))
 	}
-}
-
-func (d *decoder) writes() []Write {
-	n := d.array(0)
-	if n%2 != 0 || n > 2*MaxWrites {
-		d.fail(fmt.Errorf("%w: list of writes of length %d", ErrCorrupt, n))
-		return nil
-	}
-	writes := make([]Write, 0, n/2)
-	for range n / 2 {
-		writes = append(writes, Write{Version: d.version(), Writer: d.uint()})
-	}
-	return writes
 }

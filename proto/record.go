@@ -1,0 +1,70 @@
+package proto
+
+import "fmt"
+
+// encodeRecord returns the encoding of the record whose format is wire. payload is the size of its large fields, for
+// which space is reserved in advance.
+func encodeRecord(wire func(*codec), payload int) []byte {
+	c := newEncoder()
+	c.buf.Grow(payload + 1024) // 1 KiB for the other fields
+	wire(c)
+	return c.finish()
+}
+
+// decodeRecord decodes the record whose format is wire. Errors are prefixed with name.
+func decodeRecord[T any](p []byte, name string, wire func(*T, *codec)) (*T, error) {
+	c, record := newDecoder(p), new(T)
+	wire(record, c)
+	c.trailing(c.extra)
+	if err := c.expectEnd(); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return record, nil
+}
+
+// byValue dereferences the result of decodeRecord.
+func byValue[T any](record *T, err error) (T, error) {
+	if err != nil {
+		var zero T
+		return zero, err
+	}
+	return *record, nil
+}
+
+// record codes the start of a record. required is the number of elements that every release writes, including the
+// schema number. extra is the number that an encoder adds to these; see appended and newer.
+func (c *codec) record(schema uint64, required, extra int) {
+	elements, found := c.array(required+extra, 1), schema
+	switch c.uint(&found); {
+	case found == 0 || found > schema:
+		c.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, found, schema))
+	case elements < required:
+		c.corrupt("record of %d elements, at least %d expected", elements, required)
+	}
+	c.extra = elements - required
+}
+
+// appended reports whether the record continues with n fields that older releases do not write. If so, the caller must
+// code them.
+func (c *codec) appended(n int) bool {
+	if c.extra < n {
+		return false
+	}
+	c.extra -= n
+	return true
+}
+
+// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim.
+type newerElements struct {
+	count   int
+	encoded []byte
+}
+
+// newer codes the end of a record that preserves the elements of newer releases.
+func (c *codec) newer(n *newerElements) {
+	if c.decoding {
+		*n, c.extra = newerElements{c.extra, c.trailing(c.extra)}, 0
+	} else {
+		c.buf.Write(n.encoded)
+	}
+}
