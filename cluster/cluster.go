@@ -109,7 +109,7 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		self:    self,
 		now:     opts.Now,
 		log:     opts.Logger,
-		ring:    newRing(self),
+		ring:    &ring{sender: self},
 		health:  health,
 		senders: newSenders(self),
 		members: newMembers(self, health, opts.Now),

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sort"
 	"sync"
 
 	"klatch/proto"
@@ -17,20 +18,16 @@ const (
 type ring struct {
 	sender proto.Sender
 
-	mu     sync.Mutex // guards the fields below
-	last   uint64     // last sequence number assigned
-	oldest uint64     // lowest number that may still be retained; newest+1 if empty
-	newest uint64     // number of the last batch; skip may have advanced last beyond it
-	bytes  int
-	slots  [maxRecent]numbered
+	mu      sync.Mutex // guards the fields below
+	last    uint64     // last sequence number assigned
+	batches []numbered // oldest first; skipped numbers have no entry
+	bytes   int        // total size of batches
 }
 
 type numbered struct {
 	seq     uint64
 	message []byte
 }
-
-func newRing(sender proto.Sender) *ring { return &ring{sender: sender, oldest: 1} }
 
 // number returns the last sequence number assigned.
 func (r *ring) number() uint64 {
@@ -53,24 +50,14 @@ func (r *ring) pack(items [][]byte, confirm bool) (message []byte, packed int) {
 	defer r.mu.Unlock()
 	r.last++
 	message, packed = proto.PackBatch(r.sender, r.last, items, confirm, proto.MaxMessageBytes)
-	for r.oldest <= r.newest && (r.oldest+maxRecent <= r.last || r.bytes+len(message) > maxRecentBytes) {
-		r.evict(r.oldest)
-	}
-	if r.oldest > r.newest {
-		r.oldest = r.last
-	}
-	r.newest = r.last
-	r.slots[r.last%maxRecent] = numbered{r.last, message}
 	r.bytes += len(message)
-	return message, packed
-}
-
-func (r *ring) evict(seq uint64) {
-	if slot := &r.slots[seq%maxRecent]; slot.seq == seq {
-		r.bytes -= len(slot.message)
-		*slot = numbered{}
+	for len(r.batches) > 0 && (r.batches[0].seq+maxRecent <= r.last || r.bytes > maxRecentBytes) {
+		r.bytes -= len(r.batches[0].message)
+		r.batches[0] = numbered{} // release the message
+		r.batches = r.batches[1:]
 	}
-	r.oldest = seq + 1
+	r.batches = append(r.batches, numbered{r.last, message})
+	return message, packed
 }
 
 // collect returns the retained batches in ranges, up to limit bytes but at least one batch. gone lists the requested
@@ -90,20 +77,19 @@ func (r *ring) collect(ranges []proto.Range, limit int) (batches [][]byte, gone 
 	}
 	size := 0
 	for _, wanted := range ranges {
-		first, last := max(wanted.First, 1), min(wanted.Last, r.last)
-		lost(first, min(last, r.oldest-1))
-		for seq := max(first, r.oldest); seq <= min(last, r.newest); seq++ {
-			slot := &r.slots[seq%maxRecent]
-			if slot.seq != seq {
-				lost(seq, seq)
-				continue
+		next, last := max(wanted.First, 1), min(wanted.Last, r.last)
+		i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].seq >= next })
+		for _, batch := range r.batches[i:] {
+			if batch.seq > last {
+				break
 			}
-			if size += len(slot.message); size > limit && len(batches) > 0 {
+			lost(next, batch.seq-1)
+			if size += len(batch.message); size > limit && len(batches) > 0 {
 				return batches, gone
 			}
-			batches = append(batches, slot.message)
+			batches, next = append(batches, batch.message), batch.seq+1
 		}
-		lost(max(first, r.newest+1), last)
+		lost(next, last)
 	}
 	return batches, gone
 }

@@ -42,7 +42,7 @@ func TestRingCollect(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			ring := newRing(alice)
+			ring := &ring{sender: alice}
 			tt.fill(ring)
 			messages, gone := ring.collect(tt.ask, 1<<20)
 			var batches []uint64
@@ -78,13 +78,13 @@ func packs(n int) func(*ring) {
 }
 
 func TestRingIsBounded(t *testing.T) {
-	r := newRing(alice)
+	r := &ring{sender: alice}
 	item := proto.EncodeNotification(proto.Purge{Scope: string(make([]byte, 4000))})
 	for range 2 * maxRecent {
 		r.pack([][]byte{item}, false)
 	}
 	kept, size := 0, 0
-	for _, slot := range r.slots {
+	for _, slot := range r.batches {
 		if slot.message != nil {
 			kept, size = kept+1, size+len(slot.message)
 		}
