@@ -38,7 +38,6 @@ type broadcaster struct {
 
 	mu         sync.Mutex                       // guards the fields below
 	queue      [][]byte                         // encoded notifications
-	spare      [][]byte                         // the previous queue, for reuse
 	overflowed bool                             // the queue has dropped notifications since the last round
 	urgent     bool                             // a client may be waiting on a queued notification
 	lingering  bool                             // run has seen the queue and is waiting for more
@@ -48,6 +47,7 @@ type broadcaster struct {
 	leaving    []chan<- struct{}                // closed once proto.Leave has been sent
 
 	// Owned by the run goroutine.
+	spare          [][]byte // the previous queue, for reuse
 	lastBatch      time.Time
 	lastHeartbeats time.Time // when heartbeats last went to all peers
 	step           int       // next index into heartbeatAfter; past the end, heartbeatEvery applies
@@ -84,7 +84,7 @@ func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 		s.stats.add(&s.stats.SendDrops, len(encoded)-room)
 	}
 	if !known { // otherwise a flush is already scheduled, and a wakeup costs more than encoding an item
-		s.signal()
+		signal(s.wake)
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *broadcaster) queueHeartbeat(peer proto.Sender, path proto.ReplyPath) {
 	s.mu.Lock()
 	s.heartbeats[peer] = max(s.heartbeats[peer], path)
 	s.mu.Unlock()
-	s.signal()
+	signal(s.wake)
 }
 
 // queueAck schedules an acknowledgement of all batches applied from peer. It never blocks.
@@ -101,7 +101,7 @@ func (s *broadcaster) queueAck(peer proto.Sender) {
 	s.mu.Lock()
 	s.acks[peer] = true
 	s.mu.Unlock()
-	s.signal()
+	signal(s.wake)
 }
 
 // sendAcks sends the pending acknowledgements, as heartbeats without an echo. An echo would assert that the queue has
@@ -124,7 +124,7 @@ func (s *broadcaster) sendLeave(ctx context.Context) error {
 	s.mu.Lock()
 	s.leaving = append(s.leaving, sent)
 	s.mu.Unlock()
-	s.signal()
+	signal(s.wake)
 	select {
 	case <-sent:
 		return nil
@@ -133,9 +133,10 @@ func (s *broadcaster) sendLeave(ctx context.Context) error {
 	}
 }
 
-func (s *broadcaster) signal() {
+// signal wakes the goroutine that receives from wake, a channel with capacity 1. It never blocks.
+func signal(wake chan<- struct{}) {
 	select {
-	case s.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
@@ -180,9 +181,7 @@ func (s *broadcaster) pause() time.Duration {
 func (s *broadcaster) nextHeartbeats() time.Time {
 	next := s.lastHeartbeats.Add(heartbeatEvery)
 	if s.step < len(heartbeatAfter) {
-		if early := s.lastBatch.Add(heartbeatAfter[s.step]); early.Before(next) {
-			return early
-		}
+		return earlier(next, s.lastBatch.Add(heartbeatAfter[s.step]))
 	}
 	return next
 }
@@ -202,7 +201,7 @@ func (s *broadcaster) round() {
 
 	s.mu.Lock()
 	items, overflowed, waiters, leaving := s.queue, s.overflowed, s.waiters, s.leaving
-	s.queue, s.spare, s.overflowed, s.waiters, s.leaving = s.spare[:0], nil, false, nil, nil
+	s.queue, s.overflowed, s.waiters, s.leaving = s.spare[:0], false, nil, nil
 	s.urgent, s.lingering = false, false
 	s.mu.Unlock()
 
@@ -224,9 +223,7 @@ func (s *broadcaster) round() {
 	}
 
 	clear(items)
-	s.mu.Lock()
 	s.spare = items
-	s.mu.Unlock()
 }
 
 // draft prepares the heartbeats that are due: to peers that requested one or need polling and, on the nextHeartbeats

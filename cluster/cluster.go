@@ -111,7 +111,7 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		log:     opts.Logger,
 		ring:    &ring{sender: self},
 		health:  health,
-		senders: newSenders(self),
+		senders: newSenders(),
 		members: newMembers(self, health, opts.Now),
 		streams: newStreamSender(stats),
 		stats:   stats,
@@ -313,7 +313,10 @@ func (c *Cluster) Serving(name string) bool {
 
 // NameTaken reports whether another live node has this node's name and started earlier.
 func (c *Cluster) NameTaken() bool {
-	return slices.ContainsFunc(c.health.namesakes(), c.members.startedLater)
+	namesakes := c.health.peersWhere(func(peer proto.Sender, l *link) bool {
+		return peer.Node == c.self.Node && l.replaced.IsZero()
+	})
+	return slices.ContainsFunc(namesakes, c.members.startedLater)
 }
 
 // Address returns the IP:port that this node advertises to other members.

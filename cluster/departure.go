@@ -59,7 +59,7 @@ func (r *receiver) barrierForFailure() {
 // dropped, and calls depart for every member that memberlist has removed, since those events may have been dropped too.
 func (r *receiver) recoverDropped() {
 	r.raiseBarrier(BarrierDropped)
-	for _, sender := range r.health.lost() {
+	for _, sender := range r.health.peersWhere(func(_ proto.Sender, l *link) bool { return l.lost }) {
 		r.depart(sender, r.now())
 	}
 }

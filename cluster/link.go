@@ -96,17 +96,11 @@ func (l *link) sentAt(echo uint64) (time.Time, bool) {
 	return l.sent[i].at, true
 }
 
-// revived reports whether m proves that a replaced peer is still alive, by echoing a heartbeat sent after the
-// replacement.
-func (l *link) revived(m proto.Heartbeat) bool {
+// aliveAfter reports whether m proves that the peer was alive after mark, by echoing a heartbeat sent since then. It
+// returns false if mark is zero.
+func (l *link) aliveAfter(mark time.Time, m proto.Heartbeat) bool {
 	sent, ok := l.sentAt(m.Echo)
-	return !l.replaced.IsZero() && ok && !sent.Before(l.replaced)
-}
-
-// respondsAgain reports whether m proves that a silent peer is alive, by echoing a heartbeat sent after it fell silent.
-func (l *link) respondsAgain(m proto.Heartbeat) bool {
-	sent, ok := l.sentAt(m.Echo)
-	return !l.silent.IsZero() && ok && !sent.Before(l.silent)
+	return !mark.IsZero() && ok && !sent.Before(mark)
 }
 
 // suspected reports whether the peer may be dead.
@@ -161,21 +155,20 @@ func (l *link) progress(contiguous uint64) {
 		if c.last > contiguous {
 			return false
 		}
-		if c.knownUntil.After(l.knownUntil) {
-			l.knownUntil = c.knownUntil
-		}
+		l.knownUntil = later(l.knownUntil, c.knownUntil)
 		return true
 	})
 }
 
 // wants returns the transport over which to poll the peer now, or NoReply if no poll is due.
 func (l *link) wants(now time.Time) proto.ReplyPath {
-	old, stream := clock.Elapsed(l.knownUntil, now) > pollAfter, clock.Elapsed(l.knownUntil, now) > streamAfter
+	lag, sincePoll := clock.Elapsed(l.knownUntil, now), now.Sub(l.requested)
+	old, stream := lag > pollAfter, lag > streamAfter
 	if l.knownUntil.IsZero() {
 		old, stream = true, clock.Elapsed(l.since, now) > introduceBy
 	}
 	switch {
-	case !old || now.Sub(l.requested) < pollEvery && now.Sub(l.requested) >= 0:
+	case !old || 0 <= sincePoll && sincePoll < pollEvery:
 		return proto.NoReply
 	case stream:
 		return proto.ReplyStream

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -137,8 +136,10 @@ func (l *livenessConns) listen(ctx context.Context, conn net.Conn, peer proto.Se
 	}
 }
 
-// unreached returns the names of the peers that cannot reach this node, or nil if any peer can.
-func (l *livenessConns) unreached() (names []string) {
+// Unreached returns the names of the members that cannot connect to [Cluster.Address]. It returns nil if any member
+// can, since the fault then lies with the others.
+func (c *Cluster) Unreached() (names []string) {
+	l := c.livenessConns
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for peer, reached := range l.reached {
@@ -147,13 +148,8 @@ func (l *livenessConns) unreached() (names []string) {
 		}
 		names = append(names, peer.Node)
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return sortedSet(names)
 }
-
-// Unreached returns the names of the members that cannot connect to [Cluster.Address]. It returns nil if any member
-// can, since the fault then lies with the others.
-func (c *Cluster) Unreached() []string { return c.livenessConns.unreached() }
 
 // greeting is the handshake message of a liveness connection.
 type greeting struct {

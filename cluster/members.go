@@ -94,7 +94,7 @@ type members struct {
 	removed  map[proto.Sender]bool
 	recorded []netip.AddrPort // addresses of nodes that are registered in the store but are not members
 
-	// search signals that there is a new address to join.
+	// search wakes keepJoining when there is a new address to join.
 	search chan struct{}
 }
 
@@ -158,7 +158,7 @@ func (m *members) silence() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.republish()
-	m.hurry()
+	signal(m.search)
 }
 
 // record sets the addresses of nodes that are registered in the store but are not members.
@@ -166,17 +166,9 @@ func (m *members) record(addrs []netip.AddrPort) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if slices.ContainsFunc(addrs, func(a netip.AddrPort) bool { return !slices.Contains(m.recorded, a) }) {
-		m.hurry()
+		signal(m.search)
 	}
 	m.recorded = addrs
-}
-
-// hurry wakes keepJoining to retry lost members immediately.
-func (m *members) hurry() {
-	select {
-	case m.search <- struct{}{}:
-	default:
-	}
 }
 
 // remove removes an incarnation. If it was the node's last, the node is marked as failed.
@@ -350,4 +342,10 @@ func (m *members) member(p *peer, alive bool) Member {
 	return Member{
 		Name: p.sender.Node, Address: p.address().String(), Meta: p.meta, Self: p.sender == m.self, Alive: alive,
 	}
+}
+
+// sortedSet sorts names and removes duplicates, in place.
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
 }

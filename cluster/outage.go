@@ -42,7 +42,23 @@ func (c *Cluster) StoreDown(at time.Time, voters []string) {
 // PossibleWriters returns the sorted names of the nodes that keep this node from using its cache during a store outage,
 // because they have not confirmed the outage. It returns nil if InSync is true, or if the last successful read of the
 // node records began less than [MaxLag] ago.
-func (c *Cluster) PossibleWriters() []string { return c.health.possibleWriters(c.now()) }
+func (c *Cluster) PossibleWriters() (names []string) {
+	h, now := c.health, c.now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.inSync(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
+		return nil
+	}
+	h.confirmations(func(node proto.Sender, at time.Time) {
+		if clock.Elapsed(at, now) >= MaxLag {
+			names = append(names, node.Node)
+		}
+	})
+	for node := range h.unreachable {
+		names = append(names, node.Node)
+	}
+	return sortedSet(names)
+}
 
 // register records a successful read of the node records.
 func (o *outage) register(r records, self proto.Sender) {
@@ -121,11 +137,7 @@ func (h *peerHealth) confirmations(visit func(node proto.Sender, at time.Time)) 
 func (h *peerHealth) nodesKnownUntil() time.Time {
 	confirmed := h.outage.failed
 	if h.down() {
-		h.confirmations(func(_ proto.Sender, at time.Time) {
-			if at.Before(confirmed) {
-				confirmed = at
-			}
-		})
+		h.confirmations(func(_ proto.Sender, at time.Time) { confirmed = earlier(confirmed, at) })
 	}
 	return later(h.looked, confirmed)
 }
@@ -160,26 +172,15 @@ func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 	return later(knownUntil, o.noQuorumUntil)
 }
 
-func (h *peerHealth) possibleWriters(now time.Time) (names []string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.inSync(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
-		return nil
-	}
-	h.confirmations(func(node proto.Sender, at time.Time) {
-		if clock.Elapsed(at, now) >= MaxLag {
-			names = append(names, node.Node)
-		}
-	})
-	for node := range h.unreachable {
-		names = append(names, node.Node)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
 		return b
 	}
 	return a

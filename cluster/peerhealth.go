@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -118,8 +119,8 @@ func (h *peerHealth) track(live map[proto.Sender]*peer, now time.Time) {
 	for sender, link := range h.known {
 		gone := live[sender] == nil
 		if link.lost && !gone {
-			// The incarnation has rejoined. Treat its next heartbeat as its first, so that succeed marks the node's
-			// other incarnations as replaced.
+			// The incarnation has rejoined. Treat its next heartbeat as its first, so that replaceOthers marks the
+			// node's other incarnations as replaced.
 			link.lastSent = 0
 		}
 		link.lost = gone
@@ -183,12 +184,12 @@ func (h *peerHealth) reviveName(name string) {
 	}
 }
 
-// lost returns the peers that memberlist has removed but depart has not handled yet.
-func (h *peerHealth) lost() (peers []proto.Sender) {
+// peersWhere returns the peers whose links satisfy condition.
+func (h *peerHealth) peersWhere(condition func(proto.Sender, *link) bool) (peers []proto.Sender) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for sender, link := range h.known {
-		if link.lost {
+		if condition(sender, link) {
 			peers = append(peers, sender)
 		}
 	}
@@ -201,18 +202,6 @@ func (h *peerHealth) ended(peer proto.Sender) bool {
 	defer h.mu.Unlock()
 	link := h.known[peer]
 	return link != nil && !link.replaced.IsZero()
-}
-
-// namesakes returns the live peers that have this node's name.
-func (h *peerHealth) namesakes() (peers []proto.Sender) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for sender, link := range h.known {
-		if sender.Node == h.self.Node && link.replaced.IsZero() {
-			peers = append(peers, sender)
-		}
-	}
-	return peers
 }
 
 // unreachableNames returns the names of the unreachable nodes.
@@ -235,12 +224,12 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 		return false // not currently a member
 	}
 	if first = link.lastSent == 0; first {
-		h.succeed(m.Sender, at)
+		h.replaceOthers(m.Sender, at)
 	}
-	if link.revived(m) {
+	if link.aliveAfter(link.replaced, m) {
 		link.replaced, first = time.Time{}, true
 	}
-	if link.respondsAgain(m) {
+	if link.aliveAfter(link.silent, m) {
 		link.silent, first = time.Time{}, true
 	}
 	measured := link.onHeartbeat(m, at)
@@ -261,9 +250,9 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	return first
 }
 
-// succeed handles a peer's first heartbeat by marking the node's other incarnations as replaced. If one is still alive,
-// its next reply clears the mark. The caller holds the lock.
-func (h *peerHealth) succeed(peer proto.Sender, at time.Time) {
+// replaceOthers handles a peer's first heartbeat by marking the node's other incarnations as replaced. If one is still
+// alive, its next reply clears the mark. The caller holds the lock.
+func (h *peerHealth) replaceOthers(peer proto.Sender, at time.Time) {
 	for other, link := range h.known {
 		if other.Node == peer.Node && other != peer {
 			link.replaced = at
@@ -298,13 +287,18 @@ type records struct {
 	left  []proto.Sender // the nodes in alive that have announced their departure
 }
 
+// expired reports whether this read proves that the record of an unreachable node has expired.
+func (r records) expired(sender proto.Sender, node unreachable) bool {
+	return r.at.After(node.since) && !slices.Contains(r.alive, sender)
+}
+
 // lapsed reports whether an unreachable node's record has expired. If so, the caller must raise the staleness barrier
 // before calling present, because the dead node's last notifications may have been lost.
 func (h *peerHealth) lapsed(r records) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for sender, node := range h.unreachable {
-		if r.at.After(node.since) && !slices.Contains(r.alive, sender) {
+		if r.expired(sender, node) {
 			return true
 		}
 	}
@@ -315,11 +309,7 @@ func (h *peerHealth) lapsed(r records) bool {
 func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for sender, node := range h.unreachable {
-		if r.at.After(node.since) && !slices.Contains(r.alive, sender) {
-			delete(h.unreachable, sender)
-		}
-	}
+	maps.DeleteFunc(h.unreachable, r.expired)
 	for _, sender := range r.alive {
 		if _, listed := h.unreachable[sender]; h.known[sender] == nil && !listed && !ignore(sender) {
 			h.unreachable[sender] = unreachable{since: r.at}
@@ -444,15 +434,6 @@ func (h *peerHealth) clock() (ahead time.Duration, clocks int) {
 		return low, len(offsets)
 	}
 	return high, len(offsets)
-}
-
-// staleness returns the current staleness bound and whether the node is in sync.
-func (h *peerHealth) staleness(now time.Time) (bound time.Duration, inSync bool) {
-	t := h.syncState.Load()
-	if t == nil || t.alone {
-		return 0, t != nil
-	}
-	return clock.Elapsed(t.knownUntil, now), t.holds(now)
 }
 
 // measured returns the total time spent out of sync and the distribution of peer latencies.

@@ -42,6 +42,5 @@ func (c *Cluster) Unseen() []string {
 			names = append(names, m.Name)
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return sortedSet(names)
 }

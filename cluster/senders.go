@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -25,8 +24,6 @@ const (
 
 // senders tracks the batches received from each sender. It does no I/O and reads no clock.
 type senders struct {
-	self proto.Sender
-
 	mu    sync.Mutex // guards the fields below
 	known map[proto.Sender]*sender
 	// check is the time of the next call to the due method, or zero if no batch is missing.
@@ -53,9 +50,7 @@ type repair struct {
 	again   bool   // this is a retry
 }
 
-func newSenders(self proto.Sender) *senders {
-	return &senders{self: self, known: map[proto.Sender]*sender{}}
-}
+func newSenders() *senders { return &senders{known: map[proto.Sender]*sender{}} }
 
 // is reports whether a sender is known and satisfies condition.
 func (o *senders) is(of proto.Sender, condition func(*sender) bool) bool {
@@ -128,11 +123,7 @@ func (o *senders) contiguous(of proto.Sender) uint64 {
 
 // misses reports whether a batch in the range is missing.
 func (o *senders) misses(of proto.Sender, r proto.Range) bool {
-	return o.is(of, func(state *sender) bool {
-		return slices.ContainsFunc(state.numbers.gaps, func(g gap) bool {
-			return g.first <= r.Last && r.First <= g.last
-		})
-	})
+	return o.is(of, func(state *sender) bool { return state.numbers.gapIn(r.First, r.Last) >= 0 })
 }
 
 // wasRequested reports whether the batch is missing and a repair has been requested, so that its arrival counts as a
@@ -149,9 +140,7 @@ func (o *senders) leftSince(of proto.Sender, at time.Time) bool {
 }
 
 // left reports whether a sender left gracefully.
-func (o *senders) left(of proto.Sender) bool {
-	return o.is(of, func(state *sender) bool { return state.sentLeave })
-}
+func (o *senders) left(of proto.Sender) bool { return o.leftSince(of, time.Time{}) }
 
 // departed reports whether a sender has left, failed, or been replaced by a later incarnation.
 func (o *senders) departed(of proto.Sender) bool {
@@ -236,10 +225,7 @@ func (o *senders) schedule(state *sender) {
 	if since := state.numbers.gaps[0].since; !since.Equal(state.since) {
 		state.since, state.request, state.pause, state.requested = since, since.Add(grace), 2*grace, 0
 	}
-	at := state.request
-	if giveUp := state.since.Add(repairWithin); giveUp.Before(at) {
-		at = giveUp
-	}
+	at := earlier(state.request, state.since.Add(repairWithin))
 	if state.numbers.hopeless() {
 		at = state.since
 	}
@@ -253,9 +239,9 @@ func (o *senders) schedule(state *sender) {
 func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state *sender, first bool) {
 	state, ok := o.known[from]
 	if !ok {
-		for other, earlier := range o.known {
+		for other, previous := range o.known {
 			if other.Node == from.Node {
-				earlier.departed = true
+				previous.departed = true
 			}
 		}
 		if len(o.known) >= maxSenders {

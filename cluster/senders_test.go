@@ -16,7 +16,7 @@ var (
 )
 
 func TestSendersReportFirstContactOnce(t *testing.T) {
-	o := newSenders(self)
+	o := newSenders()
 	if first := o.batch(alice, 17, start); !first {
 		t.Error("an unknown sender was not reported as a first contact")
 	}
@@ -49,7 +49,7 @@ func TestSendersRequestThenAbandonGap(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders(self)
+			o := newSenders()
 			o.setHighWater(alice, 10, start)
 			tt.arrive(o)
 
@@ -82,7 +82,7 @@ func TestSendersAbandonUnrepairableGap(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders(self)
+			o := newSenders()
 			o.setHighWater(alice, 10, start)
 			tt.arrive(o)
 			if _, giveUp := o.due(start.Add(tt.after)); !giveUp {
@@ -93,7 +93,7 @@ func TestSendersAbandonUnrepairableGap(t *testing.T) {
 }
 
 func TestSendersBackOffRepairRequests(t *testing.T) {
-	o := newSenders(self)
+	o := newSenders()
 	o.setHighWater(alice, 10, start)
 	o.setHighWater(alice, 12, start)
 	var requested []time.Duration
@@ -139,7 +139,7 @@ func TestDepart(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders(self)
+			o := newSenders()
 			tt.arrive(o)
 			if got := o.left(alice); got != tt.polite {
 				t.Errorf("left: got %v, want %v", got, tt.polite)
@@ -149,7 +149,7 @@ func TestDepart(t *testing.T) {
 }
 
 func TestSendersResumeAfterRejoin(t *testing.T) {
-	o := newSenders(self)
+	o := newSenders()
 	o.batch(alice, 1, start)
 	o.depart(alice)
 	if o.batch(alice, 2, start) {
@@ -161,7 +161,7 @@ func TestSendersResumeAfterRejoin(t *testing.T) {
 }
 
 func TestSendersAreBounded(t *testing.T) {
-	o := newSenders(self)
+	o := newSenders()
 	o.batch(alice, 1, start)
 	for i := range 2 * maxSenders {
 		name := fmt.Sprintf("pod-%d", i)
@@ -179,7 +179,7 @@ func TestSendersAreBounded(t *testing.T) {
 // After a faulty node forges a batch number that the sender never used, real gaps must still be detected.
 func TestSendersRecoverFromBogusNumbers(t *testing.T) {
 	for _, wild := range []uint64{1 << 20, maxNumber} {
-		o := newSenders(self)
+		o := newSenders()
 		o.setHighWater(alice, 10, start)
 		o.setHighWater(alice, wild, start)
 		if _, giveUp := o.due(start); !giveUp {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/metrics"
 )
 
@@ -68,7 +69,12 @@ func (c *Cluster) Stats() Stats {
 	defer c.stats.mu.Unlock()
 	stats := c.stats.Stats
 	stats.Barriers, stats.Rejected = maps.Clone(stats.Barriers), maps.Clone(stats.Rejected)
-	stats.Staleness, stats.InSync = c.health.staleness(now)
+	if state := c.health.syncState.Load(); state != nil {
+		stats.InSync = state.holds(now)
+		if !state.alone {
+			stats.Staleness = clock.Elapsed(state.knownUntil, now)
+		}
+	}
 	stats.Bypassed, stats.Propagation = c.health.measured()
 	return stats
 }

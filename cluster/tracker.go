@@ -39,15 +39,16 @@ func (t *tracker) observe(seq uint64, now time.Time) {
 		t.top = seq
 		return
 	}
-	i := slices.IndexFunc(t.gaps, func(g gap) bool { return g.first <= seq && seq <= g.last })
+	i := t.gapIn(seq, seq)
 	if i < 0 {
 		return
 	}
+	g := t.gaps[i]
 	var rest []gap
-	if g := t.gaps[i]; g.first < seq {
+	if g.first < seq {
 		rest = append(rest, gap{g.first, seq - 1, g.since})
 	}
-	if g := t.gaps[i]; seq < g.last {
+	if seq < g.last {
 		rest = append(rest, gap{seq + 1, g.last, g.since})
 	}
 	t.gaps = slices.Replace(t.gaps, i, i+1, rest...)
@@ -55,8 +56,12 @@ func (t *tracker) observe(seq uint64, now time.Time) {
 
 // has reports whether this batch has arrived. It reports false for batches up to floor, because they are not tracked.
 func (t *tracker) has(seq uint64) bool {
-	return seq > t.floor && seq <= t.top &&
-		!slices.ContainsFunc(t.gaps, func(g gap) bool { return g.first <= seq && seq <= g.last })
+	return seq > t.floor && seq <= t.top && t.gapIn(seq, seq) < 0
+}
+
+// gapIn returns the index of the first gap that overlaps the given range of batches, or -1.
+func (t *tracker) gapIn(first, last uint64) int {
+	return slices.IndexFunc(t.gaps, func(g gap) bool { return g.first <= last && first <= g.last })
 }
 
 // setHighWater records that the sender has used all numbers up to last.

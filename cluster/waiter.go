@@ -93,8 +93,7 @@ func (h *peerHealth) removeWaiter(w *waiter) []string {
 	for _, sender := range append(w.pending, w.silent...) {
 		names = append(names, sender.Node)
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return sortedSet(names)
 }
 
 // stopWaitingFor makes all waiters stop waiting for a peer. The caller holds the lock.
