@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net/netip"
 	"slices"
 	"sync"
@@ -169,7 +170,7 @@ func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
 	conf.Delegate, conf.Events, conf.Alive = c.delegate, c.delegate, c.delegate
 	conf.DelegateProtocolVersion = delegateProtocolMin // all members must support it
 	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, livenessProtocol-1
-	conf.Logger = c.memberLog.logger()
+	conf.Logger = log.New(c.memberLog, "", 0)
 
 	if opts.Transport == nil {
 		return conf, c.useSocket(opts, conf)
@@ -201,7 +202,6 @@ func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
 	conf.DelegateProtocolMax = delegateProtocolMax
 	conf.Transport = boundedTransport{c.transport}
 	conf.BindPort = int(socket.port())
-	conf.AdvertiseAddr, conf.AdvertisePort = socket.address.Addr().String(), int(socket.address.Port())
 	return nil
 }
 

@@ -32,12 +32,6 @@ type delegate struct {
 	meta proto.NodeMeta
 }
 
-var (
-	_ memberlist.Delegate      = (*delegate)(nil)
-	_ memberlist.EventDelegate = (*delegate)(nil)
-	_ memberlist.AliveDelegate = (*delegate)(nil)
-)
-
 // change applies edit to this node's metadata and reports whether anything changed.
 func (d *delegate) change(edit func(*proto.NodeMeta)) bool {
 	d.mu.Lock()

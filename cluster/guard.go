@@ -217,44 +217,32 @@ func (c *guardedConn) Close() error {
 // stream reads one message, including any cluster label, from a connection. plain is the plaintext, valid until the
 // next call, or nil if none of this node's keys decrypts the message. On a read error, stream returns the bytes read so
 // far.
-func (g *guard) stream(from io.Reader) (_, plain []byte, _ error) {
+func (g *guard) stream(from io.Reader) (_, plain []byte, err error) {
 	var message bytes.Buffer
-	next := func(n int) ([]byte, error) {
+	var last []byte
+	// next reads n more bytes of the message and sets last to them. It returns false, and sets err, if there are fewer.
+	next := func(n int) bool {
 		begin := message.Len()
-		_, err := io.CopyN(&message, from, int64(n))
-		return message.Bytes()[begin:], err
+		_, err = io.CopyN(&message, from, int64(n))
+		last = message.Bytes()[begin:]
+		return err == nil
 	}
-	kind, err := next(1)
-	if err == nil && kind[0] == kindLabelled {
-		var length []byte
-		if length, err = next(1); err == nil {
-			if _, err = next(int(length[0])); err == nil {
-				kind, err = next(1)
-			}
-		}
+	ok := next(1)
+	if ok && last[0] == kindLabelled {
+		ok = next(1) && next(int(last[0])) && next(1) // the label's length, the label, and the type
 	}
-	if err != nil {
+	if !ok || last[0] != kindEncrypted || !next(4) { // memberlist rejects unencrypted messages
 		return message.Bytes(), nil, err
 	}
-	if kind[0] != kindEncrypted { // memberlist rejects unencrypted messages
-		return message.Bytes(), nil, nil
-	}
-	header := message.Len() - 1
-	size, err := next(4)
-	if err != nil {
-		return message.Bytes(), nil, err
-	}
-	length := binary.BigEndian.Uint32(size)
+	authenticated := slices.Concat([]byte{kindEncrypted}, last, g.label)
+	length := binary.BigEndian.Uint32(last)
 	if length > maxStreamBytes {
 		return nil, nil, fmt.Errorf("%w: %d bytes", errTooLong, length)
 	}
-	sealed, err := next(int(length))
-	if err != nil {
+	if !next(int(length)) {
 		return message.Bytes(), nil, err
 	}
-	authenticated := append(bytes.Clone(message.Bytes()[header:header+5]), g.label...)
-	plain = g.open(sealed, authenticated)
-	if compressed(plain) {
+	if plain = g.open(last, authenticated); compressed(plain) {
 		return nil, nil, errCompressed
 	}
 	return message.Bytes(), plain, nil

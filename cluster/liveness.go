@@ -183,8 +183,6 @@ const (
 // Lives reports whether the given incarnation is still running at address (IP:port). label and keys are those of its
 // cluster.
 func Lives(ctx context.Context, label string, keys [][]byte, address string, incarnation uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, livesWithin)
-	defer cancel()
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil || addr.Port() == 0 {
 		return false
@@ -193,7 +191,14 @@ func Lives(ctx context.Context, label string, keys [][]byte, address string, inc
 	if err != nil {
 		return false
 	}
-	conn, err := openLiveness(ctx, newGuard(cmp.Or(label, defaultLabel), ring), addr, greeting{to: incarnation})
+	return probe(ctx, livesWithin, newGuard(cmp.Or(label, defaultLabel), ring), addr, incarnation)
+}
+
+// probe reports whether an incarnation accepts a liveness connection at addr within the timeout.
+func probe(ctx context.Context, timeout time.Duration, guard *guard, addr netip.AddrPort, incarnation uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := openLiveness(ctx, guard, addr, greeting{to: incarnation})
 	if err != nil {
 		return false
 	}
@@ -239,11 +244,7 @@ func openLiveness(ctx context.Context, guard *guard, to netip.AddrPort, hello gr
 // hold replies to a greeting and keeps the connection open until the peer or Shutdown closes it. It returns false if
 // there are too many liveness connections.
 func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
-	if t.livenessConns.Add(1) > maxHeld {
-		t.livenessConns.Add(-1)
-		return false
-	}
-	started := t.held.Go(func() {
+	started := t.livenessConns.Add(1) <= maxHeld && t.tasks.Go(func() {
 		defer t.livenessConns.Add(-1)
 		defer conn.Close()
 		defer context.AfterFunc(t.ctx, func() { conn.Close() })()
@@ -271,17 +272,13 @@ func (t *netTransport) reachBack(conn net.Conn, hello greeting) bool {
 		return true
 	}
 	for failed := 0; ; failed++ {
-		ctx, cancel := context.WithTimeout(t.ctx, streamTimeout)
-		back, err := openLiveness(ctx, t.guard(), addr, greeting{to: hello.from})
-		cancel()
-		outcome := byte(livenessUnreached)
-		if err == nil {
-			back.Close()
-			outcome = livenessReached
+		if probe(t.ctx, streamTimeout, t.guard(), addr, hello.from) {
+			_, err := conn.Write([]byte{livenessReached})
+			return err == nil
 		}
-		if outcome == livenessReached || failed > 0 {
-			if _, err := conn.Write([]byte{outcome}); err != nil || outcome == livenessReached {
-				return err == nil
+		if failed > 0 {
+			if _, err := conn.Write([]byte{livenessUnreached}); err != nil {
+				return false
 			}
 		}
 		if clock.Sleep(t.ctx, min(time.Duration(1+failed)*reachAgain, maxReopenAfter)) != nil {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"log"
 	"slices"
 	"strings"
 	"sync"
@@ -39,8 +38,6 @@ func newLogWriter(logger *zap.Logger, now func() time.Time, stats *counters) *lo
 	return &logWriter{log: logger.Named("memberlist"), now: now, stats: stats, written: map[string]time.Time{}}
 }
 
-func (w *logWriter) logger() *log.Logger { return log.New(w, "", 0) }
-
 func (w *logWriter) Write(p []byte) (int, error) {
 	if w.closed.Load() {
 		return len(p), nil
@@ -56,9 +53,7 @@ func (w *logWriter) Write(p []byte) (int, error) {
 	if what, _, _ := strings.Cut(text, " from="); level >= zapcore.WarnLevel && w.repeated(what, repeatAfter) {
 		level = zapcore.DebugLevel
 	}
-	if entry := w.log.Check(level, text); entry != nil {
-		entry.Write()
-	}
+	w.log.Log(level, text)
 	return len(p), nil
 }
 
@@ -68,22 +63,18 @@ var deadPeerLines = []string{
 	"Failed fallback TCP ping", "Got ping for unexpected node", "Push/Pull with", "Failed to send ",
 }
 
-var lineLevels = []struct {
-	prefix string
-	level  zapcore.Level
-}{
-	{"[DEBUG]", zapcore.DebugLevel},
-	{"[INFO]", zapcore.InfoLevel},
-	{"[WARN]", zapcore.WarnLevel},
-	{"[ERR]", zapcore.ErrorLevel},
-	{"[ERROR]", zapcore.ErrorLevel},
+var lineLevels = map[string]zapcore.Level{
+	"[DEBUG]": zapcore.DebugLevel,
+	"[INFO]":  zapcore.InfoLevel,
+	"[WARN]":  zapcore.WarnLevel,
+	"[ERR]":   zapcore.ErrorLevel,
+	"[ERROR]": zapcore.ErrorLevel,
 }
 
 func parseLine(line string) (zapcore.Level, string) {
-	for _, l := range lineLevels {
-		if text, ok := strings.CutPrefix(line, l.prefix); ok {
-			return l.level, strings.TrimPrefix(strings.TrimSpace(text), "memberlist: ")
-		}
+	prefix, text, _ := strings.Cut(line, " ")
+	if level, ok := lineLevels[prefix]; ok {
+		return level, strings.TrimPrefix(text, "memberlist: ")
 	}
 	return zapcore.WarnLevel, line
 }

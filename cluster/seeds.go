@@ -213,15 +213,5 @@ func (c *Cluster) join(addr netip.AddrPort) error {
 
 // isSelf reports whether addr leads back to this node.
 func (c *Cluster) isSelf(ctx context.Context, addr netip.AddrPort) bool {
-	if c.transport == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
-	defer cancel()
-	conn, err := c.transport.dialLiveness(ctx, addr, c.self.Incarnation)
-	if err != nil {
-		return false
-	}
-	conn.Close()
-	return true
+	return c.transport != nil && probe(ctx, streamTimeout, c.transport.guard(), addr, c.self.Incarnation)
 }

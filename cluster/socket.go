@@ -74,20 +74,12 @@ func Listen(opts Options) (*Socket, error) {
 }
 
 func (s *Socket) open(bind netip.AddrPort) error {
-	// The OS picks a free TCP port, which may be taken for UDP, so retry a few times.
-	attempts := 1
-	if bind.Port() == 0 {
-		attempts = 10
+	err := s.openOnce(bind)
+	// For port 0, the OS picks a free TCP port, which may be taken for UDP, so retry a few times.
+	for attempts := 1; err != nil && bind.Port() == 0 && attempts < 10; attempts++ {
+		err = s.openOnce(bind)
 	}
-	var errs error
-	for range attempts {
-		err := s.openOnce(bind)
-		if err == nil {
-			return nil
-		}
-		errs = errors.Join(errs, err)
-	}
-	return errs
+	return err
 }
 
 func (s *Socket) openOnce(bind netip.AddrPort) (err error) {

@@ -32,32 +32,22 @@ func newStreamSender(stats *counters) *streamSender {
 // is dropped or the send fails, it calls failed, if not nil. Delivery is not guaranteed even otherwise, so the caller
 // must retry if no reply arrives.
 func (s *streamSender) send(to *peer, message []byte, failed func()) {
-	s.mu.Lock()
-	room := s.inFlight[to.sender] < maxStreams
-	if room {
-		s.inFlight[to.sender]++
+	fail := func() {
+		s.stats.add(&s.stats.SendErrors, 1)
+		if failed != nil {
+			failed()
+		}
 	}
-	s.mu.Unlock()
-	sent := room && s.tasks.Go(func() {
+	started := s.count(to.sender, 1) <= maxStreams && s.tasks.Go(func() {
 		err := s.transmit(to.node, message)
-		s.done(to.sender)
+		s.count(to.sender, -1)
 		if err != nil {
-			s.stats.add(&s.stats.SendErrors, 1)
-			if failed != nil {
-				failed()
-			}
+			fail()
 		}
 	})
-	switch {
-	case sent:
-		return
-	case room: // tasks is closed
-		s.done(to.sender)
-	default:
-		s.stats.add(&s.stats.SendErrors, 1)
-	}
-	if failed != nil {
-		failed()
+	if !started {
+		s.count(to.sender, -1)
+		fail()
 	}
 }
 
@@ -70,10 +60,12 @@ func (s *streamSender) sendDatagram(to *peer, message []byte) bool {
 	return true
 }
 
-func (s *streamSender) done(peer proto.Sender) {
+// count adds delta to the number of sends in flight to peer, and returns the result.
+func (s *streamSender) count(peer proto.Sender, delta int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight[peer]--; s.inFlight[peer] == 0 {
+	if s.inFlight[peer] += delta; s.inFlight[peer] == 0 {
 		delete(s.inFlight, peer)
 	}
+	return s.inFlight[peer]
 }

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"log"
 	"net"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,12 +38,9 @@ type netTransport struct {
 	streams       chan net.Conn
 	ctx           context.Context // canceled by Shutdown
 	cancel        context.CancelFunc
-	running       sync.WaitGroup
-	held          task.Group   // serves inbound liveness connections
+	tasks         task.Group   // reads the socket and serves inbound liveness connections
 	livenessConns atomic.Int32 // number of inbound liveness connections
 }
-
-var _ memberlist.Transport = (*netTransport)(nil)
 
 // newTransport starts reading from socket. If memberlist then fails to start, the caller must call Shutdown, because
 // memberlist does not.
@@ -57,8 +52,8 @@ func newTransport(
 		packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.running.Go(t.readPackets)
-	t.running.Go(t.acceptStreams)
+	t.tasks.Go(t.readPackets)
+	t.tasks.Go(t.acceptStreams)
 	return t
 }
 
@@ -68,7 +63,10 @@ func (t *netTransport) readPackets() {
 		n, from, err := t.socket.udp.ReadFromUDPAddrPort(buffer)
 		at := time.Now()
 		if err != nil {
-			t.failed("reading a UDP packet", err)
+			if t.ctx.Err() == nil {
+				t.log.Printf("[ERR] memberlist: reading a UDP packet: %v", err)
+				_ = clock.Sleep(t.ctx, listenPause)
+			}
 			continue
 		}
 		switch busMessage, err := guard.packet(buffer[:n]); {
@@ -103,21 +101,9 @@ func (t *netTransport) acceptStreams() {
 	}
 }
 
-// failed logs an error and backs off. It is a no-op after Shutdown.
-func (t *netTransport) failed(what string, err error) {
-	if t.ctx.Err() == nil {
-		t.log.Printf("[ERR] memberlist: %s: %v", what, err)
-		_ = clock.Sleep(t.ctx, listenPause)
-	}
-}
-
 // FinalAdvertiseAddr implements memberlist.Transport.
-func (t *netTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	addr, err := netip.ParseAddr(ip)
-	if err != nil {
-		return nil, 0, fmt.Errorf("address to advertise: %w", err)
-	}
-	return addr.Unmap().AsSlice(), port, nil
+func (t *netTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	return t.socket.address.Addr().Unmap().AsSlice(), int(t.socket.address.Port()), nil
 }
 
 // WriteTo implements memberlist.Transport.
@@ -149,8 +135,7 @@ func (t *netTransport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *netTransport) Shutdown() error {
 	t.cancel()
 	err := errors.Join(t.socket.streams.Close(), t.socket.udp.Close())
-	t.running.Wait()
-	t.held.Close()
+	t.tasks.Close()
 	return err
 }
 
