@@ -8,13 +8,10 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// alone is a no-op transport for a node without networking.
+// alone is a no-op transport for a single node without networking.
 type alone struct{}
 
 var errAlone = errors.New("this node has no network: give it a gossip address")
-
-// Alone returns a transport for a single-node cluster. It opens no socket.
-func Alone() memberlist.Transport { return alone{} }
 
 // FinalAdvertiseAddr implements memberlist.Transport. memberlist requires an address, although no peer will see it.
 func (alone) FinalAdvertiseAddr(string, int) (net.IP, int, error) {

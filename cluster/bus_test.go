@@ -93,8 +93,10 @@ func TestQueueOverflowRaisesPeerBarrier(t *testing.T) {
 
 // quietReceiver returns a receiver with no goroutine, for tests to drive directly.
 func quietReceiver(handler Handler) *receiver {
-	opts := Options{Handler: handler, Mux: new(Mux), Logger: zap.NewNop(), Now: func() time.Time { return start }}
-	r := newCluster(opts, self).receiver
+	r := newCluster(Options{
+		Name: self.Node, Incarnation: self.Incarnation, Handler: handler, Mux: new(Mux), Logger: zap.NewNop(),
+		Now: func() time.Time { return start },
+	}).receiver
 	r.broadcaster.seal = func(message []byte) ([]byte, error) { return message, nil }
 	r.broadcaster.transmit = func([]byte, string) (time.Time, error) { return start, nil }
 	r.streams.datagram = func(*memberlist.Node, []byte) error { return nil }

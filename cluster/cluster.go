@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -22,13 +23,12 @@ type Cluster struct {
 	*shared
 	opts          Options
 	memberlist    *memberlist.Memberlist
-	address       string // cached at startup, because memberlist mutates its copy without a lock
-	delegate      *delegate
+	address       string                         // cached at startup, because memberlist mutates its copy without a lock
+	meta          atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
 	broadcaster   *broadcaster
 	receiver      *receiver
 	livenessConns *livenessConns
-	transport     *netTransport // nil if Options.Transport replaces it
-	socket        *Socket       // closed with the cluster; nil if the caller closes it
+	transport     *netTransport // nil unless Options.Socket is used
 	calls         *calls
 	keyring       *memberlist.Keyring
 	memberLog     *logWriter
@@ -47,7 +47,7 @@ type Cluster struct {
 	leave  sync.Mutex // held while leaving or closing
 }
 
-// shared holds the state common to broadcaster, receiver, calls and delegate.
+// shared holds the state common to broadcaster, receiver and calls.
 type shared struct {
 	self    proto.Sender
 	now     func() time.Time
@@ -75,16 +75,16 @@ func New(opts Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
-	c := newCluster(opts, self)
-	Handle(opts.Mux, removeMethod, c.serveRemove)
-
-	conf, err := c.configure(opts)
-	if err != nil {
+	c := newCluster(opts)
+	if c.keyring, err = newKeyring(opts.Keys); err != nil {
 		return nil, err
 	}
+	Handle(opts.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
+		return c.members.removeFailed(name)
+	})
+	conf := c.configure(opts)
 	if c.memberlist, err = memberlist.Create(conf); err != nil {
-		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown(), c.closeSocket())
+		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
 	}
 	c.address = c.memberlist.LocalNode().Address()
 	c.broadcaster.seal, c.broadcaster.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
@@ -104,7 +104,8 @@ func (c *Cluster) Start() {
 }
 
 // newCluster creates the components and wires them together.
-func newCluster(opts Options, self proto.Sender) *Cluster {
+func newCluster(opts Options) *Cluster {
+	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
 	health, stats := newPeerHealth(self, opts.Records, opts.Now()), newCounters()
 	parts := &shared{
 		self:    self,
@@ -114,22 +115,23 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		health:  health,
 		senders: newSenders(),
 		members: newMembers(self, health, opts.Now),
-		streams: newStreamSender(stats),
+		streams: &streamSender{stats: stats, inFlight: map[proto.Sender]int{}},
 		stats:   stats,
 	}
 	c := &Cluster{
-		shared: parts,
-		opts:   opts,
-		broadcaster: &broadcaster{
-			shared: parts, wake: make(chan struct{}, 1), heartbeats: map[proto.Sender]proto.ReplyPath{},
-			acks: map[proto.Sender]bool{},
-		},
+		shared:      parts,
+		opts:        opts,
 		calls:       newCalls(parts, opts.Mux),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
 		stopWorkers: make(chan struct{}),
 	}
 	c.joining, c.stopJoining = context.WithCancel(context.Background())
+	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
+	c.broadcaster = &broadcaster{
+		shared: parts, silent: silent, wake: make(chan struct{}, 1),
+		heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{},
+	}
 	c.receiver = &receiver{
 		shared:      parts,
 		handler:     opts.Handler,
@@ -138,27 +140,17 @@ func newCluster(opts Options, self proto.Sender) *Cluster {
 		inbox:       make(chan arrival, maxInbox),
 		clashes:     map[proto.Sender]clash{},
 	}
-	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
-	c.broadcaster.silent = silent
 	c.livenessConns = &livenessConns{
 		stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent,
 	}
-	meta := opts.Meta
-	meta.Started = uint64(opts.Now().UnixMilli())
-	c.delegate = &delegate{
-		shared: parts, broadcaster: c.broadcaster, receiver: c.receiver, livenessConns: c.livenessConns,
-		recent: opts.Recent, meta: meta,
-	}
+	opts.Meta.Started = uint64(opts.Now().UnixMilli())
+	c.meta.Store(new(opts.Meta))
 	return c
 }
 
 // configure creates memberlist's configuration and opens the transport.
-func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
-	var err error
-	if c.keyring, err = newKeyring(opts.Keys); err != nil {
-		return nil, err
-	}
-	conf := memberlist.DefaultLANConfig()
+func (c *Cluster) configure(opts Options) *memberlist.Config {
+	conf, callbacks := memberlist.DefaultLANConfig(), delegate{c}
 	conf.Name = memberName(c.self)
 	conf.Label = opts.Label
 	conf.Keyring = c.keyring
@@ -167,42 +159,24 @@ func (c *Cluster) configure(opts Options) (*memberlist.Config, error) {
 	conf.PushPullInterval = opts.syncInterval
 	conf.ProbeInterval = opts.probeInterval
 	conf.ProbeTimeout = opts.probeInterval / 2
-	conf.Delegate, conf.Events, conf.Alive = c.delegate, c.delegate, c.delegate
+	conf.Delegate, conf.Events, conf.Alive = callbacks, callbacks, callbacks
 	conf.DelegateProtocolVersion = delegateProtocolMin // all members must support it
 	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, livenessProtocol-1
 	conf.Logger = log.New(c.memberLog, "", 0)
 
-	if opts.Transport == nil {
-		return conf, c.useSocket(opts, conf)
+	switch {
+	case opts.Transport != nil:
+		conf.Transport = boundedTransport{opts.Transport}
+	case opts.Socket != nil:
+		c.transport = c.newTransport(conf.Logger)
+		c.livenessConns.open = c.transport.dialLiveness
+		conf.DelegateProtocolMax = delegateProtocolMax
+		conf.Transport = boundedTransport{c.transport}
+		conf.BindPort = int(opts.Socket.port())
+	default:
+		conf.Transport = alone{}
 	}
-	conf.Transport = boundedTransport{opts.Transport}
-	if opts.Advertise != "" {
-		addr, err := advertised(netip.AddrPort{}, opts.Advertise, nil)
-		if err != nil {
-			return nil, err
-		}
-		conf.AdvertiseAddr, conf.AdvertisePort = addr.Addr().String(), int(addr.Port())
-	}
-	return conf, nil
-}
-
-// useSocket makes memberlist use the real network.
-func (c *Cluster) useSocket(opts Options, conf *memberlist.Config) (err error) {
-	socket := opts.Socket
-	if socket == nil {
-		if socket, err = Listen(opts); err != nil {
-			return err
-		}
-		socket.TLS().Close()
-		c.socket = socket
-	}
-	makeGuard := func() *guard { return newGuard(opts.Label, c.keyring) }
-	c.transport = newTransport(socket, c.self.Incarnation, makeGuard, c.receiver.enqueueMessage, conf.Logger)
-	c.livenessConns.open = c.transport.dialLiveness
-	conf.DelegateProtocolMax = delegateProtocolMax
-	conf.Transport = boundedTransport{c.transport}
-	conf.BindPort = int(socket.port())
-	return nil
+	return conf
 }
 
 // Publish sends items to all live peers without blocking. Call it only after the store has committed the write. A peer
@@ -340,7 +314,9 @@ func (c *Cluster) SetStore(id, url string) {
 func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 	c.update.Lock()
 	defer c.update.Unlock()
-	if c.delegate.change(change) {
+	meta := *c.meta.Load()
+	change(&meta)
+	if before := c.meta.Swap(&meta); meta != *before {
 		// UpdateNode queues the announcement immediately; an error only means that it has not been sent yet. If it is
 		// lost, the next push/pull sync repeats it.
 		_ = c.memberlist.UpdateNode(time.Nanosecond)

@@ -333,15 +333,12 @@ func TestNewRejectsInvalidOptions(t *testing.T) {
 		{"no key", func(o *Options) { o.Keys = nil }, ErrInvalid},
 		{"short key", func(o *Options) { o.Keys = [][]byte{[]byte("short")} }, ErrInvalid},
 		{"seed with a wrong port", func(o *Options) { o.Seeds = []string{"node-1:x"} }, ErrInvalid},
-		{"bind to a name", func(o *Options) { o.Bind = "localhost:7946" }, ErrInvalid},
-		{"advertise a name", func(o *Options) { o.Advertise = "node-1:7946" }, ErrAdvertise},
-		{"advertise everything", func(o *Options) { o.Advertise = "0.0.0.0:7946" }, ErrAdvertise},
 		{"too much meta", func(o *Options) { o.Meta.HTTP = strings.Repeat("a", 600) }, ErrInvalid},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			opts := Options{
-				Name: "a", Incarnation: 1, Bind: "127.0.0.1:0", Handler: &recorder{}, Keys: [][]byte{testKey},
+				Name: "a", Incarnation: 1, Handler: &recorder{}, Keys: [][]byte{testKey},
 			}
 			tt.change(&opts)
 			c, err := New(opts)

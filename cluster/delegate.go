@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"sync"
-
 	"github.com/hashicorp/memberlist"
 
 	"klatch/proto"
@@ -21,57 +19,35 @@ const maxStateItems = 1024
 
 // delegate implements memberlist's callbacks. memberlist holds locks during most of them, so they only copy and enqueue
 // data, and never call back into memberlist.
-type delegate struct {
-	*shared
-	broadcaster   *broadcaster
-	receiver      *receiver
-	livenessConns *livenessConns
-	recent        func() []proto.Notification
-
-	mu   sync.Mutex // guards meta
-	meta proto.NodeMeta
-}
-
-// change applies edit to this node's metadata and reports whether anything changed.
-func (d *delegate) change(edit func(*proto.NodeMeta)) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	before := d.meta
-	edit(&d.meta)
-	return d.meta != before
-}
+type delegate struct{ *Cluster }
 
 // NodeMeta implements memberlist.Delegate.
-func (d *delegate) NodeMeta(int) []byte {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.meta.Encode()
-}
+func (d delegate) NodeMeta(int) []byte { return d.meta.Load().Encode() }
 
 // NotifyMsg implements memberlist.Delegate. See receiver for how the message is processed.
-func (d *delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
+func (d delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 
 // GetBroadcasts implements memberlist.Delegate. It returns nil, because the broadcaster sends notifications directly.
-func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // LocalState implements memberlist.Delegate. The state for a push/pull sync consists of this node's last batch number
 // and the notifications from Options.Recent.
-func (d *delegate) LocalState(bool) []byte {
+func (d delegate) LocalState(bool) []byte {
 	// Read the number first, so that the items cover everything up to it.
 	own := proto.Point{Sender: d.self, Last: d.ring.number()}
 	var items []proto.Notification
-	if d.recent != nil {
-		items = d.recent()
+	if d.opts.Recent != nil {
+		items = d.opts.Recent()
 		items = items[:min(len(items), maxStateItems)]
 	}
 	return proto.EncodeMessage(proto.State{Point: own, Items: items})
 }
 
 // MergeRemoteState implements memberlist.Delegate.
-func (d *delegate) MergeRemoteState(p []byte, _ bool) { d.receiver.enqueueMessage(p) }
+func (d delegate) MergeRemoteState(p []byte, _ bool) { d.receiver.enqueueMessage(p) }
 
 // NotifyAlive implements memberlist.AliveDelegate. It rejects nodes that are not running klatch.
-func (d *delegate) NotifyAlive(node *memberlist.Node) error {
+func (d delegate) NotifyAlive(node *memberlist.Node) error {
 	if _, ok := parseMemberName(node.Name); !ok {
 		return errNotKlatch
 	}
@@ -79,7 +55,7 @@ func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (d *delegate) NotifyJoin(node *memberlist.Node) {
+func (d delegate) NotifyJoin(node *memberlist.Node) {
 	p, ok := newPeer(node)
 	if !ok {
 		return
@@ -92,7 +68,7 @@ func (d *delegate) NotifyJoin(node *memberlist.Node) {
 }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (d *delegate) NotifyUpdate(node *memberlist.Node) {
+func (d delegate) NotifyUpdate(node *memberlist.Node) {
 	if p, ok := newPeer(node); ok {
 		d.members.put(p)
 	}
@@ -100,7 +76,7 @@ func (d *delegate) NotifyUpdate(node *memberlist.Node) {
 
 // NotifyLeave implements memberlist.EventDelegate. memberlist calls it for both departed and dead members; only
 // proto.Leave marks a departure as graceful.
-func (d *delegate) NotifyLeave(node *memberlist.Node) {
+func (d delegate) NotifyLeave(node *memberlist.Node) {
 	sender, ok := parseMemberName(node.Name)
 	if !ok || sender == d.self {
 		return

@@ -7,9 +7,13 @@
 //
 // # Usage
 //
+//	socket, err := cluster.Listen("10.0.0.1:7946", "", seeds, logger)
+//	...
+//	defer socket.Close()
 //	mux := new(cluster.Mux)
 //	c, err := cluster.New(cluster.Options{
-//		Name: "n1", Incarnation: rand.Uint64() | 1, Keys: keys, Seeds: seeds, Handler: handler, Mux: mux,
+//		Name: "n1", Incarnation: rand.Uint64() | 1, Socket: socket, Keys: keys, Seeds: seeds,
+//		Handler: handler, Mux: mux,
 //	})
 //	... // register the RPC handlers with mux
 //	c.Start()

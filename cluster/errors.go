@@ -3,11 +3,11 @@ package cluster
 import "errors"
 
 var (
-	// ErrInvalid is returned by [New] for invalid options.
+	// ErrInvalid is returned by [New] and [Listen] for invalid options.
 	ErrInvalid = errors.New("invalid cluster options")
 
-	// ErrAdvertise is returned by [New] if it cannot determine an address to advertise. The message names the option
-	// to set.
+	// ErrAdvertise is returned by [Listen] if it cannot determine an address to advertise. The message names the
+	// option to set.
 	ErrAdvertise = errors.New("no address to advertise")
 
 	// ErrUnreachable is returned by [Cluster.Join] if an address does not resolve or respond, and by [Call] if the

@@ -22,7 +22,6 @@ func ExampleNew() {
 	node, err := cluster.New(cluster.Options{
 		Name:        "node-1",
 		Incarnation: 1 + rand.Uint64N(1<<63),
-		Bind:        "127.0.0.1:0",
 		Handler:     printer{},
 		Keys:        [][]byte{make([]byte, 32)}, // random bytes, the same on every node
 	})

@@ -128,7 +128,6 @@ func newNode(t testing.TB, name string, change func(*Options)) *testNode {
 	opts := Options{
 		Name:           name,
 		Incarnation:    uint64(time.Now().UnixNano()),
-		Bind:           testkit.ReserveAddress(t), // peers still dial it after Close
 		Handler:        n.recorder,
 		Keys:           [][]byte{testKey},
 		Logger:         zap.New(core),
@@ -140,6 +139,9 @@ func newNode(t testing.TB, name string, change func(*Options)) *testNode {
 	if change != nil {
 		change(&opts)
 	}
+	if opts.Socket == nil && opts.Transport == nil {
+		listenOn(t, testkit.ReserveAddress(t), "")(&opts) // peers still dial the address after Close
+	}
 	c, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
@@ -147,6 +149,26 @@ func newNode(t testing.TB, name string, change func(*Options)) *testNode {
 	n.Cluster = c
 	t.Cleanup(func() { c.Close() })
 	return n
+}
+
+// listenOn gives a node a socket without TLS.
+func listenOn(t testing.TB, bind, advertise string) func(*Options) {
+	t.Helper()
+	socket, err := Listen(bind, advertise, nil, zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket.TLS().Close()
+	t.Cleanup(func() { socket.Close() })
+	return func(o *Options) { o.Socket = socket }
+}
+
+// Close closes the cluster and its socket, as the exit of a process would.
+func (n *testNode) Close() {
+	n.Cluster.Close()
+	if n.opts.Socket != nil {
+		n.opts.Socket.Close()
+	}
 }
 
 func seeds(of ...*testNode) func(*Options) {

@@ -105,14 +105,7 @@ func (c *Cluster) stop() error {
 	c.working.Wait()
 	c.calls.close()
 	c.streams.tasks.Close()
-	err := errors.Join(c.memberlist.Shutdown(), c.closeSocket())
+	err := c.memberlist.Shutdown()
 	c.memberLog.closed.Store(true)
 	return err
-}
-
-func (c *Cluster) closeSocket() error {
-	if c.socket == nil {
-		return nil
-	}
-	return c.socket.Close()
 }

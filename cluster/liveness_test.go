@@ -41,7 +41,7 @@ func TestLivenessDetectsAddressReuse(t *testing.T) {
 	introduced(t, a, b)
 	old := a.members.named("b")
 	b.Close()
-	c := startNode(t, "c", func(o *Options) { o.Bind = old.address().String() })
+	c := startNode(t, "c", listenOn(t, old.address().String(), ""))
 	testkit.WaitFor(t, maxWait, "a sees c instead of b, without a seed", func() bool {
 		_, ended := a.sees("b")
 		_, alive := a.sees(c.name)
@@ -55,7 +55,7 @@ func (n *testNode) livenessConnsHeld() int { return int(n.transport.livenessConn
 func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); o.Advertise = "127.0.0.1:1" })
+	b := startNode(t, "b", func(o *Options) { seeds(a)(o); listenOn(t, testkit.ReserveAddress(t), "127.0.0.1:1")(o) })
 	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool {
 		return slices.Equal(b.Unreached(), []string{"a"})
 	})

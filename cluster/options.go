@@ -47,14 +47,8 @@ type Options struct {
 	// Label is the cluster name, at most 64 bytes. Nodes with different labels ignore each other, which keeps clusters
 	// separate even when IP addresses are reused. Default "klatch".
 	Label string
-	// Bind is the IP:port to listen on for UDP and TCP. Port 0 picks a free port. Default 127.0.0.1:7946.
-	Bind string
-	// Advertise is the IP:port at which other members reach this node. A missing or zero port means the port of Bind.
-	// Default: Bind or, if that is a wildcard address, the source address of the route to a seed, falling back to the
-	// host's private address.
-	Advertise string
-	// Socket is an already open socket, which overrides Bind and Advertise. The caller closes it after the Cluster. By
-	// default the Cluster opens and closes its own.
+	// Socket is the node's port, from [Listen]. The caller closes it after the Cluster. With neither Socket nor
+	// Transport, the node has no network and stays alone.
 	Socket *Socket
 	// Seeds are the members to join, as host or host:port. A DNS name expands to all its addresses. Without seeds, the
 	// node waits for others to join it.
@@ -88,13 +82,12 @@ type Options struct {
 	Now func() time.Time
 	// resolver looks up DNS names. Default [net.DefaultResolver].
 	resolver resolver
-	// Transport replaces the network. Bind is then ignored. Default: UDP and TCP on Bind.
+	// Transport replaces the network, for simulations. Socket is then ignored.
 	Transport Transport
 }
 
 const (
 	defaultLabel = "klatch"
-	defaultBind  = "127.0.0.1:7946"
 	defaultPort  = 7946
 
 	// maxLabelBytes caps the label so that a full batch, with label, checksum and encryption overhead, fits in one
@@ -107,7 +100,6 @@ var nodeName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 // complete applies defaults and validates the options, returning ErrInvalid on failure.
 func (o Options) complete() (Options, error) {
 	o.Label = cmp.Or(o.Label, defaultLabel)
-	o.Bind = cmp.Or(o.Bind, defaultBind)
 	o.rejoinInterval = cmp.Or(o.rejoinInterval, 15*time.Second)
 	o.syncInterval = cmp.Or(o.syncInterval, 5*time.Second)
 	o.probeInterval = cmp.Or(o.probeInterval, time.Second)

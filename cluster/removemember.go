@@ -29,10 +29,6 @@ func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	return failed
 }
 
-func (c *Cluster) serveRemove(_ context.Context, name string) (bool, error) {
-	return c.members.removeFailed(name)
-}
-
 // Unseen returns the names of the cluster's unreachable nodes: members that failed in the last 24 hours, and nodes that
 // are registered in the store but not in contact. Nodes removed with RemoveMember are omitted.
 func (c *Cluster) Unseen() []string {

@@ -18,7 +18,7 @@ func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "a says that its seed is dead", func() bool {
 		return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1
 	})
-	b := startNode(t, "b", func(o *Options) { o.Bind = address })
+	b := startNode(t, "b", listenOn(t, address, ""))
 	introduced(t, a, b)
 	testkit.WaitFor(t, maxWait, "a says that its seed was joined", func() bool {
 		return a.logs.FilterMessageSnippet("seed joined").Len() == 1
@@ -41,7 +41,7 @@ func TestJoinRejectsSelf(t *testing.T) {
 	t.Parallel()
 	// As behind NAT, the node is also reachable at an address that it does not advertise.
 	bound, advertised := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
-	a := startNode(t, "a", func(o *Options) { o.Bind, o.Advertise = bound, advertised })
+	a := startNode(t, "a", listenOn(t, bound, advertised))
 	for _, address := range []string{advertised, bound} {
 		if n, err := a.Join(t.Context(), address); n != 0 || !errors.Is(err, ErrSelf) {
 			t.Errorf("joined %d at %s, %v; want ErrSelf", n, address, err)
@@ -105,6 +105,6 @@ func TestJoinerRejoinsFailedMember(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "b is dead", func() bool { _, alive := a.sees("b"); return !alive })
 
 	// Restart b at the same address without seeds, so that a has to find it.
-	b = startNode(t, "b", func(o *Options) { o.Bind = address })
+	b = startNode(t, "b", listenOn(t, address, ""))
 	introduced(t, a, b)
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,8 @@ const (
 	tlsHandshake = 0x16
 )
 
-// Socket is a node's UDP and TCP port. A [Cluster] normally opens its own; use [Listen] to open it in advance if other
-// components accept TLS connections on the same port.
+// Socket is a node's UDP and TCP port. It is opened before the [Cluster], because other components may accept TLS
+// connections on the same port.
 type Socket struct {
 	tcp     *net.TCPListener
 	udp     *net.UDPConn
@@ -48,18 +47,21 @@ type Socket struct {
 	running sync.WaitGroup
 }
 
-// Listen opens a node's socket, using only the options Bind, Advertise, Seeds and Logger. It returns ErrInvalid or
-// ErrAdvertise for a bad address.
-func Listen(opts Options) (*Socket, error) {
-	at, err := parseBind(cmp.Or(opts.Bind, defaultBind))
+// Listen opens a node's socket. It returns ErrInvalid or ErrAdvertise for a bad address.
+//
+// bind is the IP:port to listen on for UDP and TCP; port 0 picks a free port. advertise is the IP:port at which other
+// members reach this node; a missing or zero port means the port of bind. It defaults to bind or, if that is a wildcard
+// address, to the source address of the route to one of the seeds, falling back to the host's private address.
+func Listen(bind, advertise string, seeds []string, logger *zap.Logger) (*Socket, error) {
+	at, err := parseBind(bind)
 	if err != nil {
 		return nil, err
 	}
-	address, err := advertised(at, opts.Advertise, func() interfaces { return hostInterfaces(opts.Seeds) })
+	address, err := advertised(at, advertise, func() interfaces { return hostInterfaces(seeds) })
 	if err != nil {
 		return nil, err
 	}
-	s := &Socket{log: cmp.Or(opts.Logger, zap.NewNop())}
+	s := &Socket{log: logger}
 	if err := s.open(at); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", at, err)
 	}

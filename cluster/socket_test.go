@@ -5,11 +5,13 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"go.uber.org/zap"
 )
 
 func listenOnLoopback(t *testing.T) *Socket {
 	t.Helper()
-	s, err := Listen(Options{Bind: "127.0.0.1:0"})
+	s, err := Listen("127.0.0.1:0", "", nil, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,6 +33,21 @@ func dial(t *testing.T, s *Socket, begin ...byte) net.Conn {
 	return conn
 }
 
+func TestListenRejectsInvalidAddresses(t *testing.T) {
+	for _, tt := range []struct {
+		bind, advertise string
+		want            error
+	}{
+		{"localhost:7946", "", ErrInvalid},
+		{"127.0.0.1:0", "node-1:7946", ErrAdvertise},
+		{"127.0.0.1:0", "0.0.0.0:7946", ErrAdvertise},
+	} {
+		if _, err := Listen(tt.bind, tt.advertise, nil, zap.NewNop()); !errors.Is(err, tt.want) {
+			t.Errorf("Listen(%q, %q) = %v, want %v", tt.bind, tt.advertise, err, tt.want)
+		}
+	}
+}
+
 func TestSocketAcceptsTLSWithoutCluster(t *testing.T) {
 	s := listenOnLoopback(t)
 	dial(t, s) // an idle connection must not block the next one
@@ -49,7 +66,7 @@ func TestSocketAcceptsTLSWithoutCluster(t *testing.T) {
 	if joined, err := b.Join(t.Context(), a.address()); joined != 1 || err != nil {
 		t.Errorf("Join() = %d, %v, want 1, nil", joined, err)
 	}
-	a.Close()
+	a.Cluster.Close()
 	dial(t, s, tlsHandshake)
 	if _, err := s.TLS().Accept(); err != nil {
 		t.Errorf("the bus has closed the socket of the store: %v", err)

@@ -24,10 +24,6 @@ type streamSender struct {
 	inFlight map[proto.Sender]int
 }
 
-func newStreamSender(stats *counters) *streamSender {
-	return &streamSender{stats: stats, inFlight: map[proto.Sender]int{}}
-}
-
 // send sends a message in the background, or drops it if maxStreams are already in flight to the peer. If the message
 // is dropped or the send fails, it calls failed, if not nil. Delivery is not guaranteed even otherwise, so the caller
 // must retry if no reply arrives.

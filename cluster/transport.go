@@ -42,14 +42,17 @@ type netTransport struct {
 	livenessConns atomic.Int32 // number of inbound liveness connections
 }
 
-// newTransport starts reading from socket. If memberlist then fails to start, the caller must call Shutdown, because
-// memberlist does not.
-func newTransport(
-	socket *Socket, incarnation uint64, guard func() *guard, deliver func([]byte), logger *log.Logger,
-) *netTransport {
+// newTransport starts reading from the socket. If memberlist then fails to start, the caller must call Shutdown,
+// because memberlist does not.
+func (c *Cluster) newTransport(logger *log.Logger) *netTransport {
 	t := &netTransport{
-		socket: socket, incarnation: incarnation, guard: guard, deliver: deliver, log: logger,
-		packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn),
+		socket:      c.opts.Socket,
+		log:         logger,
+		guard:       func() *guard { return newGuard(c.opts.Label, c.keyring) },
+		incarnation: c.self.Incarnation,
+		deliver:     c.receiver.enqueueMessage,
+		packets:     make(chan *memberlist.Packet, packetsAhead),
+		streams:     make(chan net.Conn),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.tasks.Go(t.readPackets)

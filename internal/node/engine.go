@@ -164,10 +164,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	cfg, transport := e.opts.config, e.opts.transport
-	if transport == nil && e.opts.socket == nil {
-		transport = cluster.Alone()
-	}
+	cfg := e.opts.config
 	e.cluster, err = cluster.New(cluster.Options{
 		Name:        cfg.Name,
 		Label:       cfg.Cluster,
@@ -180,7 +177,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
 		Mux:         &e.mux,
-		Transport:   transport,
+		Transport:   e.opts.transport,
 		Now:         e.opts.now,
 		Logger:      e.opts.logger.Named("cluster"),
 	})

@@ -22,9 +22,7 @@ func (n *Node) openSocket() (err error) {
 	if n.config.Gossip == "" || n.config.Transport != nil {
 		return nil
 	}
-	n.socket, err = cluster.Listen(cluster.Options{
-		Bind: n.config.Gossip, Advertise: n.config.Advertise, Seeds: n.config.Join, Logger: n.logger.Named("cluster"),
-	})
+	n.socket, err = cluster.Listen(n.config.Gossip, n.config.Advertise, n.config.Join, n.logger.Named("cluster"))
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
 		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
