@@ -18,8 +18,8 @@ func (l *Log) History(key proto.Key, most int) (past []Past) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range slices.Backward(l.ring) {
-		if r.event.Key == key && len(past) < most {
-			past = append(past, Past{r.event, r.incarnation})
+		if r.Event.Key == key && len(past) < most {
+			past = append(past, r)
 		}
 	}
 	return past

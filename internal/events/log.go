@@ -2,7 +2,6 @@ package events
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,7 +30,7 @@ const (
 
 // Log orders and retains the events of all nodes. It is safe for concurrent use.
 type Log struct {
-	self proto.Sender
+	self uint64 // this node's incarnation
 	now  func() time.Time
 
 	mu          sync.Mutex // guards the fields below
@@ -39,8 +38,8 @@ type Log struct {
 	reached     position           // last released event per sender
 	recent      map[proto.Key]last // last released event per record
 	older       map[proto.Key]last // the previous generation of recent
-	ring        []released         // recently released events, oldest first
-	subscribers map[*Subscriber]struct{}
+	ring        []Past             // recently released events, oldest first
+	subscribers map[*Subscriber]bool
 	joined      bool        // cursors have been received from a peer
 	overdue     *time.Timer // calls giveUp after maxWait; nil if no event is waiting
 	closed      bool
@@ -50,16 +49,11 @@ type Log struct {
 type sender struct {
 	next     uint64        // number of the next event to release
 	first    uint64        // the ring is complete from this number on
-	came     uint64        // highest number received directly from the sender
+	received uint64        // highest number received directly from the sender
 	reported uint64        // highest number reported in peers' cursors
 	held     []proto.Event // events waiting for predecessors, sorted by number
 	since    time.Time     // when the wait for next began; zero if not waiting
 	lastSeen time.Time     // when the sender was last known to be alive
-}
-
-type released struct {
-	incarnation uint64
-	event       proto.Event
 }
 
 // last describes a record's latest event. dead is set if the event deleted the record for good.
@@ -71,8 +65,8 @@ type last struct {
 // New returns an empty log for the given incarnation. Call Close when the node stops.
 func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
-		self: self, now: now, senders: map[uint64]*sender{}, reached: position{},
-		recent: map[proto.Key]last{}, subscribers: map[*Subscriber]struct{}{},
+		self: self.Incarnation, now: now, senders: map[uint64]*sender{}, reached: position{},
+		recent: map[proto.Key]last{}, subscribers: map[*Subscriber]bool{},
 	}
 }
 
@@ -85,11 +79,11 @@ func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o := l.sender(l.self.Incarnation, 1)
+	o := l.sender(l.self, 1)
 	e.Number = o.next + uint64(len(o.held))
 	send(e)
 	o.held = append(o.held, e)
-	l.releaseNext(l.self.Incarnation, o)
+	l.releaseNext(l.self, o)
 }
 
 // Receive processes an event from a peer. Duplicates are ignored.
@@ -104,11 +98,11 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 		l.reset() // the sender's earlier events are unknown
 	}
 	o := l.sender(from.Incarnation, 1) // start at 1: a new node's first events may be reordered
-	if o.denies(e.Number) {
-		o.next, o.reported, o.came, o.held = e.Number, 0, 0, nil
+	if o.disprovesNext(e.Number) {
+		o.next, o.reported, o.received, o.held = e.Number, 0, 0, nil
 		l.reset()
 	}
-	o.came = max(o.came, e.Number)
+	o.received = max(o.received, e.Number)
 	i, known := slices.BinarySearchFunc(o.held, e.Number, func(held proto.Event, number uint64) int {
 		return cmp.Compare(held.Number, number)
 	})
@@ -116,7 +110,7 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 		return
 	}
 	if len(o.held) >= maxHeld {
-		l.lose()
+		l.skipMissing()
 	}
 	o.held = slices.Insert(o.held, i, e)
 	l.releaseNext(from.Incarnation, o)
@@ -126,10 +120,9 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 func (l *Log) Cursors() []proto.Notification {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	self := l.self.Incarnation
-	items := []proto.Notification{proto.EventCursor{Incarnation: self, Number: l.reached[self], LastSeen: l.now()}}
+	items := []proto.Notification{proto.EventCursor{Incarnation: l.self, Number: l.reached[l.self], LastSeen: l.now()}}
 	for incarnation, number := range l.reached {
-		if incarnation != l.self.Incarnation && incarnation != feed {
+		if incarnation != l.self && incarnation != feed {
 			items = append(items, proto.EventCursor{
 				Incarnation: incarnation, Number: number, LastSeen: l.senders[incarnation].lastSeen,
 			})
@@ -144,18 +137,19 @@ func (l *Log) Cursors() []proto.Notification {
 // event up to it. These may be in flight, or may never have been sent because the sender did not know this node or
 // considered it dead. If they do not arrive within maxWait, subscribers are reset.
 func (l *Log) Join(cursor proto.EventCursor) {
-	if cursor.Incarnation == feed || cursor.Incarnation == l.self.Incarnation || cursor.Number > maxNumber {
+	if cursor.Incarnation == feed || cursor.Incarnation == l.self || cursor.Number > maxNumber {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.joined = true
-	if now := l.now(); cursor.LastSeen.After(now) {
+	now := l.now()
+	if cursor.LastSeen.After(now) {
 		cursor.LastSeen = now
 	}
 	o := l.senders[cursor.Incarnation]
 	if o == nil {
-		if l.now().Sub(cursor.LastSeen) > evictAfter || len(l.senders) >= maxSenders {
+		if now.Sub(cursor.LastSeen) > evictAfter || len(l.senders) >= maxSenders {
 			return
 		}
 		begin := cursor.Number
@@ -170,15 +164,15 @@ func (l *Log) Join(cursor proto.EventCursor) {
 		o.lastSeen = cursor.LastSeen
 	}
 	if o.reported = max(o.reported, cursor.Number); o.misses() {
-		l.releaseAll(l.now())
+		l.releaseAll(now)
 	}
 }
 
-// denies reports whether an event with this number proves o.next too high, which happens after a message with a bogus
-// number. A number below o.next is normally a duplicate, unless it exceeds every number received from the sender or
-// trails o.next by more than 2*retained.
-func (o *sender) denies(number uint64) bool {
-	return number < o.next && (number > o.came || o.next-number > 2*retained)
+// disprovesNext reports whether an event with this number proves o.next too high, which happens after a message with a
+// bogus number. A number below o.next is normally a duplicate, unless it exceeds every number received from the sender
+// or trails o.next by more than 2*retained.
+func (o *sender) disprovesNext(number uint64) bool {
+	return number < o.next && (number > o.received || o.next-number > 2*retained)
 }
 
 // misses reports whether the sender's next event is known to exist but has not arrived.
@@ -187,6 +181,11 @@ func (o *sender) misses() bool {
 		return o.held[0].Number > o.next
 	}
 	return o.reported >= o.next
+}
+
+// timedOut reports whether the sender's next event has been awaited for maxWait.
+func (o *sender) timedOut(now time.Time) bool {
+	return !o.since.IsZero() && now.Sub(o.since) >= maxWait
 }
 
 // RaiseBarrier resets all subscribers. Call it when events from peers may have been lost.
@@ -203,11 +202,11 @@ func (l *Log) sender(incarnation, first uint64) *sender {
 	if o == nil {
 		now := l.now()
 		for other, old := range l.senders {
-			if other != l.self.Incarnation && now.Sub(old.lastSeen) > evictAfter {
+			if other != l.self && now.Sub(old.lastSeen) > evictAfter {
 				delete(l.senders, other)
 				delete(l.reached, other)
-				for f := range l.subscribers {
-					delete(f.seen, other)
+				for sub := range l.subscribers {
+					delete(sub.seen, other)
 				}
 			}
 		}
@@ -221,7 +220,7 @@ func (l *Log) sender(incarnation, first uint64) *sender {
 // releaseNext releases all events that are unblocked by the arrival of an event from o.
 func (l *Log) releaseNext(incarnation uint64, o *sender) {
 	now := l.now()
-	if l.overdue == nil && len(o.held) == 1 && o.held[0].Number == o.next && l.follows(o, now) {
+	if l.overdue == nil && len(o.held) == 1 && l.releasable(o, now) {
 		l.release(incarnation, o) // fast path: nothing else is held, so nothing depends on this event
 		return
 	}
@@ -232,7 +231,7 @@ func (l *Log) releaseAll(now time.Time) {
 	for progress := true; progress; {
 		progress = false
 		for incarnation, o := range l.senders {
-			for len(o.held) > 0 && o.held[0].Number == o.next && l.follows(o, now) {
+			for len(o.held) > 0 && l.releasable(o, now) {
 				l.release(incarnation, o)
 				progress = true
 			}
@@ -260,18 +259,21 @@ func (l *Log) releaseAll(now time.Time) {
 	}
 }
 
-// follows reports whether a sender's first held event may be released. An event waits for its record's previous event,
-// unless that is old enough to have certainly been released, and never for longer than maxWait.
-func (l *Log) follows(o *sender, now time.Time) bool {
+// releasable reports whether a sender's first held event may be released. An event waits for the sender's previous
+// event. It also waits for its record's previous event, unless that is old enough to have certainly been released, but
+// never for longer than maxWait.
+func (l *Log) releasable(o *sender, now time.Time) bool {
 	e := o.held[0]
 	last, known := l.last(e.Key)
 	switch {
+	case e.Number != o.next:
+		return false
 	case known && (last.dead || last.version >= e.Previous), e.Previous == 0:
 		return true
 	case !known && now.Sub(e.Previous.Time()) > maxWait:
 		return true
 	default:
-		return !o.since.IsZero() && now.Sub(o.since) >= maxWait
+		return o.timedOut(now)
 	}
 }
 
@@ -293,19 +295,19 @@ func (l *Log) release(incarnation uint64, o *sender) {
 	l.remember(e, limit)
 	if len(l.ring) >= 2*retained {
 		for _, r := range l.ring[:retained] {
-			if o := l.senders[r.incarnation]; o != nil {
-				o.first = r.event.Number + 1
+			if o := l.senders[r.Incarnation]; o != nil {
+				o.first = r.Event.Number + 1
 			}
 		}
-		l.ring = append(make([]released, 0, 2*retained), l.ring[retained:]...) // catchUp may be reading the old ring
+		l.ring = append(make([]Past, 0, 2*retained), l.ring[retained:]...) // catchUp may be reading the old ring
 	}
-	l.ring = append(l.ring, released{incarnation, e})
+	l.ring = append(l.ring, Past{e, incarnation})
 	if len(l.subscribers) == 0 {
 		return
 	}
 	id := sync.OnceValue(l.reached.String) // computed once; most subscribers share this position
-	for f := range l.subscribers {
-		f.offer(incarnation, e, l.reached, id)
+	for sub := range l.subscribers {
+		sub.offer(incarnation, e, l.reached, id)
 	}
 }
 
@@ -330,9 +332,10 @@ func (l *Log) remember(e proto.Event, limit proto.Version) {
 	if len(l.recent) >= maxRecent {
 		l.recent, l.older = map[proto.Key]last{}, l.recent
 	}
-	l.recent[e.Key] = last{e.Version, false}
 	if e.Dead() {
 		l.recent[e.Key] = last{limit, true}
+	} else {
+		l.recent[e.Key] = last{e.Version, false}
 	}
 }
 
@@ -346,21 +349,21 @@ func (l *Log) giveUp() {
 	l.overdue = nil
 	now := l.now()
 	for _, o := range l.senders {
-		if o.misses() && !o.since.IsZero() && now.Sub(o.since) >= maxWait {
-			l.lose()
+		if o.misses() && o.timedOut(now) {
+			l.skipMissing()
 			break
 		}
 	}
 	l.releaseAll(now)
 }
 
-// lose skips the missing events of all senders and resets the subscribers.
-func (l *Log) lose() {
+// skipMissing skips the missing events of all senders and resets the subscribers.
+func (l *Log) skipMissing() {
 	for _, o := range l.senders {
 		switch {
 		case len(o.held) > 0:
 			o.next = o.held[0].Number
-		case o.misses() && !o.since.IsZero() && l.now().Sub(o.since) >= maxWait: // a cursor may precede its events
+		case o.misses() && o.timedOut(l.now()): // a cursor may precede its events
 			o.next, o.since = o.reported+1, time.Time{}
 		}
 	}
@@ -374,8 +377,8 @@ func (l *Log) reset() {
 		o.first = o.next
 		l.reached[incarnation] = o.next - 1
 	}
-	for f := range l.subscribers {
-		f.reset(l.reached)
+	for sub := range l.subscribers {
+		sub.reset(l.reached)
 	}
 }
 
@@ -406,9 +409,9 @@ func (l *Log) hasUnknownSender(p position) bool {
 func (l *Log) CloseTenant(tenant string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for f := range l.subscribers {
-		if slices.ContainsFunc(f.topics, func(t Topic) bool { return t.tenant == tenant }) {
-			f.close(ErrEnded)
+	for sub := range l.subscribers {
+		if slices.ContainsFunc(sub.topics, func(t Topic) bool { return t.tenant == tenant }) {
+			sub.close(ErrEnded)
 		}
 	}
 }
@@ -421,7 +424,7 @@ func (l *Log) Close() {
 	if l.overdue != nil {
 		l.overdue.Stop()
 	}
-	for _, f := range slices.Collect(maps.Keys(l.subscribers)) {
-		f.close(ErrClosed)
+	for sub := range l.subscribers {
+		sub.close(ErrClosed)
 	}
 }

@@ -51,18 +51,18 @@ type Subscriber struct {
 // Subscribe subscribes to topics. If lastID is not empty, the subscriber first receives the events after that ID, or a
 // reset if this node does not have them all.
 func (l *Log) Subscribe(topics []Topic, lastID string) (*Subscriber, error) {
-	f := &Subscriber{log: l, topics: topics, events: make(chan Event, maxAhead)}
-	ring, at, err := l.admit(f, lastID)
+	s := &Subscriber{log: l, topics: topics, events: make(chan Event, maxAhead)}
+	ring, at, err := l.admit(s, lastID)
 	if err != nil {
 		return nil, err
 	}
-	f.catchUp(ring, at) // outside the lock, because many clients may reconnect at once
-	return f, nil
+	s.catchUp(ring, at) // outside the lock, because many clients may reconnect at once
+	return s, nil
 }
 
 // admit registers a subscriber. If it resumes from a valid ID, admit returns the retained events, which are immutable,
 // and the ID's position. Otherwise both are nil.
-func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position, err error) {
+func (l *Log) admit(s *Subscriber, lastID string) (ring []Past, at position, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -71,51 +71,51 @@ func (l *Log) admit(f *Subscriber, lastID string) (ring []released, at position,
 	case len(l.subscribers) >= maxSubscribers:
 		return nil, nil, ErrBusy
 	}
-	l.subscribers[f] = struct{}{}
+	l.subscribers[s] = true
 	if lastID == "" {
 		return nil, nil, nil
 	}
 	at, ok := parsePosition(lastID)
 	if !ok || !l.has(at) {
-		f.reset(l.reached)
+		s.reset(l.reached)
 		return nil, nil, nil
 	}
-	f.seen = maps.Clone(at)
-	if l.hasUnknownSender(f.seen) {
-		time.AfterFunc(maxWait, f.resetUnknown)
+	s.seen = maps.Clone(at)
+	if l.hasUnknownSender(s.seen) {
+		time.AfterFunc(maxWait, s.resetUnknown)
 	}
 	return l.ring, at, nil
 }
 
 // catchUp collects the events in ring after the client's position, or queues a reset if there are too many.
-func (f *Subscriber) catchUp(ring []released, at position) {
+func (s *Subscriber) catchUp(ring []Past, at position) {
 	tooMuch := false
 	for _, r := range ring {
-		seen := at.has(r.incarnation, r.event)
-		at.reach(r.incarnation, r.event)
-		if seen || tooMuch || !f.covers(r.event) {
+		seen := at.has(r.Incarnation, r.Event)
+		at.reach(r.Incarnation, r.Event)
+		if seen || tooMuch || !s.covers(r.Event) {
 			continue
 		}
-		if tooMuch = len(f.missed) == maxAhead; !tooMuch {
-			f.missed = append(f.missed, Event{Event: r.event, ID: at.String()})
+		if tooMuch = len(s.missed) == maxAhead; !tooMuch {
+			s.missed = append(s.missed, Event{Event: r.Event, ID: at.String()})
 		}
 	}
 	if tooMuch {
-		f.missed = []Event{{Reset: true, ID: at.String()}}
+		s.missed = []Event{{Reset: true, ID: at.String()}}
 	}
 }
 
 // Next blocks until the next event. It fails with ErrSlow, ErrEnded, ErrClosed or the context's cause.
-func (f *Subscriber) Next(ctx context.Context) (Event, error) {
-	if len(f.missed) > 0 {
-		e := f.missed[0]
-		f.missed = f.missed[1:]
+func (s *Subscriber) Next(ctx context.Context) (Event, error) {
+	if len(s.missed) > 0 {
+		e := s.missed[0]
+		s.missed = s.missed[1:]
 		return e, nil
 	}
 	select {
-	case e, ok := <-f.events:
+	case e, ok := <-s.events:
 		if !ok {
-			return Event{}, f.err
+			return Event{}, s.err
 		}
 		return e, nil
 	case <-ctx.Done():
@@ -124,65 +124,65 @@ func (f *Subscriber) Next(ctx context.Context) (Event, error) {
 }
 
 // Close ends the subscription.
-func (f *Subscriber) Close() {
-	f.log.mu.Lock()
-	defer f.log.mu.Unlock()
-	f.close(ErrClosed)
+func (s *Subscriber) Close() {
+	s.log.mu.Lock()
+	defer s.log.mu.Unlock()
+	s.close(ErrClosed)
 }
 
 // resetUnknown resets the subscriber if its position refers to a sender that is still unknown, since there is no
 // telling which of that sender's events the client missed.
-func (f *Subscriber) resetUnknown() {
-	f.log.mu.Lock()
-	defer f.log.mu.Unlock()
-	if _, ok := f.log.subscribers[f]; ok && f.log.hasUnknownSender(f.seen) {
-		f.reset(f.log.reached)
+func (s *Subscriber) resetUnknown() {
+	s.log.mu.Lock()
+	defer s.log.mu.Unlock()
+	if s.log.subscribers[s] && s.log.hasUnknownSender(s.seen) {
+		s.reset(s.log.reached)
 	}
 }
 
-func (f *Subscriber) covers(e proto.Event) bool {
-	return slices.ContainsFunc(f.topics, func(t Topic) bool { return t.covers(e) })
+func (s *Subscriber) covers(e proto.Event) bool {
+	return slices.ContainsFunc(s.topics, func(t Topic) bool { return t.covers(e) })
 }
 
 // offer delivers an event that matches a topic and that the client has not seen. id returns the event ID for fresh
 // subscribers; a resumed subscriber gets an ID merged with its earlier position. The caller holds the log's lock, here
 // and in all methods below.
-func (f *Subscriber) offer(incarnation uint64, e proto.Event, reached position, id func() string) {
-	if f.seen.has(incarnation, e) || !f.covers(e) {
+func (s *Subscriber) offer(incarnation uint64, e proto.Event, reached position, id func() string) {
+	if s.seen.has(incarnation, e) || !s.covers(e) {
 		return
 	}
-	if len(f.seen) > 0 {
-		id = f.position(reached).String
+	if len(s.seen) > 0 {
+		id = s.position(reached).String
 	}
-	f.push(Event{Event: e, ID: id()})
+	s.push(Event{Event: e, ID: id()})
 }
 
-func (f *Subscriber) reset(reached position) {
-	f.seen = nil
-	f.push(Event{Reset: true, ID: reached.String()})
+func (s *Subscriber) reset(reached position) {
+	s.seen = nil
+	s.push(Event{Reset: true, ID: reached.String()})
 }
 
 // position merges this node's position with what the client has seen on other nodes.
-func (f *Subscriber) position(reached position) position {
+func (s *Subscriber) position(reached position) position {
 	at := maps.Clone(reached)
-	for incarnation, number := range f.seen {
+	for incarnation, number := range s.seen {
 		at[incarnation] = max(at[incarnation], number)
 	}
 	return at
 }
 
-func (f *Subscriber) push(e Event) {
+func (s *Subscriber) push(e Event) {
 	select {
-	case f.events <- e:
+	case s.events <- e:
 	default:
-		f.close(ErrSlow)
+		s.close(ErrSlow)
 	}
 }
 
-func (f *Subscriber) close(err error) {
-	if _, ok := f.log.subscribers[f]; ok {
-		delete(f.log.subscribers, f)
-		f.err = err
-		close(f.events)
+func (s *Subscriber) close(err error) {
+	if s.log.subscribers[s] {
+		delete(s.log.subscribers, s)
+		s.err = err
+		close(s.events)
 	}
 }
