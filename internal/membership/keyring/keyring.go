@@ -17,23 +17,17 @@ type Peers interface {
 	Unseen() []string
 }
 
-var _ Peers = (*cluster.Cluster)(nil)
-
 // Ring holds the keys that encrypt this node's traffic.
 type Ring interface {
 	// SetKeys replaces the keys. The first key encrypts, and any of them can decrypt.
 	SetKeys(keys [][]byte) error
 }
 
-var _ Ring = (*cluster.Cluster)(nil)
-
 // Keeper persists the secrets across restarts. The first secret is the primary.
 type Keeper interface {
 	Load() ([]secret.Secret, error)
 	Save([]secret.Secret) error
 }
-
-var _ Keeper = secret.File("")
 
 // Options configure a [Rotation]. All fields except Keeper and Restarting are required.
 type Options struct {
@@ -167,7 +161,10 @@ func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 func (r *Rotation) apply(c Change) error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	secrets, err := r.applyInMemory(c)
+	secrets, err := c.apply(r.Secrets())
+	if err == nil {
+		err = r.set(secrets)
+	}
 	if err != nil {
 		return err
 	}
@@ -180,19 +177,10 @@ func (r *Rotation) apply(c Change) error {
 	return nil
 }
 
-// applyInMemory updates the in-memory secrets and the ring, and returns the new secrets.
-func (r *Rotation) applyInMemory(c Change) ([]secret.Secret, error) {
+// set replaces the in-memory secrets and the ring's keys. The caller must hold saving.
+func (r *Rotation) set(secrets []secret.Secret) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	secrets, err := c.apply(r.secrets)
-	if err != nil {
-		return nil, err
-	}
-	return secrets, r.set(secrets)
-}
-
-// set replaces the in-memory secrets and the ring's keys. The caller must hold mu.
-func (r *Rotation) set(secrets []secret.Secret) error {
 	if err := r.opts.Ring.SetKeys(secret.GossipKeys(secrets)); err != nil {
 		return err
 	}
@@ -209,14 +197,12 @@ func (r *Rotation) Reload() error {
 	if err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case slices.Equal(saved, r.secrets):
+	switch secrets := r.Secrets(); {
+	case slices.Equal(saved, secrets):
 		return nil
-	case !slices.Contains(saved, r.secrets[0]):
+	case !slices.Contains(saved, secrets[0]):
 		return fmt.Errorf("%w: the secret file lacks the secret %s, which this node uses: add it, "+
-			"or replace it on all nodes by klatch keyring", ErrRefused, r.secrets[0].Fingerprint())
+			"or replace it on all nodes by klatch keyring", ErrRefused, secrets[0].Fingerprint())
 	}
 	return r.set(saved)
 }
