@@ -225,10 +225,9 @@ func (e *engine) registerHandlers() {
 }
 
 // startLiveness registers this node in the store and starts polling the other nodes' records.
-func (e *engine) startLiveness(context.Context) (err error) {
-	e.liveness, err = liveness.Start(liveness.Options{
+func (e *engine) startLiveness(context.Context) error {
+	e.liveness = liveness.Start(liveness.Options{
 		Store:       e.opts.records,
-		Tenant:      proto.DefaultTenant,
 		Self:        e.self(),
 		Address:     e.cluster.Address(),
 		Incarnation: e.cluster.Incarnation,
@@ -245,10 +244,8 @@ func (e *engine) startLiveness(context.Context) (err error) {
 		Now:    e.opts.now,
 		Logger: e.opts.logger.Named("liveness"),
 	})
-	if err == nil {
-		e.closers.pushFunc(e.liveness.Close)
-	}
-	return err
+	e.closers.pushFunc(e.liveness.Close)
+	return nil
 }
 
 // raiseEpochs advances the epoch of a tenant's valid cache entries. It is called before old purges are compacted into

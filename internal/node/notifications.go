@@ -76,7 +76,7 @@ func (p *publisher) Gone(incarnation proto.Sender) bool {
 		return true
 	}
 	c := p.cluster.Load()
-	gone := c != nil && c.Gone(incarnation) && liveness.Ended(p.records, proto.DefaultTenant, incarnation)
+	gone := c != nil && c.Gone(incarnation) && liveness.Ended(p.records, incarnation)
 	if gone {
 		p.ended.Store(incarnation, nil)
 	}

@@ -19,8 +19,8 @@ func (e *engine) claimName(ctx context.Context) error {
 	if config.Gossip == "" || e.opts.transport != nil {
 		return nil
 	}
-	other, found := liveness.Find(ctx, e.opts.records, proto.DefaultTenant, config.Name)
-	if !found || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address,
+	other, err := liveness.Find(ctx, e.opts.records, config.Name)
+	if err != nil || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address,
 		other.Incarnation) {
 		return nil
 	}

@@ -89,7 +89,7 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	now := m.opts.Now()
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
-	record, err = m.opts.Store.Get(ctx, proto.NodeKey(m.opts.Tenant, name))
+	record, err = m.opts.Store.Get(ctx, nodeKey(name))
 	// A corrupt record is soon overwritten by its owner.
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)
@@ -140,7 +140,7 @@ func (m *Monitor) index() record.Uncached[proto.NodeIndex] {
 func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
-	index, err := m.index().Get(ctx, proto.NodeIndexKey(m.opts.Tenant), record.Want{})
+	index, err := m.index().Get(ctx, indexKey, record.Want{})
 	if errors.Is(err, store.ErrNotFound) {
 		return none, nil
 	}
@@ -155,7 +155,7 @@ func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 func (m *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := record.Update(ctx, m.index(), proto.NodeIndexKey(m.opts.Tenant),
+	_, err := record.Update(ctx, m.index(), indexKey,
 		func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {
 			next := old
 			next.Names = change(slices.Clone(old.Names))

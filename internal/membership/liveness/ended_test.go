@@ -12,11 +12,11 @@ import (
 func TestEndedRequiresProofFromStore(t *testing.T) {
 	records := memory.New(memory.Options{})
 	incarnation := proto.Sender{Node: "n1", Incarnation: 7}
-	if !Ended(records, "t", incarnation) {
+	if !Ended(records, incarnation) {
 		t.Error("Ended() without a record = false, want true")
 	}
 	put := func(value []byte) {
-		if _, err := records.Put(context.Background(), proto.NodeKey("t", "n1"), value,
+		if _, err := records.Put(context.Background(), nodeKey("n1"), value,
 			store.PutOptions{TTL: store.Forever}); err != nil {
 			t.Fatal(err)
 		}
@@ -30,14 +30,14 @@ func TestEndedRequiresProofFromStore(t *testing.T) {
 		"a record that cannot be read": {[]byte("x"), false},
 	} {
 		put(test.value)
-		if Ended(records, "t", incarnation) != test.ended {
+		if Ended(records, incarnation) != test.ended {
 			t.Errorf("%s: Ended() = %t, want %t", name, !test.ended, test.ended)
 		}
 	}
 	if err := records.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if Ended(records, "t", incarnation) {
+	if Ended(records, incarnation) {
 		t.Error("Ended() with the store unavailable = true, want false")
 	}
 }

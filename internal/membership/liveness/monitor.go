@@ -43,10 +43,13 @@ const (
 	storeTimeout = 2 * time.Second
 )
 
-// Options configure a [Monitor]. Store, Tenant, Self, Incarnation and Report are required.
+var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
+
+func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
+
+// Options configure a [Monitor]. All fields except Paused are required.
 type Options struct {
 	Store   store.Store
-	Tenant  string       // key prefix of the records
 	Self    proto.Sender // this node
 	Address string       // this node's cluster address
 	// Incarnation returns the incarnation of a node that gossip can reach. For any other node ok is false, and the
@@ -55,21 +58,20 @@ type Options struct {
 	// Report is called after each successful check with the check's start time and the live nodes.
 	Report func(at time.Time, alive []proto.Sender)
 	// Missed is called before Report if a node has come and gone since the previous check. That node may have written
-	// to the store without sending invalidations. Optional.
+	// to the store without sending invalidations.
 	Missed func()
 	// Down is called with the start time of each check that fails or stalls. A stalled check may still succeed.
-	// Optional.
 	Down func(at time.Time)
 	// Unreachable is called after each successful check with the nodes that have a live record but that gossip cannot
-	// reach. Optional.
+	// reach.
 	Unreachable func([]Node)
 	// Paused reports whether this node has stopped using the store, in which case its record is not renewed. Optional.
 	Paused func() bool
-	// Taken is called if another live node has this node's name. This node must then exit. Optional.
+	// Taken is called if another live node has this node's name. This node must then exit.
 	Taken func(by proto.NodeRecord)
 
-	Logger *zap.Logger      // default: no logging
-	Now    func() time.Time // default time.Now
+	Logger *zap.Logger
+	Now    func() time.Time
 }
 
 // Node is a node that gossip cannot reach.
@@ -109,32 +111,7 @@ type Monitor struct {
 }
 
 // Start begins renewing this node's record and checking the other nodes. It does not wait for the store.
-func Start(opts Options) (*Monitor, error) {
-	if opts.Store == nil || opts.Tenant == "" || opts.Self.Node == "" || opts.Self.Incarnation == 0 ||
-		opts.Incarnation == nil || opts.Report == nil {
-		return nil, errors.New("liveness: Store, Tenant, Self, Incarnation and Report are required")
-	}
-	if opts.Missed == nil {
-		opts.Missed = func() {}
-	}
-	if opts.Down == nil {
-		opts.Down = func(time.Time) {}
-	}
-	if opts.Unreachable == nil {
-		opts.Unreachable = func([]Node) {}
-	}
-	if opts.Paused == nil {
-		opts.Paused = func() bool { return false }
-	}
-	if opts.Taken == nil {
-		opts.Taken = func(proto.NodeRecord) {}
-	}
-	if opts.Logger == nil {
-		opts.Logger = zap.NewNop()
-	}
-	if opts.Now == nil {
-		opts.Now = time.Now
-	}
+func Start(opts Options) *Monitor {
 	m := &Monitor{
 		opts:    opts,
 		ready:   make(chan struct{}),
@@ -143,7 +120,7 @@ func Start(opts Options) (*Monitor, error) {
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.tasks.Go(m.run)
-	return m, nil
+	return m
 }
 
 // lockWrites acquires the writing lock and returns a function that releases it.
@@ -167,8 +144,7 @@ func (m *Monitor) Leave(ctx context.Context) error {
 	m.checkExpiry(m.opts.Now())
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	key := proto.NodeKey(m.opts.Tenant, m.opts.Self.Node)
-	err := m.opts.Store.Delete(ctx, key, store.Any)
+	err := m.opts.Store.Delete(ctx, nodeKey(m.opts.Self.Node), store.Any)
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		err = m.edit(ctx, func(names []string) []string { return without(names, m.opts.Self.Node) })
 	}
@@ -247,8 +223,8 @@ func (m *Monitor) watch() {
 
 // refused reports whether err means that the store is readable but rejects writes.
 func refused(err error) bool {
-	var refusal *store.RefusedError
-	return errors.As(err, &refusal)
+	_, ok := errors.AsType[*store.RefusedError](err)
+	return ok
 }
 
 // report logs transitions between failure and success. failing tracks whether the previous attempt failed.
@@ -276,8 +252,8 @@ func (m *Monitor) checkExpiry(now time.Time) {
 // renew writes this node's record if it is due.
 func (m *Monitor) renew() error {
 	defer m.lockWrites()()
-	now := m.opts.Now()
-	if m.gone || m.opts.Paused() || !m.renewed.IsZero() && now.Sub(m.renewed) < renewInterval {
+	now, paused := m.opts.Now(), m.opts.Paused != nil && m.opts.Paused()
+	if m.gone || paused || !m.renewed.IsZero() && now.Sub(m.renewed) < renewInterval {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)

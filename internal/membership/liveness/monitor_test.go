@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -43,17 +45,27 @@ func (o *observer) sees(name string) bool {
 	return slices.ContainsFunc(o.alive, func(origin proto.Sender) bool { return origin.Node == name })
 }
 
+// options returns the options of a node that reaches no other by gossip and ignores all callbacks.
+func options(backing store.Store, name string, incarnation uint64) Options {
+	return Options{
+		Store: backing, Self: proto.Sender{Node: name, Incarnation: incarnation}, Address: "10.0.0.1:7946",
+		Incarnation: func(string) (uint64, bool) { return 0, false },
+		Report:      func(time.Time, []proto.Sender) {},
+		Missed:      func() {},
+		Down:        func(time.Time) {},
+		Unreachable: func([]Node) {},
+		Taken:       func(proto.NodeRecord) {},
+		Logger:      zap.NewNop(),
+		Now:         time.Now,
+	}
+}
+
 func start(t *testing.T, backing store.Store, name string, incarnation uint64) *observer {
 	t.Helper()
 	o := &observer{reachable: map[string]uint64{}}
-	p, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Sender{Node: name, Incarnation: incarnation},
-		Address:     "10.0.0.1:7946",
-		Incarnation: o.incarnation, Report: o.report,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	opts := options(backing, name, incarnation)
+	opts.Incarnation, opts.Report = o.incarnation, o.report
+	p := Start(opts)
 	o.Monitor = p
 	t.Cleanup(p.Close)
 	<-p.Ready()

@@ -16,7 +16,7 @@ import (
 //   - If that writer is alive, it notices and rewrites its record. The new node then yields.
 //   - A node that has not renewed its record for recordTTL loses its name to its replacement.
 func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
-	key := proto.NodeKey(m.opts.Tenant, m.opts.Self.Node)
+	key := nodeKey(m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
 		record := proto.NodeRecord{Incarnation: m.opts.Self.Incarnation, Address: m.opts.Address}
 		return m.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: recordTTL})
@@ -46,14 +46,13 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	return put(store.Any)
 }
 
-// Find returns a node's liveness record. It reports false if there is none or the store is unavailable.
-func Find(ctx context.Context, records store.Store, tenant, name string) (proto.NodeRecord, bool) {
+// Find reads a node's liveness record. It returns store.ErrNotFound if there is none.
+func Find(ctx context.Context, records store.Store, name string) (proto.NodeRecord, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	found, err := records.Get(ctx, proto.NodeKey(tenant, name))
+	found, err := records.Get(ctx, nodeKey(name))
 	if err != nil {
-		return proto.NodeRecord{}, false
+		return proto.NodeRecord{}, err
 	}
-	record, err := proto.DecodeNodeRecord(found.Value)
-	return record, err == nil
+	return proto.DecodeNodeRecord(found.Value)
 }

@@ -3,7 +3,6 @@ package liveness
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -15,16 +14,9 @@ import (
 func startNamed(t *testing.T, backing store.Store, incarnation uint64) (m *Monitor, taken chan uint64) {
 	t.Helper()
 	taken = make(chan uint64, 1)
-	m, err := Start(Options{
-		Store: backing, Tenant: "default", Self: proto.Sender{Node: "n", Incarnation: incarnation},
-		Address:     "10.0.0.1:7946",
-		Incarnation: func(string) (uint64, bool) { return 0, false },
-		Report:      func(time.Time, []proto.Sender) {},
-		Taken:       func(by proto.NodeRecord) { taken <- by.Incarnation },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	opts := options(backing, "n", incarnation)
+	opts.Taken = func(by proto.NodeRecord) { taken <- by.Incarnation }
+	m = Start(opts)
 	t.Cleanup(m.Close)
 	<-m.Ready()
 	return m, taken
@@ -43,7 +35,7 @@ func TestMonitorDuplicateNameYields(t *testing.T) {
 		if err := second.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
+		if Ended(backing, proto.Sender{Node: "n", Incarnation: 1}) {
 			t.Error("Ended(first) after the second left = true, want false")
 		}
 	})
@@ -55,7 +47,7 @@ func TestMonitorReplacesCrashedNode(t *testing.T) {
 		first, _ := startNamed(t, backing, 1)
 		first.Close()
 		_, gone := startNamed(t, backing, 2)
-		if !Ended(backing, "default", proto.Sender{Node: "n", Incarnation: 1}) {
+		if !Ended(backing, proto.Sender{Node: "n", Incarnation: 1}) {
 			t.Error("Ended(crashed node) = false, want true")
 		}
 		wait(2 * recordTTL)
@@ -86,15 +78,9 @@ func TestMonitorReportsUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backing := memory.New(memory.Options{})
 		unreachable := make(chan []Node, 100)
-		m, err := Start(Options{
-			Store: backing, Tenant: "default", Self: proto.Sender{Node: "a", Incarnation: 9}, Address: "10.0.0.9:7946",
-			Incarnation: func(string) (uint64, bool) { return 0, false },
-			Report:      func(time.Time, []proto.Sender) {},
-			Unreachable: func(nodes []Node) { unreachable <- nodes },
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		opts := options(backing, "a", 9)
+		opts.Address, opts.Unreachable = "10.0.0.9:7946", func(nodes []Node) { unreachable <- nodes }
+		m := Start(opts)
 		t.Cleanup(m.Close)
 		other, _ := startNamed(t, backing, 1)
 		last := func() (nodes []Node) {
