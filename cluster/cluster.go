@@ -23,8 +23,7 @@ type Cluster struct {
 	*shared
 	opts          Options
 	memberlist    *memberlist.Memberlist
-	address       string                         // cached at startup, because memberlist mutates its copy without a lock
-	meta          atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
+	address       string // cached at startup, because memberlist mutates its copy without a lock
 	broadcaster   *broadcaster
 	receiver      *receiver
 	livenessConns *livenessConns
@@ -32,6 +31,8 @@ type Cluster struct {
 	calls         *calls
 	keyring       *memberlist.Keyring
 	memberLog     *logWriter
+
+	meta atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
 
 	joins       task.Group      // runs keepJoining and the calls of Join
 	joining     context.Context // of keepJoining
