@@ -32,16 +32,12 @@ func globOne(pattern []byte, at int, c byte) (matched bool, next int) {
 	switch pattern[at] {
 	case '?':
 		return true, at + 1
-	case '\\':
-		if at+1 < len(pattern) {
-			at++
-		}
-		return pattern[at] == c, at + 1
 	case '[':
 		return globSet(pattern, at+1, c)
-	default:
-		return pattern[at] == c, at + 1
+	case '\\':
+		at = min(at+1, len(pattern)-1) // a trailing backslash is a literal
 	}
+	return pattern[at] == c, at + 1
 }
 
 func globSet(pattern []byte, at int, c byte) (matched bool, next int) {

@@ -119,14 +119,16 @@ func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*l
 func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 	ctx, cancel := context.WithTimeout(ctx, listAge)
 	defer cancel()
-	err := m.visit(ctx, key.database, func(_ proto.Key, v *Value) error {
-		sum := sha256.Sum256([]byte(v.Name))
-		entry := Entry{Position: binary.BigEndian.Uint64(sum[:]) | 1, Name: v.Name, Type: v.Type}
-		if !v.Expires.IsZero() {
-			entry.expires = v.Expires.Add(v.Slack)
+	now := m.records.Now()
+	err := m.visit(ctx, key.database, func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) {
+		if v := r.value(now, flushed); v != nil {
+			sum := sha256.Sum256([]byte(v.Name))
+			entry := Entry{Position: binary.BigEndian.Uint64(sum[:]) | 1, Name: v.Name, Type: v.Type}
+			if !v.Expires.IsZero() {
+				entry.expires = v.Expires.Add(v.Slack)
+			}
+			l.entries = append(l.entries, entry)
 		}
-		l.entries = append(l.entries, entry)
-		return nil
 	})
 	if err != nil {
 		return err
@@ -136,21 +138,18 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 	return nil
 }
 
-// visit calls f for each live value of a database.
-func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Value) error) error {
-	now := m.records.Now()
-	flushed, err := m.flushed(ctx, now, database)
+// visit calls f for each record of a database, and passes it the version of the last Flush.
+func (m *Manager) visit(
+	ctx context.Context, database int, f func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version),
+) error {
+	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
 		return err
 	}
 	prefix := m.key(strconv.Itoa(database) + "/")
-	return store.List(ctx, m.records.Store, prefix, func(key proto.Key, record store.Record) error {
-		read, err := proto.DecodeValue(record.Value)
-		if err != nil { // klatch store check reports corrupt records
-			return nil
-		}
-		if v := (&revision{record: read}).value(now, flushed); v != nil {
-			return f(key, v)
+	return store.List(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) error {
+		if r, err := decode(key, stored.Value); err == nil { // klatch store check reports corrupt records
+			f(key, stored.CAS, r, flushed)
 		}
 		return nil
 	})
@@ -159,11 +158,18 @@ func (m *Manager) visit(ctx context.Context, database int, f func(proto.Key, *Va
 // Flush deletes all keys in a database in constant time, by writing a version below which all values count as deleted.
 // If the store supports listing, the records are then removed in the background.
 func (m *Manager) Flush(ctx context.Context, database int) error {
-	if err := m.setFlushed(ctx, database, m.records.Clock.Next(0)); err != nil {
-		return err
+	name, version := fmt.Append(nil, database), m.records.Clock.Next(0)
+	err := m.Do(ctx, func(u *Txn) error {
+		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
+			return err
+		}
+		encoded := binary.BigEndian.AppendUint64(nil, uint64(version))
+		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
+	})
+	if err == nil {
+		m.tasks.Go(func() { m.sweep(database) })
 	}
-	m.tasks.Go(func() { m.sweep(database) })
-	return nil
+	return err
 }
 
 // sweepTimeout bounds the cleanup after a Flush.
@@ -173,17 +179,11 @@ const sweepTimeout = 10 * time.Minute
 func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
-	flushed, err := m.flushed(ctx, m.records.Now(), database)
-	if err != nil {
-		return
-	}
 	dead := map[proto.Key]store.CAS{}
-	prefix := m.key(strconv.Itoa(database) + "/")
-	_ = store.List(ctx, m.records.Store, prefix, func(key proto.Key, record store.Record) error {
-		if read, err := proto.DecodeValue(record.Value); err == nil && read.Version <= flushed {
-			dead[key] = record.CAS
+	_ = m.visit(ctx, database, func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) {
+		if r.record.Version <= flushed {
+			dead[key] = cas
 		}
-		return nil
 	})
 	for key, cas := range dead {
 		if err := m.records.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
@@ -195,18 +195,11 @@ func (m *Manager) sweep(database int) {
 // flushDatabase is an internal database that holds each database's flush version. Clients cannot select it.
 const flushDatabase = -2
 
-func (m *Manager) setFlushed(ctx context.Context, database int, version proto.Version) error {
-	return m.Do(ctx, func(u *Txn) error {
-		name := fmt.Append(nil, database)
-		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
-			return err
-		}
-		encoded := binary.BigEndian.AppendUint64(nil, uint64(version))
-		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
-	})
-}
-
+// flushVersion decodes a record of flushDatabase.
 func flushVersion(v *Value) proto.Version {
+	if v.Type == 0 {
+		return 0
+	}
 	return proto.Version(binary.BigEndian.Uint64(v.Members[0]))
 }
 
@@ -216,7 +209,7 @@ const MaxDatabases = 16
 // flushIDs are the record IDs of the flush versions, precomputed because every read needs one.
 var flushIDs = func() (ids [MaxDatabases]string) {
 	for i := range ids {
-		ids[i] = string(recordID(nil, flushDatabase, strconv.AppendInt(nil, int64(i), 10)))
+		ids[i] = string(recordID(nil, flushDatabase, fmt.Append(nil, i)))
 	}
 	return ids
 }()
@@ -232,9 +225,6 @@ func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (pro
 		if entry, err = m.read(ctx, flushIDs[database], record.Want{Arrived: now}); entry == nil || err != nil {
 			return 0, err
 		}
-	}
-	if entry.Value.record.Type == 0 {
-		return 0, nil
 	}
 	return flushVersion(entry.Value.record), nil
 }

@@ -108,41 +108,32 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	if err != nil {
 		return nil, err
 	}
-	if len(m.opts.Rules) > 0 && m.mode(name) == Latest {
-		return m.latest(ctx, database, name, flushed)
-	}
 	var buffer [64]byte
-	id := recordID(buffer[:0], database, name)
+	id, want := recordID(buffer[:0], database, name), record.Want{Arrived: now}
 	// The key aliases buffer, so the cache must not retain it.
-	if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
-		if v := entry.Value.value(now, flushed); v == nil || !v.Lock {
+	if m.mode(name) == Latest {
+		want.Level = record.Latest
+	} else if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
+		if v := valueOf(entry, now, flushed); v == nil || !v.Lock {
 			return v, nil
 		}
-		return m.latest(ctx, database, name, flushed)
+		want.Level = record.Latest
 	}
-	entry, err := m.read(ctx, string(id), record.Want{Arrived: now})
-	if entry == nil || err != nil {
-		return nil, err
-	}
-	return entry.Value.value(now, flushed), nil
-}
-
-// latest reads a value from the store, bypassing the cache.
-func (m *Manager) latest(ctx context.Context, database int, name []byte, flushed proto.Version) (*Value, error) {
-	now := m.records.Now()
-	entry, err := m.read(ctx, string(recordID(nil, database, name)), record.Want{Level: record.Latest, Arrived: now})
-	if entry == nil || err != nil {
-		return nil, err
-	}
-	return entry.Value.value(now, flushed), nil
+	entry, err := m.read(ctx, string(id), want)
+	return valueOf(entry, now, flushed), err
 }
 
 func (m *Manager) key(id string) proto.Key {
 	return proto.Key{Tenant: m.opts.Tenant, Kind: proto.KindValue, ID: id}
 }
 
+// keyOf returns the record key for a name.
+func (m *Manager) keyOf(database int, name []byte) proto.Key {
+	return m.key(string(recordID(nil, database, name)))
+}
+
 // read returns the record with the given ID, or nil if it does not exist.
-func (m *Manager) read(ctx context.Context, id string, want record.Want) (*record.Entry[*revision], error) {
+func (m *Manager) read(ctx context.Context, id string, want record.Want) (*cacheEntry, error) {
 	entry, err := m.table.Get(ctx, m.key(id), want)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -20,7 +19,7 @@ import (
 const multiKeyAge = 10 * time.Second
 
 // snapshot is a point-in-time view of some records. A missing record maps to nil.
-type snapshot map[proto.Key]*record.Entry[*revision]
+type snapshot map[proto.Key]*cacheEntry
 
 // MultiKey enables atomic visibility: transactions that call it see either all or none of each other's writes.
 func (u *Txn) MultiKey() { u.multiKey = true }
@@ -72,6 +71,5 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 
 // checkedByStore reports whether the commit would fail if any of the transaction's values were stale.
 func (u *Txn) checkedByStore() bool {
-	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) &&
-		!slices.ContainsFunc(u.order, func(v *usedValue) bool { return !v.written && !v.checked })
+	return u.writes() && !slices.ContainsFunc(u.order, func(v *usedValue) bool { return !v.written && !v.checked })
 }

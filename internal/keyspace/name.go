@@ -40,5 +40,5 @@ func Prefix(name []byte) []byte {
 
 // Hidden redacts a name for logging, keeping its prefix and part of its hash.
 func Hidden(name []byte) string {
-	return string(recordID(nil, 0, name)[len("0/") : len("0/")+len(Prefix(name))+8])
+	return string(recordID(nil, 0, name)[len("0/"):][:len(Prefix(name))+8])
 }

@@ -122,10 +122,7 @@ func (u *Txn) restore(saved []usedValue) {
 		case v.assumed:
 			delete(u.used, v.txnKey)
 		default:
-			v.now, v.written, v.touched, v.bytes = nil, false, false, 0
-			if v.base != nil {
-				v.now = v.base.Value.value(u.Now, v.flushed)
-			}
+			v.now, v.written, v.touched, v.bytes = valueOf(v.base, u.Now, v.flushed), false, false, 0
 		}
 	}
 	u.order = slices.DeleteFunc(u.order, func(v *usedValue) bool { return u.used[v.txnKey] != v })

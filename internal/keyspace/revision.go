@@ -16,6 +16,9 @@ type revision struct {
 	touched atomic.Pointer[Value]
 }
 
+// cacheEntry is a revision with its CAS value. A nil pointer stands for a missing record.
+type cacheEntry = record.Entry[*revision]
+
 var _ record.Tracked = (*revision)(nil)
 
 // Versions implements record.Value.
@@ -43,6 +46,14 @@ func (r *revision) value(now time.Time, flushed proto.Version) *Value {
 		return touched
 	}
 	return r.record
+}
+
+// valueOf is like revision.value, for an entry that may be nil.
+func valueOf(e *cacheEntry, now time.Time, flushed proto.Version) *Value {
+	if e == nil {
+		return nil
+	}
+	return e.Value.value(now, flushed)
 }
 
 // Session libraries send EXPIRE on every request, extending a TTL of a day by a few seconds. To avoid a write per

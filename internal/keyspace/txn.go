@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +41,8 @@ type txnKey struct {
 type usedValue struct {
 	txnKey
 	key     proto.Key
-	base    *record.Entry[*revision] // nil if there is no record
-	now     *Value                   // including uncommitted changes; nil if absent
+	base    *cacheEntry // nil if there is no record
+	now     *Value      // including uncommitted changes; nil if absent
 	written bool
 	bytes   int  // its contribution to Txn.bytes
 	touched bool // a client extended the deadline
@@ -108,7 +109,7 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	if u.used[key] != nil || u.level != record.Session || Size(value) > u.manager.opts.MaxBytes {
 		return u.Set(database, name, value)
 	}
-	rec := u.manager.key(string(recordID(nil, database, name)))
+	rec := u.manager.keyOf(database, name)
 	if _, known := u.manager.table.Peek(rec); known {
 		return u.Set(database, name, value)
 	}
@@ -144,25 +145,24 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		v.decides = v.decides || u.writing
 		return v, nil
 	}
-	flushed, err := u.manager.flushed(u.ctx, u.Now, database)
+	m := u.manager
+	flushed, err := m.flushed(u.ctx, u.Now, database)
 	if err != nil {
 		return nil, err
 	}
-	id := string(recordID(nil, database, name))
-	want := record.Want{Level: u.level, Arrived: u.Now}
-	if u.manager.mode(name) == Latest || u.writing && !u.manager.cached(id, u.Now) {
+	key, want := m.keyOf(database, name), record.Want{Level: u.level, Arrived: u.Now}
+	if m.mode(name) == Latest || u.writing && !m.table.Usable(key, u.Now) {
 		want.Level = record.Latest
 	}
-	base, ok := u.snapshot[u.manager.key(id)]
+	base, ok := u.snapshot[key]
 	if !ok {
-		if base, err = u.manager.read(u.ctx, id, want); err != nil {
+		if base, err = m.read(u.ctx, key.ID, want); err != nil {
 			return nil, err
 		}
 	}
-	v := &usedValue{txnKey: txnKey{database, string(name)}, key: u.manager.key(id), base: base, flushed: flushed}
-	v.decides, v.fresh = u.writing, want.Level == record.Latest
-	if base != nil {
-		v.now = base.Value.value(u.Now, flushed)
+	v := &usedValue{
+		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, flushed),
+		flushed: flushed, decides: u.writing, fresh: want.Level == record.Latest,
 	}
 	u.add(v)
 	return v, nil
@@ -263,6 +263,11 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 	return nil
 }
 
+// writes reports whether the transaction has anything to commit.
+func (u *Txn) writes() bool {
+	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written })
+}
+
 // onlyWrite returns the written key if the transaction writes exactly one and depends on no other.
 func (u *Txn) onlyWrite() (key proto.Key, only bool) {
 	for _, v := range u.order {
@@ -304,7 +309,7 @@ func (u *Txn) keepTouches() {
 
 // stage adds the buffered writes to tx and returns their invalidations.
 func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
-	if !slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written }) {
+	if !u.writes() {
 		return nil
 	}
 	for _, v := range u.order {
@@ -327,30 +332,22 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		next = v.base.Value.record.Clone()
 	}
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
-	next.Type, next.Expires, next.Slack, next.Lock = 0, time.Time{}, 0, false
-	next.Members, next.Changes, next.ChangesAfter = nil, nil, 0
-	if v.now != nil {
-		next.Type, next.Expires, next.Lock, next.Members = v.now.Type, v.now.Expires, v.now.Lock, v.now.Members
-		next.Changes, next.ChangesAfter = v.now.Changes, v.now.ChangesAfter
-		if ttl := next.Expires.Sub(now); touched && !next.Lock && ttl >= minSlackTTL {
-			next.Slack = (ttl / slackPart).Truncate(time.Millisecond)
-		}
+	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
+	next.Name, next.Type, next.Members, next.Lock = v.name, value.Type, value.Members, value.Lock
+	next.Expires, next.Slack = value.Expires, 0
+	if ttl := next.Expires.Sub(now); touched && !next.Lock && ttl >= minSlackTTL {
+		next.Slack = (ttl / slackPart).Truncate(time.Millisecond)
 	}
-	next.Name = v.name
 	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)
 	if multiKey {
 		next.MultiKey = next.Version
 	}
-	if next.ChangesAfter == 0 {
-		next.ChangesAfter = next.Version
-	}
-	for i := range next.Changes {
-		if next.Changes[i].Version == 0 {
-			next.Changes = slices.Clone(next.Changes) // the transaction may be retried
-			for j := range next.Changes[i:] {
-				next.Changes[i+j].Version = next.Version
-			}
-			break
+	next.ChangesAfter = cmp.Or(value.ChangesAfter, next.Version)
+	next.Changes = value.Changes
+	if i := slices.IndexFunc(next.Changes, func(c proto.MemberChange) bool { return c.Version == 0 }); i >= 0 {
+		next.Changes = slices.Clone(next.Changes) // the transaction may be retried
+		for ; i < len(next.Changes); i++ {
+			next.Changes[i].Version = next.Version
 		}
 	}
 	ttl := store.Forever

@@ -1,9 +1,6 @@
 package keyspace
 
 import (
-	"slices"
-	"time"
-
 	"klatch/internal/record"
 	"klatch/store"
 )
@@ -13,16 +10,13 @@ import (
 // Do returns. Values used only by read commands may come from the cache.
 func (u *Txn) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
 
-// cached reports whether a read of the record would hit the cache.
-func (m *Manager) cached(id string, now time.Time) bool { return m.table.Usable(m.key(id), now) }
-
 // validate returns store.ErrConflict if a write command relied on a stale value that the commit does not check. barrier
 // must predate the transaction's first read.
 func (u *Txn) validate(barrier store.Barrier) error {
 	if !u.writer {
 		return nil
 	}
-	writes := slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written })
+	writes := u.writes()
 	var flushChecked [MaxDatabases]bool
 	for _, v := range u.order {
 		if v.written || !v.decides && !v.checked {
@@ -66,7 +60,7 @@ func (u *Txn) reread(v *usedValue) error {
 // rereadFlush returns store.ErrConflict if the value's database was flushed after the transaction read it.
 func (u *Txn) rereadFlush(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
-	if latest != nil && latest.Value.record.Type != 0 && flushVersion(latest.Value.record) > v.flushed {
+	if latest != nil && flushVersion(latest.Value.record) > v.flushed {
 		return store.ErrConflict
 	}
 	return err

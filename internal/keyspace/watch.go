@@ -19,7 +19,7 @@ type watchers struct {
 
 // Watch calls changed whenever the key is modified on any node, until stop is called. changed must not block.
 func (m *Manager) Watch(database int, name []byte, changed func()) (stop func()) {
-	return m.watchers.add(m.key(string(recordID(nil, database, name))), changed)
+	return m.watchers.add(m.keyOf(database, name), changed)
 }
 
 // WatchAll is like Watch for all keys of the tenant. It also calls changed if this node may have missed a change.
