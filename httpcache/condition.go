@@ -13,14 +13,11 @@ func (r *Response) unmodified(request http.Header) bool {
 		return r.etag != "" && hasTag(lines, r.etag) || trim(lines[0]) == "*"
 	}
 	since := parseDate(request["If-Modified-Since"])
-	if since.IsZero() {
-		return false
-	}
 	changed := r.modified
 	if changed.IsZero() {
 		changed = r.date
 	}
-	return !changed.After(since)
+	return !since.IsZero() && !changed.After(since)
 }
 
 // hasTag reports whether a list of entity tags contains etag, using weak comparison (RFC 9110, section 8.8.3.2).
@@ -39,16 +36,12 @@ func hasTag(lines []string, etag string) bool {
 
 // nextTag splits off the first entity tag in list. Quoted commas are not separators, and backslash is not an escape.
 func nextTag(list string) (tag, rest string) {
-	list = strings.TrimLeft(list, " \t,")
 	quoted := false
-	for i := 0; i < len(list); i++ {
-		switch list[i] {
-		case '"':
+	for i, c := range list {
+		if c == '"' {
 			quoted = !quoted
-		case ',':
-			if !quoted {
-				return trim(list[:i]), list[i+1:]
-			}
+		} else if c == ',' && !quoted {
+			return trim(list[:i]), list[i+1:]
 		}
 	}
 	return trim(list), ""

@@ -121,54 +121,41 @@ type directive struct{ name, value string }
 func eachDirective(lines []string, do func(directive)) {
 	for _, line := range lines {
 		for line != "" {
-			var d directive
-			d, line = nextDirective(line)
-			do(d)
+			var member string
+			member, line = cutMember(line)
+			do(parseDirective(member))
 		}
 	}
 }
 
-// nextDirective splits off the first directive in line.
-func nextDirective(line string) (d directive, rest string) {
-	end := memberEnd(line)
-	member := line[:end]
-	if end < len(line) {
-		rest = line[end+1:]
+// parseDirective parses one member of a list of directives.
+func parseDirective(member string) directive {
+	name, value, found := strings.Cut(trim(member), "=")
+	if found && name != trim(name) {
+		// The grammar forbids whitespace around "=". Leave it in the value so that parseSeconds rejects it.
+		value = " " + value
 	}
-	equals := strings.IndexByte(member, '=')
-	if equals < 0 {
-		return directive{name: trim(member)}, rest
-	}
-	// The grammar forbids whitespace around "=". Leave it in the value so that parseSeconds rejects it.
-	name := strings.TrimLeft(member[:equals], " \t")
-	if bare := trim(name); bare != name {
-		return directive{name: bare, value: " " + member[equals+1:]}, rest
-	}
-	return directive{name: name, value: strings.TrimRight(member[equals+1:], " \t")}, rest
+	return directive{trim(name), value}
 }
 
-// memberEnd returns the index of the first unquoted comma in list, or len(list). After an unterminated quote it falls
-// back to the first comma, so that the quote cannot hide a later no-store.
-func memberEnd(list string) int {
+// cutMember splits list at its first unquoted comma. After an unterminated quote it falls back to the first comma, so
+// that the quote cannot hide a later no-store.
+func cutMember(list string) (member, rest string) {
 	quoted := false
 	for i := 0; i < len(list); i++ {
-		switch list[i] {
-		case '\\':
-			if quoted {
-				i++
-			}
-		case '"':
+		switch c := list[i]; {
+		case c == '\\' && quoted:
+			i++
+		case c == '"':
 			quoted = !quoted
-		case ',':
-			if !quoted {
-				return i
-			}
+		case c == ',' && !quoted:
+			return list[:i], list[i+1:]
 		}
 	}
-	if comma := strings.IndexByte(list, ','); quoted && comma >= 0 {
-		return comma
+	if quoted {
+		list, rest, _ = strings.Cut(list, ",")
 	}
-	return len(list)
+	return list, rest
 }
 
 // longest is the cap on directive durations (RFC 9111, section 1.2.2).
@@ -188,11 +175,11 @@ func parseSeconds(s string) (time.Duration, bool) {
 
 // parseDigits parses an unsigned decimal number, saturating at limit, which must be less than 1<<59.
 func parseDigits(s string, limit int64) (n int64, ok bool) {
-	for i := 0; i < len(s); i++ {
-		if s[i] < '0' || s[i] > '9' {
+	for _, c := range s {
+		if c < '0' || c > '9' {
 			return 0, false
 		}
-		n = min(n*10+int64(s[i]-'0'), limit)
+		n = min(n*10+int64(c-'0'), limit)
 	}
 	return n, s != ""
 }

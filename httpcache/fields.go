@@ -1,8 +1,10 @@
 package httpcache
 
 import (
+	"iter"
 	"net/http"
 	"net/textproto"
+	"slices"
 	"strings"
 
 	"github.com/dunglas/httpsfv"
@@ -13,7 +15,7 @@ import (
 func storable(header http.Header, withheld []string) http.Header {
 	kept := header.Clone()
 	if kept == nil {
-		kept = http.Header{}
+		return http.Header{}
 	}
 	for name := range members(header["Connection"]) {
 		delete(kept, textproto.CanonicalMIMEHeaderKey(name))
@@ -32,7 +34,7 @@ func remove(header http.Header, names ...string) {
 }
 
 // members returns an iterator over the members of a comma-separated list.
-func members(lines []string) func(yield func(string) bool) {
+func members(lines []string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, line := range lines {
 			for member := range strings.SplitSeq(line, ",") {
@@ -50,10 +52,7 @@ func tags(header http.Header) []string {
 	for _, line := range header["Surrogate-Key"] {
 		found = append(found, strings.Fields(line)...)
 	}
-	for tag := range members(header["Cache-Tag"]) {
-		found = append(found, tag)
-	}
-	return found
+	return slices.AppendSeq(found, members(header["Cache-Tag"]))
 }
 
 // groups parses Cache-Groups or Cache-Group-Invalidation, which are structured lists of strings (RFC 9875, sections 2

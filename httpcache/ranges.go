@@ -1,7 +1,7 @@
 package httpcache
 
 import (
-	"strconv"
+	"fmt"
 	"strings"
 )
 
@@ -17,8 +17,7 @@ type span struct{ first, end int64 }
 
 // contentRange returns the value of Content-Range (RFC 9110, section 14.4).
 func (s span) contentRange(size int64) string {
-	return "bytes " + strconv.FormatInt(s.first, 10) + "-" + strconv.FormatInt(s.end-1, 10) + "/" +
-		strconv.FormatInt(size, 10)
+	return fmt.Sprintf("bytes %d-%d/%d", s.first, s.end-1, size)
 }
 
 // parseRange parses a Range field and clamps the ranges to size. If none is satisfiable, it returns no spans and true.
@@ -48,24 +47,14 @@ func parseRange(field string, size int64) ([]span, bool) {
 // parseSpan parses one range: first-last, first- or -length. An unsatisfiable range yields an empty span.
 func parseSpan(spec string, size int64) (span, bool) {
 	from, to, ok := strings.Cut(spec, "-")
-	if !ok || from == "" && to == "" {
-		return span{}, false
+	first, firstOK := parseDigits(from, maxPosition)
+	last, lastOK := parseDigits(to, maxPosition)
+	switch {
+	case from == "":
+		return span{max(size-last, 0), size}, lastOK
+	case to == "":
+		return span{first, size}, ok && firstOK
+	default:
+		return span{first, min(last+1, size)}, firstOK && lastOK && first <= last
 	}
-	if from == "" {
-		length, ok := parseDigits(to, maxPosition)
-		return span{first: size - min(length, size), end: size}, ok
-	}
-	first, ok := parseDigits(from, maxPosition)
-	if !ok {
-		return span{}, false
-	}
-	end := size
-	if to != "" {
-		last, ok := parseDigits(to, maxPosition)
-		if !ok || last < first {
-			return span{}, false
-		}
-		end = min(last+1, size)
-	}
-	return span{first: first, end: end}, true
 }

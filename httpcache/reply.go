@@ -3,6 +3,7 @@ package httpcache
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -85,44 +86,43 @@ func (r *Response) allowsRange(request http.Header) bool {
 // partial serves a range request: 416 if no range is satisfiable, and a multipart body for multiple ranges (RFC 9110,
 // sections 14.6, 15.3.7 and 15.5.17).
 func (r *Response) partial(header http.Header, spans []span, size int64) Reply {
+	reply := Reply{Status: http.StatusPartialContent}
 	switch len(spans) {
 	case 0:
+		reply.Status = http.StatusRequestedRangeNotSatisfiable
 		remove(header, "Content-Type", "Content-Encoding", "Content-Language", "Etag", "Last-Modified")
-		header["Content-Range"] = []string{"bytes */" + strconv.FormatInt(size, 10)}
-		header["Content-Length"] = []string{"0"}
-		return Reply{Status: http.StatusRequestedRangeNotSatisfiable}
+		header.Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 	case 1:
-		s := spans[0]
-		header["Content-Range"] = []string{s.contentRange(size)}
-		header["Content-Length"] = []string{strconv.FormatInt(s.end-s.first, 10)}
-		return Reply{Status: http.StatusPartialContent, Pieces: []Piece{{Offset: s.first, Length: s.end - s.first}}}
+		reply.Pieces = []Piece{spans[0].piece()}
+		header.Set("Content-Range", spans[0].contentRange(size))
+	default:
+		boundary := r.boundary(size)
+		reply.Pieces = byteranges(spans, size, boundary, header.Get("Content-Type"))
+		header.Del("Content-Range")
+		header.Set("Content-Type", "multipart/byteranges; boundary="+boundary)
 	}
-	boundary := r.boundary(size)
-	pieces, length := byteranges(spans, size, boundary, header.Get("Content-Type"))
-	delete(header, "Content-Range")
-	header["Content-Type"] = []string{"multipart/byteranges; boundary=" + boundary}
-	header["Content-Length"] = []string{strconv.FormatInt(length, 10)}
-	return Reply{Status: http.StatusPartialContent, Pieces: pieces}
-}
-
-// byteranges returns the pieces of a multipart/byteranges body, and its length.
-func byteranges(spans []span, size int64, boundary, contentType string) (pieces []Piece, length int64) {
-	add := func(p Piece) {
-		pieces = append(pieces, p)
+	var length int64
+	for _, p := range reply.Pieces {
 		length += p.Length + int64(len(p.Text))
 	}
+	header.Set("Content-Length", strconv.FormatInt(length, 10))
+	return reply
+}
+
+func (s span) piece() Piece { return Piece{Offset: s.first, Length: s.end - s.first} }
+
+// byteranges returns the pieces of a multipart/byteranges body.
+func byteranges(spans []span, size int64, boundary, contentType string) (pieces []Piece) {
 	before := "--"
 	for _, s := range spans {
 		text := before + boundary + "\r\n"
 		if contentType != "" {
 			text += "Content-Type: " + contentType + "\r\n"
 		}
-		add(Piece{Text: text + "Content-Range: " + s.contentRange(size) + "\r\n\r\n"})
-		add(Piece{Offset: s.first, Length: s.end - s.first})
+		pieces = append(pieces, Piece{Text: text + "Content-Range: " + s.contentRange(size) + "\r\n\r\n"}, s.piece())
 		before = "\r\n--"
 	}
-	add(Piece{Text: before + boundary + "--\r\n"})
-	return pieces, length
+	return append(pieces, Piece{Text: before + boundary + "--\r\n"})
 }
 
 // boundary returns the multipart boundary. It must not occur in the body, so it is derived from the receive time in

@@ -2,6 +2,7 @@ package httpcache
 
 import (
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -79,7 +80,7 @@ func (p *Policy) Restore(head Head) *Response {
 	r.vary, r.once = p.selectors(head.Header["Vary"], head.Selecting)
 	for name, values := range head.Header {
 		if name != "Age" && name != "Content-Length" && (name != "Surrogate-Control" || p.opts.Surrogate == "") {
-			r.fields = append(r.fields, field{name: name, values: values[:len(values):len(values)]})
+			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}
 	}
 	return r

@@ -67,8 +67,7 @@ func appendName(b []byte, text string) []byte {
 	if text == "" {
 		return append(b, `""`...)
 	}
-	for i := 0; i < len(text); i++ {
-		c := text[i]
+	for i, c := range text {
 		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 		if !letter && (i == 0 || !('0' <= c && c <= '9') && c != '-' && c != '.' && c != '_') {
 			return appendString(b, text)
@@ -80,8 +79,8 @@ func appendName(b []byte, text string) []byte {
 // appendString appends text as a quoted string, replacing bytes outside printable ASCII with '?'.
 func appendString(b []byte, text string) []byte {
 	b = append(b, '"')
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
+	for _, c := range []byte(text) {
+		switch {
 		case c == '"' || c == '\\':
 			b = append(b, '\\', c)
 		case c < ' ' || c > '~':

@@ -144,8 +144,5 @@ func Select(variants []*Response, request http.Header) *Response {
 }
 
 func (r *Response) newer(other *Response) bool {
-	if !r.date.Equal(other.date) {
-		return r.date.After(other.date)
-	}
-	return r.Received.After(other.Received)
+	return cmp.Or(r.date.Compare(other.date), r.Received.Compare(other.Received)) > 0
 }
