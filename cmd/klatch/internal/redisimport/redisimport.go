@@ -64,10 +64,10 @@ type copier struct {
 
 // entry is a key with its value.
 type entry struct {
-	name   string
-	isHash bool
-	parts  [][]byte // the string, or alternating field names and values
-	ttl    int64    // milliseconds; negative means no expiry
+	name  string
+	kind  string   // "string" or "hash"
+	parts [][]byte // the string, or alternating field names and values
+	ttl   int64    // milliseconds; negative means no expiry
 }
 
 func (e *entry) size() (bytes int) {
@@ -78,16 +78,8 @@ func (e *entry) size() (bytes int) {
 }
 
 func (c *copier) copy(names []string) error {
-	entries, err := c.describe(names)
+	entries, err := c.request(names)
 	if err != nil {
-		return fmt.Errorf("reading from Redis: %w", err)
-	}
-	for _, e := range entries {
-		if err := c.from.Send(map[bool]string{false: "GET", true: "HGETALL"}[e.isHash], e.name); err != nil {
-			return fmt.Errorf("reading from Redis: %w", err)
-		}
-	}
-	if err := c.from.Flush(); err != nil {
 		return fmt.Errorf("reading from Redis: %w", err)
 	}
 	var group []entry
@@ -102,8 +94,7 @@ func (c *copier) copy(names []string) error {
 		}
 		switch {
 		case err != nil:
-			return fmt.Errorf("reading a %s from Redis: %w",
-				map[bool]string{false: "string", true: "hash"}[e.isHash], err)
+			return fmt.Errorf("reading a %s from Redis: %w", e.kind, err)
 		case len(e.parts) == 0: // expired or deleted since the scan
 			continue
 		case e.size() > store.MaxValueBytes:
@@ -120,8 +111,12 @@ func (c *copier) copy(names []string) error {
 	return c.write(group)
 }
 
-// describe returns the type and TTL of the strings and hashes among names, and counts the other keys as skipped.
-func (c *copier) describe(names []string) (entries []entry, err error) {
+// readCommands maps each supported type to the command that reads a value.
+var readCommands = map[string]string{"string": "GET", "hash": "HGETALL"}
+
+// request returns the type and TTL of the strings and hashes among names, and counts the other keys as skipped. It also
+// requests the entries' values, which the caller must receive.
+func (c *copier) request(names []string) (entries []entry, err error) {
 	for _, name := range names {
 		if err := errors.Join(c.from.Send("TYPE", name), c.from.Send("PTTL", name)); err != nil {
 			return nil, err
@@ -139,15 +134,18 @@ func (c *copier) describe(names []string) (entries []entry, err error) {
 		if err != nil {
 			return nil, err
 		}
-		switch kind {
-		case "string", "hash":
-			entries = append(entries, entry{name: name, isHash: kind == "hash", ttl: ttl})
-		case "none": // expired or deleted since the scan
-		default:
+		if readCommands[kind] != "" {
+			entries = append(entries, entry{name: name, kind: kind, ttl: ttl})
+		} else if kind != "none" { // none: expired or deleted since the scan
 			c.result.LeftOut[kind]++
 		}
 	}
-	return entries, nil
+	for _, e := range entries {
+		if err := c.from.Send(readCommands[e.kind], e.name); err != nil {
+			return nil, err
+		}
+	}
+	return entries, c.from.Flush()
 }
 
 // write writes a batch in one transaction. Unless replacing, it uses WATCH so as not to overwrite a concurrently
@@ -172,10 +170,16 @@ func (c *copier) write(group []entry) error {
 		if err != nil && strings.Contains(err.Error(), "maximum allowed size") {
 			return c.writeEach(missing)
 		}
+		for _, reply := range replies {
+			if refused, ok := reply.(redis.Error); ok && err == nil {
+				err = refused
+			}
+		}
 		if err != nil {
 			return fmt.Errorf("writing to klatch: %w", err)
 		}
-		return c.count(missing, replies)
+		c.result.Copied += len(missing)
+		return nil
 	}
 }
 
@@ -211,20 +215,19 @@ func (c *copier) missing(group []entry) (missing []entry, err error) {
 // send writes the entries in a transaction and returns the EXEC reply.
 func (c *copier) send(entries []entry) (any, error) {
 	errs := []error{c.to.Send("MULTI")}
-	send := func(command string, args redis.Args) { errs = append(errs, c.to.Send(command, args...)) }
+	send := func(command string, args ...any) { errs = append(errs, c.to.Send(command, args...)) }
 	for _, e := range entries {
-		ends := e.ttl >= 0
 		switch {
-		case !e.isHash && ends:
-			send("SET", redis.Args{e.name, e.parts[0], "PX", max(e.ttl, 1)})
-		case !e.isHash:
-			send("SET", redis.Args{e.name, e.parts[0]})
-		default:
-			send("DEL", redis.Args{e.name})
-			send("HSET", redis.Args{e.name}.AddFlat(e.parts))
-			if ends {
-				send("PEXPIRE", redis.Args{e.name, e.ttl})
+		case e.kind == "hash":
+			send("DEL", e.name)
+			send("HSET", redis.Args{e.name}.AddFlat(e.parts)...)
+			if e.ttl >= 0 {
+				send("PEXPIRE", e.name, e.ttl)
 			}
+		case e.ttl >= 0:
+			send("SET", e.name, e.parts[0], "PX", max(e.ttl, 1))
+		default:
+			send("SET", e.name, e.parts[0])
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -244,16 +247,5 @@ func (c *copier) writeEach(entries []entry) error {
 			return err
 		}
 	}
-	return nil
-}
-
-// count checks the EXEC replies for errors and counts the entries as copied.
-func (c *copier) count(entries []entry, replies []any) error {
-	for _, a := range replies {
-		if refused, failed := a.(redis.Error); failed {
-			return fmt.Errorf("writing to klatch: %w", refused)
-		}
-	}
-	c.result.Copied += len(entries)
 	return nil
 }
