@@ -55,7 +55,7 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 }
 
 func TestScheduledBackupsNeedAStoreThatListsItsRecords(t *testing.T) {
-	n := &Node{config: valid(), store: struct{ store.Conn }{}}
+	n := &Node{engine: engine{config: new(valid())}, store: struct{ store.Conn }{}}
 	n.config.Backup.Dir = t.TempDir()
 	if err := n.scheduleBackups(); !errors.Is(err, config.ErrInvalid) {
 		t.Errorf("scheduleBackups() = %v, want %v", err, config.ErrInvalid)

@@ -34,7 +34,7 @@ type rig struct {
 	sticky       bool           // nodes keep session leases between requests
 
 	configure func(*Config)   // adjusts each node's configuration; may be nil
-	voters    func() []string // see engineOptions
+	voters    func() []string // see engine
 }
 
 // chaosNode is a rig node that tests can crash and restart.
@@ -57,8 +57,7 @@ var simSecret = aSecret(0)
 // chaosEngine is one incarnation of a node, from a start to the next crash or shutdown.
 type chaosEngine struct {
 	engine
-	store       *faultyStore
-	incarnation uint64
+	store *faultyStore
 }
 
 // newRig starts n nodes and waits for the cluster to converge.
@@ -115,24 +114,24 @@ func (c *chaosNode) start() {
 	if c.rig.configure != nil {
 		c.rig.configure(&config)
 	}
+	config.Transport = transport
 	clock := c.clock // a test may change c.clock for the next incarnation
-	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}, incarnation: c.rig.incarnations.Add(1)}
-	err = e.start(context.Background(), engineOptions{
+	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}}
+	e.engine = engine{
 		config:      &config,
-		incarnation: e.incarnation,
+		incarnation: c.rig.incarnations.Add(1),
 		secrets:     secrets,
 		keeper:      keeper,
 		meta:        proto.NodeMeta{Release: "chaos", State: proto.Ready},
-		store:       e.store,
-		records:     e.store,
+		dataStore:   e.store,
+		nodeStore:   e.store,
 		down:        c.down,
 		voters:      c.rig.voters,
 		problems:    health.New(zap.NewNop()),
-		transport:   transport,
 		now:         func() time.Time { return time.Now().Add(clock) },
 		logger:      zap.NewNop(),
-	})
-	if err != nil {
+	}
+	if err := e.start(context.Background()); err != nil {
 		c.rig.t.Fatal(err)
 	}
 	c.mu.Lock()

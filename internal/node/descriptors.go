@@ -33,11 +33,11 @@ func checkDescriptors() error {
 }
 
 // watchDescriptors reports a problem while the process is close to its file descriptor limit.
-func watchDescriptors(ctx context.Context, problems *health.Problems) {
+func (n *Node) watchDescriptors(ctx context.Context) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
-			problems.Set(health.FilesLow,
-				descriptorProblem(openDescriptors(limit), limit, problems.Has(health.FilesLow)))
+			n.problems.Set(health.FilesLow,
+				descriptorProblem(openDescriptors(limit), limit, n.problems.Has(health.FilesLow)))
 		}
 		if clock.Sleep(ctx, descriptorsInterval) != nil {
 			return

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,7 +31,27 @@ import (
 
 // engine is a node without its listeners: the sessions, documents, tenants, cached responses and cluster membership.
 type engine struct {
-	opts        engineOptions
+	// The caller sets these fields before it calls start.
+	config      *config.Config
+	logger      *zap.Logger
+	now         func() time.Time
+	incarnation uint64 // random; unique to this run of the node
+	secrets     []secret.Secret
+	keeper      keyring.Keeper // persists the secrets; nil if they are ephemeral
+	meta        proto.NodeMeta
+	dataStore   store.Store          // for sessions, documents and purges
+	nodeStore   store.Store          // for node records; may be the same as dataStore
+	down        func() bool          // reports whether the store is down; optional
+	voters      func() []string      // returns the voting members; nil unless the store is embedded
+	restarting  func() bool          // see keyring.Options
+	socket      *cluster.Socket      // nil without a gossip address, or if config.Transport replaces it
+	paused      func() bool          // reports whether store access is suspended; optional
+	sameStore   func(time.Time) bool // reports whether cached state matches the store's ID; optional
+	problems    *health.Problems     // optional
+	servers     Servers              // optional
+	register    func(*cluster.Mux)   // adds RPC handlers before the cluster starts; optional
+	refused     chan error           // receives an error if the cluster rejects this node; optional
+
 	events      *events.Log
 	publisher   *publisher
 	versions    *proto.Clock
@@ -50,42 +71,17 @@ type engine struct {
 	checker     *coherence.Checker
 	liveness    *liveness.Monitor
 
-	joined   chan struct{} // closed once the cluster has started
-	services closers       // stops the components that need the store and the cluster
-	closers  closers       // stops everything
-}
-
-type engineOptions struct {
-	config      *config.Config
-	incarnation uint64 // random; unique to this run of the node
-	secrets     []secret.Secret
-	keeper      keyring.Keeper // persists the secrets; nil if they are ephemeral
-	meta        proto.NodeMeta
-	store       store.Store          // for sessions, documents and purges
-	records     store.Store          // for node records; may be the same as store
-	down        func() bool          // reports whether the store is down; optional
-	voters      func() []string      // returns the voting members; nil unless the store is embedded
-	restarting  func() bool          // see keyring.Options
-	socket      *cluster.Socket      // nil if there is no network or transport is set
-	transport   cluster.Transport    // if nil, socket is used
-	paused      func() bool          // reports whether store access is suspended; optional
-	sameStore   func(time.Time) bool // reports whether cached state matches the store's ID; optional
-	now         func() time.Time
-	logger      *zap.Logger
-	problems    *health.Problems   // optional
-	servers     Servers            // optional
-	register    func(*cluster.Mux) // adds RPC handlers before the cluster starts; optional
-	refuse      func(error)        // stops the node if the cluster rejects it; optional
+	joined   atomic.Bool // set once all components above but liveness exist; other goroutines check it first
+	services closers     // stops the components that need the store and the cluster
+	closers  closers     // stops everything
 }
 
 // start starts the components in dependency order. On error, the caller must stop those that have started.
-func (e *engine) start(ctx context.Context, opts engineOptions) error {
-	e.opts = opts
-	e.joined = make(chan struct{})
-	e.versions = proto.NewClock(opts.now)
-	e.events = events.New(e.self(), opts.now)
+func (e *engine) start(ctx context.Context) error {
+	e.versions = proto.NewClock(e.now)
+	e.events = events.New(e.self(), e.now)
 	e.services.pushFunc(e.events.Close)
-	e.publisher = &publisher{events: e.events, records: opts.records, sameStore: opts.sameStore}
+	e.publisher = &publisher{events: e.events, records: e.nodeStore, sameStore: e.sameStore}
 	for _, start := range []func(context.Context) error{
 		e.startPurging,
 		e.startRecords,
@@ -104,16 +100,16 @@ func (e *engine) start(ctx context.Context, opts engineOptions) error {
 
 // self returns this incarnation's sender ID.
 func (e *engine) self() proto.Sender {
-	return proto.Sender{Node: e.opts.config.Name, Incarnation: e.opts.incarnation}
+	return proto.Sender{Node: e.config.Name, Incarnation: e.incarnation}
 }
 
 // startRecords starts the record engine and the services that register their kinds with it.
 func (e *engine) startRecords(context.Context) (err error) {
-	cfg, near := e.opts.config, e.opts.config.Near
+	cfg, near := e.config, e.config.Near
 	e.records = record.New(record.Options{
-		Store: e.opts.store, Publisher: e.publisher, Node: cfg.Name, Writer: e.opts.incarnation,
+		Store: e.dataStore, Publisher: e.publisher, Node: cfg.Name, Writer: e.incarnation,
 		MaxBytes: near.MaxBytes, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
-		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.opts.now,
+		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
@@ -142,19 +138,19 @@ func (e *engine) startRecords(context.Context) (err error) {
 }
 
 func (e *engine) startPurging(context.Context) (err error) {
-	near := e.opts.config.Near
+	near := e.config.Near
 	e.purges, err = purge.New(purge.Options{
-		Store: e.opts.store, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
-		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.opts.down, ServeStale: e.serveStale,
-		Now: e.opts.now,
+		Store: e.dataStore, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
+		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.down, ServeStale: e.serveStale,
+		Now: e.now,
 	})
-	e.caches = cache.NewHub(e.opts.config.Name, e.publisher, e.purges)
+	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges)
 	if err != nil {
 		return err
 	}
 	e.services.pushFunc(e.purges.Close)
-	if e.opts.config.StoreReplaced && e.opts.config.Cache.Disk != "" {
-		e.purges.PurgeBefore(e.opts.now()) // an older copy of the store has the same ID but lacks recent purges
+	if e.config.StoreReplaced && e.config.Cache.Disk != "" {
+		e.purges.PurgeBefore(e.now()) // an older copy of the store has the same ID but lacks recent purges
 	}
 	return nil
 }
@@ -164,22 +160,21 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	cfg := e.opts.config
 	e.cluster, err = cluster.New(cluster.Options{
-		Name:        cfg.Name,
-		Label:       cfg.Cluster,
-		Socket:      e.opts.socket,
-		Seeds:       cfg.Join,
-		Keys:        secret.GossipKeys(e.opts.secrets),
-		Incarnation: e.opts.incarnation,
-		Meta:        e.opts.meta,
+		Name:        e.config.Name,
+		Label:       e.config.Cluster,
+		Socket:      e.socket,
+		Seeds:       e.config.Join,
+		Keys:        secret.GossipKeys(e.secrets),
+		Incarnation: e.incarnation,
+		Meta:        e.meta,
 		Records:     true,
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
 		Mux:         &e.mux,
-		Transport:   e.opts.transport,
-		Now:         e.opts.now,
-		Logger:      e.opts.logger.Named("cluster"),
+		Transport:   e.config.Transport,
+		Now:         e.now,
+		Logger:      e.logger.Named("cluster"),
 	})
 	if errors.Is(err, cluster.ErrInvalid) {
 		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
@@ -190,19 +185,19 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.closers.pushCloser(e.cluster.Close)
 	e.closers.push(e.services.close) // in case close is called without leave
 	e.keys = keyring.New(keyring.Options{
-		Secrets: e.opts.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.opts.keeper,
-		Restarting: e.opts.restarting,
+		Secrets: e.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.keeper,
+		Restarting: e.restarting,
 	})
 	e.checker = coherence.New(coherence.Options{
 		Records: e.records,
 		Peers:   e.cluster,
-		Rate:    cfg.CoherenceRate,
-		Now:     e.opts.now,
-		Logger:  e.opts.logger.Named("coherence"),
+		Rate:    e.config.CoherenceRate,
+		Now:     e.now,
+		Logger:  e.logger.Named("coherence"),
 	})
 	e.services.pushFunc(e.checker.Close)
 	e.registerHandlers()
-	close(e.joined)
+	e.joined.Store(true)
 	if gossip {
 		e.publisher.cluster.Store(e.cluster)
 	}
@@ -219,15 +214,15 @@ func (e *engine) registerHandlers() {
 	if e.proxy != nil {
 		e.proxy.Register(&e.mux)
 	}
-	if e.opts.register != nil {
-		e.opts.register(&e.mux)
+	if e.register != nil {
+		e.register(&e.mux)
 	}
 }
 
 // startLiveness registers this node in the store and starts polling the other nodes' records.
 func (e *engine) startLiveness(context.Context) error {
 	e.liveness = liveness.Start(liveness.Options{
-		Store:       e.opts.records,
+		Store:       e.nodeStore,
 		Self:        e.self(),
 		Address:     e.cluster.Address(),
 		Incarnation: e.cluster.Incarnation,
@@ -235,14 +230,10 @@ func (e *engine) startLiveness(context.Context) error {
 		Missed:      e.cluster.Missed,
 		Down:        e.storeDown,
 		Unreachable: e.seekUnreachable,
-		Paused:      e.opts.paused,
-		Taken: func(by proto.NodeRecord) {
-			if e.opts.refuse != nil {
-				e.opts.refuse(e.nameTaken(by))
-			}
-		},
-		Now:    e.opts.now,
-		Logger: e.opts.logger.Named("liveness"),
+		Paused:      e.paused,
+		Taken:       func(by proto.NodeRecord) { e.refuse(e.nameTaken(by)) },
+		Now:         e.now,
+		Logger:      e.logger.Named("liveness"),
 	})
 	e.closers.pushFunc(e.liveness.Close)
 	return nil
@@ -260,12 +251,10 @@ func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 // startedProxy returns the proxy, or nil if the node has none or is still starting. In either case there are no cached
 // responses.
 func (e *engine) startedProxy() ResponseCache {
-	select {
-	case <-e.joined:
-		return e.proxy
-	default:
+	if !e.joined.Load() {
 		return nil
 	}
+	return e.proxy
 }
 
 // leaveTimeout bounds the leave announcement. It starts after the listeners have closed, so slow requests cannot
@@ -290,12 +279,12 @@ func (e *engine) leave(logger *zap.Logger) error {
 	defer cancel()
 	if e.liveness != nil {
 		err := e.liveness.Leave(ctx)
-		if err != nil && e.opts.config.Peered() { // the peers exited first and took the store with them
+		if err != nil && e.config.Peered() { // the peers exited first and took the store with them
 			logger.Warn("could not deregister the node from the store", zap.Error(err))
 			err = nil
 		}
 		failed = errors.Join(failed, err)
-		if e.opts.config.Peered() {
+		if e.config.Peered() {
 			waiting, cancel := context.WithTimeout(ctx, leaveTogether)
 			e.liveness.AwaitLeaving(waiting, e.isLeaving)
 			cancel()

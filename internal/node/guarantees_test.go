@@ -56,7 +56,8 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 	}
 	for _, c := range r.nodes {
 		e := c.running()
-		n := &Node{logger: zap.NewNop(), problems: health.New(zap.NewNop()), engine: engine{
+		n := &Node{engine: engine{
+			logger: zap.NewNop(), problems: health.New(zap.NewNop()),
 			records: e.records, sessions: e.sessions, documents: e.documents, values: e.values,
 			tenants: e.tenants, purges: e.purges, events: e.events,
 		}}

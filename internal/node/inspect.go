@@ -19,7 +19,7 @@ func (n *Node) lockQueue(_ context.Context, about inspect.Subject) (inspect.Queu
 	if err != nil {
 		return inspect.Queue{}, err
 	}
-	return inspect.Queue{Incarnation: n.opts.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
+	return inspect.Queue{Incarnation: n.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
 }
 
 func (n *Node) cacheEntries(ctx context.Context, about inspect.Subject) ([]inspect.CacheEntry, error) {

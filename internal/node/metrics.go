@@ -116,7 +116,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	for _, kind := range health.Kinds {
 		gauge(problemNow, oneIf(n.problems.Has(kind)), kind.Name)
 	}
-	if space := n.disk.space.Load(); space != nil {
+	if space := n.storeDisk.Load(); space != nil {
 		gauge(storeDiskFree, float64(space.Free))
 	}
 	if own, ok := n.store.(store.Peered); ok {

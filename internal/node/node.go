@@ -14,13 +14,13 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/membership/keyring"
 	"klatch/internal/record/corruption"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/secret"
+	"klatch/internal/storage/rollback"
+	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/logtail"
 	"klatch/internal/telemetry/vitals"
@@ -37,39 +37,33 @@ const lockTimeout = shutdownTimeout / 2
 
 // Node is one running member of a cluster.
 type Node struct {
-	config config.Config
-	logger *zap.Logger
-	tail   *logtail.Ring // recent log lines
+	engine
 
-	problems   *health.Problems
-	socket     *cluster.Socket                  // nil without a gossip address
-	rotation   atomic.Pointer[keyring.Rotation] // engine.keys, for the store, which opens first
+	// The store, its wrappers, and the components that watch it.
 	store      store.Conn
 	storeKeys  atomic.Pointer[encryption.Keys]
 	observed   *monitor.Store
 	corrupt    *corruption.Store // wraps observed and adds encryption
-	disk       storeDisk
+	storePin   storePin
 	storeWatch storeWatch
+	storeDisk  atomic.Pointer[disk.Space] // nil until the first check, and for a store without a directory
 	rollbacks  rollbacks
 	backups    *backup.Schedule // nil without backup.dir
-	storePin   storePin
-	engine
-	servers Servers
-	program program
+
+	// Data for the console and klatch logs.
+	tail         *logtail.Ring // recent log lines
+	vitals       *vitals.Recorder
+	sessionCount atomic.Pointer[int] // stored sessions; nil if another node counts them or the store cannot
+
 	files   Reloader
 	reload  chan struct{} // signals an immediate file reload
-	vitals  *vitals.Recorder
-	// sessionCount is the number of stored sessions. It is nil if another node does the counting or the store cannot
-	// count.
-	sessionCount atomic.Pointer[int]
+	program program
 
-	state   atomic.Uint32 // a proto.NodeState
-	leaving chan bool     // receives leave requests from the API; true means wait for load balancers
-	refused chan error    // receives an error if the cluster rejects this node
-	serving sync.WaitGroup
-
-	intake    closers // stops the requests and the background tasks
-	resources closers // closes the store and the gossip socket
+	state     atomic.Uint32 // a proto.NodeState
+	leaving   chan bool     // receives leave requests from the API; true means wait for load balancers
+	quiet     bool          // suppresses the logs of stop
+	intake    closers       // stops the requests and the background tasks
+	resources closers       // closes the store and the gossip socket
 	stopOnce  sync.Once
 	stopped   error
 }
@@ -89,9 +83,13 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	tail := logtail.New()
 	logger = tail.Tee(logger)
 	n := &Node{
-		config: cfg, servers: servers, logger: logger, tail: tail,
-		problems: health.New(logger), storeWatch: newStoreWatch(),
-		leaving: make(chan bool, 1), reload: make(chan struct{}, 1), refused: make(chan error, 1),
+		engine: engine{
+			config: &cfg, logger: logger, now: now, servers: servers, problems: health.New(logger),
+			incarnation: rand.Uint64() | 1, // never zero
+			refused:     make(chan error, 1),
+		},
+		storeWatch: storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})},
+		tail:       tail, leaving: make(chan bool, 1), reload: make(chan struct{}, 1),
 	}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
@@ -100,50 +98,46 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 			n.setState(proto.Draining)
 			return nil, cmp.Or(n.stop(context.WithoutCancel(ctx)), err)
 		}
-		n.logger = zap.NewNop() // the caller reports the error; shutdown logs would obscure it
+		n.quiet = true // the caller reports the error; shutdown logs would obscure it
 		_ = n.stop(ctx)
 		return nil, err
 	}
 	return n, nil
 }
 
-func (n *Node) start(ctx context.Context, release string) error {
+func (n *Node) start(ctx context.Context, release string) (err error) {
 	if err := n.watchStoreKeys(); err != nil {
 		return err
 	}
-	var secrets []secret.Secret
-	var keeper keyring.Keeper
-	var err error
 	// The embedded store needs the secret, and waiting for it after binding would leave clients hanging. Other stores
 	// are opened first, because their errors are clearer.
 	if n.config.Peered() {
-		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
+		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
 			return err
 		}
 	}
+	var tasks sync.WaitGroup
 	background, cancel := context.WithCancel(context.Background())
 	n.intake.pushFunc(func() {
 		cancel()
-		n.serving.Wait()
+		tasks.Wait()
 	})
 	n.intake.push(n.servers.Shutdown)
-	if err := n.servers.Bind(n, &n.config, &n.files, n.logger); err != nil {
+	if err := n.servers.Bind(n, n.config, &n.files, n.logger); err != nil {
 		return err
 	}
 	if err := n.openSocket(); err != nil {
 		return err
 	}
-	if n.store, err = n.openNodeStore(ctx, store.OpenOptions{
-		Now: now, Logger: n.logger, Peering: n.peering(secrets),
-	}); err != nil {
+	if n.store, err = n.openNodeStore(ctx); err != nil {
 		return err
 	}
 	n.resources.pushCloser(n.store.Close)
-	if secrets == nil {
-		if err := inheritSecret(ctx, &n.config, n.store, n.logger); err != nil {
+	if n.secrets == nil {
+		if err := inheritSecret(ctx, n.config, n.store, n.logger); err != nil {
 			return err
 		}
-		if secrets, keeper, err = loadSecrets(ctx, &n.config, n.logger); err != nil {
+		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
 			return err
 		}
 	}
@@ -153,102 +147,100 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.wrapStore(ctx); err != nil {
 		return err
 	}
-	if err := n.engine.start(ctx, engineOptions{
-		config:      &n.config,
-		incarnation: rand.Uint64() | 1, // never zero
-		secrets:     secrets,
-		keeper:      keeper,
-		meta: proto.NodeMeta{
-			Application: n.config.Application,
-			Release:     release, HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
-			State:   proto.Joining,
-			StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
-		},
-		store:      n.corrupt,
-		records:    n.store,
-		down:       n.observed.Down,
-		voters:     n.voters,
-		restarting: n.storeRestarting,
-		socket:     n.socket,
-		transport:  n.config.Transport,
-		paused:     n.observed.Refuses,
-		sameStore:  n.storePin.holds,
-		now:        now,
-		problems:   n.problems,
-		refuse:     n.refuse,
-		servers:    n.servers,
-		register: func(mux *cluster.Mux) {
-			cluster.Handle(mux, storeReportMethod, n.storeReport)
-			n.responder().Register(mux)
-			n.tail.Register(mux)
-		},
-		logger: n.logger,
-	}); err != nil {
+	if err := n.startEngine(ctx, release); err != nil {
 		return err
 	}
 	n.intake.push(n.interruptWaiters)
-	n.rotation.Store(n.keys)
 	n.awaitRegistration(ctx)
-	n.rollbacks.Monitor = n.newRollbackMonitor()
+	n.rollbacks.Monitor = rollback.New(rollback.Options{
+		Store: n.store, Tenant: proto.DefaultTenant, Incarnation: n.incarnation, Now: now,
+		Paused: n.observed.Refuses, Handle: n.handleRollback,
+	})
 	members := Membership{Cluster: n.cluster, Keys: n.keys, Checker: n.checker, store: n.store}
 	if err := n.servers.Serve(members); err != nil {
 		return err
 	}
 	n.logServing()
-	n.becomeReady(background)
+	n.startTasks(background, &tasks)
 	return nil
 }
 
-// becomeReady starts the background monitors and marks the node ready once it has tried to join the cluster, reached
-// the store, loaded the live nodes and the tenants, and confirmed that its peers use the same store. It does not block.
-// If the cluster rejects the node, Run returns an error.
-func (n *Node) becomeReady(ctx context.Context) {
-	n.serving.Go(func() { n.files.run(ctx, n.reload, n.logger) })
-	n.serving.Go(func() { watchDescriptors(ctx, n.problems) })
-	n.serving.Go(func() { n.vitals.Run(ctx) })
-	n.serving.Go(func() { n.watchDurability(ctx) })
-	n.serving.Go(func() { n.rollbacks.Run(ctx) })
-	n.serving.Go(func() { n.expireRollbackWarning(ctx) })
-	n.serving.Go(func() { n.countSessions(ctx) })
-	if n.backups != nil {
-		n.serving.Go(func() { n.backups.Run(ctx) })
+// startEngine starts the engine on the node's store.
+func (n *Node) startEngine(ctx context.Context, release string) error {
+	n.meta = proto.NodeMeta{
+		Application: n.config.Application, Release: release, State: proto.Joining,
+		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
+		StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url,
 	}
-	n.serving.Go(func() { n.disk.watch(ctx, &n.config, n.problems) })
-	n.serving.Go(func() { n.watchStore(ctx) })
-	n.serving.Go(func() { n.watchCluster(ctx) })
-	n.serving.Go(func() { n.observed.Compare(ctx, storePeers{n.cluster}) })
-	n.serving.Go(func() {
-		for _, done := range []<-chan struct{}{
-			n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
-		} {
-			select {
-			case <-done:
-			case <-ctx.Done():
-				return
-			}
-			if err := n.cluster.Refused(); err != nil {
-				n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster",
-					err, n.config.SecretPath()))
-				return
-			}
-		}
-		n.checkCluster()
-		if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
-			n.cluster.SetState(proto.Ready)
-			if s := proto.NodeState(n.state.Load()); s != proto.Ready { // draining began concurrently
-				n.cluster.SetState(s)
-				return
-			}
-			n.logger.Info("ready")
-		}
-	})
+	n.dataStore, n.nodeStore = n.corrupt, n.store
+	n.down, n.paused, n.sameStore = n.observed.Down, n.observed.Refuses, n.storePin.holds
+	if peered, ok := n.store.(store.Peered); ok {
+		n.voters, n.restarting = peered.Voters, peered.Restarting
+	}
+	n.register = func(mux *cluster.Mux) {
+		cluster.Handle(mux, storeReportMethod, n.storeReport)
+		n.responder().Register(mux)
+		n.tail.Register(mux)
+	}
+	return n.engine.start(ctx)
 }
 
-// refuse makes Run return err, the reason why the cluster rejected this node.
-func (n *Node) refuse(err error) {
+// startTasks starts the background tasks, which run until ctx is done.
+func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
+	for _, task := range []func(context.Context){
+		n.watchFiles,
+		n.watchDescriptors,
+		n.vitals.Run,
+		n.watchDurability,
+		n.rollbacks.Run,
+		n.expireRollbackWarning,
+		n.countSessions,
+		n.watchDisk,
+		n.watchStore,
+		n.watchCluster,
+		func(ctx context.Context) { n.observed.Compare(ctx, storePeers{n.cluster}) },
+		n.becomeReady,
+	} {
+		tasks.Go(func() { task(ctx) })
+	}
+	if n.backups != nil {
+		tasks.Go(func() { n.backups.Run(ctx) })
+	}
+}
+
+// becomeReady marks the node ready once it has tried to join the cluster, reached the store, loaded the live nodes and
+// the tenants, and confirmed that its peers use the same store. If the cluster rejects the node, Run returns an error.
+func (n *Node) becomeReady(ctx context.Context) {
+	for _, done := range []<-chan struct{}{
+		n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
+	} {
+		if !await(ctx, done) {
+			return
+		}
+		if err := n.cluster.Refused(); err != nil {
+			n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster",
+				err, n.config.SecretPath()))
+			return
+		}
+	}
+	n.checkCluster()
+	if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
+		n.cluster.SetState(proto.Ready)
+		if n.Draining() { // draining began concurrently
+			n.cluster.SetState(proto.Draining)
+			return
+		}
+		n.logger.Info("ready")
+	}
+}
+
+// await blocks until done is closed. It returns false if ctx ends first.
+func await(ctx context.Context, done <-chan struct{}) bool {
 	select {
-	case n.refused <- err:
-	default: // already stopping
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
@@ -328,9 +320,13 @@ func (n *Node) stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 		defer cancel()
+		logger := n.logger
+		if n.quiet {
+			logger = zap.NewNop()
+		}
 		err := errors.Join(
 			n.intake.close(ctx),
-			n.leave(n.logger),
+			n.leave(logger),
 			n.handOver(ctx),
 			n.engine.close(),
 			n.resources.close(ctx),

@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
 	"klatch/internal/events"
 	"klatch/internal/membership/liveness"
-	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -23,7 +21,7 @@ type publisher struct {
 	cluster atomic.Pointer[cluster.Cluster]
 	ended   sync.Map // incarnations for which Gone has returned true
 
-	sameStore func(time.Time) bool // see engineOptions
+	sameStore func(time.Time) bool // see engine
 }
 
 // Publish implements record.Publisher. The event log numbers each event and delivers it to local subscribers.
@@ -108,18 +106,9 @@ func (p *publisher) Serving(node string) bool {
 }
 
 // receiver dispatches notifications from peers. The record engine handles them for all record kinds.
-type receiver struct {
-	records *record.Engine
-	tenants *Tenants
-	purges  *purge.Register
-	events  *events.Log
-}
+type receiver struct{ *engine }
 
-var _ cluster.Handler = receiver{}
-
-func (e *engine) receiver() receiver {
-	return receiver{e.records, e.tenants, e.purges, e.events}
-}
+func (e *engine) receiver() receiver { return receiver{e} }
 
 // Apply implements cluster.Handler.
 func (r receiver) Apply(from proto.Sender, item proto.Notification) {

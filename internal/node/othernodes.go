@@ -15,12 +15,11 @@ import (
 // claimName returns an error if another live node has this node's name. It probes the address in that node's record. A
 // crashed process does not respond, so it can be restarted immediately.
 func (e *engine) claimName(ctx context.Context) error {
-	config := e.opts.config
-	if config.Gossip == "" || e.opts.transport != nil {
+	if e.socket == nil {
 		return nil
 	}
-	other, err := liveness.Find(ctx, e.opts.records, config.Name)
-	if err != nil || !cluster.Lives(ctx, config.Cluster, secret.GossipKeys(e.opts.secrets), other.Address,
+	other, err := liveness.Find(ctx, e.nodeStore, e.config.Name)
+	if err != nil || !cluster.Lives(ctx, e.config.Cluster, secret.GossipKeys(e.secrets), other.Address,
 		other.Incarnation) {
 		return nil
 	}
@@ -35,16 +34,21 @@ func (n *Node) awaitRegistration(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
+	await(ctx, n.liveness.Ready())
+}
+
+// refuse makes [Node.Run] return err, the reason why the cluster rejected this node.
+func (e *engine) refuse(err error) {
 	select {
-	case <-n.liveness.Ready():
-	case <-ctx.Done():
+	case e.refused <- err:
+	default: // already stopping
 	}
 }
 
 func (e *engine) nameTaken(other proto.NodeRecord) error {
 	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, "+
 		"or stop the other one first",
-		health.NameTaken.Name, other.Address, e.opts.config.Name)
+		health.NameTaken.Name, other.Address, e.config.Name)
 }
 
 // seekUnreachable tries to contact nodes that share the store but are not members, and reports those that remain
@@ -65,5 +69,5 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 			"with the same --cluster and secret",
 			strings.Join(living, ", "))
 	}
-	e.opts.problems.Set(health.PeerUnreachable, text)
+	e.problems.Set(health.PeerUnreachable, text)
 }

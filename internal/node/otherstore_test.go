@@ -162,7 +162,7 @@ func TestStoreFileRemovalOrReplacementIsDetected(t *testing.T) {
 	if _, err := os.Stat(file); err == nil {
 		t.Error("the second node has created a file, want none")
 	}
-	empty, err := OpenStore(t.Context(), first.config, zap.NewNop())
+	empty, err := OpenStore(t.Context(), *first.config, zap.NewNop())
 	noError(t, err)
 	noError(t, errors.Join(backup.Accept(t.Context(), empty), empty.Close()))
 	awaitState(t, first, "store-replaced")

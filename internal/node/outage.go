@@ -6,35 +6,21 @@ import (
 	"time"
 
 	"klatch/internal/telemetry/health"
-	"klatch/store"
 )
 
 // storeDown notifies the cluster that a read of the node records, started at the given time, has failed or stalled.
 func (e *engine) storeDown(at time.Time) {
 	var voters []string
-	if e.opts.voters != nil {
-		voters = e.opts.voters()
+	if e.voters != nil {
+		voters = e.voters()
 	}
 	e.cluster.StoreDown(at, voters)
 }
 
-// voters returns the names of the voting members, or nil unless the store is embedded.
-func (n *Node) voters() []string {
-	if peered, ok := n.store.(store.Peered); ok {
-		return peered.Voters()
-	}
-	return nil
-}
-
-func (n *Node) storeRestarting() bool {
-	peered, ok := n.store.(store.Peered)
-	return ok && peered.Restarting()
-}
-
-func (e *engine) isStoreDown() bool { return e.opts.down != nil && e.opts.down() }
+func (e *engine) isStoreDown() bool { return e.down != nil && e.down() }
 
 // serveStale reports whether cache entries that may have missed an invalidation are served now.
-func (e *engine) serveStale() bool { return e.opts.config.Near.PreferAvailability && e.isStoreDown() }
+func (e *engine) serveStale() bool { return e.config.Near.PreferAvailability && e.isStoreDown() }
 
 // checkIsolation makes the node not ready while it can serve neither from the store nor from memory.
 func (e *engine) checkIsolation() {
@@ -47,5 +33,5 @@ func (e *engine) checkIsolation() {
 				"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 		}
 	}
-	e.opts.problems.Set(health.Isolated, text)
+	e.problems.Set(health.Isolated, text)
 }

@@ -121,8 +121,8 @@ func (c *chaosNode) remove(kinds []cachedKind) {
 func (c *chaosNode) wantIsolated(want bool) {
 	c.rig.t.Helper()
 	e := c.running()
-	if e.checkIsolation(); e.opts.problems.Has(health.Isolated) != want {
-		c.rig.t.Errorf("problems of %s: got %v, want isolated = %v", c.name, e.opts.problems.Now(), want)
+	if e.checkIsolation(); e.problems.Has(health.Isolated) != want {
+		c.rig.t.Errorf("problems of %s: got %v, want isolated = %v", c.name, e.problems.Now(), want)
 	}
 }
 

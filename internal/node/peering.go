@@ -13,7 +13,6 @@ import (
 	"klatch/internal/sys/platform"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
-	"klatch/proto"
 	"klatch/store"
 )
 
@@ -45,7 +44,7 @@ const handoverTimeout = 30 * time.Second
 // handOver blocks until the store no longer depends on this node. It must be called after the node's last write.
 func (n *Node) handOver(ctx context.Context) error {
 	leaver, ok := n.store.(store.Leaver)
-	if !ok || proto.NodeState(n.state.Load()) != proto.Draining { // a failed start is not a planned departure
+	if !ok || !n.Draining() { // a failed start is not a planned departure
 		return nil
 	}
 	if n.problems.Has(health.StoreMoved) { // nothing to hand over, and the peers may already run another store
@@ -79,7 +78,7 @@ func (m Membership) RemoveMember(ctx context.Context, name string) error {
 }
 
 // peering returns the embedded store's peer configuration, or nil for any other store.
-func (n *Node) peering(secrets []secret.Secret) *store.Peering {
+func (n *Node) peering() *store.Peering {
 	if !n.config.Peered() {
 		return nil
 	}
@@ -90,10 +89,10 @@ func (n *Node) peering(secrets []secret.Secret) *store.Peering {
 		Seeds:    n.config.Join,
 		Gossiped: n.gossiped,
 		Secrets: func() []secret.Secret {
-			if rotation := n.rotation.Load(); rotation != nil {
-				return rotation.Secrets()
+			if n.joined.Load() {
+				return n.keys.Secrets()
 			}
-			return secrets // the node is still starting
+			return n.secrets // the node is still starting
 		},
 		Voters:       n.config.StoreVoters,
 		ReplaceAfter: n.config.StoreReplaceAfter,
@@ -103,7 +102,7 @@ func (n *Node) peering(secrets []secret.Secret) *store.Peering {
 
 // gossiped returns the gossip addresses of the other live nodes.
 func (n *Node) gossiped() (addresses []string) {
-	if n.rotation.Load() == nil { // the store opens before the engine, and n.cluster is not set yet
+	if !n.joined.Load() { // the store opens before the engine, and n.cluster is not set yet
 		return nil
 	}
 	for _, member := range n.cluster.Members() {

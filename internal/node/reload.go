@@ -80,19 +80,19 @@ func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File
 	return nil
 }
 
-// run polls for changes until ctx is done. A value on trigger causes an immediate reload.
-func (l Reloader) run(ctx context.Context, trigger <-chan struct{}, logger *zap.Logger) {
+// watchFiles polls for changes until ctx is done. A value on n.reload causes an immediate reload.
+func (n *Node) watchFiles(ctx context.Context) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-trigger:
-			l.Check(logger) // the second check, below, applies what this one sees
+		case <-n.reload:
+			n.files.Check(n.logger) // the second check, below, applies what this one sees
 		case <-tick.C:
 		}
-		l.Check(logger)
+		n.files.Check(n.logger)
 	}
 }
 

@@ -42,7 +42,8 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		trigger := make(chan struct{})
-		go files.run(ctx, trigger, zap.New(core))
+		n := &Node{files: files, reload: trigger, engine: engine{logger: zap.New(core)}}
+		go n.watchFiles(ctx)
 		expect := func(after time.Duration, text string, refused bool, logged int) {
 			t.Helper()
 			time.Sleep(after)

@@ -51,7 +51,7 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	if err := os.Rename(file, file+".broken"); err != nil {
 		t.Fatal(err)
 	}
-	config := n.config
+	config := *n.config
 	open := func(ctx context.Context) (store.Conn, error) {
 		empty, err := OpenStore(ctx, config, zap.NewNop())
 		awaitProblem(t, n, health.StoreLost, true)

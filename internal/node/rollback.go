@@ -9,7 +9,6 @@ import (
 	"klatch/internal/storage/rollback"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
-	"klatch/proto"
 )
 
 // rollbackWarning is how long a node reports a rollback of its store as a problem.
@@ -21,17 +20,6 @@ type rollbacks struct {
 	count atomic.Uint64
 	last  atomic.Pointer[time.Time] // when the last one was handled
 }
-
-func (n *Node) newRollbackMonitor() *rollback.Monitor {
-	return rollback.New(rollback.Options{
-		Store: n.store, Tenant: proto.DefaultTenant, Incarnation: n.opts.incarnation, Now: now,
-		Paused: n.observed.Refuses, Handle: n.handleRollback,
-	})
-}
-
-// resetCachedState synchronously drops all cached state and reports a store rollback. Peers follow within two seconds.
-// Call it after the store's contents have been replaced.
-func (n *Node) resetCachedState() { n.rollbacks.Report() }
 
 func (n *Node) handleRollback(event rollback.Event) {
 	if !event.Lost.IsZero() {

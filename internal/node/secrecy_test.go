@@ -312,12 +312,13 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 		t.Fatal(err)
 	}
 	listener = tap(t, secret.GossipKeys(secrets)[0], found)
-	c := &engine{}
-	if err := c.start(t.Context(), engineOptions{
+	config.Transport = listener
+	c := &engine{
 		config: &config, incarnation: 3, secrets: secrets, keeper: keeper,
-		meta:  proto.NodeMeta{Release: "test", State: proto.Ready},
-		store: opened, records: opened, transport: listener, now: time.Now, logger: logger,
-	}); err != nil {
+		meta:      proto.NodeMeta{Release: "test", State: proto.Ready},
+		dataStore: opened, nodeStore: opened, now: time.Now, logger: logger,
+	}
+	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -72,14 +72,14 @@ type ResponseCache interface {
 }
 
 func (e *engine) startServers(context.Context) (err error) {
-	if e.opts.servers == nil {
+	if e.servers == nil {
 		return nil
 	}
-	e.proxy, err = e.opts.servers.Start(Services{
-		Self: e.self(), Store: e.opts.store, Tenants: e.tenants, Events: e.events, Purges: e.purges,
+	e.proxy, err = e.servers.Start(Services{
+		Self: e.self(), Store: e.dataStore, Tenants: e.tenants, Events: e.events, Purges: e.purges,
 		Versions: e.versions,
-		Bus:      e.publisher, Problems: e.opts.problems, Now: e.opts.now, OnStop: e.services.pushFunc,
-		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.opts.store, "") },
+		Bus:      e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
+		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
 	})
 	return err
 }

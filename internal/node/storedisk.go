@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"sync/atomic"
 	"time"
 
-	"klatch/internal/config"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/health"
@@ -16,28 +14,23 @@ import (
 // diskInterval is how often free space on the store's disk is checked.
 const diskInterval = 5 * time.Second
 
-// storeDisk monitors the disk of a local, file-backed store.
-type storeDisk struct {
-	space atomic.Pointer[disk.Space] // nil until the first check
-}
-
-// watch polls the disk until ctx is done.
-func (d *storeDisk) watch(ctx context.Context, cfg *config.Config, problems *health.Problems) {
-	dir, _ := cfg.StoreDir()
+// watchDisk polls the disk of a local, file-backed store until ctx is done.
+func (n *Node) watchDisk(ctx context.Context) {
+	dir, _ := n.config.StoreDir()
 	if dir == "" {
 		return
 	}
 	for {
-		problems.Set(health.NetworkFile, onNetwork(dir))
+		n.problems.Set(health.NetworkFile, onNetwork(dir))
 		if space, err := disk.SpaceAt(dir); err == nil { // on failure, the store reports its own error
-			d.space.Store(&space)
+			n.storeDisk.Store(&space)
 			text := ""
-			if minFree := cfg.MinFree(space); space.Free < minFree {
+			if minFree := n.config.MinFree(space); space.Free < minFree {
 				text = fmt.Sprintf("the disk of the store is nearly full, %s has %d MB left and should have %d: "+
 					"free up space, or session writes will fail",
 					dir, space.Free>>20, minFree>>20+1)
 			}
-			problems.Set(health.DiskLow, text)
+			n.problems.Set(health.DiskLow, text)
 		}
 		if clock.Sleep(ctx, diskInterval) != nil {
 			return

@@ -157,7 +157,7 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), secret.New().Encode())
 	k.must(k.stop(t.Context()))
-	from, err := OpenStore(t.Context(), k.config, zap.NewNop())
+	from, err := OpenStore(t.Context(), *k.config, zap.NewNop())
 	k.must(err)
 	defer from.Close()
 	to := memory.New(memory.Options{})

@@ -46,11 +46,13 @@ type lostStore struct {
 
 // openNodeStore opens the node's store. If a known store's file is missing, it returns an unused placeholder instead of
 // creating a new file, so that the node can start, report the problem and wait for the file.
-func (n *Node) openNodeStore(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
+func (n *Node) openNodeStore(ctx context.Context) (store.Conn, error) {
 	l := &n.storeWatch.lost
-	l.expected = recallStore(&n.config)
-	opts.MustExist = l.expected.id != "" && fileStore(&n.config)
-	opened, err := openStore(ctx, &n.config, opts)
+	l.expected = recallStore(n.config)
+	opts := store.OpenOptions{
+		Now: now, Logger: n.logger, Peering: n.peering(), MustExist: l.expected.id != "" && fileStore(n.config),
+	}
+	opened, err := openStore(ctx, n.config, opts)
 	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
 		l.absent = true
 		n.storeWatch.known = identity{id: lostPrefix + l.expected.String(), url: store.Redact(n.config.Store)}
@@ -89,7 +91,7 @@ func (e *lostError) Error() string { return e.reason }
 
 // findInPath identifies the file currently at the store's path, as opposed to the one that the node has open.
 func (n *Node) findInPath(ctx context.Context) (identity, error) {
-	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
+	opened, err := openStore(ctx, n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
 	if errors.Is(err, fs.ErrNotExist) {
 		return identity{}, &lostError{"its file is missing or empty"}
 	}
@@ -113,7 +115,7 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	l := &n.storeWatch.lost
-	found, err := identify(ctx, &n.config, s, l.expected.id == "" && n.storeWatch.known.id == "")
+	found, err := identify(ctx, n.config, s, l.expected.id == "" && n.storeWatch.known.id == "")
 	if errors.Is(err, store.ErrNotFound) {
 		return found, &lostError{"it is empty"}
 	}

@@ -66,8 +66,8 @@ func (n *Node) rememberStore(found identity) {
 
 func (n *Node) expectStore(e expectedStore) {
 	n.storeWatch.lost.expected = e
-	path := memoryFile(&n.config)
-	if path == "" || recallStore(&n.config).id == e.id {
+	path := memoryFile(n.config)
+	if path == "" || recallStore(n.config).id == e.id {
 		return
 	}
 	if err := atomicfile.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {

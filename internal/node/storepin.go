@@ -76,7 +76,7 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 		n.purges.PurgeBefore(now())
 		n.dropCachedRecords()
 	default:
-		n.resetCachedState()
+		n.rollbacks.Report() // drops all cached state before it returns; peers follow within two seconds
 	}
 	w.former, w.known = w.known.id, found
 	return nil

@@ -34,22 +34,14 @@ type storeWatch struct {
 	replaced chan struct{} // closed when the known store has been replaced
 }
 
-func newStoreWatch() storeWatch {
-	return storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})}
-}
-
 // StoreReplaced returns a channel that is closed when a different, working store has replaced the node's. All in-memory
 // state belongs to the old store, so the caller must stop this node and start a new one.
 func (n *Node) StoreReplaced() <-chan struct{} { return n.storeWatch.replaced }
 
 // watchStore checks the store periodically until ctx is done.
 func (n *Node) watchStore(ctx context.Context) {
-	for _, done := range []<-chan struct{}{n.observed.Up(), n.cluster.Searched()} {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return
-		}
+	if !await(ctx, n.observed.Up()) || !await(ctx, n.cluster.Searched()) {
+		return
 	}
 	for {
 		began := now()
@@ -195,7 +187,7 @@ var errRestoring = &store.RefusedError{Reason: "records are being copied into th
 // checkReplacement reports whether the new store is usable. It may be incomplete, for example while still being copied.
 func (n *Node) checkReplacement(ctx context.Context) bool {
 	text := "another store has taken the place of " + n.storeWatch.known.url
-	opened, err := openStore(ctx, &n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
+	opened, err := openStore(ctx, n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
 	if err == nil {
 		err = opened.Close()
 	}

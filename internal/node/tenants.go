@@ -67,7 +67,7 @@ type Tenants struct {
 	unknown *Tenant      // the default tenant; serves hosts that no other tenant claims
 	hosts   tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic *traffic.Meter
-	paused  func() bool // see engineOptions
+	paused  func() bool // see engine
 }
 
 // Has reports whether a tenant serves host. If the tenants cannot be read, it returns true so that a later stage
@@ -149,8 +149,8 @@ func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
 
 // startTenants loads the tenants and watches them for changes.
 func (e *engine) startTenants(context.Context) (err error) {
-	config, logger := e.opts.config, e.opts.logger
-	lister, _ := e.opts.records.(store.Lister) // if nil, removed tenants' records remain until they expire
+	config, logger := e.config, e.logger
+	lister, _ := e.nodeStore.(store.Lister) // if nil, removed tenants' records remain until they expire
 	limiter := &tenant.Limiter{}
 	limiter.SetLimits(config.Limits)
 	e.onPlainHTTP = warnOnce(logger)
@@ -164,7 +164,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 			Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies,
 		})
 	}
-	e.tenants = &Tenants{hosts: config.Hosts, traffic: meter, paused: e.opts.paused, unknown: &Tenant{
+	e.tenants = &Tenants{hosts: config.Hosts, traffic: meter, paused: e.paused, unknown: &Tenant{
 		Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
@@ -182,8 +182,8 @@ func (e *engine) startTenants(context.Context) (err error) {
 }
 
 func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
-	logger := e.opts.logger.With(zap.String("tenant", t.Name))
-	config, unknown, err := e.opts.config.ForTenant(t.Settings)
+	logger := e.logger.With(zap.String("tenant", t.Name))
+	config, unknown, err := e.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
 		logger.Warn("ignoring invalid or unknown tenant settings", zap.Strings("unknown", unknown), zap.Error(err))
 	}
