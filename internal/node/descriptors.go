@@ -32,31 +32,23 @@ func checkDescriptors() error {
 	return nil
 }
 
-// watchDescriptors reports a problem while the process is close to its file descriptor limit.
+// watchDescriptors reports a problem while the process is close to its file descriptor limit. The problem is
+// raised at 85% of the limit and cleared below 75%; the hysteresis keeps it from flapping in the log.
 func (n *Node) watchDescriptors(ctx context.Context) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
-			n.problems.Set(health.FilesLow,
-				descriptorProblem(openDescriptors(limit), limit, n.problems.Has(health.FilesLow)))
+			open, percent := openDescriptors(limit), 85
+			if n.problems.Has(health.FilesLow) {
+				percent = 75
+			}
+			n.problems.SetIf(open >= limit*percent/100, health.FilesLow,
+				"%d of at most %d files and connections are open, and at the limit the node refuses clients; %s",
+				open, limit, moreDescriptors)
 		}
 		if clock.Sleep(ctx, descriptorsInterval) != nil {
 			return
 		}
 	}
-}
-
-// descriptorProblem returns the problem text, or "" if there is none. The problem is raised at 85% of the limit and
-// cleared below 75%; the hysteresis keeps it from flapping in the log.
-func descriptorProblem(open, limit int, had bool) string {
-	most := limit * 85 / 100
-	if had {
-		most = limit * 75 / 100
-	}
-	if open < most {
-		return ""
-	}
-	return fmt.Sprintf("%d of at most %d files and connections are open, and at the limit the node refuses clients; %s",
-		open, limit, moreDescriptors)
 }
 
 // openDescriptors returns the number of open file descriptors, or limit if none is left to count them with.

@@ -62,12 +62,8 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 		}
 	}
 	e.cluster.Seek(addresses)
-	text := ""
-	if len(living) > 0 {
-		text = fmt.Sprintf("these nodes use the same store, but are unreachable from this node: %s: "+
-			"let all nodes reach each other at their --gossip addresses, by TCP and UDP, "+
-			"with the same --cluster and secret",
-			strings.Join(living, ", "))
-	}
-	e.problems.Set(health.PeerUnreachable, text)
+	e.problems.SetIf(len(living) > 0, health.PeerUnreachable,
+		"these nodes use the same store, but are unreachable from this node: %s: let all nodes reach each other "+
+			"at their --gossip addresses, by TCP and UDP, with the same --cluster and secret",
+		strings.Join(living, ", "))
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
@@ -24,14 +23,12 @@ func (e *engine) serveStale() bool { return e.config.Near.PreferAvailability && 
 
 // checkIsolation makes the node not ready while it can serve neither from the store nor from memory.
 func (e *engine) checkIsolation() {
-	text := ""
+	var writers []string
 	if e.isStoreDown() && !e.serveStale() {
-		if writers := e.cluster.PossibleWriters(); len(writers) > 0 {
-			text = fmt.Sprintf("the store is unavailable here, but %s may still write to it, "+
-				"so this node serves nothing from memory: restore its connection to the store; "+
-				"to serve stale data in such an outage, "+
-				"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
-		}
+		writers = e.cluster.PossibleWriters()
 	}
-	e.problems.Set(health.Isolated, text)
+	e.problems.SetIf(len(writers) > 0, health.Isolated,
+		"the store is unavailable here, but %s may still write to it, so this node serves nothing from memory: "+
+			"restore its connection to the store; to serve stale data in such an outage, "+
+			"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
@@ -42,45 +41,22 @@ func (n *Node) watchCluster(ctx context.Context) {
 
 // checkCluster updates the peer-related problems.
 func (n *Node) checkCluster() {
-	n.checkName()
-	n.checkClock()
-	n.checkAddress()
-	n.checkIsolation()
-}
+	n.problems.SetIf(n.cluster.NameTaken(), health.NameTaken, // by an older node
+		"another live node is also named %s: start this node with another --name", n.config.Name)
 
-// checkName reports a problem if an older live node has the same name.
-func (n *Node) checkName() {
-	text := ""
-	if n.cluster.NameTaken() {
-		text = fmt.Sprintf("another live node is also named %s: start this node with another --name", n.config.Name)
-	}
-	n.problems.Set(health.NameTaken, text)
-}
-
-func (n *Node) checkClock() {
-	own, both := "", ""
 	ahead, clocks := n.cluster.Clock()
-	switch difference := ahead.Abs().Round(time.Millisecond); {
-	case difference <= maxClockError:
-	case clocks > 2:
-		own = fmt.Sprintf("the clock of this node differs by %s from the clocks of the other nodes: "+
-			"synchronize it with NTP", difference)
-	default:
-		both = fmt.Sprintf("the clocks of this node and of the other one differ by %s: synchronize both with NTP",
-			difference)
-	}
-	n.problems.Set(health.ClockOff, own)
-	n.problems.Set(health.ClocksDiffer, both)
-}
+	skew := ahead.Abs().Round(time.Millisecond)
+	n.problems.SetIf(skew > maxClockError && clocks > 2, health.ClockOff,
+		"the clock of this node differs by %s from the clocks of the other nodes: synchronize it with NTP", skew)
+	n.problems.SetIf(skew > maxClockError && clocks <= 2, health.ClocksDiffer,
+		"the clocks of this node and of the other one differ by %s: synchronize both with NTP", skew)
 
-// checkAddress reports a problem if peers cannot reach this node, which then sees their changes only through the store.
-func (n *Node) checkAddress() {
-	text := ""
-	if names := n.cluster.Unreached(); len(names) > 0 {
-		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s): "+
-			"start it with --advertise=IP:PORT, the address at which they reach it, "+
-			"and let them connect by TCP and UDP",
-			n.cluster.Address(), strings.Join(names, ", "))
-	}
-	n.problems.Set(health.Unreachable, text)
+	// A node that its peers cannot reach sees their changes only through the store.
+	triedBy := n.cluster.Unreached()
+	n.problems.SetIf(len(triedBy) > 0, health.Unreachable,
+		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+
+			"the address at which they reach it, and let them connect by TCP and UDP",
+		n.cluster.Address(), strings.Join(triedBy, ", "))
+
+	n.checkIsolation()
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"time"
 
@@ -21,32 +20,20 @@ func (n *Node) watchDisk(ctx context.Context) {
 		return
 	}
 	for {
-		n.problems.Set(health.NetworkFile, onNetwork(dir))
+		full, err := filepath.Abs(dir)
+		network := disk.NetworkAt(full)
+		n.problems.SetIf(err == nil && network != "", health.NetworkFile,
+			"the file of the store is in %s, on a network file system (%s), where changes can be lost and the file "+
+				"corrupted: move it to a local disk, or use Couchbase for nodes on several machines", dir, network)
 		if space, err := disk.SpaceAt(dir); err == nil { // on failure, the store reports its own error
 			n.storeDisk.Store(&space)
-			text := ""
-			if minFree := n.config.MinFree(space); space.Free < minFree {
-				text = fmt.Sprintf("the disk of the store is nearly full, %s has %d MB left and should have %d: "+
-					"free up space, or session writes will fail",
-					dir, space.Free>>20, minFree>>20+1)
-			}
-			n.problems.Set(health.DiskLow, text)
+			minFree := n.config.MinFree(space)
+			n.problems.SetIf(space.Free < minFree, health.DiskLow,
+				"the disk of the store is nearly full, %s has %d MB left and should have %d: "+
+					"free up space, or session writes will fail", dir, space.Free>>20, minFree>>20+1)
 		}
 		if clock.Sleep(ctx, diskInterval) != nil {
 			return
 		}
 	}
-}
-
-// onNetwork returns a problem text if dir is on a network file system.
-func onNetwork(dir string) string {
-	full, err := filepath.Abs(dir)
-	kind := disk.NetworkAt(full)
-	if err != nil || kind == "" {
-		return ""
-	}
-	return fmt.Sprintf("the file of the store is in %s, on a network file system (%s), "+
-		"where changes can be lost and the file corrupted: move it to a local disk, "+
-		"or use Couchbase for nodes on several machines",
-		dir, kind)
 }

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -102,6 +103,15 @@ func (p *Problems) Set(kind Kind, text string) {
 		p.logger.Info("problem resolved", zap.String("problem", kind.Name),
 			zap.Duration("lasted", time.Since(before.Since)))
 	}
+}
+
+// SetIf is like Set. It raises the problem with a formatted text if active is true, and otherwise clears it.
+func (p *Problems) SetIf(active bool, kind Kind, format string, args ...any) {
+	text := ""
+	if active {
+		text = fmt.Sprintf(format, args...)
+	}
+	p.Set(kind, text)
 }
 
 // update changes the list, and returns the previous problem of this kind.
