@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/sys/secret"
+	"klatch/internal/sys/shell"
 	"klatch/proto"
 	"klatch/store/embedded"
 )
@@ -68,7 +69,7 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 	}
 	return printf(cmd, "Any previous data is now in %s. Start klatch here as before: it has an "+
 		"empty store, which the other nodes join. Then run klatch store restore --replace --store %s FILE.\n",
-		old, quote("cluster:"+dir))
+		old, shell.Quote("cluster:"+dir))
 }
 
 // explain describes the recovery and what data may be lost.

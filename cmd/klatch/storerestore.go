@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/storage/backup"
+	"klatch/internal/sys/shell"
 	"klatch/store"
 )
 
@@ -150,17 +150,8 @@ func replaceCommand(cmd *cobra.Command, path string) string {
 	words := []string{"klatch store restore --replace"}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "replace" && flag.Name != "save-to" {
-			words = append(words, "--"+flag.Name+"="+quote(flag.Value.String()))
+			words = append(words, "--"+flag.Name+"="+shell.Quote(flag.Value.String()))
 		}
 	})
-	return strings.Join(append(words, quote(path)), " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-func quote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return strings.Join(append(words, shell.Quote(path)), " ")
 }

@@ -60,7 +60,7 @@ func FuzzRequestsAreKeptApart(f *testing.F) {
 	f.Add(true, "a.example:80", "/?", true, "a.example", "/")
 	f.Add(true, "[::1]:443", "/%3f?", true, "[0::1]", "/%3F")
 	f.Add(false, "x.b.example", "//a/b", false, "b.example", "/a//b")
-	known := &Tenants{unknown: &Tenant{}}
+	known := &Tenants{defaultTenant: &Tenant{}}
 	var err error
 	known.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: record.Options{Store: memory.New(memory.Options{}), Publisher: &publisher{}, Writer: 1},

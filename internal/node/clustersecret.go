@@ -25,6 +25,10 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 	if file == "" {
 		return []secret.Secret{secret.New()}, nil, nil
 	}
+	path, err := filepath.Abs(string(file))
+	if err != nil {
+		return nil, nil, err
+	}
 	secrets, err := file.Load()
 	if errors.Is(err, fs.ErrNotExist) {
 		switch dir, _ := cfg.StoreDir(); {
@@ -36,7 +40,7 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 			err = fmt.Errorf("%s does not exist: bootstrap a cluster with klatch init %s, or join one with --join",
 				file, dir)
 		default:
-			secrets, err = makeSecret(file, logger)
+			secrets, err = makeSecret(file, path, logger)
 		}
 	}
 	if err != nil && ctx.Err() != nil {
@@ -45,26 +49,18 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: cluster secret: %w", config.ErrInvalid, err)
 	}
-	path, err := filepath.Abs(string(file))
-	if err != nil {
-		return nil, nil, err
-	}
 	logger.Info("secret of the cluster", zap.String("file", path), zap.String("fingerprint", secrets[0].Fingerprint()))
 	return secrets, file, nil
 }
 
 // makeSecret generates the secret for a new cluster. If another local node wins the race to create the file, makeSecret
-// returns that node's secret.
-func makeSecret(file secret.File, logger *zap.Logger) ([]secret.Secret, error) {
+// returns that node's secret. path is the absolute path of file.
+func makeSecret(file secret.File, path string, logger *zap.Logger) ([]secret.Secret, error) {
 	made, err := file.Make()
 	if err != nil {
 		return nil, fmt.Errorf("create the cluster secret: %w", err)
 	}
 	if made {
-		path, err := filepath.Abs(string(file))
-		if err != nil {
-			return nil, err
-		}
 		logger.Info(fmt.Sprintf("created the cluster secret; copy the file to each machine that will join: "+
 			"scp %s HOST:%s", path, path))
 	}
@@ -111,14 +107,14 @@ func awaitSecretFile(
 	}
 }
 
-// missingSecret returns an error that explains how to copy the secret file from a peer. found is the advice for
-// bootstrapping a new cluster instead.
-func missingSecret(file secret.File, others []string, found string) error {
+// missingSecret returns an error that explains how to copy the secret file from a peer. bootstrap is the advice
+// for starting a new cluster instead.
+func missingSecret(file secret.File, others []string, bootstrap string) error {
 	host, _, _ := net.SplitHostPort(others[0]) // the address has been validated
 	if config.IsLoopback(others[0]) {
 		host = "HOST"
 	}
 	return fmt.Errorf("%s does not exist: copy the file from a node of the cluster (its log shows the path): "+
 		"mkdir -p %s && scp %s:%s %s (if there is no node yet, %s)", file, filepath.Dir(string(file)), host, file, file,
-		found)
+		bootstrap)
 }

@@ -19,7 +19,7 @@ func (n *Node) watchDurability(ctx context.Context) {
 	for stalled := false; store.NewBarrier(n.store) != nil && clock.Sleep(ctx, durabilityInterval) == nil; {
 		err := store.NewBarrier(n.store)(ctx)
 		text := ""
-		if refused := new(store.RefusedError); errors.Is(err, store.ErrNoStandby) && errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*store.RefusedError](err); ok && errors.Is(err, store.ErrNoStandby) {
 			text = refused.Reason
 		}
 		n.problems.Set(health.StandbyMissing, text)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -52,24 +51,22 @@ type engine struct {
 	register    func(*cluster.Mux)   // adds RPC handlers before the cluster starts; optional
 	refused     chan error           // receives an error if the cluster rejects this node; optional
 
-	events      *events.Log
-	publisher   *publisher
-	versions    *proto.Clock
-	records     *record.Engine
-	sessions    *session.Manager
-	documents   *document.Manager
-	values      *keyspace.Manager
-	purges      *purge.Register
-	tenants     *Tenants
-	onPlainHTTP func(*http.Request) // warns about non-Secure cookies, once across all tenants
-	requestLog  *zap.Logger         // shared by all middleware; sampled to 10 identical messages a minute
-	proxy       ResponseCache       // nil if the node has none
-	caches      *cache.Hub
-	mux         cluster.Mux
-	cluster     *cluster.Cluster
-	keys        *keyring.Rotation
-	checker     *coherence.Checker
-	liveness    *liveness.Monitor
+	events    *events.Log
+	publisher *publisher
+	versions  *proto.Clock
+	records   *record.Engine
+	sessions  *session.Manager
+	documents *document.Manager
+	values    *keyspace.Manager
+	purges    *purge.Register
+	tenants   *Tenants
+	proxy     ResponseCache // nil if the node has none
+	caches    *cache.Hub
+	mux       cluster.Mux
+	cluster   *cluster.Cluster
+	keys      *keyring.Rotation
+	checker   *coherence.Checker
+	liveness  *liveness.Monitor
 
 	joined   atomic.Bool // set once all components above but liveness exist; other goroutines check it first
 	services closers     // stops the components that need the store and the cluster

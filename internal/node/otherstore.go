@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/storage/backup"
 	"klatch/proto"
 )
 
@@ -21,8 +20,7 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 // ready and the established nodes keep serving.
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || backup.Restoring(m.Meta.StoreID) ||
-			backup.Moved(m.Meta.StoreID) ||
+		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || outOfService(m.Meta.StoreID) ||
 			strings.HasPrefix(m.Meta.StoreID, lostPrefix)
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })

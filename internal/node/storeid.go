@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/record"
+	"klatch/internal/storage/backup"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -82,11 +83,10 @@ func (i identity) bare() string {
 
 // place returns a hash of the store file's path and identity, or 0 if there is no file.
 func (i identity) place() uint32 {
-	_, file, _ := strings.Cut(i.id, fileMark)
-	if file == "" {
+	if i.file() == "" {
 		return 0
 	}
-	return crc32.ChecksumIEEE([]byte(i.url + file))
+	return crc32.ChecksumIEEE([]byte(i.url + i.file()))
 }
 
 // errFileChanged is returned by identify if the store's path no longer refers to the open file.
@@ -118,6 +118,9 @@ func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize 
 	found.id = id + found.id
 	return found, nil
 }
+
+// outOfService reports whether the store with this ID is being restored, or its records have moved to another store.
+func outOfService(storeID string) bool { return backup.Restoring(storeID) || backup.Moved(storeID) }
 
 // isFile reports whether storeID belongs to a store that is local to one host.
 func isFile(storeID string) bool { return strings.Contains(storeID, fileMark) }

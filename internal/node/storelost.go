@@ -14,6 +14,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/sys/clock"
+	"klatch/internal/sys/shell"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -73,8 +74,8 @@ func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 	if l.absent || errors.Is(err, errFileChanged) {
 		found, err = n.findInPath(ctx)
 	}
-	if lost := new(lostError); errors.As(err, &lost) {
-		n.reportLost(lost.reason)
+	if reason, lost := errors.AsType[lostError](err); lost {
+		n.reportLost(reason)
 		return identity{}, errStoreLost
 	}
 	if err == nil && wasLost {
@@ -85,24 +86,23 @@ func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 }
 
 // lostError explains why the store is considered lost.
-type lostError struct{ reason string }
+type lostError string
 
-func (e *lostError) Error() string { return e.reason }
+func (e lostError) Error() string { return string(e) }
 
 // findInPath identifies the file currently at the store's path, as opposed to the one that the node has open.
 func (n *Node) findInPath(ctx context.Context) (identity, error) {
-	opened, err := openStore(ctx, n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
-	if errors.Is(err, fs.ErrNotExist) {
-		return identity{}, &lostError{"its file is missing or empty"}
-	}
+	opened, err := OpenExistingStore(ctx, *n.config, n.logger)
 	switch {
 	case err == nil:
+	case errors.Is(err, fs.ErrNotExist):
+		return identity{}, lostError("its file is missing or empty")
 	case ctx.Err() != nil:
 		return identity{}, err
 	case errors.Is(err, sqlite.ErrForeignFile):
-		return identity{}, &lostError{"the file in its place is not a klatch store, and must be moved away first"}
+		return identity{}, lostError("the file in its place is not a klatch store, and must be moved away first")
 	default:
-		return identity{}, &lostError{fmt.Sprintf("the file in its place cannot be opened (%v)", err)}
+		return identity{}, lostError(fmt.Sprintf("the file in its place cannot be opened (%v)", err))
 	}
 	defer opened.Close()
 	found, err := n.findStore(ctx, opened)
@@ -110,17 +110,17 @@ func (n *Node) findInPath(ctx context.Context) (identity, error) {
 	return found, err
 }
 
-// findStore identifies an open store, and returns a *lostError if it cannot be the expected one.
+// findStore identifies an open store, and returns a lostError if it cannot be the expected one.
 func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	l := &n.storeWatch.lost
 	found, err := identify(ctx, n.config, s, l.expected.id == "" && n.storeWatch.known.id == "")
 	if errors.Is(err, store.ErrNotFound) {
-		return found, &lostError{"it is empty"}
+		return found, lostError("it is empty")
 	}
 	if errors.Is(err, store.ErrMissing) && l.expected.id != "" {
-		return found, &lostError{"its table or database does not exist"}
+		return found, lostError("its table or database does not exist")
 	}
 	born, automatic := parseAutomaticID(found.id)
 	if err != nil || !automatic {
@@ -131,13 +131,13 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 	case l.expected.id == "" || l.expected.id == found.bare():
 		return found, nil
 	case born.replaces(l.expected, found):
-		return found, &lostError{"a node that did not know it has initialized an empty store in its place"}
+		return found, lostError("a node that did not know it has initialized an empty store in its place")
 	case usedByPeer:
 		return found, nil
 	}
 	empty, err := isEmpty(ctx, s)
 	if empty {
-		err = &lostError{"another store without sessions is in its place"}
+		err = lostError("another store without sessions is in its place")
 	}
 	return found, err
 }
@@ -181,7 +181,7 @@ func isEmpty(ctx context.Context, s store.Store) (bool, error) {
 	return err == nil, err
 }
 
-func (n *Node) reportLost(reason string) {
+func (n *Node) reportLost(reason lostError) {
 	l := &n.storeWatch.lost
 	l.checked = now()
 	n.observed.Refuse(errStoreLost)
@@ -193,15 +193,15 @@ func (n *Node) reportLost(reason string) {
 			url = scheme + ":" + full
 		}
 	}
-	flag := shellWord("--store=" + url)
+	flag := shell.Quote("--store=" + url)
 	if n.config.StoreUser != "" {
-		flag += " " + shellWord("--store-user="+n.config.StoreUser)
+		flag += " " + shell.Quote("--store-user="+n.config.StoreUser)
 	}
 	if n.config.StorePasswordFile != "" {
-		flag += " " + shellWord("--store-password-file="+n.config.StorePasswordFile)
+		flag += " " + shell.Quote("--store-password-file="+n.config.StorePasswordFile)
 	}
 	if n.config.Peered() && n.config.SecretFile != "" {
-		flag += " " + shellWord("--secret-file="+n.config.SecretFile)
+		flag += " " + shell.Quote("--secret-file="+n.config.SecretFile)
 	}
 	restore := "restore a backup: klatch store restore --replace"
 	if _, ok := n.store.(store.Snapshotter); !ok {
@@ -215,13 +215,6 @@ func (n *Node) reportLost(reason string) {
 	if n.cluster != nil {
 		n.cluster.SetStore(lostPrefix+l.expected.String(), url)
 	}
-}
-
-func shellWord(word string) string {
-	if !strings.ContainsAny(word, " \t'\"\\$&;|<>()*?[]`") {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // confirmedMisses trusts "not found" only while the store still has its ID. Otherwise, if the store were emptied, users

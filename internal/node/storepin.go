@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,10 +21,7 @@ type storePin struct {
 }
 
 // set pins all later writes to a store.
-func (p *storePin) set(to identity) {
-	id, _, _ := strings.Cut(to.id, fileMark)
-	p.id.Store(&id)
-}
+func (p *storePin) set(to identity) { p.id.Store(new(to.bare())) }
 
 // holds reports whether cached state may be served. After a process pause it is false until the next check. Failed
 // checks count too, because store outages are handled separately.
@@ -41,11 +37,11 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 		pin.ID = *id
 		return pin, nil
 	}
-	record, err := n.store.Get(ctx, proto.StoreIDKey(pin.Tenant))
+	record, err := n.store.Get(ctx, idKey)
 	if err != nil {
 		return pin, fmt.Errorf("%w: read the ID of the store: %v", store.ErrUnavailable, err)
 	}
-	if pin.ID = string(record.Value); backup.Restoring(pin.ID) || backup.Moved(pin.ID) {
+	if pin.ID = string(record.Value); outOfService(pin.ID) {
 		return pin, store.ErrReplaced
 	}
 	return pin, nil
@@ -53,7 +49,7 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 
 // restoredInPlace reports whether the store's contents were replaced behind the node's open connection.
 func restoredInPlace(known, found identity) bool {
-	return !backup.Restoring(found.id) && !backup.Moved(found.id) && found.file() == known.file()
+	return !outOfService(found.id) && found.file() == known.file()
 }
 
 // adoptRestoredStore switches to a restored store without a restart. Writes stay pinned to the old ID until all state
@@ -70,7 +66,7 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 	}
 	n.sessions.DiscardUnsaved()
 	switch {
-	case backup.Restoring(w.known.id) || backup.Moved(w.known.id):
+	case outOfService(w.known.id):
 		n.dropCachedRecords() // this node served nothing, so it observed no lost write
 	case backup.Copied(found.id): // no writes were lost, but the purge generations come from another store
 		n.purges.PurgeBefore(now())

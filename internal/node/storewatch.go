@@ -84,7 +84,7 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 		}
 		return true
 	}
-	if !backup.Restoring(found.id) && !backup.Moved(found.id) {
+	if !outOfService(found.id) {
 		n.storePin.set(found)
 	}
 	n.storePin.foreign.Store(false)
@@ -187,7 +187,7 @@ var errRestoring = &store.RefusedError{Reason: "records are being copied into th
 // checkReplacement reports whether the new store is usable. It may be incomplete, for example while still being copied.
 func (n *Node) checkReplacement(ctx context.Context) bool {
 	text := "another store has taken the place of " + n.storeWatch.known.url
-	opened, err := openStore(ctx, n.config, store.OpenOptions{Now: now, Logger: n.logger, MustExist: true})
+	opened, err := OpenExistingStore(ctx, *n.config, n.logger)
 	if err == nil {
 		err = opened.Close()
 	}

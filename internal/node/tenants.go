@@ -64,10 +64,13 @@ func (t *Tenant) Admit(w http.ResponseWriter) bool {
 // Tenants resolves requests to tenants.
 type Tenants struct {
 	*tenant.Registry[Tenant]
-	unknown *Tenant      // the default tenant; serves hosts that no other tenant claims
-	hosts   tenant.Hosts // if not empty, restricts the default tenant to these hosts
-	traffic *traffic.Meter
-	paused  func() bool // see engine
+	defaultTenant *Tenant      // serves hosts that no other tenant claims
+	hosts         tenant.Hosts // if not empty, restricts the default tenant to these hosts
+	traffic       *traffic.Meter
+	paused        func() bool // see engine
+
+	onPlainHTTP func(*http.Request) // warns about non-Secure cookies, once across all tenants
+	requestLog  *zap.Logger         // shared by all middleware; sampled to 10 identical messages a minute
 }
 
 // Has reports whether a tenant serves host. If the tenants cannot be read, it returns true so that a later stage
@@ -86,7 +89,7 @@ func (s *Tenants) ByHost(host string) (*Tenant, error) {
 	case known != nil:
 		return known.Value(), nil
 	case len(s.hosts) == 0 || s.hosts.Has(host):
-		return s.unknown, nil
+		return s.defaultTenant, nil
 	default:
 		return nil, tenant.ErrUnknownHost
 	}
@@ -128,7 +131,7 @@ func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*te
 // ByName returns the tenant with this name. An empty name selects the default tenant.
 func (s *Tenants) ByName(name string) (*Tenant, error) {
 	if name == "" || name == proto.DefaultTenant {
-		return s.unknown, nil
+		return s.defaultTenant, nil
 	}
 	known, err := s.find(s.Named, name)
 	switch {
@@ -142,7 +145,7 @@ func (s *Tenants) ByName(name string) (*Tenant, error) {
 }
 
 // Default returns the default tenant.
-func (s *Tenants) Default() *Tenant { return s.unknown }
+func (s *Tenants) Default() *Tenant { return s.defaultTenant }
 
 // Traffic returns the request counters of all tenants.
 func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
@@ -153,8 +156,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	lister, _ := e.nodeStore.(store.Lister) // if nil, removed tenants' records remain until they expire
 	limiter := &tenant.Limiter{}
 	limiter.SetLimits(config.Limits)
-	e.onPlainHTTP = warnOnce(logger)
-	e.requestLog = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+	requestLog := logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) // clients must not be able to flood the log
 	}))
 	meter := traffic.New()
@@ -164,14 +166,18 @@ func (e *engine) startTenants(context.Context) (err error) {
 			Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies,
 		})
 	}
-	e.tenants = &Tenants{hosts: config.Hosts, traffic: meter, paused: e.paused, unknown: &Tenant{
-		Middleware: sessionMiddleware(config, e.requestLog, e.onPlainHTTP),
+	e.tenants = &Tenants{
+		hosts: config.Hosts, traffic: meter, paused: e.paused,
+		onPlainHTTP: warnOnce(logger), requestLog: requestLog,
+	}
+	e.tenants.defaultTenant = &Tenant{
+		Middleware: e.tenants.sessionMiddleware(config),
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin},
 		Values:   e.values,
-	}}
+	}
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Lister: lister, Logger: logger.Named("tenants"),
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
@@ -190,7 +196,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
 	made := Tenant{
-		Middleware: e.tenants.unknown.Middleware, // shared by all tenants without settings
+		Middleware: e.tenants.defaultTenant.Middleware, // shared by all tenants without settings
 		Name:       t.Name,
 		Space:      space,
 		Sessions:   *e.sessions.Tenant(space, config.Session.Settings),
@@ -201,7 +207,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Upstream: Upstream{Tenant: space, Origin: config.Origin},
 	}
 	if len(t.Settings) > 0 {
-		made.Middleware = sessionMiddleware(&config, e.requestLog, e.onPlainHTTP)
+		made.Middleware = e.tenants.sessionMiddleware(&config)
 		// The node's settings may have changed since the tenant was created.
 		if err := config.Cookie.CheckCookie(); err != nil {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
@@ -274,9 +280,9 @@ func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request))
 }
 
 // sessionMiddleware returns the session middleware for a tenant's configuration.
-func sessionMiddleware(c *config.Config, logger *zap.Logger, onPlainHTTP func(*http.Request)) *session.Middleware {
+func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 	opts := c.Cookie
-	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, onPlainHTTP
+	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, s.onPlainHTTP
 	if c.Session.Locking != session.Exclusive && len(c.Session.Exclusive) > 0 {
 		opts.Exclusive = c.Session.Exclusive.MayMatch
 	}
@@ -284,13 +290,13 @@ func sessionMiddleware(c *config.Config, logger *zap.Logger, onPlainHTTP func(*h
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
 		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
 			errors.Is(err, session.ErrInvalid) {
-			logger.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
+			s.requestLog.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
 				zap.Error(err))
 		}
 		problem.Of(err).Write(w)
 	}
 	opts.OnLate = func(r *http.Request) {
-		logger.Warn("a handler changed the session after the response had begun; the change is lost",
+		s.requestLog.Warn("a handler changed the session after the response had begun; the change is lost",
 			zap.String("path", r.URL.Path))
 	}
 	return session.NewMiddleware(opts)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"klatch/internal/sys/shell"
 )
 
 //go:embed page.html
@@ -41,10 +43,7 @@ func (r *Report) writePage(o Output, data []byte) error {
 func command(args []string) string {
 	line := []string{"klatch"}
 	for _, arg := range args[1:] {
-		if arg == "" || strings.ContainsAny(arg, " \t\n'\"\\$&|;<>()*?[]#~`!{}") {
-			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-		line = append(line, arg)
+		line = append(line, shell.Quote(arg))
 	}
 	return strings.Join(line, " ")
 }
