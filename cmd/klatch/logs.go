@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/membership/logtail"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/terminal"
-	"klatch/internal/telemetry/logtail"
 )
 
 func newLogs() *cobra.Command {

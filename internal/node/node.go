@@ -14,6 +14,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
+	"klatch/internal/membership/logtail"
 	"klatch/internal/record/corruption"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
@@ -22,7 +23,6 @@ import (
 	"klatch/internal/storage/rollback"
 	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/telemetry/logtail"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
 	"klatch/store"

@@ -59,9 +59,7 @@ func (e edge) within(other edge) bool { return under(e.from, other.from) && unde
 func under(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
 
 // exceptions are the known violations of the rules above. Remove entries; do not add any.
-var exceptions = []edge{
-	{"internal/telemetry/logtail", "cluster"}, // reads the logs of peers
-}
+var exceptions = []edge{}
 
 func TestImportsFollowTheLayers(t *testing.T) {
 	used := map[edge]bool{}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"klatch/internal/telemetry/logtail"
+	"klatch/internal/membership/logtail"
 	"klatch/internal/web/problem"
 )
 
