@@ -4,7 +4,22 @@ package platform
 
 import (
 	"errors"
+	"io/fs"
+	"os"
 )
 
 // ErrLocked is returned by [TryLock] if the file is already locked.
 var ErrLocked = errors.New("file is locked")
+
+// TryLockDir takes an exclusive advisory lock on a directory, or returns ErrLocked. Closing the returned file releases
+// the lock.
+func TryLockDir(dir string) (*os.File, error) {
+	file, err := openDirLock(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := TryLock(file); err != nil {
+		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
+	}
+	return file, nil
+}

@@ -27,18 +27,8 @@ func TryLock(file *os.File) error {
 	return os.NewSyscallError("flock", err)
 }
 
-// TryLockDir takes an exclusive advisory lock on a directory, or returns ErrLocked. Closing the returned file releases
-// the lock.
-func TryLockDir(dir string) (*os.File, error) {
-	file, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	if err := TryLock(file); err != nil {
-		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
-	}
-	return file, nil
-}
+// openDirLock opens the file that TryLockDir locks.
+func openDirLock(dir string) (*os.File, error) { return os.Open(dir) }
 
 // SyncDir makes the entries of a directory durable, such as a file that was just created or renamed.
 func SyncDir(dir string) error {

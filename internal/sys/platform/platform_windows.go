@@ -21,30 +21,18 @@ const (
 
 // TryLock takes an exclusive lock on a file, or returns ErrLocked. Closing the file releases the lock.
 func TryLock(file *os.File) error {
-	err := lock(file, windows.LOCKFILE_FAIL_IMMEDIATELY)
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	// Lock the first byte, which need not exist.
+	err := windows.LockFileEx(windows.Handle(file.Fd()), flags, 0, 1, 0, new(windows.Overlapped))
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
 		return ErrLocked
 	}
 	return os.NewSyscallError("LockFileEx", err)
 }
 
-// TryLockDir takes an exclusive advisory lock on a directory, or returns ErrLocked. Closing the returned file releases
-// the lock. Windows cannot lock a directory, so TryLockDir creates and locks a file in it.
-func TryLockDir(dir string) (*os.File, error) {
-	file, err := os.OpenFile(filepath.Join(dir, ".klatch-lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err := TryLock(file); err != nil {
-		return nil, errors.Join(&fs.PathError{Op: "lock", Path: dir, Err: err}, file.Close())
-	}
-	return file, nil
-}
-
-// lock locks the first byte of a file, which need not exist.
-func lock(file *os.File, flags uint32) error {
-	flags |= windows.LOCKFILE_EXCLUSIVE_LOCK
-	return windows.LockFileEx(windows.Handle(file.Fd()), flags, 0, 1, 0, new(windows.Overlapped))
+// openDirLock opens the file that TryLockDir locks. Windows cannot lock a directory, so it creates a file in it.
+func openDirLock(dir string) (*os.File, error) {
+	return os.OpenFile(filepath.Join(dir, ".klatch-lock"), os.O_RDWR|os.O_CREATE, 0o600)
 }
 
 // SyncDir does nothing. Syncing a directory opened for reading fails on Windows, and NTFS journals directory entries.

@@ -4,9 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"klatch/internal/sys/platform"
 )
 
 // ErrExposed is returned for a secret file that other users can read.
@@ -32,6 +35,20 @@ func ReadFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w (mode %04o): chmod 600 %s", path, ErrExposed, info.Mode().Perm(), path)
 	}
 	return io.ReadAll(file)
+}
+
+// exposed reports whether anyone but the owner can read or modify a file. A root-owned file may be group-readable,
+// which is how packages, systemd and Kubernetes pass a secret to an unprivileged service.
+func exposed(info fs.FileInfo) bool {
+	owner, known := platform.Owner(info)
+	if !known { // Windows controls access with ACLs, which klatch does not inspect
+		return false
+	}
+	others := info.Mode().Perm() & 0o077
+	if owner == 0 && os.Geteuid() != 0 {
+		others &^= 0o040
+	}
+	return others != 0
 }
 
 func mounted(path string) bool {
