@@ -118,12 +118,10 @@ func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*te
 	if s.paused != nil && s.paused() {
 		return nil, errTenantsUnknown
 	}
-	timer := time.NewTimer(tenantsTimeout)
-	defer timer.Stop()
 	select {
 	case <-certain:
 		return look(what), nil
-	case <-timer.C:
+	case <-time.After(tenantsTimeout):
 		return nil, errTenantsUnknown
 	}
 }

@@ -25,22 +25,22 @@ func (g *Group) Go(f func()) bool {
 	return true
 }
 
-// Try runs do in a new goroutine, with a context that times out after within. places is a semaphore that limits
+// Try runs do in a new goroutine, with a context that times out after timeout. slots is a semaphore that limits
 // concurrency. Try returns false if the limit is reached or the group is closed.
-func (g *Group) Try(places chan struct{}, within time.Duration, do func(context.Context)) bool {
+func (g *Group) Try(slots chan struct{}, timeout time.Duration, do func(context.Context)) bool {
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
 		return false
 	}
 	started := g.Go(func() {
-		defer func() { <-places }()
-		ctx, cancel := context.WithTimeout(context.Background(), within)
+		defer func() { <-slots }()
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		do(ctx)
 	})
 	if !started {
-		<-places
+		<-slots
 	}
 	return started
 }

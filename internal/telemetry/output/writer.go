@@ -42,27 +42,26 @@ func (w *Writer) Write(lines []byte) (int, error) {
 	w.waiting = append(w.waiting, lines...)
 	if w.idle == nil {
 		w.idle = make(chan struct{})
-		go w.pass() // exits when the buffer drains; Flush waits for it
+		go w.drain() // exits when the buffer drains; Flush waits for it
 	}
 	return len(lines), nil
 }
 
 var newline = []byte("\n")
 
-// pass drains the buffer.
-func (w *Writer) pass() {
+// drain writes out the buffer.
+func (w *Writer) drain() {
 	for lines := w.next(); lines != nil; lines = w.next() {
 		_, err := w.out.Write(lines)
 		w.mu.Lock()
+		lost := 0
 		if err != nil {
 			w.lost += bytes.Count(lines, newline)
-		}
-		lost := w.lost
-		if err == nil {
-			w.lost = 0
+		} else {
+			lost, w.lost = w.lost, 0
 		}
 		w.mu.Unlock()
-		if err == nil && lost > 0 && w.onResume != nil {
+		if lost > 0 && w.onResume != nil {
 			w.onResume(lost)
 		}
 	}
@@ -80,13 +79,6 @@ func (w *Writer) next() []byte {
 	return lines
 }
 
-// Lost returns the number of lines dropped since the last successful write.
-func (w *Writer) Lost() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.lost
-}
-
 // Flush waits up to maxWait for the buffer to drain.
 func (w *Writer) Flush(maxWait time.Duration) {
 	w.mu.Lock()
@@ -95,10 +87,8 @@ func (w *Writer) Flush(maxWait time.Duration) {
 	if idle == nil {
 		return
 	}
-	timer := time.NewTimer(maxWait)
-	defer timer.Stop()
 	select {
 	case <-idle:
-	case <-timer.C:
+	case <-time.After(maxWait):
 	}
 }

@@ -82,3 +82,10 @@ func TestWriterResumesAfterError(t *testing.T) {
 		t.Errorf("got %q and %d lost lines, want the second line and 0", r.text.String(), w.Lost())
 	}
 }
+
+// Lost returns the number of lines dropped since the last successful write.
+func (w *Writer) Lost() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.lost
+}

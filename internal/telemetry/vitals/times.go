@@ -13,7 +13,7 @@ func since(last, next metrics.Distribution) Times {
 	times := Times{}
 	for i, n := range next.Buckets {
 		if i < len(last.Buckets) {
-			n = more(last.Buckets[i], n)
+			n = increase(last.Buckets[i], n)
 		}
 		if n > 0 {
 			times[i] = n

@@ -3,6 +3,7 @@ package vitals
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,14 +76,14 @@ func sample(at time.Time, last, next Counts) Sample {
 	return Sample{
 		Number:   Number(at.Add(Interval / 2)), // a timer may fire slightly early
 		Requests: since(last.Requests, next.Requests), Store: since(last.Store, next.Store),
-		Reads: more(last.Reads, next.Reads), Hits: more(last.Hits, next.Hits),
-		Notifications: more(last.Notifications, next.Notifications),
+		Reads: increase(last.Reads, next.Reads), Hits: increase(last.Hits, next.Hits),
+		Notifications: increase(last.Notifications, next.Notifications),
 		CPU:           next.CPU - last.CPU, Memory: next.Memory, Sessions: next.Sessions,
 	}
 }
 
-// more returns the increase of a counter, clamped to zero. Counters drop when a tenant is removed.
-func more(last, next uint64) uint64 { return max(last, next) - last }
+// increase returns the growth of a counter, clamped to zero. Counters drop when a tenant is removed.
+func increase(last, next uint64) uint64 { return max(last, next) - last }
 
 func (r *Recorder) keep(s Sample) {
 	r.mu.Lock()
@@ -105,7 +106,6 @@ func (r *Recorder) After(number int64) []Sample {
 // Join concatenates two sample slices into a new one, keeping the newest Kept samples. Every sample in more must be
 // newer than those in known.
 func Join(known, more []Sample) []Sample {
-	all := make([]Sample, 0, len(known)+len(more))
-	all = append(append(all, known...), more...)
+	all := slices.Concat(known, more)
 	return all[max(0, len(all)-Kept):]
 }

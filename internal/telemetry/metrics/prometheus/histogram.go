@@ -22,10 +22,9 @@ func (h *histogram) Write(out *dto.Metric) error {
 	if err := h.Metric.Write(out); err != nil {
 		return err
 	}
-	sum, schema, zero := h.counted.Sum.Seconds(), int32(metrics.Schema), metrics.Bound(0)
 	out.Untyped, out.Histogram = nil, &dto.Histogram{
-		SampleCount: &h.counted.Count, SampleSum: &sum,
-		Schema: &schema, ZeroThreshold: &zero, ZeroCount: &h.counted.Buckets[0],
+		SampleCount: &h.counted.Count, SampleSum: new(h.counted.Sum.Seconds()),
+		Schema: new(int32(metrics.Schema)), ZeroThreshold: new(metrics.Bound(0)), ZeroCount: &h.counted.Buckets[0],
 	}
 	native(out.Histogram, h.counted.Buckets[1:])
 	classic(out.Histogram, h.counted.Buckets)
@@ -58,8 +57,7 @@ func classic(out *dto.Histogram, counts []uint64) {
 	for i, n := range counts {
 		below += n
 		if bound := metrics.Bound(i); bound == next {
-			total := below
-			out.Bucket = append(out.Bucket, &dto.Bucket{UpperBound: &bound, CumulativeCount: &total})
+			out.Bucket = append(out.Bucket, &dto.Bucket{UpperBound: &bound, CumulativeCount: new(below)})
 			if next *= 2; bound == lastClassic {
 				return
 			}
