@@ -54,12 +54,23 @@ func (d *Documents) get(ctx context.Context, id string, level record.Level) (*Do
 	if err != nil {
 		return nil, err
 	}
-	return private(found), nil
+	return &Document{
+		Body: bytes.Clone(found.Body), ContentType: found.ContentType, Expires: found.Expires, Version: found.Version,
+	}, nil
 }
 
-// private returns a deep copy of d that the caller may modify.
-func private(d *document.Document) *Document {
-	return &Document{Body: bytes.Clone(d.Body), ContentType: d.ContentType, Expires: d.Expires, Version: d.Version}
+// getOrEmpty is like Get, but returns an empty document if none exists.
+func (d *Documents) getOrEmpty(ctx context.Context, id string) (*Document, error) {
+	doc, err := d.Get(ctx, id)
+	if errors.Is(err, ErrNotFound) {
+		return &Document{}, nil
+	}
+	return doc, err
+}
+
+// unchanged returns the condition that the stored document still has the version of doc.
+func (doc *Document) unchanged() document.Condition {
+	return document.Condition{Version: doc.Version, Absent: doc.Version == 0}
 }
 
 func (doc *Document) clone() *Document {
@@ -72,9 +83,7 @@ func (doc *Document) clone() *Document {
 // the document. If the stored version differs, Put returns [ErrConflict]. On success, it sets doc.Version to the new
 // version. For a read-modify-write with retries, use [Documents.Update].
 func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
-	written, _, err := d.manager.Put(ctx, id, *doc.draft(), document.Condition{
-		Version: doc.Version, Absent: doc.Version == 0,
-	})
+	written, _, err := d.manager.Put(ctx, id, *doc.draft(), doc.unchanged())
 	if err != nil {
 		return err
 	}
@@ -97,10 +106,7 @@ func (doc *Document) draft() *document.Draft {
 // error, Update writes nothing and returns that error.
 func (d *Documents) Update(ctx context.Context, id string, change func(*Document) error) error {
 	for {
-		doc, err := d.Get(ctx, id)
-		if errors.Is(err, ErrNotFound) {
-			doc, err = &Document{}, nil
-		}
+		doc, err := d.getOrEmpty(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -132,7 +138,7 @@ type Tx struct {
 // txDocument is a document's state within a transaction.
 type txDocument struct {
 	condition document.Condition // the version that was read
-	now       *Document          // includes pending writes; nil if deleted
+	current   *Document          // includes pending writes; nil if deleted
 	written   bool
 }
 
@@ -141,32 +147,29 @@ type txDocument struct {
 func (tx *Tx) Get(id string) (*Document, error) {
 	d := tx.used[id]
 	if d == nil {
-		found, err := tx.documents.Get(tx.ctx, id)
-		if errors.Is(err, ErrNotFound) {
-			found, err = &Document{}, nil
-		}
+		found, err := tx.documents.getOrEmpty(tx.ctx, id)
 		if err != nil {
 			return nil, err
 		}
 		d = tx.use(id)
-		d.now, d.condition = found, document.Condition{Version: found.Version, Absent: found.Version == 0}
+		d.current, d.condition = found, found.unchanged()
 	}
-	if d.now == nil {
+	if d.current == nil {
 		return &Document{}, nil
 	}
-	return d.now.clone(), nil
+	return d.current.clone(), nil
 }
 
 // Put writes the document when the transaction commits. It ignores doc.Version.
 func (tx *Tx) Put(id string, doc *Document) {
 	d := tx.use(id)
-	d.now, d.written = doc.clone(), true
+	d.current, d.written = doc.clone(), true
 }
 
 // Delete deletes the document, if it exists, when the transaction commits.
 func (tx *Tx) Delete(id string) {
 	d := tx.use(id)
-	d.now, d.written = nil, true
+	d.current, d.written = nil, true
 }
 
 func (tx *Tx) use(id string) *txDocument {
@@ -180,15 +183,17 @@ func (tx *Tx) use(id string) *txDocument {
 
 // changes returns the conditions and writes to commit. For an aborted transaction it returns only the conditions, to
 // verify that the abort was not based on stale reads.
-func (tx *Tx) changes(refused bool) []document.Change {
+func (tx *Tx) changes(aborted bool) []document.Change {
 	changes := make([]document.Change, len(tx.ids))
 	for i, id := range tx.ids {
 		d := tx.used[id]
 		changes[i] = document.Change{ID: id, Condition: d.condition}
-		if d.written && !refused {
-			if changes[i].Delete = d.now == nil; d.now != nil {
-				changes[i].Draft = d.now.draft()
-			}
+		switch {
+		case !d.written || aborted:
+		case d.current == nil:
+			changes[i].Delete = true
+		default:
+			changes[i].Draft = d.current.draft()
 		}
 	}
 	return changes
@@ -206,17 +211,17 @@ func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error 
 func (d *Documents) transact(ctx context.Context, operation *record.Operation, change func(*Tx) error) error {
 	for {
 		tx := &Tx{ctx: ctx, documents: d, used: map[string]*txDocument{}}
-		refused, commit := change(tx), ctx
-		if refused == nil {
+		abort, commit := change(tx), ctx
+		if abort == nil {
 			commit = record.WithOperation(ctx, operation)
 		}
-		switch _, _, err := d.manager.Transact(commit, tx.changes(refused != nil)); {
+		switch _, _, err := d.manager.Transact(commit, tx.changes(abort != nil)); {
 		case errors.Is(err, ErrConflict):
-		case refused != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0:
+		case abort != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0:
 			// The abort may be based on stale reads.
 			return err
-		case refused != nil:
-			return refused
+		case abort != nil:
+			return abort
 		default:
 			return err
 		}
