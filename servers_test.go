@@ -1,0 +1,118 @@
+package klatch_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"klatch"
+	"klatch/server"
+)
+
+func send(t *testing.T, method, url, body string, header ...string) (status int, answer string) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; i < len(header); i += 2 {
+		request.Header.Set(header[i], header[i+1])
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(text)
+}
+
+func serve(t *testing.T, handler http.Handler) (url string) {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestServersAPIRejectsUnauthenticatedClients(t *testing.T) {
+	servers := server.New(server.Options{})
+	node := open(t, klatch.Config{Store: "memory:", Servers: servers})
+	knowsToken := func(r *http.Request) bool { return r.Header.Get("Authorization") == "Bearer hunter2" }
+	asked, closed := serve(t, servers.API(knowsToken)), serve(t, servers.API(nil))
+	for _, path := range []string{
+		"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/",
+	} {
+		for _, url := range []string{asked, closed} {
+			if status, answer := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
+				t.Errorf("GET %s = %d %s, want 403", path, status, answer)
+			}
+		}
+	}
+	const token = "Bearer hunter2"
+	if status, answer := send(t, http.MethodPut, asked+"/v1/documents/prices", "tea 3", "Authorization",
+		token); status != http.StatusCreated {
+		t.Errorf("PUT = %d %s, want 201", status, answer)
+	}
+	if status, _ := send(t, http.MethodGet, asked+"/v1/tenants", "", "Authorization",
+		token); status != http.StatusNotFound {
+		t.Errorf("GET /v1/tenants on the application API = %d, want 404", status)
+	}
+	found, err := node.Documents().Get(t.Context(), "prices")
+	if err != nil || string(found.Body) != "tea 3" {
+		t.Errorf("Get() = %+v, %v, want the body that was PUT", found, err)
+	}
+}
+
+func TestOpenNamesTheImportForAServer(t *testing.T) {
+	for _, config := range []klatch.Config{
+		{Settings: map[string]string{"admin": "127.0.0.1:0"}},
+		{Settings: map[string]string{"redis": "127.0.0.1:0"}},
+		{Settings: map[string]string{"changes.feed": "http://127.0.0.1:1/shop"}},
+		{Origin: "http://127.0.0.1:1"},
+	} {
+		config.Store = "memory:"
+		_, err := klatch.Open(config)
+		if want := `import "klatch/server"`; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Open(%+v) = %v, want an error with %s", config, err, want)
+		}
+	}
+}
+
+func openProxy(t *testing.T, origin string) http.Handler {
+	t.Helper()
+	servers := server.New(server.Options{})
+	open(t, klatch.Config{Store: "memory:", Origin: origin, Servers: servers})
+	return servers.Proxy()
+}
+
+func TestServersProxyCachesResponses(t *testing.T) {
+	fetches := 0
+	origin := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fetches++
+		w.Header().Set("Cache-Control", "max-age=60")
+		fmt.Fprint(w, "page ", r.URL.Path)
+	}))
+	url := serve(t, openProxy(t, origin))
+	for range 3 {
+		if status, answer := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || answer != "page /a" {
+			t.Fatalf("GET /a = %d %s, want 200 page /a", status, answer)
+		}
+	}
+	if fetches != 1 {
+		t.Errorf("got %d origin requests, want 1", fetches)
+	}
+	if status, _ := send(t, "PURGE", url+"/a", ""); status < 400 {
+		t.Errorf("unauthenticated PURGE = %d, want an error status", status)
+	}
+	without := serve(t, openProxy(t, ""))
+	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway ||
+		!strings.Contains(answer, "Origin") {
+		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, answer)
+	}
+}
