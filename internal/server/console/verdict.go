@@ -48,7 +48,7 @@ func judge(nodes []node) verdict {
 		switch {
 		case !n.Alive:
 			note(vanished, n.Name, "it crashed or is partitioned: start it again. "+
-				"If it is gone for good, remove it")
+				"If it is gone for good, run klatch members remove NAME")
 			continue
 		case n.Silent:
 			note(silent, n.Name, "it is alive but not reporting its status: "+
