@@ -7,6 +7,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store/memory"
 )
@@ -24,10 +25,9 @@ func newHubs(t *testing.T, count int) []*Hub {
 	t.Helper()
 	c, shared := &testCluster{muxes: make([]cluster.Mux, count)}, memory.New(memory.Options{})
 	for i := range count {
-		purges, err := purge.New(purge.Options{Store: shared, Publisher: c})
-		if err != nil {
-			t.Fatal(err)
-		}
+		engine := record.New(record.Options{Store: shared, Publisher: c})
+		t.Cleanup(engine.Close)
+		purges := purge.New(engine, purge.Options{})
 		t.Cleanup(purges.Close)
 		hub := NewHub(strconv.Itoa(i), c, purges)
 		t.Cleanup(hub.Close)
@@ -48,6 +48,8 @@ func (c *testCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 	i, _ := strconv.Atoi(member)
 	return c.muxes[i].Serve(ctx, m.Name, body)
 }
+
+func (c *testCluster) Publish(...proto.Notification) {}
 
 func (c *testCluster) Confirm(_ context.Context, purges ...proto.Notification) []string {
 	for _, hub := range c.hubs {

@@ -80,8 +80,8 @@ func (e *engine) start(ctx context.Context) error {
 	e.services.pushFunc(e.events.Close)
 	e.publisher = &publisher{events: e.events, records: e.nodeStore, sameStore: e.sameStore}
 	for _, start := range []func(context.Context) error{
-		e.startPurging,
 		e.startRecords,
+		e.startPurging,
 		e.startTenants,
 		e.startServers,
 		e.claimName,
@@ -134,17 +134,9 @@ func (e *engine) startRecords(context.Context) (err error) {
 	return nil
 }
 
-func (e *engine) startPurging(context.Context) (err error) {
-	near := e.config.Near
-	e.purges, err = purge.New(purge.Options{
-		Store: e.dataStore, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(), Renew: e.raiseEpochs,
-		Publisher: e.publisher, InSync: e.publisher.InSync, Down: e.down, ServeStale: e.serveStale,
-		Now: e.now,
-	})
+func (e *engine) startPurging(context.Context) error {
+	e.purges = purge.New(e.records, purge.Options{Renew: e.raiseEpochs, Down: e.down})
 	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges)
-	if err != nil {
-		return err
-	}
 	e.services.pushFunc(e.purges.Close)
 	if e.config.StoreReplaced && e.config.Cache.Disk != "" {
 		e.purges.PurgeBefore(e.now()) // an older copy of the store has the same ID but lacks recent purges

@@ -42,7 +42,7 @@ func TestApplyDoesNotAdvanceEpoch(t *testing.T) {
 
 // A flood of forged purges only triggers a store read. It must not exhaust memory or invalidate the cache.
 func TestApplyToleratesFlood(t *testing.T) {
-	p := newPeers(t, 1, func(o *Options) { o.MaxGenerations = 10 })
+	p := newPeers(t, 1, func(o *options) { o.MaxGenerations = 10 })
 	r := p.registers[0]
 	known := p.request(0, "tag:red").Epoch
 	p.current(0)

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store/memory"
@@ -24,7 +25,7 @@ type peers struct {
 	store     *fake.Store
 	registers []*Register
 	deaf      atomic.Bool // drop all notifications
-	outOfSync atomic.Bool // Options.InSync returns false
+	outOfSync atomic.Bool // InSync returns false
 }
 
 // line delivers one register's notifications to the others.
@@ -32,6 +33,8 @@ type line struct {
 	peers *peers
 	from  int
 }
+
+func (l line) Publish(...proto.Notification) {}
 
 func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirmed []string) {
 	for i, to := range l.peers.registers {
@@ -48,7 +51,13 @@ func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirm
 	return unconfirmed
 }
 
-func newPeers(t *testing.T, n int, change ...func(*Options)) *peers {
+// options are those of a register, and the ones that it takes from its engine.
+type options struct {
+	Options
+	MaxAge, StaleIfError time.Duration
+}
+
+func newPeers(t *testing.T, n int, change ...func(*options)) *peers {
 	t.Helper()
 	p := &peers{t: t, store: fake.NewStore(memory.New(memory.Options{}))}
 	for i := range n {
@@ -57,16 +66,18 @@ func newPeers(t *testing.T, n int, change ...func(*Options)) *peers {
 	return p
 }
 
-func (p *peers) add(i int, change ...func(*Options)) *Register {
+func (p *peers) add(i int, change ...func(*options)) *Register {
 	p.t.Helper()
-	opts := Options{Store: p.store, Publisher: line{p, i}, InSync: func(time.Time) bool { return !p.outOfSync.Load() }}
+	var opts options
 	for _, f := range change {
 		f(&opts)
 	}
-	r, err := New(opts)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	engine := record.New(record.Options{
+		Store: p.store, Publisher: line{p, i}, MaxAge: opts.MaxAge, StaleIfError: opts.StaleIfError,
+		InSync: func(time.Time) bool { return !p.outOfSync.Load() },
+	})
+	p.t.Cleanup(engine.Close)
+	r := New(engine, opts.Options)
 	p.t.Cleanup(r.Close)
 	p.registers = append(p.registers, r)
 	return r

@@ -39,7 +39,7 @@ type request struct {
 
 // Purge invalidates all objects in the given scopes whose fetch has already begun. The empty scope covers all of the
 // tenant's objects. Purge returns once the purge is stored and all live nodes have acknowledged it, or
-// Publisher.Confirm has timed out. Concurrent calls share one write (group commit).
+// the wait for them has timed out. Concurrent calls share one write (group commit).
 //
 // It fails with ErrInvalid, ErrBusy, ErrClosed or a store error. After store.ErrAmbiguous, the purge may have been
 // applied or may still be. Retrying is safe.
@@ -92,7 +92,7 @@ func (r *Register) commit(t *tenant) {
 		confirm := func() {
 			var unconfirmed []string
 			if err == nil {
-				unconfirmed = r.opts.Publisher.Confirm(r.life, items...)
+				unconfirmed = r.engine.Confirm(r.life, items...)
 			}
 			for _, one := range group {
 				one.receipt = Receipt{epoch, unconfirmed}
@@ -167,7 +167,7 @@ func (r *Register) nextRecord(record proto.PurgeRecord, t *tenant, scopes []stri
 		next.Floor = next.Epoch
 		return next
 	}
-	now := r.opts.Now()
+	now := r.engine.Now()
 	for _, s := range record.Generations {
 		_, again := slices.BinarySearch(scopes, s.Scope)
 		if !again && now.Sub(s.Time) <= r.opts.Lifetime {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -100,7 +101,7 @@ func TestRegisterRereadsAfterMaxAge(t *testing.T) {
 func TestRegisterHonorsStaleIfError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
-		p := newPeers(t, 1, func(o *Options) {
+		p := newPeers(t, 1, func(o *options) {
 			o.Down, o.MaxAge, o.StaleIfError = down.Load, time.Minute, 5*time.Minute
 		})
 		before := p.request(0, "tag:red").Epoch
@@ -339,7 +340,7 @@ func TestRegisterPurgesAllAfterStoreRollback(t *testing.T) {
 
 func TestPurgeDropsExpiredGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPeers(t, 2, func(o *Options) { o.Lifetime, o.MaxAge = time.Hour, 24*time.Hour })
+		p := newPeers(t, 2, func(o *options) { o.Lifetime, o.MaxAge = time.Hour, 24*time.Hour })
 		p.current(1)
 		p.request(0, "tag:old")
 		time.Sleep(time.Hour + time.Millisecond)
@@ -359,7 +360,7 @@ func TestPurgeDropsExpiredGenerations(t *testing.T) {
 }
 
 func TestPurgeCompactsGenerations(t *testing.T) {
-	p := newPeers(t, 2, func(o *Options) { o.MaxGenerations = 10 })
+	p := newPeers(t, 2, func(o *options) { o.MaxGenerations = 10 })
 	p.current(1)
 	var epochs []uint64
 	for n := range 11 {
@@ -466,10 +467,9 @@ func TestUseDoesNotAllocate(t *testing.T) {
 }
 
 func BenchmarkUse(b *testing.B) {
-	r, err := New(Options{Store: memory.New(memory.Options{}), Publisher: line{&peers{}, 0}})
-	if err != nil {
-		b.Fatal(err)
-	}
+	engine := record.New(record.Options{Store: memory.New(memory.Options{}), Publisher: line{&peers{}, 0}})
+	defer engine.Close()
+	r := New(engine, Options{})
 	defer r.Close()
 	scopes := []string{"url:/a", "tag:red", "tag:green"}
 	for b.Loop() {

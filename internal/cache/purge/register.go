@@ -16,21 +16,8 @@ import (
 	"klatch/store"
 )
 
-// Publisher sends purge notifications to peers.
-type Publisher interface {
-	// Confirm sends items to all live nodes and waits a bounded time for them to be applied. It returns the nodes that
-	// did not acknowledge.
-	Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string)
-}
-
-// Options configure a [Register]. Store and Publisher are required.
+// Options configure a [Register]. The zero value is valid.
 type Options struct {
-	Store     store.Store
-	Publisher Publisher
-	// InSync reports whether this node has received every notification sent so far. While it returns false, each call
-	// to Current reads the store. Default: always true.
-	InSync func(now time.Time) bool
-
 	// Lifetime is the longest a cache may use an object after its fetch. Older generations are discarded. Default
 	// DefaultLifetime.
 	Lifetime time.Duration
@@ -41,18 +28,9 @@ type Options struct {
 	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
 	// are refetched.
 	Renew func(tenant string, epoch uint64)
-	// MaxAge is how long generations are cached before the store is read again. Default 60 s.
-	MaxAge time.Duration
-	// StaleIfError extends MaxAge while the store is down. Default 5 m.
-	StaleIfError time.Duration
-	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that
-	// StaleIfError allows instead of waiting for the store. Default: always false.
+	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that the
+	// engine's StaleIfError allows instead of waiting for the store. Default: always false.
 	Down func() bool
-	// ServeStale reports whether older purge generations may be used even if invalidations may be missing. Default:
-	// always false.
-	ServeStale func() bool
-	// Now is the clock. Default time.Now.
-	Now func() time.Time
 }
 
 // DefaultLifetime is the default for Options.Lifetime.
@@ -69,6 +47,7 @@ const (
 // Register tracks the purge generations of all tenants on one node. It is safe for concurrent use.
 type Register struct {
 	opts    Options
+	engine  *record.Engine
 	records record.Uncached[proto.PurgeRecord]
 	barrier atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
@@ -84,34 +63,19 @@ type Register struct {
 }
 
 // New returns an empty register. The caller must call Close.
-func New(opts Options) (*Register, error) {
-	if opts.Store == nil || opts.Publisher == nil {
-		return nil, errors.New("purge: Store and Publisher are required")
-	}
-	if opts.InSync == nil {
-		opts.InSync = func(time.Time) bool { return true }
-	}
+//
+// The register uses the store, the publisher and the clock of engine. It caches generations by the engine's rules for
+// cache entries: see MaxAge, StaleIfError, InSync and ServeStale in [record.Options].
+func New(engine *record.Engine, opts Options) *Register {
 	opts.Lifetime = cmp.Or(opts.Lifetime, DefaultLifetime)
 	opts.MaxGenerations = cmp.Or(opts.MaxGenerations, 4096)
-	opts.MaxAge = cmp.Or(opts.MaxAge, time.Minute)
-	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	if opts.Down == nil {
 		opts.Down = func() bool { return false }
 	}
-	if opts.ServeStale == nil {
-		opts.ServeStale = func() bool { return false }
-	}
-	if opts.Now == nil {
-		opts.Now = time.Now
-	}
-	life, cancel := context.WithCancel(context.Background())
-	return &Register{
-		opts: opts,
-		records: record.Uncached[proto.PurgeRecord]{
-			Store: opts.Store, Decode: proto.DecodePurgeRecord, Corrupt: opts.all,
-		},
-		life: life, cancel: cancel, tenants: map[string]*tenant{},
-	}, nil
+	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}}
+	r.records = record.Uncached[proto.PurgeRecord]{Store: engine.Store, Decode: proto.DecodePurgeRecord, Corrupt: r.all}
+	r.life, r.cancel = context.WithCancel(context.Background())
+	return r
 }
 
 // Close cancels all reads and purges and waits for them to finish.
@@ -156,7 +120,7 @@ func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 // Holds reports whether the generations are known to be unchanged since view, which may be nil. It is lock-free and
 // read-only, so concurrent readers do not contend.
 func (r *Register) Holds(view *View, now time.Time) bool {
-	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.opts.MaxAge)
+	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.engine.MaxAge)
 }
 
 // Current is like Latest but returns the store's epoch, ignoring epochs from notifications. Call it before each fetch
@@ -170,7 +134,7 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 	if !unsure {
 		return epoch, nil
 	}
-	if err := r.refresh(ctx, t, r.opts.Now()); err != nil {
+	if err := r.refresh(ctx, t, r.engine.Now()); err != nil {
 		return 0, err
 	}
 	return t.known(), nil
@@ -178,13 +142,10 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 
 // inform brings t up to date, reading the store only if the last read is no longer usable.
 func (r *Register) inform(ctx context.Context, t *tenant) error {
-	now := r.opts.Now()
-	looked := t.view.Load().looked
-	if r.usable(looked, now, r.opts.MaxAge) ||
-		r.opts.Down() && r.usable(looked, now, r.opts.MaxAge+r.opts.StaleIfError) {
-		return nil
-	}
-	if r.opts.ServeStale() && clock.Elapsed(looked, now) <= r.opts.MaxAge+r.opts.StaleIfError {
+	now, looked := r.engine.Now(), t.view.Load().looked
+	maxAge, maxStale := r.engine.MaxAge, r.engine.MaxAge+r.engine.StaleIfError
+	if r.usable(looked, now, maxAge) || r.opts.Down() && r.usable(looked, now, maxStale) ||
+		r.engine.ServeStale() && clock.Elapsed(looked, now) <= maxStale {
 		return nil
 	}
 	return r.refresh(ctx, t, now)
@@ -199,7 +160,7 @@ func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
 	if barrier := r.barrier.Load(); barrier != nil && !looked.After(*barrier) {
 		return false
 	}
-	return r.opts.InSync(now)
+	return r.engine.InSync(now)
 }
 
 // Alive reports whether an object with the given epoch and scopes is still valid. It consults only local state, so call
@@ -224,13 +185,13 @@ func (r *Register) Apply(item proto.Notification) {
 	}
 	r.stats.applied.Add(1)
 	if t.behind(r.opts.MaxGenerations / 8) { // catch up before the store's record is compacted
-		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.opts.Now()) }) // on failure, the next use reads it
+		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.engine.Now()) }) // on failure, the next use reads it
 	}
 }
 
 // RaiseBarrier raises the staleness barrier, forcing a store read before each tenant's next use.
 func (r *Register) RaiseBarrier() {
-	now := r.opts.Now()
+	now := r.engine.Now()
 	for old := r.barrier.Load(); old == nil || now.After(*old); old = r.barrier.Load() {
 		if r.barrier.CompareAndSwap(old, &now) {
 			return
@@ -241,8 +202,8 @@ func (r *Register) RaiseBarrier() {
 // PurgeBefore invalidates all objects of all tenants, including those on disk. When the store is found to have lost
 // writes, call it on every node with the time of detection, since any purge may be missing and any epoch may be reused.
 //
-// The first node to read a tenant's record purges the tenant, using the time as the epoch; see Options.all. None of the
-// tenant's objects are used until that succeeds.
+// The first node to read a tenant's record purges the tenant, using the time as the epoch; see Register.all. None of
+// the tenant's objects are used until that succeeds.
 func (r *Register) PurgeBefore(lost time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -336,7 +297,7 @@ func (r *Register) renew(t *tenant, next proto.PurgeRecord) {
 func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, error) {
 	key, corrupt := proto.PurgesKey(tenant), false
 	records := r.records
-	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.opts.all() }
+	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.all() }
 	entry, err := records.Get(ctx, key, record.Want{})
 	if corrupt {
 		write := newWrite(entry.Value)
@@ -354,7 +315,7 @@ func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, 
 
 // all returns a record that purges everything, as the replacement for a corrupt one. Its epoch, the time in
 // milliseconds, exceeds all earlier ones because purges average less than one per millisecond.
-func (o *Options) all() proto.PurgeRecord {
-	epoch := uint64(o.Now().UnixMilli())
+func (r *Register) all() proto.PurgeRecord {
+	epoch := uint64(r.engine.Now().UnixMilli())
 	return proto.PurgeRecord{Epoch: epoch, Floor: epoch}
 }

@@ -111,10 +111,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	register, err := purge.New(purge.Options{Store: r.store, Publisher: fake.Publisher{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	register := purge.New(engine, purge.Options{})
 	t.Cleanup(register.Close)
 	documents, err := document.New(document.Options{Records: engine, Tenant: proto.DefaultTenant, MaxBytes: 64 << 10})
 	if err != nil {

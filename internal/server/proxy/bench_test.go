@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"klatch/internal/cache/purge"
+	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	durable "klatch/store/memory"
 )
@@ -51,10 +52,9 @@ func BenchmarkHit(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			truth := durable.New(durable.Options{})
 			defer truth.Close()
-			register, err := purge.New(purge.Options{Store: truth, Publisher: fake.Publisher{}})
-			if err != nil {
-				b.Fatal(err)
-			}
+			engine := record.New(record.Options{Store: truth, Publisher: fake.Publisher{}})
+			defer engine.Close()
+			register := purge.New(engine, purge.Options{})
 			defer register.Close()
 			p := newProxy(b, cacheable(strings.Repeat("x", 1024)), func(o *Options) { o.Purges = register })
 			request := httptest.NewRequest(http.MethodGet, "http://shop.example/products/7?color=red", nil)

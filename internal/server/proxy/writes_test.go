@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/cache/purge"
+	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	durable "klatch/store/memory"
@@ -26,15 +27,13 @@ func TestWritesPurgeOnlyTheirURL(t *testing.T) {
 		var registers [2]*purge.Register
 		var nodes [2]*testProxy
 		for i := range nodes {
-			var err error
 			toPeer := fake.Publisher{Deliver: func(n proto.Notification) { registers[1-i].Apply(n) }}
-			registers[i], err = purge.New(purge.Options{
-				Store: truth, Publisher: toPeer, MaxGenerations: 256,
-				Renew: func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
+			engine := record.New(record.Options{Store: truth, Publisher: toPeer})
+			t.Cleanup(engine.Close)
+			registers[i] = purge.New(engine, purge.Options{
+				MaxGenerations: 256,
+				Renew:          func(tenant string, epoch uint64) { nodes[i].RaiseEpochs(tenant, epoch) },
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			t.Cleanup(registers[i].Close)
 			nodes[i] = newSimulatedProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 				set(w.Header(), "Cache-Control: max-age=3600")
