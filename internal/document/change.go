@@ -47,7 +47,7 @@ func (m *Manager) Put(
 	if err != nil {
 		return nil, false, fmt.Errorf("writing the document: %w", err)
 	}
-	return show(id, saved.Document), created, nil
+	return saved.Document, created, nil
 }
 
 // Delete deletes a document if the condition holds, and returns the tombstone's version. An unconditional delete of a

@@ -10,14 +10,8 @@ import (
 	"klatch/store"
 )
 
-// Document is one revision of a document.
-type Document struct {
-	ID          string
-	Version     proto.Version
-	ContentType string
-	Body        []byte    // shared; must not be changed
-	Expires     time.Time // the zero time means never
-}
+// Document is one revision of a document. It is shared with the near cache and must not be modified.
+type Document = proto.Document
 
 // ReadOptions configure a read.
 type ReadOptions struct {
@@ -44,13 +38,7 @@ func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Docume
 	case !r.exists(now):
 		return nil, &AbsentError{Since: r.Version}
 	}
-	return show(id, r.Document), nil
-}
-
-func show(id string, record *proto.Document) *Document {
-	return &Document{
-		ID: id, Version: record.Version, ContentType: record.ContentType, Body: record.Body, Expires: record.Expires,
-	}
+	return r.Document, nil
 }
 
 const (
