@@ -11,8 +11,8 @@ import (
 	"time"
 
 	isession "klatch/internal/session"
+	"klatch/internal/testkit/pair"
 	"klatch/session"
-	"klatch/session/internal/pair"
 )
 
 func create(t *testing.T, m *session.Manager, draft session.Draft) (s *session.Session, cookie string) {

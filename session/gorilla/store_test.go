@@ -19,9 +19,9 @@ import (
 
 	isession "klatch/internal/session"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/pair"
 	"klatch/session"
 	"klatch/session/gorilla"
-	"klatch/session/internal/pair"
 	"klatch/store"
 	"klatch/store/memory"
 )

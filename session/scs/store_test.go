@@ -19,8 +19,8 @@ import (
 
 	isession "klatch/internal/session"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/pair"
 	"klatch/session"
-	"klatch/session/internal/pair"
 	"klatch/session/scs"
 	"klatch/store"
 	"klatch/store/memory"

@@ -16,7 +16,7 @@ import (
 // for ".", the root package. A package may import packages in its own row and in lower rows; the compiler rules out
 // cycles. Test files may import anything.
 var layers = [][]string{
-	{"internal/testkit", "store/storetest", "session/internal/pair"}, // at the top, so only tests can import them
+	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
 	{"cmd"},
 	{"internal/demo", "internal/bench"},
 	{"server"},
