@@ -20,11 +20,11 @@ import (
 // job loads a set of values, locally or from peers.
 type job[K comparable, V any] struct {
 	*Cache[K, V]
-	flights  map[K]*flight[V]
-	epoch    uint64 // purge epoch before the job began
-	informed bool   // this node had seen all invalidations when the job began
-	unsure   bool   // the epoch is unknown, so results are not cached
-	maxAge   time.Duration
+	flights map[K]*flight[V]
+	epoch   uint64 // purge epoch before the job began
+	inSync  bool   // this node had seen all invalidations when the job began
+	noEpoch bool   // the epoch is unknown, so results are not cached
+	maxAge  time.Duration
 }
 
 // dispatch sends each key to its owner. If an owner fails, its keys go to their next owners.
@@ -139,7 +139,7 @@ func (j *job[K, V]) started() *entry[V] { return &entry[V]{epoch: j.epoch, asOf:
 
 // loaded finishes a load with the application's result.
 func (j *job[K, V]) loaded(key K, found *entry[V]) {
-	if j.complete(key, found); j.unsure {
+	if j.complete(key, found); j.noEpoch {
 		found.expires = 0
 	} else if found.err != nil && found.expires > 0 { // measure ErrorTTL from now; a timeout may have outlasted it
 		found.expires += min(time.Since(found.asOf), maxLoadTime)
@@ -178,8 +178,8 @@ func (j *job[K, V]) finish(key K, result *entry[V]) {
 	defer c.mu.Unlock()
 	old, _ := c.values.GetIfPresent(key)
 	overtaken := old != nil && old.asOf.After(result.asOf)
-	// Otherwise old may have been invalidated.
-	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.informed {
+	// Serve the old value in place of an error, unless this node may have missed its invalidation.
+	if result.err != nil && !errors.Is(result.err, ErrNotFound) && j.inSync {
 		result = cmp.Or(c.extend(old), result)
 	}
 	switch {

@@ -160,10 +160,10 @@ func (c *Cache[K, V]) owner(nodes []string, key K) string {
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flight[V], maxAge time.Duration) {
 	j := job[K, V]{Cache: c, flights: loads, maxAge: maxAge}
 	_, err := c.purges.View(ctx, c.space)
-	if j.informed = err == nil; j.informed {
+	if j.inSync = err == nil; j.inSync {
 		j.epoch, err = c.purges.Current(ctx, c.space)
 	}
-	if j.unsure = err != nil; j.unsure { // peers' entries may already be invalid
+	if j.noEpoch = err != nil; j.noEpoch { // peers' entries may already be invalid
 		nodes = []string{c.hub.self}
 	}
 	j.dispatch(ctx, nodes, slices.Collect(maps.Keys(loads)))

@@ -7,14 +7,14 @@ import (
 
 // sizeOf returns the approximate deep size of value in bytes.
 func sizeOf[T any](value T) int {
-	return int(unsafe.Sizeof(value)) + sizer{}.behind(reflect.ValueOf(&value).Elem())
+	return int(unsafe.Sizeof(value)) + sizer{}.referenced(reflect.ValueOf(&value).Elem())
 }
 
 // sizer tracks visited addresses to handle cycles.
 type sizer map[unsafe.Pointer]bool
 
-// behind returns the number of bytes referenced by v.
-func (s sizer) behind(v reflect.Value) (bytes int) {
+// referenced returns the number of bytes referenced by v.
+func (s sizer) referenced(v reflect.Value) (bytes int) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Map, reflect.Slice:
 		// Skip unexported pointers and maps. They often reference data that other goroutines mutate, such as the
@@ -30,16 +30,16 @@ func (s sizer) behind(v reflect.Value) (bytes int) {
 	case reflect.Pointer, reflect.Interface:
 		return s.whole(v.Elem())
 	case reflect.Slice:
-		return v.Cap()*int(v.Type().Elem().Size()) + s.behindElements(v)
+		return v.Cap()*int(v.Type().Elem().Size()) + s.referencedByElements(v)
 	case reflect.Array:
-		return s.behindElements(v)
+		return s.referencedByElements(v)
 	case reflect.Map:
 		for key, element := range v.Seq2() {
 			bytes += s.whole(key) + s.whole(element)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			bytes += s.behind(v.Field(i))
+			bytes += s.referenced(v.Field(i))
 		}
 	}
 	return bytes
@@ -49,15 +49,15 @@ func (s sizer) whole(v reflect.Value) int {
 	if !v.IsValid() {
 		return 0
 	}
-	return int(v.Type().Size()) + s.behind(v)
+	return int(v.Type().Size()) + s.referenced(v)
 }
 
-func (s sizer) behindElements(v reflect.Value) (bytes int) {
+func (s sizer) referencedByElements(v reflect.Value) (bytes int) {
 	if v.Type().Elem().Kind() <= reflect.Complex128 { // numbers hold no references
 		return 0
 	}
 	for i := range v.Len() {
-		bytes += s.behind(v.Index(i))
+		bytes += s.referenced(v.Index(i))
 	}
 	return bytes
 }

@@ -43,7 +43,7 @@ type LeaseOptions struct {
 	Passive bool
 
 	loaded bool // the request has already loaded the session, so it may follow a rotation
-	saving bool // acquired for a save, which calls catchUp or drains the queue itself
+	saving bool // acquired for a save, which calls awaitWriteBehind or drains the queue itself
 	behind bool // acquired for a write-behind save, which StopWaiting must not abort
 }
 

@@ -56,7 +56,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if err != nil {
 		return nil, err
 	}
-	if lease := entry.Value.Lease; !entry.Value.shows(now) && (lease == nil || lease.Token != opts.lease) {
+	if lease := entry.Value.Lease; !entry.Value.readable(now) && (lease == nil || lease.Token != opts.lease) {
 		return nil, ErrNotFound
 	}
 	// A rotated ID is valid only while its successor exists, or the old secret would reveal the user after a logout.
@@ -68,7 +68,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	s.state = view(id, entry).state
 	if m.settings.WriteBehind {
-		m.writeBehind.show(s, queued)
+		m.writeBehind.overlay(s, queued)
 	}
 	return s, nil
 }

@@ -117,7 +117,7 @@ func (k Locker) AcquireForClient(
 	k.queues.remove(w)
 	token = locked.Value.Lease.Token
 	if w.key.ID != id {
-		if locked, err = k.lendUnderOldID(ctx, id, locked.Value.Lease); err != nil {
+		if locked, err = k.copyLeaseToOldID(ctx, id, locked.Value.Lease); err != nil {
 			_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
 			return 0, nil, err
 		}

@@ -17,7 +17,7 @@ import (
 // readOldID returns the latest record under a rotated ID, or ErrGone once its grace period is over.
 func (m *Manager) readOldID(ctx context.Context, id string) (*storedRevision, error) {
 	entry, err := m.read(ctx, m.key(id), Latest)
-	if err == nil && !entry.Value.shows(m.records.Now()) {
+	if err == nil && !entry.Value.readable(m.records.Now()) {
 		return nil, ErrGone
 	}
 	return entry, goneIfNotFound(err)
@@ -32,8 +32,8 @@ func (m *Manager) loadReplaced(ctx context.Context, id string) (*storedRevision,
 	return entry, goneIfNotFound(err)
 }
 
-// lendUnderOldID makes a client's lease valid under the rotated ID too, since the client does not know the new one.
-func (k Locker) lendUnderOldID(ctx context.Context, id string, lease *proto.Lease) (*storedRevision, error) {
+// copyLeaseToOldID makes a client's lease valid under the rotated ID too, since the client does not know the new one.
+func (k Locker) copyLeaseToOldID(ctx context.Context, id string, lease *proto.Lease) (*storedRevision, error) {
 	entry, err := k.m.loadReplaced(ctx, id)
 	if err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func (r *revision) Expired(now time.Time) bool {
 // deadline returns when the record expires if left idle, or false if it never does. A rotated record is retained while
 // a client holds a lease under the old ID, because the client reaches the session through it.
 func (r *revision) deadline() (time.Time, bool) {
-	end, ok := r.shownUntil()
+	end, ok := r.readableUntil()
 	if lease := r.Lease; r.Successor != nil && lease != nil {
 		// Peers measure the TTL from when they first saw the lease, so it may last twice as long.
 		end = later(end, lease.Renewed.Time().Add(2*lease.TTL))
@@ -70,14 +70,14 @@ func (r *revision) deadline() (time.Time, bool) {
 	return end, ok
 }
 
-// shows reports whether the record is still readable. A rotated record is readable only for a grace period.
-func (r *revision) shows(now time.Time) bool {
-	end, _ := r.shownUntil()
+// readable reports whether the record is still readable. A rotated record is readable only for a grace period.
+func (r *revision) readable(now time.Time) bool {
+	end, _ := r.readableUntil()
 	return r.Successor == nil || now.Before(end)
 }
 
-// shownUntil returns when the record stops being readable, or false if it never does.
-func (r *revision) shownUntil() (time.Time, bool) {
+// readableUntil returns when the record stops being readable, or false if it never does.
+func (r *revision) readableUntil() (time.Time, bool) {
 	var deadline time.Time
 	if idle := r.idle(); idle > 0 {
 		deadline = time.UnixMilli(r.touched.Load()).Add(idle + idle/idleTolerance)

@@ -52,7 +52,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 		return nil, m.loginAgain(ctx, fork, login)
 	}
 	if fork.lease == nil {
-		if err := m.catchUp(ctx, fork.base.Value.key, 0); err != nil {
+		if err := m.awaitWriteBehind(ctx, fork.base.Value.key, 0); err != nil {
 			return nil, err
 		}
 	}
@@ -98,6 +98,9 @@ const maxLostRotations = 3
 
 // moveToNewID writes the session under its new ID and then points the old record at it. It repeats both steps if the
 // old record changes in between.
+//
+// This is not a plain [record.Retry]: a conflict on the new record is final, and contention is resolved by acquiring
+// the lease rather than by backing off.
 func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 	for attempt := 1; ; attempt++ {
 		overtaken := false
@@ -237,8 +240,8 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	if err != nil {
 		return err
 	}
-	shown := old.Value.Session
-	again.record.Idle, again.record.Absolute, again.record.Attributes = shown.Idle, shown.Absolute, shown.Attributes
+	seed := old.Value
+	again.record.Idle, again.record.Absolute, again.record.Attributes = seed.Idle, seed.Absolute, seed.Attributes
 	again.changes, again.timeouts = s.changes, s.timeouts
 	if err := m.Commit(ctx, again, CommitOptions{}); err != nil {
 		return err

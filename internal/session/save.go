@@ -57,7 +57,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 		return err
 	}
 	if fork.lease == nil && opts.Lease == 0 {
-		if err := m.catchUp(ctx, fork.key(m), opts.Wait); err != nil {
+		if err := m.awaitWriteBehind(ctx, fork.key(m), opts.Wait); err != nil {
 			return err
 		}
 	}
@@ -90,7 +90,7 @@ func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error,
 ) (*Session, error) {
 	if opts.Lease == 0 {
-		if err := m.catchUp(ctx, m.key(id), opts.Wait); err != nil {
+		if err := m.awaitWriteBehind(ctx, m.key(id), opts.Wait); err != nil {
 			return nil, err
 		}
 	}

@@ -99,19 +99,19 @@ func (s *Session) seal(late *Current) (unsaved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = late
-	return s.worthSaving()
+	return s.needsSave()
 }
 
 // pending reports whether the view should be saved.
 func (s *Session) pending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.worthSaving()
+	return s.needsSave()
 }
 
-// worthSaving reports whether the view has anything to save. New, empty sessions are not saved, or bots would fill the
+// needsSave reports whether the view has anything to save. New, empty sessions are not saved, or bots would fill the
 // store with them.
-func (s *Session) worthSaving() bool {
+func (s *Session) needsSave() bool {
 	if s.base == nil {
 		return s.record.User != "" || s.count() > 0
 	}
@@ -178,22 +178,22 @@ func (s *Session) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.ID())
 
 // Authenticate reports whether the secret presented by the client belongs to this session, and if so stores it in s.
 // Token and [Manager.Rotate] need the secret, so call it first on a session loaded by ID.
-func (s *Session) Authenticate(shown Secret) bool {
-	id := shown.ID()
+func (s *Session) Authenticate(presented Secret) bool {
+	id := presented.ID()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id != s.id {
 		return false
 	}
-	s.secret = shown
+	s.secret = presented
 	return true
 }
 
 // Version returns the session's version as of the last load or save. It is zero before the first save.
-func (s *Session) Version() proto.Version { return s.shown().Changed }
+func (s *Session) Version() proto.Version { return s.baseRecord().Changed }
 
 // Created returns the session's creation time.
-func (s *Session) Created() time.Time { return s.shown().Created }
+func (s *Session) Created() time.Time { return s.baseRecord().Created }
 
 // LastAccess returns when the session was last used. Not every access is stored, so it may lag by up to a tenth of the
 // idle timeout.
@@ -233,13 +233,13 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 }
 
 // User returns the session's user, or "" if it has none.
-func (s *Session) User() string { return s.shown().User }
+func (s *Session) User() string { return s.baseRecord().User }
 
 // Lease returns the lease that the session had when it was loaded, or nil. It may have expired. Do not modify it.
-func (s *Session) Lease() *proto.Lease { return s.shown().Lease }
+func (s *Session) Lease() *proto.Lease { return s.baseRecord().Lease }
 
 // Route returns the name of the node that last saved the session.
-func (s *Session) Route() string { return s.shown().Route }
+func (s *Session) Route() string { return s.baseRecord().Route }
 
 // Token returns the cookie's content. It includes the secret only if the session is new or authenticated. Do not send
 // the cookie if [Manager.Rotated] returns true, because the client already has a newer one.
@@ -258,8 +258,8 @@ func (s *Session) Remember(yes bool) (changed bool) {
 	return changed
 }
 
-// shown returns the revision that the view is based on, without the unsaved changes.
-func (s *Session) shown() *proto.Session {
+// baseRecord returns the revision that the view is based on, without the unsaved changes.
+func (s *Session) baseRecord() *proto.Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.record

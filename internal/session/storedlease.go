@@ -39,7 +39,7 @@ func (k Locker) acquire(
 		limit.stopped = k.queues.stopped
 	}
 	if !opts.saving {
-		if err := k.m.catchUp(ctx, k.m.key(id), wait); err != nil {
+		if err := k.m.awaitWriteBehind(ctx, k.m.key(id), wait); err != nil {
 			return nil, nil, err
 		}
 	}

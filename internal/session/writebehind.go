@@ -120,10 +120,10 @@ func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, er
 	return true, nil
 }
 
-// catchUp waits until the changes currently queued for a session are written. It must precede any write that bypasses
-// the queue, or the older queued changes would overwrite it. A lease holder must not call catchUp, because write-behind
-// waits for the lease.
-func (m *Manager) catchUp(ctx context.Context, key proto.Key, wait time.Duration) error {
+// awaitWriteBehind waits until the changes currently queued for a session are written. It must precede any write that
+// bypasses the queue, or the older queued changes would overwrite it. A lease holder must not call it, because
+// write-behind waits for the lease.
+func (m *Manager) awaitWriteBehind(ctx context.Context, key proto.Key, wait time.Duration) error {
 	if !m.settings.WriteBehind {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (m *Manager) DiscardUnsaved() {
 		if b.saving != nil {
 			b.saving.dropped.Store(true)
 		} else {
-			b.saving = b.waiting // for last
+			b.saving = b.waiting // backlog.last must return a batch whose done channel gets closed
 		}
 		close(b.waiting.done)
 		b.waiting = newBatch()
@@ -198,15 +198,15 @@ func (m *Manager) DiscardUnsaved() {
 }
 
 // unsaved returns a session's pending batches. A reader must call it before reading the session and pass the result to
-// show, or it could miss changes that are flushed during the read.
+// overlay, or it could miss changes that are flushed during the read.
 func (w *writeBehind) unsaved(key proto.Key) []*batch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.sessions[key].all()
 }
 
-// show overlays pending changes on a view. before is the result of unsaved.
-func (w *writeBehind) show(s *Session, before []*batch) {
+// overlay applies pending changes to a view. before is the result of unsaved.
+func (w *writeBehind) overlay(s *Session, before []*batch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, made := range w.sessions[s.base.Value.key].all() {

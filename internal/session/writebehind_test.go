@@ -268,11 +268,11 @@ func TestWriteBehindDoesNotStarveOthers(t *testing.T) {
 		})
 		time.Sleep(100 * time.Millisecond)
 		begun := time.Now()
-		if err := n.all[0].catchUp(t.Context(), n.all[0].key(id), 0); err != nil {
+		if err := n.all[0].awaitWriteBehind(t.Context(), n.all[0].key(id), 0); err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(begun); took > 20*time.Millisecond {
-			t.Errorf("catchUp took %s, want only the time for the changes before it", took)
+			t.Errorf("awaitWriteBehind took %s, want only the time for the changes before it", took)
 		}
 		changing.Wait()
 	})

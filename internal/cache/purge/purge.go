@@ -116,7 +116,7 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 		before = old
 		return newWrite(r.nextRecord(old, t, scopes)), nil
 	}
-	next, err := record.Update(ctx, remembered{r.records, t}, proto.PurgesKey(t.name), update)
+	next, err := record.Update(ctx, lastWriteCache{r.records, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
 		return nil, 0, fmt.Errorf("purge: %w", err)
 	}
@@ -134,14 +134,14 @@ func newWrite(next proto.PurgeRecord) *record.Write[proto.PurgeRecord] {
 	return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}
 }
 
-// remembered accesses a tenant's record, caching this node's last write so that the next one needs no read. It bypasses
-// the cache if a notification carried a higher epoch or the caller wants the latest record.
-type remembered struct {
+// lastWriteCache accesses a tenant's record, caching this node's last write so that the next one needs no read. It
+// bypasses the cache if a notification carried a higher epoch or the caller wants the latest record.
+type lastWriteCache struct {
 	record.Uncached[proto.PurgeRecord]
 	tenant *tenant
 }
 
-func (r remembered) Get(
+func (r lastWriteCache) Get(
 	ctx context.Context, key proto.Key, want record.Want,
 ) (*record.Entry[proto.PurgeRecord], error) {
 	t := r.tenant
@@ -151,7 +151,7 @@ func (r remembered) Get(
 	return r.Uncached.Get(ctx, key, want)
 }
 
-func (r remembered) Put(
+func (r lastWriteCache) Put(
 	ctx context.Context, w record.Write[proto.PurgeRecord],
 ) (_ *record.Entry[proto.PurgeRecord], err error) {
 	r.tenant.last, err = r.Uncached.Put(ctx, w)

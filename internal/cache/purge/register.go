@@ -102,8 +102,8 @@ func (r *Register) Latest(ctx context.Context, tenant string) (epoch uint64, err
 
 // View identifies the state of one tenant's generations on this node at a point in time.
 type View struct {
-	latest uint64 // latest and looked are copied from tenant
-	looked time.Time
+	latest uint64 // latest and readAt are copied from tenant
+	readAt time.Time
 	ended  atomic.Bool
 }
 
@@ -111,7 +111,7 @@ type View struct {
 // while [Register.Holds] returns true for this view.
 func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 	t := r.tenant(tenant)
-	if err := r.inform(ctx, t); err != nil {
+	if err := r.ensureFresh(ctx, t); err != nil {
 		return nil, err
 	}
 	return t.view.Load(), nil
@@ -120,14 +120,14 @@ func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 // Holds reports whether the generations are known to be unchanged since view, which may be nil. It is lock-free and
 // read-only, so concurrent readers do not contend.
 func (r *Register) Holds(view *View, now time.Time) bool {
-	return view != nil && !view.ended.Load() && r.usable(view.looked, now, r.engine.MaxAge)
+	return view != nil && !view.ended.Load() && r.usable(view.readAt, now, r.engine.MaxAge)
 }
 
 // Current is like Latest but returns the store's epoch, ignoring epochs from notifications. Call it before each fetch
 // and save the epoch with the object. It rereads the store if notifications have arrived since the last read.
 func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, err error) {
 	t := r.tenant(tenant)
-	if err := r.inform(ctx, t); err != nil {
+	if err := r.ensureFresh(ctx, t); err != nil {
 		return 0, err
 	}
 	epoch, unsure := t.state()
@@ -140,24 +140,24 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 	return t.known(), nil
 }
 
-// inform brings t up to date, reading the store only if the last read is no longer usable.
-func (r *Register) inform(ctx context.Context, t *tenant) error {
-	now, looked := r.engine.Now(), t.view.Load().looked
+// ensureFresh brings t up to date, reading the store only if the last read is no longer usable.
+func (r *Register) ensureFresh(ctx context.Context, t *tenant) error {
+	now, readAt := r.engine.Now(), t.view.Load().readAt
 	maxAge, maxStale := r.engine.MaxAge, r.engine.MaxAge+r.engine.StaleIfError
-	if r.usable(looked, now, maxAge) || r.opts.Down() && r.usable(looked, now, maxStale) ||
-		r.engine.ServeStale() && clock.Elapsed(looked, now) <= maxStale {
+	if r.usable(readAt, now, maxAge) || r.opts.Down() && r.usable(readAt, now, maxStale) ||
+		r.engine.ServeStale() && clock.Elapsed(readAt, now) <= maxStale {
 		return nil
 	}
 	return r.refresh(ctx, t, now)
 }
 
-// usable reports whether a store read that began at looked can still be trusted: it is at most maxAge old, it began
+// usable reports whether a store read that began at readAt can still be trusted: it is at most maxAge old, it began
 // after the staleness barrier, and no notification can have been missed.
-func (r *Register) usable(looked, now time.Time, maxAge time.Duration) bool {
-	if looked.IsZero() || clock.Elapsed(looked, now) > maxAge {
+func (r *Register) usable(readAt, now time.Time, maxAge time.Duration) bool {
+	if readAt.IsZero() || clock.Elapsed(readAt, now) > maxAge {
 		return false
 	}
-	if barrier := r.barrier.Load(); barrier != nil && !looked.After(*barrier) {
+	if barrier := r.barrier.Load(); barrier != nil && !readAt.After(*barrier) {
 		return false
 	}
 	return r.engine.InSync(now)

@@ -30,13 +30,13 @@ type tenant struct {
 	epoch  uint64            // highest epoch seen in the store
 	floor  uint64            // objects with a lower epoch are invalid
 	scopes map[string]uint64 // stored generations above floor, by scope
-	looked time.Time         // start of the last successful read
+	readAt time.Time         // start of the last successful read
 
-	announced map[string]announced // notified generations not yet seen in the store, by scope
-	latest    uint64               // highest epoch, stored or notified
-	received  uint64               // number of notifications applied
-	blind     uint64               // received when one was last dropped; only a later read covers it
-	urged     uint64               // epoch+1 when behind last returned true
+	announced    map[string]announced // notified generations not yet seen in the store, by scope
+	latest       uint64               // highest epoch, stored or notified
+	received     uint64               // number of notifications applied
+	droppedAt    uint64               // value of received when a notification was last dropped
+	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
 	queue *batch.Queue[*request] // pending purges
 
@@ -57,7 +57,7 @@ type read struct {
 
 // changed replaces the current view. The caller must hold t.mu.
 func (t *tenant) changed() {
-	t.view.Swap(&View{latest: t.latest, looked: t.looked}).ended.Store(true)
+	t.view.Swap(&View{latest: t.latest, readAt: t.readAt}).ended.Store(true)
 }
 
 // known returns the highest epoch seen in the store.
@@ -102,7 +102,7 @@ func (t *tenant) apply(maxGenerations int, generation proto.Purge) bool {
 	t.received++
 	t.reads.Forget(struct{}{})
 	if generation.Scope == whole || len(t.announced) >= maxGenerations {
-		t.blind, t.looked = t.received, time.Time{} // force a store read
+		t.droppedAt, t.readAt = t.received, time.Time{} // force a store read
 		return true
 	}
 	t.announced[generation.Scope] = announced{generation.Epoch, t.received}
@@ -116,7 +116,7 @@ func (t *tenant) discardRead() {
 	defer t.mu.Unlock()
 	t.received++
 	t.reads.Forget(struct{}{})
-	t.blind, t.looked = t.received, time.Time{}
+	t.droppedAt, t.readAt = t.received, time.Time{}
 	t.changed()
 }
 
@@ -125,10 +125,10 @@ func (t *tenant) discardRead() {
 func (t *tenant) behind(many int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.announced) < many || t.urged > t.epoch {
+	if len(t.announced) < many || t.catchUpEpoch > t.epoch {
 		return false
 	}
-	t.urged = t.epoch + 1
+	t.catchUpEpoch = t.epoch + 1
 	return true
 }
 
@@ -159,8 +159,9 @@ func (t *tenant) merge(record proto.PurgeRecord, from *read) {
 	}
 	t.floor = max(t.floor, record.Floor)
 	maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= t.floor })
-	if from.received >= t.blind && from.Began().After(t.looked) {
-		t.looked = from.Began()
+	// A read that began before a notification was dropped may have missed that purge.
+	if from.received >= t.droppedAt && from.Began().After(t.readAt) {
+		t.readAt = from.Began()
 	}
 	t.changed()
 }
