@@ -17,7 +17,7 @@ func TestQueueHeartbeatConcurrentWithRound(t *testing.T) {
 	s.now = time.Now
 	s.members.put(&peer{sender: other, node: &memberlist.Node{}})
 	// On a slow machine, the peer may stay silent long enough for heartbeats to fall back to TCP.
-	s.streams.transmit = s.streams.datagram
+	s.streams.transmit = func(*memberlist.Node, []byte) error { return nil }
 	defer s.streams.tasks.Close()
 	var asking sync.WaitGroup
 	asking.Go(func() {

@@ -99,7 +99,6 @@ func quietReceiver(handler Handler) *receiver {
 	}).receiver
 	r.broadcaster.seal = func(message []byte) ([]byte, error) { return message, nil }
 	r.broadcaster.transmit = func([]byte, string) (time.Time, error) { return start, nil }
-	r.streams.datagram = func(*memberlist.Node, []byte) error { return nil }
 	return r
 }
 

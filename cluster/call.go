@@ -38,7 +38,8 @@ const (
 // calls is the client and the server side of RPC.
 type calls struct {
 	*shared
-	mux *Mux
+	mux         *Mux
+	broadcaster *broadcaster
 
 	ctx      context.Context // ends when the cluster closes
 	cancel   context.CancelFunc
@@ -71,10 +72,10 @@ type call struct {
 	replies chan proto.Reply
 }
 
-func newCalls(parts *shared, mux *Mux) *calls {
+func newCalls(parts *shared, mux *Mux, broadcaster *broadcaster) *calls {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &calls{
-		shared: parts, mux: mux, ctx: ctx, cancel: cancel,
+		shared: parts, mux: mux, broadcaster: broadcaster, ctx: ctx, cancel: cancel,
 		pending: map[uint64]chan proto.Reply{}, detached: map[uint64]bool{}, lanes: map[laneKey]*lane{},
 	}
 }
@@ -147,7 +148,7 @@ func (c *calls) roundTrip(ctx context.Context, call *call) (proto.Reply, error) 
 	}
 	failed := make(chan struct{})
 	overTCP := func() { c.streams.send(call.to, message(proto.ReplyStream), func() { close(failed) }) }
-	if call.method.Idempotent && c.streams.sendDatagram(call.to, message(proto.ReplyDatagram)) {
+	if call.method.Idempotent && c.sendDatagram(call.to, message(proto.ReplyDatagram)) {
 		defer time.AfterFunc(retryOverTCP, overTCP).Stop()
 	} else {
 		overTCP()
@@ -189,15 +190,14 @@ func (c *calls) pacedRoundTrip(parent context.Context, call *call) (proto.Reply,
 
 // awaitFinal waits for the final reply of a long call. It returns a pending reply if it is time to poll.
 func (c *calls) awaitFinal(ctx context.Context, call *call) (proto.Reply, error) {
-	poll := time.NewTimer(pollLongCall)
-	defer poll.Stop()
+	poll := time.After(pollLongCall)
 	for {
 		select {
 		case reply := <-call.replies:
 			if reply.Status == proto.ReplyFinal {
 				return reply, nil
 			}
-		case <-poll.C:
+		case <-poll:
 			return proto.Reply{Status: proto.ReplyPending}, nil
 		case <-ctx.Done():
 			return proto.Reply{}, ctx.Err()
@@ -298,9 +298,18 @@ func (c *calls) serve(from *peer, m proto.Request) {
 func (c *calls) reply(to *peer, m proto.Request, reply proto.Reply) {
 	reply.From, reply.ID = c.self, m.ID
 	message := proto.EncodeMessage(reply)
-	if m.Reply != proto.ReplyDatagram || !c.streams.sendDatagram(to, message) {
+	if m.Reply != proto.ReplyDatagram || !c.sendDatagram(to, message) {
 		c.streams.send(to, message, nil)
 	}
+}
+
+// sendDatagram sends a message over UDP, best effort. It returns false if the message is too large.
+func (c *calls) sendDatagram(to *peer, message []byte) bool {
+	fits := len(message) <= proto.MaxMessageBytes
+	if fits {
+		c.broadcaster.send(message, to)
+	}
+	return fits
 }
 
 // finishLongCall sends the final reply of a long call. It uses TCP, because the caller would notice a lost datagram

@@ -89,7 +89,7 @@ func New(opts Options) (*Cluster, error) {
 	}
 	c.address = c.memberlist.LocalNode().Address()
 	c.broadcaster.seal, c.broadcaster.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
-	c.streams.transmit, c.streams.datagram = c.memberlist.SendReliable, c.memberlist.SendBestEffort
+	c.streams.transmit = c.memberlist.SendReliable
 	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
 	return c, nil
 }
@@ -122,7 +122,6 @@ func newCluster(opts Options) *Cluster {
 	c := &Cluster{
 		shared:      parts,
 		opts:        opts,
-		calls:       newCalls(parts, opts.Mux),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
 		stopWorkers: make(chan struct{}),
@@ -133,6 +132,7 @@ func newCluster(opts Options) *Cluster {
 		shared: parts, silent: silent, wake: make(chan struct{}, 1),
 		heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{},
 	}
+	c.calls = newCalls(parts, opts.Mux, c.broadcaster)
 	c.receiver = &receiver{
 		shared:      parts,
 		handler:     opts.Handler,

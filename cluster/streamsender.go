@@ -16,7 +16,6 @@ const maxStreams = 8
 // out.
 type streamSender struct {
 	transmit func(to *memberlist.Node, message []byte) error
-	datagram func(to *memberlist.Node, message []byte) error
 	tasks    task.Group
 	stats    *counters
 
@@ -45,15 +44,6 @@ func (s *streamSender) send(to *peer, message []byte, failed func()) {
 		s.count(to.sender, -1)
 		fail()
 	}
-}
-
-// sendDatagram sends a message over UDP, best effort. It returns false if the message is too large.
-func (s *streamSender) sendDatagram(to *peer, message []byte) bool {
-	if len(message) > proto.MaxMessageBytes {
-		return false
-	}
-	_ = s.datagram(to.node, message) // treat an error like a lost datagram
-	return true
 }
 
 // count adds delta to the number of sends in flight to peer, and returns the result.
