@@ -32,7 +32,7 @@ const kindLiveness = 200
 // maxStreamBytes is the maximum size of an incoming TCP message. It exceeds the largest reply.
 const maxStreamBytes = 1 << 20
 
-// memberlist logs these errors, and rejectLines matches their text to count the rejected messages.
+// memberlist logs these errors, and rejections matches their text to count the rejected messages.
 var (
 	errCompressed = errors.New("the message is compressed, which no node does")
 	errTooLong    = errors.New("the message is too long for one of a node")

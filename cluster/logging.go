@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"bytes"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -42,10 +42,12 @@ func (w *logWriter) Write(p []byte) (int, error) {
 	if w.closed.Load() {
 		return len(p), nil
 	}
-	level, text := parseLine(string(bytes.TrimSpace(p)))
-	if reason, host, ok := parseRejection(text); ok {
-		w.reject(reason, host, text)
-		return len(p), nil
+	level, text := parseLine(strings.TrimSpace(string(p)))
+	for _, r := range rejections {
+		if containsAny(text, r.fragments...) {
+			w.reject(r, text)
+			return len(p), nil
+		}
 	}
 	if slices.ContainsFunc(deadPeerLines, func(known string) bool { return strings.HasPrefix(text, known) }) {
 		level = zapcore.DebugLevel
@@ -80,15 +82,19 @@ func parseLine(line string) (zapcore.Level, string) {
 }
 
 // reject counts a rejected message, and logs only the first from each host.
-func (w *logWriter) reject(reason, host, text string) {
-	w.stats.addReason(w.stats.Rejected, reason)
-	if w.repeated(reason+" "+host, rejectLogInterval) {
+func (w *logWriter) reject(r rejection, text string) {
+	_, from, _ := strings.Cut(text, "from=")
+	if host, _, err := net.SplitHostPort(from); err == nil {
+		from = host // drop the port, which varies between connections
+	}
+	w.stats.addReason(w.stats.Rejected, r.reason)
+	if w.repeated(r.reason+" "+from, rejectLogInterval) {
 		return
 	}
 	w.log.Warn("refused a message from a node that is not a member; "+
 		"for six hours, further messages from this host are only counted",
-		zap.String("reason", reason), zap.String("from", host), zap.String("refusal", text),
-		zap.String("advice", rejectAdvice[reason]))
+		zap.String("reason", r.reason), zap.String("from", from), zap.String("refusal", text),
+		zap.String("advice", r.advice))
 }
 
 // repeated reports whether the same text was logged within the given window. If not, it records the text.

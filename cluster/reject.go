@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"net"
+	"slices"
 	"strings"
 )
 
@@ -14,47 +14,40 @@ const (
 	rejectUnreadable = "unreadable" // the message is corrupt or came from another program
 )
 
-// rejectLines are the memberlist log fragments that indicate a rejected message. memberlist reports rejections nowhere
-// else.
-var rejectLines = []struct{ reason, text string }{
-	{rejectLabel, "with unacceptable label"},
-	{rejectKey, "Decrypt packet failed"},
-	{rejectKey, "no installed keys could decrypt"},
-	{rejectKey, "encryption is configured but"},
-	{rejectName, errNotKlatch.Error()},
-	{rejectRelease, "is incompatible"},
-	{rejectUnreadable, errCompressed.Error()},
-	{rejectUnreadable, errTooLong.Error()},
-	{rejectUnreadable, "label header"},
-	{rejectUnreadable, "Failed to decode"},
-	{rejectUnreadable, "not supported"},
-	{rejectUnreadable, "invalid msgType"},
-	{rejectUnreadable, "missing message type"},
-	{rejectUnreadable, "packet too short"},
+// rejection describes one reason for rejecting a message.
+type rejection struct {
+	reason    string
+	fragments []string // of memberlist's log lines; memberlist reports rejections nowhere else
+	advice    string   // for the operator
 }
 
-// rejectAdvice maps each reason to a hint for the operator.
-var rejectAdvice = map[string]string{
-	rejectLabel: "it belongs to another cluster; " +
-		"if it should be a member of this one, start both with the same --cluster",
-	rejectKey: "its secret differs from the secret of this node; " +
+var rejections = []rejection{{
+	rejectLabel,
+	[]string{"with unacceptable label"},
+	"it belongs to another cluster; if it should be a member of this one, start both with the same --cluster",
+}, {
+	rejectKey,
+	[]string{"Decrypt packet failed", "no installed keys could decrypt", "encryption is configured but"},
+	"its secret differs from the secret of this node; " +
 		"if it should be a member, copy the secret file of this node to it",
-	rejectName:       "a program that is not klatch sends memberlist messages to this node",
-	rejectRelease:    "its release differs too much from the release of this node; upgrade in smaller steps",
-	rejectUnreadable: "another program may have sent it, or it was corrupted in transit",
-}
+}, {
+	rejectName,
+	[]string{errNotKlatch.Error()},
+	"a program that is not klatch sends memberlist messages to this node",
+}, {
+	rejectRelease,
+	[]string{"is incompatible"},
+	"its release differs too much from the release of this node; upgrade in smaller steps",
+}, {
+	rejectUnreadable,
+	[]string{
+		errCompressed.Error(), errTooLong.Error(), "label header", "Failed to decode", "not supported",
+		"invalid msgType", "missing message type", "packet too short",
+	},
+	"another program may have sent it, or it was corrupted in transit",
+}}
 
-// parseRejection extracts the reason and the sending host from a log line. It returns false if the line is not about a
-// rejected message.
-func parseRejection(text string) (reason, host string, ok bool) {
-	for _, m := range rejectLines {
-		if strings.Contains(text, m.text) {
-			_, from, _ := strings.Cut(text, "from=")
-			if host, _, err := net.SplitHostPort(from); err == nil {
-				return m.reason, host, true // drop the port, which varies between connections
-			}
-			return m.reason, from, true
-		}
-	}
-	return "", "", false
+// containsAny reports whether text contains one of the fragments.
+func containsAny(text string, fragments ...string) bool {
+	return slices.ContainsFunc(fragments, func(fragment string) bool { return strings.Contains(text, fragment) })
 }

@@ -198,14 +198,13 @@ func (c *Cluster) join(addr netip.AddrPort) error {
 		return nil
 	}
 	text := strings.Join(strings.Fields(err.Error()), " ")
-	has := func(part string) bool { return strings.Contains(text, part) }
 	kind := ErrUnreachable
 	switch {
-	case has("could decrypt"):
+	case containsAny(text, "could decrypt"):
 		return fmt.Errorf("join %s: %w", addr, ErrOtherKey) // the text adds nothing
-	case has("EOF"), has("connection reset"), has("broken pipe"):
+	case containsAny(text, "EOF", "connection reset", "broken pipe"):
 		kind = ErrOtherCluster
-	case has("is incompatible"):
+	case containsAny(text, "is incompatible"):
 		kind = ErrOtherRelease
 	}
 	return fmt.Errorf("join %s: %w (%s)", addr, kind, text)
