@@ -77,35 +77,29 @@ func TenantShardKey(home string, shard int) Key {
 // With returns a copy of the log with the changed tenants added or replaced. Their Version must already be set to
 // version.
 func (l *TenantLog) With(version Version, writer uint64, changed ...*Tenant) *TenantLog {
-	next := *l
-	next.Version, next.Writer = version, writer
-	next.Writes = remember(l.Writes, Write{Version: version, Writer: writer})
-	next.Recent = make([]*Tenant, 0, len(l.Recent)+len(changed))
 	spaces := make(map[string]bool, len(changed))
 	for _, t := range changed {
 		spaces[t.Space()] = true
 	}
-	for _, t := range l.Recent {
-		if !spaces[t.Space()] {
-			next.Recent = append(next.Recent, t)
-		}
-	}
+	next := l.next(version, writer, func(t *Tenant) bool { return spaces[t.Space()] })
 	next.Recent = append(next.Recent, changed...)
-	return &next
+	return next
 }
 
 // Without returns a copy of the log without the changes up to and including through, which must already be in the
 // shards.
 func (l *TenantLog) Without(through, version Version, writer uint64) *TenantLog {
+	next := l.next(version, writer, func(t *Tenant) bool { return t.Version <= through })
+	next.Compacted = through
+	return next
+}
+
+// next returns a copy of the log for its next write, without the tenants for which drop returns true.
+func (l *TenantLog) next(version Version, writer uint64, drop func(*Tenant) bool) *TenantLog {
 	next := *l
 	next.Version, next.Writer = version, writer
 	next.Writes = remember(l.Writes, Write{Version: version, Writer: writer})
-	next.Compacted, next.Recent = through, nil
-	for _, t := range l.Recent {
-		if t.Version > through {
-			next.Recent = append(next.Recent, t)
-		}
-	}
+	next.Recent = slices.DeleteFunc(slices.Clone(l.Recent), drop)
 	return &next
 }
 
