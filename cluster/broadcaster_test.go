@@ -32,7 +32,7 @@ func TestQueueHeartbeatConcurrentWithRound(t *testing.T) {
 }
 
 func TestLinkAckClearsSuspicion(t *testing.T) {
-	l := link{owes: start, acked: 1} // the reply to a heartbeat was lost
+	l := link{pendingSince: start, acked: 1} // the reply to a heartbeat was lost
 	later := start.Add(suspectAfter)
 	if l.onHeartbeat(proto.Heartbeat{Sent: 1, Applied: 1}, later); !l.suspected(later) {
 		t.Error("suspected() after a repeated ack = false, want true")

@@ -42,12 +42,12 @@ const (
 // the reply was sent after t, and carries the peer's last batch number. Once all batches up to that number have
 // arrived, this node has everything the peer published before t, and knownUntil advances to t.
 type link struct {
-	since      time.Time // when the peer was first seen as a member
-	knownUntil time.Time // see above; zero if nothing is known yet
-	requested  time.Time // when the peer was last polled
-	owes       time.Time // time of the oldest outstanding poll; zero if none
-	silent     time.Time // when the peer was marked as failed; zero if it is responsive
-	lost       bool      // memberlist has removed the peer, but depart has not run yet
+	since        time.Time // when the peer was first seen as a member
+	knownUntil   time.Time // see above; zero if nothing is known yet
+	requested    time.Time // when the peer was last polled
+	pendingSince time.Time // time of the oldest outstanding poll; zero if none
+	silent       time.Time // when the peer was marked as failed; zero if it is responsive
+	lost         bool      // memberlist has removed the peer, but depart has not run yet
 	// replaced is when another incarnation with the same node name was first seen, or zero. Usually this peer has
 	// exited and memberlist has yet to notice, but two live nodes may share a name by mistake. A reply to a heartbeat
 	// sent after replaced proves that the peer is alive.
@@ -105,7 +105,7 @@ func (l *link) aliveAfter(mark time.Time, m proto.Heartbeat) bool {
 
 // suspected reports whether the peer may be dead.
 func (l *link) suspected(now time.Time) bool {
-	return !l.silent.IsZero() || !l.owes.IsZero() && now.Sub(l.owes) >= suspectAfter
+	return !l.silent.IsZero() || !l.pendingSince.IsZero() && now.Sub(l.pendingSince) >= suspectAfter
 }
 
 // fallsSilent reports whether the peer should now be marked as failed.
@@ -114,7 +114,7 @@ func (l *link) fallsSilent(now time.Time) bool {
 	if last.IsZero() {
 		last = l.since
 	}
-	return l.silent.IsZero() && !l.owes.IsZero() && now.Sub(l.owes) >= time.Second &&
+	return l.silent.IsZero() && !l.pendingSince.IsZero() && now.Sub(l.pendingSince) >= time.Second &&
 		clock.Elapsed(last, now) >= silentAfter
 }
 
@@ -126,14 +126,14 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 		l.lastSent, l.receivedAt = m.Sent, at
 	}
 	if m.Applied > l.acked { // an ack has no echo, but still shows that this node's messages reach the peer
-		l.acked, l.owes = m.Applied, time.Time{}
+		l.acked, l.pendingSince = m.Applied, time.Time{}
 	}
 	sent, ok := l.sentAt(m.Echo)
 	if !ok {
 		return false
 	}
-	if !sent.Before(l.owes) {
-		l.owes = time.Time{}
+	if !sent.Before(l.pendingSince) {
+		l.pendingSince = time.Time{}
 	}
 	if len(l.incomplete) < maxIncomplete {
 		l.incomplete = append(l.incomplete, incompleteHeartbeat{m.Last, sent})

@@ -46,7 +46,7 @@ func (c *Cluster) PossibleWriters() (names []string) {
 	h, now := c.health, c.now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.inSync(now) || h.looked.IsZero() || clock.Elapsed(h.looked, now) < MaxLag {
+	if h.inSync(now) || h.lastRead.IsZero() || clock.Elapsed(h.lastRead, now) < MaxLag {
 		return nil
 	}
 	h.confirmations(func(node proto.Sender, at time.Time) {
@@ -81,7 +81,7 @@ func (h *peerHealth) storeDown(at time.Time, voters []string) (began bool) {
 }
 
 // down reports whether the latest read of the node records has failed or stalled. The caller holds the lock.
-func (h *peerHealth) down() bool { return h.outage.failed.After(h.looked) }
+func (h *peerHealth) down() bool { return h.outage.failed.After(h.lastRead) }
 
 // inOutage is like down for a caller that does not hold the lock.
 func (h *peerHealth) inOutage() bool {
@@ -95,14 +95,14 @@ func (h *peerHealth) storeDownFor(now time.Time) time.Duration {
 	if !h.down() {
 		return 0
 	}
-	return max(now.Sub(h.looked), time.Microsecond) // very long if no read has succeeded yet
+	return max(now.Sub(h.lastRead), time.Microsecond) // very long if no read has succeeded yet
 }
 
 // noteStore reports whether a heartbeat confirms the outage. It does not if the peer could read the store for longer
 // than this node: nodes may have registered and written in that time. The caller holds the lock.
 func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confirms bool) {
 	sent, ok := l.sentAt(m.Echo)
-	if !ok || m.StoreDownFor == 0 || at.Sub(h.looked)-m.StoreDownFor >= MaxLag {
+	if !ok || m.StoreDownFor == 0 || at.Sub(h.lastRead)-m.StoreDownFor >= MaxLag {
 		return false
 	}
 	l.storeDownAt = later(l.storeDownAt, sent)
@@ -139,7 +139,7 @@ func (h *peerHealth) nodesKnownUntil() time.Time {
 	if h.down() {
 		h.confirmations(func(_ proto.Sender, at time.Time) { confirmed = earlier(confirmed, at) })
 	}
-	return later(h.looked, confirmed)
+	return later(h.lastRead, confirmed)
 }
 
 // extendByQuorum moves knownUntil forward by the time in which the store had no quorum. This time must have begun while

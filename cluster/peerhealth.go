@@ -33,7 +33,7 @@ type peerHealth struct {
 	// unreachable holds nodes that are out of contact but may still write to the store: failed members, and registered
 	// nodes that are not members.
 	unreachable map[proto.Sender]unreachable
-	looked      time.Time // when the last successful read of the node records began
+	lastRead    time.Time // when the last successful read of the node records began
 	outage      outage
 	waiters     []*waiter
 
@@ -74,16 +74,16 @@ func newPeerHealth(self proto.Sender, records bool, now time.Time) *peerHealth {
 // inSync reports whether the cache may be used without checking the store.
 func (h *peerHealth) inSync(now time.Time) bool { return h.syncState.Load().holds(now) }
 
-// restsOn reports whether a link with this knownUntil may be the one that determines syncState. If not, advancing the
+// dependsOn reports whether a link with this knownUntil may be the one that determines syncState. If not, advancing the
 // link needs no refresh.
-func (h *peerHealth) restsOn(knownUntil time.Time) bool {
+func (h *peerHealth) dependsOn(knownUntil time.Time) bool {
 	t := h.syncState.Load()
 	return t == nil || t.knownUntil.Equal(knownUntil)
 }
 
 // refresh recomputes syncState. The caller holds the lock.
 func (h *peerHealth) refresh() {
-	if h.records && h.looked.IsZero() {
+	if h.records && h.lastRead.IsZero() {
 		h.syncState.Store(nil)
 		return
 	}
@@ -273,7 +273,7 @@ func (h *peerHealth) progress(contiguous func(proto.Sender) uint64) {
 		if len(link.incomplete) == 0 {
 			delete(h.incomplete, sender)
 		}
-		stale = stale || !link.knownUntil.Equal(before) && h.restsOn(before)
+		stale = stale || !link.knownUntil.Equal(before) && h.dependsOn(before)
 	}
 	if stale {
 		h.refresh()
@@ -318,7 +318,7 @@ func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	if !h.hasChecked() {
 		close(h.checked)
 	}
-	h.looked = r.at
+	h.lastRead = r.at
 	h.outage.register(r, h.self)
 	h.refresh()
 }
@@ -360,8 +360,8 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	}
 	if out.heartbeat.Reply != proto.NoReply {
 		link.requested = now
-		if link.owes.IsZero() {
-			link.owes = now
+		if link.pendingSince.IsZero() {
+			link.pendingSince = now
 		}
 	}
 	return true

@@ -182,7 +182,7 @@ func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
 		switch {
 		case len(state.numbers.gaps) == 0:
 			continue
-		case state.numbers.hopeless(), now.Sub(state.since) >= repairWithin,
+		case state.numbers.tooManyLost(), now.Sub(state.since) >= repairWithin,
 			state.departed && now.Sub(state.since) >= grace:
 			return nil, true
 		case !now.Before(state.request):
@@ -226,7 +226,7 @@ func (o *senders) schedule(state *sender) {
 		state.since, state.request, state.pause, state.requested = since, since.Add(grace), 2*grace, 0
 	}
 	at := earlier(state.request, state.since.Add(repairWithin))
-	if state.numbers.hopeless() {
+	if state.numbers.tooManyLost() {
 		at = state.since
 	}
 	if o.check.IsZero() || at.Before(o.check) {

@@ -97,8 +97,8 @@ func (t *tracker) count() (n uint64) {
 	return n
 }
 
-// hopeless reports whether so many batches are missing that a staleness barrier is cheaper than a repair.
-func (t *tracker) hopeless() bool { return t.count() > maxMissing || len(t.gaps) > maxGaps }
+// tooManyLost reports whether so many batches are missing that a staleness barrier is cheaper than a repair.
+func (t *tracker) tooManyLost() bool { return t.count() > maxMissing || len(t.gaps) > maxGaps }
 
 // closeGaps abandons the missing batches and returns the number of gaps. The caller must raise the staleness barrier to
 // cover them.
