@@ -11,7 +11,10 @@ const WireVersion = 1
 const MaxMessageBytes = 1200
 
 // Message is a message between nodes, such as [Batch] or [Heartbeat].
-type Message interface{ tagged[Message] }
+type Message interface {
+	kind() (number, fields int) // see tagged
+	wire(c *codec) Message
+}
 
 // Messages returns the zero value of every message type, for exhaustive tests.
 func Messages() []Message {

@@ -13,7 +13,8 @@ type Notification interface {
 	// immediately; others may be delayed a few milliseconds to share a datagram.
 	Urgent() bool
 
-	tagged[Notification]
+	kind() (number, fields int) // see tagged
+	wire(c *codec) Notification
 }
 
 // Notifications returns the zero value of every notification type, for exhaustive tests.
