@@ -94,10 +94,10 @@ func (p Purge) wire(c *codec) Notification {
 
 // LeaseFreed announces the release of a session's lease. Version is the session's content version.
 type LeaseFreed struct {
-	Key     Key
-	Version Version
-	Heir    uint64 // incarnation that now holds the lease; 0 if it is free
-	Awaited bool   // a client on another node is waiting for the lease
+	Key        Key
+	Version    Version
+	NextHolder uint64 // incarnation that now holds the lease; 0 if it is free
+	Awaited    bool   // a client on another node is waiting for the lease
 }
 
 // Urgent implements [Notification].
@@ -108,7 +108,7 @@ func (LeaseFreed) kind() (number, fields int) { return 4, 4 }
 func (l LeaseFreed) wire(c *codec) Notification {
 	c.key(&l.Key)
 	c.version(&l.Version)
-	c.uint(&l.Heir)
+	c.uint(&l.NextHolder)
 	c.bool(&l.Awaited)
 	return result[Notification](c, l)
 }

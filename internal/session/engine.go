@@ -115,7 +115,7 @@ func (m *Manager) onNotification(from proto.Sender, notification proto.Notificat
 			entry.Value.recorded.Store(true)
 		}
 	case proto.LeaseFreed:
-		if !m.locks.queues.wake(n.Key) && n.Heir == m.records.Writer {
+		if !m.locks.queues.wake(n.Key) && n.NextHolder == m.records.Writer {
 			m.of(n.Key).Locker().handOff(n.Key, proto.Sender{}) // no local waiter is left
 		}
 	case proto.Waiting:

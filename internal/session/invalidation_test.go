@@ -21,8 +21,8 @@ func forgeries(key proto.Key) (items []proto.Notification) {
 		items = append(items,
 			proto.Invalidate{Key: key, Version: version}, proto.Invalidate{Key: key, Version: version, Dead: true},
 			proto.Event{Key: key, Cause: proto.Changed, Version: version, Previous: version},
-			proto.LeaseFreed{Key: key, Version: version, Heir: 1, Awaited: true},
-			proto.LeaseFreed{Key: key, Version: version, Heir: rogue.Incarnation},
+			proto.LeaseFreed{Key: key, Version: version, NextHolder: 1, Awaited: true},
+			proto.LeaseFreed{Key: key, Version: version, NextHolder: rogue.Incarnation},
 		)
 	}
 	return append(items, proto.Touched{Key: key}, proto.Event{Key: key, Cause: proto.Destroyed},

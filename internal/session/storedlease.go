@@ -329,7 +329,7 @@ func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) 
 	case lease == nil:
 		notification.Awaited = had == nil || had.Writer == 0 // waiters for a client lease are not tracked
 	case lease.Token != had.Token:
-		notification.Heir, notification.Awaited = lease.Writer, true
+		notification.NextHolder, notification.Awaited = lease.Writer, true
 	default:
 		return proto.Touched{Key: key}
 	}
