@@ -25,11 +25,10 @@ func onDisk(dir, storeID string) func(*Options) {
 func written(t *testing.T, p *testProxy) uint64 {
 	t.Helper()
 	synctest.Wait()
-	s := p.Stats().Disk
-	if s.Waiting != 0 {
-		t.Fatalf("%d responses wait to be written, want 0", s.Waiting)
+	if queued := p.disk.queued.Load(); queued != 0 {
+		t.Fatalf("%d bytes wait to be written, want 0", queued)
 	}
-	return s.Written
+	return p.disk.written.Load()
 }
 
 func TestDiskTierWritesOnlyAfterHit(t *testing.T) {

@@ -217,8 +217,8 @@ func TestProxyStreamsOversizedBodyUncached(t *testing.T) {
 			t.Errorf("got %d bytes, want %d", n, parts*len(part))
 		}
 	}
-	if s := p.Stats(); s.Bytes > limit {
-		t.Errorf("cached %d bytes, want at most %d", s.Bytes, limit)
+	if size := p.memory.entries.WeightedSize(); size > limit {
+		t.Errorf("cached %d bytes, want at most %d", size, limit)
 	}
 }
 
