@@ -129,8 +129,8 @@ func (h *host) Shutdown(ctx context.Context) error {
 func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Logs: members.Cluster,
-		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants, Events: h.Events, Purges: h.Purges, Problems: h.Problems,
-		Guard: h.guard, PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
+		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
+		Problems: h.Problems, Guard: h.guard, PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
 		Backup:   h.node.WriteBackup, Announce: h.announce,
 		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
@@ -140,7 +140,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 func (h *host) newConsole(members node.Membership) *console.Console {
 	opts := console.Options{
 		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
-		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants, Events: h.Events,
+		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events,
 		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages,
 	}
 	if h.proxy != nil {

@@ -22,6 +22,7 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/readable"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 )
@@ -52,7 +53,7 @@ type Membership interface {
 // Options configures an [API]. All fields except PublicHosts and AdminHosts are required.
 type Options struct {
 	Tenants    Tenants
-	Registry   Registry // manages tenants
+	Registry   *tenant.Registry[Tenant] // manages tenants
 	Events     *events.Log
 	Purges     *purge.Register
 	Keys       *keyring.Rotation

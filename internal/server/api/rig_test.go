@@ -120,9 +120,9 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Cleanup(documents.Close)
 	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant,
 		Sessions: *r.manager, Documents: documents}}
-	registry := tenant.New(tenant.Options[string]{
+	registry := tenant.New(tenant.Options[Tenant]{
 		Records: record.Options{Store: r.store, Publisher: fake.Publisher{}, Writer: 1},
-		Make:    func(*tenant.Site[string]) string { return "" },
+		Make:    func(*tenant.Site[Tenant]) Tenant { return Tenant{} },
 	})
 	t.Cleanup(registry.Close)
 	r.api = New(Options{

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -17,14 +16,6 @@ import (
 	"klatch/internal/web/problem"
 	"klatch/proto"
 )
-
-// Registry reads and updates tenants.
-type Registry interface {
-	Get(ctx context.Context, name string) (*proto.Tenant, error)
-	List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error)
-	Put(ctx context.Context, condition tenant.Condition, drafts ...tenant.Draft) ([]*proto.Tenant, error)
-	Remove(ctx context.Context, name string, condition tenant.Condition) (unconfirmed []string, err error)
-}
 
 // draftBody is the request body that creates or replaces a tenant.
 type draftBody struct {

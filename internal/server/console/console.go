@@ -13,6 +13,7 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/readable"
+	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
 )
@@ -27,7 +28,7 @@ type Options struct {
 	Logger *zap.Logger
 
 	Tenants  api.Tenants
-	Registry api.Registry
+	Registry *tenant.Registry[api.Tenant]
 	Events   *events.Log
 	// Settings returns a tenant's effective settings on this node. A nil argument selects the default tenant.
 	Settings func(*proto.Tenant) []config.Effective
