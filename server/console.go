@@ -31,8 +31,8 @@ func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector
 	return receipt.Unconfirmed, err
 }
 
-// lookInCache requests a page from this node's proxy on behalf of the console.
-func (h *host) lookInCache(ctx context.Context, url, client string) (console.Cached, error) {
+// fetchPage requests a page from this node's proxy on behalf of the console.
+func (h *host) fetchPage(ctx context.Context, url, client string) (console.Cached, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return console.Cached{}, err

@@ -130,7 +130,8 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Logs: members.Cluster,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
-		Problems: h.Problems, Guard: h.guard, PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
+		Problems: h.Problems, Guard: h.guard,
+		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
 		Backup:   h.node.WriteBackup, Announce: h.announce,
 		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
@@ -144,7 +145,7 @@ func (h *host) newConsole(members node.Membership) *console.Console {
 		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages,
 	}
 	if h.proxy != nil {
-		opts.Look = h.lookInCache
+		opts.Fetch = h.fetchPage
 	}
 	return console.New(opts)
 }

@@ -35,7 +35,7 @@ func listen(key, address string) (net.Listener, error) {
 // newHTTPServer returns an unstarted HTTP server for the listener configured by the setting key.
 func newHTTPServer(key string, logger *zap.Logger) *http.Server {
 	errorLog := &connectionLog{
-		logger: logger.With(zap.String("listener", key)), few: rate.Sometimes{First: 10, Interval: time.Second},
+		logger: logger.With(zap.String("listener", key)), limit: rate.Sometimes{First: 10, Interval: time.Second},
 	}
 	return &http.Server{
 		ConnContext:       traffic.Connection,
@@ -50,7 +50,7 @@ func newHTTPServer(key string, logger *zap.Logger) *http.Server {
 // clients cannot fill the disk with log lines.
 type connectionLog struct {
 	logger *zap.Logger
-	few    rate.Sometimes
+	limit  rate.Sometimes
 }
 
 // Write implements io.Writer.
@@ -59,7 +59,7 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("Accept error")) {
 		level = zap.ErrorLevel // affects all clients, as when file descriptors run out
 	}
-	l.few.Do(func() { l.logger.Log(level, strings.TrimSpace(string(line))) })
+	l.limit.Do(func() { l.logger.Log(level, strings.TrimSpace(string(line))) })
 	return len(line), nil
 }
 

@@ -57,7 +57,7 @@ func (a app) home(w http.ResponseWriter, r *http.Request) {
 	}
 	page := homePage{Node: a.Node, Session: s.ID(), Visits: now.Number, Recent: recent}
 	w.Header().Set("Cache-Control", "no-store")
-	if !readable.ForPeople(r) {
+	if !readable.AcceptsHTML(r) {
 		writeJSON(w, http.StatusOK, page)
 		return
 	}

@@ -49,7 +49,7 @@ func (c Cached) Why() string {
 type cachePage struct {
 	Tenant, URL string
 	Entries     survey[[]inspect.CacheEntry]
-	Keepers     int     // number of nodes that have the page cached
+	Holders     int     // number of nodes that have the page cached
 	Found       *Cached // nil unless the console fetched the page
 }
 
@@ -67,18 +67,18 @@ func (r request) cache() (any, error) {
 	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
 	data.Entries = surveyAll(r, inspect.EntriesMethod, subject)
 	for _, reply := range data.Entries.Replies {
-		data.Keepers += min(len(reply.Value), 1)
+		data.Holders += min(len(reply.Value), 1)
 	}
-	if data.Keepers > 0 && !r.query.Has("ask") {
+	if data.Holders > 0 && !r.query.Has("ask") {
 		return data, nil
 	}
-	if r.Look == nil {
+	if r.Fetch == nil {
 		return nil, errors.New("this node has no cache: see the settings proxy and origin")
 	}
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
 		return data, nil // do not let other sites trigger origin requests
 	}
-	found, err := r.Look(r.ctx, target.String(), r.RemoteAddr)
+	found, err := r.Fetch(r.ctx, target.String(), r.RemoteAddr)
 	if found.Header["Set-Cookie"] != nil {
 		found.Header.Set("Set-Cookie", "(hidden)")
 	}

@@ -95,12 +95,12 @@ type total struct {
 	nodes int // number of nodes with a sample; 0 is a gap
 }
 
-// late is the time allowed after an interval ends for all nodes to report it.
-const late = 2 * time.Second
+// reportDelay is the time allowed after an interval ends for all nodes to report it.
+const reportDelay = 2 * time.Second
 
 // totals sums the nodes' samples into one total per interval of the last 15 minutes, oldest first.
 func totals(nodes []node, now time.Time) []total {
-	newest := vitals.Number(now.Add(-late))
+	newest := vitals.Number(now.Add(-reportDelay))
 	all := make([]total, vitals.Kept)
 	for i := range all {
 		all[i].Requests, all[i].Store = vitals.Times{}, vitals.Times{}

@@ -74,8 +74,8 @@ type reports struct {
 	known      map[string]node
 }
 
-// look returns all members, sorted by name. Membership is current; the reports are about a second old.
-func (all *reports) look(ctx context.Context) []node {
+// nodes returns all members, sorted by name. Membership is current; the reports are about a second old.
+func (all *reports) nodes(ctx context.Context) []node {
 	all.mu.Lock()
 	age := time.Since(all.refreshed)
 	if all.refreshing == nil && age >= refreshEvery {

@@ -10,7 +10,7 @@ func TestReportsRefreshAfterIdlePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := reports{cluster: &fakeCluster{}}
 		for range 3 {
-			nodes := all.look(t.Context())
+			nodes := all.nodes(t.Context())
 			if len(nodes) != 3 {
 				t.Fatalf("got %d reports, want 3", len(nodes))
 			}

@@ -18,7 +18,7 @@ import (
 	"klatch/proto"
 )
 
-// Options configures a [Console]. All fields except Hosts and Look are required.
+// Options configures a [Console]. All fields except Hosts and Fetch are required.
 type Options struct {
 	Node    string // this node's name
 	Cluster Cluster
@@ -34,9 +34,9 @@ type Options struct {
 	Settings func(*proto.Tenant) []config.Effective
 	// CountSessions returns the number of sessions in a tenant's space.
 	CountSessions func(ctx context.Context, space string) (int, error)
-	// Look requests a page from this node's caching proxy on behalf of the given client address. It is nil if the node
+	// Fetch requests a page from this node's caching proxy on behalf of the given client address. It is nil if the node
 	// has no proxy.
-	Look func(ctx context.Context, url, client string) (Cached, error)
+	Fetch func(ctx context.Context, url, client string) (Cached, error)
 	// Purge invalidates cached pages on all nodes and returns the names of those that have not acknowledged.
 	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
@@ -99,7 +99,7 @@ func exactly(path string) string {
 // fromBrowser reports whether r is meant for the console rather than the JSON API.
 func fromBrowser(r *http.Request) bool {
 	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") ||
-		readable.ForPeople(r) || isStream(r)
+		readable.AcceptsHTML(r) || isStream(r)
 }
 
 // isStream reports whether r is the EventSource request of an open page.

@@ -143,7 +143,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	c := New(Options{
 		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
 		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
-		Look: func(context.Context, string, string) (Cached, error) {
+		Fetch: func(context.Context, string, string) (Cached, error) {
 			return Cached{Status: 200, Reason: "private"}, nil
 		},
 	})

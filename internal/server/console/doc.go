@@ -12,7 +12,7 @@
 //     classes, which are documented in assets/console.css. Template functions are in format.go. The
 //     Content Security Policy forbids inline styles and scripts.
 //  2. Write NAME.go with a method of request that returns the template's data, as nodes.go does. Anything it needs from
-//     the local node is a field of [Options], set in server/host.go. For cluster-wide data, call reports.look, which
+//     the local node is a field of [Options], set in server/host.go. For cluster-wide data, call reports.nodes, which
 //     returns every node's report, and extend [inspect.Report] if necessary. To query all nodes about one session, URL
 //     or tenant, call surveyAll.
 //  3. Add the page to the pages table in routes.go, which drives the navigation and declares the required permission.
@@ -20,5 +20,5 @@
 //     checks the scope and writes an audit log entry. Pages link to an action by path and query, as in
 //     /nodes/drain?node=n2.
 //
-// If a page's data is expensive to load, set its still field: the page is then rendered once, without live updates.
+// If a page's data is expensive to load, set its static field: the page is then rendered once, without live updates.
 package console

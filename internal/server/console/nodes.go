@@ -17,7 +17,7 @@ type row struct {
 }
 
 func (r request) nodes() (any, error) {
-	nodes := r.reports.look(r.ctx)
+	nodes := r.reports.nodes(r.ctx)
 	var rows []row
 	for _, n := range nodes {
 		delays := map[string]time.Duration{}

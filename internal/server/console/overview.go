@@ -14,7 +14,7 @@ type overview struct {
 }
 
 func (r request) overview() (any, error) {
-	nodes := r.reports.look(r.ctx)
+	nodes := r.reports.nodes(r.ctx)
 	return overview{summarize(nodes), picture(nodes)}, nil
 }
 

@@ -103,7 +103,7 @@ func (p *page) template() string { return cmp.Or(strings.TrimPrefix(p.Path, "/")
 
 // serve responds with the page, or with its live-update stream.
 func (p *page) serve(r request) {
-	if isStream(r.Request) && !p.still {
+	if isStream(r.Request) && !p.static {
 		p.stream(r)
 		return
 	}
@@ -112,7 +112,7 @@ func (p *page) serve(r request) {
 		r.fail(http.StatusBadGateway, err)
 		return
 	}
-	f := frame{Title: p.Title, Path: p.Path, Data: data, Live: !p.still}
+	f := frame{Title: p.Title, Path: p.Path, Data: data, Live: !p.static}
 	if f.Live {
 		f.Others = others(r.Cluster.Members(), r.TLS != nil)
 	}

@@ -5,12 +5,12 @@ import "klatch/internal/server/access"
 // page is a console page. Its template is pages/NAME.html, where NAME is the last element of Path, or "overview" for
 // "/".
 type page struct {
-	Path  string
-	Title string // shown in the navigation
-	need  permission
-	still bool // no live updates, because the data is expensive to load
+	Path   string
+	Title  string // shown in the navigation
+	need   permission
+	static bool // no live updates, because the data is expensive to load
 
-	// load returns the template's data. Unless still is set, it runs four times a second per visitor. Errors are shown
+	// load returns the template's data. Unless static is set, it runs four times a second per visitor. Errors are shown
 	// to the visitor.
 	load func(request) (any, error)
 }
@@ -18,10 +18,10 @@ type page struct {
 var pages = []*page{
 	{Path: "/", Title: "Overview", need: forCluster(access.Read), load: request.overview},
 	{Path: "/nodes", Title: "Nodes", need: forCluster(access.Read), load: request.nodes},
-	{Path: "/sessions", Title: "Sessions", need: forTenant(access.Admin), still: true, load: request.sessions},
-	{Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), still: true, load: request.cache},
-	{Path: "/requests", Title: "Requests", need: forTenant(access.Admin), still: true, load: request.requests},
-	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), still: true, load: request.tenants},
+	{Path: "/sessions", Title: "Sessions", need: forTenant(access.Admin), static: true, load: request.sessions},
+	{Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, load: request.cache},
+	{Path: "/requests", Title: "Requests", need: forTenant(access.Admin), static: true, load: request.requests},
+	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), static: true, load: request.tenants},
 }
 
 var actions = []action{

@@ -33,7 +33,7 @@ type nodeLoad struct {
 
 // Summary returns the cluster's status. It shares the pages' cached reports, so additional callers cause no additional
 // RPCs.
-func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.look(ctx)) }
+func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.nodes(ctx)) }
 
 func summarize(nodes []node) Summary {
 	s := Summary{verdict: judge(nodes), Charts: charts(totals(nodes, time.Now()))}

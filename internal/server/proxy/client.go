@@ -39,7 +39,7 @@ const clientCert = "Client-Cert"
 // overridesRequest reports whether a field can override the request's host, path or method. Some web frameworks honor
 // such fields, but they are not part of the cache key, so forwarding them would allow cache poisoning.
 func overridesRequest(method, name string) bool {
-	switch name = asOriginsRead(name); name {
+	switch name = normalizeFieldName(name); name {
 	case "Front-End-Https", "X-Host", "X-Original-Host", "X-Original-Uri", "X-Original-Url", "X-Rewrite-Uri",
 		"X-Rewrite-Url", "X-Scheme", "X-Script-Name", "X-Url-Scheme":
 		return true
@@ -57,7 +57,7 @@ func overridesRequest(method, name string) bool {
 // claimsIdentity reports whether a field asserts the client's address, certificate or user. Origins trust these fields,
 // so only trusted proxies may send them. Proxy is included because CGI exposes it as HTTP_PROXY.
 func claimsIdentity(name string) bool {
-	switch name = asOriginsRead(name); name {
+	switch name = normalizeFieldName(name); name {
 	case "Proxy", "Client-Cert-Chain", "Remote-User", "X-Remote-User", "X-Envoy-External-Address":
 		return true
 	}
@@ -71,8 +71,8 @@ func claimsIdentity(name string) bool {
 	return false
 }
 
-// asOriginsRead normalizes a field name the way CGI, WSGI and PHP do, treating _ as -.
-func asOriginsRead(name string) string {
+// normalizeFieldName normalizes a field name the way CGI, WSGI and PHP do, treating _ as -.
+func normalizeFieldName(name string) string {
 	if strings.IndexByte(name, '_') < 0 {
 		return name
 	}

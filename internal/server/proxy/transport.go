@@ -32,7 +32,7 @@ func (p *Proxy) RoundTrip(out *http.Request) (response *http.Response, err error
 	}
 	if err == nil {
 		response.Request = out
-		err = awaitBeginning(response)
+		err = awaitFirstBytes(response)
 	}
 	if err != nil {
 		return nil, err
@@ -43,9 +43,9 @@ func (p *Proxy) RoundTrip(out *http.Request) (response *http.Response, err error
 // heldBytes is the amount of body that makes net/http flush the response header from its 2 KiB buffer.
 const heldBytes = 2<<10 + 1
 
-// awaitBeginning returns an error if the body is truncated within its first heldBytes, while a clean error response is
+// awaitFirstBytes returns an error if the body is truncated within its first heldBytes, while a clean error response is
 // still possible. It adds no latency, since net/http would buffer these bytes anyway.
-func awaitBeginning(response *http.Response) error {
+func awaitFirstBytes(response *http.Response) error {
 	_, stored := response.Body.(*pinnedBody)
 	if stored || response.ContentLength <= 0 || response.Request.Method == http.MethodHead {
 		return nil // bodies of unknown length are flushed immediately

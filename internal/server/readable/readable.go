@@ -32,7 +32,7 @@ var (
 // Handler wraps next to render its JSON responses to browser GET requests as HTML.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet || !ForPeople(r) {
+		if r.Method != http.MethodGet || !AcceptsHTML(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -42,8 +42,8 @@ func Handler(next http.Handler) http.Handler {
 	})
 }
 
-// ForPeople reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
-func ForPeople(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
+// AcceptsHTML reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
+func AcceptsHTML(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
 // jsonBuffer buffers JSON responses and passes others through.
 type jsonBuffer struct {

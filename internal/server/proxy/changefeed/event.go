@@ -13,16 +13,16 @@ func Event(tenant string, versions *proto.Clock, urls []string, user string) pro
 	return proto.Event{
 		// The ID cannot collide with a document ID.
 		Key:   proto.Key{Tenant: tenant, Kind: proto.KindOrigin, ID: "#" + version.String()},
-		Cause: proto.Changed, Version: version, User: user, URLs: named(urls),
+		Cause: proto.Changed, Version: version, User: user, URLs: eventURLs(urls),
 	}
 }
 
 // maxURLBytes limits the total size of an event's URLs, since an event must fit in one datagram.
 const maxURLBytes = 800
 
-// named returns the URL list for an event. If urls is too long, it is collapsed to the common prefix plus "*".
+// eventURLs returns the URL list for an event. If urls is too long, it is collapsed to the common prefix plus "*".
 // Subscribers may then refetch unchanged pages but never miss a change.
-func named(urls []string) []string {
+func eventURLs(urls []string) []string {
 	size, common := 0, ""
 	for i, u := range urls {
 		size += len(u)

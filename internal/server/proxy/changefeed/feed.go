@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// heartbeat is the interval at which an idle feed must send an empty line. The connection is closed after silence
-	// without any data.
-	heartbeat = 3 * time.Second
-	silence   = 10 * time.Second
+	// heartbeat is the interval at which an idle feed must send an empty line. The connection is closed after
+	// idleTimeout without any data.
+	heartbeat   = 3 * time.Second
+	idleTimeout = 10 * time.Second
 	// reopenAfter is the delay before reconnecting. If the database stays unreachable for maxOutage, this node gives up
 	// and lets another try.
 	reopenAfter = 50 * time.Millisecond
@@ -68,8 +68,8 @@ func (s sequence) behind(known sequence) bool {
 	return isErr == nil && wasErr == nil && is < was
 }
 
-// about is the database info response.
-type about struct {
+// databaseInfo is the database info response.
+type databaseInfo struct {
 	Sequence sequence `json:"update_seq"` // position of the latest change
 	// Created is the database's creation time. CouchDB 2.0 to 3.2 always report 0. CouchDB 1 and PouchDB report when
 	// they opened the database or started, so a restart looks like a new database.
@@ -77,7 +77,7 @@ type about struct {
 }
 
 // replaces reports whether the database has been recreated since known was fetched.
-func (a about) replaces(known about) bool {
+func (a databaseInfo) replaces(known databaseInfo) bool {
 	isSet := func(created sequence) bool { return created != "" && created != "0" }
 	return isSet(a.Created) && isSet(known.Created) && a.Created != known.Created ||
 		a.Sequence.behind(known.Sequence)
@@ -91,18 +91,18 @@ type feed struct {
 }
 
 // describe fetches the database info.
-func (f *feed) describe(ctx context.Context) (about, error) {
-	ctx, cancel := context.WithTimeout(ctx, silence)
+func (f *feed) describe(ctx context.Context) (databaseInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()
 	response, err := f.get(ctx, f.database)
 	if err != nil {
-		return about{}, err
+		return databaseInfo{}, err
 	}
 	defer response.Body.Close()
-	var now about
+	var now databaseInfo
 	err = json.NewDecoder(io.LimitReader(response.Body, maxInfoBytes)).Decode(&now)
 	if err != nil || now.Sequence == "" {
-		return about{}, fmt.Errorf("%s is not a CouchDB database: %w",
+		return databaseInfo{}, fmt.Errorf("%s is not a CouchDB database: %w",
 			f.database.Redacted(), errors.Join(err, errNoSequence))
 	}
 	return now, nil
@@ -131,7 +131,7 @@ func (f *feed) get(ctx context.Context, target *url.URL) (*http.Response, error)
 
 // read sends every change after known.Sequence to rows, reconnecting as needed. It returns when ctx is done, after
 // maxOutage without a connection, or with a recreatedError.
-func (f *feed) read(ctx context.Context, known about, rows chan<- row) error {
+func (f *feed) read(ctx context.Context, known databaseInfo, rows chan<- row) error {
 	for reached := f.now(); ; {
 		now, err := f.describe(ctx)
 		if err == nil && now.replaces(known) {
@@ -161,7 +161,7 @@ func (recreatedError) Error() string { return "database was recreated" }
 func (f *feed) follow(ctx context.Context, since sequence, rows chan<- row) (reached sequence, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	alive := time.AfterFunc(silence, func() { cancel(errSilent) })
+	alive := time.AfterFunc(idleTimeout, func() { cancel(errSilent) })
 	defer alive.Stop()
 
 	target := f.database.JoinPath("_changes")
@@ -177,7 +177,7 @@ func (f *feed) follow(ctx context.Context, since sequence, rows chan<- row) (rea
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, maxLine)
 	for lines.Scan() {
-		alive.Reset(silence)
+		alive.Reset(idleTimeout)
 		line := bytes.TrimSpace(lines.Bytes())
 		if len(line) == 0 {
 			continue // a heartbeat

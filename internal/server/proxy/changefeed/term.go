@@ -87,7 +87,9 @@ func (t *term) begin() error {
 }
 
 // known returns the database info saved in the record.
-func (t *term) known() about { return about{sequence(t.record.Sequence), sequence(t.record.Created)} }
+func (t *term) known() databaseInfo {
+	return databaseInfo{sequence(t.record.Sequence), sequence(t.record.Created)}
+}
 
 // startOver purges everything and rewinds to the start of a recreated database. It must run immediately: if the
 // database reports no creation time, the recreation becomes undetectable once its change count catches up.
@@ -196,7 +198,7 @@ func (t *term) publish() error {
 		}
 		events = append(events, proto.Event{
 			Key:   proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID),
-			Cause: cause, Version: c.Version, User: user, URLs: named(urls),
+			Cause: cause, Version: c.Version, User: user, URLs: eventURLs(urls),
 		})
 	}
 	if len(events) > 0 {
