@@ -10,7 +10,7 @@ func (r *Report) compare(earlier *Report) {
 	for _, t := range r.Tables {
 		for _, old := range earlier.Tables {
 			if old.Title == t.Title && t.compared != nil {
-				r.Table(t.Title+": the earlier run and this one", t.Keys).compare(old, t)
+				r.Table(t.Title+", compared with the earlier run", t.Keys).compare(old, t)
 			}
 		}
 	}

@@ -10,48 +10,36 @@ import (
 // Charts are drawn here instead of by a library, because their colors must follow the reader's light or dark theme, and
 // latencies need a logarithmic axis. Dimensions are in SVG units.
 const (
-	width, height            = 640.0, 300.0 // the height of a bar chart depends on its bars
+	width, height            = 640.0, 300.0
 	left, right, top, bottom = 60.0, 20.0, 12.0, 36.0
-	barHeight, groupHeight   = 22.0, 30.0
-	barText                  = 280.0 // space beside the longest bar
 
 	maxPoints = 12 // longer lines have no markers
 	maxLabels = 8
 	colors    = 8 // classes c0 to c7 in page.html
 )
 
-// drawing has the shapes of a chart, for page.html.
+// drawing has the shapes of a line chart, for page.html.
 type drawing struct {
-	Width, Height, Right              float64
-	Lines, Points, Bars, Grid, Labels []shape
+	Width, Height, Right        float64
+	Lines, Points, Grid, Labels []shape
 }
 
 type shape struct {
-	X, Y  float64 // for a bar, X is its length
-	Text  string  // for a line, its SVG path
+	X, Y  float64
+	Text  string // for a line, its SVG path
 	Class string
 }
 
-// Draw lays out the chart.
+// Max returns the highest value, which determines the scale of a bar chart. The browser lays out the bars.
+func (c *Chart) Max() float64 {
+	_, hi := c.limits()
+	return hi
+}
+
+// Draw lays out a line chart.
 func (c *Chart) Draw() drawing {
-	d := drawing{Width: width, Right: width - right}
-	lo, hi := c.limits()
-	if c.Bars {
-		for _, label := range c.Labels {
-			d.Height += groupHeight
-			d.Labels = append(d.Labels, shape{Y: d.Height - 8, Text: label})
-			for _, s := range c.Series {
-				if v := s.At(label); !math.IsNaN(v) {
-					length := max(v/hi*(width-barText), 1)
-					d.Bars = append(d.Bars, shape{length, d.Height, s.Name + " " + text(v), s.Class})
-					d.Height += barHeight
-				}
-			}
-		}
-		return d
-	}
-	d.Height = height
-	ticks, y := axis(lo, hi)
+	d := drawing{Width: width, Height: height, Right: width - right}
+	ticks, y := axis(c.limits())
 	for _, v := range ticks {
 		d.Grid = append(d.Grid, shape{X: left, Y: y(v), Text: tickLabel(v)})
 	}

@@ -46,6 +46,7 @@ func Run[R Result](o Output, w io.Writer, measure func() (R, error)) (failed boo
 		return true, errors.Join(err, encodeErr)
 	}
 	r := result.Report()
+	r.Failed = r.Failed || err != nil
 	if o.Earlier != "" {
 		r.compare(earlier.Report())
 		r.Text = ""

@@ -4,14 +4,15 @@ import (
 	"bytes"
 	_ "embed"
 	"encoding/base64"
+	"fmt"
 	"html/template"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"klatch/internal/sys/shell"
@@ -55,13 +56,14 @@ func machine(version string) map[string]string {
 	if unix.Uname(&system) == nil {
 		facts["Kernel"] = unix.ByteSliceToString(system.Sysname[:]) + " " + unix.ByteSliceToString(system.Release[:])
 	}
-	proc, err := procfs.NewDefaultFS()
-	if err != nil {
-		return facts
+	cpus, _ := os.ReadFile("/proc/cpuinfo") // only Linux has these files
+	memory, _ := os.ReadFile("/proc/meminfo")
+	if models := regexp.MustCompile(`model name\s*: (.*)`).FindAllSubmatch(cpus, -1); models != nil {
+		facts["CPUs"] = fmt.Sprintf("%d × %s", len(models), models[0][1])
 	}
-	facts["CPUs"] = cpus(proc)
-	if memory, err := proc.Meminfo(); err == nil && memory.MemTotalBytes != nil {
-		facts["Memory"] = text(float64(*memory.MemTotalBytes)/(1<<30)) + " GiB"
+	var kib float64
+	if _, err := fmt.Sscanf(string(memory), "MemTotal: %f", &kib); err == nil {
+		facts["Memory"] = text(kib/(1<<20)) + " GiB"
 	}
 	return facts
 }
