@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"log"
 	"os"
 	"path/filepath"
@@ -31,10 +30,7 @@ func newBench() *cobra.Command {
 		Example:            "  klatch bench sessions -b http://127.0.0.1:8002 -t 16 -ct 2 -i 5 -ci 20 -ts 5",
 		DisableFlagParsing: true, // pflag would parse -ct as -c -t
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if code := sessions.Main(cmd.Context(), release, args, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != 0 {
-				return exitCode(code)
-			}
-			return nil
+			return benchError(sessions.Main(cmd.Context(), release, args, cmd.OutOrStdout(), cmd.ErrOrStderr()))
 		},
 	}, newBenchTenants(), newBenchCache(), newBenchProxy(), newBenchHouse())
 }
@@ -59,7 +55,7 @@ is one object: {"cells":[{"tenants","handlers","threads","rps","p50_ms","p99_ms"
 	flags.DurationVar(&o.Time, "time", 2*time.Second, "`duration` of each cell of the grid")
 	flags.IntVar(&o.Changes, "changes", 50, "`number` of tenants to add and remove")
 	flags.BoolVar(&full, "full", false, "measure the whole grid of 72 cells")
-	return benchmark(cmd, func(ctx context.Context, logf bench.Logf) (tenants.Result, error) {
+	return benchmark(cmd, func(r *bench.Runner, result *tenants.Result) {
 		for name, value := range map[string]string{
 			"tenants": "1,10,50,100,1000,10000", "handlers": "0,10,50,100", "threads": "1,4,16", "changes": "200",
 		} {
@@ -67,7 +63,7 @@ is one object: {"cells":[{"tenants","handlers","threads","rps","p50_ms","p99_ms"
 				_ = flags.Set(name, value) // cannot fail
 			}
 		}
-		return tenants.Run(ctx, o, logf)
+		o.Measure(r, result)
 	})
 }
 
@@ -96,9 +92,7 @@ Workloads: best-effort, html, image, download, mixed. 1k and 64k have objects of
 	flags.DurationVar(&o.Rising, "rising", 4*time.Second, "`duration` of the rising phase")
 	flags.Float64Var(&o.Exponent, "zipf", 0.9, "Zipf `exponent` of the objects' popularity")
 	flags.Uint64Var(&o.Seed, "seed", 1, "`seed` for the objects and the requests")
-	return benchmark(cmd, func(ctx context.Context, logf bench.Logf) (cache.Result, error) {
-		return cache.Run(ctx, o, logf)
-	})
+	return benchmark(cmd, o.Measure)
 }
 
 func newBenchProxy() *cobra.Command {
@@ -119,13 +113,11 @@ make tools installs the database beside the klatch binary. It requires Node.js.`
 	flags.IntVar(&o.Changes, "changes", 200, "`number` of changes at the origin")
 	flags.IntVar(&o.Requests, "requests", 10_000, "`number` of requests under load")
 	flags.IntSliceVar(&o.Concurrency, "clients", []int{10, 50, 100, 250, 550}, "`numbers` of concurrent clients")
-	return benchmark(cmd, func(ctx context.Context, logf bench.Logf) (proxy.Result, error) {
+	return benchmark(cmd, func(r *bench.Runner, result *proxy.Result) {
 		binary, err := os.Executable()
-		if err != nil {
-			return proxy.Result{}, err
-		}
+		r.Check(err)
 		o.Binaries = filepath.Dir(binary)
-		return proxy.Run(ctx, o, logf)
+		o.Measure(r, result)
 	})
 }
 
@@ -150,27 +142,32 @@ Each request's latency is split into server time, store time and the remainder. 
 		Args:   arguments(4, 4),
 		RunE:   func(_ *cobra.Command, args []string) error { return house.Serve(args[0], args[1], args[2], args[3]) },
 	})
-	return benchmark(cmd, func(ctx context.Context, logf bench.Logf) (house.Result, error) {
+	return benchmark(cmd, func(r *bench.Runner, result *house.Result) {
 		if full {
 			o.PausedCalls = o.Calls
 		}
-		return house.Run(ctx, o, logf)
+		o.Measure(r, result)
 	})
 }
 
-// benchmark makes cmd call run and print its report.
-func benchmark[R report.Result](cmd *cobra.Command, run func(context.Context, bench.Logf) (R, error)) *cobra.Command {
+// benchmark makes cmd run measure and print its report.
+func benchmark[R report.Result](cmd *cobra.Command, measure func(*bench.Runner, *R)) *cobra.Command {
 	output := report.Output{Version: release}
 	cmd.Flags().StringVarP(&output.Format, "output", "o", "text", "`format` of the report: text, csv or json")
 	output.AddFlags(cmd.Flags())
 	cmd.Args = noArguments
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		logf := log.New(cmd.ErrOrStderr(), "", 0).Printf
-		failed, err := report.Run(output, cmd.OutOrStdout(), func() (R, error) { return run(cmd.Context(), logf) })
-		if err == nil && failed {
-			return exitCode(exitFailed)
-		}
-		return err
+		run := func() (R, error) { return bench.Run(cmd.Context(), logf, measure) }
+		return benchError(report.Run(output, cmd.OutOrStdout(), run))
 	}
 	return cmd
+}
+
+// benchError converts the results of [report.Run] to the error of a command.
+func benchError(failed bool, err error) error {
+	if err == nil && failed {
+		return exitCode(exitFailed) // the report says why
+	}
+	return err
 }

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"context"
 	"errors"
 	"math"
 	"slices"
@@ -29,53 +28,83 @@ func TestWorkloadSchedule(t *testing.T) {
 				var mu sync.Mutex
 				var got []int64
 				w, start := c.workload, time.Now()
-				w.Recorder = NewRecorder()
-				w.Do = func(ctx context.Context, _, _ int) error {
+				w.Do = func(int, int) {
 					mu.Lock()
 					got = append(got, time.Since(start).Milliseconds())
 					mu.Unlock()
 					time.Sleep(10 * ms)
-					return ctx.Err()
 				}
-				if err := w.Run(t.Context()); err != nil || !slices.Equal(got, c.want) {
-					t.Errorf("Run() = %v with requests at %v, want nil and %v", err, got, c.want)
-				}
-				if s := w.Recorder.Stats(); s.Count != len(c.want) || s.Mean != 10 {
-					t.Errorf("Stats() = %+v, want %d requests of 10 ms", s, len(c.want))
+				if elapsed := w.Run(t.Context()); elapsed != time.Since(start) || !slices.Equal(got, c.want) {
+					t.Errorf("Run() = %v with requests at %v, want %v and %v", elapsed, got, time.Since(start), c.want)
 				}
 			})
 		})
 	}
 }
 
-func TestWorkloadStopsAtFirstErrorUnlessKeepGoing(t *testing.T) {
-	broken := Errorf("BROKEN", "on purpose")
-	for keepGoing, want := range map[bool]int{false: 1, true: 10} {
-		w := Workload{Clients: 1, Requests: 10, KeepGoing: keepGoing, Recorder: NewRecorder()}
-		w.Do = func(context.Context, int, int) error { return broken }
-		err := w.Run(t.Context())
-		if got := w.Recorder.Stats().Kinds["BROKEN"]; errors.Is(err, broken) == keepGoing || got != want {
-			t.Errorf("KeepGoing %t: Run() = %v after %d failures, want %d", keepGoing, err, got, want)
-		}
-	}
-}
-
 func TestWorkloadWhileFinishesRequestsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := Workload{Clients: 1, Recorder: NewRecorder(), Do: func(ctx context.Context, _, _ int) error {
+		finished := 0
+		w := Workload{Clients: 1, Do: func(int, int) {
 			time.Sleep(2 * time.Second)
-			return ctx.Err()
+			finished++
 		}}
-		err := w.While(t.Context(), func() error { time.Sleep(3 * time.Second); return nil })
-		if got := w.Recorder.Stats().Count; err != nil || got != 2 {
-			t.Errorf("While() = %v after %d requests, want nil after 2", err, got)
+		w.While(t.Context(), func() { time.Sleep(3 * time.Second) })
+		if finished != 2 {
+			t.Errorf("While() returned after %d requests, want 2", finished)
 		}
 	})
 }
 
+func TestRunStopsAtFirstFailure(t *testing.T) {
+	broken := errors.New("on purpose")
+	requests, err := Run(t.Context(), t.Logf, func(r *Runner, requests *int) {
+		r.Step("round %d", 1)
+		r.Run(Workload{Clients: 2, Do: func(client, _ int) {
+			if client == 0 { // the other would run forever
+				*requests++
+				r.Check(broken)
+			}
+		}})
+		t.Error("the benchmark continued after the failure")
+	})
+	if requests != 1 || !errors.Is(err, broken) || err.Error() != "round 1: on purpose" {
+		t.Errorf("Run() = %d, %v, want 1 and the failure with its step", requests, err)
+	}
+}
+
+func TestRunCallsCleanupsInReverseOrder(t *testing.T) {
+	broken := errors.New("on purpose")
+	got, err := Run(t.Context(), t.Logf, func(r *Runner, events *[]string) {
+		record := func(event string) func() { return func() { *events = append(*events, event) } }
+		r.Cleanup(record("outer"))
+		r.Scope(func() { r.Cleanup(record("first scope")) })
+		r.Scope(func() {
+			r.Cleanup(record("a"))
+			r.Cleanup(func() { r.Check(errors.New("a later failure")) })
+			r.Cleanup(record("b"))
+			r.Check(broken)
+		})
+	})
+	if want := []string{"first scope", "b", "a", "outer"}; !slices.Equal(got, want) || !errors.Is(err, broken) {
+		t.Errorf("Run() = %q, %v, want %q, %v", got, err, want, broken)
+	}
+}
+
+func TestRecorderCountsErrorsByKind(t *testing.T) {
+	var r Recorder
+	r.Add(10*time.Millisecond, nil)
+	for range 10 {
+		r.Add(time.Second, Errorf("BROKEN", "on purpose"))
+	}
+	if s := r.Stats(); s.Count != 1 || s.Mean != 10 || s.Errors != 10 || s.Kinds["BROKEN"] != 10 {
+		t.Errorf("Stats() = %+v, want one request of 10 ms and 10 errors", s)
+	}
+}
+
 func TestRecorderBoundsTimeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewRecorder()
+		var r Recorder
 		for i := range 1000 {
 			r.Add(time.Duration(i/500+1)*time.Millisecond, nil) // 1 ms in the first half, 2 ms in the second
 			time.Sleep(time.Second)

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -26,21 +27,18 @@ func Errorf(kind, format string, args ...any) error {
 
 const (
 	maxIdleConns = 10_000
-	maxBody      = 1 << 20
+	maxBody      = 64 << 20
 )
 
-// Client is an HTTP client with a connection pool. It follows no redirects and requests no compression.
-type Client struct{ http.Client }
-
-// NewClient returns a client. The caller must call CloseIdleConnections.
-func NewClient() *Client {
-	return &Client{http.Client{
+// newClient returns an HTTP client with a connection pool. It follows no redirects and requests no compression.
+func newClient() *http.Client {
+	return &http.Client{
 		// IdleConnTimeout is shorter than that of servers and balancers, so that no request races with their close.
 		Transport: &http.Transport{
 			MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	}
 }
 
 // Request is an HTTP request and the expectations for its response.
@@ -49,22 +47,27 @@ type Request struct {
 	URL    string
 	Host   string // default: that of URL
 	Header http.Header
-	Body   string
+	Body   any // if not nil, is sent as JSON; Header is then ignored
 
 	Accept []int // statuses other than 2xx that count as success
 	JSON   any   // if not nil, receives the decoded response body
 }
 
-// Send sends a request and consumes the response body. A failure is an [*Error] of kind TRANSPORT, STATUS nnn or BODY.
-func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, r.Method, r.URL, strings.NewReader(r.Body))
+// Try sends a request and consumes the response body. It returns a failure, as an [*Error] of kind TRANSPORT,
+// STATUS nnn or BODY, instead of ending the benchmark.
+func (r *Runner) Try(ctx context.Context, q Request) (*http.Response, error) {
+	var body []byte
+	if q.Body != nil {
+		body, _ = json.Marshal(q.Body) // benchmarks send only strings and integers, which cannot fail
+		q.Header = http.Header{"Content-Type": {"application/json"}}
+	}
+	request, err := http.NewRequestWithContext(ctx, q.Method, q.URL, bytes.NewReader(body))
 	if err != nil {
 		return nil, Errorf("REQUEST", "%v", err)
 	}
-	request.Host = r.Host
-	maps.Copy(request.Header, r.Header)
-	var body []byte
-	response, err := c.Do(request)
+	request.Host = q.Host
+	maps.Copy(request.Header, q.Header)
+	response, err := r.Client.Do(request)
 	if err == nil {
 		defer response.Body.Close()
 		body, err = io.ReadAll(io.LimitReader(response.Body, maxBody))
@@ -72,11 +75,11 @@ func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
 	if err != nil {
 		return nil, Errorf("TRANSPORT", "%v", err)
 	}
-	if status := response.StatusCode; status/100 != 2 && !slices.Contains(r.Accept, status) {
+	if status := response.StatusCode; status/100 != 2 && !slices.Contains(q.Accept, status) {
 		return nil, Errorf(fmt.Sprint("STATUS ", status), "%.200s", strings.Join(strings.Fields(string(body)), " "))
 	}
-	if r.JSON != nil {
-		if err := json.Unmarshal(body, r.JSON); err != nil {
+	if q.JSON != nil {
+		if err := json.Unmarshal(body, q.JSON); err != nil {
 			return nil, Errorf("BODY", "%v", err)
 		}
 	}
@@ -84,8 +87,8 @@ func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
 }
 
 // Conn is an HTTP/1.1 client with a single connection, for benchmarks in which the client's overhead matters. It needs
-// a third of the CPU time of a [Client], because it does not hand requests to other goroutines. It is not safe for
-// concurrent use.
+// a third of the CPU time of an [http.Client], because it does not hand requests to other goroutines. It is not safe
+// for concurrent use.
 type Conn struct {
 	Address string        // host:port; call Close before changing it
 	Timeout time.Duration // per request

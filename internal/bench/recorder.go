@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -30,13 +31,17 @@ type Timeline struct {
 	P99  []float64 `json:"p99_ms"`
 }
 
+// Failures summarizes the failed requests.
+type Failures struct {
+	Errors  int            `json:"errors"`
+	Kinds   map[string]int `json:"errorKinds"`             // number of errors by [Error.Kind]
+	Samples []string       `json:"errorSamples,omitempty"` // the first MaxSamples errors
+}
+
 // Stats is a snapshot of a [Recorder].
 type Stats struct {
-	Times   // of the successful requests, without OverTime
-	Errors  int
-	Kinds   map[string]int // number of errors by [Error.Kind]
-	Samples []string       // the first MaxSamples errors
-	Seconds float64        // total duration of the recorded workloads
+	Times // of the successful requests, without OverTime
+	Failures
 }
 
 // MaxSamples is the number of error messages that a [Recorder] keeps.
@@ -47,26 +52,18 @@ const (
 	maxWindows = 64
 )
 
-// Recorder collects latencies and errors in bounded memory. It is safe for concurrent use.
+// Recorder collects latencies and errors in bounded memory. The zero value is ready for use. It is safe for concurrent
+// use.
 type Recorder struct {
+	Start time.Time // of the timeline; by default, when the first request ends
+
 	mu    sync.Mutex
 	stats Stats                   // without deviation and percentiles
 	m2    float64                 // sum of squared deviations, by Welford's algorithm
-	all   *hdrhistogram.Histogram // in µs
+	all   *hdrhistogram.Histogram // in µs; nil before the first request
 
-	start   time.Time
 	step    time.Duration
-	windows []*hdrhistogram.Histogram // one per step since start
-}
-
-// NewRecorder returns a recorder whose timeline starts now.
-func NewRecorder() *Recorder {
-	return &Recorder{
-		stats: Stats{Kinds: map[string]int{}},
-		all:   hdrhistogram.New(1, maxMicros, 3),
-		start: time.Now(),
-		step:  100 * time.Millisecond,
-	}
+	windows []*hdrhistogram.Histogram // one per step since Start
 }
 
 // Add records a request that has just ended: its error if it failed, otherwise its latency.
@@ -74,6 +71,10 @@ func (r *Recorder) Add(latency time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &r.stats
+	if r.all == nil {
+		s.Kinds, r.all = map[string]int{}, hdrhistogram.New(1, maxMicros, 3)
+		r.Start, r.step = cmp.Or(r.Start, time.Now()), 100*time.Millisecond
+	}
 	if err != nil {
 		if s.Errors++; s.Errors <= MaxSamples {
 			s.Samples = append(s.Samples, err.Error())
@@ -94,15 +95,9 @@ func (r *Recorder) Add(latency time.Duration, err error) {
 	_ = r.window().RecordValue(micros)
 }
 
-func (r *Recorder) addElapsed(d time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.stats.Seconds += d.Seconds()
-}
-
 // window returns the current window. When the timeline is full, it merges adjacent windows and doubles the step.
 func (r *Recorder) window() *hdrhistogram.Histogram {
-	for time.Since(r.start) >= r.step*time.Duration(len(r.windows)) {
+	for time.Since(r.Start) >= r.step*time.Duration(len(r.windows)) {
 		if len(r.windows) == maxWindows {
 			for i := range maxWindows / 2 {
 				r.windows[i] = r.windows[2*i]
@@ -121,6 +116,9 @@ func (r *Recorder) Stats() Stats {
 	defer r.mu.Unlock()
 	s := r.stats
 	s.Kinds = maps.Clone(s.Kinds)
+	if s.Count == 0 {
+		return s
+	}
 	s.Dev = math.Sqrt(r.m2 / float64(max(s.Count-1, 1)))
 	at := func(p float64) float64 { return min(percentile(r.all, p), s.Max) } // the histogram rounds up
 	s.P50, s.P90, s.P99, s.P999 = at(50), at(90), at(99), at(99.9)

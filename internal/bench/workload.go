@@ -3,12 +3,10 @@ package bench
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/sys/clock"
 )
@@ -28,61 +26,44 @@ type Workload struct {
 	Pause   time.Duration // think time between a response and the client's next request
 
 	// Do sends a request. n counts from 0: across all clients if Total is set, otherwise per client.
-	Do func(ctx context.Context, client, n int) error
-	// Recorder, if not nil, receives the latency and error of each request, and the duration of the run.
-	Recorder *Recorder
-	// KeepGoing tolerates failed requests. Otherwise the first failure cancels the workload and is returned.
-	KeepGoing bool
+	Do func(client, n int)
 }
 
-// Run runs the workload to its end. If ctx is canceled, it returns the cause.
-func (w Workload) Run(ctx context.Context) error { return w.While(ctx, nil) }
-
-// While runs the workload in the background until foreground returns, and returns the errors of both. With a nil
-// foreground it is equivalent to Run.
-func (w Workload) While(ctx context.Context, foreground func() error) (err error) {
-	clients, inFlight := errgroup.WithContext(ctx)
-	running, stop := context.WithTimeout(inFlight, cmp.Or(w.Duration, math.MaxInt64))
-	defer stop()
+// Run runs the workload until it ends or ctx is canceled, and returns its duration.
+func (w Workload) Run(ctx context.Context) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(w.Duration, math.MaxInt64))
+	defer cancel()
 	start := time.Now()
+	var clients sync.WaitGroup
 	var total atomic.Int64
 	for client := range w.Clients {
-		clients.Go(func() error {
+		clients.Go(func() {
 			wait, due := time.Duration(0), start.Add(w.Delay+time.Duration(client)*w.Stagger)
 			for i := 0; w.Requests == 0 || i < w.Requests; i++ {
 				n := i
 				if w.Total > 0 {
 					if n = int(total.Add(1)) - 1; n >= w.Total {
-						break
+						return
 					}
 				}
-				if clock.Sleep(running, max(wait, time.Until(due))) != nil {
-					break
+				if clock.Sleep(ctx, max(wait, time.Until(due))) != nil {
+					return
 				}
-				if err := w.send(inFlight, client, n); err != nil && !w.KeepGoing {
-					return err
-				}
+				w.Do(client, n)
 				wait, due = w.Pause, due.Add(w.Period)
 			}
-			return nil
 		})
 	}
-	if foreground != nil {
-		err = foreground()
-		stop()
-	}
-	err = errors.Join(err, clients.Wait())
-	if w.Recorder != nil {
-		w.Recorder.addElapsed(time.Since(start))
-	}
-	return cmp.Or(context.Cause(ctx), err)
+	clients.Wait()
+	return time.Since(start)
 }
 
-func (w *Workload) send(ctx context.Context, client, n int) error {
-	start := time.Now()
-	err := w.Do(ctx, client, n)
-	if w.Recorder != nil {
-		w.Recorder.Add(time.Since(start), err)
-	}
-	return err
+// While runs the workload in the background until foreground ends, and then waits for the requests in flight.
+func (w Workload) While(ctx context.Context, foreground func()) {
+	ctx, stop := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	background.Go(func() { w.Run(ctx) })
+	defer background.Wait()
+	defer stop()
+	foreground()
 }

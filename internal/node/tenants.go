@@ -17,7 +17,6 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
-	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
@@ -245,22 +244,6 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 		s.Middleware.Serve(&s.Sessions, next, w, r)
 	})
 }
-
-// SessionsOf returns the session manager of the tenant that serves host, or tenant.ErrUnknownHost.
-func (n *Node) SessionsOf(host string) (*session.Manager, error) {
-	host, err := authority.Parse(host)
-	if err != nil {
-		return nil, err
-	}
-	found, err := n.tenants.ByHost(host)
-	if err != nil {
-		return nil, err
-	}
-	return &found.Sessions, nil
-}
-
-// Tenants returns the node's tenants.
-func (n *Node) Tenants() *Tenants { return n.tenants }
 
 // ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.
 func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request)) http.Handler {

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/launch"
 	"klatch/internal/testkit"
 )
@@ -25,18 +27,34 @@ type shop struct {
 	revision map[string]string
 }
 
-func openShop(t *testing.T) *shop {
+// startDatabase runs a database with the given name until the test ends, and returns its address.
+func startDatabase(t *testing.T, name string) string {
 	t.Helper()
-	origin, err := launch.Database(t.Context(), filepath.Dir(binary), "shop")
-	if err != nil {
-		t.Fatal(err)
+	started, stop, stopped := make(chan string), make(chan struct{}), make(chan error, 1)
+	go func() {
+		defer close(started)
+		_, err := bench.Run(context.Background(), t.Logf, func(r *bench.Runner, _ *any) {
+			started <- launch.Database(r, filepath.Dir(binary), name)
+			<-stop
+		})
+		stopped <- err
+	}()
+	address, ok := <-started
+	if !ok {
+		t.Fatal(<-stopped)
 	}
 	t.Cleanup(func() {
-		if err := origin.Stop(); err != nil {
+		close(stop)
+		if err := <-stopped; err != nil {
 			t.Error(err)
 		}
 	})
-	base := "http://" + origin.Addresses[0]
+	return address
+}
+
+func openShop(t *testing.T) *shop {
+	t.Helper()
+	base := "http://" + startDatabase(t, "shop")
 	s := &shop{t: t, database: base + "/shop", revision: map[string]string{}}
 	s.nodes = startNodes(t, 3, "--origin", base, "--cache.default-ttl", "1h",
 		"--changes.feed", s.database, "--changes.match", "([^:]*):.*", "--changes.user", "$1")

@@ -72,16 +72,23 @@ func TestTrialMeasuresEachPhase(t *testing.T) {
 	proxy := httptest.NewServer(behind)
 	defer proxy.Close()
 
-	trial := &trial{Options: validOptions(), origin: o, address: proxy.Listener.Addr().String()}
-	for i, phase := range []string{fill, steady, rising} {
-		if err := trial.measure(t.Context(), phase); err != nil {
-			t.Fatal(err)
+	options := validOptions()
+	result, err := bench.Run(t.Context(), t.Logf, func(r *bench.Runner, result *Result) {
+		trial := &trial{Runner: r, Options: &options, result: result, origin: o}
+		trial.address = proxy.Listener.Addr().String()
+		for _, phase := range []string{fill, steady, rising} {
+			trial.measure(phase)
 		}
-		if row := trial.rows[i]; row.Errors > 0 || row.Requests == 0 || row.DocumentHits != 0 || row.ByteHits != 0 {
-			t.Errorf("%s: got %+v, want requests without errors or hits", phase, row)
+	})
+	if err != nil || len(result.Rows) != 3 {
+		t.Fatalf("got %d rows, %v, want 3", len(result.Rows), err)
+	}
+	for _, row := range result.Rows {
+		if row.Errors > 0 || row.Requests == 0 || row.DocumentHits != 0 || row.ByteHits != 0 {
+			t.Errorf("got %+v, want requests without errors or hits", row)
 		}
 	}
-	if got, want := trial.rows[0].Requests, int64(len(o.objects)); got != want {
+	if got, want := result.Rows[0].Requests, int64(len(o.objects)); got != want {
 		t.Errorf("fill sent %d requests, want %d", got, want)
 	}
 }
@@ -122,7 +129,7 @@ func TestRunRejectsInvalidOptions(t *testing.T) {
 	} {
 		o := validOptions()
 		change(&o)
-		if _, err := Run(t.Context(), o, t.Logf); !errors.Is(err, bench.ErrOptions) {
+		if _, err := bench.Run(t.Context(), t.Logf, o.Measure); !errors.Is(err, bench.ErrOptions) {
 			t.Errorf("%s: Run() = %v, want ErrOptions", name, err)
 		}
 	}

@@ -2,57 +2,54 @@ package cache
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"os"
 	"runtime"
-	"strconv"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"klatch/internal/bench"
+	"klatch/internal/bench/launch"
 )
 
-// cpuSplit divides the CPUs between the load generator and the cache, so that neither slows down the other.
-type cpuSplit struct{ all, load, cache unix.CPUSet }
-
-// splitCPUs pins this process to half of the CPUs. A single CPU is shared.
-func splitCPUs() (*cpuSplit, error) {
-	c := &cpuSplit{}
-	if err := unix.SchedGetaffinity(0, &c.all); err != nil {
-		return nil, fmt.Errorf("get CPU affinity: %w", err)
-	}
-	c.cache = c.all
-	for i := 0; c.load.Count() < c.all.Count()/2; i++ {
-		if c.all.IsSet(i) {
-			c.load.Set(i)
-			c.cache.Clear(i)
+// splitCPUs divides the CPUs between this process and the cache until the benchmark ends, so that neither slows down
+// the other. A single CPU is shared. It records the numbers of CPUs in result.
+func splitCPUs(r *bench.Runner, result *Result) launcher {
+	var all, load unix.CPUSet
+	r.Check(os.NewSyscallError("get CPU affinity", unix.SchedGetaffinity(0, &all)))
+	cache := all
+	for i := 0; load.Count() < all.Count()/2; i++ {
+		if all.IsSet(i) {
+			load.Set(i)
+			cache.Clear(i)
 		}
 	}
-	c.load = cmp.Or(c.load, c.all)
-	return c, pin(&c.load)
+	load = cmp.Or(load, all)
+	result.LoadCores, result.CacheCores = load.Count(), cache.Count()
+	r.Cleanup(func() { pinProcess(r, all) })
+	pinProcess(r, load)
+	return func(spec launch.Spec) *launch.Group {
+		runtime.LockOSThread() // a process inherits the affinity of the thread that starts it
+		defer runtime.UnlockOSThread()
+		pinThread(r, 0, cache)
+		defer pinThread(r, 0, load)
+		return launch.Start(r, spec)
+	}
 }
 
-// restore lets this process use all CPUs again.
-func (c *cpuSplit) restore() error { return pin(&c.all) }
-
-// pin restricts all threads of this process to a set of CPUs. New threads inherit the set.
-func pin(set *unix.CPUSet) error {
-	threads, err := os.ReadDir("/proc/self/task")
+// pinProcess restricts all threads of this process to a set of CPUs. New threads inherit the set.
+func pinProcess(r *bench.Runner, set unix.CPUSet) {
+	threads, err := procfs.AllThreads(os.Getpid())
+	r.Check(err)
 	for _, thread := range threads {
-		id, _ := strconv.Atoi(thread.Name())
-		if err := unix.SchedSetaffinity(id, set); err != nil && err != unix.ESRCH { // ESRCH: the thread has exited
-			return fmt.Errorf("set CPU affinity: %w", err)
-		}
+		pinThread(r, thread.PID, set)
 	}
 	runtime.GOMAXPROCS(set.Count())
-	return err
 }
 
-// forCache calls start so that the processes it starts run on the cache's CPUs.
-func (c *cpuSplit) forCache(start func() error) error {
-	runtime.LockOSThread() // a process inherits the affinity of the thread that starts it
-	defer runtime.UnlockOSThread()
-	if err := unix.SchedSetaffinity(0, &c.cache); err != nil {
-		return fmt.Errorf("set CPU affinity: %w", err)
+// pinThread restricts a thread to a set of CPUs. The ID 0 is the calling thread.
+func pinThread(r *bench.Runner, id int, set unix.CPUSet) {
+	if err := unix.SchedSetaffinity(id, &set); err != unix.ESRCH { // ESRCH: the thread has exited
+		r.Check(os.NewSyscallError("set CPU affinity", err))
 	}
-	return errors.Join(start(), unix.SchedSetaffinity(0, &c.load))
 }

@@ -2,17 +2,15 @@
 
 package cache
 
-import "runtime"
+import (
+	"runtime"
 
-// cpuSplit does nothing without Linux's CPU affinity: the load generator and the cache share all CPUs.
-type cpuSplit struct{ load, cache allCPUs }
+	"klatch/internal/bench"
+	"klatch/internal/bench/launch"
+)
 
-type allCPUs struct{}
-
-func (allCPUs) Count() int { return runtime.NumCPU() }
-
-func splitCPUs() (*cpuSplit, error) { return &cpuSplit{}, nil }
-
-func (*cpuSplit) restore() error { return nil }
-
-func (*cpuSplit) forCache(start func() error) error { return start() }
+// splitCPUs does nothing without Linux's CPU affinity: the load generator and the cache share all CPUs.
+func splitCPUs(r *bench.Runner, result *Result) launcher {
+	result.LoadCores, result.CacheCores = runtime.NumCPU(), runtime.NumCPU()
+	return func(spec launch.Spec) *launch.Group { return launch.Start(r, spec) }
+}

@@ -9,7 +9,7 @@ import (
 	"klatch/internal/bench/report"
 )
 
-// Result is the outcome of [Run].
+// Result is the outcome of [Options.Measure].
 type Result struct {
 	Seed       uint64   `json:"seed"`
 	LoadCores  int      `json:"loadCores"` // CPUs of the load generator and the origin
@@ -95,7 +95,7 @@ func (res Result) summary() string {
 		}
 	}
 	if ratios == nil {
-		return fmt.Sprintf("%d phases without another cache to compare with.", len(res.Rows))
+		return fmt.Sprintf("Measured %d phases; there is no other cache to compare with.", len(res.Rows))
 	}
 	return "Throughput of klatch relative to the fastest other cache: " + strings.Join(ratios, ", ") + "."
 }

@@ -2,9 +2,6 @@ package cache
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -19,7 +16,7 @@ import (
 	"klatch/internal/sys/platform"
 )
 
-// Options configure [Run].
+// Options configure [Options.Measure].
 type Options struct {
 	Caches         []string // nil: all that are installed
 	Workloads      []string // nil: all but 1k and 64k
@@ -71,88 +68,71 @@ func (o *Options) validate() error {
 	return bench.InRange("--clients", 1, maxClients, o.Clients)
 }
 
-// Run measures each cache with each workload. It measures the caches of one workload back to back, so that other load
-// on the machine affects them alike. After an error, it returns the results so far.
-func Run(ctx context.Context, o Options, logf bench.Logf) (result Result, err error) {
-	if err := o.validate(); err != nil {
-		return result, err
-	}
-	cpus, err := splitCPUs()
-	if err != nil {
-		return result, err
-	}
-	defer func() { err = errors.Join(err, cpus.restore()) }()
-	result = Result{Seed: o.Seed, LoadCores: cpus.load.Count(), CacheCores: cpus.cache.Count()}
-	names, missing := o.Caches, map[string]bool{}
-	if names == nil {
-		names = caches
+// Measure measures each cache with each workload. It measures the caches of one workload back to back, so that other
+// load on the machine affects them alike. Pass it to [bench.Run].
+func (o *Options) Measure(r *bench.Runner, result *Result) {
+	r.Check(o.validate())
+	result.Seed = o.Seed
+	start := splitCPUs(r, result)
+	if o.Caches == nil {
+		for _, name := range caches {
+			if _, err := launch.Find(name); err != nil {
+				result.Missing = append(result.Missing, err.Error())
+			} else {
+				o.Caches = append(o.Caches, name)
+			}
+		}
 	}
 	if o.Workloads == nil {
 		o.Workloads = defaultWorkloads
 	}
 	for _, workload := range o.Workloads {
-		for _, name := range append([]string{noCache}, names...) {
-			if missing[name] {
-				continue
-			}
-			logf("%s, %s", workload, name)
-			t := &trial{Options: o, workload: workload, cache: name}
-			err := t.run(ctx, cpus)
-			result.Rows = append(result.Rows, t.rows...)
-			if errors.Is(err, launch.ErrMissing) && o.Caches == nil {
-				missing[name] = true
-				result.Missing = append(result.Missing, err.Error())
-			} else if err != nil {
-				return result, fmt.Errorf("%s, %s: %w", workload, name, err)
-			}
+		for _, name := range append([]string{noCache}, o.Caches...) {
+			r.Step("%s, %s", workload, name)
+			t := &trial{Runner: r, Options: o, result: result, workload: workload, cache: name}
+			r.Scope(func() { t.run(start) })
 		}
 	}
-	return result, nil
 }
+
+// launcher starts a cache on the CPUs that are set aside for it.
+type launcher func(launch.Spec) *launch.Group
 
 // trial measures one cache with one workload.
 type trial struct {
-	Options
+	*bench.Runner
+	*Options
+	result          *Result
 	workload, cache string
 
 	origin  *origin
 	address string        // where the requests go
 	group   *launch.Group // nil for noCache
-	rows    []Row
 }
 
-func (t *trial) run(ctx context.Context, cpus *cpuSplit) (err error) {
+func (t *trial) run(start launcher) {
 	t.origin = newOrigin(catalog(t.workload, cmp.Or(t.Objects, 2*t.Capacity)*mib, t.Seed))
 	server := httptest.NewServer(t.origin)
-	defer server.Close()
+	t.Cleanup(server.Close)
 	t.address = server.Listener.Addr().String()
 	if t.cache == noCache {
-		return t.measure(ctx, steady)
+		t.measure(steady)
+		return
 	}
-	err = cpus.forCache(func() (err error) {
-		t.group, err = launch.Start(ctx, launch.Spec{Name: t.cache, Origin: t.address, Bytes: t.Capacity * mib})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, t.group.Stop()) }()
+	t.group = start(launch.Spec{Name: t.cache, Origin: t.address, Bytes: t.Capacity * mib})
 	t.address = t.group.Addresses[0]
-	for _, phase := range []string{fill, steady, rising} {
-		if phase == steady && t.cache == "nginx" {
-			_ = clock.Sleep(ctx, nginxTrim) // measure reports a cancellation
-		}
-		if err := t.measure(ctx, phase); err != nil {
-			return err
-		}
+	t.measure(fill)
+	if t.cache == "nginx" {
+		t.Check(clock.Sleep(t.Context, nginxTrim))
 	}
-	return nil
+	t.measure(steady)
+	t.measure(rising)
 }
 
 // load returns the workload of a phase, without Do, and the function that selects the object for a client's request.
 func (t *trial) load(phase string) (w bench.Workload, pick func(client, n int) int) {
 	objects, seed := len(t.origin.objects), t.Seed+1
-	w = bench.Workload{Clients: t.Clients, Duration: t.Steady, KeepGoing: true}
+	w = bench.Workload{Clients: t.Clients, Duration: t.Steady}
 	switch phase {
 	case fill:
 		w.Total, w.Duration = objects, fillTimeout
@@ -171,7 +151,7 @@ func (t *trial) load(phase string) (w bench.Workload, pick func(client, n int) i
 }
 
 // measure runs a phase and appends its row.
-func (t *trial) measure(ctx context.Context, phase string) error {
+func (t *trial) measure(phase string) {
 	w, pick := t.load(phase)
 	conns, buffers := make([]bench.Conn, w.Clients), make([][64 * kib]byte, w.Clients)
 	for i := range conns {
@@ -179,50 +159,37 @@ func (t *trial) measure(ctx context.Context, phase string) error {
 		defer conns[i].Close()
 	}
 	var received atomic.Int64
-	w.Do = func(ctx context.Context, client, n int) error {
-		id := pick(client, n)
+	var recorder bench.Recorder
+	w.Do = func(client, n int) {
+		start, id := time.Now(), pick(client, n)
 		err := conns[client].Send(http.MethodGet, objectsPath+strconv.Itoa(id), "", func(r *http.Response) error {
 			got, err := verify(r, t.origin.body(id), buffers[client][:])
 			received.Add(int64(got))
 			return err
 		})
+		recorder.Add(time.Since(start), err)
 		if err != nil {
-			_ = clock.Sleep(ctx, errorBackoff) // Run reports a cancellation
+			time.Sleep(errorBackoff)
 		}
-		return err
 	}
-	before, beforeErr := t.usage()
+	row := Row{Cache: t.cache, Workload: t.workload, Phase: phase}
 	t.origin.requests.Store(0)
 	t.origin.bytes.Store(0)
-	w.Recorder = bench.NewRecorder()
-	cpu := platform.CPUTime()
-	err := w.Run(ctx)
-	cpu = platform.CPUTime() - cpu
-	used, afterErr := t.usage()
-	if err := cmp.Or(err, beforeErr, afterErr); err != nil {
-		return err
-	}
-	used.CPU -= before.CPU
-	s := w.Recorder.Stats()
-	row := Row{
-		Cache: t.cache, Workload: t.workload, Phase: phase, Times: s.Times, Usage: used, LoadCPU: cpu.Seconds(),
-		Seconds: s.Seconds, Requests: int64(s.Count + s.Errors), Bytes: received.Load(), Errors: s.Errors,
-		Sample: cmp.Or(s.Samples...),
-	}
+	cacheCPU, loadCPU := t.group.Usage().CPU, platform.CPUTime()
+	row.Seconds = t.Run(w).Seconds()
+	row.LoadCPU = (platform.CPUTime() - loadCPU).Seconds()
+	row.Usage = t.group.Usage()
+	row.CPU -= cacheCPU
+
+	s := recorder.Stats()
+	row.Times, row.Errors, row.Sample = s.Times, s.Errors, cmp.Or(s.Samples...)
+	row.Requests, row.Bytes = int64(s.Count+s.Errors), received.Load()
 	row.DocumentHits = hitRatio(t.origin.requests.Load(), row.Requests)
 	row.ByteHits = hitRatio(t.origin.bytes.Load(), row.Bytes)
 	if phase == rising {
-		row.Times = w.Recorder.Timeline()
+		row.Times = recorder.Timeline()
 	}
-	t.rows = append(t.rows, row)
-	return nil
-}
-
-func (t *trial) usage() (launch.Usage, error) {
-	if t.group == nil {
-		return launch.Usage{}, nil
-	}
-	return t.group.Usage()
+	t.result.Rows = append(t.result.Rows, row)
 }
 
 // hitRatio returns the share of requests or bytes that did not come from the origin. It is 0 for a cache that

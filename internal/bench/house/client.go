@@ -1,7 +1,6 @@
 package house
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,10 +22,10 @@ const (
 // client uses one server until a request fails there, and then the other.
 type client struct {
 	bench.Conn
-	name      string
-	addresses []string
-	server    int
-	padding   int // minimum size of a reply
+	run     *run
+	name    string
+	server  int
+	padding int // minimum size of a reply
 }
 
 // reply is the outcome of a call.
@@ -38,24 +37,26 @@ type reply struct {
 	retries int
 }
 
-// call calls a method with JSON arguments, retrying until a server replies. Any status but 200 is an error.
-func (c *client) call(ctx context.Context, method, arguments string) (r reply, err error) {
+// call calls a method with JSON arguments, retrying until a server replies. The status must be 200, except that the
+// casino may refuse a bet during a round.
+func (c *client) call(method, arguments string) (r reply) {
 	target := fmt.Sprintf("/%s?client=%s&reply=%d", method, c.name, c.padding)
 	for start := time.Now(); ; r.retries++ {
-		c.Address, c.Timeout, r.server = c.addresses[c.server], attemptTimeout, c.server
-		err = c.Send(http.MethodPost, target, arguments, r.read)
+		c.Address, c.Timeout, r.server = c.run.servers.Addresses[c.server], attemptTimeout, c.server
+		err := c.Send(http.MethodPost, target, arguments, r.read)
 		if err == nil {
 			break
 		}
 		c.server = 1 - c.server
-		if r.retries%2 == 1 && (clock.Sleep(ctx, retryBackoff) != nil || time.Since(start) > callTimeout) {
-			return r, fmt.Errorf("%s failed on both servers: %w", method, err)
+		if r.retries%2 == 1 && (clock.Sleep(c.run.Context, retryBackoff) != nil || time.Since(start) > callTimeout) {
+			c.run.Check(fmt.Errorf("%s failed on both servers: %w", method, err))
 		}
 	}
-	if r.status != http.StatusOK || r.Method != method || r.Client != c.name {
-		err = fmt.Errorf("%s of client %s: got %d %s, %+v", method, c.name, r.status, r.body, r.probe)
+	refused := r.status == http.StatusConflict && c.name == gamblerName
+	if r.status != http.StatusOK && !refused || r.Method != method || r.Client != c.name {
+		c.run.Check(fmt.Errorf("%s of client %s: got %d %s, %+v", method, c.name, r.status, r.body, r.probe))
 	}
-	return r, err
+	return r
 }
 
 // read reads a response. It returns an error if the request should be retried.

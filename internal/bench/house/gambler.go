@@ -1,17 +1,15 @@
 package house
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"klatch/internal/demo/casino"
 )
 
 const (
+	gamblerName  = "gambler"
 	gamblerPause = 20 * time.Millisecond
 	prize        = 10 // also the minimum bet
 )
@@ -23,41 +21,30 @@ type gambler struct {
 	operations int
 }
 
-// join creates the player and seats it at a new table.
-func (g *gambler) join(ctx context.Context) error {
-	return errors.Join(
-		g.operate(ctx, "savePlayer", `"id":"gambler","name":"Gambler","balance":0`),
-		g.operate(ctx, "createTable", `"name":"blackjack"`),
-		g.operate(ctx, "joinTable", `"playerID":"gambler","tableName":"blackjack"`),
-	)
+// join creates the player and a table, and adds the player to the table.
+func (g *gambler) join() {
+	g.operate("savePlayer", `"id":"gambler","name":"Gambler","balance":0`)
+	g.operate("createTable", `"name":"blackjack"`)
+	g.operate("joinTable", `"playerID":"gambler","tableName":"blackjack"`)
 }
 
 // operate applies an idempotent operation.
-func (g *gambler) operate(ctx context.Context, method, arguments string) error {
+func (g *gambler) operate(method, arguments string) {
 	g.operations++
-	r, err := g.call(ctx, method, fmt.Sprintf(`{"uid":"gambler","oid":"%d",%s}`, g.operations, arguments))
-	if r.status == http.StatusConflict {
-		return nil // the casino refuses bets during a round
-	}
-	return err
+	g.call(method, fmt.Sprintf(`{"uid":"gambler","oid":"%d",%s}`, g.operations, arguments))
 }
 
 // play wins a prize and places a bet.
-func (g *gambler) play(ctx context.Context, _, round int) error {
+func (g *gambler) play(_, round int) {
 	g.won += prize
-	return errors.Join(
-		g.operate(ctx, "adjustBalance", fmt.Sprint(`"playerID":"gambler","adjust":`, prize)),
-		g.operate(ctx, "placeBet", fmt.Sprint(`"playerID":"gambler","bet":`, prize*(1+round%2))),
-	)
+	g.operate("adjustBalance", fmt.Sprint(`"playerID":"gambler","adjust":`, prize))
+	g.operate("placeBet", fmt.Sprint(`"playerID":"gambler","bet":`, prize*(1+round%2)))
 }
 
 // chipsOff returns the number of chips that are missing, or were issued twice or not at all.
-func (g *gambler) chipsOff(ctx context.Context) (int, error) {
+func (g *gambler) chipsOff() int {
 	var chips casino.Chips
-	r, err := g.call(ctx, "chips", "{}")
-	if err == nil {
-		err = json.Unmarshal(r.body, &chips)
-	}
+	g.run.Check(json.Unmarshal(g.call("chips", "{}").body, &chips))
 	surplus := chips.Issued - guestBalance - g.won
-	return max(chips.Missing, -chips.Missing) + max(surplus, -surplus), err
+	return max(chips.Missing, -chips.Missing) + max(surplus, -surplus)
 }

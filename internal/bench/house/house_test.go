@@ -29,9 +29,10 @@ func TestMain(m *testing.M) {
 // measureShort measures four combinations.
 func measureShort(t *testing.T, crash bool) Result {
 	t.Helper()
-	result, err := Run(t.Context(), Options{
+	o := Options{
 		Clients: []int{1, 3}, Replies: []int{512}, Pauses: []int{5}, Calls: 150, PausedCalls: 30, Crash: crash,
-	}, t.Logf)
+	}
+	result, err := bench.Run(t.Context(), t.Logf, o.Measure)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,13 +117,12 @@ func TestMonitorDetectsGC(t *testing.T) {
 	m := &monitor{start: time.Now()}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	err := m.workload().While(ctx, func() error {
+	m.workload().While(ctx, func() {
 		for m.gc.since(0) == nil && ctx.Err() == nil {
 			runtime.GC()
 		}
-		return nil
 	})
-	if err != nil {
+	if err := ctx.Err(); err != nil {
 		t.Errorf("no garbage collection detected: %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // Report implements [report.Result].
 func (res Result) Report() *report.Report {
 	sum := total(res.Cells)
-	r := &report.Report{Title: "A casino on two servers", Summary: res.summary(sum)}
+	r := &report.Report{Title: "Casino on two servers", Summary: res.summary(sum)}
 	r.Failed = !res.Complete || sum.Negative > 0 || sum.ChipsOff > 0
 	all := r.Table("All combinations", 3, "client ms", "p99 ms", "max ms")
 	res.addTrend(r)
@@ -21,7 +21,7 @@ func (res Result) Report() *report.Report {
 		key := []any{"clients", c.Clients, "reply bytes", c.Reply, "pause ms", c.Pause}
 		all.Add(key...).With("requests", c.Client.Count)
 		if res.Crash {
-			all.With("failed", c.Failed, "repeated", c.Repeated, "longest pause ms", c.Longest, "chips off", c.ChipsOff)
+			all.With("failed", c.Failed, "retried", c.Repeated, "failover ms", c.Longest, "chip error", c.ChipsOff)
 		}
 		all.With("client ms", c.Client.Mean, "server ms", c.Server.Mean, "middleware ms", c.Middleware.Mean,
 			"store ms", c.Store, "p99 ms", c.Client.P99, "max ms", c.Client.Max,
@@ -29,7 +29,7 @@ func (res Result) Report() *report.Report {
 		for _, m := range methods {
 			all.With(m.name+" ms", c.Methods[m.name])
 		}
-		all.With("negative", c.Negative)
+		all.With("negative times", c.Negative)
 		for _, s := range c.Slowest {
 			slowest.Add(key...).With("method", s.Method, "client", s.Client, "request", s.Number, "client ms", s.Total,
 				"server ms", s.Server, "middleware ms", s.Middleware, "store ms", s.Store, "cause", s.Cause)
@@ -49,11 +49,11 @@ func (res Result) Report() *report.Report {
 	r.Notef("Client time is server time plus middleware time: network, HTTP and operating system on both sides.")
 	r.Notef("Store time is the part of the server time that is spent reading the store.")
 	r.Notef("Times are measured in µs and shown in ms. Trimmed figures exclude the slowest 1 %% of the requests.")
-	r.Notef("Combinations with a pause run concurrently if they have the same clients and reply size.")
-	r.Notef("The cause of a slow request is what took up most of its time, and at least a quarter of it.")
+	r.Notef("A pause is think time. Combinations that differ only in their nonzero pause run concurrently.")
+	r.Notef("A slow request is attributed to its longest stall, if that covers over a quarter of its latency.")
 	r.Notef("Garbage collections and scheduling delays are measured to within a millisecond.")
 	if res.Crash {
-		r.Notef("One server was killed halfway through each run, and its clients failed over. Its stalls are unknown.")
+		r.Notef("Halfway through each run, one server was killed and its clients failed over. Its stall log is lost.")
 	}
 	return r
 }
@@ -116,6 +116,6 @@ func (res Result) addTrend(r *report.Report) {
 			"relative to fewest clients", c.Client.Mean/first[key.Pause])
 		series, label := fmt.Sprint(key.Pause, " ms pause"), fmt.Sprint(key.Clients)
 		r.Lines("Mean response time by number of clients, ms").Set(series, label, c.Client.Mean)
-		r.Lines("The same without the slowest 1 %, ms").Set(series, label, c.Trimmed.Client)
+		r.Lines("Trimmed mean response time by number of clients, ms").Set(series, label, c.Trimmed.Client)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"klatch/internal/bench"
 )
 
-// Result is the outcome of [Run].
+// Result is the outcome of [Options.Measure].
 type Result struct {
 	Crash    bool   `json:"crash"`
 	Complete bool   `json:"complete"` // all combinations were measured

@@ -1,24 +1,20 @@
 package house
 
 import (
-	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"klatch/internal/bench"
 	"klatch/internal/bench/launch"
-	"klatch/internal/sys/clock"
 )
 
-// Options configure [Run].
+// Options configure [Options.Measure].
 type Options struct {
 	Clients []int // numbers of clients
 	Replies []int // minimum reply sizes, in bytes
-	Pauses  []int // think times in ms, ascending; each number of clients is also measured without one
+	Pauses  []int // think times in ms; each number of clients is also measured without one
 
 	Calls       int  // per method and client, without think time
 	PausedCalls int  // the same with think time
@@ -41,157 +37,113 @@ var methods = [...]struct{ name, arguments string }{
 	{"readBalance", `{"playerID":"guest"}`},
 }
 
-// Run measures all combinations. After an error, it returns the results so far.
-func Run(ctx context.Context, o Options, logf bench.Logf) (Result, error) {
-	result, own := Result{Crash: o.Crash}, &monitor{start: time.Now()}
-	err := own.workload().While(ctx, func() error {
+// Measure measures all combinations. Pass it to [bench.Run].
+func (o *Options) Measure(runner *bench.Runner, result *Result) {
+	result.Crash = o.Crash
+	r := &run{Runner: runner, Options: o, monitor: monitor{start: time.Now()}}
+	r.workload().While(r.Context, func() {
 		for _, clients := range o.Clients {
 			for _, size := range o.Replies {
 				// Combinations with think time leave the machine almost idle, so they run concurrently.
 				for _, pauses := range [][]int{{0}, o.Pauses} {
-					r := &run{Options: o, monitor: own}
-					for _, pause := range pauses {
-						r.combinations = append(r.combinations, Combination{clients, size, pause})
-					}
-					logf("%v", r.combinations)
-					cells, err := r.measure(ctx)
-					if err != nil {
-						return fmt.Errorf("%v: %w", r.combinations, err)
-					}
-					result.Cells = append(result.Cells, cells...)
+					r.Scope(func() { result.Cells = append(result.Cells, r.measure(clients, size, pauses)...) })
 				}
 			}
 		}
-		return nil
 	})
-	result.Complete = err == nil
-	return result, err
+	result.Complete = true
 }
 
-// run measures some combinations concurrently, on fresh servers.
+// run is the state of the benchmark.
 type run struct {
-	Options
-	combinations []Combination
-	monitor      *monitor // of this process
-	servers      *launch.Group
+	*bench.Runner
+	*Options
+	monitor // of this process
+	servers *launch.Group
 }
 
-func (r *run) newClient(name string, server int) client {
-	return client{name: name, addresses: r.servers.Addresses, server: server}
-}
-
-func (r *run) measure(ctx context.Context) (cells []Cell, err error) {
-	if r.servers, err = launch.Start(ctx, launch.Spec{Name: "house", Nodes: 2}); err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, r.servers.Stop()) }()
-	if err := r.warmUp(ctx); err != nil {
-		return nil, err
-	}
-	player := &gambler{client: r.newClient("gambler", victim)}
+// measure measures one combination for each pause, concurrently and on fresh servers.
+func (r *run) measure(clients, size int, pauses []int) []Cell {
+	r.Step("%d clients, %d bytes, pauses of %v ms", clients, size, pauses)
+	r.servers = launch.Start(r.Runner, launch.Spec{Name: "house", Nodes: 2})
+	r.warmUp()
+	player := &gambler{client: client{run: r, name: gamblerName, server: victim}}
 	defer player.Close()
 	gambling := bench.Workload{Pause: gamblerPause, Do: player.play}
 	if r.Crash {
 		gambling.Clients = 1
-		if err := player.join(ctx); err != nil {
-			return nil, err
-		}
+		player.join()
 	}
-	cells = make([]Cell, len(r.combinations))
-	requests := make([][]request, len(cells))
-	err = gambling.While(ctx, func() error {
-		loads, ctx := errgroup.WithContext(ctx)
-		for i, c := range r.combinations {
-			cells[i].Combination = c
-			loads.Go(func() (err error) {
-				requests[i], err = r.load(ctx, &cells[i])
-				return err
-			})
-		}
-		return loads.Wait()
+	cells, requests := make([]Cell, len(pauses)), make([][]request, len(pauses))
+	gambling.While(r.Context, func() {
+		r.Run(bench.Workload{Clients: len(pauses), Requests: 1, Do: func(i, _ int) {
+			cells[i].Combination = Combination{clients, size, pauses[i]}
+			requests[i] = r.load(&cells[i], slices.Max(pauses))
+		}})
 	})
-	if err != nil {
-		return nil, err
-	}
 	chipsOff := 0
 	if r.Crash {
-		chipsOff, err = player.chipsOff(ctx)
+		chipsOff = player.chipsOff()
 	}
-	stalls, stallsErr := r.stalls(ctx)
+	stalls := allStalls{client: r.stalls()}
+	for i, address := range r.servers.Addresses {
+		if i != victim || !r.Crash {
+			r.Send(bench.Request{URL: "http://" + address + stallsPath, JSON: &stalls.servers[i]})
+		}
+	}
 	for i := range cells {
 		cells[i].ChipsOff = chipsOff
 		cells[i].analyze(requests[i], &stalls)
 	}
-	return cells, errors.Join(err, stallsErr)
+	return cells
 }
 
 // warmUp creates the player that all clients read, and gets it cached on both servers.
-func (r *run) warmUp(ctx context.Context) error {
+func (r *run) warmUp() {
 	save := fmt.Sprintf(`{"uid":"host","oid":"1","id":"guest","name":"Guest","balance":%d}`, guestBalance)
 	for server := range r.servers.Addresses {
-		c := r.newClient("host", server)
+		c := client{run: r, name: "host", server: server}
 		defer c.Close()
-		_, err := c.call(ctx, "savePlayer", save)
+		c.call("savePlayer", save)
 		for _, m := range methods {
-			if err == nil {
-				_, err = c.call(ctx, m.name, m.arguments)
-			}
-		}
-		if err != nil {
-			return err
+			c.call(m.name, m.arguments)
 		}
 	}
-	return nil
 }
 
-// load runs the clients of a cell, and stores their latencies in it.
-func (r *run) load(ctx context.Context, cell *Cell) ([]request, error) {
-	calls, longest := r.Calls, r.combinations[len(r.combinations)-1].Pause
+// load runs the clients of a cell, and stores their latencies in it. longest is the longest pause among the cells that
+// run concurrently.
+func (r *run) load(cell *Cell, longest int) []request {
+	calls := r.Calls
 	if cell.Pause > 0 {
 		calls = r.PausedCalls
 	}
-	// The delay makes all loads of a run reach their midpoint, where a server may be killed, at the same time.
-	if err := clock.Sleep(ctx, time.Duration(calls*(longest-cell.Pause))*time.Millisecond); err != nil {
-		return nil, err
-	}
 	clients := make([]client, cell.Clients)
 	for i := range clients {
-		clients[i] = r.newClient(fmt.Sprint(i+1), i%2)
-		clients[i].padding = cell.Reply
+		clients[i] = client{run: r, name: fmt.Sprint(i + 1), server: i % 2, padding: cell.Reply}
 		defer clients[i].Close()
 	}
-	total, server, middleware := bench.NewRecorder(), bench.NewRecorder(), bench.NewRecorder()
-	w := bench.Workload{Clients: cell.Clients, Requests: calls * len(methods)}
-	w.Pause = time.Duration(cell.Pause) * time.Millisecond
+	w := bench.Workload{
+		Clients: cell.Clients, Requests: calls * len(methods), Pause: time.Duration(cell.Pause) * time.Millisecond,
+		// Concurrent cells must reach their midpoint, where a server may be killed, at the same time.
+		Delay: time.Duration(calls*(longest-cell.Pause)) * time.Millisecond,
+	}
 	requests := make([]request, w.Clients*w.Requests)
+	var total, server, middleware bench.Recorder
 	var done atomic.Int64
-	w.Do = func(ctx context.Context, client, n int) (err error) {
+	w.Do = func(client, n int) {
 		m, q := methods[n%len(methods)], &requests[client*w.Requests+n]
-		q.number, q.atClient.From = n+1, r.monitor.now()
-		q.reply, err = clients[client].call(ctx, m.name, m.arguments)
-		q.atClient.To, q.body = r.monitor.now(), nil
-		total.Add(time.Duration(q.atClient.Length())*time.Microsecond, err)
-		server.Add(time.Duration(q.AtServer.Length())*time.Microsecond, err)
-		middleware.Add(time.Duration(q.middleware())*time.Microsecond, err)
+		q.number, q.atClient.From = n+1, r.now()
+		q.reply = clients[client].call(m.name, m.arguments)
+		q.atClient.To, q.body = r.now(), nil
+		total.Add(time.Duration(q.atClient.Length())*time.Microsecond, nil)
+		server.Add(time.Duration(q.AtServer.Length())*time.Microsecond, nil)
+		middleware.Add(time.Duration(q.middleware())*time.Microsecond, nil)
 		if done.Add(1) == int64(len(requests)/2) && r.Crash && cell.Pause == longest {
 			r.servers.Kill(victim)
 		}
-		return err
 	}
-	err := w.Run(ctx)
+	r.Run(w)
 	cell.Client, cell.Server, cell.Middleware = total.Timeline(), server.Timeline(), middleware.Timeline()
-	return requests, err
-}
-
-// stalls collects the stalls of this process and of the surviving servers.
-func (r *run) stalls(ctx context.Context) (all allStalls, err error) {
-	all.client = r.monitor.stalls()
-	client := bench.NewClient()
-	defer client.CloseIdleConnections()
-	for i, address := range r.servers.Addresses {
-		if err == nil && (i != victim || !r.Crash) {
-			_, err = client.Send(ctx, bench.Request{URL: "http://" + address + stallsPath, JSON: &all.servers[i]})
-		}
-	}
-	return all, err
+	return requests
 }

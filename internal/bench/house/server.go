@@ -1,11 +1,13 @@
 package house
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/signal"
 	"strconv"
@@ -57,7 +59,8 @@ func Serve(file, address, gossip, seed string) error {
 	for !node.Ready() {
 		time.Sleep(5 * time.Millisecond)
 	}
-	return s.workload().While(context.Background(), func() error { return http.ListenAndServe(address, s) })
+	s.workload().While(context.Background(), func() { err = http.ListenAndServe(address, s) })
+	return err
 }
 
 // server serves and measures the casino's requests.
@@ -72,28 +75,18 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(s.stalls()) // an error means that the client has gone
 		return
 	}
-	query, response := r.URL.Query(), &buffered{ResponseWriter: w, status: http.StatusOK}
+	query, response := r.URL.Query(), httptest.NewRecorder() // holds back the response until it has been measured
 	span := bench.Span{From: s.now()}
 	s.casino.ServeHTTP(response, r)
 	span.To = s.now()
 	p := probe{r.URL.Path[1:], query.Get("client"), span, span.Overlap(s.reads.since(span.From))}
 	encoded, _ := json.Marshal(p) // cannot fail
+	maps.Copy(w.Header(), response.Header())
 	w.Header().Set(probeHeader, string(encoded))
+	w.WriteHeader(response.Code)
 	size, _ := strconv.Atoi(query.Get("reply"))
-	response.body.WriteString(strings.Repeat(" ", max(size-response.body.Len(), 0))) // JSON allows trailing spaces
-	w.WriteHeader(response.status)
-	_, _ = response.body.WriteTo(w)
+	fmt.Fprintf(w, "%-*s", size, response.Body) // JSON allows trailing spaces
 }
-
-// buffered holds back a response until it has been measured.
-type buffered struct {
-	http.ResponseWriter
-	status int
-	body   bytes.Buffer
-}
-
-func (b *buffered) WriteHeader(status int)      { b.status = status }
-func (b *buffered) Write(p []byte) (int, error) { return b.body.Write(p) }
 
 // connector opens a measuredStore.
 type connector struct {
@@ -112,24 +105,24 @@ func (c connector) Open(ctx context.Context, options store.OpenOptions) (store.C
 // measuredStore logs when the store is in use.
 type measuredStore struct {
 	*sqlite.Store
-	server *server
+	*server
 }
 
 func (m measuredStore) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if strings.HasPrefix(key.ID, "casino/players/") {
-		defer m.log(&m.server.reads, m.server.now())
+		defer m.log(&m.reads, m.now())
 	}
 	return m.Store.Get(ctx, key)
 }
 
 func (m measuredStore) Put(ctx context.Context, key proto.Key, value []byte, o store.PutOptions) (store.CAS, error) {
-	defer m.log(&m.server.saves, m.server.now())
+	defer m.log(&m.saves, m.now())
 	return m.Store.Put(ctx, key, value, o)
 }
 
 func (m measuredStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	defer m.log(&m.server.saves, m.server.now())
+	defer m.log(&m.saves, m.now())
 	return m.Store.Transact(ctx, changes)
 }
 
-func (m measuredStore) log(l *spanLog, start int64) { l.add(start, m.server.now()) }
+func (m measuredStore) log(l *spanLog, start int64) { l.add(start, m.now()) }

@@ -1,7 +1,6 @@
 package house
 
 import (
-	"context"
 	"runtime/metrics"
 	"slices"
 	"sync"
@@ -14,10 +13,10 @@ import (
 const (
 	causeGC         = "garbage collection"
 	causeScheduling = "scheduling"
-	causeSave       = "a save to disk"
-	causeRead       = "a read of the store"
-	causeCrash      = "the crash of a server"
-	causeUnknown    = "not found"
+	causeSave       = "store write"
+	causeRead       = "store read"
+	causeCrash      = "server crash"
+	causeUnknown    = "unknown"
 )
 
 const (
@@ -50,9 +49,6 @@ func (l *spanLog) since(t int64) []bench.Span {
 	for first > 0 && l.spans[first-1].To > t {
 		first--
 	}
-	if first == len(l.spans) {
-		return nil
-	}
 	return bench.Union(l.spans[first:])
 }
 
@@ -71,7 +67,7 @@ func (m *monitor) workload() bench.Workload {
 	sample := []metrics.Sample{{Name: "/sched/pauses/total/gc:seconds"}}
 	var pauses uint64
 	var gcStart int64
-	return bench.Workload{Clients: 1, Do: func(context.Context, int, int) error {
+	return bench.Workload{Clients: 1, Do: func(int, int) {
 		before := m.now()
 		time.Sleep(sampleInterval)
 		now := m.now()
@@ -90,7 +86,6 @@ func (m *monitor) workload() bench.Workload {
 			m.gc.add(gcStart, now)
 		}
 		pauses = seen
-		return nil
 	}}
 }
 

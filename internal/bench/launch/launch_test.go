@@ -14,12 +14,13 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestStartServesAndStopCleansUp(t *testing.T) {
+func TestStartServesAndCleansUp(t *testing.T) {
 	testkit.Integration(t)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=60")
@@ -28,42 +29,43 @@ func TestStartServesAndStopCleansUp(t *testing.T) {
 	defer origin.Close()
 	for _, name := range []string{"nginx", "varnish", "trafficserver"} {
 		t.Run(name, func(t *testing.T) {
-			c, err := Start(t.Context(), Spec{Name: name, Origin: origin.Listener.Addr().String(), Bytes: 64 << 20})
-			if errors.Is(err, ErrMissing) {
-				testkit.Unavailable(t, err.Error())
-			}
+			require(t, name)
+			dir, err := bench.Run(t.Context(), t.Logf, func(r *bench.Runner, dir *string) {
+				g := Start(r, Spec{Name: name, Origin: origin.Listener.Addr().String(), Bytes: 64 << 20})
+				*dir = g.dir
+				response, err := r.Client.Get("http://" + g.Addresses[0] + "/")
+				r.Check(err)
+				defer response.Body.Close()
+				if text, err := io.ReadAll(response.Body); err != nil || string(text) != "hello" {
+					t.Errorf("GET = %q, %v, want hello", text, err)
+				}
+				if runtime.GOOS == "linux" && g.Usage().Memory == 0 { // Usage reads /proc
+					t.Error("Usage() reports no memory")
+				}
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			response, err := http.Get("http://" + c.Addresses[0] + "/")
-			if err != nil {
-				t.Fatal(err)
-			}
-			text, err := io.ReadAll(response.Body)
-			response.Body.Close()
-			if err != nil || string(text) != "hello" {
-				t.Errorf("GET = %q, %v, want hello", text, err)
-			}
-			// Usage reads /proc.
-			if used, err := c.Usage(); runtime.GOOS == "linux" && (err != nil || used.Memory == 0) {
-				t.Errorf("Usage() = %+v, %v, want some memory", used, err)
-			}
-			if err := c.Stop(); err != nil {
-				t.Errorf("Stop() = %v", err)
-			}
-			if _, err := os.Stat(c.dir); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("Stat of the directory after Stop = %v, want ErrNotExist", err)
+			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("Stat of the directory after the cleanup = %v, want ErrNotExist", err)
 			}
 		})
 	}
-	http.DefaultClient.CloseIdleConnections()
+}
+
+// require ends the test unless a server is installed.
+func require(t *testing.T, name string) {
+	t.Helper()
+	if _, err := Find(name); err != nil {
+		testkit.Unavailable(t, err.Error())
+	}
 }
 
 func TestStartErrorIncludesLog(t *testing.T) {
-	_, err := Start(t.Context(), Spec{Name: "nginx", Origin: "no port"})
-	if errors.Is(err, ErrMissing) {
-		testkit.Unavailable(t, err.Error())
-	}
+	require(t, "nginx")
+	_, err := bench.Run(t.Context(), t.Logf, func(r *bench.Runner, _ *any) {
+		Start(r, Spec{Name: "nginx", Origin: "no port"})
+	})
 	if err == nil || !strings.Contains(err.Error(), "no port") && !strings.Contains(err.Error(), "invalid") {
 		t.Errorf("Start() = %v, want nginx's complaint about the origin", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -26,12 +25,10 @@ var conf embed.FS
 type recipe struct {
 	program string // empty: this executable, whose nodes need a cluster secret
 	args    string
-	// ready, if not nil, is polled for each node once all nodes accept connections.
-	ready func(ctx context.Context, g *Group, node int) error
 }
 
 var recipes = map[string]recipe{
-	"klatch": {ready: seesAllMembers, args: `serve --name n{node} --proxy {address} --origin http://{origin}
+	"klatch": {args: `serve --name n{node} --proxy {address} --origin http://{origin}
 		--http {api} --admin {admin} --gossip {gossip} --join {seed} --store sqlite:{dir}/klatch.db
 		--cache.max-bytes {bytes} --cache.max-object-bytes 16MiB --purge-from 127.0.0.1
 		--drain-grace 0s --log-level warn`},
@@ -48,26 +45,26 @@ var recipes = map[string]recipe{
 	"pouchdb": {program: "node", args: "{script} --in-memory --no-stdout-logs --host 127.0.0.1 --port {port}"},
 }
 
-// Database starts pouchdb-server, which has the API of CouchDB, with an empty in-memory database. bin is the directory
-// of the klatch binary, where "make tools" installs it. The caller must call Stop.
-func Database(ctx context.Context, bin, name string) (*Group, error) {
+// Database is like [Start] for pouchdb-server, which has the API of CouchDB, with an empty in-memory database. bin is
+// the directory of the klatch binary, where "make tools" installs it.
+func Database(r *bench.Runner, bin, name string) (address string) {
 	script := filepath.Join(bin, "pouchdb/node_modules/pouchdb-server/bin/pouchdb-server")
 	if _, err := os.Stat(script); err != nil {
-		return nil, fmt.Errorf("%w: pouchdb-server; run make tools", ErrMissing)
+		r.Check(fmt.Errorf("pouchdb-server is not installed; run make tools: %w", err))
 	}
-	r := recipes["pouchdb"]
-	r.ready = func(ctx context.Context, g *Group, _ int) error {
-		url := "http://" + g.Addresses[0] + "/" + name
-		_, err := g.client.Send(ctx, bench.Request{Method: http.MethodPut, URL: url})
+	g := Start(r, Spec{Name: "pouchdb", script: script})
+	address = g.Addresses[0]
+	g.await(0, func(ctx context.Context, _ int) error {
+		_, err := r.Try(ctx, bench.Request{Method: http.MethodPut, URL: "http://" + address + "/" + name})
 		return err
-	}
-	return r.start(ctx, Spec{Name: "pouchdb", script: script})
+	})
+	return address
 }
 
-func seesAllMembers(ctx context.Context, g *Group, node int) error {
+func (g *Group) seesAllMembers(ctx context.Context, node int) error {
 	var cluster struct{ Members []struct{ State string } }
 	url := "http://" + g.address(node, adminPort) + "/v1/cluster"
-	if _, err := g.client.Send(ctx, bench.Request{URL: url, JSON: &cluster}); err != nil {
+	if _, err := g.runner.Try(ctx, bench.Request{URL: url, JSON: &cluster}); err != nil {
 		return err
 	}
 	ready := 0
@@ -83,11 +80,9 @@ func seesAllMembers(ctx context.Context, g *Group, node int) error {
 }
 
 func (g *Group) placeholders(s Spec, node int) *strings.Replacer {
-	// Only caches have an origin.
-	originHost, originPort, _ := net.SplitHostPort(s.Origin)
 	return strings.NewReplacer(
 		"{dir}", g.dir, "{node}", fmt.Sprint(node+1), "{bytes}", fmt.Sprint(s.Bytes), "{script}", s.script,
-		"{origin}", s.Origin, "{origin-host}", originHost, "{origin-port}", originPort,
+		"{origin}", s.Origin,
 		"{address}", g.address(node, mainPort), "{port}", fmt.Sprint(g.ports.First+node*portsPerNode),
 		"{api}", g.address(node, apiPort), "{admin}", g.address(node, adminPort),
 		"{gossip}", g.address(node, gossipPort), "{seed}", g.address(0, gossipPort),
@@ -95,39 +90,35 @@ func (g *Group) placeholders(s Spec, node int) *strings.Replacer {
 }
 
 // command writes the files that a node needs, and returns the command that starts it.
-func (r recipe) command(g *Group, s Spec, node int) (*exec.Cmd, error) {
-	program, err := r.find()
-	if err == nil && r.program == "" {
+func (g *Group) command(s Spec, node int) *exec.Cmd {
+	program, err := Find(s.Name)
+	if err == nil && recipes[s.Name].program == "" {
 		_, err = secret.File(filepath.Join(g.dir, secret.FileName)).Make() // nodes look for it beside their store
 	}
-	if err != nil {
-		return nil, err
-	}
+	g.runner.Check(err)
 	expand := g.placeholders(s, node).Replace
 	files, _ := fs.Glob(conf, "conf/"+s.Name+"/*") // the pattern is valid, and embedded files are readable
 	for _, file := range files {
 		text, _ := conf.ReadFile(file)
-		err := os.WriteFile(filepath.Join(g.dir, filepath.Base(file)), []byte(expand(string(text))), 0o644)
-		if err != nil {
-			return nil, err
-		}
+		g.runner.Check(os.WriteFile(filepath.Join(g.dir, filepath.Base(file)), []byte(expand(string(text))), 0o644))
 	}
 	var args []string
-	for arg := range strings.FieldsSeq(r.args) {
+	for arg := range strings.FieldsSeq(recipes[s.Name].args) {
 		args = append(args, expand(arg))
 	}
-	return exec.Command(program, append(args, s.Args...)...), nil
+	return exec.Command(program, append(args, s.Args...)...)
 }
 
-// find returns the path of the program. It also searches the sbin directories, which PATH may lack.
-func (r recipe) find() (string, error) {
-	if r.program == "" {
+// Find returns the path of a server's program. It also searches the sbin directories, which PATH may lack.
+func Find(name string) (string, error) {
+	program := recipes[name].program
+	if program == "" {
 		return os.Executable()
 	}
 	for _, dir := range []string{"", "/usr/sbin/", "/usr/local/sbin/"} {
-		if path, err := exec.LookPath(dir + r.program); err == nil {
+		if path, err := exec.LookPath(dir + program); err == nil {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%w: %s; run make tools", ErrMissing, r.program)
+	return "", fmt.Errorf("%s is not installed; run make tools", program)
 }

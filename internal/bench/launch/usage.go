@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/prometheus/procfs"
@@ -16,32 +17,24 @@ type Usage struct {
 	Disk   int64   `json:"diskBytes"`
 }
 
-// Usage returns the usage of the nodes and their descendants. It requires /proc.
-func (g *Group) Usage() (u Usage, err error) {
+// Usage returns the usage of the nodes' process groups. It requires /proc. A nil group uses nothing.
+func (g *Group) Usage() (u Usage) {
+	if g == nil {
+		return u
+	}
 	all, err := procfs.AllProcs()
-	if err != nil {
-		return u, err
-	}
-	stats, nodes := map[int]procfs.ProcStat{}, map[int]bool{}
+	g.runner.Check(err)
 	for _, p := range all {
-		stats[p.PID], _ = p.Stat() // zero if the process has just exited
-	}
-	for _, p := range g.processes {
-		nodes[p.Pid] = true
-	}
-	for _, p := range all {
-		ancestor := p.PID
-		for ancestor > 1 && !nodes[ancestor] {
-			ancestor = stats[ancestor].PPID
-		}
-		if nodes[ancestor] {
-			memory, _ := p.ProcSMapsRollup() // zero if the process has just exited
+		stat, _ := p.Stat() // zero if the process has just exited
+		if slices.ContainsFunc(g.processes, func(node process) bool { return node.pid == stat.PGRP }) {
+			memory, _ := p.ProcSMapsRollup() // likewise
 			u.Memory += int64(memory.Pss)
-			u.CPU += stats[p.PID].CPUTime()
+			u.CPU += stat.CPUTime()
 		}
 	}
 	u.Disk, err = diskUsage(g.dir)
-	return u, err
+	g.runner.Check(err)
+	return u
 }
 
 // diskUsage counts blocks instead of file sizes, because some caches create large sparse files.

@@ -2,28 +2,26 @@ package proxy
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/bench/launch"
 )
 
 const (
 	devices      = 3 // of the user
+	eventsPath   = "/v1/events?topic=principal%3A" + user
 	eventTimeout = 30 * time.Second
 )
 
-// streams reads the lines of streaming responses.
-type streams struct {
-	lines   []chan line
-	cancel  context.CancelFunc
-	readers sync.WaitGroup
+// stream is a streaming response that is read in the background.
+type stream struct {
+	body  io.Closer
+	lines chan line // closed when the response ends
 }
 
 type line struct {
@@ -31,119 +29,83 @@ type line struct {
 	arrived time.Time
 }
 
-// subscribe opens a stream for each URL. The caller must call close, even after an error.
-func (r *run) subscribe(ctx context.Context, urls ...string) (*streams, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	s := &streams{cancel: cancel}
-	for _, url := range urls {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-		if err != nil {
-			return s, err
+// subscribe opens a stream, and registers a cleanup that closes it.
+func (r *run) subscribe(url string) stream {
+	request, err := http.NewRequestWithContext(r.Context, http.MethodGet, url, nil)
+	r.Check(err)
+	response, err := r.Client.Do(request)
+	r.Check(err)
+	lines := make(chan line, 1024)
+	go func() {
+		defer close(lines)
+		for scanner := bufio.NewScanner(response.Body); scanner.Scan(); {
+			lines <- line{scanner.Text(), time.Now()}
 		}
-		response, err := r.client.Do(request)
-		if err != nil {
-			return s, err
-		}
-		lines := make(chan line, 1024)
-		s.lines = append(s.lines, lines)
-		s.readers.Go(func() {
-			defer response.Body.Close()
-			for scanner := bufio.NewScanner(response.Body); scanner.Scan(); {
-				select {
-				case lines <- line{scanner.Text(), time.Now()}:
-				case <-ctx.Done():
-				}
-			}
-		})
-	}
-	return s, nil
+	}()
+	s := stream{response.Body, lines}
+	r.Cleanup(s.close)
+	return s
 }
 
-func (s *streams) close() {
-	s.cancel()
-	s.readers.Wait()
+// close ends the stream and waits for its reader.
+func (s stream) close() {
+	s.body.Close()
+	for range s.lines {
+	}
 }
 
-// await waits on each stream for a line that contains text, and returns the arrival times.
-func (s *streams) await(ctx context.Context, text string) (arrivals []time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, eventTimeout)
-	defer cancel()
-	for len(arrivals) < len(s.lines) {
-		select {
-		case l := <-s.lines[len(arrivals)]:
-			if strings.Contains(l.text, text) {
-				arrivals = append(arrivals, l.arrived)
-			}
-		case <-ctx.Done():
-			return nil, fmt.Errorf("wait for the event for %s: %w", text, context.Cause(ctx))
+// await waits for a line that contains text, and returns its arrival time.
+func (r *run) await(s stream, text string) time.Time {
+	defer time.AfterFunc(eventTimeout, s.close).Stop()
+	for {
+		l, ok := <-s.lines
+		if !ok {
+			r.Check(fmt.Errorf("no event for %s: the stream ended or timed out", text))
+		}
+		if strings.Contains(l.text, text) {
+			return l.arrived
 		}
 	}
-	return arrivals, nil
-}
-
-// eventURLs returns the URLs of n event streams for the user, spread over the given nodes.
-func eventURLs(apis []string, n int) (urls []string) {
-	for i := range n {
-		urls = append(urls, "http://"+apis[i%len(apis)]+"/v1/events?topic=principal%3A"+user)
-	}
-	return urls
 }
 
 // awaitFeed waits until the given nodes have published all changes so far, by writing a marker and awaiting its event.
-func (r *run) awaitFeed(ctx context.Context, apis []string) error {
-	events, err := r.subscribe(ctx, eventURLs(apis, len(apis))...)
-	defer events.close()
-	marker := &document{ID: fmt.Sprintf("%s:marker-%d", user, time.Now().UnixNano())}
-	if err == nil {
-		err = r.write(ctx, marker)
+func (r *run) awaitFeed(apis []string) {
+	for _, api := range apis {
+		events := r.subscribe("http://" + api + eventsPath)
+		defer events.close() // or the following experiments would pay for its events
+		marker := &document{ID: fmt.Sprintf("%s:marker-%d", user, time.Now().UnixNano())}
+		r.write(marker)
+		r.await(events, marker.ID)
 	}
-	if err == nil {
-		_, err = events.await(ctx, marker.ID)
-	}
-	return err
 }
 
-// propagation is the second experiment.
-func (r *run) propagation(ctx context.Context, proxies *launch.Group) error {
-	nodes, route := len(proxies.Addresses), viaSingle
-	if nodes > 1 {
-		route = viaCluster
-	}
-	r.logf("propagation, %s", route)
+// propagation is the second experiment, for one route with the given number of proxies.
+func (r *run) propagation(route string, nodes int) {
+	r.Step("propagation, %s", route)
+	proxies := r.startProxies(nodes)
 	// The database responds to a feed request only once there is a change. The devices must not get this one's event.
 	d := &document{ID: fmt.Sprintf("%s:state-%d", user, nodes)}
-	if err := errors.Join(r.write(ctx, d), r.awaitFeed(ctx, proxies.APIs)); err != nil {
-		return err
+	r.write(d)
+	r.awaitFeed(proxies.APIs)
+	feed := r.subscribe(documentURL(r.origin, "_changes?feed=continuous&heartbeat=1000&since=0"))
+	var events [devices]stream
+	for device := range events {
+		events[device] = r.subscribe("http://" + proxies.APIs[device%nodes] + eventsPath)
 	}
-	feed, feedErr := r.subscribe(ctx, documentURL(r.origin, "_changes?feed=continuous&heartbeat=1000&since=0"))
-	defer feed.close()
-	events, err := r.subscribe(ctx, eventURLs(proxies.APIs, devices)...)
-	defer events.close()
-	if err := errors.Join(feedErr, err); err != nil {
-		return err
-	}
-	recorder := bench.NewRecorder()
+	var recorder bench.Recorder
 	for range r.Changes {
-		if err := r.write(ctx, d); err != nil {
-			return err
+		r.write(d)
+		changed := r.await(feed, d.Revision)
+		for _, s := range events {
+			recorder.Add(max(0, r.await(s, d.ID).Sub(changed)), nil) // a proxy may see the change first
 		}
-		changed, feedErr := feed.await(ctx, d.Revision)
-		notified, err := events.await(ctx, d.ID)
-		if err := errors.Join(feedErr, err); err != nil {
-			return err
-		}
-		for device, at := range notified {
-			recorder.Add(max(0, at.Sub(changed[0])), nil) // a proxy may read the feed before this process does
+		for device := range events {
 			var read document
-			url := documentURL(proxies.Addresses[device%nodes], d.ID)
-			if _, err := r.client.Send(ctx, bench.Request{URL: url, JSON: &read}); err != nil {
-				return err
-			}
+			r.Send(bench.Request{URL: documentURL(proxies.Addresses[device%nodes], d.ID), JSON: &read})
 			if read.State < d.State {
 				recorder.Add(0, errors.New("stale read after the event"))
 			}
 		}
 	}
-	r.addRow(propagationExperiment, route, devices, recorder)
-	return nil
+	r.addRow(propagationExperiment, route, devices, &recorder, 0)
 }

@@ -12,7 +12,7 @@ import (
 // The experiments.
 const (
 	requestsExperiment    = "requests"
-	propagationExperiment = "told"
+	propagationExperiment = "propagation"
 	loadExperiment        = "load"
 )
 
@@ -20,11 +20,11 @@ const (
 const (
 	viaOrigin      = "origin"
 	viaClientCache = "client cache"
-	viaSingle      = "one proxy"
+	viaSingle      = "single proxy"
 	viaCluster     = "gossiping proxies"
 	// viaMember is one proxy of the cluster, while the other two only purge ten documents per second. It isolates the
 	// cost of gossip: three proxies that all serve clients would compete for the CPUs of one machine.
-	viaMember = "one that gossips"
+	viaMember = "one gossiping proxy"
 )
 
 // The ratios in the thesis. Over 30 requests, its gossiping proxies took 0.121 s per request and its single proxy
@@ -38,7 +38,7 @@ const (
 	thesisGossipingRate = "0.39"
 )
 
-// Result is the outcome of [Run].
+// Result is the outcome of [Options.Measure].
 type Result struct {
 	Rows []Row `json:"rows"`
 }
@@ -81,7 +81,7 @@ func (res Result) Report() *report.Report {
 		} else if row.Experiment == requestsExperiment && row.Size == thesisRequests {
 			thesis = thesisLatency
 		}
-		times.Add("experiment", row.Experiment, "size", row.Size, "way", row.Route).WithTimes(row.Times)
+		times.Add("experiment", row.Experiment, "size", row.Size, "route", row.Route).WithTimes(row.Times)
 		times.With("requests/s", rate, "errors", row.Errors)
 
 		single, origin := res.sibling(row, viaSingle), res.sibling(row, viaOrigin)
@@ -90,19 +90,19 @@ func (res Result) Report() *report.Report {
 		}
 		add := func(what string, mean, median float64, thesis string) {
 			ratios.Add("experiment", row.Experiment, "size", row.Size, "ratio", what,
-				"klatch", mean, "of medians", median, "thesis", thesis)
+				"klatch", mean, "ratio of medians", median, "thesis", thesis)
 		}
-		add("time, "+row.Route+" to one proxy", row.Mean/single.Mean, row.P50/max(single.P50, 1e-3), thesis)
+		add("latency, "+row.Route+" / single proxy", row.Mean/single.Mean, row.P50/max(single.P50, 1e-3), thesis)
 		if row.Route == viaMember {
 			overheads = append(overheads, fmt.Sprintf("%.2f (%d clients)", row.Mean/single.Mean, row.Size))
 		} else if base := origin.PerSecond; base > 0 {
-			add("requests/s, one proxy to origin", single.PerSecond/base, math.NaN(), thesisSingleRate)
-			add("requests/s, gossiping proxies to origin", row.PerSecond/base, math.NaN(), thesisGossipingRate)
+			add("throughput, single proxy / origin", single.PerSecond/base, math.NaN(), thesisSingleRate)
+			add("throughput, gossiping proxies / origin", row.PerSecond/base, math.NaN(), thesisGossipingRate)
 		}
 	}
 	r.Summary = "Latency of a gossiping proxy relative to a standalone one: " + strings.Join(overheads, ", ") + "."
 	if overheads == nil {
-		r.Summary = fmt.Sprintf("%d measurements, none of proxies under load.", len(res.Rows))
+		r.Summary = fmt.Sprintf("%d measurements; the load experiment did not run.", len(res.Rows))
 	}
 	return r
 }

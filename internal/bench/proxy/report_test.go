@@ -26,9 +26,9 @@ func TestResultRatios(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s: %.2f, %.2f", row[2:5]...))
 	}
 	want := []string{
-		"time, gossiping proxies to one proxy: 1.25, 1.00",
-		"requests/s, one proxy to origin: 2.00, NaN",
-		"requests/s, gossiping proxies to origin: 2.00, NaN",
+		"latency, gossiping proxies / single proxy: 1.25, 1.00",
+		"throughput, single proxy / origin: 2.00, NaN",
+		"throughput, gossiping proxies / origin: 2.00, NaN",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
@@ -57,7 +57,7 @@ func TestRunRejectsInvalidOptions(t *testing.T) {
 		{Rounds: 1, Sequence: 1, Changes: 1, Requests: 1 << 30, Concurrency: []int{1}},
 		{Rounds: 1, Sequence: 1, Changes: 1, Requests: 1, Concurrency: []int{0}},
 	} {
-		if _, err := Run(t.Context(), o, t.Logf); !errors.Is(err, bench.ErrOptions) {
+		if _, err := bench.Run(t.Context(), t.Logf, o.Measure); !errors.Is(err, bench.ErrOptions) {
 			t.Errorf("Run(%+v) = %v, want ErrOptions", o, err)
 		}
 	}

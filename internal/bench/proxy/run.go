@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,7 +12,7 @@ import (
 	"klatch/internal/bench/launch"
 )
 
-// Options configure [Run].
+// Options configure [Options.Measure].
 type Options struct {
 	Binaries    string // directory in which make tools has installed the database
 	Rounds      int    // of the first experiment, and for the proxies in the third
@@ -31,60 +29,43 @@ const (
 	cacheBytes    = 64 << 20
 	clusterSize   = 3
 	loadDocuments = 100
+	loadPrefix    = user + ":load-"
 	purgeInterval = 100 * time.Millisecond
 )
 
 // run is the state that the experiments share.
 type run struct {
-	Options
-	Result
-	logf            bench.Logf
-	client          *bench.Client
+	*bench.Runner
+	*Options
+	*Result
 	origin          string // host:port of the database
 	single, cluster *launch.Group
 }
 
-// Run runs the three experiments. After an error, it returns the results so far.
-func Run(ctx context.Context, o Options, logf bench.Logf) (result Result, err error) {
-	if err := cmp.Or(
+// Measure runs the three experiments. Pass it to [bench.Run].
+func (o *Options) Measure(runner *bench.Runner, result *Result) {
+	r := &run{Runner: runner, Options: o, Result: result}
+	r.Check(cmp.Or(
 		bench.InRange("--rounds", 1, 100, o.Rounds),
 		bench.InRange("--sequence", 1, 10_000, o.Sequence),
 		bench.InRange("--changes", 1, 10_000, o.Changes),
 		bench.InRange("--requests", 1, 1_000_000, o.Requests),
 		bench.InRange("--clients", 1, 5000, o.Concurrency...),
-	); err != nil {
-		return result, err
+	))
+	r.origin = launch.Database(runner, o.Binaries, database)
+	r.Scope(func() { r.propagation(viaSingle, 1) })
+	r.Scope(func() { r.propagation(viaCluster, clusterSize) })
+	r.single, r.cluster = r.startProxies(1), r.startProxies(clusterSize)
+	r.requests()
+	r.create(loadPrefix, loadDocuments)
+	for _, clients := range o.Concurrency {
+		r.load(clients)
 	}
-	origin, err := launch.Database(ctx, o.Binaries, database)
-	if err != nil {
-		return result, err
-	}
-	r := &run{Options: o, logf: logf, client: bench.NewClient(), origin: origin.Addresses[0]}
-	defer r.client.CloseIdleConnections()
-	err = r.experiments(ctx)
-	return r.Result, errors.Join(err, origin.Stop())
 }
 
-func (r *run) experiments(ctx context.Context) error {
-	for _, nodes := range []int{1, clusterSize} {
-		if err := r.withProxies(ctx, nodes, func(g *launch.Group) error { return r.propagation(ctx, g) }); err != nil {
-			return err
-		}
-	}
-	return r.withProxies(ctx, 1, func(single *launch.Group) error {
-		return r.withProxies(ctx, clusterSize, func(cluster *launch.Group) error {
-			r.single, r.cluster = single, cluster
-			if err := r.requests(ctx); err != nil {
-				return err
-			}
-			return r.load(ctx)
-		})
-	})
-}
-
-// withProxies runs proxies that follow the database's change feed for the duration of use.
-func (r *run) withProxies(ctx context.Context, nodes int, use func(*launch.Group) error) error {
-	g, err := launch.Start(ctx, launch.Spec{
+// startProxies starts proxies that follow the database's change feed.
+func (r *run) startProxies(nodes int) *launch.Group {
+	return launch.Start(r.Runner, launch.Spec{
 		Name: "klatch", Nodes: nodes, Origin: r.origin, Bytes: cacheBytes,
 		Args: []string{
 			"--cache.default-ttl", "1h", // the database sends no freshness lifetime
@@ -92,71 +73,56 @@ func (r *run) withProxies(ctx context.Context, nodes int, use func(*launch.Group
 			"--changes.match", "([^:]*):.*", "--changes.user", "$1",
 		},
 	})
-	if err != nil {
-		return err
-	}
-	return errors.Join(use(g), g.Stop())
 }
 
-func (r *run) addRow(experiment, route string, size int, recorder *bench.Recorder) {
+// addRow adds a row to the result. elapsed is the duration of the load, or 0 if the row has no throughput.
+func (r *run) addRow(experiment, route string, size int, recorder *bench.Recorder, elapsed time.Duration) {
 	s := recorder.Stats()
-	row := Row{Experiment: experiment, Route: route, Size: size, Errors: s.Errors, Times: s.Times}
-	if s.Seconds > 0 {
-		row.PerSecond = float64(s.Count) / s.Seconds
+	row := Row{experiment, route, size, s.Errors, s.Times, 0}
+	if elapsed > 0 {
+		row.PerSecond = float64(s.Count) / elapsed.Seconds()
 	}
 	r.Rows = append(r.Rows, row)
 }
 
 type document struct {
 	ID       string `json:"-"`
-	Revision string `json:"rev"` // as in the response to a write
+	Revision string `json:"_rev,omitempty"`
 	State    int    `json:"state"`
+	Text     string `json:"text"`
 }
 
 func documentURL(address, id string) string { return "http://" + address + "/" + database + "/" + id }
 
 // write increments the state of a document and stores it in the database.
-func (r *run) write(ctx context.Context, d *document) error {
+func (r *run) write(d *document) {
 	d.State++
-	body := fmt.Sprintf(`"state":%d,"text":%q`, d.State, strings.Repeat("x", documentBytes))
-	if d.Revision != "" {
-		body += fmt.Sprintf(`,"_rev":%q`, d.Revision)
-	}
-	_, err := r.client.Send(ctx, bench.Request{
-		Method: http.MethodPut, URL: documentURL(r.origin, d.ID), Body: "{" + body + "}", JSON: d,
-		Header: http.Header{"Content-Type": {"application/json"}},
-	})
-	return err
+	d.Text = strings.Repeat("x", documentBytes)
+	var stored struct{ Rev string }
+	r.Send(bench.Request{Method: http.MethodPut, URL: documentURL(r.origin, d.ID), Body: d, JSON: &stored})
+	d.Revision = stored.Rev
 }
 
 // create creates documents and waits until all proxies have seen them in the change feed.
-func (r *run) create(ctx context.Context, prefix string, count int) error {
+func (r *run) create(prefix string, count int) {
 	for i := range count {
-		if err := r.write(ctx, &document{ID: fmt.Sprint(prefix, i)}); err != nil {
-			return err
-		}
+		r.write(&document{ID: fmt.Sprint(prefix, i)})
 	}
-	return r.awaitFeed(ctx, slices.Concat(r.single.APIs, r.cluster.APIs))
+	r.awaitFeed(slices.Concat(r.single.APIs, r.cluster.APIs))
 }
 
 // requests is the first experiment. It interleaves the routes, so that other load on the machine affects them alike.
-func (r *run) requests(ctx context.Context) error {
-	routes := []string{viaOrigin, viaClientCache, viaSingle, viaCluster}
-	sizes := []int{1, min(thesisRequests, r.Sequence), r.Sequence} // a row has the first requests of each round
-	recorders := make([]*bench.Recorder, len(sizes)*len(routes))
-	for i := range recorders {
-		recorders[i] = bench.NewRecorder()
-	}
+func (r *run) requests() {
+	routes := [...]string{viaOrigin, viaClientCache, viaSingle, viaCluster}
+	sizes := [...]int{1, min(thesisRequests, r.Sequence), r.Sequence} // a row has the first requests of each round
+	var recorders [len(sizes)][len(routes)]bench.Recorder
 	for round := range r.Rounds {
-		r.logf("requests, round %d of %d", round+1, r.Rounds)
+		r.Step("requests, round %d of %d", round+1, r.Rounds)
 		prefix := fmt.Sprintf("%s:%d-", user, round)
-		if err := r.create(ctx, prefix, len(routes)); err != nil {
-			return err
-		}
+		r.create(prefix, len(routes))
 		addresses := []string{r.origin, r.origin, r.single.Addresses[0], r.cluster.Addresses[round%clusterSize]}
 		var etag []string // in the client cache
-		w := bench.Workload{Clients: 1, Requests: r.Sequence * len(routes)}
-		w.Do = func(ctx context.Context, _, n int) error {
+		for n := range r.Sequence * len(routes) {
 			turn := n / len(routes)
 			route := (n + turn) % len(routes)
 			request := bench.Request{URL: documentURL(addresses[route], fmt.Sprint(prefix, route))}
@@ -164,73 +130,59 @@ func (r *run) requests(ctx context.Context) error {
 				request.Header, request.Accept = http.Header{"If-None-Match": etag}, []int{http.StatusNotModified}
 			}
 			start := time.Now()
-			response, err := r.client.Send(ctx, request)
+			response := r.Send(request)
 			latency := time.Since(start)
-			if err == nil && routes[route] == viaClientCache {
+			if routes[route] == viaClientCache {
 				etag = response.Header.Values("ETag")
 			}
 			for i, size := range sizes {
 				if turn < size {
-					recorders[i*len(routes)+route].Add(latency, err)
+					recorders[i][route].Add(latency, nil)
 				}
 			}
-			return err
-		}
-		if err := w.Run(ctx); err != nil {
-			return err
 		}
 	}
-	for i, recorder := range recorders {
-		r.addRow(requestsExperiment, routes[i%len(routes)], sizes[i/len(routes)], recorder)
+	for i, size := range sizes {
+		for j, route := range routes {
+			r.addRow(requestsExperiment, route, size, &recorders[i][j], 0)
+		}
 	}
-	return nil
 }
 
-// load is the third experiment.
-func (r *run) load(ctx context.Context) error {
-	const prefix = user + ":load-"
-	if err := r.create(ctx, prefix, loadDocuments); err != nil {
-		return err
-	}
+// load is the third experiment, for one number of clients.
+func (r *run) load(clients int) {
+	r.Step("load, %d clients", clients)
 	// purges makes two proxies gossip, about documents that no client requests.
-	purges := bench.Workload{Clients: 1, Delay: purgeInterval, Period: purgeInterval}
-	purges.Do = func(ctx context.Context, _, n int) error {
-		url := documentURL(r.cluster.Addresses[1+n%2], fmt.Sprint("idle-", n))
-		_, err := r.client.Send(ctx, bench.Request{Method: "PURGE", URL: url})
-		return err
+	purges := bench.Workload{Clients: 1, Delay: purgeInterval, Period: purgeInterval, Do: func(_, n int) {
+		r.Send(bench.Request{Method: "PURGE", URL: documentURL(r.cluster.Addresses[1+n%2], fmt.Sprint("idle-", n))})
+	}}
+	routes := []*struct {
+		name       string
+		addresses  []string
+		background bench.Workload
+		recorder   bench.Recorder
+		elapsed    time.Duration
+	}{
+		{name: viaOrigin, addresses: []string{r.origin}},
+		{name: viaSingle, addresses: r.single.Addresses},
+		{name: viaMember, addresses: r.cluster.Addresses[:1], background: purges},
+		{name: viaCluster, addresses: r.cluster.Addresses},
 	}
-	for _, clients := range r.Concurrency {
-		r.logf("load, %d clients", clients)
-		routes := []struct {
-			name       string
-			addresses  []string
-			background bench.Workload
-			recorder   *bench.Recorder
-		}{
-			{viaOrigin, []string{r.origin}, bench.Workload{}, bench.NewRecorder()},
-			{viaSingle, r.single.Addresses, bench.Workload{}, bench.NewRecorder()},
-			{viaMember, r.cluster.Addresses[:1], purges, bench.NewRecorder()},
-			{viaCluster, r.cluster.Addresses, bench.Workload{}, bench.NewRecorder()},
-		}
-		order := []int{0} // the origin is slow, so it gets one round; the proxies rotate
-		for i := range 3 * r.Rounds {
-			order = append(order, 1+(i+i/3)%3)
-		}
-		for _, i := range order {
-			route := routes[i]
-			w := bench.Workload{Clients: clients, Total: r.Requests, Recorder: route.recorder, KeepGoing: true}
-			w.Do = func(ctx context.Context, client, n int) error {
-				url := documentURL(route.addresses[client%len(route.addresses)], fmt.Sprint(prefix, n%loadDocuments))
-				_, err := r.client.Send(ctx, bench.Request{URL: url})
-				return err
-			}
-			if err := route.background.While(ctx, func() error { return w.Run(ctx) }); err != nil {
-				return err
-			}
-		}
-		for _, route := range routes {
-			r.addRow(loadExperiment, route.name, clients, route.recorder)
-		}
+	order := []int{0} // the origin is slow, so it gets one round; the proxies rotate
+	for i := range 3 * r.Rounds {
+		order = append(order, 1+(i+i/3)%3)
 	}
-	return nil
+	for _, i := range order {
+		route := routes[i]
+		w := bench.Workload{Clients: clients, Total: r.Requests, Do: func(client, n int) {
+			url := documentURL(route.addresses[client%len(route.addresses)], fmt.Sprint(loadPrefix, n%loadDocuments))
+			start := time.Now()
+			_, err := r.Try(r.Context, bench.Request{URL: url})
+			route.recorder.Add(time.Since(start), err)
+		}}
+		route.background.While(r.Context, func() { route.elapsed += r.Run(w) })
+	}
+	for _, route := range routes {
+		r.addRow(loadExperiment, route.name, clients, &route.recorder, route.elapsed)
+	}
 }

@@ -22,12 +22,12 @@ func ExampleMain() {
 
 	var out strings.Builder
 	args := []string{"-b", app.URL, "-ct", "2", "-ci", "5", "-ur", "0"}
-	code := sessions.Main(context.Background(), "test", args, &out, os.Stderr)
+	failed, err := sessions.Main(context.Background(), "test", args, &out, os.Stderr)
 
-	fmt.Println("exit code", code)
+	fmt.Println(failed, err)
 	fmt.Println(strings.Join(regexp.MustCompile(`ERRORS: \d+|[A-Z]+ count: \d+`).FindAllString(out.String(), -1), "\n"))
 	// Output:
-	// exit code 0
+	// false <nil>
 	// ERRORS: 0
 	// CREATE count: 1
 	// REFRESH count: 10

@@ -3,6 +3,7 @@ package sessions
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -100,13 +101,13 @@ func only(method string, misbehave http.HandlerFunc) func(http.ResponseWriter, *
 	}
 }
 
-// execute runs the benchmark with -o json. It returns the exit status and the report.
-func execute(t *testing.T, base string, args ...string) (code int, got result) {
+// execute runs the benchmark with -o json. It returns whether it failed, and the report.
+func execute(t *testing.T, base string, args ...string) (failed bool, got result) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	code = Main(t.Context(), "test", append([]string{"-b", base, "-o", "json"}, args...), &stdout, &stderr)
-	if err := json.Unmarshal(stdout.Bytes(), &got); err != nil {
+	failed, err := Main(t.Context(), "test", append([]string{"-b", base, "-o", "json"}, args...), &stdout, &stderr)
+	if err := errors.Join(err, json.Unmarshal(stdout.Bytes(), &got)); err != nil {
 		t.Fatalf("%v: %s%s", err, stdout.String(), stderr.String())
 	}
-	return code, got
+	return failed, got
 }

@@ -63,13 +63,13 @@ func idleWaits(requests []timing) (waits []time.Duration) {
 }
 
 // perform sends one operation on the session in j and verifies the response.
-func (r *run) perform(ctx context.Context, op string, j *jar) (got reply, err error) {
+func (r *run) perform(op string, j *jar) (got reply, err error) {
 	request := bench.Request{Method: methods[op], URL: r.base + "/app?" + r.query(op).Encode(), JSON: &got}
 	cookie, sent := j.get()
 	if op != create {
 		request.Header = http.Header{"Cookie": {"klatch=" + cookie}}
 	}
-	response, err := r.sendOnce(ctx, request)
+	response, err := r.sendOnce(request)
 	switch {
 	case err != nil:
 		return got, err
@@ -99,13 +99,13 @@ func (r *run) perform(ctx context.Context, op string, j *jar) (got reply, err er
 var errRetry = bench.Errorf("TRANSPORT", "the connection broke after the request was sent")
 
 // sendOnce reports a broken connection, which http.Transport would hide by retrying an idempotent request.
-func (r *run) sendOnce(ctx context.Context, request bench.Request) (*http.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout+time.Duration(r.sleepMs)*time.Millisecond)
+func (r *run) sendOnce(request bench.Request) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(r.Context, requestTimeout+time.Duration(r.sleepMs)*time.Millisecond)
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	var sent atomic.Bool
-	response, err := r.client.Send(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	response, err := r.Try(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteRequest: func(info httptrace.WroteRequestInfo) { sent.Store(info.Err == nil) },
 		GetConn: func(string) {
 			if sent.Load() {

@@ -1,11 +1,14 @@
 package sessions
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"net/url"
+	"slices"
 	"strings"
 
 	"klatch/internal/bench"
@@ -29,7 +32,13 @@ type options struct {
 
 	situations bool
 	couchbase  string // URL; only with situations
+
+	stderr io.Writer   // receives the progress
+	trace  *log.Logger // for -d
 }
+
+// situationDefaults are the defaults that --situations changes.
+const situationDefaults = "-t 16 -i 20 -ci 50 -ts 20"
 
 const usage = `Usage: klatch bench sessions [options]
 
@@ -57,60 +66,55 @@ func parseOptions(args []string, out io.Writer) (o options, err error) {
 	flags := flag.NewFlagSet("sessions", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	numbers := []struct {
-		value                *int
-		name                 string
-		standard, situations int // the defaults without and with --situations
-		lo, hi               int
-		usage                string
+		value           *int
+		name            string
+		initial, lo, hi int
+		usage           string
 	}{
-		{&o.parents, "t", 1, 16, 1, maxThreads, "parent `threads`, each with its own session"},
-		{&o.children, "ct", 1, 1, 1, 1000, "`children` per parent, sharing its session"},
-		{&o.attributes, "a", 10, 10, 0, 10_000, "`attributes` per session"},
-		{&o.size, "s", 100, 100, 0, 1 << 20, "`bytes` per attribute"},
-		{&o.updatePercent, "ur", 50, 50, 0, 100, "`percent` of a child's operations that are updates"},
-		{&o.sleepMs, "os", 0, 0, 0, 60_000, "`ms` that the application sleeps in each operation"},
-		{&o.thinkMs, "ts", 0, 20, 0, 600_000, "`ms` of think time between a child's operations"},
-		{&o.iterations, "i", 1, 20, 1, maxOperations, "`sessions` that each parent creates in sequence"},
-		{&o.operations, "ci", 1, 50, 0, maxOperations, "`operations` per child and session"},
+		{&o.parents, "t", 1, 1, maxThreads, "parent `threads`, each with its own session"},
+		{&o.children, "ct", 1, 1, 1000, "`children` per parent, sharing its session"},
+		{&o.attributes, "a", 10, 0, 10_000, "`attributes` per session"},
+		{&o.size, "s", 100, 0, 1 << 20, "`bytes` per attribute"},
+		{&o.updatePercent, "ur", 50, 0, 100, "`percent` of a child's operations that are updates"},
+		{&o.sleepMs, "os", 0, 0, 60_000, "`ms` that the application sleeps in each operation"},
+		{&o.thinkMs, "ts", 0, 0, 600_000, "`ms` of think time between a child's operations"},
+		{&o.iterations, "i", 1, 1, maxOperations, "`sessions` that each parent creates in sequence"},
+		{&o.operations, "ci", 1, 0, maxOperations, "`operations` per child and session"},
 	}
 	for _, n := range numbers {
-		flags.IntVar(n.value, n.name, n.standard, n.usage)
+		flags.IntVar(n.value, n.name, n.initial, n.usage)
 	}
 	flags.StringVar(&o.base, "b", "http://127.0.0.1:8002", "base `URL` of the balancer or of one application server")
 	flags.BoolVar(&o.debug, "d", false, "print a line per operation")
 	flags.StringVar(&o.output.Format, "o", "text", "`format` of the report: text, csv or json")
 	o.output.AddFlags(flags)
 	flags.BoolVar(&o.situations, "situations", false,
-		"start clusters and print a table; -t, -i, -ci and -ts then default to 16, 20, 50 and 20")
+		"start clusters and print a table; the defaults are then "+situationDefaults)
 	flags.StringVar(&o.couchbase, "couchbase", "", "Couchbase `URL` for --situations, as for klatch serve --store")
-	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			fmt.Fprint(out, usage)
-			flags.SetOutput(out)
-			flags.PrintDefaults()
-		}
-		return o, err
+	if err = flags.Parse(args); err == nil && o.situations {
+		err = flags.Parse(append(strings.Fields(situationDefaults), args...)) // the last value of a flag wins
+	}
+	if errors.Is(err, flag.ErrHelp) {
+		fmt.Fprint(out, usage)
+		flags.SetOutput(out)
+		flags.PrintDefaults()
+	}
+	if err != nil {
+		return o, bench.Invalid("%w", err)
 	}
 	if flags.NArg() > 0 {
-		return o, fmt.Errorf("unexpected argument %q", flags.Arg(0))
+		return o, bench.Invalid("unexpected argument %q", flags.Arg(0))
 	}
-	given := map[string]bool{}
-	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	for _, n := range numbers {
-		if o.situations && !given[n.name] {
-			*n.value = n.situations
-		}
-		if err := bench.InRange("-"+n.name, n.lo, n.hi, *n.value); err != nil {
-			return o, err
-		}
+		err = cmp.Or(err, bench.InRange("-"+n.name, n.lo, n.hi, *n.value))
 	}
-	for _, name := range []string{"a", "b", "s"} {
-		if o.situations && given[name] {
-			return o, fmt.Errorf("-%s cannot be used with --situations, which sets it", name)
+	flags.Visit(func(f *flag.Flag) {
+		if o.situations && slices.Contains([]string{"a", "b", "s"}, f.Name) {
+			err = bench.Invalid("-%s cannot be used with --situations, which sets it", f.Name)
 		}
-	}
+	})
 	o.base = strings.TrimSuffix(o.base, "/")
-	return o, o.validate()
+	return o, cmp.Or(err, o.validate())
 }
 
 // total returns the number of operations in a run. It is a float, because it may overflow before validation.
@@ -122,16 +126,16 @@ func (o *options) validate() error {
 	base, err := url.Parse(o.base)
 	switch threads := o.parents * o.children; {
 	case o.couchbase != "" && !o.situations:
-		return errors.New("--couchbase requires --situations")
+		return bench.Invalid("--couchbase requires --situations")
 	case threads > maxThreads:
-		return fmt.Errorf("-t times -ct is %d concurrent threads: at most %d are allowed", threads, maxThreads)
+		return bench.Invalid("-t times -ct is %d concurrent threads: at most %d are allowed", threads, maxThreads)
 	case o.attributes == 0 && o.updatePercent > 0:
-		return errors.New("-a 0 leaves nothing to update: use -ur 0 with it")
+		return bench.Invalid("-a 0 leaves nothing to update: use -ur 0 with it")
 	case o.total() > maxOperations:
-		return fmt.Errorf("%.0f operations in total: at most %d are allowed", o.total(), maxOperations)
+		return bench.Invalid("%.0f operations in total: at most %d are allowed", o.total(), maxOperations)
 	case err != nil, base.Scheme != "http" && base.Scheme != "https", base.Host == "",
 		strings.ContainsAny(o.base, "?#"):
-		return fmt.Errorf("-b %q: use a URL such as http://127.0.0.1:8002", o.base)
+		return bench.Invalid("-b %q: use a URL such as http://127.0.0.1:8002", o.base)
 	}
 	return nil
 }

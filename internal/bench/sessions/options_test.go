@@ -2,10 +2,13 @@ package sessions
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
 
+	"klatch/internal/bench"
 	"klatch/internal/bench/report"
 )
 
@@ -73,19 +76,20 @@ func TestMainRejectsInvalidOptions(t *testing.T) {
 		"more":                           `unexpected argument "more"`,
 	} {
 		var stdout, stderr bytes.Buffer
-		code := Main(t.Context(), "test", strings.Fields(args), &stdout, &stderr)
-		if code != exitUsage || stdout.Len() > 0 || strings.Count(stderr.String(), "\n") != 1 ||
-			!strings.Contains(stderr.String(), says) {
-			t.Errorf("%s: exit status %d, %q and %q; want one line with %q",
-				args, code, stdout.String(), stderr.String(), says)
+		_, err := Main(t.Context(), "test", strings.Fields(args), &stdout, &stderr)
+		if text := fmt.Sprint(err); !errors.Is(err, bench.ErrOptions) || stdout.Len()+stderr.Len() > 0 ||
+			strings.Contains(text, "\n") || !strings.Contains(text, says) {
+			t.Errorf("%s: Main() = %v with output %q and %q; want only ErrOptions, in one line with %q",
+				args, err, stdout.String(), stderr.String(), says)
 		}
 	}
 }
 
 func TestMainHelp(t *testing.T) {
 	var stdout, stderr bytes.Buffer
-	if code := Main(t.Context(), "test", []string{"-h"}, &stdout, &stderr); code != exitOK || stderr.Len() > 0 {
-		t.Errorf("exit status %d, %s", code, stderr.String())
+	failed, err := Main(t.Context(), "test", []string{"-h"}, &stdout, &stderr)
+	if failed || err != nil || stderr.Len() > 0 {
+		t.Errorf("Main() = %t, %v with %q on stderr, want false, nil and nothing", failed, err, stderr.String())
 	}
 	for _, part := range []string{
 		"Examples:", "-b URL", "-t threads", "-ct children", "-a attributes", "-s bytes", "-ur percent",

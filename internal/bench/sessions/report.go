@@ -12,9 +12,7 @@ import (
 
 // result is the outcome of a run.
 type result struct {
-	Errors      int                    `json:"errors"`
-	Kinds       map[string]int         `json:"errorKinds"`
-	Samples     []string               `json:"errorSamples,omitempty"`
+	bench.Failures
 	Operations  map[string]bench.Times `json:"operations"`
 	Waits       bench.Times            `json:"waitsBeyondWork,omitzero"` // see idleWaits
 	Seconds     float64                `json:"seconds"`
@@ -34,7 +32,7 @@ func (r *run) result(elapsed time.Duration, interrupted bool) result {
 		}
 	}
 	return result{
-		Errors: all.Errors, Kinds: all.Kinds, Samples: all.Samples, Operations: times, Waits: r.waits.Stats().Times,
+		Failures: all.Failures, Operations: times, Waits: r.waits.Stats().Times,
 		Seconds: seconds, PerSecond: float64(all.Count+all.Errors) / seconds, Interrupted: interrupted,
 	}
 }
@@ -76,7 +74,7 @@ func (res result) Report() *report.Report {
 			t.Count, t.Mean, t.Dev, t.P50, t.P90, t.P99, t.P999, t.Max)
 		times.Add("operation", "WAIT beyond work").WithTimes(t)
 	}
-	printf("%.0f operations per second, all four kinds and failed ones together, over %.1f s (times in ms)",
+	printf("%.0f operations per second, including failed ones, over %.1f s (times in ms)",
 		res.PerSecond, res.Seconds)
 	return r
 }
@@ -95,7 +93,7 @@ type situationRun struct {
 
 // Report implements [report.Result].
 func (t table) Report() *report.Report {
-	r := &report.Report{Title: "Sessions in several kinds of cluster", Failed: len(t.Runs) == 0}
+	r := &report.Report{Title: "Session latency by cluster configuration", Failed: len(t.Runs) == 0}
 	r.Notef("Session sizes are attributes x bytes per attribute.")
 	times := r.Table("Response times, ms", 2, "CREATE mean", "REFRESH mean", "UPDATE mean", "DELETE mean")
 	count, errors := 0, 0
@@ -123,7 +121,6 @@ func (t table) Report() *report.Report {
 	if t.Missing != "" {
 		r.Notef("Not measured: %s", t.Missing)
 	}
-	r.Summary = fmt.Sprintf("%d operations in %d runs, with %d errors.",
-		count, len(t.Runs), errors)
+	r.Summary = fmt.Sprintf("%d operations in %d runs, with %d errors.", count, len(t.Runs), errors)
 	return r
 }

@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"encoding/json"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +10,7 @@ import (
 )
 
 func TestResultReport(t *testing.T) {
-	s := newRun(options{}, io.Discard)
+	s := newRun(nil, options{})
 	s.record(create, 2*time.Millisecond, nil)
 	s.record(refresh, time.Millisecond, nil)
 	s.record(refresh, 3*time.Millisecond, nil)
@@ -26,7 +25,7 @@ STALE: 1
   for example UPDATE STALE: n2 returned version 1 to a request with version 2
 CREATE count: 1 mean: 2.000 dev: 0.000 p50: 2.000 p99: 2.000 max: 2.000
 REFRESH count: 2 mean: 2.000 dev: 1.414 p50: 1.000 p99: 3.000 max: 3.000
-2 operations per second, all four kinds and failed ones together, over 2.0 s (times in ms)
+2 operations per second, including failed ones, over 2.0 s (times in ms)
 `
 	if got.Text != want {
 		t.Errorf("got\n%s\nwant\n%s", got.Text, want)
@@ -38,7 +37,7 @@ REFRESH count: 2 mean: 2.000 dev: 1.414 p50: 1.000 p99: 3.000 max: 3.000
 }
 
 func TestResultLimitsErrorSamples(t *testing.T) {
-	s := newRun(options{}, io.Discard)
+	s := newRun(nil, options{})
 	for range 1000 {
 		s.record(update, time.Millisecond, bench.Errorf("STATUS 500", "again"))
 	}
@@ -51,7 +50,7 @@ func TestResultLimitsErrorSamples(t *testing.T) {
 
 func TestResultEmptyIsValidJSON(t *testing.T) {
 	var text strings.Builder
-	err := json.NewEncoder(&text).Encode(newRun(options{}, io.Discard).result(0, true))
+	err := json.NewEncoder(&text).Encode(newRun(nil, options{}).result(0, true))
 	if err != nil || !strings.Contains(text.String(), `"interrupted":true`) {
 		t.Errorf("got %s, %v, want JSON for an interrupted run", text.String(), err)
 	}

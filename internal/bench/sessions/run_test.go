@@ -13,9 +13,9 @@ import (
 
 func TestRunOperationCounts(t *testing.T) {
 	app, base := startFake(t, nil)
-	code, got := execute(t, base, "-t", "3", "-ct", "2", "-i", "4", "-ci", "5", "-ur", "50", "-a", "7", "-s", "20")
-	if code != exitOK || got.Errors != 0 {
-		t.Fatalf("exit status %d: %+v", code, got)
+	failed, got := execute(t, base, "-t", "3", "-ct", "2", "-i", "4", "-ci", "5", "-ur", "50", "-a", "7", "-s", "20")
+	if failed || got.Errors != 0 {
+		t.Fatalf("failed = %t: %+v", failed, got)
 	}
 	if n := got.Operations[create].Count; n != 12 {
 		t.Errorf("%d CREATE, want 12", n)
@@ -46,7 +46,7 @@ func TestRunReportsWaitsForSharedSessions(t *testing.T) {
 
 func TestRunSendsOptions(t *testing.T) {
 	app, base := startFake(t, nil)
-	if code, got := execute(t, base, "-a", "1", "-s", "12", "-os", "3", "-ur", "100"); code != exitOK {
+	if failed, got := execute(t, base, "-a", "1", "-s", "12", "-os", "3", "-ur", "100"); failed {
 		t.Fatalf("unexpected result %+v", got)
 	}
 	want := []string{
@@ -100,9 +100,9 @@ func TestRunCountsErrorsByKind(t *testing.T) {
 			if c.method == http.MethodPut {
 				percent = "100"
 			}
-			code, got := execute(t, base, "-ur", percent)
-			if code != exitFailed || got.Errors != 1 || got.Kinds[c.kind] != 1 {
-				t.Errorf("exit status %d, %+v; want one %s", code, got, c.kind)
+			failed, got := execute(t, base, "-ur", percent)
+			if !failed || got.Errors != 1 || got.Kinds[c.kind] != 1 {
+				t.Errorf("failed = %t, %+v; want one %s", failed, got, c.kind)
 			}
 			if len(got.Samples) != 1 || !strings.Contains(got.Samples[0], c.sample) ||
 				strings.Contains(got.Samples[0], "\n") {
@@ -132,9 +132,9 @@ func TestRunDeletesInvalidSession(t *testing.T) {
 		}
 		return false
 	}
-	code, got := execute(t, base, "-a", "2")
-	if code != exitFailed || got.Kinds["ATTRIBUTES"] != 1 || got.Operations[remove].Count != 1 {
-		t.Errorf("exit status %d: %+v", code, got)
+	failed, got := execute(t, base, "-a", "2")
+	if !failed || got.Kinds["ATTRIBUTES"] != 1 || got.Operations[remove].Count != 1 {
+		t.Errorf("failed = %t: %+v", failed, got)
 	}
 	if len(app.sessions) != 0 {
 		t.Error("the session is left")
@@ -171,7 +171,7 @@ func TestRunKeepsHighestVersion(t *testing.T) {
 		}
 		return false
 	}
-	if code, got := execute(t, base, "-ct", "2", "-ur", "100"); code != exitOK {
+	if failed, got := execute(t, base, "-ct", "2", "-ur", "100"); failed {
 		t.Errorf("unexpected result %+v", got)
 	}
 }
@@ -179,9 +179,9 @@ func TestRunKeepsHighestVersion(t *testing.T) {
 func TestRunDebugPrintsOperations(t *testing.T) {
 	_, base := startFake(t, nil)
 	var stdout, stderr bytes.Buffer
-	code := Main(t.Context(), "test", []string{"-b", base, "-d", "-ct", "2", "-ur", "0"}, &stdout, &stderr)
-	if code != exitOK {
-		t.Fatalf("exit status %d: %s", code, stderr.String())
+	failed, err := Main(t.Context(), "test", []string{"-b", base, "-d", "-ct", "2", "-ur", "0"}, &stdout, &stderr)
+	if failed || err != nil {
+		t.Fatalf("Main() = %t, %v, want false, nil: %s", failed, err, stderr.String())
 	}
 	line := regexp.MustCompile(`(?m)^\d\d:\d\d:\d\d\.\d{3} \(parent-1\|child-2\): REFRESH res=n1:8d85aaaa time=\d+$`)
 	if !line.MatchString(stdout.String()) {
@@ -210,9 +210,9 @@ func TestRunInterruptedReportsPartialResult(t *testing.T) {
 		return false
 	}
 	var stdout, stderr bytes.Buffer
-	code := Main(ctx, "test", []string{"-b", base, "-i", "1000000", "-ur", "0"}, &stdout, &stderr)
-	if code != exitFailed || !strings.HasPrefix(stdout.String(), "interrupted") {
-		t.Errorf("exit status %d:\n%s", code, stdout.String())
+	failed, _ := Main(ctx, "test", []string{"-b", base, "-i", "1000000", "-ur", "0"}, &stdout, &stderr)
+	if !failed || !strings.HasPrefix(stdout.String(), "interrupted") {
+		t.Errorf("failed = %t:\n%s", failed, stdout.String())
 	}
 	if !strings.Contains(stdout.String(), "ERRORS: 0\n") || !strings.Contains(stdout.String(), "CREATE count: ") {
 		t.Errorf("want no errors and partial results, got:\n%s", stdout.String())
@@ -220,8 +220,8 @@ func TestRunInterruptedReportsPartialResult(t *testing.T) {
 }
 
 func TestRunUnreachableServer(t *testing.T) {
-	code, got := execute(t, "http://127.0.0.1:1")
-	if code != exitFailed || got.Kinds["TRANSPORT"] != 1 || len(got.Operations) != 0 {
-		t.Errorf("exit status %d: %+v", code, got)
+	failed, got := execute(t, "http://127.0.0.1:1")
+	if !failed || got.Kinds["TRANSPORT"] != 1 || len(got.Operations) != 0 {
+		t.Errorf("failed = %t: %+v", failed, got)
 	}
 }

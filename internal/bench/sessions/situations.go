@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/demo"
 	"klatch/internal/sys/reserve"
 )
@@ -36,7 +37,7 @@ const situationTimeout = 10 * time.Minute
 type withCluster func(ctx context.Context, s situation, stderr io.Writer, use func(base string) error) error
 
 // measureSituations runs the workload on each situation with each session size.
-func measureSituations(ctx context.Context, o options, with withCluster, stdout, stderr io.Writer) (table, error) {
+func measureSituations(ctx context.Context, o options, with withCluster) (table, error) {
 	t := table{Runs: []situationRun{}}
 	situations := []situation{
 		{"memory, one node", 1, "memory:", false},
@@ -51,18 +52,19 @@ func measureSituations(ctx context.Context, o options, with withCluster, stdout,
 			situation{"Couchbase, non-sticky", 3, o.couchbase, false})
 	}
 	for _, s := range situations {
-		err := with(ctx, s, stderr, func(base string) error {
+		err := with(ctx, s, o.stderr, func(base string) error {
 			ctx, cancel := context.WithTimeout(ctx, situationTimeout)
 			defer cancel()
 			for _, size := range sessionSizes {
 				o.base, o.attributes, o.size = base, size.Attributes, size.Bytes
-				fmt.Fprintf(stderr, "%s, %dx%d\n", s.name, o.attributes, o.size)
-				t.Runs = append(t.Runs, situationRun{s.name, size, measure(ctx, o, stdout, stderr)})
-				if ctx.Err() != nil {
-					break
+				fmt.Fprintf(o.stderr, "%s, %dx%d\n", s.name, o.attributes, o.size)
+				res, err := bench.Run(ctx, nil, o.measure)
+				t.Runs = append(t.Runs, situationRun{s.name, size, res})
+				if err != nil {
+					return err
 				}
 			}
-			return context.Cause(ctx)
+			return nil
 		})
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 			return t, fmt.Errorf("%s: %w", s.name, err)

@@ -27,6 +27,7 @@ func situationOptions(t *testing.T, args ...string) options {
 	if err != nil {
 		t.Fatal(err)
 	}
+	opts.stderr = io.Discard
 	return opts
 }
 
@@ -42,7 +43,7 @@ func TestSituationsCoverAllSizes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var started []situation
 			fake := fakeClusters(t, &started)
-			got, err := measureSituations(t.Context(), situationOptions(t, c.args...), fake, io.Discard, io.Discard)
+			got, err := measureSituations(t.Context(), situationOptions(t, c.args...), fake)
 			if err != nil || got.Report().Failed {
 				t.Fatalf("%v: %+v", err, got)
 			}
@@ -61,7 +62,7 @@ func TestSituationsCoverAllSizes(t *testing.T) {
 
 func TestSituationsReport(t *testing.T) {
 	var started []situation
-	got, err := measureSituations(t.Context(), situationOptions(t), fakeClusters(t, &started), io.Discard, io.Discard)
+	got, err := measureSituations(t.Context(), situationOptions(t), fakeClusters(t, &started))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +106,7 @@ func TestSituationsStopAtStartFailure(t *testing.T) {
 		starts++
 		return broken
 	})
-	got, err := measureSituations(t.Context(), situationOptions(t), c, io.Discard, io.Discard)
+	got, err := measureSituations(t.Context(), situationOptions(t), c)
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "memory, one node") || starts != 1 ||
 		!got.Report().Failed {
 		t.Errorf("%d starts, %v, %+v", starts, err, got)
@@ -123,7 +124,7 @@ func TestSituationsInterruptedReportPartialResult(t *testing.T) {
 		}
 		return fake(ctx, s, io.Discard, use)
 	})
-	got, err := measureSituations(ctx, situationOptions(t), c, io.Discard, io.Discard)
+	got, err := measureSituations(ctx, situationOptions(t), c)
 	if !errors.Is(err, context.Canceled) || len(started) != 2 || len(got.Runs) != 5 || !got.Report().Failed {
 		t.Errorf("%v after %d clusters and %d runs", err, len(started), len(got.Runs))
 	}

@@ -18,6 +18,6 @@
 //	 "add_ms": {"p50", "p99", "max"}, "remove_ms": {…}, "others_before_ms": {…}, "others_during_ms": {…}, "start_ms",
 //	 "beside_quiet_ms": {…}, "beside_noisy_ms": {…}}
 //
-// add_ms is the time from the call that adds a tenant until the last node serves its host, and remove_ms the time until
-// the last node rejects it.
+// add_ms is the time from the admin API request that adds a tenant until the last node serves its host, and remove_ms
+// the time until the last node rejects it.
 package tenants

@@ -1,14 +1,11 @@
 package tenants
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/tenant"
 )
 
 const (
@@ -20,36 +17,22 @@ const (
 )
 
 // neighbor measures the requests of one tenant while another alternates between silence and overload.
-func (r *run) neighbor(ctx context.Context) error {
-	r.logf("measuring beside a noisy tenant")
-	s, err := r.startSite(ctx, "", 0)
-	if err != nil {
-		return err
-	}
-	_, err = s.Tenants().Put(ctx, tenant.Condition{}, tenant.Draft{
-		Name: "noisy", Hosts: []string{noisyHost}, Settings: map[string]string{"limits.rate": fmt.Sprint(noisyLimit)},
-	})
-	if err := errors.Join(err, s.populate(ctx, 1, sessionsPerSite)); err != nil {
-		return err
-	}
+func (r run) neighbor() {
+	r.Step("measuring with a noisy neighbor")
+	s := startSite(r.Runner, memory, nil, 0)
+	s.put(tenant{"noisy", []string{noisyHost}, map[string]string{"limits.rate": fmt.Sprint(noisyLimit)}})
+	s.populate(1, sessionsPerSite)
 	const gap = time.Second / (noisyLimit * noisyFactor)
-	noise := bench.Workload{Clients: noisyClients, Stagger: gap, Period: gap * noisyClients}
-	noise.Do = func(ctx context.Context, _, _ int) error {
+	noise := bench.Workload{Clients: noisyClients, Stagger: gap, Period: gap * noisyClients, Do: func(int, int) {
 		accept := []int{http.StatusTooManyRequests, http.StatusNotFound} // a request without a session gets 404
-		_, err := r.client.Send(ctx, bench.Request{URL: s.servers[0].URL, Host: noisyHost, Accept: accept})
-		return err
-	}
+		r.Send(bench.Request{URL: s.urls[0], Host: noisyHost, Accept: accept})
+	}}
 	var quiet, noisy []Spread
 	for range max(r.Time/phaseLength, 1) * 4 { // many phases, because slow requests are rare
-		alone, disturbed := r.bystanders(phaseLength, s), r.bystanders(phaseLength, s)
-		err := errors.Join(alone.Run(ctx), noise.While(ctx, func() error { return disturbed.Run(ctx) }))
-		if err != nil {
-			return err
-		}
-		quiet, noisy = append(quiet, spreadOf(alone.Recorder)), append(noisy, spreadOf(disturbed.Recorder))
+		quiet = append(quiet, r.idle(phaseLength, s))
+		noise.While(r.Context, func() { noisy = append(noisy, r.idle(phaseLength, s)) })
 	}
-	r.result.Quiet, r.result.Noisy = medians(quiet), medians(noisy)
-	return nil
+	r.Quiet, r.Noisy = medians(quiet), medians(noisy)
 }
 
 // medians discounts the phases that other load on the machine has disturbed.

@@ -7,7 +7,7 @@ import (
 	"klatch/internal/bench/report"
 )
 
-// Result is the outcome of [Run].
+// Result is the outcome of [Options.Measure].
 type Result struct {
 	Cells []Cell `json:"cells"`
 
@@ -64,16 +64,16 @@ func (res Result) Report() *report.Report {
 	}
 	times := r.Table("Tenant changes and noisy neighbors", 1, "median ms", "p99 ms")
 	add := func(what string, s Spread) {
-		times.Add("what", what, "median ms", s.P50, "p99 ms", s.P99, "max ms", s.Max)
+		times.Add("operation", what, "median ms", s.P50, "p99 ms", s.P99, "max ms", s.Max)
 	}
 	add("adding a tenant on all three nodes", res.Add)
 	add("removing a tenant on all three nodes", res.Remove)
 	add("other tenants' requests during the changes", res.During)
 	add("other tenants' requests before the changes", res.Before)
-	add("requests beside an idle tenant", res.Quiet)
-	add(fmt.Sprintf("requests beside a tenant at %d times its rate limit", noisyFactor), res.Noisy)
-	r.Summary = fmt.Sprintf("Tenants cost at most %.1f %% of the throughput. "+
+	add("requests with an idle neighbor", res.Quiet)
+	add(fmt.Sprintf("requests with a neighbor at %d times its rate limit", noisyFactor), res.Noisy)
+	r.Summary = fmt.Sprintf("Tenants reduce throughput by at most %.1f %%. "+
 		"A new tenant reaches all nodes in %.1f ms (median).", loss, res.Add.P50)
-	r.Notef("A new node serves all tenants %.0f ms after its start.", res.Start)
+	r.Notef("A new node serves all tenants %.0f ms after it starts.", res.Start)
 	return r
 }

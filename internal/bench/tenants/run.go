@@ -2,8 +2,6 @@ package tenants
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -11,7 +9,7 @@ import (
 	"klatch/internal/bench"
 )
 
-// Options configure [Run].
+// Options configure [Options.Measure].
 type Options struct {
 	Tenants  []int         // numbers of tenants
 	Handlers []int         // numbers of request handlers
@@ -22,32 +20,26 @@ type Options struct {
 
 // run is the state that the experiments share.
 type run struct {
-	Options
-	result Result
-	logf   bench.Logf
-	client *bench.Client
-	sites  []*site // started by the current experiment
+	*bench.Runner
+	*Options
+	*Result
 }
 
-// Run runs the benchmark. After an error, it returns the results so far.
-func Run(ctx context.Context, o Options, logf bench.Logf) (Result, error) {
-	r := &run{Options: o, logf: logf, client: bench.NewClient()}
-	defer r.client.CloseIdleConnections()
-	err := cmp.Or(
+// Measure runs the three experiments. Pass it to [bench.Run].
+func (o *Options) Measure(runner *bench.Runner, result *Result) {
+	r := run{runner, o, result}
+	if o.Time < timeSlice {
+		r.Check(bench.Invalid("--time %s: use at least %s", o.Time, timeSlice))
+	}
+	r.Check(cmp.Or(
 		bench.InRange("--tenants", 1, 100_000, o.Tenants...),
 		bench.InRange("--handlers", 0, 10_000, o.Handlers...),
 		bench.InRange("--threads", 1, 1000, o.Threads...),
 		bench.InRange("--changes", 1, math.MaxInt32, o.Changes),
-	)
-	if o.Time < timeSlice {
-		err = bench.Invalid("--time %s: use at least %s", o.Time, timeSlice)
-	}
-	for _, experiment := range []func(context.Context) error{r.grid, r.changes, r.neighbor} {
-		if err == nil {
-			err = errors.Join(experiment(ctx), r.stopSites())
-		}
-	}
-	return r.result, err
+	))
+	r.Scope(r.grid)
+	r.Scope(r.changes)
+	r.Scope(r.neighbor)
 }
 
 // decile returns the nth decile of values, which it sorts.

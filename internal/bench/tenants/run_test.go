@@ -4,13 +4,14 @@ import (
 	"encoding/json"
 	"testing"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 )
 
 func TestRunJSONFields(t *testing.T) {
 	testkit.Integration(t)
 	o := Options{Tenants: []int{1, 20}, Handlers: []int{0, 3}, Threads: []int{2}, Time: timeSlice, Changes: 2}
-	result, err := Run(t.Context(), o, t.Logf)
+	result, err := bench.Run(t.Context(), t.Logf, o.Measure)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,6 @@
 package tenants
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -12,96 +10,92 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch"
 	"klatch/internal/bench"
-	"klatch/internal/config"
-	"klatch/internal/node"
-	"klatch/internal/session"
-	"klatch/internal/tenant"
+	"klatch/internal/sys/clock"
 	"klatch/server"
+	"klatch/session"
 )
 
-// sessionsPerSite is the same for all sites, so that they differ only in their tenants.
-const sessionsPerSite = 10_000
+const (
+	memory = "memory:" // the store of a standalone site
 
-// site is a node with web servers in front of it. It uses package node because the public API cannot manage tenants.
+	sessionsPerSite = 10_000 // the same for all sites, so that they differ only in their tenants
+	tenantsPerPut   = 1000   // the limit of the admin API
+)
+
+// site is a node with web servers in front of it.
 type site struct {
-	*node.Node
-	servers map[int]*httptest.Server // by number of handlers
-	visits  []bench.Request          // host and cookie of each session
+	*klatch.Node
+	runner     *bench.Runner
+	tenantsURL string          // in the admin API
+	gossip     string          // host:port
+	urls       map[int]string  // of the web servers, by number of handlers
+	visits     []bench.Request // host and cookie of each session
 }
 
 func hostOf(i int) string { return fmt.Sprintf("t%d.example", i) }
 
 func pathOf(handler int) string { return fmt.Sprint("/page-", handler) }
 
-// startSite starts a node with a server for each number of handlers. If file is not empty, the node forms a cluster
-// with the experiment's other sites, on that SQLite file.
-func (r *run) startSite(ctx context.Context, file string, handlers ...int) (*site, error) {
-	c := config.Default()
-	c.Name, c.Cluster, c.Store = fmt.Sprint("bench-", len(r.sites)), "bench", "memory:"
-	c.HTTP, c.Admin, c.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	c.DrainGrace, c.Session.Idle = 0, time.Hour
-	c.Near.MaxBytes, c.Near.MaxAge = 64<<20, time.Hour
-	if file != "" {
-		c.Store, c.Hosts = "sqlite:"+file, tenant.Hosts{"localhost": true} // reject the hosts of unknown tenants
-		if len(r.sites) > 0 {
-			c.Join = []string{r.sites[0].Address("gossip")}
-		}
+// startSite starts a node with a server for each number of handlers. It registers cleanups that stop them.
+func startSite(r *bench.Runner, store string, join []string, handlers ...int) *site {
+	ports := r.Ports(2)
+	admin, gossip := ports.Address(0), ports.Address(1)
+	settings := map[string]string{"admin": admin, "near.max-age": "1h"}
+	if store != memory {
+		settings["host"] = "localhost" // reject the hosts of unknown tenants
 	}
-	n, err := node.Start(ctx, c, server.New(server.Options{}).Hooks(), "bench", zap.NewNop())
-	if err != nil {
-		return nil, err
+	node, err := klatch.Open(klatch.Config{
+		Store: store, Join: join, Gossip: gossip, Idle: time.Hour, Settings: settings,
+		Servers: server.New(server.Options{}), Zap: zap.NewNop(),
+	})
+	r.Check(err)
+	r.Cleanup(func() { r.Check(node.Close()) })
+	s := &site{
+		Node: node, runner: r, tenantsURL: "http://" + admin + "/v1/tenants", gossip: gossip,
+		urls: map[int]string{},
 	}
-	s := &site{Node: n, servers: map[int]*httptest.Server{}}
 	for _, count := range handlers {
-		if s.servers[count] == nil {
-			s.servers[count] = httptest.NewServer(n.Middleware(pages(count)))
-		}
+		web := httptest.NewServer(node.Middleware(pages(count)))
+		r.Cleanup(web.Close)
+		s.urls[count] = web.URL
 	}
-	r.sites = append(r.sites, s)
-	return s, nil
+	return s
 }
 
-// stopSites stops all sites without draining them.
-func (r *run) stopSites() (err error) {
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	for _, s := range r.sites {
-		for _, web := range s.servers {
-			web.Close()
-		}
-		err = errors.Join(err, s.Run(canceled))
+// tenant is a tenant in the admin API.
+type tenant struct {
+	Name     string            `json:"name"`
+	Hosts    []string          `json:"hosts"`
+	Settings map[string]string `json:"settings"`
+}
+
+// put creates tenants.
+func (s *site) put(tenants ...tenant) {
+	for batch := range slices.Chunk(tenants, tenantsPerPut) {
+		body := map[string]any{"tenants": batch}
+		s.runner.Send(bench.Request{Method: http.MethodPut, URL: s.tenantsURL, Body: body})
 	}
-	r.sites = nil
-	return err
 }
 
 // populate creates tenants, and sessions that are spread evenly over them.
-func (s *site) populate(ctx context.Context, tenants, sessions int) error {
-	var drafts []tenant.Draft
+func (s *site) populate(tenants, sessions int) {
+	var all []tenant
 	for i := range tenants {
-		drafts = append(drafts, tenant.Draft{Name: fmt.Sprint("t", i), Hosts: []string{hostOf(i)}})
+		all = append(all, tenant{Name: fmt.Sprint("t", i), Hosts: []string{hostOf(i)}})
 	}
-	for batch := range slices.Chunk(drafts, tenant.MaxBatchSize) {
-		if _, err := s.Tenants().Put(ctx, tenant.Condition{}, batch...); err != nil {
-			return err
-		}
-	}
+	s.put(all...)
 	for i := range sessions {
-		host := hostOf(i % max(tenants, 1))
-		manager, err := s.SessionsOf(host)
-		if err != nil {
-			return err
-		}
-		name := session.Bytes(fmt.Append(nil, "visitor ", i))
-		created, err := manager.Create(ctx, session.Draft{Attributes: map[string]session.Value{"name": name}})
-		if err != nil {
-			return err
-		}
-		cookie := http.Header{"Cookie": {"klatch=" + created.Token().Cookie()}}
-		s.visits = append(s.visits, bench.Request{Host: host, Header: cookie})
+		host, response := hostOf(i%max(tenants, 1)), httptest.NewRecorder()
+		s.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			s.runner.Check(session.From(r).Set("name", fmt.Sprint("visitor ", i)))
+		})).ServeHTTP(response, httptest.NewRequest(http.MethodPost, "http://"+host+"/", nil))
+		cookie, err := http.ParseSetCookie(response.Header().Get("Set-Cookie"))
+		s.runner.Check(err)
+		header := http.Header{"Cookie": {"klatch=" + cookie.Value}}
+		s.visits = append(s.visits, bench.Request{Host: host, Header: header})
 	}
-	return nil
 }
 
 // pages returns a mux with the given number of handlers, and a fallback.
@@ -123,20 +117,26 @@ func pages(handlers int) http.Handler {
 }
 
 // visitors returns a workload whose clients are spread over sites, and request random pages with random sessions.
-func (r *run) visitors(clients, handlers int, sites ...*site) bench.Workload {
-	visit := func(ctx context.Context, client, _ int) error {
-		s := sites[client%len(sites)]
+func (r run) visitors(recorder *bench.Recorder, clients, handlers int, sites ...*site) bench.Workload {
+	return bench.Workload{Clients: clients, Do: func(client, _ int) {
+		start, s := time.Now(), sites[client%len(sites)]
 		request := s.visits[rand.N(len(s.visits))]
-		request.URL = s.servers[handlers].URL + pathOf(rand.N(max(handlers, 1)))
-		_, err := r.client.Send(ctx, request)
-		return err
-	}
-	return bench.Workload{Clients: clients, Recorder: bench.NewRecorder(), Do: visit}
+		request.URL = s.urls[handlers] + pathOf(rand.N(max(handlers, 1)))
+		r.Send(request)
+		recorder.Add(time.Since(start), nil)
+	}}
 }
 
-// bystanders returns a light workload that shows how an experiment affects other tenants.
-func (r *run) bystanders(duration time.Duration, sites ...*site) bench.Workload {
-	w := r.visitors(4, 0, sites...)
-	w.Duration, w.Pause = duration, 2*time.Millisecond
-	return w
+// bystanders measures a light load on sites while during runs. It shows how an experiment affects other tenants.
+func (r run) bystanders(during func(), sites ...*site) Spread {
+	var recorder bench.Recorder
+	w := r.visitors(&recorder, 4, 0, sites...)
+	w.Pause = 2 * time.Millisecond
+	w.While(r.Context, during)
+	return spreadOf(&recorder)
+}
+
+// idle is like bystanders, while nothing else happens for the given time.
+func (r run) idle(d time.Duration, sites ...*site) Spread {
+	return r.bystanders(func() { r.Check(clock.Sleep(r.Context, d)) }, sites...)
 }

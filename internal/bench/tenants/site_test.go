@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"testing"
 
+	"klatch/internal/bench"
 	"klatch/internal/sys/platform"
-	"klatch/internal/tenant"
 )
 
 // discard is a ResponseWriter that drops the response.
@@ -17,21 +17,16 @@ func (d discard) Header() http.Header         { return d.header }
 func (d discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d discard) WriteHeader(int)             {}
 
-func startPopulated(b *testing.B, tenants int) *site {
-	r := &run{}
-	s, err := r.startSite(b.Context(), "")
+// withSite calls use with a site that has the given number of tenants.
+func withSite(b *testing.B, tenants int, use func(*site)) {
+	_, err := bench.Run(b.Context(), b.Logf, func(r *bench.Runner, _ *any) {
+		s := startSite(r, memory, nil)
+		s.populate(tenants, sessionsPerSite)
+		use(s)
+	})
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() {
-		if err := r.stopSites(); err != nil {
-			b.Error(err)
-		}
-	})
-	if err := s.populate(b.Context(), tenants, sessionsPerSite); err != nil {
-		b.Fatal(err)
-	}
-	return s
 }
 
 // serve sends random requests to handler. It also reports CPU time, which is stable on a busy machine.
@@ -48,30 +43,28 @@ func serve(b *testing.B, handler http.Handler, requests ...*http.Request) {
 func BenchmarkRequest(b *testing.B) {
 	for _, tenants := range []int{0, 1, 10_000} {
 		b.Run(fmt.Sprint("tenants=", tenants), func(b *testing.B) {
-			s := startPopulated(b, tenants)
-			for _, handlers := range []int{0, 100} {
-				b.Run(fmt.Sprint("handlers=", handlers), func(b *testing.B) {
-					requests := make([]*http.Request, len(s.visits))
-					for i, v := range s.visits {
-						url := "http://" + v.Host + pathOf(rand.N(max(handlers, 1)))
-						requests[i], _ = http.NewRequest(http.MethodGet, url, nil)
-						requests[i].Header = v.Header
-					}
-					serve(b, s.Middleware(pages(handlers)), requests...)
-				})
-			}
+			withSite(b, tenants, func(s *site) {
+				for _, handlers := range []int{0, 100} {
+					b.Run(fmt.Sprint("handlers=", handlers), func(b *testing.B) {
+						requests := make([]*http.Request, len(s.visits))
+						for i, v := range s.visits {
+							url := "http://" + v.Host + pathOf(rand.N(max(handlers, 1)))
+							requests[i], _ = http.NewRequest(http.MethodGet, url, nil)
+							requests[i].Header = v.Header
+						}
+						serve(b, s.Middleware(pages(handlers)), requests...)
+					})
+				}
+			})
 		})
 	}
 }
 
 // BenchmarkRefusal measures the rejection of a request over a tenant's rate limit, without the network.
 func BenchmarkRefusal(b *testing.B) {
-	s := startPopulated(b, 1)
-	noisy := tenant.Draft{Name: "noisy", Hosts: []string{noisyHost}}
-	noisy.Settings = map[string]string{"limits.rate": "0.001"}
-	if _, err := s.Tenants().Put(b.Context(), tenant.Condition{}, noisy); err != nil {
-		b.Fatal(err)
-	}
-	request, _ := http.NewRequest(http.MethodGet, "http://"+noisyHost+"/", nil)
-	serve(b, s.Middleware(pages(0)), request)
+	withSite(b, 1, func(s *site) {
+		s.put(tenant{"noisy", []string{noisyHost}, map[string]string{"limits.rate": "0.001"}})
+		request, _ := http.NewRequest(http.MethodGet, "http://"+noisyHost+"/", nil)
+		serve(b, s.Middleware(pages(0)), request)
+	})
 }

@@ -1,3 +1,3 @@
 vcl 4.1;
 # Varnish with its built-in rules.
-backend default { .host = "{origin-host}"; .port = "{origin-port}"; }
+backend default { .host = "{origin}"; }
