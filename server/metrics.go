@@ -2,30 +2,26 @@ package server
 
 import "klatch/internal/telemetry/metrics"
 
-var (
-	changesWatching = metrics.New("klatch_changes_watching",
-		"Origin databases whose change feed this node reads. Each feed is read by one node.")
-	changesPublished = metrics.New("klatch_changes_published_total",
-		"Database changes that this node has purged and published.")
-	apiRefusals = metrics.New("klatch_api_refusals_total",
-		"API requests rejected for a missing token, an unknown token or an insufficient scope.",
-		"reason")
-	certificateEnds = metrics.New("klatch_tls_certificate_expiry_timestamp_seconds",
-		"Expiry of a listener's certificate, in Unix time.", "file")
-)
-
 // writeMetrics writes the metrics of the node and of its servers.
 func (h *host) writeMetrics(out metrics.Writer) {
 	h.node.WriteMetrics(out)
 	for reason, n := range h.guard.Refusals() {
-		out.Counter(apiRefusals, float64(n), string(reason))
+		out.Counter("klatch_api_refusals_total",
+			"API requests rejected for a missing token, an unknown token or an insufficient scope.",
+			n, "reason", string(reason))
 	}
 	for path, end := range h.transport.expiry() {
-		out.Gauge(certificateEnds, float64(end.Unix()), path)
+		out.Gauge("klatch_tls_certificate_expiry_timestamp_seconds",
+			"Expiry of a listener's certificate, in Unix time.",
+			float64(end.Unix()), "file", path)
 	}
 	if h.proxy != nil {
 		h.proxy.WriteMetrics(out, h.Tenants.Traffic().Tenants())
 	}
-	out.Gauge(changesWatching, float64(h.feedStats.Watching.Load()))
-	out.Counter(changesPublished, float64(h.feedStats.Published.Load()))
+	out.Gauge("klatch_changes_watching",
+		"Origin databases whose change feed this node reads. Each feed is read by one node.",
+		float64(h.feedStats.Watching.Load()))
+	out.Counter("klatch_changes_published_total",
+		"Database changes that this node has purged and published.",
+		h.feedStats.Published.Load())
 }

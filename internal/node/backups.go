@@ -8,7 +8,6 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
 
@@ -41,17 +40,4 @@ func (n *Node) scheduleBackups() error {
 		Ready: func() bool { ready, _ := n.Ready(); return ready },
 	}
 	return nil
-}
-
-var (
-	backupNewest = metrics.New("klatch_backup_last_success_timestamp_seconds",
-		"Unix time of the newest complete backup in backup.dir, or 0 if there is none.")
-	backupInterval = metrics.New("klatch_backup_interval_seconds", "Configured backup interval (backup.every).")
-)
-
-func (n *Node) writeBackupMetrics(out metrics.Writer) {
-	if n.backups != nil {
-		out.Gauge(backupNewest, float64(n.backups.Newest()))
-		out.Gauge(backupInterval, n.backups.Every.Seconds())
-	}
 }

@@ -2,18 +2,19 @@
 // the Prometheus client, so a program without /metrics does not link it.
 package metrics
 
-// Metric describes one metric. It has one value for each combination of its labels.
-type Metric struct {
-	Name, Help string
-	Labels     []string
-}
+import "time"
 
-// New returns a metric.
-func New(name, help string, labels ...string) *Metric { return &Metric{name, help, labels} }
-
-// Writer receives current metric values. labels are the values for Metric.Labels, in the same order.
+// Writer receives the current values of metrics. labels are pairs of a label's name and its value. All values of one
+// metric must have the same help and the same label names.
 type Writer interface {
-	Counter(m *Metric, n float64, labels ...string)
-	Gauge(m *Metric, n float64, labels ...string)
-	Histogram(m *Metric, d Distribution, labels ...string)
+	Counter(name, help string, n uint64, labels ...string)
+	// Counters writes a counter with one more label, and one value for each key of counts.
+	Counters(name, help, label string, counts Counts, labels ...string)
+	// Seconds writes a counter of time.
+	Seconds(name, help string, d time.Duration)
+	Gauge(name, help string, n float64, labels ...string)
+	Histogram(name, help string, d Distribution, labels ...string)
 }
+
+// Counts holds the values of a counter, by the value of one label.
+type Counts = map[string]uint64

@@ -3,6 +3,8 @@ package prometheus
 
 import (
 	"net/http"
+	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -32,24 +34,38 @@ func (read collector) Collect(out chan<- prometheus.Metric) { read(writer(out)) 
 // writer adapts a Prometheus channel to metrics.Writer.
 type writer chan<- prometheus.Metric
 
-var _ metrics.Writer = writer(nil)
-
-func description(m *metrics.Metric) *prometheus.Desc {
-	return prometheus.NewDesc(m.Name, m.Help, m.Labels, nil)
+// constant returns one value of a metric. pairs are the names and values of its labels.
+func constant(name, help string, kind prometheus.ValueType, n float64, pairs []string) prometheus.Metric {
+	var names, values []string
+	for pair := range slices.Chunk(pairs, 2) {
+		names, values = append(names, pair[0]), append(values, pair[1])
+	}
+	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, n, values...)
 }
 
 // Counter implements metrics.Writer.
-func (out writer) Counter(m *metrics.Metric, n float64, labels ...string) {
-	out <- prometheus.MustNewConstMetric(description(m), prometheus.CounterValue, n, labels...)
+func (out writer) Counter(name, help string, n uint64, labels ...string) {
+	out <- constant(name, help, prometheus.CounterValue, float64(n), labels)
+}
+
+// Counters implements metrics.Writer.
+func (out writer) Counters(name, help, label string, counts metrics.Counts, labels ...string) {
+	for value, n := range counts {
+		out.Counter(name, help, n, append([]string{label, value}, labels...)...)
+	}
+}
+
+// Seconds implements metrics.Writer.
+func (out writer) Seconds(name, help string, d time.Duration) {
+	out <- constant(name, help, prometheus.CounterValue, d.Seconds(), nil)
 }
 
 // Gauge implements metrics.Writer.
-func (out writer) Gauge(m *metrics.Metric, n float64, labels ...string) {
-	out <- prometheus.MustNewConstMetric(description(m), prometheus.GaugeValue, n, labels...)
+func (out writer) Gauge(name, help string, n float64, labels ...string) {
+	out <- constant(name, help, prometheus.GaugeValue, n, labels)
 }
 
 // Histogram implements metrics.Writer.
-func (out writer) Histogram(m *metrics.Metric, d metrics.Distribution, labels ...string) {
-	constant := prometheus.MustNewConstMetric(description(m), prometheus.UntypedValue, 0, labels...)
-	out <- &histogram{constant, d}
+func (out writer) Histogram(name, help string, d metrics.Distribution, labels ...string) {
+	out <- &histogram{constant(name, help, prometheus.UntypedValue, 0, labels), d}
 }
