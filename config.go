@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"net/url"
 	"regexp"
 	"slices"
@@ -73,7 +72,7 @@ func (c *Config) node() (config.Config, error) {
 	}
 	if len(c.Join) > 0 {
 		texts["gossip"] = "0.0.0.0:7946"
-		if !slices.ContainsFunc(c.Join, isElsewhere) {
+		if !slices.ContainsFunc(c.Join, config.IsRemote) {
 			texts["gossip"] = "127.0.0.1:0"
 		}
 	}
@@ -102,15 +101,6 @@ func (c *Config) node() (config.Config, error) {
 	cfg, err := config.Parse(texts, problems...)
 	cfg.StorePassword, cfg.Origin = password, origin
 	return cfg, err
-}
-
-// isElsewhere reports whether address may refer to another host.
-func isElsewhere(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address // no port
-	}
-	return host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
 // splitUser extracts the credentials from a store URL, since the node takes them separately. A malformed URL is

@@ -64,7 +64,7 @@ func readLogins(c *config.ChangesConfig) (all logins, err error) {
 func (h *host) followChanges() error {
 	logins, err := readLogins(&h.config.Changes)
 	if err != nil {
-		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		return config.Invalid(err)
 	}
 	all := feeds{host: h, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
 	if h.config.Changes.Feed != nil {

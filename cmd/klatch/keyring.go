@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/secret"
@@ -79,11 +79,7 @@ func newKeyringInstall() *cobra.Command {
 // private reports whether requests to the node use TLS or loopback, and so can safely carry a secret.
 func (c *nodeClient) private() bool {
 	u, err := url.Parse(c.base)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(u.Hostname())
-	return u.Scheme == "https" || u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()
+	return err == nil && (u.Scheme == "https" || config.IsLoopback(u.Hostname()))
 }
 
 // readSecret reads a secret from a file, or from stdin if path is "-". Secrets are never passed as arguments, which are

@@ -145,33 +145,39 @@ type NearConfig struct {
 // OutageOption returns Outage as a cache option. It never returns zero, which would select the default.
 func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
 
+// problemList collects the errors of a validation.
+type problemList []error
+
+func (l *problemList) addf(format string, args ...any) { *l = append(*l, fmt.Errorf(format, args...)) }
+
 // Problems validates the settings individually and then in combination.
-func (c *Config) Problems() (all []error) {
+func (c *Config) Problems() []error {
+	var all problemList
 	for _, s := range c.settings() {
 		if err := s.check(); err != nil {
-			all = append(all, fmt.Errorf("--%s %w", s.Key, err))
+			all.addf("--%s %w", s.Key, err)
 		}
 	}
 	if _, err := store.Parse(c.Store); err != nil {
-		all = append(all, fmt.Errorf("--store: %w", err))
+		all.addf("--store: %w", err)
 	}
 	taken := map[string]string{}
 	for _, l := range bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip})) {
 		if other := taken[l.Address]; other != "" && !strings.HasSuffix(l.Address, ":0") {
-			all = append(all, fmt.Errorf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address))
+			all.addf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address)
 		}
 		taken[l.Address] = l.Key
 	}
 	if len(c.TLSCert) != len(c.TLSKey) {
-		all = append(all, fmt.Errorf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, "+
-			"in the same order", len(c.TLSCert), len(c.TLSKey)))
+		all.addf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, "+
+			"in the same order", len(c.TLSCert), len(c.TLSKey))
 	}
 	if c.TLSClientCA != "" && (len(c.TLSCert) == 0 || c.APITokens == "") {
-		all = append(all, errors.New("--tls-client-ca needs --tls-cert, and --api-tokens with a line for the common "+
-			"name of each client, such as: ops - admin"))
+		all.addf("--tls-client-ca needs --tls-cert, and --api-tokens with a line for the common " +
+			"name of each client, such as: ops - admin")
 	}
 	if err := c.Cookie.CheckCookie(); err != nil {
-		all = append(all, fmt.Errorf("--cookie.*: %w", err))
+		all.addf("--cookie.*: %w", err)
 	}
 	if _, err := c.Changes.Mapping(); err != nil {
 		all = append(all, err)
@@ -198,7 +204,7 @@ func bound(all []Listener) []Listener {
 
 // exposed returns an error for each non-loopback listener that lacks TLS or tokens. The gossip listener is exempt,
 // because the cluster secret protects it.
-func (c *Config) exposed() (problems []error) {
+func (c *Config) exposed() (all problemList) {
 	for _, l := range c.ClientListeners() {
 		var missing, waivers []string // the settings that the listener lacks, and the --insecure values that waive them
 		if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
@@ -208,12 +214,12 @@ func (c *Config) exposed() (problems []error) {
 			missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
 		}
 		if len(missing) > 0 && !IsLoopback(l.Address) {
-			problems = append(problems, fmt.Errorf("--%s %s is reachable from other machines: set %s; "+
+			all.addf("--%s %s is reachable from other machines: set %s; "+
 				"or listen on 127.0.0.1; or accept the risk with --insecure=%s",
-				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ",")))
+				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ","))
 		}
 	}
-	return problems
+	return all
 }
 
 // IsAPI reports whether a listener serves programs, which authenticate with tokens or client certificates. The other
@@ -223,11 +229,15 @@ func IsAPI(key string) bool { return key == "http" || key == "admin" || key == "
 // everywhere is the default gossip address of a node with remote peers.
 const everywhere = "0.0.0.0:7946"
 
-func isElsewhere(seed string) bool { return !IsLoopback(seed) }
+// IsRemote reports whether address, a host with an optional port, may refer to another machine.
+func IsRemote(address string) bool { return !IsLoopback(address) }
 
+// IsLoopback reports whether address, a host with an optional port, is localhost or a loopback IP address.
 func IsLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		address = host
+	}
+	return address == "localhost" || net.ParseIP(address).IsLoopback()
 }
 
 // Mapping returns the mapping from documents to URLs, or nil if there is no feed.
@@ -270,20 +280,20 @@ func (c *Config) Others() []string {
 }
 
 // conflicts returns an error for each incompatible combination of individually valid settings.
-func (c *Config) conflicts() (all []error) {
+func (c *Config) conflicts() (all problemList) {
 	if l := c.ownListener(); l != nil {
-		all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: "+
-			"name the server behind the proxy", c.Origin, l.Key))
+		all.addf("--origin %s is the address of --%s of this node: "+
+			"name the server behind the proxy", c.Origin, l.Key)
 	}
 	if c.Peered() && c.Gossip == "" {
-		all = append(all, errors.New("--store=cluster:DIR needs --gossip, because the nodes keep the data together: "+
-			"name the nodes that hold the data in --join"))
+		all.addf("--store=cluster:DIR needs --gossip, because the nodes keep the data together: " +
+			"name the nodes that hold the data in --join")
 	}
 	if IsLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {
 			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
-				all = append(all, fmt.Errorf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s",
-					c.Gossip, seed, everywhere))
+				all.addf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s",
+					c.Gossip, seed, everywhere)
 				break
 			}
 		}

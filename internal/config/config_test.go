@@ -52,7 +52,7 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 	} {
 		config := Default()
 		c.change(&config)
-		err := Invalid(config.Problems())
+		err := Invalid(config.Problems()...)
 		switch {
 		case c.lacks == "" && err != nil:
 			t.Errorf("%s: Problems() = %v, want nil", name, err)

@@ -87,11 +87,12 @@ func Default() Config {
 // Parse builds a configuration from raw values by key, using defaults for missing keys. The error lists every invalid
 // setting, along with any problems that the caller passes as found.
 func Parse(texts map[string]string, found ...error) (Config, error) {
+	problems := problemList(found)
 	config := Config{given: map[string]string{}}
 	settings, on := config.settings(), map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
-			found = append(found, fmt.Errorf("--%s is unknown; docs/reference/settings.md lists all settings", key))
+			problems.addf("--%s is unknown; docs/reference/settings.md lists all settings", key)
 		}
 	}
 	for _, s := range settings {
@@ -101,25 +102,27 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 			config.given[s.Key] = text
 		}
 		if err := s.set(text); err != nil {
-			found = append(found, fmt.Errorf("--%s %w", s.Key, err))
+			problems.addf("--%s %w", s.Key, err)
 			_ = s.set(s.Default) // the checks below need a value
 		}
 	}
-	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, isElsewhere) {
+	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, IsRemote) {
 		config.Gossip = everywhere // protected by the cluster secret
 	}
 	for _, s := range settings {
 		if len(s.Needs) > 0 && on[s.Key] && s.Text(texts) != s.Default &&
 			!slices.ContainsFunc(s.Needs, func(key string) bool { return on[key] }) {
-			found = append(found, fmt.Errorf("--%s does nothing without --%s: set that too, or leave out --%[1]s",
-				s.Key, strings.Join(s.Needs, " or --")))
+			problems.addf("--%s does nothing without --%s: set that too, or leave out --%[1]s",
+				s.Key, strings.Join(s.Needs, " or --"))
 		}
 	}
-	return config, Invalid(append(found, config.Problems()...))
+	return config, Invalid(append(problems, config.Problems()...)...)
 }
 
-// Invalid returns an error that wraps [ErrInvalid] and all problems, one per line, or nil if there are none.
-func Invalid(problems []error) error {
+// Invalid returns an error that wraps [ErrInvalid] and all problems, one per line, or nil if there are none. It
+// ignores nil errors.
+func Invalid(problems ...error) error {
+	problems = slices.DeleteFunc(slices.Clone(problems), func(err error) bool { return err == nil })
 	switch len(problems) {
 	case 0:
 		return nil
@@ -168,7 +171,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 	config = *c
 	config.Changes = ChangesConfig{}
 	rest := withCurrentKeys(texts)
-	var problems []error
+	var problems problemList
 	for _, s := range config.settings() {
 		text, given := rest[s.Key]
 		if !given || !s.PerTenant {
@@ -176,7 +179,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 		}
 		delete(rest, s.Key)
 		if err := s.set(s.clean(text)); err != nil {
-			problems = append(problems, fmt.Errorf("%s %w", s.Key, err))
+			problems.addf("%s %w", s.Key, err)
 		}
 	}
 	return config, slices.Sorted(maps.Keys(rest)), errors.Join(problems...)
@@ -187,11 +190,11 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
-	problems := []error{err, config.Cookie.CheckCookie(), unusable}
+	problems := problemList{err, config.Cookie.CheckCookie(), unusable}
 	if changes := config.Changes; err == nil && changes.Feed == nil &&
 		(changes.Match+changes.User != "" || len(changes.URLs) > 0) {
-		problems = append(problems, errors.New("changes.* does nothing without changes.feed: set that too, "+
-			"or leave out the others"))
+		problems.addf("changes.* does nothing without changes.feed: set that too, " +
+			"or leave out the others")
 	}
 	for old := range renamedTenantKeys {
 		if _, given := texts[old]; given {
@@ -201,8 +204,7 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 	slices.Sort(unknown)
 	for _, key := range unknown {
 		if text, had := before[key]; !had || text != texts[key] {
-			problems = append(problems,
-				fmt.Errorf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key))
+			problems.addf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key)
 		}
 	}
 	return errors.Join(problems...)

@@ -165,7 +165,7 @@ func TestSettingsReportAllErrorsTogether(t *testing.T) {
 	}
 	config := Default()
 	config.Name, config.Session.Idle = "A B", 1
-	if err := Invalid(config.Problems()); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
+	if err := Invalid(config.Problems()...); !errors.Is(err, ErrInvalid) || strings.Count(err.Error(), "\n  --") != 2 {
 		t.Errorf("Problems() = %v, want two problems", err)
 	}
 }

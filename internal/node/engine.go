@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -166,7 +165,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Logger:      e.logger.Named("cluster"),
 	})
 	if errors.Is(err, cluster.ErrInvalid) {
-		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		return config.Invalid(err)
 	}
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ func (n *Node) openSocket() (err error) {
 	n.socket, err = cluster.Listen(n.config.Gossip, n.config.Advertise, n.config.Join, n.logger.Named("cluster"))
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
-		return fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		return config.Invalid(err)
 	case errors.Is(err, platform.ErrAddrInUse):
 		return AddressInUse("gossip", n.config.Gossip)
 	case err != nil:

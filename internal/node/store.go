@@ -35,12 +35,12 @@ func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) 
 	}
 	password, err := cfg.ReadStorePassword()
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		return nil, config.Invalid(err)
 	}
 	opts.User, opts.Password, opts.SecretFile = cfg.StoreUser, password, cfg.SecretFile
 	opened, err := connector.Open(ctx, opts)
 	if errors.Is(err, store.ErrInvalid) {
-		err = fmt.Errorf("%w: %w", config.ErrInvalid, err)
+		err = config.Invalid(err)
 	}
 	return opened, err
 }
@@ -63,7 +63,7 @@ func (n *Node) wrapStore(ctx context.Context) error {
 		n.storeWatch.known = found
 		n.storePin.set(found)
 		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
-			return fmt.Errorf("%w: %w", config.ErrInvalid, err)
+			return config.Invalid(err)
 		}
 	}
 	return nil
