@@ -56,12 +56,12 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if err != nil {
 				return err
 			}
-			founded, err := embedded.Bootstrap(dir, secret.File(config.SecretFile), args[1:]...)
+			created, err := embedded.Bootstrap(dir, secret.File(config.SecretFile), args[1:]...)
 			if err != nil {
 				return err
 			}
 			title := "The cluster is bootstrapped."
-			if !founded {
+			if !created {
 				title = "The cluster exists already. Nothing has changed."
 			}
 			name, _ := os.Hostname() // only used in an example

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -46,7 +47,7 @@ If the command fails or is interrupted, run it again.`,
 			out := cmd.ErrOrStderr()
 			explain(out, recovery)
 			if !yes && !confirmed(cmd.InOrStdin(), out) {
-				return fmt.Errorf("nothing has changed")
+				return errors.New("nothing has changed")
 			}
 			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(proto.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)

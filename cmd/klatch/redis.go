@@ -122,8 +122,7 @@ func parseRedis(address, password string) (*url.URL, error) {
 		address = "redis://" + address
 	}
 	u, err := url.Parse(address)
-	var wrong *url.Error
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*url.Error](err); ok {
 		err = wrong.Err // omit the URL, which may contain a password
 	}
 	if err == nil && (u.Host == "" || u.Scheme != "redis" && u.Scheme != "rediss") {

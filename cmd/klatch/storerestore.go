@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -83,12 +84,8 @@ func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path stri
 	if r.Keys, err = cfg.StoreKeys(); err != nil {
 		return 0, err
 	}
-	dir := "." // the only writable directory in a container
-	if connector, err := store.Parse(cfg.Store); err != nil {
-		return 0, usageError{err}
-	} else if local, ok := connector.(store.LocalConnector); ok && local.Dir() != "" {
-		dir = local.Dir()
-	}
+	dir, _ := cfg.StoreDir()
+	dir = cmp.Or(dir, ".") // the only writable directory in a container
 	if r.SaveTo == "" {
 		name := fmt.Sprintf("replaced-%s-%s.backup", time.Now().UTC().Format(backup.TimeFormat), rand.Text()[:4])
 		r.SaveTo = filepath.Join(dir, name)

@@ -91,7 +91,7 @@ func (f *tlsFiles) explain(base string, err error) error {
 		return fmt.Errorf("%s has a certificate for other names: %w; use one of these in --admin", base, name)
 	case errors.As(err, &invalid):
 		return fmt.Errorf("the certificate of %s is not valid: %w", base, invalid)
-	case errors.As(err, &remote) && remote.Op == "remote error", f.cert != "" && brokenOff(err):
+	case errors.As(err, &remote) && remote.Op == "remote error", f.cert != "" && closedByNode(err):
 		return fmt.Errorf("%s refuses the certificate of --cert-file (%w): use one of the authority in the node's "+
 			"tls-client-ca", base, err)
 	default:
@@ -99,9 +99,9 @@ func (f *tlsFiles) explain(base string, err error) error {
 	}
 }
 
-// brokenOff reports whether the node closed the connection. In TLS 1.3, the client starts sending before the server has
-// verified its certificate (RFC 8446, section 4.4.2), so it may see a closed connection instead of the alert.
-func brokenOff(err error) bool {
+// closedByNode reports whether the node closed the connection. In TLS 1.3, the client starts sending before the server
+// has verified its certificate (RFC 8446, section 4.4.2), so it may see a closed connection instead of the alert.
+func closedByNode(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 

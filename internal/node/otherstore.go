@@ -37,7 +37,7 @@ func otherStore(members []cluster.Member) string {
 	}
 	return fmt.Sprintf("this node, %s, has the store %s, and node %s at %s has another one, %s, "+
 		"so each knows only its own sessions: %s, or start this node without --join",
-		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, sameStore(first.Meta))
+		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, sameStoreAdvice(first.Meta))
 }
 
 // joinedLast is a sort key that orders ready nodes first.
@@ -48,8 +48,8 @@ func joinedLast(m cluster.Member) int {
 	return 1
 }
 
-// sameStore returns instructions for pointing this node at another node's store.
-func sameStore(other proto.NodeMeta) string {
+// sameStoreAdvice returns instructions for pointing this node at another node's store.
+func sameStoreAdvice(other proto.NodeMeta) string {
 	if !isFile(other.StoreID) {
 		return "start it with --store=" + other.Store
 	}

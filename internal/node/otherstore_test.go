@@ -134,8 +134,8 @@ func TestStoreMismatchAdviceDependsOnOtherStore(t *testing.T) {
 		"--store=sqlite:/srv/klatch.db":  {StoreID: "ABC@0123", Store: "sqlite:/srv/klatch.db"},
 		"--store=sqlite:PATH":            {StoreID: "ABC@", Store: "memory:"},
 	} {
-		if text := sameStore(meta); !strings.HasSuffix(text, want) {
-			t.Errorf("sameStore() = %q, want the suffix %q", text, want)
+		if text := sameStoreAdvice(meta); !strings.HasSuffix(text, want) {
+			t.Errorf("sameStoreAdvice() = %q, want the suffix %q", text, want)
 		}
 	}
 }

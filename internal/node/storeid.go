@@ -40,24 +40,24 @@ func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 	return id, nil
 }
 
-// birth is the part of an ID that records when and where a node automatically initialized an empty store. IDs written
-// by operator commands have none.
-type birth struct {
+// creation is the part of an ID that records when and where a node automatically initialized an empty store. IDs
+// written by operator commands have none.
+type creation struct {
 	at    int64  // Unix milliseconds
 	place uint32 // see identity.place
 }
 
 const automaticFormat = "auto-%d-%08x-"
 
-func parseAutomaticID(id string) (b birth, ok bool) {
-	_, err := fmt.Sscanf(id, automaticFormat, &b.at, &b.place)
-	return b, err == nil
+func parseAutomaticID(id string) (c creation, ok bool) {
+	_, err := fmt.Sscanf(id, automaticFormat, &c.at, &c.place)
+	return c, err == nil
 }
 
 // replaces reports whether found was initialized in place of the expected store. A file initialized elsewhere must have
 // been moved there by an operator.
-func (b birth) replaces(expected expectedStore, found identity) bool {
-	return b.at > expected.since && b.place == found.place()
+func (c creation) replaces(expected expectedStore, found identity) bool {
+	return c.at > expected.since && c.place == found.place()
 }
 
 // identity identifies a store. Two nodes share a store only if their ids are equal.

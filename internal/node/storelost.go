@@ -23,7 +23,7 @@ import (
 )
 
 // A store is lost if it has no ID, or if a node unaware of it has initialized an empty store in its place. A node
-// learns which store to expect from its own history (see storememory.go) and from peers that have lost the store.
+// learns which store to expect from its own history (see storeexpected.go) and from peers that have lost the store.
 
 const (
 	// lostPrefix prefixes the [expectedStore] that a node announces as its store ID while the store is lost.
@@ -49,7 +49,7 @@ type lostStore struct {
 // creating a new file, so that the node can start, report the problem and wait for the file.
 func (n *Node) openNodeStore(ctx context.Context) (store.Conn, error) {
 	l := &n.storeWatch.lost
-	l.expected = recallStore(n.config)
+	l.expected = readExpectedStore(n.config)
 	opts := store.OpenOptions{
 		Now: now, Logger: n.logger, Peering: n.peering(), MustExist: l.expected.id != "" && fileStore(n.config),
 	}
@@ -122,15 +122,15 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 	if errors.Is(err, store.ErrMissing) && l.expected.id != "" {
 		return found, lostError("its table or database does not exist")
 	}
-	born, automatic := parseAutomaticID(found.id)
+	created, automatic := parseAutomaticID(found.id)
 	if err != nil || !automatic {
 		return found, err // an operator has put this store in place
 	}
-	usedByPeer := n.learnFromPeers(found, born)
+	usedByPeer := n.learnFromPeers(found, created)
 	switch {
 	case l.expected.id == "" || l.expected.id == found.bare():
 		return found, nil
-	case born.replaces(l.expected, found):
+	case created.replaces(l.expected, found):
 		return found, lostError("a node that did not know it has initialized an empty store in its place")
 	case usedByPeer:
 		return found, nil
@@ -143,7 +143,7 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 }
 
 // learnFromPeers adopts a peer's expected store if found has replaced it. It reports whether a ready peer uses found.
-func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
+func (n *Node) learnFromPeers(found identity, created creation) (usedByPeer bool) {
 	if n.cluster == nil {
 		return false
 	}
@@ -157,9 +157,9 @@ func (n *Node) learnFromPeers(found identity, born birth) (usedByPeer bool) {
 		text, lost := strings.CutPrefix(peer.Meta.StoreID, lostPrefix)
 		expected := parseExpectedStore(text)
 		// A peer that returns from a long downtime expecting an old store must not halt a healthy cluster.
-		credible := int64(peer.Meta.Started) < born.at || !usedByPeer && !closed(n.storeWatch.agreed)
+		credible := int64(peer.Meta.Started) < created.at || !usedByPeer && !closed(n.storeWatch.agreed)
 		if own := n.storeWatch.lost.expected; lost && credible && expected.id != "" && expected.id != found.bare() &&
-			born.replaces(expected, found) && (own.id == "" || own.id == found.bare()) {
+			created.replaces(expected, found) && (own.id == "" || own.id == found.bare()) {
 			n.expectStore(expected)
 		}
 	}

@@ -33,9 +33,9 @@ func parseExpectedStore(text string) (e expectedStore) {
 // fileStore reports whether the store is a SQLite file.
 func fileStore(c *config.Config) bool { return strings.HasPrefix(c.Store, "sqlite:") }
 
-// memoryFile returns the path of the file that persists the expected store across restarts, or "" if the node has no
-// directory. Its name shares no prefix with the store file, so "mv klatch.db*" leaves it in place.
-func memoryFile(c *config.Config) string {
+// expectedStoreFile returns the path of the file that persists the expected store across restarts, or "" if the
+// node has no directory. Its name shares no prefix with the store file, so "mv klatch.db*" leaves it in place.
+func expectedStoreFile(c *config.Config) string {
 	dir, local := c.StoreDir()
 	name := store.Redact(c.Store)
 	switch {
@@ -51,9 +51,9 @@ func memoryFile(c *config.Config) string {
 	return filepath.Join(dir, fmt.Sprintf("known-store-%08x", crc32.ChecksumIEEE([]byte(name))))
 }
 
-// recallStore returns the store previously used with this configuration, or the zero value.
-func recallStore(c *config.Config) expectedStore {
-	text, _ := os.ReadFile(memoryFile(c)) // a missing file means a new node
+// readExpectedStore returns the store previously used with this configuration, or the zero value.
+func readExpectedStore(c *config.Config) expectedStore {
+	text, _ := os.ReadFile(expectedStoreFile(c)) // a missing file means a new node
 	return parseExpectedStore(string(text))
 }
 
@@ -66,8 +66,8 @@ func (n *Node) rememberStore(found identity) {
 
 func (n *Node) expectStore(e expectedStore) {
 	n.storeWatch.lost.expected = e
-	path := memoryFile(n.config)
-	if path == "" || recallStore(n.config).id == e.id {
+	path := expectedStoreFile(n.config)
+	if path == "" || readExpectedStore(n.config).id == e.id {
 		return
 	}
 	if err := atomicfile.WriteFile(path, []byte(e.String()+"\n"), 0o600); err != nil {
