@@ -139,7 +139,7 @@ func useHouse(t *testing.T, site string) {
 	ann := newBrowser(t)
 	ann.get(site, "The House")
 	ann.get(site+"/chips", `"issued":0`)
-	ann.post(site+"/play", "do=hit&oid=1", "Your session has ended.")
+	ann.post(site+"/play", "do=hit&oid=1", "Your session has expired.")
 }
 
 // build compiles all examples into one binary, because linking dominates the test's run time. The binary's first

@@ -151,13 +151,13 @@ func writeFailure(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.Is(err, errNoNode):
 		problem.Problem{
 			Name: "no-node", Status: http.StatusServiceUnavailable, Title: "No node is ready", RetryAfter: 1,
-			Detail: "All nodes are down or draining; nothing was done. Start one: klatch demo add.",
+			Detail: "All nodes are down or draining; the request was not sent. Start a node with klatch demo add.",
 		}.Write(w)
 	default:
 		problem.Problem{
-			Name: "node-lost", Status: http.StatusBadGateway, Title: "The node was lost",
+			Name: "node-lost", Status: http.StatusBadGateway, Title: "Connection to the node lost",
 			Detail: "The connection to the node broke after the request was sent. " +
-				"It may have been carried out: read the session to see.",
+				"The request may have been applied; read the session to find out.",
 		}.Write(w)
 	}
 }

@@ -48,11 +48,11 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 	c := &child{logPath: filepath.Join(dir, name+".log"), ended: make(chan struct{})}
 	log, err := os.OpenFile(c.logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("log of %s: %w", name, err)
+		return nil, fmt.Errorf("open the log of %s: %w", name, err)
 	}
 	defer log.Close()
 	if err := shareSecret(opts, dir, name); err != nil {
-		return nil, fmt.Errorf("secret of %s: %w", name, err)
+		return nil, fmt.Errorf("copy the cluster secret to %s: %w", name, err)
 	}
 	c.process = exec.Command(opts.Binary, slices.Concat(opts.subcommand, []string{"--name", name,
 		"--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip, "--redis", at.redis,
@@ -65,7 +65,7 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 	c.process.Env = append(c.process.Env, parentEnv+"=3")
 	c.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C in the terminal must reach only the parent
 	if err := c.process.Start(); err != nil {
-		return nil, fmt.Errorf("starting %s: %w", name, err)
+		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	c.info = NodeInfo{
 		Name: name, PID: c.process.Process.Pid,
@@ -93,7 +93,7 @@ func (c *child) waitReady(ctx context.Context, timeout time.Duration) error {
 		}
 		select {
 		case <-c.ended:
-			return fmt.Errorf("%s ended before it was ready (%s)%s", c.info.Name, c.exitStatus(), c.logTail())
+			return fmt.Errorf("%s exited before it was ready (%s)%s", c.info.Name, c.exitStatus(), c.logTail())
 		case <-waiting.Done():
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -130,7 +130,7 @@ func (c *child) logTail() string {
 	}
 	text, _ := io.ReadAll(file) // on error, show whatever was read
 	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
-	return fmt.Sprintf("; the end of %s:\n%s", c.logPath, bytes.Join(lines[max(0, len(lines)-5):], []byte("\n")))
+	return fmt.Sprintf("; last lines of %s:\n%s", c.logPath, bytes.Join(lines[max(0, len(lines)-5):], []byte("\n")))
 }
 
 // drain starts a graceful shutdown of the node.
@@ -157,7 +157,7 @@ func (c *child) kill() error {
 func (c *child) signal(s syscall.Signal) error {
 	err := c.process.Process.Signal(s)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("%s to %s: %w", s, c.info.Name, err)
+		return fmt.Errorf("send signal %q to %s: %w", s, c.info.Name, err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (c *child) stop(timeout time.Duration) error {
 	case <-c.ended:
 		return nil
 	case <-timer.C:
-		err := fmt.Errorf("%s did not end within %s of SIGTERM and was killed", c.info.Name, timeout)
+		err := fmt.Errorf("%s did not exit within %s of SIGTERM and was killed", c.info.Name, timeout)
 		return errors.Join(err, c.kill())
 	}
 }

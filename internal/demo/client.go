@@ -58,12 +58,12 @@ func (c Client) call(ctx context.Context, method, path string, result any) error
 	transport := &http.Transport{DialContext: (&net.Dialer{}).DialContext}
 	defer transport.CloseIdleConnections()
 	response, err := (&http.Client{Transport: transport}).Do(request)
+	const advice = "start one with klatch demo, or set its port with --base-port"
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("no demo runs on port %d: start one with klatch demo, or name its port by --base-port", port)
+		return fmt.Errorf("no demo is running on port %d: %s", port, advice)
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return fmt.Errorf("the demo on port %d ended, or it is no demo: "+
-			"start one with klatch demo, or name its port by --base-port", port)
+		return fmt.Errorf("the server on port %d has exited or is not a demo: %s", port, advice)
 	case err != nil:
 		return err
 	}
@@ -85,7 +85,7 @@ func (c Client) call(ctx context.Context, method, path string, result any) error
 	return nil
 }
 
-func notDemo(port int, said string) error {
-	return fmt.Errorf("port %d answered %s, but is not the control port of a demo: "+
-		"name the demo's port by --base-port", port, said)
+func notDemo(port int, status string) error {
+	return fmt.Errorf("port %d responded with %s, but is not the control port of a demo: "+
+		"set the demo's port with --base-port", port, status)
 }

@@ -58,7 +58,7 @@ func (c *console) announce(opts Options, a Cluster) error {
 // text returns the human-readable banner: addresses and commands to try.
 func (a Cluster) text(opts Options) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Play blackjack at %s, and pull the plug on the server that deals.\n", a.Nonsticky)
+	fmt.Fprintf(&text, "Play blackjack at %s, and kill the dealing server mid-round.\n", a.Nonsticky)
 	fmt.Fprintf(&text, "Watch the cluster in the console at %s.\n\n", a.Admin)
 	fmt.Fprintf(&text, "The casino runs on a klatch cluster of %d nodes:\n\n", len(a.Nodes))
 	fmt.Fprintf(&text, "  sticky balancer      %s\n  non-sticky balancer  %s\n", a.Sticky, a.Nonsticky)
@@ -69,21 +69,21 @@ func (a Cluster) text(opts Options) string {
 	fmt.Fprintf(&text, "  logs and store       %s (n1.log, n2.log, …)\n", a.dir)
 	klatch := opts.program()
 	steps := [][2]string{
-		{fmt.Sprintf("curl -c jar -b jar -X POST '%s/app?attributes=3'", a.Nonsticky), "make a session"},
+		{fmt.Sprintf("curl -c jar -b jar -X POST '%s/app?attributes=3'", a.Nonsticky), "create a session"},
 		{fmt.Sprintf("curl -c jar -b jar -X PUT '%s/app?name=a0&value=hello'", a.Nonsticky),
-			"change it: see node and version"},
-		{fmt.Sprintf("curl -c jar -b jar '%s/app?name=a0'", a.Nonsticky), "read it, on any node"},
-		{fmt.Sprintf("%s bench sessions -b %s -t 16 -ct 2 -i 5 -ci 20 -ts 5", klatch, a.Nonsticky), "load"},
-		{fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis), "klatch in place of Redis"},
-		{opts.command("kill " + a.Nodes[len(a.Nodes)-1].Name), "a node dies, the sessions live"},
-		{fmt.Sprintf("%s status --admin %s", klatch, a.Admin), "see what is wrong"},
+			"update it; note the node and version"},
+		{fmt.Sprintf("curl -c jar -b jar '%s/app?name=a0'", a.Nonsticky), "read it from any node"},
+		{fmt.Sprintf("%s bench sessions -b %s -t 16 -ct 2 -i 5 -ci 20 -ts 5", klatch, a.Nonsticky), "load test"},
+		{fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis), "use the Redis port"},
+		{opts.command("kill " + a.Nodes[len(a.Nodes)-1].Name), "kill a node; sessions survive"},
+		{fmt.Sprintf("%s status --admin %s", klatch, a.Admin), "check the cluster's health"},
 		{opts.command("add"), "restart it, or add a node"},
 	}
-	text.WriteString("\nTry, in another terminal:\n\n")
+	text.WriteString("\nTry these in another terminal:\n\n")
 	for _, step := range steps {
 		fmt.Fprintf(&text, "  %-88s # %s\n", step[0], step[1])
 	}
-	text.WriteString("\nCtrl-C ends everything.\n")
+	text.WriteString("\nPress Ctrl-C to stop the demo.\n")
 	return text.String()
 }
 

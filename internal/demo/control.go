@@ -22,7 +22,7 @@ func control(s *supervisor) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, map[string]string{
-			"title":  "Control of klatch demo",
+			"title":  "klatch demo control API",
 			"detail": "The commands klatch demo add and kill use this address.",
 			"nodes":  "/nodes",
 		}, nil)
@@ -50,7 +50,7 @@ func respond(w http.ResponseWriter, status int, body any, err error) {
 	if err != nil {
 		p := problem.Problem{
 			Name: "demo-failed", Status: http.StatusInternalServerError,
-			Title: "That did not work", Detail: err.Error(),
+			Title: "Operation failed", Detail: err.Error(),
 		}
 		if errors.Is(err, errNoSuchNode) {
 			p.Name, p.Status, p.Title = "no-such-node", http.StatusNotFound, "No such node"

@@ -43,7 +43,7 @@ func TestClientAddAndKill(t *testing.T) {
 	if !strings.Contains(string(log), "n1 joins "+loopback(r.opts.BasePort+23)+"\n") {
 		t.Errorf("n1.log = %s, want n2 as the seed", log)
 	}
-	if said := r.stdout.String(); !strings.Contains(said, "n1 was killed") || strings.Contains(said, "by itself") {
+	if said := r.stdout.String(); !strings.Contains(said, "n1 was killed") || strings.Contains(said, "unexpectedly") {
 		t.Errorf("output does not report n1 as killed:\n%s", said)
 	}
 }
@@ -75,8 +75,8 @@ func TestAddKeepsRestartedNodeThatIsNotReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv(faultEnv, "n1=never ready") // like a node without a quorum
-	if _, err := r.client().Add(t.Context()); err == nil || !strings.Contains(err.Error(), "n1 keeps running") {
-		t.Errorf("Add() = %v, want an error that says that n1 keeps running", err)
+	if _, err := r.client().Add(t.Context()); err == nil || !strings.Contains(err.Error(), "n1 is still running") {
+		t.Errorf("Add() = %v, want an error that says that n1 is still running", err)
 	}
 	if got, err := r.client().Add(t.Context()); got.Name != "n2" || err != nil {
 		t.Errorf("second Add() = %+v, %v; want n2", got, err)
@@ -96,7 +96,7 @@ func TestSupervisorReportsCrashWithoutRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if said := r.stdout.String(); !strings.Contains(said, "n1 has ended by itself (signal: killed); its log is ") {
+		if said := r.stdout.String(); !strings.Contains(said, "n1 exited unexpectedly (signal: killed); its log is ") {
 			return fmt.Errorf("output does not report the exit of n1:\n%s", said)
 		}
 		return nil
@@ -131,7 +131,7 @@ func TestKillUnknownNode(t *testing.T) {
 	r := startUp(t, Options{Nodes: 1})
 	for _, name := range []string{"n7", "../n1", "a b"} {
 		err := r.client().Kill(t.Context(), name)
-		if err == nil || !strings.Contains(err.Error(), "no such node runs: klatch demo nodes") {
+		if err == nil || !strings.Contains(err.Error(), "running; list the nodes with klatch demo nodes") {
 			t.Errorf("Kill(%q) = %v, want no such node", name, err)
 		}
 	}
@@ -168,7 +168,7 @@ func TestControlRejectsCrossOriginRequests(t *testing.T) {
 func TestClientReportsMissingDemo(t *testing.T) {
 	base := reserveBase(t)
 	err := Client{BasePort: base}.Kill(t.Context(), "n1")
-	want := fmt.Sprintf("no demo runs on port %d: start one with klatch demo", base)
+	want := fmt.Sprintf("no demo is running on port %d: start one with klatch demo", base)
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Kill() = %v, want %q", err, want)
 	}

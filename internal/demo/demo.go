@@ -16,7 +16,7 @@ import (
 )
 
 // ErrOptions is returned for invalid options.
-var ErrOptions = errors.New("demo options")
+var ErrOptions = errors.New("invalid options")
 
 // Options configure [Run].
 type Options struct {
@@ -45,7 +45,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("%w: --nodes %d: use 1 to %d", ErrOptions, o.Nodes, maxNodes)
 	}
 	if most := 65535 - 10*maxNodes - 4; o.BasePort < 1 || o.BasePort > most {
-		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, since node i takes the ports from +10i to +10i+4",
+		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, because node i uses ports +10i to +10i+4",
 			ErrOptions, o.BasePort, most)
 	}
 	if err := checkStore(o.Store); err != nil {
@@ -90,7 +90,7 @@ func Run(ctx context.Context, opts Options) error {
 			return err
 		}
 		<-ctx.Done()
-		out.say("\nstopping: the nodes drain, which takes about three seconds\n")
+		out.say("\nstopping: draining the nodes takes about three seconds\n")
 		return nil
 	})
 }
@@ -125,7 +125,7 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	}
 	defer func() { err = errors.Join(err, removeDir()) }()
 	if err := bootstrap(opts, dir); err != nil {
-		return fmt.Errorf("make the secret of the nodes: %w", err)
+		return fmt.Errorf("create the cluster secret: %w", err)
 	}
 	apps, admins := newPool(checkInterval), newPool(checkInterval)
 	defer apps.close()

@@ -132,13 +132,13 @@ func TestRunDetectsPortConflictEarly(t *testing.T) {
 
 func TestRunRejectsInvalidOptions(t *testing.T) {
 	for says, opts := range map[string]Options{
-		"--nodes -1":          {Nodes: -1},
-		"--nodes 65":          {Nodes: 65},
-		"--base-port -5":      {BasePort: -5},
-		"--base-port 65000":   {BasePort: 65000},
-		"--dir":               {Dir: "/dev/null/demo"},
-		"secret of the nodes": {Dir: "/dev/fd"},
-		"starting n1":         {Binary: "/no/such/klatch"},
+		"--nodes -1":                {Nodes: -1},
+		"--nodes 65":                {Nodes: 65},
+		"--base-port -5":            {BasePort: -5},
+		"--base-port 65000":         {BasePort: 65000},
+		"--dir":                     {Dir: "/dev/null/demo"},
+		"create the cluster secret": {Dir: "/dev/fd"},
+		"start n1":                  {Binary: "/no/such/klatch"},
 	} {
 		err := startRun(t, opts).wait(t)
 		if err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "\n") {
@@ -162,7 +162,7 @@ func TestRunFailsOnEarlyNodeExit(t *testing.T) {
 	t.Setenv(faultEnv, "n1=dies")
 	r := startRun(t, Options{})
 	err := r.wait(t)
-	if err == nil || !strings.Contains(err.Error(), "n1 ended before it was ready (exit status 1)") ||
+	if err == nil || !strings.Contains(err.Error(), "n1 exited before it was ready (exit status 1)") ||
 		!strings.Contains(err.Error(), "the disk is full") {
 		t.Errorf("Run() = %v, want n1's exit status and log tail", err)
 	}
@@ -191,7 +191,7 @@ func TestRunKillsHungNode(t *testing.T) {
 	t.Setenv(faultEnv, "n2=hangs")
 	r := startUp(t, Options{StopWait: time.Second})
 	r.stop()
-	if err := r.wait(t); err == nil || !strings.Contains(err.Error(), "n2 did not end within 1s") {
+	if err := r.wait(t); err == nil || !strings.Contains(err.Error(), "n2 did not exit within 1s") {
 		t.Errorf("Run() = %v, want a shutdown timeout for n2", err)
 	}
 	expectFree(t, r.opts.BasePort)
@@ -204,7 +204,7 @@ func TestRunReportsFailedDrain(t *testing.T) {
 	if err := r.wait(t); err != nil {
 		t.Errorf("Run() = %v, want nil", err)
 	}
-	if said := r.stdout.String(); !strings.Contains(said, "n2 has ended with an error (exit status 1)") ||
+	if said := r.stdout.String(); !strings.Contains(said, "n2 exited with an error (exit status 1)") ||
 		!strings.Contains(said, "the store did not close") {
 		t.Errorf("output lacks n2's exit status or log tail:\n%s", said)
 	}

@@ -86,10 +86,10 @@ func explain(address string, err error) error {
 	_, port, _ := net.SplitHostPort(address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("port %s is in use: end what listens there (another demo?), "+
-			"or choose other ports by --base-port", port)
+		return fmt.Errorf("port %s is in use: stop the process that listens on it (another demo?), "+
+			"or choose other ports with --base-port", port)
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("port %s is not allowed to this user: choose other ports by --base-port", port)
+		return fmt.Errorf("no permission to listen on port %s: choose other ports with --base-port", port)
 	}
 	return err
 }

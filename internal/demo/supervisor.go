@@ -14,8 +14,8 @@ import (
 const maxNodes = 64
 
 var (
-	errNoSuchNode = errors.New("no such node runs: klatch demo nodes lists them")
-	errNoMore     = fmt.Errorf("a demo runs at most %d nodes", maxNodes)
+	errNoSuchNode = errors.New("no such node is running; list the nodes with klatch demo nodes")
+	errNoMore     = fmt.Errorf("a demo is limited to %d nodes", maxNodes)
 	errStopping   = errors.New("the demo is stopping")
 )
 
@@ -90,7 +90,7 @@ func (s *supervisor) add(ctx context.Context) (NodeInfo, error) {
 	err = c.waitReady(ctx, s.opts.readyWait(c))
 	if err != nil && s.isRestarting(c) {
 		// With cluster: as the store, the first node to return has no quorum. Killing it would keep the cluster down.
-		err = fmt.Errorf("%s keeps running; if it needs a quorum, restart the next node with: %s\n%w",
+		err = fmt.Errorf("%s is still running; if it needs a quorum, restart the next node with: %s\n%w",
 			c.info.Name, s.opts.command("add"), err)
 	} else if err != nil {
 		return NodeInfo{}, errors.Join(err, s.discard(c))
@@ -185,15 +185,15 @@ func (s *supervisor) watch(c *child) {
 	s.release(c)
 	switch {
 	case !c.expected.Load():
-		s.console.say("%s has ended by itself (%s); its log is %s\n%s",
+		s.console.say("%s exited unexpectedly (%s); its log is %s\n%s",
 			c.info.Name, c.exitStatus(), c.logPath, s.hint())
 	case c.process.ProcessState.ExitCode() > 0:
-		s.console.say("%s has ended with an error (%s)%s\n", c.info.Name, c.exitStatus(), c.logTail())
+		s.console.say("%s exited with an error (%s)%s\n", c.info.Name, c.exitStatus(), c.logTail())
 	}
 }
 
 // hint returns a line that explains how to restart a node.
-func (s *supervisor) hint() string { return "  start it again with: " + s.opts.command("add") + "\n" }
+func (s *supervisor) hint() string { return "  restart it with: " + s.opts.command("add") + "\n" }
 
 // release removes an exited node and frees its name. Repeated calls do nothing, since the name may have been reused
 // by then.

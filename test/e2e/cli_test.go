@@ -140,7 +140,7 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 		},
 		"no demo there": {args: []string{
 			"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:"),
-		}, code: 1, reports: []string{"no demo runs", "klatch demo"}},
+		}, code: 1, reports: []string{"no demo is running", "klatch demo"}},
 		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, reports: []string{"--nodes 0"}},
 		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, reports: []string{"-t 0"}},
 		"bench: no node there": {args: []string{"bench", "sessions", "-b", "http://" + free}, code: 1},

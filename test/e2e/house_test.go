@@ -124,10 +124,10 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		deal()
 	}
 
-	killed := strings.TrimPrefix(ann.text("#kill"), "Pull the plug of ")
+	killed := strings.TrimPrefix(ann.text("#kill"), "Pull the plug on ")
 	ann.click("#kill")
-	outcome := ann.waitFor("#outcome", "The game went on after")
-	if !strings.Contains(outcome, killed+" is dead") || !strings.Contains(outcome, "All 2,000 chips are there") {
+	outcome := ann.waitFor("#outcome", "The game resumed after")
+	if !strings.Contains(outcome, killed+" is down") || !strings.Contains(outcome, "2,000 chips are accounted for") {
 		t.Errorf("after the kill the page says %q", outcome)
 	}
 	t.Log(outcome)

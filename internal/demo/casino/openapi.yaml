@@ -246,7 +246,7 @@ paths:
   /readBalance:
     post:
       operationId: readBalance
-      summary: Read the chips of a player, without the bets on tables
+      summary: Read a player's balance, excluding open bets
       requestBody:
         required: true
         content:
@@ -297,7 +297,7 @@ paths:
   /table:
     post:
       operationId: table
-      summary: Read what everyone may see of a table
+      summary: Read the public state of a table
       requestBody:
         required: true
         content:
@@ -327,17 +327,17 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
 components:
   responses:
-    Done: { description: The operation is applied., content: { application/json: { schema: { type: "null" } } } }
+    Done: { description: The operation was applied., content: { application/json: { schema: { type: "null" } } } }
     Refused:
-      description: The rules do not allow this. Nothing was changed.
+      description: The rules forbid the operation, so it was not applied.
       content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
     Unavailable:
-      description: Send the same operation again, here or to another server.
+      description: Retry the operation with the same IDs, on any server.
       content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
   schemas:
     uid: { type: string, description: Client ID. }
     oid: { type: string, description: Operation ID. }
-    id: { type: string, description: The id of a player. }
+    id: { type: string, description: Player ID. }
     playerID: { type: string }
     name: { type: string }
     tableName: { type: string }
@@ -375,7 +375,7 @@ components:
               left: { type: boolean, description: The player has left during the round. }
         dealer: { $ref: "#/components/schemas/Hand" }
         turn:
-          description: Who plays now. It is null between rounds.
+          description: The current turn, or null between rounds.
           type: [object, "null"]
           properties:
             player: { type: string }
@@ -383,13 +383,13 @@ components:
             moves: { type: array, items: { $ref: "#/components/schemas/move" } }
         until: { type: string, format: date-time, description: When the table advances on its own. }
         dealtBy: { type: string, description: The server that dealt the last card. }
-        house: { type: integer, description: What the house has won at this table. }
+        house: { type: integer, description: Net winnings of the house at this table. }
     Chips:
       type: object
       description: issued = players + bets + house
       properties:
-        issued: { type: integer, description: What savePlayer and adjustBalance have put into the casino. }
+        issued: { type: integer, description: Chips issued by savePlayer and adjustBalance. }
         players: { type: integer }
         bets: { type: integer }
-        house: { type: integer, description: What the house has won. It is negative if it has lost. }
+        house: { type: integer, description: Net winnings of the house; negative for a loss. }
         missing: { type: integer, description: Always 0. }

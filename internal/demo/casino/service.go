@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	errNoPlayer = Refusal("there is no such player")
+	errNoPlayer = Refusal("no such player")
 	errNoChips  = Refusal("the player does not have enough chips")
-	errNoTable  = Refusal("there is no such table")
+	errNoTable  = Refusal("no such table")
 )
 
 // Operation is an idempotency key. A client that gets no response retries with the same UID and OID on any server, and
@@ -24,7 +24,7 @@ type Operation struct {
 // apply commits change atomically with the idempotency record for op.
 func (c *Casino) apply(ctx context.Context, op Operation, change func(*klatch.Tx) error) error {
 	if op.UID == "" || op.OID == "" || len(op.UID)+len(op.OID) > 200 {
-		return Refusal("an operation needs a uid and an oid, of at most 200 bytes together")
+		return Refusal("an operation needs a uid and an oid, of at most 200 bytes in total")
 	}
 	return c.once(ctx, fmt.Sprintf("casino %q %q", op.UID, op.OID), change)
 }
@@ -41,7 +41,7 @@ func (c *Casino) applyAtSeat(
 		return c.changeTable(tx, players[playerID].Table, func(g *game) error {
 			seat := g.seat(playerID)
 			if seat == nil {
-				return Refusal("the player has no seat")
+				return Refusal("the player is not at a table")
 			}
 			return change(g, seat)
 		})
@@ -51,7 +51,7 @@ func (c *Casino) applyAtSeat(
 // SavePlayer creates or updates a player, issuing chips to match balance.
 func (c *Casino) SavePlayer(ctx context.Context, op Operation, id, name string, balance int) error {
 	if id == "" || len(id)+len(name) > 200 {
-		return Refusal("a player needs an id and a name, of at most 200 bytes together")
+		return Refusal("a player needs an id and a name, of at most 200 bytes in total")
 	}
 	return c.apply(ctx, op, func(tx *klatch.Tx) error {
 		return changePlayer(tx, id, func(p *player) {
@@ -118,7 +118,7 @@ func (c *Casino) CreateTable(ctx context.Context, op Operation, name string) err
 		case err != nil || slices.Contains(tables, name):
 			return err
 		case len(tables) == maxTables:
-			return Refusal("the casino has no room for another table")
+			return Refusal("the casino has reached its limit of tables")
 		}
 		table := Table{Name: name, Seats: []Seat{}, Dealer: Hand{Cards: []Card{}}}
 		for id, content := range map[string]any{
@@ -172,7 +172,7 @@ func (c *Casino) PlaceBet(ctx context.Context, op Operation, playerID string, be
 func (c *Casino) StartGame(ctx context.Context, op Operation, playerID, tableName string) error {
 	return c.applyAtSeat(ctx, op, playerID, func(g *game, seat *Seat) error {
 		if g.Name != tableName {
-			return Refusal("the player sits at another table")
+			return Refusal("the player is at another table")
 		}
 		return g.start(seat)
 	})
@@ -192,7 +192,7 @@ func (c *Casino) DealPlayer(ctx context.Context, op Operation, playerID string) 
 func (c *Casino) DealDealer(ctx context.Context, op Operation, tableName string) error {
 	who, err := decode[client](c.node.Documents().Get(ctx, clientID(op.UID)))
 	if err == nil && who.Table != tableName {
-		err = Refusal("the client plays at another table")
+		err = Refusal("the client's player is at another table")
 	}
 	if err != nil {
 		return err

@@ -121,7 +121,7 @@ func (g *game) join(player, name string) error {
 	case g.seat(player) != nil:
 		return nil
 	case len(g.Seats) == MaxSeats:
-		return Refusal("all seats of this table are taken")
+		return Refusal("this table is full")
 	case g.Turn == nil && g.bets() == 0:
 		g.Until = g.now.Add(idleTime)
 	}
@@ -141,7 +141,7 @@ func (g *game) leave(seat *Seat) {
 // bet places or changes the bet for the next round.
 func (g *game) bet(seat *Seat, chips int) error {
 	if chips < MinBet || chips > MaxBet || chips%MinBet != 0 {
-		return Refusal(fmt.Sprintf("a bet is %d to %d chips, in steps of %d", MinBet, MaxBet, MinBet))
+		return Refusal(fmt.Sprintf("a bet must be %d to %d chips, in steps of %d", MinBet, MaxBet, MinBet))
 	}
 	if g.Turn == nil && g.bets() == 0 {
 		g.Until = g.now.Add(betTime)

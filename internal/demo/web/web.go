@@ -159,7 +159,7 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 	player, ctx, table := session.From(r).String("player"), r.Context(), r.PostFormValue("table")
 	if player == "" {
 		// The page responds by reloading, which creates a new player with a fresh balance.
-		http.Error(w, "Your session has ended.", http.StatusUnauthorized)
+		http.Error(w, "Your session has expired.", http.StatusUnauthorized)
 		return
 	}
 	op := casino.Operation{UID: player, OID: r.PostFormValue("oid")}

@@ -27,7 +27,7 @@ function follow() {
 
 // send retries a request until a server responds. Actions carry an ID, so retries are idempotent.
 async function send(method, path, body) {
-	const slow = setTimeout(() => $("#offline").textContent = "The casino does not answer. Trying again …", 1500);
+	const slow = setTimeout(() => $("#offline").textContent = "The casino is not responding. Retrying…", 1500);
 	try {
 		for (let wait = 50; ; wait = Math.min(2 * wait, 1000)) {
 			try {
@@ -137,14 +137,14 @@ function say(table, seat) {
 		const which = seat.hands.length > 1 ? [", first hand", ", second hand"][turn.hand] : "";
 		return `Your turn${which}: ${seat.hands[turn.hand].total} against the dealer’s ${dealer}`;
 	}
-	if (turn) return `${table.seats.find(other => other.player === turn.player)?.name} plays`;
+	if (turn) return `${table.seats.find(other => other.player === turn.player)?.name} is playing`;
 	if (seat?.bet) return table.seats.length > 1 ? "Waiting for the other bets" : `You bet ${seat.bet}`;
 	const played = seat?.hands?.filter(hand => hand.result) ?? [];
 	if (played.length) {
 		const won = played.reduce((sum, hand) => sum + hand.paid - hand.bet, 0);
 		const natural = played.some(hand => hand.result === "blackjack") ? "Blackjack! " : "";
-		const result = won > 0 ? `You win ${chips(won)}` : won < 0 ? `You lose ${chips(-won)}` : "Your bet comes back";
-		return `${natural}The dealer has ${dealer}${dealer > 21 ? ", too many" : ""}. ${result}`;
+		const result = won > 0 ? `You win ${chips(won)}` : won < 0 ? `You lose ${chips(-won)}` : "You break even";
+		return `${natural}The dealer has ${dealer}${dealer > 21 ? " and busts" : ""}. ${result}`;
 	}
 	return seat ? "Place your bet" : table.seats.length >= 5 ? "All seats are taken. You can watch" : "Take a seat to play";
 }
@@ -170,7 +170,7 @@ function render() {
 		link.href = "#" + encodeURIComponent(table.name);
 		link.dataset.table = table.name;
 		link.querySelector("strong").textContent = table.name;
-		link.lastChild.textContent = players.length ? players.join(", ") : "Nobody sits here yet";
+		link.lastChild.textContent = players.length ? players.join(", ") : "No players yet";
 	});
 	if (table) showTable(table);
 	showServers(table);
@@ -224,19 +224,19 @@ const servers = new Map(); // name → whether it is running
 
 function showServers(table) {
 	const last = table?.dealtBy;
-	$("#dealt").innerHTML = last ? "Server <strong></strong> dealt the last card." : "Server <strong></strong> answers you.";
+	$("#dealt").innerHTML = last ? "Server <strong></strong> dealt the last card." : "Server <strong></strong> is serving you.";
 	$("#dealt strong").textContent = last || latest.server;
 	if (!latest.demo) return;
 	$("#plug").hidden = false;
 	list($("#servers"), [...servers.keys()], () => document.createElement("li"), (item, name) => {
 		item.textContent = name;
 		item.className = servers.get(name) ? "up" : "down";
-		item.setAttribute("aria-label", `${name} ${servers.get(name) ? "runs" : "is dead"}`);
+		item.setAttribute("aria-label", `${name} ${servers.get(name) ? "is running" : "is down"}`);
 		item.classList.toggle("dealt", name === last);
 	});
 	const victim = servers.get(last) ? last : latest.server;
 	$("#kill").dataset.name = victim;
-	$("#kill").textContent = `Pull the plug of ${victim}`;
+	$("#kill").textContent = `Pull the plug on ${victim}`;
 	$("#kill").disabled = [...servers.values()].filter(Boolean).length < 2;
 }
 
@@ -249,11 +249,11 @@ async function countServers() {
 
 async function countChips() {
 	const sum = await (await send("GET", "chips")).json();
-	const rows = {"Players have": sum.players, "Bets on tables": sum.bets, "The house has won": sum.house, "Given out": sum.issued};
+	const rows = {"Held by players": sum.players, "Bets on tables": sum.bets, "Won by the house": sum.house, "Total issued": sum.issued};
 	$("#ledger").innerHTML = Object.entries(rows).map(([what, count]) => `<dt>${what}</dt><dd>${count.toLocaleString("en")}</dd>`).join("");
 	const missing = sum.issued - sum.players - sum.bets - sum.house;
-	$("#missing").textContent = missing ? `${chips(missing)} are missing!` : "No chip is missing.";
-	return missing ? `${chips(missing)} are missing!` : `All ${chips(sum.issued)} are there.`;
+	$("#missing").textContent = missing ? `${chips(missing)} are missing!` : "No chips are missing.";
+	return missing ? `${chips(missing)} are missing!` : `All ${chips(sum.issued)} are accounted for.`;
 }
 
 // lookAround polls for state that has no events, such as servers killed by other visitors.
@@ -276,15 +276,15 @@ $("#kill").onclick = async () => {
 		await Promise.all([seen, act({do: "join", table})]); // rejoining keeps the seat but counts as a change
 	}
 	const pause = (performance.now() - began) / 1000;
-	$("#outcome").textContent = `${name} is dead. The game went on after ${pause.toFixed(2)} s. ${await countChips()}`;
+	$("#outcome").textContent = `${name} is down. The game resumed after ${pause.toFixed(2)} s. ${await countChips()}`;
 	await countServers();
 };
 
 $("#add").onclick = async () => {
 	$("#add").disabled = true;
-	$("#outcome").textContent = "A server starts …";
+	$("#outcome").textContent = "Starting a server…";
 	const response = await fetch("nodes", {method: "POST"}).catch(() => null);
-	$("#outcome").textContent = response?.ok ? `${(await response.json()).name} has joined.` : "No server has started.";
+	$("#outcome").textContent = response?.ok ? `${(await response.json()).name} has joined.` : "The server failed to start.";
 	$("#add").disabled = false;
 	await countServers();
 };
