@@ -8,6 +8,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store/memory"
 )
@@ -25,7 +26,7 @@ func newHubs(t *testing.T, count int) []*Hub {
 	t.Helper()
 	c, shared := &testCluster{muxes: make([]cluster.Mux, count)}, memory.New(memory.Options{})
 	for i := range count {
-		engine := record.New(record.Options{Store: shared, Publisher: c})
+		engine := record.New(record.Options{Store: shared, Publisher: fake.Publisher{Deliver: c.deliver}})
 		t.Cleanup(engine.Close)
 		purges := purge.New(engine, purge.Options{})
 		t.Cleanup(purges.Close)
@@ -49,13 +50,8 @@ func (c *testCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 	return c.muxes[i].Serve(ctx, m.Name, body)
 }
 
-func (c *testCluster) Publish(...proto.Notification) {}
-
-func (c *testCluster) Confirm(_ context.Context, purges ...proto.Notification) []string {
+func (c *testCluster) deliver(n proto.Notification) {
 	for _, hub := range c.hubs {
-		for _, p := range purges {
-			hub.purges.Apply(p)
-		}
+		hub.purges.Apply(n)
 	}
-	return nil
 }

@@ -21,6 +21,7 @@ import (
 
 	"klatch/internal/session"
 	"klatch/internal/sys/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -219,16 +220,11 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 // await waits until the evidence from the given source contains word.
 func (e *evidence) await(t *testing.T, where, word string) {
 	t.Helper()
-	has := func() bool {
+	testkit.WaitFor(t, 10*time.Second, "the session in the "+where, func() bool {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		return e.all[where] != nil && bytes.Contains(e.all[where].Bytes(), []byte(word))
-	}
-	for deadline := time.Now().Add(10 * time.Second); !has(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the %s do not name the session", where)
-		}
-	}
+	})
 }
 
 var word = regexp.MustCompile(`[A-Za-z0-9_-]{27,}`)

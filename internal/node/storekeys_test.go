@@ -18,6 +18,7 @@ import (
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/secret"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -73,11 +74,7 @@ func (k *keyed) encrypt(keys encryption.Keys) error {
 // until retries step until it succeeds, which requires the node to have announced its keys.
 func (k *keyed) until(step func() error) {
 	k.t.Helper()
-	err := step()
-	for deadline := time.Now().Add(30 * time.Second); err != nil && time.Now().Before(deadline); err = step() {
-		time.Sleep(10 * time.Millisecond)
-	}
-	k.must(err)
+	testkit.Eventually(k.t, 30*time.Second, step)
 }
 
 func (k *keyed) save(name string) {

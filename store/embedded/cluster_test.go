@@ -131,13 +131,12 @@ func (n *testNode) awaitText(part string) {
 // within polls wrong until it returns "", and fails the test with its last message after limit.
 func within(t *testing.T, limit time.Duration, wrong func() string) {
 	t.Helper()
-	var text string
-	for begun := time.Now(); time.Since(begun) < limit; time.Sleep(20 * time.Millisecond) {
-		if text = wrong(); text == "" {
-			return
+	testkit.Eventually(t, limit, func() error {
+		if text := wrong(); text != "" {
+			return errors.New(text)
 		}
-	}
-	t.Fatal(text)
+		return nil
+	})
 }
 
 func (n *testNode) tryPut(id, value string) error {

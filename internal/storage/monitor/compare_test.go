@@ -18,6 +18,7 @@ import (
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/outlier"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -73,44 +74,38 @@ var linkFaults = map[string]linkFault{
 
 // simNode is a node with its own link to a shared store.
 type simNode struct {
-	store.Store
+	link     *fake.Store
 	observed *Store
 	all      []*simNode
 	fault    atomic.Pointer[linkFault]
-	writes   atomic.Int64
 
 	mu     sync.Mutex // guards random
 	random *rand.Rand
 }
 
-func (n *simNode) cross(ctx context.Context, size int) (err error) {
+// newSimNode returns a node whose reads and writes of shared pass through its link.
+func newSimNode(shared store.Store, all []*simNode, random *rand.Rand) *simNode {
+	n := &simNode{link: fake.NewStore(shared), all: all, random: random}
+	n.link.Inject(fake.Get|fake.Put, n.cross)
+	return n
+}
+
+func (n *simNode) cross(op *fake.Op) (err error) {
 	took := time.Duration(0)
 	if fault := n.fault.Load(); fault != nil {
 		n.mu.Lock()
-		took, err = (*fault)(n.random, size)
+		took, err = (*fault)(n.random, len(op.Value))
 		n.mu.Unlock()
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	ctx, cancel := context.WithTimeout(op.Context, 4*time.Second)
 	defer cancel()
 	if clock.Sleep(ctx, took+time.Millisecond) != nil {
 		return store.ErrUnavailable
 	}
-	return err
-}
-
-func (n *simNode) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if err := n.cross(ctx, 0); err != nil {
-		return store.Record{}, err
+	if err != nil {
+		return err
 	}
-	return n.Store.Get(ctx, key)
-}
-
-func (n *simNode) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	n.writes.Add(1)
-	if err := n.cross(ctx, len(value)); err != nil {
-		return 0, err
-	}
-	return n.Store.Put(ctx, key, value, opts)
+	return op.Apply()
 }
 
 func (n *simNode) Names() (names []string) {
@@ -140,9 +135,9 @@ func simulate(
 		var running sync.WaitGroup
 		nodes := make([]*simNode, count)
 		for i := range nodes {
-			n := &simNode{Store: shared, all: nodes, random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
+			n := newSimNode(shared, nodes, rand.New(rand.NewPCG(seed, uint64(i+1))))
 			n.observed = New(Options{
-				Store: n, Probe: proto.NodeKey("t", fmt.Sprint("#probe", i)), Problems: health.New(zap.NewNop()),
+				Store: n.link, Probe: proto.NodeKey("t", fmt.Sprint("#probe", i)), Problems: health.New(zap.NewNop()),
 			})
 			defer n.observed.Close()
 			nodes[i] = n
@@ -292,9 +287,9 @@ func TestCompareIgnoresLatencyFromOwnLoad(t *testing.T) {
 
 func TestCompareIgnoresLatencyWhileShortOfCPU(t *testing.T) {
 	simulate(t, 1, 2, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
-		starved := &simNode{Store: nodes[0].Store, all: nodes}
+		starved := newSimNode(nodes[0].link.Store, nodes, nil)
 		starved.fault.Store(new(latency(600 * time.Millisecond)))
-		starved.observed = New(Options{Store: starved, Probe: key, Problems: health.New(zap.NewNop())})
+		starved.observed = New(Options{Store: starved.link, Probe: key, Problems: health.New(zap.NewNop())})
 		defer starved.observed.Close()
 		c := &comparison{Store: starved.observed, peers: starved, reports: map[string]received{}}
 		defer c.running.Wait()
@@ -312,9 +307,9 @@ func TestCompareIgnoresLatencyWhileShortOfCPU(t *testing.T) {
 
 func TestCompareAddsNoWritesWhileHealthy(t *testing.T) {
 	simulate(t, 1, 3, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
-		before := nodes[0].writes.Load()
+		before := nodes[0].link.Calls(fake.Put)
 		time.Sleep(time.Minute)
-		if got, want := nodes[0].writes.Load()-before, int64(61*probeWidth); got > want {
+		if got, want := nodes[0].link.Calls(fake.Put)-before, int64(61*probeWidth); got > want {
 			t.Errorf("writes in a minute = %d, want at most the %d of the circuit breaker", got, want)
 		}
 	})

@@ -9,15 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/proto"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
 )
 
-// flaky is one node's store connection. It drops requests and responses at random.
+// flaky is one node's store connection.
 type flaky struct {
-	store.Store
-	failing   atomic.Bool
+	*fake.Store
 	failovers atomic.Uint64
 	random    *rand.Rand
 
@@ -26,14 +25,12 @@ type flaky struct {
 
 func (f *flaky) Lineage() store.Lineage { return store.Lineage{Failovers: f.failovers.Load()} }
 
-func (f *flaky) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	if !f.failing.Load() {
-		return f.Store.Put(ctx, key, value, opts)
-	}
+// drop is a fault that loses either the request or the response.
+func (f *flaky) drop(op *fake.Op) error {
 	if f.random.IntN(2) == 0 {
-		_, _ = f.Store.Put(ctx, key, value, opts)
+		_ = op.Apply()
 	}
-	return 0, store.ErrAmbiguous
+	return store.ErrAmbiguous
 }
 
 // TestMonitorNotifiesAllNodes runs random histories of write outages, failovers seen by one node, and rollbacks of one
@@ -49,7 +46,7 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 			var nodes []*flaky
 			var monitors []*Monitor
 			join := func() {
-				n := &flaky{Store: shared, random: rand.New(rand.NewPCG(seed, 1))}
+				n := &flaky{Store: fake.NewStore(shared), random: rand.New(rand.NewPCG(seed, 1))}
 				m := New(Options{Store: n, Tenant: "t", Incarnation: random.Uint64(), Now: time.Now,
 					Paused: func() bool { return false }, Handle: func(e Event) {
 						if e.Lost.IsZero() {
@@ -69,9 +66,9 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 				var wantLost, wantFailedOver int64
 				switch i := random.IntN(len(nodes)); random.IntN(4) {
 				case 0:
-					nodes[i].failing.Store(true)
+					nodes[i].Inject(fake.Put, nodes[i].drop)
 					time.Sleep(time.Minute)
-					nodes[i].failing.Store(false)
+					nodes[i].Inject(fake.Put, nil)
 				case 1:
 					nodes[i].failovers.Add(1)
 					wantFailedOver = 1

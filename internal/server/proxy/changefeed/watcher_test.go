@@ -40,16 +40,12 @@ func (w *witness) purge(_ context.Context, urls []string) error {
 	return nil
 }
 
-// Confirm implements Publisher.
-func (w *witness) Confirm(_ context.Context, items ...proto.Notification) []string {
+func (w *witness) event(n proto.Notification) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, item := range items {
-		e := item.(proto.Event)
-		w.calls = append(w.calls, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.User))
-		w.versions = append(w.versions, e.Version)
-	}
-	return nil
+	e := n.(proto.Event)
+	w.calls = append(w.calls, fmt.Sprintf("%s %s %s", e.Cause, strings.Join(e.URLs, " "), e.User))
+	w.versions = append(w.versions, e.Version)
 }
 
 func (w *witness) take() []string {
@@ -87,7 +83,8 @@ func (s *stage) start(incarnation uint64, with store.Store) (*Watcher, *witness)
 		Store: with, Tenant: "default",
 		Self:  proto.Sender{Node: fmt.Sprintf("n%d", incarnation), Incarnation: incarnation},
 		Gone:  func(o proto.Sender) bool { _, gone := s.gone.Load(o.Incarnation); return gone },
-		Purge: seen.purge, Publisher: seen, Clock: proto.NewClock(time.Now), Stats: &Stats{},
+		Purge: seen.purge, Publisher: fake.Publisher{Deliver: seen.event},
+		Clock: proto.NewClock(time.Now), Stats: &Stats{},
 		Client: &http.Client{Transport: s.database}, Logger: zap.NewNop(), Now: time.Now,
 	})
 	return w, seen
