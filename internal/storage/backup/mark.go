@@ -30,9 +30,6 @@ const (
 // Restoring reports whether records are being restored or copied into a store with this ID.
 func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restoring) }
 
-// Restored reports whether the ID was assigned by a completed restore or copy.
-func Restored(storeID string) bool { return strings.HasPrefix(storeID, restored) }
-
 // Copied reports whether the ID was assigned by a completed copy.
 func Copied(storeID string) bool { return strings.HasPrefix(storeID, copied) }
 

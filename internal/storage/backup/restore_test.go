@@ -137,7 +137,8 @@ func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 					t.Fatalf("after %d writes: second restore: %v", allowed, err)
 				}
 			}
-			if got, id := recordsOf(t, s), string(get(t, s, ofStore)); !maps.Equal(got, want) || !backup.Restored(id) {
+			if got, id := recordsOf(t, s), string(get(t, s, ofStore)); !maps.Equal(got, want) ||
+				!strings.HasPrefix(id, "restored-") {
 				t.Errorf("after %d writes: records = %v with the ID %q, want %v", allowed, got, id, want)
 			}
 			if !maps.Equal(recordsOfFile(t, first.SaveTo), live) && !maps.Equal(recordsOfFile(t, second.SaveTo), live) {

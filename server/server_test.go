@@ -1,4 +1,4 @@
-package klatch_test
+package server_test
 
 import (
 	"fmt"
@@ -12,7 +12,21 @@ import (
 	"klatch/server"
 )
 
-func send(t *testing.T, method, url, body string, header ...string) (status int, answer string) {
+func open(t testing.TB, config klatch.Config) *klatch.Node {
+	t.Helper()
+	node, err := klatch.Open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return node
+}
+
+func send(t *testing.T, method, url, body string, header ...string) (int, string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -44,22 +58,22 @@ func TestServersAPIRejectsUnauthenticatedClients(t *testing.T) {
 	servers := server.New(server.Options{})
 	node := open(t, klatch.Config{Store: "memory:", Servers: servers})
 	knowsToken := func(r *http.Request) bool { return r.Header.Get("Authorization") == "Bearer hunter2" }
-	asked, closed := serve(t, servers.API(knowsToken)), serve(t, servers.API(nil))
+	guarded, closed := serve(t, servers.API(knowsToken)), serve(t, servers.API(nil))
 	for _, path := range []string{
 		"/v1/documents/prices", "/v1/sessions/x", "/v1/events?topic=tenant", "/v1/tenants", "/metrics", "/",
 	} {
-		for _, url := range []string{asked, closed} {
-			if status, answer := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
-				t.Errorf("GET %s = %d %s, want 403", path, status, answer)
+		for _, url := range []string{guarded, closed} {
+			if status, text := send(t, http.MethodGet, url+path, ""); status != http.StatusForbidden {
+				t.Errorf("GET %s = %d %s, want 403", path, status, text)
 			}
 		}
 	}
 	const token = "Bearer hunter2"
-	if status, answer := send(t, http.MethodPut, asked+"/v1/documents/prices", "tea 3", "Authorization",
+	if status, text := send(t, http.MethodPut, guarded+"/v1/documents/prices", "tea 3", "Authorization",
 		token); status != http.StatusCreated {
-		t.Errorf("PUT = %d %s, want 201", status, answer)
+		t.Errorf("PUT = %d %s, want 201", status, text)
 	}
-	if status, _ := send(t, http.MethodGet, asked+"/v1/tenants", "", "Authorization",
+	if status, _ := send(t, http.MethodGet, guarded+"/v1/tenants", "", "Authorization",
 		token); status != http.StatusNotFound {
 		t.Errorf("GET /v1/tenants on the application API = %d, want 404", status)
 	}
@@ -100,8 +114,8 @@ func TestServersProxyCachesResponses(t *testing.T) {
 	}))
 	url := serve(t, openProxy(t, origin))
 	for range 3 {
-		if status, answer := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || answer != "page /a" {
-			t.Fatalf("GET /a = %d %s, want 200 page /a", status, answer)
+		if status, text := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || text != "page /a" {
+			t.Fatalf("GET /a = %d %s, want 200 page /a", status, text)
 		}
 	}
 	if fetches != 1 {
@@ -111,8 +125,8 @@ func TestServersProxyCachesResponses(t *testing.T) {
 		t.Errorf("unauthenticated PURGE = %d, want an error status", status)
 	}
 	without := serve(t, openProxy(t, ""))
-	if status, answer := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway ||
-		!strings.Contains(answer, "Origin") {
-		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, answer)
+	if status, text := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway ||
+		!strings.Contains(text, "Origin") {
+		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, text)
 	}
 }
