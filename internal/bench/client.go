@@ -30,17 +30,6 @@ const (
 	maxBody      = 64 << 20
 )
 
-// newClient returns an HTTP client with a connection pool. It follows no redirects and requests no compression.
-func newClient() *http.Client {
-	return &http.Client{
-		// IdleConnTimeout is shorter than that of servers and balancers, so that no request races with their close.
-		Transport: &http.Transport{
-			MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-}
-
 // Request is an HTTP request and the expectations for its response.
 type Request struct {
 	Method string // default GET
@@ -106,9 +95,10 @@ func (c *Conn) Send(method, target, body string, read func(*http.Response) error
 		c.reader = bufio.NewReaderSize(c.conn, 64<<10)
 	}
 	_ = c.conn.SetDeadline(time.Now().Add(c.Timeout)) // if this fails, so does the write
-	const format = "%s %s HTTP/1.1\r\nHost: bench.test\r\nContent-Length: %d\r\n\r\n%s"
+	_, err = fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\nHost: bench.test\r\nContent-Length: %d\r\n\r\n%s",
+		method, target, len(body), body)
 	var response *http.Response
-	if _, err = fmt.Fprintf(c.conn, format, method, target, len(body), body); err == nil {
+	if err == nil {
 		response, err = http.ReadResponse(c.reader, nil)
 	}
 	if err == nil {

@@ -17,7 +17,7 @@ import (
 // the benchmark's own goroutine.
 type Runner struct {
 	Context context.Context // canceled by the first failure, or by an interruption
-	Client  *http.Client
+	Client  *http.Client    // pools connections, follows no redirects and requests no compression
 
 	logf     func(format string, args ...any)
 	step     string // prefix of error messages
@@ -28,7 +28,13 @@ type Runner struct {
 // Run runs a benchmark, which fills in its result as it goes. After a failure, Run returns the result so far. logf
 // receives a line per [Runner.Step].
 func Run[R any](ctx context.Context, logf func(string, ...any), benchmark func(*Runner, *R)) (result R, err error) {
-	r := &Runner{Client: newClient(), logf: logf}
+	r := &Runner{logf: logf, Client: &http.Client{
+		// IdleConnTimeout is shorter than that of servers and balancers, so that no request races with their close.
+		Transport: &http.Transport{
+			MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
 	defer r.Client.CloseIdleConnections()
 	r.Context, r.fail = context.WithCancelCause(ctx)
 	defer r.fail(nil)

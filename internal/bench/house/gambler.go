@@ -17,8 +17,7 @@ const (
 // gambler wins chips and places bets while a server is killed.
 type gambler struct {
 	client
-	won        int
-	operations int
+	won, operations int
 }
 
 // join creates the player and a table, and adds the player to the table.

@@ -81,10 +81,6 @@ func (r *run) measure(clients, size int, pauses []int) []Cell {
 			requests[i] = r.load(&cells[i], slices.Max(pauses))
 		}})
 	})
-	chipsOff := 0
-	if r.Crash {
-		chipsOff = player.chipsOff()
-	}
 	stalls := allStalls{client: r.stalls()}
 	for i, address := range r.servers.Addresses {
 		if i != victim || !r.Crash {
@@ -92,7 +88,9 @@ func (r *run) measure(clients, size int, pauses []int) []Cell {
 		}
 	}
 	for i := range cells {
-		cells[i].ChipsOff = chipsOff
+		if r.Crash {
+			cells[i].ChipsOff = player.chipsOff()
+		}
 		cells[i].analyze(requests[i], &stalls)
 	}
 	return cells

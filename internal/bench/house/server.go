@@ -43,11 +43,11 @@ func Serve(file, address, gossip, seed string) error {
 		os.Exit(0)
 	}()
 	s := &server{monitor: monitor{start: time.Now()}}
+	inner, err := store.Parse("sqlite:" + file)
+	if err != nil {
+		return err
+	}
 	store.Register("measured", func(string) (store.Connector, error) {
-		inner, err := store.Parse("sqlite:" + file)
-		if err != nil {
-			return nil, err
-		}
 		return connector{inner.(store.LocalConnector), s}, nil
 	})
 	node, err := klatch.Open(klatch.Config{Store: "measured:" + file, Gossip: gossip, Join: []string{seed}})

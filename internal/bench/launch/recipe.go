@@ -21,7 +21,7 @@ import (
 var conf embed.FS
 
 // recipe describes how to start one node of a server. The command and the files in conf may contain the placeholders
-// of [Group.placeholders].
+// that [Group.command] expands.
 type recipe struct {
 	program string // empty: this executable, whose nodes need a cluster secret
 	args    string
@@ -79,16 +79,6 @@ func (g *Group) seesAllMembers(ctx context.Context, node int) error {
 	return nil
 }
 
-func (g *Group) placeholders(s Spec, node int) *strings.Replacer {
-	return strings.NewReplacer(
-		"{dir}", g.dir, "{node}", fmt.Sprint(node+1), "{bytes}", fmt.Sprint(s.Bytes), "{script}", s.script,
-		"{origin}", s.Origin,
-		"{address}", g.address(node, mainPort), "{port}", fmt.Sprint(g.ports.First+node*portsPerNode),
-		"{api}", g.address(node, apiPort), "{admin}", g.address(node, adminPort),
-		"{gossip}", g.address(node, gossipPort), "{seed}", g.address(0, gossipPort),
-	)
-}
-
 // command writes the files that a node needs, and returns the command that starts it.
 func (g *Group) command(s Spec, node int) *exec.Cmd {
 	program, err := Find(s.Name)
@@ -96,15 +86,21 @@ func (g *Group) command(s Spec, node int) *exec.Cmd {
 		_, err = secret.File(filepath.Join(g.dir, secret.FileName)).Make() // nodes look for it beside their store
 	}
 	g.runner.Check(err)
-	expand := g.placeholders(s, node).Replace
+	expand := strings.NewReplacer(
+		"{dir}", g.dir, "{node}", fmt.Sprint(node+1), "{bytes}", fmt.Sprint(s.Bytes), "{script}", s.script,
+		"{origin}", s.Origin,
+		"{address}", g.address(node, mainPort), "{port}", fmt.Sprint(g.ports.First+node*portsPerNode),
+		"{api}", g.address(node, apiPort), "{admin}", g.address(node, adminPort),
+		"{gossip}", g.address(node, gossipPort), "{seed}", g.address(0, gossipPort),
+	).Replace
 	files, _ := fs.Glob(conf, "conf/"+s.Name+"/*") // the pattern is valid, and embedded files are readable
 	for _, file := range files {
 		text, _ := conf.ReadFile(file)
 		g.runner.Check(os.WriteFile(filepath.Join(g.dir, filepath.Base(file)), []byte(expand(string(text))), 0o644))
 	}
-	var args []string
-	for arg := range strings.FieldsSeq(recipes[s.Name].args) {
-		args = append(args, expand(arg))
+	args := strings.Fields(recipes[s.Name].args)
+	for i, arg := range args {
+		args[i] = expand(arg)
 	}
 	return exec.Command(program, append(args, s.Args...)...)
 }

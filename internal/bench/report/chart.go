@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -17,6 +18,7 @@ type Chart struct {
 	Series []Series
 
 	timelines []timeline
+	step      float64 // the longest step of the timelines
 }
 
 // Series is one line, or the bars of one color.
@@ -62,18 +64,20 @@ func (c *Chart) Set(series, label string, value float64) *Chart {
 	if !slices.Contains(c.Labels, label) {
 		c.Labels = append(c.Labels, label)
 	}
-	if c.index(series) < 0 {
-		c.Series = append(c.Series, Series{series, fmt.Sprint("c", len(c.Series)%colors), map[string]float64{}})
+	i := c.index(series)
+	if i < 0 {
+		i = len(c.Series)
+		c.Series = append(c.Series, Series{series, fmt.Sprint("c", i%colors), map[string]float64{}})
 	}
-	c.Series[c.index(series)].values[label] = value
+	c.Series[i].values[label] = value
 	return c
 }
 
 // Percentiles adds a series with the latencies from the median to the maximum.
 func (c *Chart) Percentiles(name string, t bench.Times) {
 	if t.Count > 0 {
-		c.Set(name, "p50", t.P50).Set(name, "p90", t.P90).Set(name, "p99", t.P99)
-		c.Set(name, "p99.9", t.P999).Set(name, "max", t.Max)
+		c.Set(name, "p50", t.P50).Set(name, "p90", t.P90).Set(name, "p99", t.P99).
+			Set(name, "p99.9", t.P999).Set(name, "max", t.Max)
 	}
 }
 
@@ -91,18 +95,11 @@ func (c *Chart) Timeline(name string, t bench.Times) *Chart {
 	c.timelines = append(c.timelines, timeline{name, t.OverTime})
 	// Resample all timelines at the longest step.
 	c.Labels, c.Series = nil, nil
-	step := 0.0
-	for _, line := range c.timelines {
-		step = max(step, line.Step)
-	}
+	c.step = max(c.step, t.OverTime.Step)
 	for _, line := range c.timelines {
 		add := func(suffix string, values []float64) {
-			for i := 0; i < len(values); i += int(math.Round(step / line.Step)) {
-				v := values[i]
-				if v == 0 {
-					v = math.NaN()
-				}
-				c.Set(line.name+suffix, fmt.Sprintf("%.4g s", float64(i)*line.Step), v)
+			for i := 0; i < len(values); i += int(math.Round(c.step / line.Step)) {
+				c.Set(line.name+suffix, fmt.Sprintf("%.4g s", float64(i)*line.Step), cmp.Or(values[i], math.NaN()))
 			}
 		}
 		add(", p99", line.P99)

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -15,7 +16,12 @@ func (r *Report) compare(earlier *Report) {
 		}
 	}
 	for _, c := range r.Charts {
-		c.compare(earlier.Lines(c.Title))
+		for _, s := range earlier.Lines(c.Title).Series {
+			if i := c.index(s.Name); i >= 0 { // insert it after the series of the same name
+				s.Name, s.Class = s.Name+", earlier", c.Series[i].Class+" earlier"
+				c.Series = slices.Insert(c.Series, i+1, s)
+			}
+		}
 	}
 }
 
@@ -33,21 +39,7 @@ func (t *Table) compare(old, now *Table) {
 		for _, name := range now.compared {
 			before := old.Rows[i][slices.Index(old.Columns, name)].(float64)
 			after := row[slices.Index(now.Columns, name)].(float64)
-			ratio := math.NaN()
-			if before != 0 {
-				ratio = after / before
-			}
-			t.With(name+", earlier", before, "now", after, "ratio", ratio)
-		}
-	}
-}
-
-// compare inserts each series of old after the series of the same name.
-func (c *Chart) compare(old *Chart) {
-	for _, s := range old.Series {
-		if i := c.index(s.Name); i >= 0 {
-			s.Name, s.Class = s.Name+", earlier", c.Series[i].Class+" earlier"
-			c.Series = slices.Insert(c.Series, i+1, s)
+			t.With(name+", earlier", before, "now", after, "ratio", after/cmp.Or(before, math.NaN()))
 		}
 	}
 }

@@ -25,11 +25,15 @@ var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{"te
 
 // writePage writes a self-contained web page that embeds the raw data.
 func (r *Report) writePage(o Output, data []byte) error {
+	command := "klatch" // reproduces the run
+	for _, arg := range os.Args[1:] {
+		command += " " + shell.Quote(arg)
+	}
 	var page bytes.Buffer
 	err := pageTemplate.Execute(&page, map[string]any{
 		"Report":  r,
 		"Machine": machine(o.Version),
-		"Command": command(os.Args),
+		"Command": command,
 		"Date":    time.Now().UTC().Format("2 January 2006, 15:04 UTC"),
 		"File":    strings.TrimSuffix(filepath.Base(o.Page), filepath.Ext(o.Page)) + ".json",
 		"Data":    template.URL("data:application/json;base64," + base64.StdEncoding.EncodeToString(data)),
@@ -38,15 +42,6 @@ func (r *Report) writePage(o Output, data []byte) error {
 		return err
 	}
 	return os.WriteFile(o.Page, page.Bytes(), 0o644)
-}
-
-// command returns the shell command that reproduces the run.
-func command(args []string) string {
-	line := []string{"klatch"}
-	for _, arg := range args[1:] {
-		line = append(line, shell.Quote(arg))
-	}
-	return strings.Join(line, " ")
 }
 
 // machine describes the hardware and software, as far as the system exposes them.

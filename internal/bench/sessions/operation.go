@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -96,25 +95,22 @@ func (r *run) perform(op string, j *jar) (got reply, err error) {
 	return got, err
 }
 
-var errRetry = bench.Errorf("TRANSPORT", "the connection broke after the request was sent")
-
 // sendOnce reports a broken connection, which http.Transport would hide by retrying an idempotent request.
 func (r *run) sendOnce(request bench.Request) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(r.Context, requestTimeout+time.Duration(r.sleepMs)*time.Millisecond)
 	defer cancel()
-	ctx, abort := context.WithCancelCause(ctx)
-	defer abort(nil)
-	var sent atomic.Bool
+	var sent, retried atomic.Bool
 	response, err := r.Try(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteRequest: func(info httptrace.WroteRequestInfo) { sent.Store(info.Err == nil) },
 		GetConn: func(string) {
 			if sent.Load() {
-				abort(errRetry)
+				retried.Store(true)
+				cancel()
 			}
 		},
 	}), request)
-	if errors.Is(context.Cause(ctx), errRetry) {
-		return nil, errRetry
+	if retried.Load() {
+		return nil, bench.Errorf("TRANSPORT", "the connection broke after the request was sent")
 	}
 	return response, err
 }

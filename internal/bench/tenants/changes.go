@@ -61,8 +61,9 @@ func (r run) await(host string, served bool, sites ...*site) {
 	defer cancel()
 	r.Run(bench.Workload{Clients: len(sites), Requests: 1, Do: func(client, _ int) {
 		// A request without a session gets 404.
-		request := bench.Request{URL: sites[client].urls[0], Host: host}
-		request.Accept = []int{http.StatusNotFound, http.StatusMisdirectedRequest}
+		request := bench.Request{
+			URL: sites[client].urls[0], Host: host, Accept: []int{http.StatusNotFound, http.StatusMisdirectedRequest},
+		}
 		for (r.Send(request).StatusCode != http.StatusMisdirectedRequest) != served {
 			r.Check(clock.Sleep(ctx, pollInterval))
 		}

@@ -74,8 +74,7 @@ type tenant struct {
 // put creates tenants.
 func (s *site) put(tenants ...tenant) {
 	for batch := range slices.Chunk(tenants, tenantsPerPut) {
-		body := map[string]any{"tenants": batch}
-		s.runner.Send(bench.Request{Method: http.MethodPut, URL: s.tenantsURL, Body: body})
+		s.runner.Send(bench.Request{Method: http.MethodPut, URL: s.tenantsURL, Body: map[string]any{"tenants": batch}})
 	}
 }
 
