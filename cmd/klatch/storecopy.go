@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -62,7 +61,7 @@ Restart Go programs that embed a node during step 3, with the new store. The com
 			defer func() { err = errors.Join(err, from.Close(), to.Close()) }()
 			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
 			c := backup.Copier{
-				From: from, To: to, Now: time.Now, Keys: keys, SkipCorrupt: skipCorrupt,
+				From: from, To: to, Keys: keys, SkipCorrupt: skipCorrupt,
 				Read: read.step,
 				Say:  func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) },
 			}

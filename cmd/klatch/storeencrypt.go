@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -38,7 +37,7 @@ the environment or --config. If it fails, run it again.`,
 				return err
 			}
 			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
-			written, err := backup.Encrypt(cmd.Context(), opened, keys, time.Now, read.step)
+			written, err := backup.Encrypt(cmd.Context(), opened, keys, read.step)
 			if err := errors.Join(err, opened.Close()); err != nil {
 				return err
 			}

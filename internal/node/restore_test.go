@@ -148,7 +148,7 @@ func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
-	c := backup.Copier{From: open("old.db"), To: open("new.db"), Now: time.Now, Read: func() {}, Say: func(string) {}}
+	c := backup.Copier{From: open("old.db"), To: open("new.db"), Read: func() {}, Say: func(string) {}}
 	if err := c.Copy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestNodeOnTheTargetOfACopyReportsNoRollback(t *testing.T) {
 	if _, err := from.Put(t.Context(), idKey, []byte("old"), store.PutOptions{TTL: store.Forever}); err != nil {
 		t.Fatal(err)
 	}
-	c := backup.Copier{From: from, To: n.store, Now: time.Now, Read: func() {}, Say: func(string) {}}
+	c := backup.Copier{From: from, To: n.store, Read: func() {}, Say: func(string) {}}
 	if err := c.Copy(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func (k *keyed) use(lines ...string) error {
 }
 
 func (k *keyed) encrypt(keys encryption.Keys) error {
-	_, err := backup.Encrypt(k.t.Context(), k.store, keys, time.Now, func() {})
+	_, err := backup.Encrypt(k.t.Context(), k.store, keys, func() {})
 	return err
 }
 
@@ -160,7 +160,7 @@ func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	to := memory.New(memory.Options{})
 	defer to.Close()
 	k.must((&backup.Copier{
-		From: from, To: to, Now: time.Now, Read: func() {}, Say: func(string) {},
+		From: from, To: to, Read: func() {}, Say: func(string) {},
 	}).Finish(t.Context()))
 	if err := keyregistry.Register(t.Context(), to, encryption.Off(), "n1"); !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Register() without the key = %v, want ErrNoKey", err)

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
@@ -16,10 +15,9 @@ import (
 )
 
 // Copier copies all records from one store to another, preserving versions and expiry times. Both stores must implement
-// [store.Snapshotter]. From, To, Now, Read and Say are required.
+// [store.Snapshotter]. From, To, Read and Say are required.
 type Copier struct {
 	From, To store.Store
-	Now      func() time.Time
 	Read     func()            // called for each record read
 	Say      func(text string) // reports progress to the operator
 
@@ -153,7 +151,12 @@ func (c *Copier) pass(ctx context.Context) (changed int, err error) {
 			if !d.Expiring { // otherwise a store with constant expirations would never converge
 				changed++
 			}
-			return w.run(func(ctx context.Context) error { return d.resolve(ctx, c.To, c.Now()) })
+			return w.run(func(ctx context.Context) error {
+				if d.Kind == Extra {
+					return remove(ctx, c.To, d.Key, store.Any)
+				}
+				return put(ctx, c.To, d.from, store.Any)
+			})
 		})
 		skipped, err = split(err)
 		return errors.Join(err, w.wait())
@@ -186,14 +189,6 @@ func (c *Copier) authenticate(d Difference) error {
 	}
 	_, err := c.Keys.Decrypt(d.Key, d.from.value)
 	return err
-}
-
-// resolve applies the difference to the target store.
-func (d Difference) resolve(ctx context.Context, to store.Store, now time.Time) error {
-	if d.Kind == Extra {
-		return remove(ctx, to, d.Key, store.Any)
-	}
-	return put(ctx, to, d.from, store.Any, now)
 }
 
 // awaitNodes waits until no node uses From. Every node that may write keeps a liveness record there, and deletes it

@@ -29,7 +29,7 @@ func used(t *testing.T) *memory.Store {
 
 func copier(from, to store.Store, said *[]string) *backup.Copier {
 	return &backup.Copier{
-		From: from, To: to, Now: time.Now, Read: func() {}, Say: func(text string) { *said = append(*said, text) },
+		From: from, To: to, Read: func() {}, Say: func(text string) { *said = append(*said, text) },
 	}
 }
 

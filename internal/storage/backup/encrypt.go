@@ -21,9 +21,7 @@ const encryptPasses = 3
 // Encrypt re-encrypts every record with the primary key while the store is live, after which the other keys can be
 // dropped. It calls read for each record, and returns the number rewritten. Corrupt records are left as is. If one of
 // them uses another key, Encrypt returns [ErrCorrupt], because nodes still need that key to recognize the corruption.
-func Encrypt(
-	ctx context.Context, s store.Store, keys encryption.Keys, now func() time.Time, read func(),
-) (written int, err error) {
+func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func()) (written int, err error) {
 	if err := keyregistry.CheckNodes(ctx, s, keys); err != nil {
 		return 0, err
 	}
@@ -48,8 +46,7 @@ func Encrypt(
 			}
 			found = true
 			return w.run(func(ctx context.Context) error {
-				err := replace(ctx, s, stored, record{key: key, value: keys.Encrypt(key, value), expires: expires},
-					now())
+				err := replace(ctx, s, stored, record{key, keys.Encrypt(key, value), expires})
 				if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
 					return nil // modified concurrently; the next pass checks its key
 				}
@@ -75,7 +72,7 @@ func Encrypt(
 
 // replace writes next if the stored value still equals old. Otherwise it returns store.ErrConflict or
 // store.ErrNotFound.
-func replace(ctx context.Context, s store.Store, old []byte, next record, now time.Time) error {
+func replace(ctx context.Context, s store.Store, old []byte, next record) error {
 	current, err := s.Get(ctx, next.key)
 	if err != nil {
 		return err
@@ -83,5 +80,5 @@ func replace(ctx context.Context, s store.Store, old []byte, next record, now ti
 	if !bytes.Equal(current.Value, old) {
 		return store.ErrConflict
 	}
-	return put(ctx, s, next, current.CAS, now)
+	return put(ctx, s, next, current.CAS)
 }

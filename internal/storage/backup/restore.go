@@ -153,7 +153,7 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 	}
 	ctx = context.WithoutCancel(ctx) // the output already says that the records are saved
 	note := record{key: savedKey, value: []byte(path)}
-	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any, time.Now()) })
+	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any) })
 }
 
 // deleteOthers frees space by deleting the records that are not in the backup. It passes every stored record to
@@ -181,7 +181,7 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
 		if purges, ok := versions.purgeAll(key); ok { // purge generations must be monotonic
 			one := record{key: key, value: r.Keys.Encrypt(key, purges)}
-			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any, time.Now()) }
+			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any) }
 		}
 		if w.run(func(ctx context.Context) error { return retry(ctx, func() error { return write(ctx) }) }) != nil {
 			break
@@ -206,7 +206,7 @@ func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, vers
 		r.Written()
 		return w.run(func(ctx context.Context) error {
 			one.value = r.Keys.Encrypt(one.key, versions.renew(one.key, value))
-			return retry(ctx, func() error { return put(ctx, to, one, store.Any, time.Now()) })
+			return retry(ctx, func() error { return put(ctx, to, one, store.Any) })
 		})
 	})
 	return cmp.Or(w.wait(), err)

@@ -337,7 +337,7 @@ func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 				t.Errorf("Copy of %x = %v, want %v without the record", forged, err, want)
 			}
 		}
-		_, err := backup.Encrypt(t.Context(), from, keys, time.Now, func() {})
+		_, err := backup.Encrypt(t.Context(), from, keys, func() {})
 		if got := get(t, from, operation("bad")); !errors.Is(err, backup.ErrCorrupt) || !bytes.Equal(got, forged) {
 			t.Errorf("Encrypt of %x = %v and %x, want %v and no change", forged, err, got, backup.ErrCorrupt)
 		}

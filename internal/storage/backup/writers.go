@@ -51,10 +51,10 @@ func (w *writers) wait() error {
 }
 
 // put writes a record with its expiry time. If it has already expired, put deletes the stored record instead.
-func put(ctx context.Context, s store.Store, one record, cas store.CAS, now time.Time) error {
+func put(ctx context.Context, s store.Store, one record, cas store.CAS) error {
 	ttl := store.Forever
 	if !one.expires.IsZero() {
-		if ttl = one.expires.Sub(now); ttl <= 0 {
+		if ttl = time.Until(one.expires); ttl <= 0 {
 			return remove(ctx, s, one.key, cas)
 		}
 	}
