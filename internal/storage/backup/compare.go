@@ -42,36 +42,29 @@ func Compare(
 ) (records int, err error) {
 	seed := maphash.MakeSeed()
 	known := map[string]digest{}
-	err = store.Snapshot(ctx, to, func(key proto.Key, value []byte, expires time.Time) error {
-		if key.Kind != proto.KindNode {
-			read()
-			known[key.Wire()] = digest{maphash.Bytes(seed, value), expires}
-		}
+	skippedTo, err := scan(ctx, to, func(one record) error {
+		read()
+		known[one.key.Wire()] = digest{maphash.Bytes(seed, one.value), one.expires}
 		return nil
 	})
-	skippedTo, err := split(err)
 	if err != nil {
 		return 0, err
 	}
-	err = store.Snapshot(ctx, from, func(key proto.Key, value []byte, expires time.Time) error {
-		if key.Kind == proto.KindNode {
-			return nil
-		}
+	skippedFrom, err := scan(ctx, from, func(one record) error {
 		read()
 		records++
-		wire := key.Wire()
+		wire := one.key.Wire()
 		other, found := known[wire]
 		delete(known, wire)
-		d := Difference{Key: key, Kind: Changed, Expiring: expiring(expires), from: record{key, value, expires}}
+		d := Difference{Key: one.key, Kind: Changed, Expiring: expiring(one.expires), from: one}
 		switch {
 		case !found:
 			d.Kind = Missing
-		case other.sum == maphash.Bytes(seed, value) && near(other.expires, expires):
+		case other.sum == maphash.Bytes(seed, one.value) && near(other.expires, one.expires):
 			return nil
 		}
 		return visit(d)
 	})
-	skippedFrom, err := split(err)
 	if err != nil {
 		return records, err
 	}
@@ -85,6 +78,16 @@ func Compare(
 		}
 	}
 	return records, errors.Join(skippedTo, skippedFrom)
+}
+
+// scan visits a snapshot of the records in s, except those for node bookkeeping. Its results are those of split.
+func scan(ctx context.Context, s store.Store, visit func(record) error) (skipped, err error) {
+	return split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+		if key.Kind == proto.KindNode {
+			return nil
+		}
+		return visit(record{key, value, expires})
+	}))
 }
 
 // split classifies failure as corruption or a fatal error. Corruption is not fatal, because the snapshot skips only the

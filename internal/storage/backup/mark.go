@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -63,18 +64,6 @@ func retry(ctx context.Context, step func() error) error {
 	}
 }
 
-// readID returns the store ID, or "" if no node has used the store yet.
-func readID(ctx context.Context, s store.Store) (string, error) {
-	known, err := s.Get(ctx, idKey)
-	if errors.Is(err, store.ErrNotFound) {
-		return "", nil
-	}
-	if err != nil {
-		return "", fmt.Errorf("read the store ID: %w", err)
-	}
-	return string(known.Value), nil
-}
-
 // target is a store together with the ID that this command last read or set. All writes are pinned to that ID, so if
 // two commands race on one store, only the later one succeeds.
 type target struct {
@@ -82,9 +71,13 @@ type target struct {
 	id string
 }
 
+// newTarget reads the ID of s, which is "" if no node has used the store yet.
 func newTarget(ctx context.Context, s store.Store) (*target, error) {
-	id, err := readID(ctx, s)
-	return &target{s, id}, err
+	known, err := s.Get(ctx, idKey)
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return nil, fmt.Errorf("read the store ID: %w", err)
+	}
+	return &target{s, string(known.Value)}, nil
 }
 
 func (t *target) pinned(ctx context.Context) context.Context {
@@ -102,12 +95,12 @@ func (t *target) mark(ctx context.Context, prefix string) error {
 // setID ignores cancellation, so that an interrupted command knows what state it leaves the store in.
 func (t *target) setID(ctx context.Context, id string) error {
 	ctx = context.WithoutCancel(ctx)
-	pinned := t.pinned(ctx)
+	next := record{key: idKey, value: []byte(id)}
 	err := retry(ctx, func() error {
-		_, err := t.Put(pinned, idKey, []byte(id), store.PutOptions{TTL: store.Forever, Durable: true})
+		err := put(t.pinned(ctx), t, next, store.Any)
 		if errors.Is(err, store.ErrReplaced) { // an earlier attempt may have been applied: write again to confirm it
 			again := target{t.Store, id}
-			_, err = t.Put(again.pinned(ctx), idKey, []byte(id), store.PutOptions{TTL: store.Forever, Durable: true})
+			err = put(again.pinned(ctx), t, next, store.Any)
 		}
 		return err
 	})
@@ -149,14 +142,9 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 func (t *target) claimEmpty(ctx context.Context) error {
 	used := t.id != "" && !Restoring(t.id)
 	check := func() error {
-		err := store.Snapshot(ctx, t.Store, func(key proto.Key, _ []byte, _ time.Time) error {
-			if key.Kind != proto.KindNode {
-				return ErrInUse
-			}
-			return nil
-		})
+		skipped, err := scan(ctx, t.Store, func(record) error { return ErrInUse })
 		if !errors.Is(err, errors.ErrUnsupported) {
-			return err
+			return cmp.Or(err, skipped)
 		} else if used {
 			return ErrInUse
 		}

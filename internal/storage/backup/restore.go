@@ -81,10 +81,8 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 
 // replace performs all the steps that modify the store.
 func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
-	watched := Restoring(to.id) // nodes do not renew their liveness records while the store is marked
-	if nodes, _ := liveNodes(ctx, to.Store); len(nodes) > 0 {
-		watched = true
-	}
+	nodes, _ := liveNodes(ctx, to.Store)
+	watched := len(nodes) > 0 || Restoring(to.id) // nodes do not renew their liveness records while the store is marked
 	marked, err := r.claim(ctx, to, content)
 	if err != nil {
 		return err
@@ -162,15 +160,13 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	var others []proto.Key
 	err := retry(ctx, func() error {
 		others = nil
-		_, err := split(store.Snapshot(ctx, to.Store, func(key proto.Key, value []byte, _ time.Time) error {
-			if _, kept := content.keys[key]; key.Kind != proto.KindNode {
-				versions.observe(key, value)
-				if !kept {
-					others = append(others, key)
-				}
+		_, err := scan(ctx, to.Store, func(one record) error {
+			versions.observe(one.key, one.value)
+			if !content.keys[one.key] {
+				others = append(others, one.key)
 			}
 			return nil
-		}))
+		})
 		return err
 	})
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {

@@ -39,7 +39,7 @@ func (c *corruption) err() error {
 
 // contents describes the records that a restore writes.
 type contents struct {
-	keys    map[proto.Key]struct{}
+	keys    map[proto.Key]bool
 	bytes   int64 // total size of keys and values
 	largest int   // size of the largest record
 }
@@ -49,7 +49,7 @@ const growth = 128
 
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
-	content := contents{keys: map[proto.Key]struct{}{}}
+	content := contents{keys: map[proto.Key]bool{}}
 	var corrupt corruption
 	var plain int     // unencrypted records that the keys do not allow
 	var invalid error // reported only if the checksum matches
@@ -71,7 +71,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 			invalid = fmt.Errorf("%s: %w", one.key, err)
 		}
 		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
-		content.keys[one.key] = struct{}{}
+		content.keys[one.key] = true
 		content.bytes, content.largest = content.bytes+int64(size), max(content.largest, size)
 		return nil
 	})
