@@ -3,8 +3,9 @@ package backup
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"klatch/proto"
 	"klatch/store"
@@ -15,38 +16,29 @@ const maxWriters = 512
 
 // writers runs writes concurrently, and starts no more after the first failure.
 type writers struct {
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	free    chan struct{}
-	running sync.WaitGroup
+	parent, ctx context.Context // ctx is also canceled by the first failure
+	group       *errgroup.Group
 }
 
-func newWriters(ctx context.Context) *writers {
-	w := &writers{free: make(chan struct{}, maxWriters)}
-	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	return w
+func newWriters(parent context.Context) writers {
+	group, ctx := errgroup.WithContext(parent)
+	group.SetLimit(maxWriters)
+	return writers{parent, ctx, group}
 }
 
 // run starts a write. If an earlier write has failed, it returns that error.
-func (w *writers) run(write func(context.Context) error) error {
-	select {
-	case w.free <- struct{}{}:
-	case <-w.ctx.Done():
-		return context.Cause(w.ctx)
+func (w writers) run(write func(context.Context) error) error {
+	if w.ctx.Err() == nil {
+		w.group.Go(func() error { return write(w.ctx) })
 	}
-	w.running.Go(func() {
-		defer func() { <-w.free }()
-		if err := write(w.ctx); err != nil {
-			w.cancel(err)
-		}
-	})
-	return nil
+	return context.Cause(w.ctx)
 }
 
-// wait waits for all writes, and returns the first error.
-func (w *writers) wait() error {
-	w.running.Wait()
-	defer w.cancel(nil)
+// wait waits for all writes, and returns the first error or the cause of the cancellation.
+func (w writers) wait() error {
+	if w.group.Wait() == nil && w.parent.Err() == nil {
+		return nil
+	}
 	return context.Cause(w.ctx)
 }
 
