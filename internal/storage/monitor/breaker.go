@@ -84,7 +84,7 @@ func (b *breaker) record(ctx context.Context, began time.Time, o outcome, err er
 	b.inFlight.Add(-1)
 	switch {
 	case o == outcomeRefused, o == outcomeFull: // the operation did not reach the store
-	case o != outcomeUnavailable && o != outcomeAmbiguous:
+	case !o.failed():
 		b.lastSuccess.Store(began.UnixNano())
 	case ctx.Err() == nil:
 		b.suspect(err)

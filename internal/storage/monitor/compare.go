@@ -79,18 +79,6 @@ func (t *trial) observe(write bool, began, now time.Time, failed bool) {
 	}
 }
 
-// count counts a client operation.
-func (t *trial) count(write, failed bool) {
-	switch {
-	case failed:
-		t.failures.Add(1)
-	case write:
-		t.writes.Add(1)
-	default:
-		t.reads.Add(1)
-	}
-}
-
 // Report returns this node's report for a peer, and starts a trial so that the next reports are complete. The caller
 // must clear Ready if the node is not ready for another reason.
 func (s *Store) Report() Report {

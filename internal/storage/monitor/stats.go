@@ -65,6 +65,9 @@ func outcomeOf(err error) outcome {
 	}
 }
 
+// failed reports whether the store did not respond.
+func (o outcome) failed() bool { return o == outcomeUnavailable || o == outcomeAmbiguous }
+
 // operation is the key of one counter.
 type operation struct {
 	kind    proto.Kind
@@ -72,12 +75,21 @@ type operation struct {
 	outcome outcome
 }
 
-func (s *Store) count(o operation) {
+// count counts a client operation, for the metrics and for comparisons with peers.
+func (s *Store) count(o operation, write bool) {
 	count, ok := s.counts.Load(o)
 	if !ok {
 		count, _ = s.counts.LoadOrStore(o, new(atomic.Uint64))
 	}
 	count.(*atomic.Uint64).Add(1)
+	switch {
+	case o.outcome.failed():
+		s.trial.failures.Add(1)
+	case write:
+		s.trial.writes.Add(1)
+	default:
+		s.trial.reads.Add(1)
+	}
 }
 
 // Count is the number of operations with a given record kind, verb and outcome.

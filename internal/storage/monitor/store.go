@@ -159,12 +159,12 @@ func run[T any](
 ) (result T, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, spanNames[v])
-	b := s.writes
-	if v == verbGet || v == verbGetMany {
-		b = s.reads
+	b, write := s.reads, v != verbGet && v != verbGetMany
+	if write {
+		b = s.writes
 	}
 	began, err := b.allow()
-	if err == nil && b == s.writes && s.opts.Pin != nil {
+	if err == nil && write && s.opts.Pin != nil {
 		var pin store.Pin
 		pin, err = s.opts.Pin(ctx)
 		ctx = store.WithPin(ctx, pin)
@@ -172,7 +172,19 @@ func run[T any](
 	if err == nil {
 		result, err = do(ctx)
 	}
-	s.finish(ctx, span, b, began, kind, v, err)
+	o := outcomeOf(err)
+	s.count(operation{kind, v, o}, write)
+	if o > outcomeConflict {
+		span.Fail(err)
+	}
+	span.End()
+	if !began.IsZero() { // the breaker has allowed the operation
+		now := s.opts.Now()
+		s.times[v].Observe(now.Sub(began))
+		// A canceled call is not a store failure, and only an applied write proves that writes work.
+		s.trial.observe(write && o == outcomeOK, began, now, o.failed() && ctx.Err() == nil)
+		b.record(ctx, began, o, err)
+	}
 	return result, err
 }
 
@@ -204,31 +216,9 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 		return refused
 	})
 	if refused == nil && !errors.Is(err, errors.ErrUnsupported) {
-		s.finish(ctx, tracing.Span{}, s.reads, time.Time{}, prefix.Kind, verbList, err)
+		s.count(operation{prefix.Kind, verbList, outcomeOf(err)}, false)
 	}
 	return err
-}
-
-// finish counts an operation, ends its span, and records its outcome in the breaker. began is zero if the breaker did
-// not allow the operation.
-func (s *Store) finish(
-	ctx context.Context, span tracing.Span, b *breaker, began time.Time, kind proto.Kind, v verb, err error,
-) {
-	o := outcomeOf(err)
-	s.count(operation{kind, v, o})
-	if o > outcomeConflict {
-		span.Fail(err)
-	}
-	span.End()
-	failed := o == outcomeUnavailable || o == outcomeAmbiguous
-	s.trial.count(b == s.writes, failed)
-	if !began.IsZero() {
-		now := s.opts.Now()
-		s.times[v].Observe(now.Sub(began))
-		// A canceled call is not a store failure, and only an applied write proves that writes work.
-		s.trial.observe(b == s.writes && o == outcomeOK, began, now, failed && ctx.Err() == nil)
-		b.record(ctx, began, o, err)
-	}
 }
 
 // probe returns a function that probes several keys concurrently. That function returns nil as soon as one probe
@@ -297,8 +287,7 @@ func (s *Store) report() {
 		down = fmt.Sprintf("the store is unavailable, so sessions are read-only and served from memory: check %s (%v)",
 			toCheck, withoutKey(t.cause))
 	} else if t := s.writes.fault.Load(); t != nil {
-		var refused *store.RefusedError
-		if errors.As(t.cause, &refused) {
+		if refused, ok := errors.AsType[*store.RefusedError](t.cause); ok {
 			readOnly = "sessions can only be read, because " + refused.Reason
 		} else {
 			readOnly = fmt.Sprintf("sessions can only be read, because the store does not respond to writes: "+
