@@ -12,6 +12,7 @@ import (
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/intent"
+	"klatch/store/internal/driver"
 )
 
 // documents provides single-document operations on the collection. [intent.Store] builds transactions on top of them.
@@ -78,10 +79,7 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 			})
 		}
 	})
-	if err != nil {
-		return 0, fmt.Errorf("put %s: %w", key, err)
-	}
-	return cas, nil
+	return cas, driver.Wrap(err, "put", key)
 }
 
 // Delete implements intent.Base. It waits for replication if Options.Durability allows, because a failover could
@@ -93,10 +91,7 @@ func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 			Cas: gocb.Cas(cas), DurabilityLevel: level, Timeout: timeout,
 		})
 	})
-	if err != nil {
-		return fmt.Errorf("delete %s: %w", key, err)
-	}
-	return nil
+	return driver.Wrap(err, "delete", key)
 }
 
 // mutation sends one write with the given durability level and timeout.

@@ -14,7 +14,6 @@ import (
 )
 
 var (
-	errClosed   = fmt.Errorf("%w: closed", store.ErrUnavailable)
 	errNoClient = errors.New("not connected yet")
 
 	errUnreachable = errors.New("etcd is unreachable")

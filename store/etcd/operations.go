@@ -14,6 +14,7 @@ import (
 
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Key namespaces under the prefix.
@@ -89,10 +90,7 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	}
 	change := store.Change{Verb: store.Put, Key: key, Value: value, PutOptions: opts}
 	revision, err := s.submit(ctx, s.newWrite(ctx, true, change))
-	if err != nil {
-		return 0, fmt.Errorf("put %s: %w", key, err)
-	}
-	return revision, nil
+	return revision, driver.Wrap(err, "put", key)
 }
 
 // Delete implements store.Store.
@@ -101,10 +99,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 		return err
 	}
 	change := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
-	if _, err := s.submit(ctx, s.newWrite(ctx, true, change)); err != nil {
-		return fmt.Errorf("delete %s: %w", key, err)
-	}
-	return nil
+	_, err := s.submit(ctx, s.newWrite(ctx, true, change))
+	return driver.Wrap(err, "delete", key)
 }
 
 // Transact implements store.Store.
@@ -130,7 +126,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 
 // submit queues w and waits for its result.
 func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.closing); err != nil {
 		return 0, err
 	}
 	if err := s.queue.Submit(ctx, w); err != nil {

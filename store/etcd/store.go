@@ -13,6 +13,7 @@ import (
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/clock"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -79,9 +80,7 @@ func New(opts Options) *Store {
 	}
 	opts.SweepInterval = cmp.Or(opts.SweepInterval, time.Minute)
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
-	s := &Store{opts: opts, queue: batch.New[*write](batch.Options{
-		Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
-	})}
+	s := &Store{opts: opts, queue: driver.NewQueue[*write]()}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.background.Go(newWriter(s).run)
 	s.background.Go(s.sweep)
@@ -114,20 +113,9 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// usable returns an error if the store is closed or ctx is done.
-func (s *Store) usable(ctx context.Context) error {
-	if s.closing.Err() != nil {
-		return errClosed
-	}
-	if err := ctx.Err(); err != nil {
-		return unavailable(err)
-	}
-	return nil
-}
-
 // retry calls do until it succeeds, ctx is done or operationTimeout elapses.
 func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Client) error) error {
-	if err := s.usable(ctx); err != nil {
+	if err := driver.Usable(ctx, s.closing); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -140,7 +128,7 @@ func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Cl
 		case ctx.Err() != nil:
 			return unavailable(ctx.Err())
 		case s.closing.Err() != nil:
-			return errClosed
+			return driver.ErrClosed
 		case refused(err) != nil:
 			return refused(err)
 		case time.Since(began)+attemptPause > operationTimeout:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"klatch/internal/sys/batch"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -13,8 +14,6 @@ const (
 	maxOps = 128
 	// maxBytes caps the batch size. Larger batches are no faster.
 	maxBytes = 100 << 10
-
-	queueLength = 1024
 )
 
 // writer performs all writes of a store. Writes queue up while a proposal is in flight.
@@ -44,9 +43,9 @@ func (w *writer) run() {
 			w.refuse(unavailable(errUnreachable))
 		}
 	}
-	batch.Finish(w.batch, errClosed)
-	batch.Finish(w.held, errClosed)
-	w.store.queue.Close(errClosed)
+	batch.Finish(w.batch, driver.ErrClosed)
+	batch.Finish(w.held, driver.ErrClosed)
+	w.store.queue.Close(driver.ErrClosed)
 }
 
 // gather blocks until a write is pending, then builds the next batch. It returns false if the store is closing.

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
@@ -18,8 +17,5 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err err
 	from, to := driver.Range(prefix)
 	err = s.query(ctx, 0, func(rows pgx.Rows) error { return rows.Scan(&count) },
 		`SELECT count(*) FROM klatch.records WHERE key >= $1 AND key < $2`, []byte(from), []byte(to))
-	if err != nil {
-		return 0, fmt.Errorf("count %s: %w", prefix, err)
-	}
-	return count, nil
+	return count, driver.Wrap(err, "count", prefix)
 }

@@ -79,10 +79,7 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	if err := store.CheckDelete(key, cas); err != nil {
 		return err
 	}
-	if err := s.submit(ctx, newDelete(key, cas)); err != nil {
-		return fmt.Errorf("delete %s: %w", key, err)
-	}
-	return nil
+	return driver.Wrap(s.submit(ctx, newDelete(key, cas)), "delete", key)
 }
 
 // query calls visit for each result row. size is the maximum result size in bytes, which extends the timeout.

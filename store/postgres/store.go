@@ -32,8 +32,6 @@ const (
 	maxTimeout     = time.Minute
 	// bytesPerSecond is the minimum network throughput assumed. It extends the timeout for large values.
 	bytesPerSecond = 8 << 20
-
-	queueLength = 1024
 )
 
 // Store is the connection to a database. It is safe for concurrent use.
@@ -60,9 +58,7 @@ func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, lo
 		timeout: timeout,
 		logger:  cmp.Or(logger, zap.NewNop()).Named("postgres"),
 		dialer:  &dialer{config: config.ConnConfig},
-		queue: batch.New[*write](batch.Options{
-			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
-		}),
+		queue:   driver.NewQueue[*write](),
 	}
 	s.dialer.configure(config)
 	writes := config.Copy()

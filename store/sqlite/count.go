@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/ncruces/go-sqlite3"
 
@@ -18,8 +17,5 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err err
 	from, to := driver.Range(prefix)
 	err = s.query(ctx, "SELECT count(*) FROM records WHERE key >= ?1 AND key < ?2",
 		func(row *sqlite3.Stmt) { count = row.ColumnInt(0) }, from, to)
-	if err != nil {
-		return 0, fmt.Errorf("count %s: %w", prefix, err)
-	}
-	return count, nil
+	return count, driver.Wrap(err, "count", prefix)
 }

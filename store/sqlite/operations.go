@@ -26,10 +26,7 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if errors.Is(err, sqlite3.CORRUPT) {
 		rec = store.Record{CAS: unreadable}
 	}
-	if err != nil {
-		return rec, fmt.Errorf("get %s: %w", key, err)
-	}
-	return rec, nil
+	return rec, driver.Wrap(err, "get", key)
 }
 
 // GetMany implements store.Store.
@@ -56,10 +53,7 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 	w := s.newWrite(verbPut, key, value, opts.CAS)
 	w.ttl, w.volatile = opts.TTL, opts.Volatile
 	cas, err := s.submit(ctx, w)
-	if err != nil {
-		return 0, fmt.Errorf("put %s: %w", key, err)
-	}
-	return cas, nil
+	return cas, driver.Wrap(err, "put", key)
 }
 
 // Delete implements store.Store.
@@ -67,10 +61,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	if err := store.CheckDelete(key, cas); err != nil {
 		return err
 	}
-	if _, err := s.submit(ctx, s.newWrite(verbDelete, key, nil, cas)); err != nil {
-		return fmt.Errorf("delete %s: %w", key, err)
-	}
-	return nil
+	_, err := s.submit(ctx, s.newWrite(verbDelete, key, nil, cas))
+	return driver.Wrap(err, "delete", key)
 }
 
 // List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent

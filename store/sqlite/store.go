@@ -66,10 +66,8 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		opts: opts,
-		queue: batch.New[*write](batch.Options{
-			Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
-		}),
+		opts:    opts,
+		queue:   driver.NewQueue[*write](),
 		readers: make(chan *reader, max(2, runtime.GOMAXPROCS(0))),
 	}
 	s.open, s.stop = context.WithCancel(context.Background())

@@ -20,8 +20,6 @@ const (
 	maxWrites = 1000
 	maxBytes  = 8 << 20
 
-	queueLength = 1024
-
 	// checkInterval is how often an idle Store checks its files.
 	checkInterval = time.Second
 	// resetTimeout limits how long resetLog waits for other connections.

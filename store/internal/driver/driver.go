@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/batch"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -25,6 +26,24 @@ func Usable(ctx, open context.Context) error {
 		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 	}
 	return nil
+}
+
+// queueLength is how many writes may wait for a driver's writer.
+const queueLength = 1024
+
+// NewQueue returns the queue of a driver that uses group commit.
+func NewQueue[W batch.Item]() *batch.Queue[W] {
+	return batch.New[W](batch.Options{
+		Capacity: queueLength, NotApplied: store.ErrUnavailable, Ambiguous: store.ErrAmbiguous,
+	})
+}
+
+// Wrap adds an operation and its key to err. It returns nil if err is nil.
+func Wrap(err error, operation string, key proto.Key) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %s: %w", operation, key, err)
 }
 
 // Check returns an error if a record does not meet the precondition of a write. current is the record's CAS, or
