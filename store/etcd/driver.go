@@ -106,10 +106,10 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 		if err == nil {
 			r.Use(client, nil)
 			_, err = r.get(ctx, r.opts.Prefix+claim)
-			if err != nil && misconfigured(err) == nil && ctx.Err() == nil {
-				report()
-			}
 			if misconfigured(err) == nil {
+				if err != nil && ctx.Err() == nil {
+					report()
+				}
 				first <- nil
 				<-ctx.Done()
 				_ = client.Close() // only returns ctx.Err()

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -39,10 +38,6 @@ type proposer struct {
 type result struct {
 	revision int64
 	replies  []*etcdserverpb.ResponseOp // nil if the response was lost and only the receipt proves the commit
-}
-
-func newProposer(s *Store) proposer {
-	return proposer{store: s, receipt: s.opts.Prefix + receipts + fmt.Sprintf("%016x", rand.Uint64())}
 }
 
 // propose applies a batch and finishes its writes. It returns the writes that must be resent, and an error if the whole
@@ -94,9 +89,8 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 	replies := make(chan reply)
 	var err error
 	for ctx.Err() == nil {
-		var a reply
-		a, err = p.attempt(ctx, ops, replies, attemptTimeout+extra)
-		switch {
+		a := p.attempt(ctx, ops, replies, attemptTimeout+extra)
+		switch err = a.err; {
 		case err == nil && a.Succeeded:
 			p.last, p.ambiguous = a.Header.Revision, false
 			return result{p.last, a.Responses}, nil
@@ -138,14 +132,12 @@ type reply struct {
 	err error
 }
 
-// attempt sends the proposal once more and returns the next reply to any attempt. It returns errSlow on timeout,
+// attempt sends the proposal once more and returns the next reply to any attempt. Its error is errSlow on timeout,
 // shortly after a leader change, or when the store's client is replaced.
-func (p *proposer) attempt(
-	ctx context.Context, ops []clientv3.Op, replies chan reply, wait time.Duration,
-) (reply, error) {
+func (p *proposer) attempt(ctx context.Context, ops []clientv3.Op, replies chan reply, wait time.Duration) reply {
 	link := p.store.link.Load()
 	if link == nil {
-		return reply{}, errNoClient
+		return reply{err: errNoClient}
 	}
 	var leaderChanged <-chan struct{}
 	if link.leaderChanged != nil {
@@ -165,14 +157,14 @@ func (p *proposer) attempt(
 	for {
 		select {
 		case a := <-replies:
-			return a, a.err
+			return a
 		case <-leaderChanged:
 			leaderChanged = nil
 			timer.Reset(leaderWait)
 		case <-link.replaced.Done():
-			return reply{}, errSlow
+			return reply{err: errSlow}
 		case <-timer.C:
-			return reply{}, errSlow
+			return reply{err: errSlow}
 		}
 	}
 }

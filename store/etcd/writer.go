@@ -2,6 +2,8 @@ package etcd
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"klatch/internal/sys/batch"
@@ -18,8 +20,7 @@ const (
 
 // writer performs all writes of a store. Writes queue up while a proposal is in flight.
 type writer struct {
-	store    *Store
-	proposer proposer
+	proposer
 
 	batch []*write
 	keys  map[string]*write // the batch's writes, by record key
@@ -30,13 +31,14 @@ type writer struct {
 }
 
 func newWriter(s *Store) *writer {
-	return &writer{store: s, proposer: newProposer(s), keys: map[string]*write{}}
+	receipt := s.opts.Prefix + receipts + fmt.Sprintf("%016x", rand.Uint64())
+	return &writer{proposer: proposer{store: s, receipt: receipt}, keys: map[string]*write{}}
 }
 
 // run processes writes until the store is closed, then fails those still queued.
 func (w *writer) run() {
 	for w.gather() {
-		again, err := w.proposer.propose(w.batch, w.bytes)
+		again, err := w.propose(w.batch, w.bytes)
 		w.dropOvertaken()
 		w.held = append(again, w.held...)
 		if errors.Is(err, errUnreachable) {
