@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/ncruces/go-sqlite3"
-
-	"klatch/store/internal/driver"
 )
 
 const (
@@ -52,23 +50,23 @@ func (p busyWait) handler() func(ctx context.Context, count int) bool {
 		if count == 0 {
 			began = time.Now()
 		}
-		if time.Since(began) >= p.bound {
-			return false
-		}
-		p.waits.Add(1)
-		return p.nap(ctx, count) == nil
+		return p.backOff(ctx, began, count)
 	}
 }
 
-func (p busyWait) nap(ctx context.Context, count int) error {
+// backOff sleeps before retry number count of a wait. It reports false if the wait must end instead.
+func (p busyWait) backOff(ctx context.Context, began time.Time, count int) bool {
+	if time.Since(began) >= p.bound {
+		return false
+	}
+	p.waits.Add(1)
 	select {
 	case <-time.After(min(minBackoff<<min(count, 10), maxBackoff)):
-		return nil
+		return true
 	case <-ctx.Done():
-		return ctx.Err()
 	case <-p.closing:
-		return driver.ErrClosed
 	}
+	return false
 }
 
 // retry repeats attempt while the file is locked. Use it where SQLite does not call the busy handler, such as when
@@ -77,11 +75,7 @@ func (p busyWait) retry(ctx context.Context, attempt func() error) error {
 	began := time.Now()
 	for count := 0; ; count++ {
 		err := attempt()
-		if busy := errors.Is(err, sqlite3.BUSY) || errors.Is(err, errInUse); !busy || time.Since(began) >= p.bound {
-			return err
-		}
-		p.waits.Add(1)
-		if err := p.nap(ctx, count); err != nil {
+		if busy := errors.Is(err, sqlite3.BUSY) || errors.Is(err, errInUse); !busy || !p.backOff(ctx, began, count) {
 			return err
 		}
 	}

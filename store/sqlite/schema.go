@@ -66,7 +66,12 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 
 // addColumn calls add in a transaction, unless the table already has the column.
 func addColumn(c *sqlite3.Conn, table, column string, add func() error) (err error) {
-	if has, err := hasColumn(c, table, column); has || err != nil {
+	has := false
+	check := func() error {
+		const sql = "SELECT 1 FROM pragma_table_info(?1) WHERE name = ?2"
+		return query(c, sql, func(*sqlite3.Stmt) { has = true }, table, column)
+	}
+	if err := check(); has || err != nil {
 		return err
 	}
 	tx, err := c.BeginImmediate()
@@ -74,7 +79,7 @@ func addColumn(c *sqlite3.Conn, table, column string, add func() error) (err err
 		return err
 	}
 	defer tx.End(&err)
-	if has, err := hasColumn(c, table, column); has || err != nil {
+	if err := check(); has || err != nil {
 		return err
 	}
 	return add()
@@ -91,12 +96,6 @@ func addMark(c *sqlite3.Conn) error {
 		return err
 	}
 	return c.Exec(fmt.Sprintf("UPDATE sequence SET mark = x'%x'", first.encode()))
-}
-
-func hasColumn(c *sqlite3.Conn, table, column string) (has bool, err error) {
-	const sql = "SELECT 1 FROM pragma_table_info(?1) WHERE name = ?2"
-	err = query(c, sql, func(*sqlite3.Stmt) { has = true }, table, column)
-	return has, err
 }
 
 // create creates the tables. It does nothing if another process has created them in the meantime.

@@ -128,14 +128,6 @@ func (tx *transaction) finish(epoch uint64) (committing bool, err error) {
 	return true, tx.commit.Exec()
 }
 
-// abandon rolls the transaction back. It does nothing if SQLite has already rolled it back.
-func (tx *transaction) abandon() error {
-	if tx.conn.GetAutocommit() {
-		return nil
-	}
-	return tx.rollback.Exec()
-}
-
 // apply executes one write. A failed precondition is recorded in w.err and does not affect the transaction. A returned
 // error fails the whole transaction.
 func (tx *transaction) apply(w *write) error {

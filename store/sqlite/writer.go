@@ -135,19 +135,18 @@ func (w *writer) apply() error {
 		epoch = rand.Uint64()
 	}
 	committing, err := w.tx.finish(epoch)
-	switch {
-	case err == nil && committing:
-		w.counters.transactions.Add(1)
-		return w.committed()
-	case err == nil:
-		return nil
-	case committing:
+	if err != nil {
 		w.fail(err)
-		return commitFailed(err)
-	default:
-		w.fail(err)
+		if committing {
+			return commitFailed(err)
+		}
 		return notWritten(err)
 	}
+	if !committing {
+		return nil
+	}
+	w.counters.transactions.Add(1)
+	return w.committed()
 }
 
 // committed verifies that a commit went to the store's current files, and runs a checkpoint if one is due.
@@ -198,7 +197,8 @@ func (w *writer) applyWithout(i int, err error) error {
 // then unknown.
 func (w *writer) fail(cause error) {
 	w.counters.failed.Add(1)
-	if err := w.tx.abandon(); err == nil && errors.Is(cause, sqlite3.BUSY) {
+	rolledBack := w.tx.conn.GetAutocommit() || w.tx.rollback.Exec() == nil // SQLite may have done it already
+	if rolledBack && errors.Is(cause, sqlite3.BUSY) {
 		return
 	}
 	_ = closeConn(w.tx.conn) // callers get the original error
