@@ -73,28 +73,8 @@ func newLink(opts Options) (link, error) {
 	if opts.Network != "" {
 		query.Set("network", opts.Network)
 	}
-	l.connStr = opts.scheme() + "://" + strings.Join(opts.Hosts, ",") + "?" + query.Encode()
+	l.connStr = opts.seeds() + "?" + query.Encode()
 	return l, nil
-}
-
-// connect starts gocb, which connects in the background. It is a no-op if gocb is already running.
-func (l *link) connect(bucket string) error {
-	if l.cluster != nil {
-		return nil
-	}
-	cluster, err := gocb.Connect(l.connStr, l.options)
-	if err != nil {
-		return err
-	}
-	l.cluster, l.bucket = cluster, cluster.Bucket(bucket)
-	return nil
-}
-
-func (l *link) close() error {
-	if l.cluster == nil {
-		return nil
-	}
-	return l.cluster.Close(nil)
 }
 
 // maintain probes the cluster until a probe succeeds: at the start, and after each timeout or broken connection. gocb
@@ -131,8 +111,12 @@ func (s *Store) recheck() {
 
 // probe returns nil if the cluster responds.
 func (s *Store) probe(ctx context.Context) error {
-	if err := s.link.connect(s.opts.Bucket); err != nil {
-		return s.explained(err)
+	if s.link.cluster == nil {
+		cluster, err := gocb.Connect(s.link.connStr, s.link.options) // connects in the background
+		if err != nil {
+			return s.explained(err)
+		}
+		s.link.cluster, s.link.bucket = cluster, cluster.Bucket(s.opts.Bucket)
 	}
 	err := s.link.bucket.WaitUntilReady(probeTimeout, &gocb.WaitUntilReadyOptions{
 		DesiredState:  gocb.ClusterStateDegraded, // one responsive node is enough

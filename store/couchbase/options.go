@@ -75,8 +75,7 @@ type Options struct {
 
 // String returns the URL of these options, without secrets.
 func (o Options) String() string {
-	var b strings.Builder
-	b.WriteString(o.scheme() + "://" + strings.Join(o.Hosts, ",") + "/" + o.Bucket)
+	url := o.seeds() + "/" + o.Bucket
 	separator := "?"
 	for _, p := range []struct{ name, value, usual string }{
 		{"scope", o.Scope, DefaultName},
@@ -84,21 +83,23 @@ func (o Options) String() string {
 		{"durability", string(o.Durability), string(Auto)},
 	} {
 		if p.value != "" && p.value != p.usual {
-			b.WriteString(separator + p.name + "=" + p.value)
+			url += separator + p.name + "=" + p.value
 			separator = "&"
 		}
 	}
-	return b.String()
+	return url
 }
 
 // GoString formats the options for %#v, omitting the password.
 func (o Options) GoString() string { return "couchbase.Options(" + o.String() + ")" }
 
-func (o Options) scheme() string {
+// seeds returns the scheme and the hosts of the URL.
+func (o Options) seeds() string {
+	scheme := "couchbase://"
 	if o.TLS {
-		return "couchbases"
+		scheme = "couchbases://"
 	}
-	return "couchbase"
+	return scheme + strings.Join(o.Hosts, ",")
 }
 
 // whereCredentials explains how to configure the store credentials.

@@ -105,7 +105,10 @@ func (s *Store) end() error {
 	s.stop()
 	s.running.Close()
 	s.prober.Wait()
-	if err := s.link.close(); err != nil {
+	if s.link.cluster == nil {
+		return nil
+	}
+	if err := s.link.cluster.Close(nil); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts, err)
 	}
 	return nil
