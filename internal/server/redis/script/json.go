@@ -93,7 +93,8 @@ func encodeTable(l *lua.LState, table *lua.LTable, depth int) string {
 		if !lua.LVCanConvToString(key) {
 			l.RaiseError("Cannot serialise table: table key must be a number or string")
 		}
-		members = append(members, encodeText(key.String())+":"+encode(l, value, depth+1))
+		name := encode(l, lua.LString(key.String()), depth) // charged now, because value may contain the key again
+		members = append(members, name+":"+encode(l, value, depth+1))
 	})
 	return "{" + strings.Join(members, ",") + "}"
 }

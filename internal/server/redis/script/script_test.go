@@ -128,6 +128,7 @@ func TestBudgetBoundsTimeAndMemory(t *testing.T) {
 		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return table.concat(t)",
 		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return cjson.encode(t)",
 		"local t={} t.t=t return cjson.encode(t)",
+		"local t={} t[('x'):rep(3e5)]=t return cjson.encode(t)",
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
