@@ -222,13 +222,15 @@ func (s *site) filter(keep func(*machine) bool) []*machine {
 	return slices.DeleteFunc(slices.Clone(s.machines), func(m *machine) bool { return !keep(m) })
 }
 
-// nodes returns the running machines, servers those that run klatch serve, and applications the others.
+// nodes returns the machines that have a running process.
 func (s *site) nodes() []*machine { return s.filter(func(m *machine) bool { return m.process != nil }) }
 
+// servers returns the machines that are running klatch serve.
 func (s *site) servers() []*machine {
 	return s.filter(func(m *machine) bool { return m.process != nil && !m.application })
 }
 
+// applications returns the machines that are running a Go application instead of klatch serve.
 func (s *site) applications() []*machine { return without(s.nodes(), s.servers()...) }
 
 func (s *site) stopped() []*machine { return without(s.machines, s.nodes()...) }

@@ -79,7 +79,7 @@ func (res result) Report() *report.Report {
 	return r
 }
 
-// table is the outcome of --situations.
+// table holds the results of a --situations benchmark, with one run per cluster configuration and session size.
 type table struct {
 	Runs    []situationRun `json:"situations"`
 	Missing string         `json:"missing,omitempty"` // what was not measured, and how to measure it

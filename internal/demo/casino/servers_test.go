@@ -78,7 +78,7 @@ func rememberApart(node *klatch.Node) func(context.Context, string, func(*klatch
 	}
 }
 
-// servers is a casino of three server processes.
+// servers manages the three server processes that run the casino.
 type servers struct {
 	addresses [3]string
 	processes [3]atomic.Pointer[os.Process]
