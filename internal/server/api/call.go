@@ -68,6 +68,9 @@ func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
 // knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
 func (c call) knownParameters(known ...string) error {
 	for name := range c.URL.Query() {
+		if len(known) == 0 {
+			return problem.BadRequest("Query parameter %.64q is unknown here. This request takes no parameters.", name)
+		}
 		if !slices.Contains(known, name) {
 			return problem.BadRequest("Query parameter %.64q is unknown here. Known: %s.",
 				name, strings.Join(known, ", "))

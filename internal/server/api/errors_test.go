@@ -93,6 +93,19 @@ func TestBadRequestsHaveNoEffect(t *testing.T) {
 	}
 }
 
+func TestUnknownParameterListsTheKnownOnes(t *testing.T) {
+	r := newRig(t)
+	for path, want := range map[string]string{
+		"/v1/documents/a?x": `Query parameter "x" is unknown here. Known: consistency.`,
+		"/v1/keyring?x":     `Query parameter "x" is unknown here. This request takes no parameters.`,
+	} {
+		got := r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodGet, path, "").body["detail"]
+		if got != want {
+			t.Errorf("GET %s: detail = %q, want %q", path, got, want)
+		}
+	}
+}
+
 func TestGetSessionReportsCorruption(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
