@@ -60,15 +60,15 @@ func (c *Config) groups() []Group {
 			{Key: "store-key-file", Value: text(&c.StoreKeyFile),
 				Help: "`file` containing the keys for encryption at rest. The first key encrypts; all keys decrypt"},
 			{Key: "store-min-free", Default: "0", Value: size(&c.StoreMinFree, 0, unbounded),
-				Help: "warn in /readyz and the log if the disk of a SQLite store has fewer free `bytes`; 0 means 5 " +
-					"% of the disk, at most 1GiB"},
+				Help: "warn in /readyz and the log when free space on the SQLite volume drops below this many " +
+					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: valueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
-				Help: "maximum `number` of Raft voters in a cluster: store: 1, 3 or 5. As many more nodes, at most " +
-					"3, are spares; the rest are clients. With 0, this node never holds data"},
+				Help: "maximum `number` of Raft voters in embedded storage (1, 3 or 5). The same number of " +
+					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
 			{Key: "store.replace-after", Default: "10m",
 				Value: duration(&c.StoreReplaceAfter, time.Second, year),
-				Help:  "`time` after which a failed member of a cluster: store is replaced"},
+				Help:  "`time` after which a failed embedded storage member is replaced"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Value: address(&c.Gossip),
 				Help: "listen `address` for peer traffic, TCP and UDP (default if --join names other machines: " +
 					"0.0.0.0:7946)"},
@@ -120,14 +120,14 @@ func (c *Config) groups() []Group {
 			{Key: "redis-consistency", Needs: []string{"redis"},
 				Value: listOf(&c.RedisConsistency,
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
-				Help: "`patterns` of keys whose writes are acknowledged before peers confirm the invalidation " +
-					"(cache:*=async), or whose reads always go to the store (cart:*=latest)"},
+				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
+					"peers, and cart:*=latest always reads from the store"},
 		}},
 		{"Sessions", []Setting{
 			{Key: "session.idle", Default: "30m", PerTenant: true, Value: lifetime(&sessions.Idle),
 				Help: "idle `timeout` of a session, or never"},
 			{Key: "session.first-idle", Default: "10m", PerTenant: true, Value: lifetime(&sessions.FirstIdle),
-				Help: "idle `timeout` until the client's second request, so that sessions of crawlers expire early"},
+				Help: "idle `timeout` until the client's second request, so that crawler sessions expire early"},
 			{Key: "session.absolute", Default: "never", PerTenant: true, Value: lifetime(&sessions.Absolute),
 				Help: "absolute `timeout` of a session, regardless of activity, or never"},
 			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, Value: size(&sessions.MaxBytes, 1<<10, 16<<20),
@@ -213,8 +213,8 @@ func (c *Config) groups() []Group {
 				Value: size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a cached response in `bytes`; larger responses pass through"},
 			{Key: "cache.disk", Needs: proxy, Value: text(&cache.Disk),
-				Help: "`directory` of the disk cache, which keeps responses requested twice across restarts " +
-					"(default: none)"},
+				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
+					"second request (default: none)"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: size(&cache.DiskBytes, 1<<20, unbounded),
 				Help:  "maximum size of the disk cache in `bytes`"},
@@ -223,8 +223,8 @@ func (c *Config) groups() []Group {
 				Help:  "freshness `lifetime` of a response that specifies none; only for requests without credentials"},
 			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
 				Value: duration(&cache.Policy.ErrorLifetime, 0, year),
-				Help: "maximum `time` to cache errors such as 503 if the origin allows it; any client can then " +
-					"provoke an error that is served to others"},
+				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
+					"poisoning: an error triggered by one client is served to others"},
 			{Key: "cache.ignore-cookies", Needs: proxy,
 				Value: words(&cache.Policy.IgnoreCookies, "names of cookies, or patterns such as _ga*",
 					isCookiePattern),
@@ -256,7 +256,7 @@ func (c *Config) groups() []Group {
 				Value: words(&changes.URLs, "paths such as /shop/$0", isText),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
 			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.User),
-				Help: "`template` of the user who owns a document, such as $1"},
+				Help: "`template` for the user ID of a document's owner, such as $1"},
 		}},
 		{"Tenants and limits", []Setting{
 			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
@@ -280,8 +280,8 @@ func (c *Config) groups() []Group {
 				Help: "additional `time` for which entries are served during a store outage"},
 			{Key: "near.prefer", Default: "consistency", Value: choice(&c.Near.PreferAvailability, map[string]bool{
 				"consistency": false, "availability": true}),
-				Help: "`priority` during a store outage if peers may still write: consistency (fail with 503) or " +
-					"availability (serve from memory, even sessions that were logged out)"},
+				Help: "`priority` when this node cannot reach the store but its peers may: consistency (fail with " +
+					"503) or availability (serve from memory, possibly including revoked sessions)"},
 			{Key: "coherence.rate", Default: "0", Value: number(&c.CoherenceRate, 0, 1000),
 				Help: "`number` of cache entries per second to compare with the store; see klatch check"},
 		}},

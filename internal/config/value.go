@@ -215,9 +215,9 @@ const unbounded = 1 << 50
 func bounded[N integer](
 	field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string,
 ) Value {
-	bounds := "from " + format(least)
-	if most != unbounded {
-		bounds += " to " + format(most)
+	bounds := "from " + format(least) + " to " + format(most)
+	if most == unbounded {
+		bounds = "no less than " + format(least)
 	}
 	v := valueOf(field, kind+" "+bounds, parse, func(n N) bool {
 		return n >= least && (n <= most || most == unbounded)
