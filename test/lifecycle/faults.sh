@@ -13,6 +13,7 @@ chmod 755 "$work" # PostgreSQL runs as another user
 mkdir "$work/tree" "$work/bin"
 git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$work/tree"
 cd "$work/tree"
+cat go.sum >>test/go.sum
 go test -C test -c -vet=off -tags e2e -o "$work/lifecycle.test" ./lifecycle
 
 missed=0
@@ -20,7 +21,8 @@ for name; do
 	patch=$faults/$name.patch
 	git apply "$patch"
 	go build -ldflags '-s -w' -tags smalllimits -o "$work/bin/klatch-smalllimits" ./cmd/klatch
-	go build -C test -ldflags '-s -w' -o "$work/bin/lifecycle-application" ./lifecycle/application
+	# A patch may make the application import packages whose dependencies test/go.mod does not list.
+	go build -C test -mod=mod -ldflags '-s -w' -o "$work/bin/lifecycle-application" ./lifecycle/application
 	git apply -R "$patch"
 	tried=0 found=
 	for seed in $(sed -n 's/^Seeds: //p' "$patch" | tr , ' '); do
