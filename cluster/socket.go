@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,13 +14,14 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/connqueue"
+	"klatch/internal/sys/preauth"
 )
 
 const (
 	// socketBuffer is the size of the UDP receive buffer.
 	socketBuffer = 2 << 20
-	// maxUnproven caps unauthenticated connections; beyond it, the oldest is closed. Members authenticate immediately,
-	// so an attacker cannot lock them out by holding many connections open.
+	// maxUnproven caps unauthenticated connections. There is no grace period: members authenticate immediately, and
+	// must not wait in the backlog behind an attacker.
 	maxUnproven = 128
 	// listenPause is the backoff after a socket error.
 	listenPause = 50 * time.Millisecond
@@ -39,8 +39,7 @@ type Socket struct {
 	streams *connqueue.Listener // for the bus
 	log     *zap.Logger
 
-	mu       sync.Mutex // guards unproven
-	unproven []*inbound // oldest first
+	unproven *preauth.Limit
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
@@ -61,7 +60,7 @@ func Listen(bind, advertise string, seeds []string, logger *zap.Logger) (*Socket
 	if err != nil {
 		return nil, err
 	}
-	s := &Socket{log: logger}
+	s := &Socket{log: logger, unproven: preauth.New(maxUnproven, 0)}
 	if err := s.open(at); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", at, err)
 	}
@@ -125,7 +124,7 @@ func (s *Socket) accept() {
 		conn, err := s.tcp.AcceptTCP()
 		if err == nil {
 			accepted := &inbound{Conn: conn, socket: s}
-			s.admit(accepted)
+			s.unproven.Add(accepted)
 			s.running.Go(func() { s.route(accepted) })
 		} else if s.ctx.Err() == nil {
 			s.log.Error("cannot accept a TCP connection", zap.Error(err))
@@ -150,20 +149,6 @@ func (s *Socket) route(conn *inbound) {
 	}
 }
 
-// admit adds conn to unproven, closing the oldest connection if over the limit.
-func (s *Socket) admit(conn *inbound) {
-	s.mu.Lock()
-	s.unproven = append(s.unproven, conn)
-	var oldest *inbound
-	if len(s.unproven) > maxUnproven {
-		oldest = s.unproven[0]
-	}
-	s.mu.Unlock()
-	if oldest != nil {
-		oldest.Close()
-	}
-}
-
 // inbound is an accepted TCP connection, which may not be authenticated yet.
 type inbound struct {
 	net.Conn
@@ -185,13 +170,7 @@ func (c *inbound) Read(p []byte) (int, error) {
 func (c *inbound) SetLinger(sec int) error { return c.Conn.(*net.TCPConn).SetLinger(sec) }
 
 // Proven marks the connection as authenticated.
-func (c *inbound) Proven() {
-	c.socket.mu.Lock()
-	defer c.socket.mu.Unlock()
-	if i := slices.Index(c.socket.unproven, c); i >= 0 {
-		c.socket.unproven = slices.Delete(c.socket.unproven, i, i+1)
-	}
-}
+func (c *inbound) Proven() { c.socket.unproven.Remove(c) }
 
 // Close implements net.Conn.
 func (c *inbound) Close() error {

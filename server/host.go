@@ -163,9 +163,9 @@ func (h *host) handler(key string) http.Handler {
 	case "admin":
 		return measured(h.console.Handler(h.api.Admin()))
 	case "app":
-		return h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.application()))))
+		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.application())))))
 	default:
-		return h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.proxied()))))
+		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.proxied())))))
 	}
 }
 

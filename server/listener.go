@@ -17,6 +17,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/server/pace"
 	"klatch/internal/sys/platform"
+	"klatch/internal/sys/preauth"
 	"klatch/internal/web/traffic"
 )
 
@@ -37,13 +38,24 @@ func newHTTPServer(key string, logger *zap.Logger) *http.Server {
 	errorLog := &connectionLog{
 		logger: logger.With(zap.String("listener", key)), limit: rate.Sometimes{First: 10, Interval: time.Second},
 	}
-	return &http.Server{
+	server := &http.Server{
 		ConnContext:       traffic.Connection,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ErrorLog:          log.New(errorLog, "", 0),
 	}
+	preauth.New(preauth.MaxClients, preauth.ClientGrace).Protect(server)
+	return server
+}
+
+// anonymous wraps the handler of a listener whose visitors have no credentials. There, a connection counts as
+// unauthenticated only until its first request header is complete.
+func anonymous(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		preauth.Authenticated(r)
+		next.ServeHTTP(w, r)
+	})
 }
 
 // connectionLog receives net/http's connection errors, such as failed TLS handshakes. It is rate-limited so that

@@ -10,6 +10,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"klatch/internal/sys/preauth"
 )
 
 // Reason is why an API request was rejected.
@@ -51,8 +53,17 @@ func (g *Guard) SetTokens(tokens Tokens) error {
 var everything = &Token{grants: []grant{{scope: Admin}}}
 
 // Identify returns the caller's token, or the reason authentication failed. Without an Authorization header it uses the
-// common name of the client certificate, which the listener has already verified.
+// common name of the client certificate, which the listener has already verified. Success exempts the connection from
+// the listener's limit on unauthenticated connections.
 func (g *Guard) Identify(r *http.Request) (*Token, Reason) {
+	token, reason := g.identify(r)
+	if token != nil {
+		preauth.Authenticated(r)
+	}
+	return token, reason
+}
+
+func (g *Guard) identify(r *http.Request) (*Token, Reason) {
 	known := g.tokens.Load()
 	if known == nil {
 		return everything, ""

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/server/access"
+	"klatch/internal/sys/preauth"
 )
 
 const (
@@ -115,6 +116,9 @@ func (r *request) identify() bool {
 	if cookie, err := r.Cookie(r.cookieName()); reason != "" && err == nil {
 		// The token may have been revoked or rescoped since the login.
 		r.visitor = visitor{token: r.Guard.Renew(r.logins.use(cookie.Value, time.Now())), login: cookie.Value}
+		if r.token != nil {
+			preauth.Authenticated(r.Request)
+		}
 	}
 	return r.token != nil
 }

@@ -89,6 +89,7 @@ func (c *call) login(name string, password []byte) {
 		if values := grant(); values != nil {
 			c.values, c.grant, c.reader.known = values, grant, true
 			c.change(func(i *clientInfo) { i.space = values.Space() })
+			c.server.unauthenticated.Remove(c.net)
 			return
 		}
 	}

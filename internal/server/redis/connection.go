@@ -88,6 +88,8 @@ func (c *connection) serve() {
 				c.net.Close()
 			}
 		}).Stop()
+	} else {
+		c.server.unauthenticated.Remove(c.net)
 	}
 	for c.allowed() {
 		c.limitTime(time.Now())

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/sys/preauth"
 	"klatch/internal/tenant"
 	"klatch/internal/web/traffic"
 )
@@ -37,8 +38,12 @@ type Options struct {
 // removed, which closes the connection.
 type Grant func() *keyspace.Manager
 
-// maxConnections is the per-node connection limit.
-const maxConnections = 10_000
+const (
+	// maxConnections is the per-node connection limit.
+	maxConnections = 10_000
+	// refusalTimeout bounds the TLS handshake and the error reply for a connection over the limit.
+	refusalTimeout = time.Second
+)
 
 // Server serves the clients of one listener.
 type Server struct {
@@ -49,6 +54,9 @@ type Server struct {
 	slowlog  slowlog
 	monitors monitors
 	started  time.Time
+
+	maxConnections  int
+	unauthenticated *preauth.Limit
 
 	mu          sync.Mutex // guards the fields below
 	connections map[*connection]bool
@@ -63,6 +71,9 @@ func New(opts Options) *Server {
 		monitors:    monitors{all: map[chan string]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},
+
+		maxConnections:  maxConnections,
+		unauthenticated: preauth.New(preauth.MaxClients, preauth.ClientGrace),
 	}
 }
 
@@ -82,23 +93,37 @@ func (s *Server) Serve(listener net.Listener) {
 	}
 }
 
+// begin serves or refuses a connection in a new goroutine. It does no I/O, because with TLS even a write waits for the
+// client.
 func (s *Server) begin(accepted net.Conn) {
+	s.unauthenticated.Add(accepted)
 	c := newConnection(s, accepted)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed.Load() || len(s.connections) >= maxConnections {
-		_ = accepted.SetWriteDeadline(time.Now().Add(time.Second))
-		_, _ = accepted.Write([]byte("-ERR max number of clients reached\r\n"))
-		accepted.Close()
+	serve := c.serve
+	switch {
+	case s.closed.Load():
+		accepted.Close() // there has been no handshake, so this sends nothing
 		return
+	case len(s.connections) >= s.maxConnections:
+		serve = c.refuseConnection
+	default:
+		s.connections[c] = true
 	}
-	s.connections[c] = true
 	s.running.Go(func() {
-		c.serve()
+		serve()
+		s.unauthenticated.Remove(accepted)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.connections, c)
 	})
+}
+
+// refuseConnection tells a client that the server is full, and disconnects it.
+func (c *connection) refuseConnection() {
+	defer c.net.Close()
+	_ = c.net.SetDeadline(time.Now().Add(refusalTimeout))
+	_, _ = c.net.Write([]byte("-ERR max number of clients reached\r\n"))
 }
 
 // clients returns the open connections, oldest first.
