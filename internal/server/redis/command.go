@@ -123,6 +123,9 @@ func is(argument []byte, word string) bool {
 // integer parses an integer as Redis does, rejecting a plus sign, leading zeros and spaces.
 func integer(text []byte) (n int64, ok bool) {
 	var canonical [20]byte
+	if len(text) > len(canonical) {
+		return 0, false
+	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil || !bytes.Equal(text, strconv.AppendInt(canonical[:0], n, 10)) {
 		return 0, false

@@ -41,6 +41,35 @@ func (f fields) index(name []byte) int {
 	return -1
 }
 
+// maxLinearSearches is the number of searches up to which scanning the fields is cheaper than indexing them.
+const maxLinearSearches = 16
+
+// fieldIndex speeds up repeated searches in one hash. It maps names to positions, or is nil if the searches are few.
+type fieldIndex map[string]int
+
+// indexFor returns an index of f for the given number of searches.
+func (f fields) indexFor(searches int) fieldIndex {
+	if searches <= maxLinearSearches {
+		return nil
+	}
+	index := make(fieldIndex, len(f)/2)
+	for i := 0; i < len(f); i += 2 {
+		index[string(f[i])] = i
+	}
+	return index
+}
+
+// find is like f.index.
+func (index fieldIndex) find(f fields, name []byte) int {
+	if index == nil {
+		return f.index(name)
+	}
+	if i, ok := index[string(name)]; ok {
+		return i
+	}
+	return -1
+}
+
 // get returns the value of a field, or nil if there is none.
 func (f fields) get(name []byte) []byte {
 	if i := f.index(name); i >= 0 {
@@ -92,8 +121,13 @@ func hstrlen(c *call) { c.out.count(len(c.fields().get(c.args[1]))) }
 func hmget(c *call) {
 	f := c.fields()
 	c.out.array(len(c.args) - 1)
+	index := f.indexFor(len(c.args) - 1)
 	for _, name := range c.args[1:] {
-		c.out.textOrNull(f.get(name))
+		if i := index.find(f, name); i >= 0 {
+			c.out.textOrNull(f[i+1])
+		} else {
+			c.out.null()
+		}
 	}
 }
 
@@ -149,7 +183,12 @@ func (f fields) random(count int64) (chosen fields, err error) {
 			return nil, errorReply("ERR value is out of range")
 		}
 	}
-	for _, i := range rand.Perm(len(f) / 2)[:min(count, int64(len(f)/2))] {
+	// This is a partial Fisher-Yates shuffle. It records only the displaced fields, so its cost follows count.
+	displaced := map[int]int{} // from a position to the distance of the field that now occupies it
+	for left := len(f) / 2; left > 0 && count > 0; left, count = left-1, count-1 {
+		at, last := rand.IntN(left), left-1
+		i := at + displaced[at]
+		displaced[at] = last + displaced[last] - at
 		chosen = append(chosen, f[2*i], f[2*i+1])
 	}
 	return chosen, nil
@@ -179,9 +218,16 @@ func hset(c *call) {
 	if c.err != nil {
 		return
 	}
-	changed := slices.Clone(old)
+	changed, index := slices.Clone(old), old.indexFor(len(c.args)/2)
 	for name, text := range pairs {
-		changed = changed.with(name, text)
+		i := index.find(changed, name)
+		if i < 0 {
+			i, changed = len(changed), append(changed, append([]byte{}, name...), nil)
+			if index != nil {
+				index[string(name)] = i
+			}
+		}
+		changed[i+1] = append([]byte{}, text...)
 	}
 	if c.name == "hset" {
 		c.out.count((len(changed) - len(old)) / 2)
@@ -198,16 +244,22 @@ func hsetnx(c *call) {
 }
 
 func hdel(c *call) {
-	changed, deleted := slices.Clone(c.fields()), 0
+	old, deleted := c.fields(), map[int]bool{}
+	index := old.indexFor(len(c.args) - 1)
 	for _, name := range c.args[1:] {
-		if i := changed.index(name); i >= 0 {
-			changed = slices.Delete(changed, i, i+2)
-			deleted++
+		if i := index.find(old, name); i >= 0 {
+			deleted[i] = true
 		}
 	}
-	c.out.count(deleted)
+	changed := make(fields, 0, len(old)-2*len(deleted))
+	for i := 0; i < len(old); i += 2 {
+		if !deleted[i] {
+			changed = append(changed, old[i], old[i+1])
+		}
+	}
+	c.out.count(len(deleted))
 	switch {
-	case deleted == 0:
+	case len(deleted) == 0:
 	case len(changed) == 0:
 		c.set(c.args[0], nil)
 	default:

@@ -212,9 +212,10 @@ func scriptCommand(c *call) {
 		c.storeScript(hash, args[0])
 	case what == "exists" && len(args) > 0:
 		known := fieldsOf(c.getIn(scriptDatabase, scriptKey))
+		index := known.indexFor(len(args))
 		c.out.array(len(args))
 		for _, hash := range args {
-			c.out.truth(known.index(lower(hash)) >= 0)
+			c.out.truth(index.find(known, lower(hash)) >= 0)
 		}
 	case what == "flush" && isFlushMode(args):
 		c.out.ok()

@@ -20,7 +20,7 @@ func info(c *call) {
 		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nserver_name:klatch\r\n"+
 			"tcp_port:%s\r\nuptime_in_seconds:%d\r\n",
 			redisVersion, port, int(time.Since(c.server.started).Seconds()))},
-		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", len(c.server.clients()), maxConnections)},
+		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", c.server.count(), maxConnections)},
 		{"Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n"},
 		{"Persistence", "loading:0\r\nasync_loading:0\r\n"},
 		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},

@@ -38,6 +38,15 @@ type reader struct {
 	begin  int  // offset of the first unparsed byte in buf
 	need   int  // lower bound on the bytes missing from the next command
 	known  bool // the client is authenticated
+
+	checked progress // of an incomplete command, so that each packet does not cost a pass over all earlier ones
+}
+
+// progress is the validated part of a command.
+type progress struct {
+	arguments int
+	length    int // bytes after the array header
+	total     int // bytes in the arguments
 }
 
 // wait blocks until more input arrives. Call it after next returns errIncomplete.
@@ -93,8 +102,10 @@ func (r *reader) parseArray(dst [][]byte) ([][]byte, error) {
 	case count > maxUnauthArguments && !r.known:
 		return nil, protocolError("unauthenticated multibulk length")
 	}
-	total := 0
-	for range count {
+	first, kept, resumed, total := at, len(dst), r.checked.arguments > 0, r.checked.total
+	at += r.checked.length
+	for i := r.checked.arguments; i < count; i++ {
+		r.checked = progress{i, at - first, total}
 		if at == len(r.buf) {
 			return nil, errIncomplete
 		}
@@ -118,6 +129,9 @@ func (r *reader) parseArray(dst [][]byte) ([][]byte, error) {
 		}
 		dst = append(dst, r.buf[at:at+size:at+size])
 		at += size + 2
+	}
+	if r.checked = (progress{}); resumed { // dst lacks the arguments that arrived earlier
+		return r.parseArray(dst[:kept])
 	}
 	r.begin = at
 	return dst, nil

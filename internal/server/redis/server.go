@@ -126,6 +126,13 @@ func (c *connection) refuseConnection() {
 	_, _ = c.net.Write([]byte("-ERR max number of clients reached\r\n"))
 }
 
+// count returns the number of open connections.
+func (s *Server) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.connections)
+}
+
 // clients returns the open connections, oldest first.
 func (s *Server) clients() []*connection {
 	s.mu.Lock()

@@ -82,54 +82,56 @@ func parseToken(key []byte, text json.RawMessage) (t token, ok bool) {
 	return t, errors.Join(err1, err2, err3) == nil && uint32(check) == tokenCheck(key, t.version, t.request)
 }
 
-// member is one member of a JSON object.
-type member struct {
-	name string
-	text json.RawMessage
+// object is a JSON object that preserves member order.
+type object struct {
+	names []string
+	texts map[string]json.RawMessage
 }
 
-// object is a JSON object that preserves member order.
-type object []member
+// set adds or replaces a member. As in JSON.parse, a repeated name keeps its first position and its last value.
+func (o *object) set(name string, text json.RawMessage) {
+	if o.texts == nil {
+		o.texts = map[string]json.RawMessage{}
+	}
+	if o.texts[name] == nil {
+		o.names = append(o.names, name)
+	}
+	o.texts[name] = text
+}
 
-func parseObject(text []byte) (object, bool) {
+// remove deletes a member and returns its raw value, or nil.
+func (o *object) remove(name string) json.RawMessage {
+	text := o.texts[name]
+	delete(o.texts, name)
+	o.names = slices.DeleteFunc(o.names, func(other string) bool { return other == name })
+	return text
+}
+
+func parseObject(text []byte) (o object, ok bool) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if begin, err := d.Token(); err != nil || begin != json.Delim('{') {
-		return nil, false
+		return o, false
 	}
-	var o object
 	for d.More() {
+		var text json.RawMessage
 		name, err := d.Token()
-		if err != nil {
-			return nil, false
+		if err != nil || d.Decode(&text) != nil {
+			return o, false
 		}
-		m := member{name: name.(string)}
-		if d.Decode(&m.text) != nil {
-			return nil, false
-		}
-		o = append(o, m)
+		o.set(name.(string), text)
 	}
 	_, err := d.Token()
 	return o, err == nil
 }
 
-// get returns a member's raw value, or nil.
-func (o object) get(name string) json.RawMessage {
-	for _, m := range o {
-		if m.name == name {
-			return m.text
-		}
-	}
-	return nil
-}
-
-func (o object) encode() []byte {
+func (o *object) encode() []byte {
 	text := []byte{'{'}
-	for i, m := range o {
+	for i, name := range o.names {
 		if i > 0 {
 			text = append(text, ',')
 		}
-		name, _ := json.Marshal(m.name) // marshaling a string cannot fail
-		text = append(append(append(text, name...), ':'), m.text...)
+		quoted, _ := json.Marshal(name) // marshaling a string cannot fail
+		text = append(append(append(text, quoted...), ':'), o.texts[name]...)
 	}
 	return append(text, '}')
 }
@@ -145,8 +147,7 @@ func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 	if !ok {
 		return true
 	}
-	read, ok := parseToken(key, sent.get(tokenMember))
-	sent = slices.DeleteFunc(sent, func(m member) bool { return m.name == tokenMember })
+	read, ok := parseToken(key, sent.remove(tokenMember))
 	next.Members[0] = sent.encode()
 	if !ok {
 		return true // a new session
@@ -183,20 +184,20 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 		if name == "cookie" { // the latest expiry always wins
 			return true
 		}
-		return changed(hash([]byte(name)), hash(current.get(name)), hash(sent.get(name)))
+		return changed(hash([]byte(name)), hash(current.texts[name]), hash(sent.texts[name]))
 	}
-	for _, m := range current {
-		text := m.text
-		if take(m.name) {
-			text = sent.get(m.name)
+	for _, name := range current.names {
+		text := current.texts[name]
+		if take(name) {
+			text = sent.texts[name]
 		}
 		if text != nil {
-			merged = append(merged, member{m.name, text})
+			merged.set(name, text)
 		}
 	}
-	for _, m := range sent {
-		if current.get(m.name) == nil && take(m.name) {
-			merged = append(merged, m)
+	for _, name := range sent.names {
+		if current.texts[name] == nil && take(name) {
+			merged.set(name, sent.texts[name])
 		}
 	}
 	for _, c := range old.Changes { // members that this request also removed

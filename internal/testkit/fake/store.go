@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/proto"
@@ -72,6 +73,8 @@ type Store struct {
 	// Store is the underlying store. Calls to it are not counted and see no faults.
 	store.Store
 
+	bytes atomic.Int64
+
 	mu               sync.Mutex // guards the maps, whose keys are single methods
 	faults           map[Method]Fault
 	calls, succeeded map[Method]int64
@@ -99,6 +102,9 @@ func (s *Store) Calls(methods Method) int64 { return s.sum(s.calls, methods) }
 // Succeeded returns how many calls of the given methods have succeeded in the underlying store, whatever a fault
 // reported to the caller.
 func (s *Store) Succeeded(methods Method) int64 { return s.sum(s.succeeded, methods) }
+
+// Bytes returns the total size of the values that have been read, listed or sent for writing.
+func (s *Store) Bytes() int64 { return s.bytes.Load() }
 
 func (s *Store) sum(counts map[Method]int64, methods Method) (total int64) {
 	s.mu.Lock()
@@ -144,18 +150,25 @@ func run[T any](s *Store, op *Op, call func(context.Context) (T, error)) (T, err
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	op := &Op{Context: ctx, Method: Get, Key: key}
-	return run(s, op, func(ctx context.Context) (store.Record, error) { return s.Store.Get(ctx, op.Key) })
+	found, err := run(s, op, func(ctx context.Context) (store.Record, error) { return s.Store.Get(ctx, op.Key) })
+	s.bytes.Add(int64(len(found.Value)))
+	return found, err
 }
 
 // GetMany implements [store.Store].
 func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
 	op := &Op{Context: ctx, Method: Get}
-	return run(s, op, func(ctx context.Context) ([]store.Record, error) { return s.Store.GetMany(ctx, keys) })
+	all, err := run(s, op, func(ctx context.Context) ([]store.Record, error) { return s.Store.GetMany(ctx, keys) })
+	for _, found := range all {
+		s.bytes.Add(int64(len(found.Value)))
+	}
+	return all, err
 }
 
 // Put implements [store.Store].
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	op := &Op{Context: ctx, Method: Put, Key: key, Value: value, Options: opts}
+	s.bytes.Add(int64(len(value)))
 	return run(s, op, func(ctx context.Context) (store.CAS, error) {
 		return s.Store.Put(ctx, op.Key, op.Value, op.Options)
 	})
@@ -171,12 +184,18 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 // Transact implements [store.Store].
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	op := &Op{Context: ctx, Method: Transact, Changes: changes}
+	for _, c := range changes {
+		s.bytes.Add(int64(len(c.Value)))
+	}
 	return run(s, op, func(ctx context.Context) ([]store.CAS, error) { return s.Store.Transact(ctx, op.Changes) })
 }
 
 // List implements [store.Lister].
 func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return store.List(ctx, s.Store, prefix, visit)
+	return store.List(ctx, s.Store, prefix, func(key proto.Key, found store.Record) error {
+		s.bytes.Add(int64(len(found.Value)))
+		return visit(key, found)
+	})
 }
 
 // Count implements [store.Counter].

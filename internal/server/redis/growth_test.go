@@ -1,0 +1,304 @@
+package redis
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/keyspace"
+	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
+	"klatch/store/memory"
+)
+
+// samples has a valid invocation of every command and subcommand, from which TestCommandGrowth derives its cases.
+// A group in brackets can repeat, with # standing for its number. The keys str, hash, num and key:# exist.
+// Commands before a semicolon are needed to make the last one valid.
+var samples = []string{
+	"get str", "strlen str", "getrange str 0 1", "substr str 0 1", "mget [key:#]", "lcs str num [len]",
+	"set new v [get]", "setex new 9 v", "psetex new 9 v", "setnx new v", "getset num v", "getdel num",
+	"getex str [persist]", "mset [new:# v]", "msetnx [new:# v]", "append str v", "setrange str 1 v",
+	"incr num", "decr num", "incrby num 1", "decrby num 1", "incrbyfloat num 1",
+
+	"getbit str 1", "bitcount str", "bitpos str 1", "setbit str 1 1", "bitop or new [key:#]",
+
+	"ping v", "echo v", "time", "object encoding str", "object refcount str", "object idletime str",
+	"memory usage str", "exists [key:#]", "touch [key:#]", "type str", "ttl str", "pttl str", "expiretime str",
+	"pexpiretime str", "del [key:#]", "unlink [key:#]", "del str", "unlink hash", "persist str", "expire str 9 [nx]",
+	"pexpire str 9 [nx]", "expireat str 9999999999 [nx]", "pexpireat str 9999999999999 [nx]", "rename str new",
+	"renamenx str new", "copy str new [replace]", "move str 1",
+
+	"hget hash f", "hmget hash [f#]", "hgetall hash", "hkeys hash", "hvals hash", "hscan hash 0 [match f*]",
+	"hlen hash", "hexists hash f", "hstrlen hash f", "hrandfield hash 2", "hset hash [g# v]", "hmset hash [f# w]",
+	"hsetnx hash f v", "hdel hash [f#]", "hincrby hash f 1", "hincrbyfloat hash f 1",
+
+	"eval return 0 [v]", "eval_ro return 0 [v]", "script load return", "script exists [#]", "script flush",
+	"script load return; evalsha " + hashOf([]byte("return")) + " 0 [v]", "script kill",
+	"script load return; evalsha_ro " + hashOf([]byte("return")) + " 0 [v]",
+
+	"hello 3 [setname v]", "auth app v", "quit", "reset", "select 1", "multi", "multi; discard", "watch [key:#]",
+	"unwatch", "multi; [set new:# v;] exec", "scan 0 [match *x]", "keys *x", "dbsize", "randomkey", "flushdb",
+	"flushall", "info [server]", "config get [*x]", "config set [timeout 0]", "config resetstat", "command count",
+	"command info [get]", "slowlog get 1", "slowlog len", "slowlog reset", "monitor", "wait 0 0", "role", "readonly",
+	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
+	"client info", "client list", "client no-evict on", "client no-touch on", "client caching yes",
+	"hello 3; client tracking on [prefix v]", "client getredir", "client trackinginfo",
+}
+
+// The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.
+var (
+	linearInKeys = strings.Fields("keys flushdb flushall")
+	// A value is one record, so a command that changes any part of it rewrites all of it.
+	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
+		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals hscan")
+
+	knownLinearInKeys  = strings.Fields("scan dbsize randomkey")
+	knownLinearInValue = strings.Fields("hget hmget hexists hstrlen hset hmset hsetnx hdel hincrby hincrbyfloat")
+
+	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
+)
+
+// sample is an element of samples.
+type sample string
+
+var group = regexp.MustCompile(`\[.*\]`)
+
+// expand returns the commands with the group repeated n times.
+func (s sample) expand(n int) string {
+	return group.ReplaceAllStringFunc(string(s), func(g string) string {
+		return growth.Repeat(strings.Trim(g, "[]"), " ", n)
+	})
+}
+
+// name returns the name of the last command, followed by its subcommand, if any.
+func (s sample) name() string {
+	all := strings.Split(s.expand(1), ";")
+	words := strings.Fields(all[len(all)-1])
+	if subcommands[words[0]] != nil {
+		return words[0] + "|" + words[1]
+	}
+	return words[0]
+}
+
+// data is the size of the stored data.
+type data struct{ keys, value int }
+
+// prepare stores the data that a sample uses, and returns a function that runs commands.
+func (s sample) prepare(t *testing.T, st *fake.Store, d data, commands string) func() {
+	server := newGrowthServer(t, st)
+	setup := "mset num 1 " + growth.Repeat("key:# v", " ", d.keys)
+	if slices.Contains(strings.Fields(string(s)), "str") {
+		setup += "; set str " + strings.Repeat("0123456789", 10*d.value)
+	}
+	if slices.Contains(strings.Fields(string(s)), "hash") {
+		setup += "; hset hash " + growth.Repeat("f# v", " ", d.value+1)
+	}
+	if got := converse(server, encode(setup)); strings.Contains(got, "-") {
+		t.Fatalf("setup = %.200q, want no error", got)
+	}
+	input := encode(commands)
+	return func() { converse(server, input) }
+}
+
+func TestCommandGrowthSamplesCoverAllCommands(t *testing.T) {
+	missing := map[string]bool{}
+	for name := range commands {
+		missing[name] = subcommands[name] == nil
+		for sub := range subcommands[name] {
+			missing[name+"|"+sub] = true
+		}
+	}
+	for _, text := range samples {
+		s, st := sample(text), fake.NewStore(memory.New(memory.Options{}))
+		t.Cleanup(func() { st.Close() })
+		missing[s.name()] = false
+		s.prepare(t, st, data{2, 2}, "")
+		got := converse(newGrowthServer(t, st), encode(s.expand(1)))
+		if refused := strings.Contains("\n"+got, "\n-"); refused != slices.Contains(alwaysRefused, s.name()) {
+			t.Errorf("%s = %q, want an error only if it is in alwaysRefused", s, got)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(missing)) {
+		if missing[name] {
+			t.Errorf("%s has no entry in samples", name)
+		}
+	}
+}
+
+func TestCommandGrowth(t *testing.T) {
+	for _, text := range samples {
+		s := sample(text)
+		once := s.expand(1)
+		check := func(what string, n int, want growth.Order, known string, at func(n int) (data, string)) {
+			growth.Check(t, growth.Case{
+				Name: s.name() + "/" + what, N: n, Want: want, Known: known,
+				Prepare: func(t *testing.T, st *fake.Store, n int) func() {
+					d, commands := at(n)
+					return s.prepare(t, st, d, commands)
+				},
+			})
+		}
+		want, known := s.declared(linearInKeys, knownLinearInKeys, "the command lists all keys")
+		check("stored keys", 30, want, known, func(n int) (data, string) { return data{n, 1}, once })
+		if words := strings.Fields(text); slices.Contains(words, "str") || slices.Contains(words, "hash") {
+			want, known := s.declared(linearInValue, knownLinearInValue, "a hash is one unindexed record")
+			check("stored value", 500, want, known, func(n int) (data, string) { return data{1, n}, once })
+		}
+		if group.MatchString(text) { // the data grows too, which exposes a cost of arguments × data
+			check("arguments", 400, growth.Linear, "", func(n int) (data, string) {
+				if strings.Contains(text, "key:#") {
+					return data{n, 1}, s.expand(n)
+				}
+				return data{1, n}, s.expand(n)
+			})
+		}
+		for i := 1; i < len(strings.Fields(once)); i++ {
+			check(fmt.Sprint("length of argument ", i), 5000, growth.Linear, "", func(n int) (data, string) {
+				words := strings.Fields(once)
+				words[i] = strings.Repeat(words[i][:1], n) + words[i]
+				return data{1, 1}, strings.Join(words, " ")
+			})
+		}
+	}
+}
+
+// declared returns the command's complexity in one dimension of the stored data, and why it is known to miss it.
+func (s sample) declared(linear, known []string, why string) (growth.Order, string) {
+	switch {
+	case slices.Contains(linear, s.name()):
+		return growth.Linear, ""
+	case slices.Contains(known, s.name()):
+		return growth.Constant, why
+	}
+	return growth.Constant, ""
+}
+
+// These cases need the reply to one command in order to send the next.
+func TestConversationGrowth(t *testing.T) {
+	saveSession := func(stored, sent string) func(*testing.T, *fake.Store, int) func() {
+		return func(t *testing.T, st *fake.Store, n int) func() {
+			server := newGrowthServer(t, st)
+			converse(server, encode("set sess:a {"+growth.Repeat(stored, ",", n)+"}"))
+			members := growth.Repeat(sent, ",", n)
+			if sent == "" {
+				members = `"a":"` + strings.Repeat("x", n) + `"`
+			}
+			return func() {
+				_, token, _ := strings.Cut(converse(server, encode("get sess:a")), `"~v"`)
+				if got := converse(server, encode("set sess:a {"+members+`,"~v"`+token)); got != "+OK\r\n" {
+					t.Errorf("SET = %q, want OK", got)
+				}
+			}
+		}
+	}
+	for _, c := range []growth.Case{
+		{Name: "session members", N: 400, Prepare: saveSession(`"a#":1`, `"a#":2`)},
+		{Name: "new session members", N: 400, Prepare: saveSession(`"a#":1`, `"b#":1`)},
+		{Name: "duplicate session members", N: 200, Prepare: saveSession(`"a":1`, "")},
+		{Name: "full scan", N: 100, Known: "each page copies the rest of the listing", Prepare: scanAll},
+		{Name: "command in small packets", N: 500, Prepare: func(t *testing.T, st *fake.Store, n int) func() {
+			server, input := newGrowthServer(t, st), encode("ping "+growth.Repeat("#", " ", n))
+			return func() { newConnection(server, &scriptedConn{input: input, packet: 64}).serve() }
+		}},
+	} {
+		c.Want = growth.Linear
+		growth.Check(t, c)
+	}
+}
+
+// Commands with many fields use an index, and must reply as they do without one.
+func TestHashCommandsWithManyFields(t *testing.T) {
+	st := fake.NewStore(memory.New(memory.Options{}))
+	t.Cleanup(func() { st.Close() })
+	const n = 2 * maxLinearSearches
+	server, names := newGrowthServer(t, st), growth.Repeat("f#", " ", n)
+	for _, step := range [][2]string{
+		{"hset h z 1 f000001 1", ":2"},
+		{"hset h " + growth.Repeat("f# old f# v#", " ", n), fmt.Sprint(":", n-1)},
+		{"hmget h " + names + " none", fmt.Sprint("*", n+1, " ", growth.Repeat("$7 v#", " ", n), " $-1")},
+		{"hdel h none " + names + " " + names + "; hgetall h", fmt.Sprint(":", n, " *2 $1 z $1 1")},
+	} {
+		if got := strings.Join(strings.Fields(converse(server, encode(step[0]))), " "); got != step[1] {
+			t.Errorf("%.40s = %q, want %q", step[0], got, step[1])
+		}
+	}
+	all := fields(bytes.Fields([]byte(growth.Repeat("# #", " ", n))))
+	chosen, _ := all.random(n + 1)
+	if slices.SortFunc(chosen, bytes.Compare); !slices.EqualFunc(chosen, all, bytes.Equal) {
+		t.Errorf("random(all fields) = %s, want each field once", chosen)
+	}
+}
+
+func scanAll(t *testing.T, st *fake.Store, n int) func() {
+	server := newGrowthServer(t, st)
+	converse(server, encode("mset "+growth.Repeat("key:# v", " ", n)))
+	return func() {
+		for cursor := ""; cursor != "0"; {
+			cursor = strings.Fields(converse(server, encode("scan "+cmp.Or(cursor, "0"))))[2]
+		}
+	}
+}
+
+func newGrowthServer(t *testing.T, st *fake.Store) *Server {
+	engine := record.New(record.Options{Store: st, Publisher: fake.Publisher{}, Writer: 1})
+	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t", MaxBytes: 16 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(values.Close)
+	refuse := func(context.Context, string, string, string) Grant { return nil }
+	return New(Options{Values: values, Login: refuse, Sessions: []string{"sess:*"}, Logger: zap.NewNop()})
+}
+
+// encode converts commands, separated by semicolons, to RESP.
+func encode(commands string) []byte {
+	var out reply
+	for command := range strings.SplitSeq(commands, ";") {
+		out.texts(strings.Fields(command))
+	}
+	return out.buf
+}
+
+// converse serves a connection that sends input and closes, and returns the replies.
+func converse(s *Server, input []byte) string {
+	conn := &scriptedConn{input: input, packet: len(input)}
+	newConnection(s, conn).serve()
+	return conn.output.String()
+}
+
+// scriptedConn delivers fixed input in packets of a given size. It costs much less than a simulated network, whose
+// overhead would hide that of the commands.
+type scriptedConn struct {
+	input  []byte
+	packet int
+	output bytes.Buffer
+}
+
+func (c *scriptedConn) Read(p []byte) (int, error) {
+	if len(c.input) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p[:min(len(p), c.packet)], c.input)
+	c.input = c.input[n:]
+	return n, nil
+}
+
+func (c *scriptedConn) Write(p []byte) (int, error)    { return c.output.Write(p) }
+func (*scriptedConn) Close() error                     { return nil }
+func (*scriptedConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (*scriptedConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (*scriptedConn) SetDeadline(time.Time) error      { return nil }
+func (*scriptedConn) SetReadDeadline(time.Time) error  { return nil }
+func (*scriptedConn) SetWriteDeadline(time.Time) error { return nil }

@@ -1,0 +1,130 @@
+// Package growth checks that the cost of an operation grows no faster than declared. It runs the operation at sizes n
+// and 10n and compares allocations, store traffic and CPU time. Only ratios count, so the speed of the machine does not
+// matter.
+//
+// Allocations and CPU time are those of the whole process, so a test that uses this package must not be parallel.
+package growth
+
+import (
+	"flag"
+	"fmt"
+	"math"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"klatch/internal/sys/platform"
+	"klatch/internal/testkit/fake"
+	"klatch/store/memory"
+)
+
+var scale = flag.Int("growth.scale", 1, "multiply the sizes of the growth tests by this `factor`")
+
+// Order is the exponent of a complexity. Logarithmic factors are within the tolerance.
+type Order int
+
+// The complexities that a case can declare.
+const (
+	Constant Order = iota
+	Linear
+	Quadratic
+)
+
+// Case is an operation with one size that varies.
+type Case struct {
+	Name string
+	N    int // the smaller size
+	Want Order
+	// Known explains why the operation misses Want by one order. The case then fails only if it gets worse.
+	Known string
+	// Prepare sets up size n on an empty store, and returns the operation to measure. Both run in a synctest bubble.
+	Prepare func(t *testing.T, s *fake.Store, n int) (operation func())
+}
+
+// measures lists what is compared. A cost may exceed the declared growth by the factor tolerance, and smaller costs
+// than floor are noise.
+var measures = [...]struct {
+	name             string
+	tolerance, floor float64
+}{
+	{"allocations", 3, 50},
+	{"allocated bytes", 3, 16 << 10},
+	{"store bytes", 2, 256},
+	{"CPU microseconds", 4, 100},
+}
+
+type cost [len(measures)]float64
+
+// attempts bounds the repetitions of a case. Noise only adds to a cost, so the minimum of each measure counts.
+const attempts = 10
+
+// Check runs a case as a subtest.
+func Check(t *testing.T, c Case) {
+	t.Helper()
+	t.Run(c.Name, func(t *testing.T) {
+		if c.Known != "" {
+			t.Log("known failure:", c.Known)
+			c.Want++
+		}
+		if excess := c.excess(t); excess != "" {
+			t.Error(excess)
+		}
+	})
+}
+
+// excess describes the measures that grow faster than c.Want. It returns "" if there are none.
+func (c Case) excess(t *testing.T) string {
+	n := c.N * *scale
+	small, large := c.measure(t, n), c.measure(t, 10*n)
+	for attempt := 1; ; attempt++ {
+		var found []string
+		for i, m := range measures {
+			if most := math.Pow10(int(c.Want)) * m.tolerance * max(small[i], m.floor); large[i] > most {
+				found = append(found, fmt.Sprintf("%s = %.0f at size %d and %.0f at size %d, want at most %.0f",
+					m.name, small[i], n, large[i], 10*n, most))
+			}
+		}
+		if len(found) == 0 || attempt == attempts || t.Failed() {
+			return strings.Join(found, "\n")
+		}
+		// The small size is repeated too, because its first run may have paid for lazy initialization.
+		nextSmall, nextLarge := c.measure(t, n), c.measure(t, 10*n)
+		for i := range measures {
+			small[i], large[i] = min(small[i], nextSmall[i]), min(large[i], nextLarge[i])
+		}
+	}
+}
+
+// measure returns the cost of the operation at size n, including the background work that it starts.
+func (c Case) measure(t *testing.T, n int) (spent cost) {
+	synctest.Test(t, func(t *testing.T) {
+		s := fake.NewStore(memory.New(memory.Options{}))
+		t.Cleanup(func() { s.Close() })
+		operation := c.Prepare(t, s, n)
+		synctest.Wait()
+		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // also waits for a running collection
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		moved, cpu := s.Bytes(), platform.CPUTime()
+		operation()
+		synctest.Wait()
+		moved, cpu = s.Bytes()-moved, platform.CPUTime()-cpu
+		runtime.ReadMemStats(&after)
+		spent = cost{
+			float64(after.Mallocs - before.Mallocs), float64(after.TotalAlloc - before.TotalAlloc),
+			float64(moved), float64(cpu.Microseconds()),
+		}
+	})
+	return spent
+}
+
+// Repeat joins n copies of pattern with sep. In each copy, # stands for its number, padded to a fixed width.
+func Repeat(pattern, sep string, n int) string {
+	copies := make([]string, n)
+	for i := range copies {
+		copies[i] = strings.ReplaceAll(pattern, "#", fmt.Sprintf("%06d", i))
+	}
+	return strings.Join(copies, sep)
+}
