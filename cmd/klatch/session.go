@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/server/readable"
 	"klatch/internal/session"
 	"klatch/internal/sys/terminal"
 )
@@ -75,12 +75,8 @@ func newSessionGet() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var indented bytes.Buffer
-		if err := json.Indent(&indented, bytes.TrimSpace(text), "", "  "); err != nil {
-			return err
-		}
 		return client.print(text, func(w io.Writer) {
-			for line := range strings.SplitSeq(indented.String(), "\n") {
+			for line := range strings.SplitSeq(string(readable.Indent(bytes.TrimSpace(text))), "\n") {
 				fmt.Fprintln(w, terminal.Escape(line))
 			}
 		})

@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tidwall/gjson"
+	"github.com/tidwall/pretty"
 
 	"klatch/internal/session"
 	"klatch/proto"
 )
 
-// maxPatchDepth limits object nesting in a patch. Each level decodes all deeper levels again, so without a limit a
+// maxPatchDepth limits object nesting in a patch. Each level scans all deeper levels again, so without a limit a
 // small request could tie up a node.
 const maxPatchDepth = 64
 
@@ -27,7 +32,7 @@ func (a attributes) mergeInto(s *session.Session) error {
 		if old, ok := s.Get(name); ok && old.Kind == proto.JSON {
 			target = old.Data
 		}
-		merged, err := merge(target, patch, maxPatchDepth)
+		merged, err := merge(target, patch)
 		if err != nil {
 			return err
 		}
@@ -37,37 +42,58 @@ func (a attributes) mergeInto(s *session.Session) error {
 }
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
-// there is no existing value, and depth is the remaining nesting budget.
-func merge(target, patch json.RawMessage, depth int) (json.RawMessage, error) {
+// there is no existing value. patch must be valid JSON.
+func merge(target, patch json.RawMessage) (json.RawMessage, error) {
 	if !isObject(patch) {
 		return patch, nil
+	}
+	if !isObject(target) || !json.Valid(target) {
+		target = nil
+	}
+	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), maxPatchDepth)
+	return pretty.UglyInPlace(merged), err
+}
+
+// appendMerged appends target with patch applied, and sorts the members of merged objects. depth is the remaining
+// nesting budget. All levels share the input and the output, so memory does not grow with the depth.
+func appendMerged(text []byte, target, patch gjson.Result, depth int) (_ []byte, err error) {
+	if !patch.IsObject() {
+		return append(text, patch.Raw...), nil
 	}
 	if depth == 0 {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
 			session.ErrInvalid, maxPatchDepth)
 	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(patch, &members); err != nil {
-		return nil, err
+	type member struct {
+		name       string // quoted
+		old, patch string // empty if absent
 	}
-	merged := map[string]json.RawMessage{}
-	if isObject(target) {
-		if err := json.Unmarshal(target, &merged); err != nil {
-			return nil, err
+	members := map[string]member{}
+	if target.IsObject() {
+		for name, value := range target.ForEach {
+			members[name.Str] = member{name: name.Raw, old: value.Raw}
 		}
 	}
-	for name, member := range members {
-		if isNull(member) {
-			delete(merged, name)
+	for name, value := range patch.ForEach {
+		members[name.Str] = member{name.Raw, members[name.Str].old, value.Raw}
+	}
+	text = append(text, '{')
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		m := members[name]
+		if m.patch == "null" {
 			continue
 		}
-		value, err := merge(merged[name], member, depth-1)
-		if err != nil {
+		if text[len(text)-1] != '{' {
+			text = append(text, ',')
+		}
+		text = append(append(text, m.name...), ':')
+		if m.patch == "" {
+			text = append(text, m.old...)
+		} else if text, err = appendMerged(text, gjson.Parse(m.old), gjson.Parse(m.patch), depth-1); err != nil {
 			return nil, err
 		}
-		merged[name] = value
 	}
-	return encodeJSON(merged)
+	return append(text, '}'), nil
 }
 
 func isNull(text json.RawMessage) bool { return string(bytes.TrimSpace(text)) == "null" }

@@ -29,7 +29,10 @@ var (
 	})
 )
 
-// Handler wraps next to render its JSON responses to browser GET requests as HTML.
+// maxBytes is the size of the largest response that is rendered. Rendering takes many times as much memory.
+const maxBytes = 128 << 10
+
+// Handler wraps next to render its JSON responses to browser GET requests as HTML. Responses over 128 KiB stay JSON.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet || !AcceptsHTML(r) {
@@ -45,11 +48,11 @@ func Handler(next http.Handler) http.Handler {
 // AcceptsHTML reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
 func AcceptsHTML(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
-// jsonBuffer buffers JSON responses and passes others through.
+// jsonBuffer buffers JSON responses up to maxBytes and passes others through.
 type jsonBuffer struct {
 	http.ResponseWriter
 	status int // 0 until the header is written
-	isJSON bool
+	render bool
 	body   bytes.Buffer
 }
 
@@ -57,9 +60,9 @@ type jsonBuffer struct {
 func (a *jsonBuffer) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
-		a.isJSON = strings.HasSuffix(a.Header().Get("Content-Type"), "json")
+		a.render = strings.HasSuffix(a.Header().Get("Content-Type"), "json")
 	}
-	if !a.isJSON {
+	if !a.render {
 		a.ResponseWriter.WriteHeader(status)
 	}
 }
@@ -69,8 +72,15 @@ func (a *jsonBuffer) Write(p []byte) (int, error) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
-	if a.isJSON {
-		return a.body.Write(p)
+	if a.render {
+		if a.body.Len()+len(p) <= maxBytes {
+			return a.body.Write(p)
+		}
+		a.render = false
+		a.ResponseWriter.WriteHeader(a.status)
+		if _, err := a.body.WriteTo(a.ResponseWriter); err != nil {
+			return 0, err
+		}
 	}
 	return a.ResponseWriter.Write(p)
 }
@@ -79,7 +89,7 @@ func (a *jsonBuffer) Write(p []byte) (int, error) {
 func (a *jsonBuffer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 func (a *jsonBuffer) finish(r *http.Request) {
-	if !a.isJSON {
+	if !a.render {
 		return
 	}
 	heading := struct{ Title, Detail string }{Title: r.URL.Path}
@@ -110,10 +120,6 @@ var address = regexp.MustCompile(`&#34;(https?://[^&{}\s]+|/[^&{}\s]*)&#34;`)
 
 // link indents JSON and turns its URLs and paths into hyperlinks.
 func link(text []byte) template.HTML {
-	var indented bytes.Buffer
-	if json.Indent(&indented, text, "", "  ") != nil {
-		indented.Write(text)
-	}
-	escaped := template.HTMLEscapeString(indented.String())
+	escaped := template.HTMLEscapeString(string(Indent(text)))
 	return template.HTML(address.ReplaceAllString(escaped, `&#34;<a href="$1">$1</a>&#34;`)) // escaped above
 }
