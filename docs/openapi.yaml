@@ -1141,7 +1141,8 @@ components:
       in: header
       description: |
         A unique quoted string of up to 1024 bytes. For 24 hours, a retry with the same key on any node returns the
-        original response without being applied again. Reusing the key for a different request results in 422, and
+        original response without being applied again. A retried session write returns the original `ETag` with the
+        session as it is now, or 404 if it has ended. Reusing the key for a different request results in 422, and
         retrying while the original is in progress may result in 409.
       schema: { type: string }
       example: '"8e03978e-40d5-43e8-bc93-6894a57f9324"'

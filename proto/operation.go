@@ -13,12 +13,13 @@ const (
 )
 
 // Operation is an idempotency record, committed atomically with the operation's writes. Its fields are zero if there is
-// no response to replay.
+// no response to replay. It outlives the data that it describes, so it must hold none of it.
 type Operation struct {
-	Content []byte   // hash of the request content
-	Status  int      // response status
-	Header  []string // response headers, as alternating names and values
-	Body    []byte
+	Content  []byte    // hash of the request content
+	Status   int       // response status
+	Header   []string  // response headers that carry a version, as alternating names and values
+	Body     []byte    // JSON that cannot be rebuilt, such as the receipt of a purge
+	Versions []Version // of the documents that a transaction wrote, in request order
 }
 
 // OperationKey returns the key of the [Operation] identified by parts.
@@ -36,9 +37,12 @@ func DecodeOperation(p []byte) (*Operation, error) {
 }
 
 func (o *Operation) wire(c *codec) {
-	c.record(operationSchema, operationFields, 0)
+	c.record(operationSchema, operationFields, 1)
 	c.bytes(&o.Content)
 	clamped(c, &o.Status, math.MaxInt)
 	c.strings(&o.Header)
 	c.bytes(&o.Body)
+	if c.appended(1) {
+		list(c, &o.Versions, 1, (*codec).version)
+	}
 }

@@ -12,6 +12,7 @@ func FuzzDecodeRecords(f *testing.F) {
 	for _, record := range []interface{ Encode() []byte }{
 		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946"},
 		&Operation{Content: []byte("hash"), Status: 200, Header: []string{"ETag", `"7"`}, Body: []byte("{}")},
+		&Operation{Content: []byte("hash"), Status: 200, Versions: []Version{7, 8}},
 		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},
 		&User{Version: 3, Epoch: 2, Sessions: []UserSession{{ID: "a", Label: "phone"}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},

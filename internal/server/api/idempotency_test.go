@@ -326,5 +326,80 @@ func TestIdempotencyWithWriteBehind(t *testing.T) {
 		t.Errorf("POST add = %s, want n = 2", first.text)
 	}
 	r.expect(http.StatusNoContent, http.MethodDelete, path, "")
-	expectSame(t, first, r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey))
+	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/add", `{"n":1}`, opKey)
+}
+
+func TestIdempotencyRecordIsSmall(t *testing.T) {
+	r := newRig(t)
+	large, id := `"`+strings.Repeat("private", 2000)+`"`, strings.Repeat("private", 100)
+	path, _ := r.create(`{"principal":"private","attributes":{"n":0,"large":` + large + `}}`)
+	requests := []struct{ method, path, body string }{
+		{"PATCH", path, `{"more":` + large + `}`},
+		{"PATCH", path, `{}`},
+		{"PUT", path, `{"large":` + large + `}`},
+		{"POST", path + "/add", `{"n":1}`},
+		{"POST", path + "/append", `{"list":` + large + `}`},
+		{"PUT", "/v1/documents/" + id, large},
+		{"DELETE", "/v1/documents/" + id, ""},
+		{"POST", "/v1/transactions", `{"reads":[{"document":"b","ifNoneMatch":"*"}]}`},
+		{"POST", "/v1/transactions", `{"reads":[{"document":"b","ifNoneMatch":"*"}],"writes":[` +
+			`{"document":"` + id + `1","json":` + large + `},{"document":"` + id + `2","delete":true}]}`},
+		{"POST", "/v1/purge", `{"tags":[` + large + `]}`},
+		{"DELETE", path, ""},
+		{"DELETE", "/v1/principals/private/sessions", ""},
+	}
+	for i, c := range requests {
+		key := fmt.Sprintf(`Idempotency-Key: "%d"`, i)
+		first := r.do(c.method, c.path, c.body, key)
+		if first.status >= 300 {
+			t.Fatalf("%s %.60s = %d %s, want 2xx", c.method, c.path, first.status, first.text)
+		}
+		expectSame(t, first, r.do(c.method, c.path, c.body, key))
+	}
+	var sizes []int
+	err := store.List(t.Context(), r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindOperation},
+		func(_ proto.Key, record store.Record) error {
+			sizes = append(sizes, len(record.Value))
+			if len(record.Value) > 128 || bytes.Contains(record.Value, []byte("private")) {
+				t.Errorf("record of %d bytes, want at most 128 and no client data: %.100q",
+					len(record.Value), record.Value)
+			}
+			return nil
+		})
+	if err != nil || len(sizes) != len(requests) {
+		t.Errorf("List = %d records, %v; want %d", len(sizes), err, len(requests))
+	}
+	t.Log("record sizes:", sizes)
+}
+
+func TestIdempotencyReplayShowsCurrentSession(t *testing.T) {
+	nodes := newCluster(t, 2)
+	path, _ := nodes[0].create(`{"attributes":{"n":0,"card":"4111"}}`)
+	first := nodes[0].expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
+
+	later := nodes[1].expect(http.StatusOK, http.MethodPatch, path, `{"card":null}`)
+	again := nodes[0].expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
+	if got, want := again.header.Get("ETag"), first.header.Get("ETag"); got != want || again.text != later.text {
+		t.Errorf("replay = %s %s, want %s %s", got, again.text, want, later.text)
+	}
+
+	nodes[1].expect(http.StatusNoContent, http.MethodDelete, path, "")
+	nodes[0].expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/add", `{"n":1}`, opKey)
+}
+
+// A replay that cannot read the session must not claim that nothing was written.
+func TestIdempotencyReplayWithUnreadableSession(t *testing.T) {
+	good := newRig(t)
+	path, _ := good.create(`{"attributes":{"n":0}}`)
+	good.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
+	faulty := fake.NewStore(good.store)
+	r := newRigOn(t, faulty, 2)
+	faulty.Inject(fake.Get, func(op *fake.Op) error {
+		if op.Key.Kind == proto.KindSession {
+			return store.ErrUnavailable
+		}
+		return op.Apply()
+	})
+	r.expectProblem(session.Status(store.ErrAmbiguous), "outcome-unknown", http.MethodPost, path+"/add", `{"n":1}`,
+		opKey)
 }
