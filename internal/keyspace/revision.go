@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -42,10 +43,13 @@ func (r *revision) value(now time.Time, flushed proto.Version) *Value {
 	if r.record.Type == 0 || r.record.Version <= flushed || r.Expired(now) {
 		return nil
 	}
-	if touched := r.touched.Load(); touched != nil {
-		return touched
+	v := cmp.Or(r.touched.Load(), r.record)
+	if r.record.Slack > 0 && !now.Before(v.Expires) {
+		// Another node may have extended the deadline, by at most Slack. A live value must not have one in the past.
+		v = v.Clone()
+		v.Expires = r.record.Expires.Add(r.record.Slack)
 	}
-	return r.record
+	return v
 }
 
 // valueOf is like revision.value, for an entry that may be nil.

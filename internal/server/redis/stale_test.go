@@ -170,3 +170,19 @@ func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 		}
 	})
 }
+
+// A node that has not seen a coalesced EXPIRE keeps the key until the end of its slack, and must treat it as live.
+func TestKeyInSlackWindowIsLive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		defer s.Close()
+		a, b := startOn(t, s, 1, ""), startOn(t, s, 2, "")
+		connect(t, a).expect("set k 1 ex 100", "+OK")
+		time.Sleep(time.Second)
+		connect(t, a).expect("expire k 100", ":1") // written, with 10 s of slack
+		time.Sleep(9 * time.Second)
+		connect(t, a).expect("expire k 100", ":1") // coalesced
+		time.Sleep(93 * time.Second)
+		connect(t, b).expect("pttl k; incr k; get k; pttl k", ":8000 | :2 | $1 | 2 | :8000")
+	})
+}
