@@ -26,6 +26,7 @@ type Txn struct {
 	used     map[txnKey]*usedValue
 	order    []*usedValue // in order of first use
 	bytes    int          // total size of the values to be written
+	keyBytes int          // see KeyBytes
 	multiKey bool         // see MultiKey
 	writing  bool         // see Writing
 	writer   bool         // Writing was called with true
@@ -171,7 +172,14 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 func (u *Txn) add(v *usedValue) {
 	u.used[v.txnKey] = v
 	u.order = append(u.order, v)
+	u.keyBytes += usedValueBytes + len(v.name) + len(v.key.ID)
 }
+
+// usedValueBytes is the approximate size of a usedValue and its entries in a transaction.
+const usedValueBytes = 256
+
+// KeyBytes estimates the memory needed to track the keys that the transaction has used, without their values.
+func (u *Txn) KeyBytes() int { return u.keyBytes }
 
 // Full reports whether the transaction is so large that the next command should start a new one.
 func (u *Txn) Full() bool { return len(u.order) > store.PortableChanges/2 }

@@ -40,10 +40,11 @@ const maxScripts = 512 << 10
 
 // scripts holds the interpreter pool and the cache of compiled scripts.
 type scripts struct {
-	pool script.Pool
+	pool *script.Pool
 
-	mu       sync.Mutex // guards compiled
+	mu       sync.Mutex // guards the fields below
 	compiled map[scriptID]*compiledScript
+	bytes    int // the size of compiled
 }
 
 // scriptID identifies a script within a tenant.
@@ -54,11 +55,11 @@ type compiledScript struct {
 	readOnly bool
 }
 
-// maxCompiled is the capacity of a node's cache of compiled scripts.
-const maxCompiled = 500
+// maxCompiled is the capacity of a node's cache of compiled scripts, in bytes.
+const maxCompiled = 16 << 20
 
 func newScripts() *scripts {
-	return &scripts{pool: script.Pool{Open: openRedis}, compiled: map[scriptID]*compiledScript{}}
+	return &scripts{pool: script.NewPool(openRedis), compiled: map[scriptID]*compiledScript{}}
 }
 
 // find returns a cached compiled script, or nil.
@@ -72,6 +73,7 @@ func (s *scripts) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.compiled)
+	s.bytes = 0
 }
 
 // compile compiles a script and caches the result. It returns nil if the call fails.
@@ -93,11 +95,12 @@ func (c *call) compile(hash string, source []byte) *compiledScript {
 		c.failf("ERR Error compiling script (new function): %v", err)
 		return nil
 	}
-	made := &compiledScript{function, readOnly}
+	made, size := &compiledScript{function, readOnly}, script.Size(function)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.compiled) >= maxCompiled {
+	if s.bytes += size; s.bytes > maxCompiled {
 		clear(s.compiled)
+		s.bytes = size
 	}
 	s.compiled[id] = made
 	return made
@@ -180,7 +183,7 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 }
 
 func list(texts [][]byte) *lua.LTable {
-	table := &lua.LTable{Metatable: lua.LNil}
+	table := script.NewTable(len(texts))
 	for _, t := range texts {
 		table.Append(lua.LString(t))
 	}
@@ -189,11 +192,12 @@ func list(texts [][]byte) *lua.LTable {
 
 var scriptLine = regexp.MustCompile(`user_script:\d+`)
 
-// scriptError converts a script failure to an error reply.
+// scriptError converts an error that a script raised to an error reply. As in Redis, the script's earlier writes are
+// then committed. The error of an aborted script is returned unchanged, so that it aborts the unit of work.
 func scriptError(err error, hash string) error {
 	raised, ok := errors.AsType[*lua.ApiError](err)
 	if !ok {
-		return errorReply("ERR " + err.Error())
+		return err
 	}
 	text := "ERR " + raised.Object.String()
 	if table, ok := raised.Object.(*lua.LTable); ok {
@@ -201,6 +205,11 @@ func scriptError(err error, hash string) error {
 	}
 	line := scriptLine.FindString(raised.StackTrace)
 	return errorf("%s script: %s, on @%s.", text, hash, line)
+}
+
+func isScriptLimit(err error) bool {
+	_, is := errors.AsType[script.LimitError](err)
+	return is
 }
 
 func scriptCommand(c *call) {
@@ -274,8 +283,9 @@ func fromScript(l *lua.LState) lua.LValue {
 		if !lua.LVCanConvToString(value) {
 			return luaStatus("err", "ERR Lua redis lib command arguments must be strings or integers")
 		}
-		args[i] = []byte(lua.LVAsString(value))
-		script.Spend(l, len(args[i]))
+		text := lua.LVAsString(value)
+		script.Reserve(l, len(text))
+		args[i] = []byte(text)
 	}
 	if len(args) == 0 {
 		return luaStatus("err", "ERR Please specify at least one argument for this redis lib call")
@@ -298,23 +308,24 @@ func fromScript(l *lua.LState) lua.LValue {
 	case r.has(writes) && c.readOnly:
 		inner.fail(errReadOnly)
 	default:
+		before := c.unit.KeyBytes()
 		inner.handler(inner)
+		script.Retain(l, c.unit.KeyBytes()-before)
 	}
 	if own, ok := errors.AsType[errorReply](inner.err); ok {
 		return luaStatus("err", string(own))
 	}
 	if inner.err != nil { // a store failure aborts the script
-		c.err = inner.err
-		l.RaiseError("%v", c.err)
+		script.Abort(l, inner.err)
 	}
-	script.Spend(l, len(c.out.buf))
+	script.Reserve(l, len(c.out.buf))
 	resp, _ := toLua(c.out.buf)
 	return resp
 }
 
 // luaStatus returns a table with a single field, "ok" or "err".
 func luaStatus(field, text string) lua.LValue {
-	table := &lua.LTable{Metatable: lua.LNil}
+	table := script.NewTable(0)
 	table.RawSetString(field, lua.LString(text))
 	return table
 }
@@ -337,7 +348,7 @@ func toLua(resp []byte) (value lua.LValue, rest []byte) {
 	case resp[0] == '$':
 		return lua.LString(rest[:n]), rest[n+2:]
 	}
-	table := &lua.LTable{Metatable: lua.LNil}
+	table := script.NewTable(int(n))
 	for range n {
 		value, rest = toLua(rest)
 		table.Append(value)
@@ -355,7 +366,7 @@ const (
 // bytes.
 func (r *reply) lua(value lua.LValue, depth, most int) error {
 	if depth == 0 || len(r.buf) > most {
-		return errorReply("ERR reached lua stack limit")
+		return script.LimitError("reached lua stack limit")
 	}
 	switch v := value.(type) {
 	case lua.LString:

@@ -318,6 +318,12 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	// Pipelined commands may belong to unrelated requests, so only the oversized one may fail.
 	case tooLarge && done > 1:
 		return c.writeTogether(rest[:done/2])
+	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
+	case done > 1 && isScriptLimit(err):
+		if before, _ := c.writeTogether(rest[:done-1]); before < done-1 {
+			return before, nil
+		}
+		c.writeError(err)
 	case tooLarge && (name == "del" || name == "unlink"):
 		c.deleteInParts(rest[0])
 	default:

@@ -2,95 +2,192 @@ package script
 
 import (
 	"context"
-	"errors"
-	"math/rand/v2"
+	"runtime/metrics"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
 
+// LimitError reports that a script exceeded a limit. The script may have been interrupted at any point, so the caller
+// must discard its effects.
+type LimitError string
+
+func (e LimitError) Error() string { return string(e) }
+
 const (
-	// maxSteps is a script's instruction budget, worth a few tens of milliseconds.
-	maxSteps = 1_000_000
-	// maxBytes is a script's allocation budget, including memory that it does not retain.
-	maxBytes = 64 << 20
-	// checkSteps is the number of instructions between deadline checks.
-	checkSteps = 1000
+	errTime       LimitError = "script exceeded its time limit; write not applied"
+	errMemory     LimitError = "script needs too much memory; write not applied"
+	errStack      LimitError = "script overflowed its stack; write not applied"
+	errOverloaded LimitError = "node overloaded: running scripts need too much memory; write not applied, try again"
 )
 
-// ErrLimit is returned when a script exceeds its time or memory budget.
-var ErrLimit = errors.New("the script needs too many steps or too much memory")
+const (
+	// instructionBytes is a generous estimate of what one instruction allocates.
+	instructionBytes = 256
+	// minCredit and maxCredit bound the estimated allocations between two polls, in bytes. Most scripts end before the
+	// first.
+	minCredit = 128 << 10
+	maxCredit = 1 << 20
+)
 
-// budget tracks a script's remaining resources. It serves as the interpreter's context, whose Done method is called
-// before every instruction.
+// budget enforces the limits of one run. It serves as the interpreter's context, whose Done method is called before
+// every instruction.
+//
+// Memory is checked in three stages, each of which keeps the next, more expensive one rare: charge adds up estimates,
+// poll reads the allocation counter of the process, and measure traverses the script's values.
 type budget struct {
 	context.Context
-	host  any // see Host
-	steps int
-	bytes int
+	state *state
+	done  <-chan struct{} // closed once the script must stop
+	err   error           // see stop
 
-	random *rand.Rand // created on first use
+	// All in bytes.
+	credit   int    // estimated allocations until the next poll
+	held     int    // reachable at the last measurement
+	baseline uint64 // the allocation counter at the last measurement
+	reserved int    // see Reserve
+	retained int    // see Retain
+	granted  int    // what the script may use before it is measured again
 }
 
-// ended is a closed channel, returned by Done to abort a script.
+// ended is a closed channel.
 var ended = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-func (b *budget) reset(ctx context.Context, host any) {
-	*b = budget{Context: ctx, host: host, steps: maxSteps, bytes: maxBytes}
-}
-
-// Done charges one instruction and aborts the script if the budget is exhausted.
-func (b *budget) Done() <-chan struct{} {
-	b.steps--
-	if b.steps < 0 || b.steps%checkSteps == 0 && b.Context.Err() != nil {
-		b.steps = -1 // keep pcall from resuming the script
-		return ended
-	}
-	return nil
-}
-
-// Err implements context.Context.
-func (b *budget) Err() error {
-	if b.steps < 0 {
-		return ErrLimit
-	}
-	return nil
-}
-
 func budgetOf(l *lua.LState) *budget { return l.Context().(*budget) }
 
-// work charges steps for an expensive function and aborts the script if the budget is exhausted.
-func work(l *lua.LState, steps int) {
+// Done charges for one instruction, which may copy the values on the stack into a table.
+func (b *budget) Done() <-chan struct{} {
+	b.charge(instructionBytes + slotBytes*b.state.GetTop())
+	return b.done
+}
+
+// Err returns the reason why the script must stop, or nil.
+func (b *budget) Err() error {
+	if b.err != nil || b.Context.Err() == nil {
+		return b.err
+	}
+	return context.Cause(b.Context)
+}
+
+// stop makes every further instruction fail, so that pcall cannot resume the script.
+func (b *budget) stop(err error) { b.err, b.done = err, ended }
+
+// Abort stops the script with an error that pcall cannot catch, and that Run returns.
+func Abort(l *lua.LState, err error) {
 	b := budgetOf(l)
-	if b.steps -= steps; b.steps < 0 {
-		l.RaiseError("%v", ErrLimit)
+	b.stop(err)
+	b.check()
+}
+
+// check raises a Lua error if the script must stop.
+func (b *budget) check() {
+	select {
+	case <-b.done:
+		b.state.RaiseError("%v", b.Err())
+	default:
 	}
 }
 
-// Spend charges for an allocation in advance and aborts the script if the budget is exhausted.
-func Spend(l *lua.LState, bytes int) {
-	b := budgetOf(l)
-	if bytes < 0 || bytes > b.bytes {
-		b.steps = -1
-		l.RaiseError("%v", ErrLimit)
+// charge notes that the script may have allocated about so many bytes.
+func (b *budget) charge(bytes int) {
+	if b.credit -= bytes; b.credit < 0 {
+		b.poll()
 	}
-	b.bytes -= bytes
 }
 
-// builder builds a string at the expense of a script's budget.
+// poll measures the script, unless the whole process has allocated too little for the script to exceed its grant.
+func (b *budget) poll() {
+	b.state.frames.forgetTailCalls()
+	headroom := b.granted - b.held - b.reserved - b.retained - int(allocated()-b.baseline)
+	if headroom < minCredit && b.err == nil {
+		headroom = b.measure()
+	}
+	b.credit = min(max(headroom, minCredit), maxCredit)
+}
+
+// measure stops the script if it holds too much. Otherwise it renews the grant, and returns the room to grow in bytes.
+func (b *budget) measure() (headroom int) {
+	pool := b.state.pool
+	b.held = b.state.reachableBytes()
+	b.baseline = allocated()
+	used := b.held + b.reserved + b.retained
+	headroom = used/2 + 2*minCredit
+	switch {
+	case used > pool.scriptBytes:
+		b.stop(errMemory)
+	case !pool.regrant(b.granted, used+headroom):
+		b.stop(errOverloaded)
+	default:
+		b.granted = used + headroom
+	}
+	return headroom
+}
+
+// allocated returns the number of bytes that the process has ever allocated.
+func allocated() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}
+
+// metered wraps a library function. It releases the function's reservations and charges for its results. After an
+// error, the enclosing pcall does both.
+func metered(function lua.LGFunction) lua.LGFunction {
+	return func(l *lua.LState) int {
+		b := budgetOf(l)
+		reserved := b.reserved
+		results := function(l)
+		b.reserved = reserved
+		bytes := 0
+		for i := range results {
+			bytes += shallowBytes(l.Get(l.GetTop() - i))
+		}
+		b.charge(bytes)
+		return results
+	}
+}
+
+// Reserve counts memory that the calling library function is about to allocate, until that function returns. It raises
+// a Lua error if the script exceeds any limit.
+func Reserve(l *lua.LState, bytes int) {
+	b := budgetOf(l)
+	if bytes > b.state.pool.scriptBytes {
+		Abort(l, errMemory)
+	}
+	b.reserved += bytes
+	b.charge(bytes)
+	b.check()
+}
+
+// Retain counts memory that the host keeps for the script, until the script ends.
+func Retain(l *lua.LState, bytes int) {
+	b := budgetOf(l)
+	b.retained += bytes
+	b.charge(bytes)
+}
+
+// builder builds a string from reserved memory.
 type builder struct {
 	strings.Builder
 	l *lua.LState
 }
 
 func (b *builder) write(part string) {
-	Spend(b.l, len(part))
+	Reserve(b.l, len(part))
 	b.WriteString(part)
 }
 
-// Host returns the host value passed to Run, for use by the functions that Pool.Open adds.
-func Host(l *lua.LState) any { return budgetOf(l).host }
+// quote writes text between double quotes. escaper must replace single bytes.
+func (b *builder) quote(text string, escaper *strings.Replacer) {
+	b.write(`"`)
+	for text != "" {
+		n := min(len(text), 4096) // escaping multiplies the size
+		b.write(escaper.Replace(text[:n]))
+		text = text[n:]
+	}
+	b.write(`"`)
+}

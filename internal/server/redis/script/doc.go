@@ -1,8 +1,21 @@
-// Package script runs client-supplied Lua scripts under resource limits, so that no script can starve the node's other
-// clients.
+// Package script runs client-supplied Lua scripts in a sandbox that limits their time and memory. The interpreter,
+// gopher-lua, has no limits of its own.
 //
-// Each script has an instruction budget, an allocation budget and a deadline. The interpreter, gopher-lua, has no such
-// limits, so [Compile] rewrites every concatenation and table assignment into a call to a metered function
-// (rewrite.go). The string and table libraries are metered too (strings.go). Lua patterns are translated to regular
-// expressions, which match in linear time (pattern.go).
+// # Time
+//
+// A script stops at its timeout, or when its context ends. The interpreter checks before every instruction, and so does
+// every loop in a library function that can take more than linear time.
+//
+// # Memory
+//
+// A script is charged for the memory that it can reach, whichever function allocated it; garbage is free. Measuring
+// (heap.go) costs as much as a garbage collection, so it is repeated only when the script may have grown by half
+// (budget.go). That would be too late for an operation whose result can be much larger than its operands, so these call
+// [Reserve] first. [Compile] turns the two such operators, concatenation and table assignment, into function calls
+// (rewrite.go).
+//
+// # Isolation
+//
+// Interpreters are reused, and their libraries are read-only. Isolation does not depend on that check: an interpreter
+// is reused only if everything that a script can reach still equals a snapshot taken at its creation (snapshot.go).
 package script

@@ -1,8 +1,8 @@
 package script
 
 import (
-	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"io"
 	"math"
 	"strconv"
@@ -11,18 +11,18 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// null represents JSON null, since a Lua table cannot hold nil.
-var null = &lua.LUserData{Value: "null", Metatable: lua.LNil}
-
 // openJSON returns the cjson library.
 func openJSON(l *lua.LState) *lua.LTable {
+	null := l.NewUserData() // represents JSON null, since a table cannot hold nil; there is no other userdata
 	library := l.SetFuncs(l.NewTable(), map[string]lua.LGFunction{
-		"encode": func(l *lua.LState) int { return push(l, lua.LString(encode(l, l.CheckAny(1), 0))) },
+		"encode": func(l *lua.LState) int {
+			out := &builder{l: l}
+			encode(out, l.CheckAny(1), 0)
+			return push(l, lua.LString(out.String()))
+		},
 		"decode": func(l *lua.LState) int {
-			text := l.CheckString(1)
-			Spend(l, 4*elementBytes*len(text)) // tables are larger than their JSON
-			d := json.NewDecoder(strings.NewReader(text))
-			value := decode(l, d, 0)
+			d := decoder{json.NewDecoder(strings.NewReader(l.CheckString(1))), l, null}
+			value := d.value(0)
 			if _, err := d.Token(); err != io.EOF {
 				l.RaiseError(invalidJSON)
 			}
@@ -38,77 +38,86 @@ const invalidJSON = "Expected value but found invalid token"
 // maxNesting is the maximum nesting depth of arrays and objects.
 const maxNesting = 1000
 
-func encode(l *lua.LState, value lua.LValue, depth int) (text string) {
+func encode(out *builder, value lua.LValue, depth int) {
 	switch v := value.(type) {
 	case lua.LBool:
-		text = v.String()
+		out.write(v.String())
 	case lua.LNumber:
 		if math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) {
-			l.RaiseError("Cannot serialise number: must not be NaN or Inf")
+			out.l.RaiseError("Cannot serialise number: must not be NaN or Inf")
 		}
-		text = strconv.FormatFloat(float64(v), 'g', 14, 64)
+		out.write(strconv.FormatFloat(float64(v), 'g', 14, 64))
 	case lua.LString:
-		text = encodeText(string(v))
+		out.quote(string(v), jsonEscaper)
 	case *lua.LTable:
 		if depth > maxNesting {
-			l.RaiseError("Cannot serialise, excessive depth (%d)", depth)
+			out.l.RaiseError("Cannot serialise, excessive depth (%d)", depth)
 		}
-		text = encodeTable(l, v, depth)
+		encodeTable(out, v, depth)
+	case *lua.LNilType, *lua.LUserData:
+		out.write("null")
 	default:
-		if value != lua.LNil && value != null {
-			l.RaiseError("Cannot serialise %s: type not supported", value.Type())
-		}
-		text = "null"
+		out.l.RaiseError("Cannot serialise %s: type not supported", value.Type())
 	}
-	Spend(l, len(text))
-	return text
 }
 
-// encodeText encodes a string as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
-func encodeText(s string) string {
-	text := []byte{'"'}
-	for _, c := range []byte(s) {
-		if i := strings.IndexByte("\"\\/\b\t\n\f\r", c); i >= 0 {
-			text = append(text, '\\', `"\/btnfr`[i])
-		} else if c < ' ' || c == 0x7f {
-			text = hex.AppendEncode(append(text, `\u00`...), []byte{c})
-		} else {
-			text = append(text, c)
-		}
+// jsonEscaper escapes as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
+var jsonEscaper = func() *strings.Replacer {
+	pairs := []string{
+		`"`, `\"`, `\`, `\\`, "/", `\/`, "\b", `\b`, "\t", `\t`, "\n", `\n`, "\f", `\f`, "\r", `\r`, "\x7f", `\u007f`,
 	}
-	return string(append(text, '"'))
-}
+	for c := range ' ' { // the earlier pairs take precedence
+		pairs = append(pairs, string(c), fmt.Sprintf(`\u%04x`, c))
+	}
+	return strings.NewReplacer(pairs...)
+}()
 
-func encodeTable(l *lua.LState, table *lua.LTable, depth int) string {
-	var members []string
-	keys := 0
+func encodeTable(out *builder, table *lua.LTable, depth int) {
+	keys, separator := 0, ""
 	table.ForEach(func(_, _ lua.LValue) { keys++ })
 	if keys > 0 && keys == table.Len() {
+		out.write("[")
 		for i := range keys {
-			members = append(members, encode(l, table.RawGetInt(i+1), depth+1))
+			out.write(separator)
+			encode(out, table.RawGetInt(i+1), depth+1)
+			separator = ","
 		}
-		return "[" + strings.Join(members, ",") + "]"
+		out.write("]")
+		return
 	}
+	out.write("{")
 	table.ForEach(func(key, value lua.LValue) {
 		if !lua.LVCanConvToString(key) {
-			l.RaiseError("Cannot serialise table: table key must be a number or string")
+			out.l.RaiseError("Cannot serialise table: table key must be a number or string")
 		}
-		name := encode(l, lua.LString(key.String()), depth) // charged now, because value may contain the key again
-		members = append(members, name+":"+encode(l, value, depth+1))
+		out.write(separator)
+		out.quote(key.String(), jsonEscaper)
+		out.write(":")
+		encode(out, value, depth+1)
+		separator = ","
 	})
-	return "{" + strings.Join(members, ",") + "}"
+	out.write("}")
 }
 
-func nextToken(l *lua.LState, d *json.Decoder) json.Token {
+// decoder converts JSON to Lua values. It reserves their memory, as they are unreachable until it returns.
+type decoder struct {
+	*json.Decoder
+	l    *lua.LState
+	null lua.LValue
+}
+
+func (d decoder) next() json.Token {
 	token, err := d.Token()
 	if err != nil {
-		l.RaiseError(invalidJSON)
+		d.l.RaiseError(invalidJSON)
 	}
+	text, _ := token.(string)
+	Reserve(d.l, 2*slotBytes+len(text))
 	return token
 }
 
-func decode(l *lua.LState, d *json.Decoder, depth int) lua.LValue {
-	token := nextToken(l, d)
+func (d decoder) value(depth int) lua.LValue {
+	token := d.next()
 	switch t := token.(type) {
 	case bool:
 		return lua.LBool(t)
@@ -117,19 +126,24 @@ func decode(l *lua.LState, d *json.Decoder, depth int) lua.LValue {
 	case string:
 		return lua.LString(t)
 	case nil:
-		return null
+		return d.null
 	}
 	if depth > maxNesting {
-		l.RaiseError("Found too many nested data structures (%d)", depth)
+		d.l.RaiseError("Found too many nested data structures (%d)", depth)
 	}
-	table := l.NewTable()
-	for d.More() {
+	Reserve(d.l, tableBytes)
+	table := NewTable(1)
+	for first := true; d.More(); first = false {
 		if token == json.Delim('[') {
-			table.Append(decode(l, d, depth+1))
-		} else {
-			table.RawSetString(nextToken(l, d).(string), decode(l, d, depth+1))
+			table.Append(d.value(depth + 1))
+			continue
 		}
+		if first {
+			Reserve(d.l, hashBytes)
+		}
+		Reserve(d.l, keyBytes)
+		table.RawSetString(d.next().(string), d.value(depth+1))
 	}
-	nextToken(l, d) // the closing bracket
+	d.next() // the closing bracket
 	return table
 }

@@ -33,14 +33,14 @@ func toNumbers(l *lua.LState, arguments ...int) {
 
 // random implements math.random. The sequence is deterministic for a given seed.
 func random(l *lua.LState) int {
-	b := budgetOf(l)
-	if b.random == nil {
-		b.random = rand.New(rand.NewPCG(rand.Uint64(), 0))
+	s := budgetOf(l).state
+	if s.random == nil {
+		s.random = rand.New(rand.NewPCG(rand.Uint64(), 0))
 	}
 	from, to := 1, 0
 	switch l.GetTop() {
 	case 0:
-		return push(l, lua.LNumber(b.random.Float64()))
+		return push(l, lua.LNumber(s.random.Float64()))
 	case 1:
 		to = l.CheckInt(1)
 	default:
@@ -49,11 +49,11 @@ func random(l *lua.LState) int {
 	if from > to || to-from == math.MaxInt || to-from < 0 {
 		l.ArgError(l.GetTop(), "interval is empty")
 	}
-	return push(l, lua.LNumber(from+b.random.IntN(to-from+1)))
+	return push(l, lua.LNumber(from+s.random.IntN(to-from+1)))
 }
 
 func randomSeed(l *lua.LState) int {
-	budgetOf(l).random = rand.New(rand.NewPCG(uint64(l.CheckInt64(1)), 0))
+	budgetOf(l).state.random = rand.New(rand.NewPCG(uint64(l.CheckInt64(1)), 0))
 	return 0
 }
 

@@ -1,306 +1,174 @@
 package script
 
 import (
-	"errors"
-	"fmt"
-	"regexp"
+	"math"
 	"strings"
-	"unicode/utf8"
 
 	lua "github.com/yuin/gopher-lua"
 )
 
-// classes maps the letter of a Lua character class, such as the d in %d, to its POSIX class name.
-var classes = map[byte]string{
-	'a': "alpha", 'c': "cntrl", 'd': "digit", 'l': "lower",
-	'p': "punct", 's': "space", 'u': "upper", 'w': "alnum", 'x': "xdigit",
+// substring returns a copy of a part of the subject. Unlike a slice, it does not retain the rest.
+func (m *matcher) substring(s span) lua.LValue {
+	Reserve(m.l, s.end-s.start)
+	return lua.LString(strings.Clone(m.subject[s.start:s.end]))
 }
 
-// quantifiers maps Lua's repetition operators to those of regexp.
-var quantifiers = map[byte]string{'*': "*", '+': "+", '-': "*?", '?': "?"}
-
-// pattern is a compiled Lua pattern.
-type pattern struct {
-	*regexp.Regexp
-	positions []bool // for each capture, whether it is a position capture, written ()
-	anchored  bool
+// capture returns the capture with index i. If the pattern has none, the whole match is the first.
+func (m *matcher) capture(i int) span {
+	switch {
+	case i == 0 && len(m.captures) == 0:
+		return m.whole
+	case i >= len(m.captures):
+		m.l.RaiseError("invalid capture index")
+	case m.captures[i].end == unclosed:
+		m.l.RaiseError("unfinished capture")
+	}
+	return m.captures[i]
 }
 
-// compilePattern translates a Lua pattern to a regular expression, which matches in linear time. %b, %f and
-// back-references are not supported.
-func compilePattern(text string) (*pattern, error) {
-	p := &pattern{}
-	expression := []string{"(?s)"}
-	if text, p.anchored = strings.CutPrefix(text, "^"); p.anchored {
-		expression = append(expression, `\A`)
-	}
-	for text != "" {
-		part, rest := text[:1], text[1:]
-		switch {
-		case text == "$":
-			part = `\z`
-		case part == "(":
-			p.positions = append(p.positions, strings.HasPrefix(rest, ")"))
-		case part != ")":
-			var err error
-			if part, rest, err = patternItem(text); err != nil {
-				return nil, err
-			}
-			if rest != "" && quantifiers[rest[0]] != "" {
-				part, rest = part+quantifiers[rest[0]], rest[1:]
-			}
-		}
-		expression, text = append(expression, part), rest
-	}
-	var err error
-	if p.Regexp, err = regexp.Compile(strings.Join(expression, "")); err != nil {
-		return nil, fmt.Errorf("malformed pattern: %w", err)
-	}
-	return p, nil
-}
-
-// patternItem translates the single-character item that text starts with: a literal, a class or a set.
-func patternItem(text string) (item, rest string, err error) {
-	switch text[0] {
-	case '.':
-		return ".", text[1:], nil
-	case '[':
-		return patternSet(text[1:])
-	}
-	item, rest, err = patternMember(text)
-	return "[" + item + "]", rest, err
-}
-
-// patternSet translates a set. text starts after the opening bracket.
-func patternSet(text string) (set, rest string, err error) {
-	set = "["
-	text, negated := strings.CutPrefix(text, "^")
-	if negated {
-		set = "[^"
-	}
-	for text != "" {
-		var member string
-		if len(text) > 2 && text[0] != '%' && text[1] == '-' && text[2] != ']' {
-			member, text = quoted(text[0])+"-"+quoted(text[2]), text[3:]
-		} else if member, text, err = patternMember(text); err != nil {
-			return "", "", err
-		}
-		set += member
-		if rest, closed := strings.CutPrefix(text, "]"); closed { // a bracket in first place is a literal
-			return set + "]", rest, nil
-		}
-	}
-	return "", "", errors.New("malformed pattern (missing ']')")
-}
-
-// patternMember translates the literal or the escape that text starts with, for use in a set.
-func patternMember(text string) (member, rest string, err error) {
-	if text[0] != '%' {
-		return quoted(text[0]), text[1:], nil
-	}
-	if text == "%" {
-		return "", "", errors.New("malformed pattern (ends with '%')")
-	}
-	c, rest := text[1], text[2:]
-	switch class, known := classes[c|0x20]; {
-	case known && c >= 'a':
-		return "[:" + class + ":]", rest, nil
-	case known: // in uppercase
-		return "[:^" + class + ":]", rest, nil
-	case c == 'z':
-		return `\x00`, rest, nil
-	case c >= '0' && c <= '9', c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z':
-		return "", "", fmt.Errorf("%%%c is not supported in patterns", c)
-	default:
-		return quoted(c), rest, nil
-	}
-}
-
-func quoted(c byte) string { return fmt.Sprintf(`\x{%x}`, c) }
-
-// widen converts each byte of text to a rune, because Lua matches bytes whereas regexp matches runes.
-func widen(text string) string {
-	if !strings.ContainsFunc(text, func(c rune) bool { return c >= utf8.RuneSelf }) {
-		return text
-	}
-	wide := make([]rune, len(text))
-	for i := range wide {
-		wide[i] = rune(text[i])
-	}
-	return string(wide)
-}
-
-// find returns the byte offsets of the first match at or after from, or nil.
-func (p *pattern) find(l *lua.LState, text string, from int) []int {
-	if from > len(text) {
-		return nil
-	}
-	work(l, (len(text)-from)/8+10)
-	wide := widen(text[from:])
-	found := p.FindStringSubmatchIndex(wide)
-	for i, at := range found {
-		if at >= 0 {
-			if len(wide) != len(text)-from {
-				at = utf8.RuneCountInString(wide[:at])
-			}
-			found[i] = at + from
-		}
-	}
-	return found
-}
-
-// capture returns the text of a match's capture number i. Capture 0 is the whole match.
-func capture(text string, found []int, i int) string {
-	return text[max(found[2*i], 0):max(found[2*i+1], 0)]
-}
-
-// after returns the offset at which the search continues after a match. It skips a byte after an empty match.
-func after(found []int) int { return max(found[1], found[0]+1) }
-
-// captures pushes the captures of a match, or the whole match if there are none, or nil if nothing matched.
-func (p *pattern) captures(l *lua.LState, text string, found []int) int {
-	if found == nil {
-		return push(l, lua.LNil)
-	}
-	if len(p.positions) == 0 {
-		return push(l, lua.LString(capture(text, found, 0)))
-	}
-	for i, isPosition := range p.positions {
-		if isPosition {
-			l.Push(lua.LNumber(found[2*i+2] + 1))
+// pushCaptures pushes the captures of the last match, or the whole match if there are none, and returns their number.
+func (m *matcher) pushCaptures() int {
+	count, reserved := max(len(m.captures), 1), m.budget.reserved
+	for i := range count {
+		if c := m.capture(i); c.end == position {
+			m.l.Push(lua.LNumber(c.start + 1))
 		} else {
-			l.Push(lua.LString(capture(text, found, i+1)))
+			m.l.Push(m.substring(c))
+		}
+		m.budget.reserved = reserved // the capture is reachable now
+	}
+	return count
+}
+
+// start returns the offset at which string.find and string.match begin searching.
+func (m *matcher) start() int {
+	from := m.l.OptInt(3, 1)
+	if from < 0 {
+		from += len(m.subject) + 1
+	}
+	return min(max(from, 1)-1, len(m.subject))
+}
+
+// index returns the offset of the first occurrence of text at or after from. It searches for a short prefix, because
+// strings.Index can take quadratic time for a long one.
+func (m *matcher) index(text string, from int) int {
+	for prefix := text[:min(len(text), 32)]; ; from++ {
+		m.budget.check()
+		skip := strings.Index(m.subject[from:], prefix)
+		if skip < 0 {
+			return noMatch
+		}
+		if from += skip; strings.HasPrefix(m.subject[from:], text) {
+			return from
 		}
 	}
-	return len(p.positions)
-}
-
-// checkPattern compiles the second argument of a string function.
-func checkPattern(l *lua.LState) *pattern {
-	text := l.CheckString(2)
-	Spend(l, 100*len(text))
-	p, err := compilePattern(text)
-	if err != nil {
-		l.RaiseError("%v", err)
-	}
-	return p
-}
-
-// start returns the offset at which string.find and string.match begin searching. It may be past the end of text.
-func start(l *lua.LState, text string) int {
-	from := l.OptInt(3, 1)
-	if from < 0 {
-		from += len(text) + 1
-	}
-	return max(from, 1) - 1
 }
 
 func find(l *lua.LState) int {
-	text := l.CheckString(1)
-	from := start(l, text)
-	if from > len(text) {
-		return push(l, lua.LNil)
-	}
-	if what := l.CheckString(2); l.ToBool(4) || !strings.ContainsAny(what, "^$*+?.([%-") {
-		if at := strings.Index(text[from:], what); at >= 0 {
-			return push(l, lua.LNumber(from+at+1), lua.LNumber(from+at+len(what)))
+	m := newMatcher(l)
+	if text := l.CheckString(2); l.ToBool(4) || !strings.ContainsAny(text, "^$*+?.([%-") {
+		if at := m.index(text, m.start()); at != noMatch {
+			return push(l, lua.LNumber(at+1), lua.LNumber(at+len(text)))
 		}
 		return push(l, lua.LNil)
 	}
-	p := checkPattern(l)
-	found := p.find(l, text, from)
-	if found == nil {
+	if !m.find(m.start()) {
 		return push(l, lua.LNil)
 	}
-	results := push(l, lua.LNumber(found[0]+1), lua.LNumber(found[1]))
-	if len(p.positions) > 0 {
-		results += p.captures(l, text, found)
+	results := push(l, lua.LNumber(m.whole.start+1), lua.LNumber(m.whole.end))
+	if len(m.captures) > 0 {
+		results += m.pushCaptures()
 	}
 	return results
 }
 
 func match(l *lua.LState) int {
-	text := l.CheckString(1)
-	from := start(l, text)
-	if from > len(text) {
-		return push(l, lua.LNil)
+	if m := newMatcher(l); m.find(m.start()) {
+		return m.pushCaptures()
 	}
-	p := checkPattern(l)
-	return p.captures(l, text, p.find(l, text, from))
+	return push(l, lua.LNil)
 }
 
+// gmatch returns an iterator. Its state is in upvalues, where it can be measured: the subject, the pattern and the next
+// offset. As in Lua 5.1, the pattern cannot be anchored.
 func gmatch(l *lua.LState) int {
-	text, p, from := l.CheckString(1), checkPattern(l), 0
-	return push(l, l.NewFunction(func(l *lua.LState) int {
-		found := p.find(l, text, from)
-		if from = len(text) + 1; found != nil {
-			from = after(found)
-		}
-		return p.captures(l, text, found)
-	}))
+	subject, pattern := lua.LString(l.CheckString(1)), lua.LString(l.CheckString(2))
+	return push(l, l.NewClosure(metered(nextMatch), subject, pattern, lua.LNumber(0)))
+}
+
+func nextMatch(l *lua.LState) int {
+	subject, pattern, offset := lua.UpvalueIndex(1), lua.UpvalueIndex(2), lua.UpvalueIndex(3)
+	m := &matcher{l: l, budget: budgetOf(l), subject: l.ToString(subject), pattern: l.ToString(pattern)}
+	if !m.find(l.ToInt(offset)) {
+		return 0
+	}
+	l.Replace(offset, lua.LNumber(m.after()))
+	return m.pushCaptures()
 }
 
 func gsub(l *lua.LState) int {
-	text, p, most := l.CheckString(1), checkPattern(l), l.OptInt(4, lua.MaxArrayIndex)
-	if p.anchored {
+	m, most := newMatcher(l), l.OptInt(4, math.MaxInt)
+	if m.anchored {
 		most = min(most, 1)
 	}
-	changed := builder{l: l}
+	changed := &builder{l: l}
 	count, done := 0, 0
-	for from := 0; count < most; count++ {
-		found := p.find(l, text, from)
-		if found == nil {
-			break
-		}
-		changed.write(text[done:found[0]])
-		changed.write(p.replacement(l, text, found))
-		done, from = found[1], after(found)
+	for from := 0; count < most && m.find(from); count++ {
+		changed.write(m.subject[done:m.whole.start])
+		m.replace(changed)
+		done, from = m.whole.end, m.after()
 	}
-	changed.write(text[done:])
+	changed.write(m.subject[done:])
 	return push(l, lua.LString(changed.String()), lua.LNumber(count))
 }
 
-// replacement returns the substitution for a match, according to gsub's third argument: a string, table or function.
-func (p *pattern) replacement(l *lua.LState, text string, found []int) string {
+// replace writes the substitution for a match, according to gsub's third argument: a string, table or function.
+func (m *matcher) replace(out *builder) {
 	var made lua.LValue
-	top := l.GetTop()
-	defer l.SetTop(top)
+	l, top := m.l, m.l.GetTop()
 	switch by := l.Get(3).(type) {
 	case lua.LString, lua.LNumber:
-		return p.expand(l, lua.LVAsString(by), text, found)
+		m.expand(out, lua.LVAsString(by))
+		return
 	case *lua.LTable:
-		p.captures(l, text, found)
+		m.pushCaptures()
 		made = l.GetTable(by, l.Get(top+1))
 	case *lua.LFunction:
 		l.Push(by)
-		l.Call(p.captures(l, text, found), 1)
+		l.Call(m.pushCaptures(), 1)
 		made = l.Get(-1)
 	default:
 		l.ArgError(3, "string/function/table expected")
 	}
 	if lua.LVIsFalse(made) {
-		return capture(text, found, 0)
+		out.write(m.subject[m.whole.start:m.whole.end])
+	} else {
+		out.write(lua.LVAsString(made))
 	}
-	return lua.LVAsString(made)
+	l.SetTop(top)
 }
 
-// expand substitutes the captures for %0 through %9.
-func (p *pattern) expand(l *lua.LState, form, text string, found []int) string {
-	made := builder{l: l}
+// expand writes form, substituting the match for %0 and its captures for %1 through %9.
+func (m *matcher) expand(out *builder, form string) {
 	for {
 		plain, rest, _ := strings.Cut(form, "%")
-		made.write(plain)
+		out.write(plain)
 		if rest == "" {
-			return made.String()
+			return
 		}
 		form = rest[1:]
-		switch i := int(rest[0]) - '0'; {
-		case i < 0 || i > 9:
-			made.write(rest[:1])
-		case i > max(len(p.positions), 1):
-			l.RaiseError("invalid capture index")
-		default: // without captures, %1 is the whole match
-			made.write(capture(text, found, min(i, len(p.positions))))
+		if !isDigit(rest[0]) {
+			out.write(rest[:1])
+			continue
+		}
+		c := m.whole
+		if rest[0] != '0' {
+			c = m.capture(int(rest[0] - '1'))
+		}
+		if c.end == position {
+			out.write(lua.LNumber(c.start + 1).String())
+		} else {
+			out.write(m.subject[c.start:c.end])
 		}
 	}
 }

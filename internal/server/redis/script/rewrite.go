@@ -17,32 +17,70 @@ const (
 	maxText = 256 << 10
 	// maxDepth limits the nesting of expressions and blocks, on which the compiler recurses.
 	maxDepth = 250
+	// maxFunctions limits the function definitions in a script, for each of which the compiler allocates protoBytes.
+	maxFunctions = 1000
+	protoBytes   = 7 << 10
 )
 
-// Names of the metered functions. They contain spaces, so scripts cannot refer to them.
+// Names of the functions that rewrite inserts. They contain spaces, so scripts cannot refer to them.
 const (
 	concatName = "concat strings"
 	assignName = "assign to a table"
 	keyName    = "key of a table"
+	tableName  = "construct a table"
 )
 
 // Compile compiles a script. name identifies it in error messages.
 func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	if len(text) > maxText {
-		return nil, ErrLimit
+		return nil, fmt.Errorf("the script is longer than %d bytes", maxText)
 	}
 	block, err := parse.Parse(strings.NewReader(text), name)
 	if err != nil {
 		return nil, err
 	}
-	if err := rewrite(reflect.ValueOf(block), 0); err != nil {
+	if err := new(rewriter).rewrite(reflect.ValueOf(block), 0); err != nil {
 		return nil, err
 	}
-	return lua.Compile(block, name)
+	if script, err = lua.Compile(block, name); err != nil {
+		return nil, err
+	}
+	dropSizeHints(script)
+	return script, nil
 }
 
-// rewrite replaces the concatenations and table assignments under node with calls to the metered functions.
-func rewrite(node reflect.Value, depth int) error {
+// dropSizeHints makes table constructors start with the smallest map, as NewTable does.
+func dropSizeHints(function *lua.FunctionProto) {
+	const opcodeShift, hintShift, hintMask = 26, 9, 0x1ff
+	for i, instruction := range function.Code {
+		if int(instruction>>opcodeShift) == lua.OP_NEWTABLE {
+			function.Code[i] = instruction&^(hintMask<<hintShift) | 1<<hintShift
+		}
+	}
+	for _, inner := range function.FunctionPrototypes {
+		dropSizeHints(inner)
+	}
+}
+
+// Size estimates the memory that a compiled script uses, in bytes.
+func Size(script *lua.FunctionProto) int {
+	const perInstruction = 32 // mostly debug information
+	bytes := protoBytes + perInstruction*len(script.Code)
+	for _, constant := range script.Constants {
+		bytes += 2*slotBytes + shallowBytes(constant)
+	}
+	for _, inner := range script.FunctionPrototypes {
+		bytes += Size(inner)
+	}
+	return bytes
+}
+
+type rewriter struct {
+	functions int // definitions seen so far
+}
+
+// rewrite replaces the concatenations and table assignments under node with function calls.
+func (r *rewriter) rewrite(node reflect.Value, depth int) error {
 	if depth > maxDepth {
 		return errors.New("chunk has too many syntax levels")
 	}
@@ -51,19 +89,24 @@ func rewrite(node reflect.Value, depth int) error {
 		if node.IsNil() {
 			return nil
 		}
-		if err := rewrite(node.Elem(), depth); err != nil {
+		if err := r.rewrite(node.Elem(), depth); err != nil {
 			return err
 		}
 	case reflect.Slice:
 		for i := range node.Len() {
-			if err := rewrite(node.Index(i), depth); err != nil {
+			if err := r.rewrite(node.Index(i), depth); err != nil {
 				return err
 			}
 		}
 	case reflect.Struct:
+		if node.Type() == reflect.TypeFor[ast.FunctionExpr]() {
+			if r.functions++; r.functions > maxFunctions {
+				return fmt.Errorf("the script defines more than %d functions", maxFunctions)
+			}
+		}
 		for i := range node.NumField() {
 			if node.Type().Field(i).IsExported() {
-				if err := rewrite(node.Field(i), depth+1); err != nil {
+				if err := r.rewrite(node.Field(i), depth+1); err != nil {
 					return err
 				}
 			}
@@ -83,7 +126,7 @@ func rewrite(node reflect.Value, depth int) error {
 	case *ast.TableExpr:
 		for _, field := range old.Fields {
 			if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
-				field.Key = call(old, keyName, field.Key)
+				field.Key, replacement = call(old, keyName, field.Key), call(old, tableName, old)
 			}
 		}
 	}

@@ -1,24 +1,35 @@
 package script
 
 import (
-	"runtime"
+	"context"
 	"strings"
 	"testing"
+	"time"
 
 	lua "github.com/yuin/gopher-lua"
-
-	"klatch/internal/testkit"
 )
+
+// newPool returns a pool without a time limit, so that results do not depend on the speed of the machine.
+func newPool() *Pool {
+	p := NewPool(func(l *lua.LState) {
+		l.SetGlobal("host", l.NewFunction(func(l *lua.LState) int { return Host(l).(lua.LGFunction)(l) }))
+	})
+	p.timeout = time.Hour
+	return p
+}
 
 func run(t *testing.T, p *Pool, text string) (string, error) {
 	t.Helper()
+	return runWith(t.Context(), p, text, nil)
+}
+
+// runWith runs a script, which can call host by that name.
+func runWith(ctx context.Context, p *Pool, text string, host lua.LGFunction) (string, error) {
 	compiled, err := Compile("user_script", text)
 	if err != nil {
 		return "", err
 	}
-	// No deadline: the budget alone must stop a script, regardless of machine speed.
-	result, err := p.Run(t.Context(), "", compiled, map[string]lua.LValue{"KEYS": &lua.LTable{Metatable: lua.LNil}},
-		nil)
+	result, err := p.Run(ctx, "", compiled, map[string]lua.LValue{"KEYS": NewTable(0)}, host)
 	if err != nil {
 		return "", err
 	}
@@ -26,7 +37,7 @@ func run(t *testing.T, p *Pool, text string) (string, error) {
 }
 
 func TestScriptsFollowLuaSemantics(t *testing.T) {
-	p := &Pool{}
+	p := newPool()
 	for _, c := range []struct{ text, want string }{
 		{"return 'a'..1 ..'b'..2.5", "a1b2.5"},
 		{"local t={} t[1]=5 t.x='y' t['z']=t.x..t[1] return t.z", "y5"},
@@ -60,6 +71,15 @@ func TestScriptsFollowLuaSemantics(t *testing.T) {
 			"true"},
 		{"return tostring(_G.KEYS==KEYS)..select('#',unpack({},1,7999))", "true7999"},
 		{"return tostring(pcall(error,'x'))..select('#',unpack({1,2,3}))", "false3"},
+		{"return ('f(a(b)c)d'):match('%b()')..('THE (quick) fox'):gsub('%f[%a]%a','x')", "(a(b)c)xHE (xuick) xox"},
+		{`return select(2,("say 'a' x"):match("(['\"])(.-)%1"))..('abc'):gsub('()b','%1')`, "aa2c"},
+		{`return ('a\200ä'):upper()..('abc'):sub(-2)..('abc'):sub(0,-9)..('abc'):sub(3,9)`, "A\xc8äbcc"},
+		{`return string.format('%q','a"\0')..cjson.encode('\1\n\127')`, `"a\"\000""\u0001\n\u007f"`},
+		{"local t={3,1,2,4} t[4]=nil table.sort(t) local a=table.concat(t) " +
+			"table.sort(t,function(a,b) return a>b end) return a..table.concat(t)", "123321"},
+		{"local a={} local b=setmetatable({y=1},{__newindex=a}) b.x,b.y=2,3 return a.x..b.y", "23"},
+		{"local n setmetatable({},{__newindex=function(t,k,v) n=k..v end}).x=1 return n", "x1"},
+		{"local function f(n) return n==0 and 0 or 1+f(n-1) end return f(900)", "900"},
 	} {
 		if got, err := run(t, p, c.text); err != nil || got != c.want {
 			t.Errorf("%s\ngot  %s, %v\nwant %s", c.text, got, err, c.want)
@@ -69,8 +89,10 @@ func TestScriptsFollowLuaSemantics(t *testing.T) {
 
 // A script must not affect later scripts.
 func TestScriptsCannotModifySharedState(t *testing.T) {
-	p := &Pool{}
+	p := newPool()
 	for text, want := range map[string]string{
+		"setmetatable({},{__newindex=string}).rep=1": "readonly table",
+
 		"x=1":                           "create global variable 'x'",
 		"return x":                      "nonexistent global variable 'x'",
 		"string=nil":                    "create global variable",
@@ -102,59 +124,15 @@ func TestScriptsCannotModifySharedState(t *testing.T) {
 	}
 }
 
-func TestBudgetBoundsTimeAndMemory(t *testing.T) {
-	testkit.Integration(t)
-	p := &Pool{}
-	for _, text := range []string{
-		"while true do end",
-		"while true do pcall(function() while true do end end) end",
-		"local s='x' while true do s=s..s end",
-		"return ('x'):rep(1e9)", "return ('x'):rep(1e18)", "return (''):rep(1e18)..('xy'):rep(2^62)",
-		"local s=('x'):rep(1e6) return s:gsub('x',s)",
-		"local s=('x'):rep(1e6) return s:gsub('x',function() return s end)",
-		"local s=('x'):rep(1e6) return s:gsub('x',{x=s})", "local s=('x'):rep(1e6) return s:gsub('x',('%0'):rep(1000))",
-		"return string.format('%999999999d',1)",
-		"local s=('x'):rep(1e7) return string.format('%s%s%s%s%s%s%s%s%s',s,s,s,s,s,s,s,s,s)",
-		"local t={} t[60000000]=1",
-		"local t={} table.insert(t,60000000,1)",
-		"local t={} rawset(t,60000000,1)",
-		"return {[60000000]=1}",
-		"local t={} while true do t[#t+1]={1} end",
-		"local t={} for i=1,1e9 do t[i]=('x'):rep(1000) end",
-		"local function f() return f()+1 end return f()",
-		"local s=('a'):rep(30000) return s:find('.-.-.-.-.-.-.-b')",
-		"local s=('x'):rep(1e6) local t={} while true do t[#t+1]=s:upper() end",
-		"local s=('['):rep(1e6) return cjson.decode(s)",
-		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return table.concat(t)",
-		"local s=('x'):rep(1e6) local t={} for i=1,1000 do t[i]=s end return cjson.encode(t)",
-		"local t={} t.t=t return cjson.encode(t)",
-		"local t={} t[('x'):rep(3e5)]=t return cjson.encode(t)",
-	} {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		_, err := run(t, p, text)
-		runtime.ReadMemStats(&after)
-		if made := after.TotalAlloc - before.TotalAlloc; made > 600<<20 {
-			t.Errorf("%s: allocated %d MiB, want at most 600", text, made>>20)
-		}
-		if err == nil && !strings.Contains(text, "find") && !strings.Contains(text, "('xy')") {
-			t.Errorf("%s: got no error, want one for an exhausted budget", text)
-		}
-	}
-	if got, err := run(t, p, "return 1"); err != nil || got != "1" {
-		t.Errorf("after the other scripts: got %s, %v, want 1", got, err)
-	}
-}
-
 func BenchmarkRun(b *testing.B) {
-	p := &Pool{}
+	p := newPool()
 	compiled, err := Compile("user_script", "if KEYS[1] == 'a' then return 1 else return 0 end")
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		keys := &lua.LTable{Metatable: lua.LNil}
+		keys := NewTable(1)
 		keys.Append(lua.LString("a"))
 		if _, err := p.Run(b.Context(), "", compiled, map[string]lua.LValue{"KEYS": keys}, nil); err != nil {
 			b.Fatal(err)

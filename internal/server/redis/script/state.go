@@ -1,25 +1,28 @@
 package script
 
 import (
-	"context"
-	"sync"
+	"math/rand/v2"
 
 	lua "github.com/yuin/gopher-lua"
 )
 
-// Pool runs scripts, reusing interpreters between them.
-type Pool struct {
-	// Open, if not nil, adds libraries to the global variables of each new interpreter.
-	Open func(l *lua.LState)
-
-	states sync.Pool
-}
-
-// state is one interpreter. The only script-modifiable state that outlives a script is Env, which Run clears.
+// state is one interpreter.
 type state struct {
 	*lua.LState
-	tenant string // an interpreter serves a single tenant
+	pool      *Pool
+	tenant    string // an interpreter serves a single tenant
+	registers *registers
+	frames    *frames
+	snapshot  *snapshot
+
+	execution
+}
+
+// execution is the part of an interpreter that belongs to one script.
+type execution struct {
+	host   any // see Host
 	budget budget
+	random *rand.Rand // created on first use
 }
 
 // removed lists the Lua functions that read files, compile source, or would let a script affect the next one.
@@ -28,13 +31,21 @@ var removed = []string{
 	"print", "_printregs", "collectgarbage", "newproxy", "setfenv", "getfenv",
 }
 
-// maxValues is the size limit of a script's stack. Redis allows unpack to return 8000 values.
-const maxValues = 20_000
+const (
+	// maxValues is the size limit of a script's stack. Redis allows unpack to return 8000 values.
+	maxValues = 20_000
+	// initialValues is the initial size of the stack, which is cleared after every script.
+	initialValues = 512
+	// maxCalls limits the depth of calls. The cost of an error's traceback is quadratic in it.
+	maxCalls = 1000
+)
 
 func (p *Pool) newState(tenant string) *state {
-	s := &state{LState: lua.NewState(lua.Options{SkipOpenLibs: true, RegistryMaxSize: maxValues}), tenant: tenant}
-	s.budget.reset(context.Background(), nil)
-	s.SetContext(&s.budget)
+	s := &state{pool: p, tenant: tenant, LState: lua.NewState(lua.Options{
+		SkipOpenLibs: true, CallStackSize: maxCalls,
+		RegistrySize: initialValues, RegistryGrowStep: 2 * initialValues, RegistryMaxSize: maxValues,
+	})}
+	s.registers, s.frames = stacksOf(s.LState)
 	for _, library := range []lua.LGFunction{lua.OpenBase, lua.OpenTable, lua.OpenString, lua.OpenMath} {
 		s.Push(s.NewFunction(library))
 		s.Call(0, 0)
@@ -44,9 +55,8 @@ func (p *Pool) newState(tenant string) *state {
 	}
 	s.SetGlobal("cjson", openJSON(s.LState))
 	s.SetGlobal("bit", openBit(s.LState))
-	if p.Open != nil {
-		p.Open(s.LState)
-	}
+	p.open(s.LState)
+	s.replaceFunctions()
 
 	// Scripts get an empty table as their globals. Its metatable looks names up in the real one.
 	all := s.G.Global
@@ -67,10 +77,70 @@ func (p *Pool) newState(tenant string) *state {
 	s.Env = &lua.LTable{Metatable: meta}
 	s.SetGlobal("_G", s.Env)
 
-	protected := map[lua.LValue]bool{all: true, meta: true}
-	all.ForEach(func(_, value lua.LValue) { protected[value] = true })
-	s.replace(protected)
+	s.snapshot = takeSnapshot(s.LState)
+	for function := range s.snapshot.functions {
+		function.GFunction = metered(function.GFunction)
+	}
+	s.SetContext(&s.budget)
 	return s
+}
+
+// replaceFunctions adds the functions that Compile relies on, and replaces those of gopher-lua that differ from Lua's,
+// cannot be interrupted, or could allocate without bound.
+func (s *state) replaceFunctions() {
+	library := func(name string) *lua.LTable { return s.GetGlobal(name).(*lua.LTable) }
+	wrap := func(library *lua.LTable, name string, before func(*lua.LState)) {
+		old := library.RawGetString(name).(*lua.LFunction)
+		library.RawSetString(name, s.NewFunction(func(l *lua.LState) int {
+			before(l)
+			return old.GFunction(l)
+		}))
+	}
+	modifies := func(l *lua.LState) { checkWritable(l, l.CheckTable(1)) }
+
+	all := s.SetFuncs(s.G.Global, map[string]lua.LGFunction{
+		concatName: concat, assignName: setElement, keyName: constructorKey, tableName: constructed,
+	})
+	wrap(all, "tonumber", func(l *lua.LState) {
+		if l.GetTop() == 1 {
+			toNumbers(l, 1) // gopher-lua's version rejects 1e2
+		}
+	})
+	wrap(all, "rawset", func(l *lua.LState) { prepareWrite(l, l.CheckTable(1), l.Get(2)) })
+	wrap(all, "setmetatable", modifies) // gopher-lua would also set the metatable of all strings or numbers
+
+	table := s.SetFuncs(library("table"), map[string]lua.LGFunction{"concat": tableConcat, "sort": tableSort})
+	wrap(table, "insert", func(l *lua.LState) {
+		if modifies(l); l.GetTop() > 2 {
+			prepareWrite(l, l.CheckTable(1), lua.LNumber(l.CheckInt(2)))
+		}
+	})
+	wrap(table, "remove", modifies)
+
+	text := s.SetFuncs(library("string"), map[string]lua.LGFunction{
+		"rep": repeat, "sub": sub, "upper": mapBytes(toUpper), "lower": mapBytes(toLower), "format": format,
+		"find": find, "match": match, "gmatch": gmatch, "gfind": gmatch, "gsub": gsub,
+	})
+	text.RawSetString("dump", lua.LNil)
+
+	numbers := s.SetFuncs(library("math"), map[string]lua.LGFunction{"random": random, "randomseed": randomSeed})
+	for name, library := range map[string]*lua.LTable{"": all, "string": text, "table": table, "math": numbers} {
+		for function, arguments := range numeric[name] {
+			wrap(library, function, func(l *lua.LState) { toNumbers(l, arguments...) })
+		}
+	}
+}
+
+// reset releases the values of a finished script, and reports whether the interpreter can be reused.
+func (s *state) reset(globals map[string]lua.LValue) bool {
+	for name := range globals {
+		s.Env.RawSetString(name, lua.LNil)
+	}
+	s.SetTop(0)
+	clear(s.registers.array)
+	s.frames.dropPopped()
+	s.execution = execution{}
+	return len(s.registers.array) == initialValues && s.snapshot.matches(s.LState) // a stack never shrinks
 }
 
 // push pushes the results of a Lua function and returns their number.
@@ -81,32 +151,5 @@ func push(l *lua.LState, results ...lua.LValue) int {
 	return len(results)
 }
 
-// Run runs a script with the given global variables and returns its result. The functions added by Open can retrieve
-// host with [Host]. The error is ErrLimit, or a *lua.ApiError raised by the script.
-//
-// Tenants never share an interpreter, so a sandbox escape cannot expose another tenant's keys.
-func (p *Pool) Run(
-	ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any,
-) (lua.LValue, error) {
-	s, _ := p.states.Get().(*state)
-	if s == nil || s.tenant != tenant {
-		s = p.newState(tenant)
-	}
-	s.budget.reset(ctx, host)
-	for name, value := range globals {
-		s.Env.RawSetString(name, value)
-	}
-	s.Push(s.NewFunctionFromProto(script))
-	err := s.PCall(0, 1, nil)
-	if s.budget.Err() != nil {
-		return nil, ErrLimit // the interpreter is discarded
-	}
-	result := s.Get(-1) // nil after an error, which leaves the stack empty
-	s.SetTop(0)
-	for name := range globals {
-		s.Env.RawSetString(name, lua.LNil)
-	}
-	s.budget.reset(context.Background(), nil)
-	p.states.Put(s)
-	return result, err
-}
+// Host returns the host value passed to Run, for use by library functions.
+func Host(l *lua.LState) any { return budgetOf(l).state.host }

@@ -2,90 +2,11 @@ package script
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
-
-// elementBytes is the approximate size of a table element.
-const elementBytes = 16
-
-// replace substitutes metered versions for the gopher-lua functions that can allocate heavily in one call. Tables in
-// protected are read-only, because they are shared with later scripts.
-func (s *state) replace(protected map[lua.LValue]bool) {
-	// change is called before a function modifies its first argument at key.
-	change := func(l *lua.LState, key lua.LValue) {
-		table, ok := l.Get(1).(*lua.LTable)
-		if !ok {
-			return
-		}
-		if protected[table] {
-			l.RaiseError("Attempt to modify a readonly table")
-		}
-		if n, ok := key.(lua.LNumber); ok && n > lua.LNumber(table.Len()+1) && n < lua.LNumber(lua.MaxArrayIndex) {
-			Spend(l, (int(n)-table.Len())*elementBytes) // gopher-lua fills the gap
-		}
-	}
-	checkWritable := func(l *lua.LState) { change(l, lua.LNil) }
-	library := func(name string) *lua.LTable { return s.GetGlobal(name).(*lua.LTable) }
-	wrap := func(library *lua.LTable, name string, before func(*lua.LState)) {
-		old := library.RawGetString(name).(*lua.LFunction)
-		library.RawSetString(name, s.NewFunction(func(l *lua.LState) int {
-			before(l)
-			return old.GFunction(l)
-		}))
-	}
-
-	all := s.SetFuncs(s.G.Global, map[string]lua.LGFunction{
-		concatName: concat,
-		assignName: func(l *lua.LState) int {
-			change(l, l.Get(2))
-			l.SetTable(l.Get(1), l.Get(2), l.Get(3))
-			return 0
-		},
-		keyName: func(l *lua.LState) int {
-			if n, ok := l.Get(1).(lua.LNumber); ok && n > 0 && n < lua.LNumber(lua.MaxArrayIndex) {
-				Spend(l, int(n)*elementBytes)
-			}
-			l.SetTop(1)
-			return 1
-		},
-	})
-	wrap(all, "tonumber", func(l *lua.LState) {
-		if l.GetTop() == 1 {
-			toNumbers(l, 1) // gopher-lua's version rejects 1e2
-		}
-	})
-	wrap(all, "rawset", func(l *lua.LState) { change(l, l.Get(2)) })
-	wrap(all, "setmetatable", func(l *lua.LState) {
-		l.CheckTable(1) // gopher-lua would set the metatable of all strings or numbers, affecting later scripts
-		checkWritable(l)
-	})
-
-	table := s.SetFuncs(library("table"), map[string]lua.LGFunction{"concat": tableConcat})
-	wrap(table, "insert", func(l *lua.LState) {
-		if checkWritable(l); l.GetTop() > 2 {
-			change(l, l.Get(2))
-		}
-	})
-	wrap(table, "remove", checkWritable)
-	wrap(table, "sort", checkWritable)
-
-	text := s.SetFuncs(library("string"), map[string]lua.LGFunction{
-		"rep": repeat, "format": format, "find": find, "match": match, "gmatch": gmatch, "gfind": gmatch, "gsub": gsub,
-	})
-	text.RawSetString("dump", lua.LNil)
-	for _, name := range []string{"upper", "lower", "reverse"} {
-		wrap(text, name, func(l *lua.LState) { Spend(l, len(l.CheckString(1))) })
-	}
-
-	numbers := s.SetFuncs(library("math"), map[string]lua.LGFunction{"random": random, "randomseed": randomSeed})
-	for name, library := range map[string]*lua.LTable{"": all, "string": text, "table": table, "math": numbers} {
-		for function, arguments := range numeric[name] {
-			wrap(library, function, func(l *lua.LState) { toNumbers(l, arguments...) })
-		}
-	}
-}
 
 func concat(l *lua.LState) int {
 	for i := 1; i <= 2; i++ {
@@ -94,34 +15,45 @@ func concat(l *lua.LState) int {
 		}
 	}
 	a, b := lua.LVAsString(l.Get(1)), lua.LVAsString(l.Get(2))
-	Spend(l, len(a)+len(b))
+	Reserve(l, len(a)+len(b))
 	return push(l, lua.LString(a+b))
 }
 
-func tableConcat(l *lua.LState) int {
-	table, separator := l.CheckTable(1), l.OptString(2, "")
-	text := builder{l: l}
-	for i, last := l.OptInt(3, 1), min(l.OptInt(4, table.Len()), table.Len()); i <= last; i++ {
-		value := table.RawGetInt(i)
-		if !lua.LVCanConvToString(value) {
-			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", value.Type(), i)
-		}
-		text.write(value.String())
-		if i < last {
-			text.write(separator)
-		}
-	}
-	return push(l, lua.LString(text.String()))
-}
-
 func repeat(l *lua.LState) int {
-	text, times := l.CheckString(1), max(l.CheckInt(2), 0)
-	if len(text) > 0 && times > maxBytes {
-		times = maxBytes + 1 // avoid overflow in the product
-	}
-	Spend(l, len(text)*times)
+	text := l.CheckString(1)
+	times := min(max(l.CheckInt(2), 0), math.MaxInt/max(len(text), 1)) // avoid overflow in the product
+	Reserve(l, len(text)*times)
 	return push(l, lua.LString(strings.Repeat(text, times)))
 }
+
+// sub implements string.sub. It returns a copy, because a slice would retain the whole string.
+func sub(l *lua.LState) int {
+	text := l.CheckString(1)
+	absolute := func(i int) int {
+		if i < 0 {
+			return i + len(text) + 1
+		}
+		return i
+	}
+	first, last := max(absolute(l.CheckInt(2)), 1), min(absolute(l.OptInt(3, -1)), len(text))
+	if first > last {
+		return push(l, lua.LString(""))
+	}
+	return push(l, lua.LString(strings.Clone(text[first-1:last])))
+}
+
+// mapBytes returns a function that converts each byte of a string.
+func mapBytes(convert func(byte) byte) lua.LGFunction {
+	return func(l *lua.LState) int {
+		text := []byte(l.CheckString(1))
+		for i, c := range text {
+			text[i] = convert(c)
+		}
+		return push(l, lua.LString(text))
+	}
+}
+
+var luaEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
 
 // format implements string.format. As in Lua, the width and the precision have at most two digits.
 func format(l *lua.LState) int {
@@ -143,7 +75,11 @@ func format(l *lua.LState) int {
 			text.write("%")
 			continue
 		}
-		text.write(formatted(l, next, flags, verb))
+		if verb == 'q' {
+			text.quote(l.CheckString(next), luaEscaper)
+		} else {
+			text.write(formatted(l, next, flags, verb))
+		}
 		next++
 	}
 	return push(l, lua.LString(text.String()))
@@ -167,13 +103,8 @@ func formatted(l *lua.LState, argument int, flags string, verb byte) string {
 			flags += ".6"
 		}
 		return fmt.Sprintf("%"+flags+string(verb), float64(l.CheckNumber(argument)))
-	case 'q':
-		escaper := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
-		return `"` + escaper.Replace(l.CheckString(argument)) + `"`
 	case 's':
-		value := l.ToStringMeta(l.CheckAny(argument)).String()
-		Spend(l, len(value))
-		return fmt.Sprintf("%"+flags+"s", value)
+		return fmt.Sprintf("%"+flags+"s", l.ToStringMeta(l.CheckAny(argument)).String())
 	}
 	l.RaiseError("invalid option '%%%c' to 'format'", verb)
 	return ""
