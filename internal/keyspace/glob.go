@@ -1,12 +1,20 @@
 package keyspace
 
+import "context"
+
 // Match reports whether text matches a SCAN or KEYS glob pattern, which supports *, ?, [a-z], [^a] and backslash
 // escapes. It runs in O(len(pattern) * len(text)).
-func Match(pattern, text []byte) bool {
+func Match(pattern, text []byte) bool { return MatchContext(context.Background(), pattern, text) }
+
+// MatchContext is like Match, for an untrusted pattern. It may give up and return false once ctx is done.
+func MatchContext(ctx context.Context, pattern, text []byte) bool {
 	star, retry := -1, 0 // backtrack point: on a mismatch, the last star consumes one more byte
 	for p, t := 0, 0; t < len(text) || p < len(pattern); {
 		if p < len(pattern) {
 			if pattern[p] == '*' {
+				if p == len(pattern)-1 {
+					return true
+				}
 				star, retry = p, t
 				p++
 				continue
@@ -18,7 +26,7 @@ func Match(pattern, text []byte) bool {
 				}
 			}
 		}
-		if star < 0 || retry >= len(text) {
+		if star < 0 || retry >= len(text) || ctx.Err() != nil {
 			return false
 		}
 		retry++

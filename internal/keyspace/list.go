@@ -47,6 +47,10 @@ type listKey struct {
 type list struct {
 	singleflight.Call
 	entries []Entry
+	cancel  context.CancelFunc
+
+	waiters int         // guarded by lists.mu
+	expiry  *time.Timer // guarded by lists.mu
 }
 
 // listAge is how long a listing stays cached.
@@ -85,8 +89,11 @@ func (l *lists) get(key listKey) *list {
 func (l *lists) set(key listKey, read *list) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if old := l.all[key]; old != nil {
+		old.expiry.Stop() // the timer would keep it in memory
+	}
 	l.all[key] = read
-	time.AfterFunc(listAge, func() {
+	read.expiry = time.AfterFunc(listAge, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.all[key] == read {
@@ -95,16 +102,44 @@ func (l *lists) set(key listKey, read *list) {
 	})
 }
 
+// join returns the queued scan of a database, or queues the one that begin returns. The caller must call leave.
+func (l *lists) join(key listKey, begin func() *list) (scan *list, leader bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	scan, leader = l.queued.Join(key, singleflight.Cutoff{}, begin)
+	scan.waiters++
+	return scan, leader
+}
+
+// leave cancels a scan when its last waiter leaves.
+func (l *lists) leave(key listKey, scan *list) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if scan.waiters--; scan.waiters == 0 {
+		l.queued.Remove(key, scan)
+		scan.cancel()
+	}
+}
+
 // awaitList returns a listing from a scan that starts after the call. Callers share a scan until it acquires the slot.
+// It runs for as long as any of them waits.
 func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*list, error) {
-	l, leader := m.lists.queued.Join(key, singleflight.Cutoff{}, func() *list {
-		return &list{Call: singleflight.Begin(now)}
+	var shared context.Context
+	l, leader := m.lists.join(key, func() *list {
+		l := &list{Call: singleflight.Begin(now)}
+		shared, l.cancel = context.WithCancel(tracing.Continue(m.life, ctx))
+		return l
 	})
+	defer m.lists.leave(key, l)
 	read := func() {
-		m.lists.slot <- struct{}{}
-		defer func() { <-m.lists.slot }()
-		m.lists.queued.Remove(key, l)
-		l.Finish(m.readList(tracing.Continue(m.life, ctx), key, l))
+		select {
+		case m.lists.slot <- struct{}{}:
+			defer func() { <-m.lists.slot }()
+			m.lists.queued.Remove(key, l)
+			l.Finish(m.readList(shared, key, l))
+		case <-shared.Done():
+			l.Finish(fmt.Errorf("%w: listing keys: %w", store.ErrUnavailable, shared.Err()))
+		}
 	}
 	if leader && !m.tasks.Go(read) {
 		read() // fails immediately because m.life is canceled
@@ -117,8 +152,6 @@ func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*l
 }
 
 func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
-	ctx, cancel := context.WithTimeout(ctx, listAge)
-	defer cancel()
 	now := m.records.Now()
 	err := m.visit(ctx, key.database, func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) {
 		if v := r.value(now, flushed); v != nil {
@@ -148,6 +181,9 @@ func (m *Manager) visit(
 	}
 	prefix := m.key(strconv.Itoa(database) + "/")
 	return store.List(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) error {
+		if err := ctx.Err(); err != nil { // a driver may check it only between pages
+			return fmt.Errorf("%w: listing keys: %w", store.ErrUnavailable, err)
+		}
 		if r, err := decode(key, stored.Value); err == nil { // klatch store check reports corrupt records
 			f(key, stored.CAS, r, flushed)
 		}

@@ -33,6 +33,15 @@ func (c *call) fail(err error) {
 	}
 }
 
+// stopped reports whether the call has failed. It first fails the call if its deadline has passed or its client has
+// left. The methods that access keys call it, and so must any other loop whose cost is not linear in the input.
+func (c *call) stopped() bool {
+	if c.err == nil && c.ctx.Err() != nil {
+		c.err = errStopped
+	}
+	return c.err != nil
+}
+
 // failf fails the call with a formatted error reply.
 func (c *call) failf(format string, args ...any) { c.fail(errorf(format, args...)) }
 
@@ -56,7 +65,7 @@ func (c *call) get(key []byte) *keyspace.Value { return c.getIn(c.database, key)
 
 func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 	switch {
-	case c.err != nil:
+	case c.stopped():
 	case c.unit == nil:
 		v, c.err = c.values.Get(c.ctx, database, key)
 	default:
@@ -84,7 +93,7 @@ func (c *call) set(key []byte, v *keyspace.Value) {
 }
 
 func (c *call) setIn(database int, key []byte, v *keyspace.Value) {
-	if c.err == nil {
+	if !c.stopped() {
 		c.err = c.unit.Set(database, key, v)
 	}
 }
@@ -93,7 +102,7 @@ func (c *call) setIn(database int, key []byte, v *keyspace.Value) {
 func (c *call) put(key []byte, v *keyspace.Value) {
 	if c.expired(v) {
 		c.set(key, nil)
-	} else if c.err == nil {
+	} else if !c.stopped() {
 		c.err = c.unit.Put(c.database, key, v)
 	}
 }

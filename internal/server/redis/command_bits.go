@@ -151,6 +151,9 @@ func bitop(c *call) {
 		texts = append(texts, nil)
 	}
 	for _, text := range texts[1:] {
+		if c.stopped() {
+			return
+		}
 		for i := range result {
 			other := byte(0)
 			if i < len(text) {

@@ -58,12 +58,16 @@ func (c *call) scanOptions(args [][]byte) scanOptions {
 	return o
 }
 
-func (o scanOptions) fits(name []byte) bool { return o.match == nil || keyspace.Match(o.match, name) }
+// matches reports whether name matches a client's pattern. A nil pattern matches all names.
+func (c *call) matches(pattern, name []byte) bool {
+	matched := pattern == nil || keyspace.MatchContext(c.ctx, pattern, name)
+	return !c.stopped() && matched
+}
 
 // names returns the names of the entries that o selects.
-func (o scanOptions) names(entries []keyspace.Entry) (found []string) {
+func (c *call) names(o scanOptions, entries []keyspace.Entry) (found []string) {
 	for _, e := range entries {
-		if o.fits([]byte(e.Name)) && (o.typeName == "" || o.typeName == typeNames[e.Type]) {
+		if c.matches(o.match, []byte(e.Name)) && (o.typeName == "" || o.typeName == typeNames[e.Type]) {
 			found = append(found, e.Name)
 		}
 	}
@@ -76,10 +80,10 @@ func scan(c *call) {
 	if c.err == nil && int64(len(page)) > o.count {
 		page, next = page[:o.count], page[o.count-1].Position
 	}
-	c.out.list(strconv.FormatUint(next, 10), o.names(page))
+	c.out.list(strconv.FormatUint(next, 10), c.names(o, page))
 }
 
-func keys(c *call) { c.out.texts(scanOptions{match: c.args[0]}.names(c.list(0))) }
+func keys(c *call) { c.out.texts(c.names(scanOptions{match: c.args[0]}, c.list(0))) }
 
 func dbsize(c *call) { c.out.count(len(c.list(0))) }
 
@@ -116,7 +120,7 @@ func hscan(c *call) {
 	if f := c.fields(); f != nil { // Redis ignores the options if the key does not exist
 		o := c.scanOptions(c.args[2:])
 		for name, text := range f.all {
-			if o.fits(name) {
+			if c.matches(o.match, name) {
 				found = append(found, name, text)
 			}
 		}

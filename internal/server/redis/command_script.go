@@ -174,7 +174,9 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c)
-	c.out, c.database = out, database
+	if c.out, c.database = out, database; c.stopped() {
+		return
+	}
 	if err != nil {
 		c.fail(scriptError(err, hash))
 	} else {

@@ -51,10 +51,11 @@ type connection struct {
 	watched      []watched
 	watchedBytes int
 
-	ctx     context.Context // see limitTime
-	cancel  context.CancelFunc
-	limited time.Time
-	reading call // reused by read-only commands to avoid allocation
+	ctx      context.Context // see limitTime
+	cancel   context.CancelFunc
+	limited  time.Time
+	watchdog watchdog
+	reading  call // reused by read-only commands to avoid allocation
 
 	info    atomic.Pointer[clientInfo]
 	began   time.Time
@@ -65,6 +66,7 @@ type connection struct {
 func newConnection(s *Server, accepted net.Conn) *connection {
 	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), began: time.Now(), cancel: func() {}}
 	c.reader.source = accepted
+	c.watchdog.start(func() bool { return s.peerClosed(accepted) })
 	c.initialize()
 	return c
 }
@@ -81,7 +83,7 @@ func (c *connection) serve() {
 			c.server.Logger.Error("panic in a Redis command", zap.Any("panic", p), zap.Stack("stack"))
 		}
 	}()
-	defer func() { c.cancel() }()
+	defer c.watchdog.stop()
 	if c.values == nil {
 		defer time.AfterFunc(loginTimeout, func() {
 			if c.info.Load().space == "" {
@@ -94,10 +96,11 @@ func (c *connection) serve() {
 	for c.allowed() {
 		c.limitTime(time.Now())
 		err := c.process()
+		c.watchdog.idle()
 		c.invalidate()
 		c.flush()
 		switch {
-		case c.closing, c.server.closed.Load():
+		case c.closing, c.server.closed.Load(), c.watchdog.ctx.Err() != nil:
 			return
 		case err == nil:
 			continue
@@ -143,7 +146,7 @@ func (c *connection) flush() {
 func (c *connection) limitTime(now time.Time) {
 	if c.ctx == nil || now.Sub(c.limited) > commandTimeout {
 		c.cancel()
-		c.ctx, c.cancel = context.WithDeadline(context.Background(), now.Add(2*commandTimeout))
+		c.ctx, c.cancel = context.WithDeadline(c.watchdog.ctx, now.Add(2*commandTimeout))
 		c.limited = now
 		_ = c.net.SetWriteDeadline(now.Add(2*commandTimeout + writeTimeout))
 	}
@@ -196,6 +199,7 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 		c.queue(r)
 	case r.has(standalone):
 		c.run()
+		c.watchdog.next()
 		c.runStandalone(r)
 	default:
 		c.server.monitors.publish(c, r)
@@ -234,7 +238,12 @@ func (c *connection) refuseHTTP() {
 // runStandalone runs a command outside any unit of work.
 func (c *connection) runStandalone(r request) {
 	made, begin := &call{connection: c, request: r}, len(c.out.buf)
-	if r.handler(made); made.err != nil {
+	if c.watchdog.ctx.Err() != nil {
+		made.err = errStopped
+	} else {
+		r.handler(made)
+	}
+	if made.err != nil {
 		c.out.buf = c.out.buf[:begin]
 		c.writeError(made.err)
 	}
@@ -270,6 +279,7 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 		if !first && len(c.out.buf) >= flushBytes {
 			c.flush()
 		}
+		c.watchdog.next()
 		if rest[0].has(writes) || rest[0].severalKeys() {
 			var done int
 			done, refused = c.writeTogether(rest)

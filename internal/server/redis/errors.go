@@ -36,6 +36,9 @@ const (
 var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, request fewer keys",
 	store.ErrTooLarge, maxReply)
 
+// errStopped fails a command whose deadline has passed or whose client has left. It too must abort the transaction.
+var errStopped = errors.New("command timed out; write not applied")
+
 // errorf formats an error reply. The arguments may contain client input.
 func errorf(format string, args ...any) errorReply {
 	return errorReply(printable(fmt.Sprintf(format, args...)))
@@ -85,6 +88,8 @@ func replyOf(err error) errorReply {
 		return "ERR store timed out; write outcome unknown"
 	case errors.Is(err, store.ErrUnavailable):
 		return "TRYAGAIN store unavailable; write not applied"
+	case errors.Is(err, errStopped):
+		return errorf("TRYAGAIN %v", errStopped)
 	default:
 		return errorf("ERR %v", err)
 	}

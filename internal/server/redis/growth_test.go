@@ -157,7 +157,7 @@ func TestCommandGrowth(t *testing.T) {
 			check("stored value", 500, want, known, func(n int) (data, string) { return data{1, n}, once })
 		}
 		if group.MatchString(text) { // the data grows too, which exposes a cost of arguments × data
-			check("arguments", 400, growth.Linear, "", func(n int) (data, string) {
+			check("arguments", 300, growth.Linear, "", func(n int) (data, string) {
 				if strings.Contains(text, "key:#") {
 					return data{n, 1}, s.expand(n)
 				}

@@ -57,6 +57,7 @@ type Server struct {
 
 	maxConnections  int
 	unauthenticated *preauth.Limit
+	peerClosed      func(net.Conn) bool
 
 	mu          sync.Mutex // guards the fields below
 	connections map[*connection]bool
@@ -74,6 +75,7 @@ func New(opts Options) *Server {
 
 		maxConnections:  maxConnections,
 		unauthenticated: preauth.New(preauth.MaxClients, preauth.ClientGrace),
+		peerClosed:      peerClosed,
 	}
 }
 
@@ -122,6 +124,7 @@ func (s *Server) begin(accepted net.Conn) {
 // refuseConnection tells a client that the server is full, and disconnects it.
 func (c *connection) refuseConnection() {
 	defer c.net.Close()
+	defer c.watchdog.stop()
 	_ = c.net.SetDeadline(time.Now().Add(refusalTimeout))
 	_, _ = c.net.Write([]byte("-ERR max number of clients reached\r\n"))
 }
@@ -149,6 +152,7 @@ func (s *Server) Close(ctx context.Context) {
 	}
 	stop := context.AfterFunc(ctx, func() {
 		for _, c := range s.clients() {
+			c.watchdog.cancel()
 			c.net.Close()
 		}
 	})

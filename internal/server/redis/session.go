@@ -107,7 +107,8 @@ func (o *object) remove(name string) json.RawMessage {
 	return text
 }
 
-func parseObject(text []byte) (o object, ok bool) {
+// parseObject returns false if text is not a JSON object, or if the call has stopped.
+func (c *call) parseObject(text []byte) (o object, ok bool) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if begin, err := d.Token(); err != nil || begin != json.Delim('{') {
 		return o, false
@@ -115,7 +116,7 @@ func parseObject(text []byte) (o object, ok bool) {
 	for d.More() {
 		var text json.RawMessage
 		name, err := d.Token()
-		if err != nil || d.Decode(&text) != nil {
+		if err != nil || d.Decode(&text) != nil || c.stopped() {
 			return o, false
 		}
 		o.set(name.(string), text)
@@ -143,7 +144,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // prepareSession turns next, a session that a client has set, into the value to store. It returns false if the session
 // was deleted after the client read it, so that it is not resurrected.
 func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
-	sent, ok := parseObject(next.Members[0])
+	sent, ok := c.parseObject(next.Members[0])
 	if !ok {
 		return true
 	}
@@ -157,7 +158,7 @@ func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 		return false
 	}
 	if old := c.get(key); old != nil && old.Type == proto.StringValue {
-		if current, ok := parseObject(old.Members[0]); ok {
+		if current, ok := c.parseObject(old.Members[0]); ok {
 			merged, changes := mergeSession(current, sent, old, read)
 			next.Members[0] = merged.encode()
 			next.Changes, next.ChangesAfter = trimChanges(changes, old.ChangesAfter, c.now)

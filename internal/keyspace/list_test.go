@@ -1,0 +1,48 @@
+package keyspace
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// slowLister takes one second for each record that it lists.
+type slowLister struct{ store.Store }
+
+func (s slowLister) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+	return store.List(ctx, s.Store, prefix, func(key proto.Key, r store.Record) error {
+		time.Sleep(time.Second)
+		return visit(key, r)
+	})
+}
+
+func TestListScansForAsLongAsACallerWaits(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		const keys = 100
+		for i := range keys {
+			n.set(0, fmt.Sprint(i), text("1"))
+		}
+		inner := n.store.Store
+		n.store.Store = slowLister{inner}
+		defer func() { n.store.Store = inner }()
+		list := func(timeout time.Duration) ([]Entry, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			return n.all[0].List(ctx, 0, 0)
+		}
+		// The first caller occupies the slot. The second queues a scan and leaves, after the third has joined it.
+		go func() { _, _ = list(5 * time.Second) }()
+		time.Sleep(time.Second)
+		go func() { _, _ = list(2 * time.Second) }()
+		time.Sleep(time.Second)
+		began := time.Now()
+		all, err := list(time.Hour)
+		if took, want := time.Since(began), (keys+4)*time.Second; err != nil || len(all) != keys || took > want {
+			t.Errorf("List() = %d keys, %v after %v; want %d within %v", len(all), err, took, keys, want)
+		}
+	})
+}
