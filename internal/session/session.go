@@ -332,6 +332,12 @@ func (s *Session) addChange(name string, made change) {
 	if s.changes == nil {
 		s.changes = changes{}
 	}
+	if first := s.changes[name]; first.kind == appendItems && made.kind == appendItems {
+		// Appending in place keeps a loop of appends linear. Forks share the array, but only read their prefix of it.
+		first.items = append(first.items, made.items...)
+		s.changes[name] = first
+		return
+	}
 	s.changes.add(changes{name: made})
 }
 

@@ -1,0 +1,233 @@
+package klatch_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
+	"klatch/session"
+	"klatch/store"
+)
+
+// measured is a store driver for the store that TestMethodGrowth is measuring.
+type measured struct{ store *fake.Store }
+
+func (m *measured) Open(context.Context, store.OpenOptions) (store.Conn, error) { return m.store, nil }
+func (*measured) String() string                                                { return "measured:" }
+func (*measured) Dir() string                                                   { return "" }
+
+var measuredStore measured
+
+func init() {
+	store.Register("measured", func(string) (store.Connector, error) { return &measuredStore, nil })
+}
+
+// fixture is a node with a session, a document and a cache, whose size is len(keys).
+type fixture struct {
+	ctx        context.Context
+	node       *klatch.Node
+	sessions   *session.Manager
+	documents  *klatch.Documents
+	cache      *klatch.Cache[string, int]
+	keys       []string
+	values     map[string]any
+	id, cookie string
+}
+
+// A use calls a method with an input of size len(f.keys), or once for each key.
+type use func(f *fixture) error
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// inRequest calls use with the session of a request.
+func inRequest(use func(f *fixture, s *session.Current) error) use {
+	return func(f *fixture) (err error) {
+		r := httptest.NewRequestWithContext(f.ctx, http.MethodGet, "/", nil)
+		r.AddCookie(&http.Cookie{Name: "klatch", Value: f.cookie})
+		f.node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if s := session.From(r); !s.Has(f.keys[0]) {
+				err = errors.New("the request has no session")
+			} else {
+				err = use(f, s)
+			}
+		})).ServeHTTP(httptest.NewRecorder(), r)
+		return err
+	}
+}
+
+// perKey calls use for each key of a request's session.
+func perKey(use func(s *session.Current, key string)) use {
+	return inRequest(func(f *fixture, s *session.Current) error {
+		for _, key := range f.keys {
+			use(s, key)
+		}
+		return s.Save(f.ctx)
+	})
+}
+
+func (f *fixture) setAll(s *session.Session) (err error) {
+	for _, key := range s.Keys() {
+		s.Delete(key)
+		err = errors.Join(err, s.Set(key+"x", 2))
+	}
+	return err
+}
+
+func (f *fixture) document() *klatch.Document {
+	return &klatch.Document{Body: []byte(strings.Join(f.keys, ""))}
+}
+
+func (f *fixture) transact(tx *klatch.Tx) error {
+	for _, key := range f.keys[:1+len(f.keys)/100] { // a transaction has at most 60 documents
+		tx.Put(key, &klatch.Document{})
+	}
+	tx.Delete("old")
+	return errorOf(tx.Get("doc"))
+}
+
+// uses maps public methods to a use of them.
+var uses = map[string]use{
+	"Manager.Create": func(f *fixture) error {
+		_, _, err := f.sessions.Create(f.ctx, session.Draft{Values: f.values, User: "ann"})
+		return err
+	},
+	"Manager.Load": func(f *fixture) error { return errorOf(f.sessions.Load(f.ctx, f.id, session.Options{})) },
+	"Manager.Update Session.Keys Session.Set Session.Delete": func(f *fixture) error {
+		return errorOf(f.sessions.Update(f.ctx, f.id, session.Options{}, f.setAll))
+	},
+	"Manager.UpdateLocked": func(f *fixture) error {
+		return errorOf(f.sessions.UpdateLocked(f.ctx, f.id, session.Options{},
+			func(_ context.Context, s *session.Session) error { return f.setAll(s) }))
+	},
+	"Manager.Delete":    func(f *fixture) error { return errorOf(f.sessions.Delete(f.ctx, f.id)) },
+	"Manager.Devices":   func(f *fixture) error { return errorOf(f.sessions.Devices(f.ctx, "ann")) },
+	"Manager.RevokeAll": func(f *fixture) error { return errorOf(f.sessions.RevokeAll(f.ctx, "ann")) },
+	"Manager.List": func(f *fixture) error {
+		return f.sessions.List(f.ctx, func(*session.Session) error { return nil })
+	},
+
+	"Current.String Current.Int Current.Bool Current.Time Current.Has": perKey(func(s *session.Current, key string) {
+		_, _, _, _, _ = s.String(key), s.Int(key), s.Bool(key), s.Time(key), s.Has(key)
+	}),
+	"Node.Middleware Current.Set Current.Save": perKey(func(s *session.Current, key string) { _ = s.Set(key, 2) }),
+
+	"Current.Delete": perKey(func(s *session.Current, key string) { s.Delete(key) }),
+	"Current.Pop":    perKey(func(s *session.Current, key string) { s.Pop(key) }),
+	"Current.Add":    perKey(func(s *session.Current, key string) { s.Add(key, s.Add("sum", 1)) }),
+	"Current.Append": perKey(func(s *session.Current, key string) { _ = s.Append("list", key) }),
+	"Current.Keys":   inRequest(func(_ *fixture, s *session.Current) error { return errorOf(s.Keys(), nil) }),
+	"Current.Login":  inRequest(func(f *fixture, s *session.Current) error { return s.Login(f.ctx, "bob") }),
+	"Current.Logout": inRequest(func(f *fixture, s *session.Current) error { return s.Logout(f.ctx) }),
+	"Current.Lock":   inRequest(func(f *fixture, s *session.Current) error { return s.Lock(f.ctx) }),
+	"Current.LogoutEverywhere": inRequest(func(f *fixture, s *session.Current) error {
+		return s.LogoutEverywhere(f.ctx)
+	}),
+	"Current.Remember Current.SetTimeouts": inRequest(func(_ *fixture, s *session.Current) error {
+		return errors.Join(s.Remember(true), s.SetTimeouts(time.Hour, 0))
+	}),
+
+	"Documents.Get":       func(f *fixture) error { return errorOf(f.documents.Get(f.ctx, "doc")) },
+	"Documents.GetLatest": func(f *fixture) error { return errorOf(f.documents.GetLatest(f.ctx, "doc")) },
+	"Documents.Put":       func(f *fixture) error { return f.documents.Put(f.ctx, "new", f.document()) },
+	"Documents.Delete":    func(f *fixture) error { return f.documents.Delete(f.ctx, "doc") },
+	"Documents.Update": func(f *fixture) error {
+		return f.documents.Update(f.ctx, "doc", func(*klatch.Document) error { return nil })
+	},
+	"Documents.Transact Tx.Get Tx.Put Tx.Delete": func(f *fixture) error {
+		return f.documents.Transact(f.ctx, f.transact)
+	},
+	"Node.Once":   func(f *fixture) error { return f.node.Once(f.ctx, "key", f.transact) },
+	"Node.Events": func(f *fixture) error { return errorOf(f.node.Events(f.ctx, "tenant")) },
+
+	"Cache.Get":           func(f *fixture) error { return errorOf(f.cache.Get(f.ctx, strings.Join(f.keys, ""))) },
+	"Cache.GetMany":       func(f *fixture) error { return errorOf(f.cache.GetMany(f.ctx, f.keys)) },
+	"Cache.Invalidate":    func(f *fixture) error { return f.cache.Invalidate(f.ctx, f.keys...) },
+	"Cache.InvalidateTag": func(f *fixture) error { return f.cache.InvalidateTag(f.ctx, f.keys...) },
+	"Cache.InvalidateAll": func(f *fixture) error { return f.cache.InvalidateAll(f.ctx) },
+}
+
+// unmeasured lists the methods that access a field or end the node's life.
+const unmeasured = "Node.Sessions Node.Documents Node.Name Node.Ready Node.Drain Node.Close " +
+	"Current.User Current.ID Current.Version Current.Tenant " +
+	"Session.ID Session.User Session.Created Session.LastAccess Session.SetTimeouts Session.Format"
+
+func TestMethodGrowthCoversAllMethods(t *testing.T) {
+	covered := strings.Fields(unmeasured + " " + strings.Join(slices.Collect(maps.Keys(uses)), " "))
+	for _, value := range []any{
+		new(klatch.Node), new(klatch.Documents), new(klatch.Tx), new(klatch.Cache[string, int]),
+		new(session.Manager), new(session.Session), new(session.Current),
+	} {
+		pointer := reflect.TypeOf(value)
+		name, _, _ := strings.Cut(pointer.Elem().Name(), "[")
+		for i := range pointer.NumMethod() {
+			if method := name + "." + pointer.Method(i).Name; !slices.Contains(covered, method) {
+				t.Errorf("%s has no entry in uses", method)
+			}
+		}
+	}
+}
+
+// Every method is linear in its input and in the record that it uses. Only List depends on other records.
+func TestMethodGrowth(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(uses)) {
+		check := func(what string, n int, want growth.Order, at func(n int) (size, records int)) {
+			growth.Check(t, growth.Case{
+				Name: name + "/" + what, N: n, Want: want,
+				Prepare: func(t *testing.T, s *fake.Store, n int) func() {
+					size, records := at(n)
+					f := newFixture(t, s, size, records)
+					return func() {
+						if err := uses[name](f); err != nil {
+							t.Error(err)
+						}
+					}
+				},
+			})
+		}
+		want := growth.Constant
+		if name == "Manager.List" {
+			want = growth.Linear
+		}
+		check("records", 10, want, func(n int) (int, int) { return 1, n })
+		check("input and record", 200, growth.Linear, func(n int) (int, int) { return n, 0 })
+	}
+}
+
+func newFixture(t *testing.T, s *fake.Store, size, records int) *fixture {
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	measuredStore.store = s
+	node := open(t, klatch.Config{Store: "measured:", Zap: zap.NewNop()})
+	f := &fixture{
+		ctx: t.Context(), node: node, sessions: node.Sessions(), documents: node.Documents(),
+		keys: strings.Fields(growth.Repeat("k#", " ", size)), values: map[string]any{},
+	}
+	f.cache = klatch.NewCache(node, "c", func(context.Context, string) (int, error) { return 1, nil },
+		klatch.CacheOptions[string, int]{})
+	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", records)) {
+		_, _, err := f.sessions.Create(f.ctx, session.Draft{User: name})
+		must(errors.Join(err, f.documents.Put(f.ctx, name, &klatch.Document{}), errorOf(f.cache.Get(f.ctx, name))))
+	}
+	for _, key := range f.keys {
+		f.values[key] = 1
+	}
+	created, cookie, err := f.sessions.Create(f.ctx, session.Draft{Values: f.values, User: "ann"})
+	must(errors.Join(err, f.documents.Put(f.ctx, "doc", f.document())))
+	f.id, f.cookie = created.ID(), cookie
+	return f
+}
