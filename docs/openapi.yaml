@@ -629,6 +629,9 @@ paths:
                   well: { type: boolean }
                   sentence: { type: string }
                   ready: { type: string, description: The number of ready nodes. }
+                  usage:
+                    type: string
+                    description: A human-readable summary of store space by class and tenant. Absent until measured.
                   troubles:
                     type: array
                     items:

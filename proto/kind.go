@@ -85,6 +85,15 @@ func (k Kind) String() string {
 // Class returns the kind's class.
 func (k Kind) Class() Class { return kinds[k].class }
 
+// TenantKinds iterates over the known kinds whose records belong to a tenant, in no particular order.
+func TenantKinds(yield func(Kind) bool) {
+	for kind, known := range kinds {
+		if known.class != ClusterMetadata && !yield(kind) {
+			return
+		}
+	}
+}
+
 // Decode decodes a stored record of any kind. It returns the result of the kind's own function, such as
 // [DecodeSession], or nil if the format is opaque.
 func Decode(key Key, value []byte) (any, error) {

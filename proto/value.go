@@ -17,9 +17,9 @@ type Value struct {
 	Writer  uint64  // incarnation of the last writer
 	Writes  []Write // latest write of up to MaxWrites nodes, newest last
 
-	Name    string    // the Redis key; the record's key holds only its hash
+	Name    string    // the Redis key; the record's key holds only its hash. Empty in a tombstone
 	Type    ValueType // zero for a tombstone
-	Expires time.Time // millisecond precision; zero means never
+	Expires time.Time // millisecond precision; zero means never. In a tombstone, when the value expired
 	// Slack is how long the value may outlive Expires, because clients can extend the deadline by that much without a
 	// write.
 	Slack time.Duration

@@ -33,3 +33,10 @@ type Bounded interface {
 	// Capacity estimates how many bytes of keys and values the store could hold if they replaced its current records.
 	Capacity(ctx context.Context) (int64, error)
 }
+
+// Gauged is implemented by stores that know how full they are.
+type Gauged interface {
+	// Fullness returns the share of the store's space that is in use, from 0 to about 1. It includes old revisions that
+	// have not been compacted. It must be cheap.
+	Fullness(ctx context.Context) (float64, error)
+}

@@ -56,5 +56,8 @@ func statusLines(summary console.Summary, result clusterResponse) []terminal.Lin
 	for text := range strings.SplitSeq(node, "\n") {
 		lines = append(lines, terminal.Line{Text: text})
 	}
+	if summary.Usage != "" {
+		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
+	}
 	return lines
 }

@@ -26,6 +26,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/internal/session"
 	"klatch/internal/sys/disk"
 	"klatch/internal/tenant"
@@ -43,6 +44,8 @@ type Config struct {
 	Redis            string
 	RedisSessions    []string // patterns of keys that hold JSON sessions
 	RedisConsistency []keyspace.Rule
+	RedisProtected   []string // patterns of keys that hold sessions or locks
+	RedisMaxBytes    int
 	App              string
 	DrainGrace       time.Duration
 	LogLevel         zapcore.Level    // minimum log level; the caller of Start applies it to the logger
@@ -74,6 +77,7 @@ type Config struct {
 	Cookie  session.MiddlewareOptions // cookie attributes only; the node sets the other fields
 	Hosts   tenant.Hosts
 	Limits  tenant.Limits
+	Quota   quota.Limits
 
 	Proxy             string
 	Origin            *url.URL // nil if there is none

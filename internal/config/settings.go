@@ -11,11 +11,17 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/internal/session"
 	"klatch/internal/tenant"
 )
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
+
+// protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
+// sessions, and common names of locks.
+const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
+	":?:django.contrib.sessions.*,scs:session:*,lock:*,locks:*"
 
 // groups declares all settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./internal/config.
@@ -122,6 +128,21 @@ func (c *Config) groups() []Group {
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
+			{Key: "redis-max-bytes", Default: "16MiB", PerTenant: true, Value: size(&c.RedisMaxBytes, 1<<10, 16<<20),
+				Help: "maximum size of a Redis value, and of a key, in `bytes`"},
+			{Key: "redis-maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
+				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
+					"unlimited"},
+			{Key: "redis-maxmemory-policy", Default: "noeviction", PerTenant: true,
+				Value: choice(&c.Quota.Policy, map[string]quota.Policy{
+					"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
+					"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
+				Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
+					"volatile-ttl"},
+			{Key: "redis-protected", Default: protectedKeys,
+				Value: words(&c.RedisProtected, "patterns of keys", isText),
+				Help: "`patterns` of keys that hold sessions or locks, besides those of --redis-sessions. They count " +
+					"against --quota.sessions and are never evicted"},
 		}},
 		{"Sessions", []Setting{
 			{Key: "session.idle", Default: "30m", PerTenant: true, Value: lifetime(&sessions.Idle),
@@ -262,6 +283,11 @@ func (c *Config) groups() []Group {
 			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
+			{Key: "quota.sessions", Default: "0", PerTenant: true, Value: size(&c.Quota.Sessions, 0, unbounded),
+				Help: "store space for a tenant's sessions, and as much again for its protected Redis keys, in " +
+					"`bytes`; 0 means unlimited"},
+			{Key: "quota.documents", Default: "0", PerTenant: true, Value: size(&c.Quota.Documents, 0, unbounded),
+				Help: "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node; 0 means unlimited"},
 			{Key: "limits.burst", Default: "0", PerTenant: true, Value: number(&c.Limits.Burst, 0, unbounded),

@@ -36,6 +36,15 @@ func (r *revision) Writes() []proto.Write { return r.Document.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int { return r.size + 300 }
 
+// weigh implements record.Kind.Weigh. Read leases do not change the result.
+func weigh(r *revision) int {
+	if r.Deleted {
+		return 0
+	}
+	const overhead = 128 // roughly the rest of the record
+	return overhead + len(r.ID) + len(r.ContentType) + len(r.Body)
+}
+
 // Expired implements record.Value.
 func (r *revision) Expired(now time.Time) bool {
 	return !r.Expires.IsZero() && !now.Before(r.Expires)

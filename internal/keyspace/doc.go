@@ -7,6 +7,9 @@
 // As with documents, a delete writes a tombstone, because keys are reused and a key's versions must increase
 // monotonically.
 //
+// Keys count against their tenant's quota. [Manager.Reclaim] measures them, evicts by the tenant's policy, and shrinks
+// expired values to tombstones.
+//
 // Key names often contain secrets, since session libraries embed the cookie value in them. A record's key therefore
 // holds only the name's prefix and a hash. See [recordID].
 package keyspace

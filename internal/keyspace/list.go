@@ -203,6 +203,7 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
 	})
 	if err == nil {
+		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
 		m.tasks.Go(func() { m.sweep(database) })
 	}
 	return err

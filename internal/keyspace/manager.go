@@ -8,6 +8,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/task"
@@ -25,8 +26,16 @@ type Value = proto.Value
 type Options struct {
 	Records  *record.Engine
 	Tenant   string
-	MaxBytes int    // size limit of one value. Default 1 MiB
+	MaxBytes int    // size limit of a value, and of a key. Default 1 MiB
 	Rules    []Rule // see Mode
+
+	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
+	// evicted.
+	Protected []string
+	// Peers are asked which keys they have read, before an eviction. Default: no peers.
+	Peers cluster.Peers
+	// ClockTrusted reports whether the clock is good enough to drop expired values. Default: always.
+	ClockTrusted func() bool
 }
 
 // Manager manages one tenant's values on one node. It is safe for concurrent use.
@@ -49,6 +58,9 @@ func New(opts Options) (*Manager, error) {
 		return nil, errors.New("keyspace: Records and Tenant are required")
 	}
 	opts.MaxBytes = cmp.Or(opts.MaxBytes, 1<<20)
+	if opts.ClockTrusted == nil {
+		opts.ClockTrusted = func() bool { return true }
+	}
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
@@ -115,11 +127,13 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 		want.Level = record.Latest
 	} else if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
 		if v := valueOf(entry, now, flushed); v == nil || !v.Lock {
+			noteRead(entry, now)
 			return v, nil
 		}
 		want.Level = record.Latest
 	}
 	entry, err := m.read(ctx, string(id), want)
+	noteRead(entry, now)
 	return valueOf(entry, now, flushed), err
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"klatch/internal/record/quota"
 	"klatch/internal/sys/batch"
 	"klatch/proto"
 )
@@ -98,6 +99,13 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 		}
 		return nil
 	})
+	if len(works) > 1 && quota.Refused(err) { // some of them may fit, and a delete always does
+		err = errStopped
+		for _, each := range works {
+			each.err = m.run(ctx, proto.Key{}, each.work)
+		}
+		err = nil
+	}
 }
 
 // save returns a savepoint for restore.

@@ -9,12 +9,14 @@ import (
 	"klatch/proto"
 )
 
-// revision is a decoded record in the near cache. It is immutable except for touched.
+// revision is a decoded record in the near cache. It is immutable except for touched and read.
 type revision struct {
 	record *proto.Value
 	size   int
 	// touched is the value with an extended deadline that has not been written. See movesDeadline.
 	touched atomic.Pointer[Value]
+	// read is when a client last used the value, in Unix milliseconds. Eviction ranks by it.
+	read atomic.Int64
 }
 
 // cacheEntry is a revision with its CAS value. A nil pointer stands for a missing record.
@@ -58,6 +60,13 @@ func valueOf(e *cacheEntry, now time.Time, flushed proto.Version) *Value {
 		return nil
 	}
 	return e.Value.value(now, flushed)
+}
+
+// noteRead records a use of an entry, which may be nil. The readers of a hot key rarely write to it.
+func noteRead(e *cacheEntry, now time.Time) {
+	if ms := now.UnixMilli(); e != nil && e.Value.read.Load() < ms {
+		e.Value.read.Store(ms)
+	}
 }
 
 // Session libraries send EXPIRE on every request, extending a TTL of a day by a few seconds. To avoid a write per

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -72,7 +73,7 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 	case err != nil:
 		return err
 	case value == nil && v.now == nil:
-	case value != nil && Size(value) > u.manager.opts.MaxBytes:
+	case value != nil && u.manager.tooLarge(name, value):
 		return fmt.Errorf("%w: at most %d bytes are allowed", ErrTooLarge, u.manager.opts.MaxBytes)
 	case value != nil && v.now != nil && v.base != nil && movesDeadline(v.now, value, u.Now):
 		v.touched = true
@@ -84,12 +85,16 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 	return u.weigh(v)
 }
 
+func (m *Manager) tooLarge(name []byte, value *Value) bool {
+	return max(len(name), Size(value)) > m.opts.MaxBytes
+}
+
 // weigh accounts for the size of a modified value. It fails as soon as the transaction exceeds the store's limit, so
 // that a script cannot exhaust memory.
 func (u *Txn) weigh(v *usedValue) error {
 	u.bytes, v.bytes = u.bytes-v.bytes, 0
 	if v.written && v.now != nil {
-		v.bytes = Size(v.now)
+		v.bytes = len(v.name) + Size(v.now)
 	}
 	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
 		return fmt.Errorf("%w: one step may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
@@ -107,7 +112,7 @@ func (u *Txn) Changed(database int, name []byte) bool {
 // exist instead of reading the store. If it does exist, the commit conflicts and Do retries.
 func (u *Txn) Put(database int, name []byte, value *Value) error {
 	key := txnKey{database, string(name)}
-	if u.used[key] != nil || u.level != record.Session || Size(value) > u.manager.opts.MaxBytes {
+	if u.used[key] != nil || u.level != record.Session || u.manager.tooLarge(name, value) {
 		return u.Set(database, name, value)
 	}
 	rec := u.manager.keyOf(database, name)
@@ -161,6 +166,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 			return nil, err
 		}
 	}
+	noteRead(base, u.Now)
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, flushed),
 		flushed: flushed, decides: u.writing, fresh: want.Level == record.Latest,
@@ -302,8 +308,11 @@ func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return v.now == nil &&
-		(v.written || v.base == nil || v.base.Value.record.Type == 0 || v.base.Value.record.Version <= v.flushed), nil
+	if v.now != nil || v.written || v.base == nil {
+		return v.now == nil, nil
+	}
+	old := v.base.Value.record // the tombstone of an expired value keeps its deadline
+	return old.Type == 0 && old.Expires.IsZero() || old.Version <= v.flushed, nil
 }
 
 // keepTouches caches the deadlines that were extended without a write.
@@ -342,6 +351,9 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
 	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
 	next.Name, next.Type, next.Members, next.Lock = v.name, value.Type, value.Members, value.Lock
+	if next.Type == 0 {
+		next.Name = ""
+	}
 	next.Expires, next.Slack = value.Expires, 0
 	if ttl := next.Expires.Sub(now); touched && !next.Lock && ttl >= minSlackTTL {
 		next.Slack = (ttl / slackPart).Truncate(time.Millisecond)
@@ -369,5 +381,9 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
 		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,
 		Notifications: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
+		Charge: quota.Charge{
+			Tenant: v.key.Tenant, Class: m.class(v.database, v.name),
+			Old: weight(v.name, valueOf(v.base, now, v.flushed)), New: weight(v.name, v.now),
+		},
 	}
 }

@@ -33,7 +33,7 @@ func (n *Node) report(after int64) inspect.Report {
 	defer cancel()
 	r := inspect.Report{
 		Ready: ready, State: state, Store: n.DescribeStore(ctx), Ahead: ahead, Delays: n.cluster.Delays(),
-		Samples: n.vitals.After(after),
+		Samples: n.vitals.After(after), Usage: describeUsage(n.records.Quotas.Tenants()),
 	}
 	if n.config.LogLevels != nil {
 		r.LogLevel = n.config.LogLevels.String()

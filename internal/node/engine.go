@@ -39,6 +39,7 @@ type engine struct {
 	meta        proto.NodeMeta
 	dataStore   store.Store          // for sessions, documents and purges
 	nodeStore   store.Store          // for node records; may be the same as dataStore
+	scanStore   store.Store          // for background scans: decrypts, but is not monitored. If nil, no quota applies
 	down        func() bool          // reports whether the store is down; optional
 	voters      func() []string      // returns the voting members; nil unless the store is embedded
 	restarting  func() bool          // see keyring.Options
@@ -106,16 +107,20 @@ func (e *engine) startRecords(context.Context) (err error) {
 		Store: e.dataStore, Publisher: e.publisher, Node: cfg.Name, Writer: e.incarnation,
 		MaxBytes: near.MaxBytes, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
+		Quotas: e.newMeter(),
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
-		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes,
-		Rules: cfg.RedisConsistency,
+		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.RedisMaxBytes, Rules: cfg.RedisConsistency,
+		Protected: slices.Concat(cfg.RedisSessions, cfg.RedisProtected), Peers: e.publisher,
+		ClockTrusted: e.clockTrusted,
 	})
 	if err != nil {
 		return err
 	}
 	e.services.pushFunc(e.values.Close)
+	e.services.pushFunc(e.records.Quotas.Close)
+	e.records.Quotas.SetLimits(proto.DefaultTenant, proto.DefaultTenant, cfg.Quota)
 	e.documents, err = document.New(document.Options{
 		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.publisher,
 	})
@@ -196,6 +201,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 // registerHandlers lets each service register its RPC handlers.
 func (e *engine) registerHandlers() {
 	e.documents.Register(&e.mux)
+	e.values.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)
 	e.checker.Register(&e.mux)

@@ -22,6 +22,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	}
 	out.Gauge("klatch_tenants", "Tenants known to this node, excluding the default tenant.", float64(n.tenants.Len()))
 	n.writeStoreMetrics(out)
+	writeUsage(n.records.Quotas.Tenants(), out)
 	n.writeCacheMetrics(out)
 	n.writeSessionMetrics(out)
 	n.writeClusterMetrics(out)

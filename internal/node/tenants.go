@@ -200,7 +200,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
 		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
-		Values:   e.values.Tenant(space, config.Session.MaxBytes),
+		Values:   e.values.Tenant(space, config.RedisMaxBytes),
 		Upstream: Upstream{Tenant: space, Origin: config.Origin},
 	}
 	if len(t.Settings) > 0 {
@@ -211,6 +211,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		}
 	}
 	e.records.SetShare(space, config.Near.Share)
+	e.records.Quotas.SetLimits(space, t.Name, config.Quota)
 	return made
 }
 
@@ -224,6 +225,7 @@ func (e *engine) closeTenant(t *Tenant) {
 	}
 	t.Sessions.Unregister()
 	e.records.SetShare(t.Space, 0)
+	e.records.Quotas.Remove(t.Space)
 }
 
 // Middleware attaches a session to each request, applying its tenant's settings and limits. It is for Go programs that

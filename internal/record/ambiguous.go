@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/record/quota"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -52,6 +53,8 @@ type Write[V any] struct {
 	// Once forbids resending an ambiguous write that creates a record. Set it if deletes leave no tombstone, or the
 	// second attempt could resurrect a record that another client has deleted.
 	Once bool
+	// Charge is the effect on the quota, for a kind whose records differ in class. Default: see [Kind.Weigh].
+	Charge quota.Charge
 }
 
 // repeatable reports whether the write may be resent after an ambiguous outcome.

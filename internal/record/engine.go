@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/record/quota"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
@@ -43,6 +44,9 @@ type Options struct {
 	// ServeStale reports whether a read that cannot reach the store may return an entry that may have missed an
 	// invalidation. The caller must then warn its client. Default: always false.
 	ServeStale func() bool
+
+	// Quotas is charged for every write of a table, and may refuse it. Default: no limits.
+	Quotas *quota.Meter
 
 	Clock *proto.Clock     // issues this node's versions. Default: a new clock that reads Now
 	Now   func() time.Time // default time.Now

@@ -46,7 +46,8 @@ func decodeNote(_ proto.Key, value []byte) (*note, error) {
 }
 
 func (n *note) write(key proto.Key, cas store.CAS) Write[*note] {
-	return Write[*note]{Key: key, Base: &Entry[*note]{CAS: cas}, Value: n, Encoded: n.encode(), TTL: store.Forever}
+	base := &Entry[*note]{Value: &note{}, CAS: cas}
+	return Write[*note]{Key: key, Base: base, Value: n, Encoded: n.encode(), TTL: store.Forever}
 }
 
 func newNotes(opts Options) *Table[*note] {

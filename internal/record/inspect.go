@@ -38,12 +38,18 @@ func (e *Engine) Served(key proto.Key) (content proto.Version, ok bool) {
 	return 0, false
 }
 
-func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
+// Inspect is like [Table.Peek], but does not protect the entry from eviction.
+func (t *Table[V]) Inspect(key proto.Key) (*Entry[V], bool) {
 	found, ok := t.engine.memory.of(key.Tenant).GetEntryQuietly(key)
 	if !ok {
-		return 0, false
+		return nil, false
 	}
 	entry, ok := found.Value.entry.(*Entry[V])
+	return entry, ok
+}
+
+func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
+	entry, ok := t.Inspect(key)
 	if !ok || !t.usable(entry, Want{Level: Local}, t.engine.Now()) {
 		return 0, false
 	}

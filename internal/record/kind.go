@@ -23,6 +23,9 @@ type Kind[V Value] struct {
 	// Tombstones declares that keys are reused, so that a delete writes a tombstone with [Engine.Retention] instead of
 	// removing the record.
 	Tombstones bool
+	// Weigh returns roughly how many bytes a value counts against its tenant's quota. It must return zero for a
+	// tombstone, so that a delete is never refused. Default: [Value.Size].
+	Weigh func(V) int
 
 	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
 	// updated. It must not block.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"klatch/internal/record/quota"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -44,6 +45,8 @@ func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
 			tx.operation.Applied()
 		} else if errors.Is(err, store.ErrNotFound) {
 			return store.ErrConflict
+		} else if level != Latest && quota.Refused(err) {
+			return ErrStale // the stored records may be larger than this attempt assumed
 		}
 		return err
 	})
@@ -120,10 +123,18 @@ func (tx *Txn) commit(ctx context.Context) error {
 
 // send is to a transaction what [Table.Put] is to one write.
 func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications []proto.Notification) error {
+	charges := make([]quota.Charge, 0, 4) // on the stack
+	for _, w := range tx.writes {
+		charges = append(charges, w.charge())
+	}
+	if err := tx.engine.Quotas.Admit(ctx, charges...); err != nil {
+		return err
+	}
 	for _, w := range tx.writes {
 		w.beginFill()
 	}
 	written, err := tx.engine.Store.Transact(ctx, changes)
+	tx.engine.Quotas.Settle(err == nil, charges...)
 	for i, w := range tx.writes {
 		var cas store.CAS
 		if err == nil {
@@ -145,6 +156,7 @@ func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications [
 // anyWrite is a stagedWrite of any value type.
 type anyWrite interface {
 	change() store.Change
+	charge() quota.Charge
 	notifications() []proto.Notification
 	listsNewWrite() bool
 	track() (*pendingWrites, proto.Version)
@@ -163,6 +175,8 @@ type stagedWrite[V Value] struct {
 func (w *stagedWrite[V]) change() store.Change {
 	return store.Change{Verb: store.Put, Key: w.Key, Value: w.Encoded, PutOptions: w.options()}
 }
+
+func (w *stagedWrite[V]) charge() quota.Charge { return w.table.charge(&w.Write) }
 
 func (w *stagedWrite[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
 

@@ -33,8 +33,13 @@ func (t *Table[V]) Commit(
 // Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous
 // it drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events.
 func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
+	charge := t.charge(&w)
+	if err := t.engine.Quotas.Admit(ctx, charge); err != nil {
+		return nil, err
+	}
 	f := t.beginFill(w.Key)
 	cas, err := t.engine.Store.Put(ctx, w.Key, w.Encoded, w.options())
+	t.engine.Quotas.Settle(err == nil, charge)
 	t.endWrite(w.Key, f, w.Value, cas, err)
 	t.engine.publishOutcome(notificationsOf(&w), err)
 	return f.entry, err

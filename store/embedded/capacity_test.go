@@ -107,5 +107,8 @@ func TestObserveWarnsBeforeFull(t *testing.T) {
 			t.Errorf("at %d%%: full, problem = %t, %t, want %t, %t",
 				step.percent, full, problem, step.full, step.problem)
 		}
+		if got, err := s.Fullness(t.Context()); err != nil || int64(100*got) != step.percent {
+			t.Errorf("at %d%%: Fullness() = %v, %v", step.percent, got, err)
+		}
 	}
 }

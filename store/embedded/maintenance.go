@@ -119,6 +119,8 @@ func (u *maintenance) work(ctx context.Context) error {
 		!(nearlyFull && u.sinceCompaction >= measureIntervals) {
 		if !nearlyFull {
 			u.storage.used.Store(status.DbSizeInUse)
+		} else if u.storage.used.Load() < remote.Capacity*3/4 {
+			u.storage.used.Store(remote.Capacity * 3 / 4) // stops cache writes until the compaction tells more
 		}
 		return nil
 	}

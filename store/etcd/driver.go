@@ -168,16 +168,29 @@ func (r *remote) Describe(ctx context.Context) string {
 // space until the next compaction. Capacity is unbounded if etcd does not report its quota, either because it predates
 // 3.6 or because the user lacks permission.
 func (r *remote) Capacity(ctx context.Context) (int64, error) {
-	var status *etcdserverpb.StatusResponse
-	err := r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
-		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
-			Status(ctx, &etcdserverpb.StatusRequest{})
-		return err
-	})
+	status, err := r.status(ctx)
 	if err != nil || status.DbSizeQuota <= 0 {
 		return math.MaxInt64, nil
 	}
 	return max(0, status.DbSizeQuota-status.DbSizeInUse), nil
+}
+
+// Fullness implements store.Gauged. It returns zero if etcd does not report its quota.
+func (r *remote) Fullness(ctx context.Context) (float64, error) {
+	status, err := r.status(ctx)
+	if err != nil || status.DbSizeQuota <= 0 {
+		return 0, err
+	}
+	return float64(status.DbSizeInUse) / float64(status.DbSizeQuota), nil
+}
+
+func (r *remote) status(ctx context.Context) (status *etcdserverpb.StatusResponse, err error) {
+	err = r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
+		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
+			Status(ctx, &etcdserverpb.StatusRequest{})
+		return err
+	})
+	return status, err
 }
 
 // Close implements store.Conn.

@@ -78,7 +78,7 @@ unexpected() { # SUITE
 }
 
 work=$(mktemp -d)
-(cd "$work" && exec "$klatch" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0 --store memory: --session.max-bytes 16MiB --redis "127.0.0.1:$port") >"node-$port.log" 2>&1 &
+(cd "$work" && exec "$klatch" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0 --store memory: --redis-maxmemory 0 --redis "127.0.0.1:$port") >"node-$port.log" 2>&1 &
 node=$!
 trap 'kill $node; wait $node; rm -rf "$work"' EXIT
 for _ in $(seq 100); do (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null && break; sleep 0.1; done

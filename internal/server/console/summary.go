@@ -13,6 +13,7 @@ type Summary struct {
 	verdict
 	Charts []chart       `json:"charts"`
 	Nodes  []nodeSummary `json:"nodes"`
+	Usage  string        `json:"usage,omitempty"` // see inspect.Report
 }
 
 type nodeSummary struct {
@@ -48,6 +49,9 @@ func summarize(nodes []node) Summary {
 		if n.Alive && !n.Silent && len(n.Samples) > 0 {
 			l := n.load()
 			one.Load = &nodeLoad{l.Requests, l.Latency.Seconds(), l.StoreLatency.Seconds(), l.Cores, l.Memory}
+		}
+		if n.Alive && n.Usage != "" {
+			s.Usage = n.Usage
 		}
 		s.Nodes = append(s.Nodes, one)
 	}

@@ -16,12 +16,14 @@ import (
 // keys.
 func info(c *call) {
 	_, port, _ := net.SplitHostPort(c.net.LocalAddr().String())
+	limits, used := c.values.Quota()
 	sections := []struct{ name, text string }{
 		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nserver_name:klatch\r\n"+
 			"tcp_port:%s\r\nuptime_in_seconds:%d\r\n",
 			redisVersion, port, int(time.Since(c.server.started).Seconds()))},
 		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", c.server.count(), maxConnections)},
-		{"Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n"},
+		{"Memory", fmt.Sprintf("used_memory:%d\r\nmaxmemory:%d\r\nmaxmemory_policy:%s\r\n",
+			used, limits.Redis, limits.Policy)},
 		{"Persistence", "loading:0\r\nasync_loading:0\r\n"},
 		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},
 		{"Cluster", "cluster_enabled:0\r\n"},
@@ -39,15 +41,17 @@ func info(c *call) {
 	c.out.verbatim(strings.Join(shown, "\r\n"))
 }
 
-// settings holds the Redis configuration parameters that clients query, with values that describe klatch.
-var settings = map[string]string{
+// fixedSettings holds the Redis configuration parameters that clients query, with values that describe klatch.
+var fixedSettings = map[string]string{
 	"appendonly": "yes", "databases": "16", "maxclients": fmt.Sprint(maxConnections),
-	"maxmemory": "0", "maxmemory-policy": "noeviction",
 	"notify-keyspace-events": "", "proto-max-bulk-len": fmt.Sprint(maxArgument),
 	"replica-read-only": "yes", "save": "", "slave-read-only": "yes", "timeout": "0",
 }
 
 func config(c *call) {
+	limits, _ := c.values.Quota()
+	settings := maps.Clone(fixedSettings)
+	settings["maxmemory"], settings["maxmemory-policy"] = fmt.Sprint(limits.Redis), string(limits.Policy)
 	switch args := c.args[1:]; c.subcommand() {
 	case "get":
 		var found []any

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record/quota"
 	"klatch/store"
 )
 
@@ -325,8 +326,8 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	c.out.buf = c.out.buf[:begin]
 	tooLarge := isTooLarge(err)
 	switch name := rest[0].name; {
-	// Pipelined commands may belong to unrelated requests, so only the oversized one may fail.
-	case tooLarge && done > 1:
+	// Pipelined commands may belong to unrelated requests, so only the one that does not fit may fail.
+	case (tooLarge || quota.Refused(err)) && done > 1:
 		return c.writeTogether(rest[:done/2])
 	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
 	case done > 1 && isScriptLimit(err):

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/store"
 )
 
@@ -79,13 +80,20 @@ func printable(text string) string {
 // replyOf maps a store error to the reply sent to the client.
 func replyOf(err error) errorReply {
 	var own errorReply
+	refused, _ := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.As(err, &own):
 		return own
 	case errors.Is(err, keyspace.ErrTooLarge):
-		return "ERR string exceeds maximum allowed size (session.max-bytes)"
+		return "ERR string exceeds maximum allowed size (redis-max-bytes)"
+	case errors.Is(err, quota.ErrExceeded):
+		return errorf("OOM command not allowed when used memory > 'maxmemory': %s", refused.Reason)
+	case errors.Is(err, store.ErrFull) && refused != nil:
+		return errorf("OOM command not allowed: %s", refused.Reason)
 	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR store timed out; write outcome unknown"
+	case refused != nil:
+		return errorf("TRYAGAIN write not applied: %s", refused.Reason)
 	case errors.Is(err, store.ErrUnavailable):
 		return "TRYAGAIN store unavailable; write not applied"
 	case errors.Is(err, errStopped):

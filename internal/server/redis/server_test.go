@@ -405,7 +405,7 @@ func TestDelBeyondTransactionLimit(t *testing.T) {
 
 func TestOversizedCommandFailsInIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tooLarge = "-ERR string exceeds maximum allowed size (session.max-bytes)"
+		const tooLarge = "-ERR string exceeds maximum allowed size (redis-max-bytes)"
 		c := connect(t, start(t, ""))
 		c.expect(encoded("mset a 1 b "+strings.Repeat("x", 1<<20+1))+"exists a", tooLarge+" | :0")
 		c.expect(encoded("set full "+strings.Repeat("x", 1<<20)), "+OK")

@@ -25,7 +25,8 @@ const (
 
 // errBusy is returned for operations beyond maxInFlight.
 var errBusy = &store.RefusedError{
-	Reason: "too many requests are waiting for the store", Cause: errors.New("the store is slow"),
+	Reason: "the store is overloaded: too many requests are waiting for the store",
+	Cause:  errors.New("the store is slow"),
 }
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once

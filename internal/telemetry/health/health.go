@@ -35,6 +35,7 @@ var (
 	DiskLow         = Kind{"disk-low", false}         // the store's disk is nearly full
 	MemberFailed    = Kind{"member-failed", false}    // the embedded store member has failed or is corrupt
 	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
+	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or Redis writes are refused
 	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
 	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes
 	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
@@ -64,7 +65,7 @@ var Kinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	DiskLow, BackupFailed, FilesLow, NetworkFile,
+	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile,
 }
 
 // Problem is an active problem on a node.

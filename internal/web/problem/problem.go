@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"klatch/internal/record/quota"
 	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store"
@@ -154,6 +155,9 @@ func Of(err error) Problem {
 		"The store timed out, or the node is stopping. No changes were made. "+
 			"Try again. If the error persists, see the node's log.")
 	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
+		if errors.Is(err, quota.ErrExceeded) {
+			p.Name, p.Title = "over-quota", "The tenant is over its quota"
+		}
 		p.Detail = "No changes were made: " + refused.Reason + ". Try again once this is resolved."
 	}
 	return p.Retry(1)

@@ -40,6 +40,7 @@ func (c *Client) Observe(replies map[string]State) {
 	if !led || leader.Used == 0 {
 		return
 	}
+	c.used.Store(leader.Used)
 	percent, text := leader.Used*100/Capacity, ""
 	full := percent >= 100 || percent >= 95 && c.full.Load()
 	c.full.Store(full)
@@ -60,7 +61,8 @@ func (c *Client) RefuseWrites() { c.noDisk.Store(true) }
 
 // check returns an error if a node's disk is full, or if the store is full and changes would add client data.
 // Metadata is exempt, because there is little of it and destroying a session writes some. So are Redis values, because
-// FLUSHALL may have to create one. Rotating a session ID replaces a record, so it needs no extra space.
+// FLUSHALL may have to create one; package quota stops them earlier. Rotating a session ID replaces a record, so it
+// needs no extra space.
 func (c *Client) check(changes ...store.Change) error {
 	if c.noDisk.Load() {
 		return errNoDisk
@@ -103,3 +105,8 @@ func (c *Client) Transact(ctx context.Context, changes []store.Change) ([]store.
 
 // Capacity implements store.Bounded.
 func (c *Client) Capacity(context.Context) (int64, error) { return Capacity, nil }
+
+// Fullness implements store.Gauged. It returns the leader's last report.
+func (c *Client) Fullness(context.Context) (float64, error) {
+	return float64(c.used.Load()) / float64(Capacity), nil
+}

@@ -56,6 +56,7 @@ type Client struct {
 	peering *store.Peering
 	logger  *zap.Logger
 	peers   atomic.Pointer[[]Peer] // last known membership
+	used    atomic.Int64           // see State.Used
 	full    atomic.Bool            // there is no room for new sessions and documents
 	noDisk  atomic.Bool            // a member needed for quorum has a full disk
 	remote  *clientv3.Client       // nil while disconnected

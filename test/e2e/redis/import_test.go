@@ -97,7 +97,7 @@ func TestImportFromRedis(t *testing.T) {
 	do(t, source, "RPUSH list1 a")
 	do(t, source, "RPUSH list2 a")
 	do(t, source, "SADD set a")
-	do(t, source, "SETRANGE large %d x", 2<<20)
+	do(t, source, "SETRANGE large %d x", 16<<20)
 	do(t, source, "HSET taken a redis b redis")
 	do(t, target, "HSET taken a klatch")
 

@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"klatch/cluster"
+	"klatch/internal/record/quota"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/metrics"
+)
+
+// newMeter returns the meter for the tenants' quotas, or nil without e.scanStore.
+func (e *engine) newMeter() *quota.Meter {
+	if e.scanStore == nil {
+		return nil
+	}
+	return quota.New(quota.Options{
+		Store: e.nodeStore, Paused: e.paused, Problems: e.problems,
+		Values: func(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
+			return e.values.Reclaim(ctx, e.scanStore, r)
+		},
+		Nodes: func() (int, bool) {
+			ready := cluster.Ready(e.publisher)
+			return len(ready), len(ready) > 0 && ready[0] == e.config.Name
+		},
+	})
+}
+
+// clockTrusted reports whether this node's clock agrees with its peers', as far as it knows.
+func (e *engine) clockTrusted() bool {
+	return !e.problems.Has(health.ClockOff) && !e.problems.Has(health.ClocksDiffer)
+}
+
+// describeUsage summarizes the usage of tenants, which are sorted by size. It returns "" if there are none.
+func describeUsage(tenants []quota.Tenant) string {
+	if len(tenants) == 0 {
+		return ""
+	}
+	var sum quota.Usage
+	for _, t := range tenants {
+		sum.Add(t.Usage)
+	}
+	var classes, largest []string
+	for class, bytes := range sum {
+		if bytes > 0 {
+			classes = append(classes, fmt.Sprintf("%s %s", quota.Class(class), mebibytes(bytes)))
+		}
+	}
+	text := strings.Join(classes, ", ") + "."
+	if len(tenants) == 1 {
+		return text
+	}
+	for _, t := range tenants[:min(len(tenants), 3)] {
+		largest = append(largest, t.Name+" "+mebibytes(t.Usage.Total()))
+	}
+	return text + " Largest tenants: " + strings.Join(largest, ", ") + "."
+}
+
+func mebibytes(bytes int64) string { return fmt.Sprintf("%.1f MiB", max(float64(bytes)/(1<<20), 0.1)) }
+
+// labeledTenants limits the cardinality of the usage metrics.
+const labeledTenants = 20
+
+// writeUsage writes the usage metrics of tenants, which are sorted by size.
+func writeUsage(tenants []quota.Tenant, out metrics.Writer) {
+	var labeled []quota.Tenant
+	other := quota.Tenant{Name: "other"}
+	for _, t := range tenants {
+		if len(labeled) < labeledTenants && t.Name != other.Name {
+			labeled = append(labeled, t)
+		} else {
+			other.Usage.Add(t.Usage)
+		}
+	}
+	if other.Usage.Total() > 0 {
+		labeled = append(labeled, other)
+	}
+	for _, t := range labeled {
+		for i, bytes := range t.Usage {
+			class := quota.Class(i)
+			out.Gauge("klatch_store_usage_bytes",
+				"Approximate size of the stored records, reported by one node. Tenants after the 20 largest are "+
+					"labeled other.",
+				float64(bytes), "tenant", t.Name, "class", class.String())
+			if limit := t.Limits.Of(class); limit > 0 {
+				out.Gauge("klatch_store_quota_bytes", "Limit of klatch_store_usage_bytes, for the classes with one.",
+					float64(limit), "tenant", t.Name, "class", class.String())
+			}
+		}
+	}
+}

@@ -1,0 +1,24 @@
+// Package quota accounts for store space by tenant and class, and refuses writes that exceed a limit.
+//
+// The record engine charges every write to the node's [Meter]. A write costs a few atomic operations, whatever the
+// store holds.
+//
+// # Accounting
+//
+// Nodes share no counters: each one measures the store, and then counts its own writes. With n nodes, it assumes that
+// the others write as much as it does, so it uses up at most one nth of the free space before it measures again:
+//
+//	estimate = measured + n * written since
+//
+// A write that does not fit the estimate waits for a new measurement, and is refused only if it does not fit that
+// either. Errors do not accumulate, and a crash or a network partition loses nothing. A node also measures after its
+// estimate has grown by a quarter of the limit, which bounds the overshoot while peers write unevenly.
+//
+// Measuring Redis values reads all of them, and the same pass evicts keys and drops expired payloads. Other kinds are
+// extrapolated from a sample, except for documents with a quota.
+//
+// # The reserve
+//
+// Quotas do not protect a store that is smaller than their sum, or that keeps old revisions. So if the store reports
+// how full it is, its last part is reserved: cache writes stop first, and deletes never do.
+package quota

@@ -1,0 +1,199 @@
+package quota
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// A measurement is repeated after minInterval, or later if it was slow: all nodes together spend at most one part
+	// in valueShare of the time on a tenant's Redis values, and one in otherShare on each other kind.
+	minInterval = 20 * time.Second
+	valueShare  = 20
+	otherShare  = 200
+	// A measurement justifies refusals for minFresh, or for freshShare times its duration.
+	minFresh   = time.Second
+	freshShare = 10
+	// measureTimeout limits one measurement.
+	measureTimeout = 10 * time.Minute
+	// An extrapolation reads sampleRecords records, or sampleBytes if that comes first.
+	sampleRecords = 200
+	sampleBytes   = 4 << 20
+)
+
+// gauge measures one tenant's records of one kind.
+type gauge struct {
+	kind       proto.Kind
+	due, fresh atomic.Int64         // deadlines in Unix nanoseconds; see minInterval and minFresh
+	running    atomic.Pointer[pass] // nil if there is none; changed under mu
+	exhausted  atomic.Bool          // the last pass could not evict enough
+
+	mu       sync.Mutex // guards the fields below
+	usage    Usage
+	failed   time.Time // when the last pass failed
+	need     int64     // the largest write that waits for eviction
+	outdated bool      // invalidate was called during the running pass
+}
+
+// pass is one measurement.
+type pass struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+func newGauges() map[proto.Kind]*gauge {
+	gauges := map[proto.Kind]*gauge{}
+	for kind := range proto.TenantKinds {
+		gauges[kind] = &gauge{kind: kind}
+	}
+	return gauges
+}
+
+func (g *gauge) isDue(now time.Time) bool { return now.UnixNano() >= g.due.Load() }
+
+func (g *gauge) isFresh(now time.Time) bool { return now.UnixNano() < g.fresh.Load() }
+
+func (g *gauge) invalidate() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.outdated = true
+	g.due.Store(0)
+	g.fresh.Store(0)
+}
+
+// succeeds waits for the pass, which may be nil, and reports whether it succeeded in time.
+func (p *pass) succeeds(ctx context.Context, timeout <-chan time.Time) bool {
+	if p == nil {
+		return false
+	}
+	select {
+	case <-p.done:
+		return p.err == nil
+	case <-timeout:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// measure returns the running pass of a gauge, and starts one if necessary. It returns nil if the store cannot be
+// measured now. need is the size of a write for which eviction must make room.
+func (m *Meter) measure(a *account, g *gauge, need int64) *pass {
+	if p := g.running.Load(); p != nil && need == 0 {
+		return p
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.need = max(g.need, need)
+	if p := g.running.Load(); p != nil {
+		return p
+	}
+	if time.Since(g.failed) < minFresh || m.opts.Paused() {
+		return nil
+	}
+	p, need := &pass{done: make(chan struct{})}, g.need
+	started := m.tasks.Go(func() {
+		defer close(p.done)
+		m.slots <- struct{}{}
+		defer func() { <-m.slots }()
+		p.err = m.run(a, g, need)
+	})
+	if !started {
+		return nil
+	}
+	g.running.Store(p)
+	g.need, g.outdated = 0, false
+	return p
+}
+
+// run measures the store and publishes the result.
+func (m *Meter) run(a *account, g *gauge, need int64) error {
+	ctx, cancel := context.WithTimeout(m.life, measureTimeout)
+	defer cancel()
+	var seen Usage // the writes that the result will include
+	for c := range Internal {
+		seen[c] = a.counters[c].committed.Load()
+	}
+	began, limits, share := time.Now(), a.limits.Load(), int64(otherShare)
+	var usage Usage
+	var err error
+	if g.kind == proto.KindValue {
+		share = valueShare
+		usage, err = m.opts.Values(ctx, limits.reclaim(a.tenant, need))
+	} else {
+		class := ClassOf(g.kind)
+		exact := class == Documents && limits.Documents > 0 // their IDs are not random, so a sample is biased
+		usage[class], err = size(ctx, m.opts.Store.(measurable), proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
+	}
+	now := time.Now()
+	took := now.Sub(began)
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	defer g.running.Store(nil)
+	if !g.outdated {
+		g.due.Store(now.Add(max(minInterval, took*time.Duration(share*m.nodes.Load()))).UnixNano())
+	}
+	if err != nil { // store outages are reported elsewhere
+		g.failed = now
+		return err
+	}
+	g.usage = usage
+	for c := range Internal {
+		if classInfo[c].kind == g.kind {
+			used := &a.counters[c]
+			used.measured.Store(usage[c])
+			used.written.Add(-seen[c])
+			used.overlap.Store(max(0, used.committed.Add(-seen[c])))
+		}
+	}
+	g.exhausted.Store(usage[Redis]+need > limits.Redis)
+	if !g.outdated {
+		g.fresh.Store(now.Add(max(minFresh, took*freshShare)).UnixNano())
+	}
+	return nil
+}
+
+// reclaim returns the request that leaves room for a write of need bytes.
+func (l *Limits) reclaim(tenant string, need int64) Reclaim {
+	if !l.evicts(Redis) {
+		return Reclaim{Tenant: tenant, Policy: NoEviction, Above: math.MaxInt64}
+	}
+	// Peers write unevenly, so the estimate that started this pass may be too high. Evicting from halfway between the
+	// two marks keeps such passes from following each other ever faster.
+	return Reclaim{
+		Tenant: tenant, Policy: l.Policy,
+		Above:  min(l.Redis/200*(evictAbovePercent+evictTargetPercent), l.Redis-need),
+		Target: min(l.Redis/100*evictTargetPercent, l.Redis-need),
+	}
+}
+
+type measurable interface {
+	store.Counter
+	store.Lister
+}
+
+var errSampled = errors.New("the sample is complete")
+
+// size returns the bytes of the keys and values under prefix. Unless exact is set, it extrapolates from the first ones.
+func size(ctx context.Context, s measurable, prefix proto.Key, exact bool) (int64, error) {
+	var bytes, records int64
+	err := s.List(ctx, prefix, func(key proto.Key, r store.Record) error {
+		bytes, records = bytes+int64(len(key.Tenant)+len(key.ID)+len(r.Value)), records+1
+		if !exact && (records == sampleRecords || bytes >= sampleBytes) {
+			return errSampled
+		}
+		return nil
+	})
+	if !errors.Is(err, errSampled) {
+		return bytes, err
+	}
+	count, err := s.Count(ctx, prefix)
+	return bytes * int64(count) / records, err
+}

@@ -1,0 +1,270 @@
+package quota
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/task"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Options configure a [Meter]. Store and Values are required.
+type Options struct {
+	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies.
+	Store store.Store
+	// Values measures a tenant's Redis values, and reclaims space while it does so.
+	Values func(context.Context, Reclaim) (Usage, error)
+	// Nodes returns the number of nodes that may write, and whether this is the one that measures idle tenants.
+	// Default: one node.
+	Nodes func() (count int, first bool)
+	// Paused reports whether the store must not be accessed. Default: never.
+	Paused func() bool
+	// Problems receives health.QuotaFull.
+	Problems *health.Problems
+}
+
+// Reclaim is a request to measure a tenant's Redis values.
+type Reclaim struct {
+	Tenant string
+	// If class Redis uses more than Above bytes, keys must be evicted by Policy until it uses at most Target.
+	Policy        Policy
+	Above, Target int64
+}
+
+// Meter enforces the limits of all tenants on one node. It is safe for concurrent use. A nil Meter has no limits.
+type Meter struct {
+	opts       Options
+	measurable bool
+	accounts   sync.Map      // *account by tenant
+	slots      chan struct{} // semaphore for measurements
+
+	nodes    atomic.Int64
+	first    atomic.Bool
+	fullness atomic.Uint64 // math.Float64bits of the store's last report
+	written  atomic.Bool   // a Redis write has arrived since that report
+	reserved atomic.Int64  // when a write was last refused to protect the reserve, in Unix seconds
+
+	life   context.Context // canceled by Close
+	cancel context.CancelFunc
+	tasks  task.Group
+}
+
+// maxMeasuring limits the concurrent measurements of a node.
+const maxMeasuring = 4
+
+// New returns a meter without tenants. The caller must close it.
+func New(opts Options) *Meter {
+	if opts.Nodes == nil {
+		opts.Nodes = func() (int, bool) { return 1, true }
+	}
+	if opts.Paused == nil {
+		opts.Paused = func() bool { return false }
+	}
+	m := &Meter{opts: opts, slots: make(chan struct{}, maxMeasuring)}
+	_, m.measurable = opts.Store.(measurable)
+	m.life, m.cancel = context.WithCancel(context.Background())
+	m.countNodes()
+	m.tasks.Go(m.watch)
+	m.tasks.Go(m.survey)
+	return m
+}
+
+// Close stops all measurements and waits for them.
+func (m *Meter) Close() {
+	if m != nil {
+		m.cancel()
+		m.tasks.Close()
+	}
+}
+
+// account is the state of one tenant.
+type account struct {
+	tenant, name string
+	limits       atomic.Pointer[Limits]
+	counters     [classes]counter      // unused for Internal
+	gauges       map[proto.Kind]*gauge // immutable
+}
+
+// counter is the usage of one class, in bytes. Writes are counted only if the class has a limit.
+type counter struct {
+	measured  atomic.Int64 // the result of the last measurement
+	written   atomic.Int64 // net growth by this node's writes that it may have missed, including those in flight
+	committed atomic.Int64 // the part of written that the next measurement is sure to see
+	overlap   atomic.Int64 // the part of written that was committed during the last one, and so may count twice
+}
+
+// own returns the usage if no peer has written since the last measurement.
+func (c *counter) own() int64 { return max(0, c.measured.Load()+c.written.Load()) }
+
+// SetLimits adds a tenant or changes its limits. tenant is the first part of its keys, and name is for display.
+func (m *Meter) SetLimits(tenant, name string, limits Limits) {
+	if m == nil || !m.measurable {
+		return
+	}
+	a := m.account(tenant)
+	if a == nil {
+		a = &account{tenant: tenant, name: name, gauges: newGauges()}
+		a.limits.Store(&limits)
+		m.accounts.Store(tenant, a)
+	} else if old := a.limits.Swap(&limits); *old != limits {
+		for kind := range a.gauges {
+			m.Invalidate(tenant, kind)
+		}
+	}
+}
+
+// Remove forgets a tenant.
+func (m *Meter) Remove(tenant string) {
+	if m != nil {
+		m.accounts.Delete(tenant)
+	}
+}
+
+func (m *Meter) account(tenant string) *account {
+	if m == nil {
+		return nil
+	}
+	found, _ := m.accounts.Load(tenant)
+	a, _ := found.(*account)
+	return a
+}
+
+// Status returns the limits that apply to a tenant, and this node's estimate of the classes that have one.
+func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
+	a := m.account(tenant)
+	if a == nil {
+		return limits, used
+	}
+	for c := range Internal {
+		used[c] = a.counters[c].own()
+	}
+	return *a.limits.Load(), used
+}
+
+// Invalidate makes the next write measure a tenant's records of one kind again. Call it after deleting many at once.
+func (m *Meter) Invalidate(tenant string, kind proto.Kind) {
+	if a := m.account(tenant); a != nil {
+		a.gauges[kind].invalidate()
+	}
+}
+
+// Admit charges the writes of one atomic commit, which must belong to one tenant. If it succeeds, the caller must call
+// Settle after the commit. Admit may wait a few seconds for a measurement or for eviction.
+//
+// It returns a [store.RefusedError] that wraps [ErrExceeded] or store.ErrFull, and then charges nothing. It never
+// refuses deletes, or updates of existing sessions.
+func (m *Meter) Admit(ctx context.Context, charges ...Charge) error {
+	if len(charges) == 0 {
+		return nil
+	}
+	a := m.account(charges[0].Tenant)
+	if a == nil {
+		return nil
+	}
+	var growth Usage
+	var refusable [classes]bool
+	for _, c := range charges {
+		if classInfo[c.Class].kind == proto.KindValue && m.isReserved(c) {
+			return errReserved
+		}
+		growth[c.Class] += c.New - c.Old
+		refusable[c.Class] = refusable[c.Class] || c.Old == 0 || c.Class != Sessions && c.Class != RedisSessions
+	}
+	limits := a.limits.Load()
+	for c := range Internal {
+		if limits.Of(c) > 0 && growth[c] > 0 && refusable[c] {
+			if err := m.makeRoom(ctx, a, c, growth[c]); err != nil {
+				return err
+			}
+		}
+	}
+	for c := range Internal {
+		if growth[c] != 0 && limits.Of(c) > 0 {
+			a.counters[c].written.Add(growth[c])
+		}
+	}
+	return nil
+}
+
+// Settle completes Admit. Unless the commit has succeeded, it refunds the charges.
+func (m *Meter) Settle(committed bool, charges ...Charge) {
+	if len(charges) == 0 {
+		return
+	}
+	a := m.account(charges[0].Tenant)
+	if a == nil {
+		return
+	}
+	limits := a.limits.Load()
+	for _, c := range charges {
+		switch {
+		case c.New == c.Old || limits.Of(c.Class) == 0:
+		case committed:
+			a.counters[c.Class].committed.Add(c.New - c.Old)
+		default:
+			a.counters[c.Class].written.Add(c.Old - c.New)
+		}
+	}
+}
+
+func (m *Meter) isReserved(c Charge) bool {
+	if !m.written.Load() {
+		m.written.Store(true)
+	}
+	if !c.reserved(math.Float64frombits(m.fullness.Load())) {
+		return false
+	}
+	m.reserved.Store(time.Now().Unix())
+	return true
+}
+
+const (
+	// Eviction starts shortly before the limit, so that writes rarely wait for it. It frees a fixed share of the limit,
+	// which makes the cost of its pass over the keys constant per byte written.
+	evictAbovePercent  = 95
+	evictTargetPercent = 85
+	// maxWait is how long a write waits for measurements.
+	maxWait = 3 * time.Second
+)
+
+// makeRoom returns nil once class c has room for growth more bytes.
+func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64) error {
+	limits, g := a.limits.Load(), a.gauges[classInfo[c].kind]
+	limit, used := limits.Of(c), &a.counters[c]
+	var timeout <-chan time.Time
+	for growth <= limit {
+		now, measured, written := time.Now(), used.measured.Load(), used.written.Load()
+		assumed := max(written, written*m.nodes.Load())
+		full := measured+min(written-used.overlap.Load(), 0)+growth > limit // by the lowest estimate
+		switch {
+		case measured+assumed+growth <= limit:
+			// If a pass could not get below the threshold, the next one would fail too.
+			above := limit / 100 * evictAbovePercent
+			evict := limits.evicts(c) && measured <= above && measured+assumed > above
+			if evict || assumed > limit/4 || g.isDue(now) {
+				m.measure(a, g, 0)
+			}
+			return nil
+		case full && g.isFresh(now) && (!limits.evicts(c) || g.exhausted.Load()):
+			return exceeded(c)
+		case timeout == nil:
+			timeout = time.After(maxWait)
+		}
+		var need int64
+		if limits.evicts(c) {
+			need = growth
+		}
+		if !m.measure(a, g, need).succeeds(ctx, timeout) {
+			if used.own()+growth <= limit {
+				return nil // the write fits unless the peers have used the space
+			}
+			break
+		}
+	}
+	return exceeded(c)
+}

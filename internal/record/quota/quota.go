@@ -1,0 +1,140 @@
+package quota
+
+import (
+	"errors"
+	"fmt"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Class is a category of stored data with its own limit.
+type Class uint8
+
+// The classes.
+const (
+	Sessions      Class = iota
+	Documents           // also kinds of client data that this release does not know
+	Redis               // Redis keys that count against maxmemory
+	RedisSessions       // Redis keys that are declared as sessions or locks
+	Internal            // metadata, tombstones and expired values; never refused
+	classes
+)
+
+var classInfo = [classes]struct {
+	name    string
+	kind    proto.Kind // the records to measure
+	setting string
+}{
+	Sessions:      {"sessions", proto.KindSession, "quota.sessions"},
+	Documents:     {"documents", proto.KindDocument, "quota.documents"},
+	Redis:         {"redis", proto.KindValue, "redis-maxmemory"},
+	RedisSessions: {"redis-sessions", proto.KindValue, "quota.sessions"},
+	Internal:      {name: "internal"},
+}
+
+// String returns the name used in metrics and messages.
+func (c Class) String() string { return classInfo[c].name }
+
+// ClassOf returns the class of a kind's records. Redis values have several, so their writes name their own.
+func ClassOf(kind proto.Kind) Class {
+	switch {
+	case kind == proto.KindSession:
+		return Sessions
+	case kind.Class() == proto.ClientData:
+		return Documents
+	default:
+		return Internal
+	}
+}
+
+// Usage is a number of bytes for each class.
+type Usage [classes]int64
+
+// Total returns the sum of all classes.
+func (u Usage) Total() (bytes int64) {
+	for _, n := range u {
+		bytes += n
+	}
+	return bytes
+}
+
+// Add adds other to u.
+func (u *Usage) Add(other Usage) {
+	for class, n := range other {
+		u[class] += n
+	}
+}
+
+// Policy selects the Redis keys to evict at the limit.
+type Policy string
+
+// The policies, with the names and meanings that they have in Redis.
+const (
+	NoEviction  Policy = "noeviction"
+	AllKeysLRU  Policy = "allkeys-lru"
+	VolatileLRU Policy = "volatile-lru"
+	VolatileTTL Policy = "volatile-ttl"
+)
+
+// Limits are one tenant's limits, in bytes. Zero means unlimited.
+type Limits struct {
+	Sessions  int64 // applies to Sessions and to RedisSessions, separately
+	Documents int64
+	Redis     int64
+	Policy    Policy // default NoEviction
+}
+
+// Of returns the limit of a class.
+func (l *Limits) Of(c Class) int64 {
+	return Usage{Sessions: l.Sessions, RedisSessions: l.Sessions, Documents: l.Documents, Redis: l.Redis}[c]
+}
+
+func (l *Limits) evicts(c Class) bool {
+	return c == Redis && l.Redis > 0 && l.Policy != "" && l.Policy != NoEviction
+}
+
+// Charge is the effect of one write on its tenant's usage.
+type Charge struct {
+	Tenant   string
+	Class    Class
+	Old, New int64 // the record's size in bytes before and after the write; zero if it is absent or deleted
+}
+
+// ErrExceeded is the cause of a [store.RefusedError] for a write that would exceed its tenant's limit.
+var ErrExceeded = errors.New("over quota")
+
+// Refused reports whether a write failed for lack of space, either in its quota or in the store.
+func Refused(err error) bool { return errors.Is(err, ErrExceeded) || errors.Is(err, store.ErrFull) }
+
+func exceeded(c Class) error {
+	return &store.RefusedError{
+		Reason: fmt.Sprintf("the tenant is over its quota for %s: delete some data, or raise %s",
+			c, classInfo[c].setting),
+		Cause: ErrExceeded,
+	}
+}
+
+// The fullness of the store at which Redis writes stop. Small cache keys last longer than large ones, because they
+// include the counters of rate limiters, on which logins may depend.
+const (
+	stopLarge    = 0.7 // cache writes of more than smallBytes, including overwrites, which leave old revisions
+	stopSmall    = 0.9 // other new cache keys
+	stopSessions = 1.0 // new keys of class RedisSessions
+	smallBytes   = 1 << 10
+)
+
+var errReserved = &store.RefusedError{
+	Reason: "the store is nearly full, and the rest is reserved for sessions: " +
+		"delete keys, lower redis-maxmemory, or use a larger store",
+	Cause: store.ErrFull,
+}
+
+// reserved reports whether a Redis write needs space that is reserved for more important ones.
+func (c Charge) reserved(fullness float64) bool {
+	created := c.Old == 0 && c.New > 0
+	if c.Class == Redis {
+		return c.New > smallBytes && fullness >= stopLarge || created && fullness >= stopSmall
+	}
+	return created && fullness >= stopSessions
+}

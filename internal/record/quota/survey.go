@@ -1,0 +1,132 @@
+package quota
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
+	"klatch/store"
+)
+
+const (
+	// watchInterval is how often a node counts its peers and, while Redis clients write, asks how full the store is.
+	watchInterval = time.Second
+	// surveyInterval is the pause between two rounds over all tenants, and tenantPause the one after each tenant.
+	surveyInterval = 5 * time.Second
+	tenantPause    = 100 * time.Millisecond
+	// alertPercent is the share of a quota at which health.QuotaFull is raised.
+	alertPercent = 80
+	// alertFor is how long a refusal, or an overdue measurement, keeps that problem raised.
+	alertFor = time.Minute
+)
+
+func (m *Meter) countNodes() {
+	count, first := m.opts.Nodes()
+	m.nodes.Store(int64(max(count, 1)))
+	m.first.Store(first)
+}
+
+// watch keeps the number of nodes and the fullness of the store current.
+func (m *Meter) watch() {
+	gauged, ok := m.opts.Store.(store.Gauged)
+	for clock.Sleep(m.life, watchInterval) == nil {
+		m.countNodes()
+		if !ok || m.opts.Paused() || !m.written.Swap(false) && math.Float64frombits(m.fullness.Load()) < stopLarge {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(m.life, watchInterval)
+		if fullness, err := gauged.Fullness(ctx); err == nil { // store outages are reported elsewhere
+			m.fullness.Store(math.Float64bits(fullness))
+		}
+		cancel()
+	}
+}
+
+// survey measures all tenants in turn if this is the first node, and keeps the alert current.
+func (m *Meter) survey() {
+	for clock.Sleep(m.life, surveyInterval) == nil {
+		m.alert()
+		alerted := time.Now()
+		for _, found := range m.accounts.Range {
+			if !m.first.Load() || m.measureDue(found.(*account)) && clock.Sleep(m.life, tenantPause) != nil {
+				break
+			}
+			if time.Since(alerted) > surveyInterval { // a round over many tenants takes minutes
+				m.alert()
+				alerted = time.Now()
+			}
+		}
+	}
+}
+
+// measureDue measures the kinds of a tenant that are due, and reports whether there were any.
+func (m *Meter) measureDue(a *account) (some bool) {
+	for _, g := range a.gauges {
+		if g.isDue(time.Now()) {
+			some = m.measure(a, g, 0).succeeds(m.life, nil) || some
+		}
+	}
+	return some
+}
+
+// alert raises or clears health.QuotaFull.
+func (m *Meter) alert() {
+	now, text := time.Now(), ""
+	if now.Sub(time.Unix(m.reserved.Load(), 0)) < alertFor {
+		text = "Redis writes are refused, because " + errReserved.Reason
+	}
+	highest := int64(alertPercent - 1)
+	for _, found := range m.accounts.Range {
+		a := found.(*account)
+		limits, used := m.Status(a.tenant)
+		for c := range Internal {
+			g := a.gauges[classInfo[c].kind]
+			if limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
+				!m.first.Load() && g.isDue(now.Add(-alertFor)) {
+				continue
+			}
+			if percent := used[c] * 100 / limits.Of(c); percent > highest {
+				highest = percent
+				text = fmt.Sprintf("tenant %s uses %d%% of its quota for %s, beyond which writes are refused: "+
+					"delete some data, or raise %s", a.name, percent, c, classInfo[c].setting)
+			}
+		}
+	}
+	m.opts.Problems.Set(health.QuotaFull, text)
+}
+
+// Tenant is the measured usage of one tenant.
+type Tenant struct {
+	Name   string
+	Usage  Usage
+	Limits Limits
+}
+
+// Tenants returns the last measurements of the tenants that store anything, largest first. It returns nil on all nodes
+// but the first, because they measure only what they write.
+func (m *Meter) Tenants() (all []Tenant) {
+	if m == nil || !m.first.Load() {
+		return nil
+	}
+	for _, found := range m.accounts.Range {
+		a := found.(*account)
+		t := Tenant{Name: a.name, Limits: *a.limits.Load()}
+		for _, g := range a.gauges {
+			g.mu.Lock()
+			t.Usage.Add(g.usage)
+			g.mu.Unlock()
+		}
+		if t.Usage.Total() > 0 {
+			all = append(all, t)
+		}
+	}
+	slices.SortFunc(all, func(a, b Tenant) int {
+		return cmp.Or(cmp.Compare(b.Usage.Total(), a.Usage.Total()), cmp.Compare(a.Name, b.Name))
+	})
+	return all
+}
