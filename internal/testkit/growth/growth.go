@@ -57,8 +57,9 @@ var measures = [...]struct {
 
 type cost [len(measures)]float64
 
-// attempts bounds the repetitions of a case. Noise only adds to a cost, so the minimum of each measure counts.
-const attempts = 10
+// attempts bounds the repetitions of a case. Scheduling can make either size cost more or less, so a measure fails only
+// if it is excessive in every attempt.
+const attempts = 20
 
 // Check runs a case as a subtest.
 func Check(t *testing.T, c Case) {
@@ -77,22 +78,19 @@ func Check(t *testing.T, c Case) {
 // excess describes the measures that grow faster than c.Want. It returns "" if there are none.
 func (c Case) excess(t *testing.T) string {
 	n := c.N * *scale
-	small, large := c.measure(t, n), c.measure(t, 10*n)
+	var passed [len(measures)]bool
 	for attempt := 1; ; attempt++ {
+		small, large := c.measure(t, n), c.measure(t, 10*n)
 		var found []string
 		for i, m := range measures {
-			if most := math.Pow10(int(c.Want)) * m.tolerance * max(small[i], m.floor); large[i] > most {
+			most := math.Pow10(int(c.Want)) * m.tolerance * max(small[i], m.floor)
+			if passed[i] = passed[i] || large[i] <= most; !passed[i] {
 				found = append(found, fmt.Sprintf("%s = %.0f at size %d and %.0f at size %d, want at most %.0f",
 					m.name, small[i], n, large[i], 10*n, most))
 			}
 		}
 		if len(found) == 0 || attempt == attempts || t.Failed() {
 			return strings.Join(found, "\n")
-		}
-		// The small size is repeated too, because its first run may have paid for lazy initialization.
-		nextSmall, nextLarge := c.measure(t, n), c.measure(t, 10*n)
-		for i := range measures {
-			small[i], large[i] = min(small[i], nextSmall[i]), min(large[i], nextLarge[i])
 		}
 	}
 }
