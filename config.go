@@ -68,7 +68,7 @@ func (c *Config) node() (config.Config, error) {
 	// The host program has its own HTTP listeners, so the node opens none.
 	texts := map[string]string{
 		"name": "go-" + strings.ToLower(rand.Text()[:10]), "http": "", "admin": "", "gossip": "", "drain-grace": "0s",
-		"near.max-bytes": "64MiB",
+		"memory": "256MiB",
 	}
 	if len(c.Join) > 0 {
 		texts["gossip"] = "0.0.0.0:7946"

@@ -48,7 +48,7 @@ for n in "${nodes[@]}"; do
 	echo "n$n: memory $(memory "$n" RssAnon), mapped files $(memory "$n" RssFile), peak of both $(memory "$n" VmHWM), disk $(du -sm "$work/$n" | cut -f 1) MiB"
 done
 copies=$(metric 1 klatch_near_entries)
-echo "n1: $copies copies; for each, $(($(metric 1 klatch_near_bytes) / copies)) bytes of near.max-bytes"
+echo "n1: $copies copies; for each, $(($(metric 1 klatch_near_bytes) / copies)) bytes of near cache"
 
 if [ "$store" = cluster ]; then
 	echo "between all nodes, for a new session: $((created / sessions)) bytes"

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"os"
+	"runtime/debug"
 
 	"github.com/couchbase/gocb/v2"
 	"go.uber.org/zap"
@@ -19,6 +20,15 @@ func bypassProxyForPeers() error {
 		return nil
 	}
 	return os.Setenv("NO_PROXY", cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))+",0.0.0.0/0,::/0")
+}
+
+// limitMemory sets the runtime's soft memory limit from the memory setting, unless the operator has set GOMEMLIMIT. It
+// leaves an eighth for what the runtime does not count: the program's code and SQLite's pages. The runtime does count
+// the ballast, which is not resident.
+func limitMemory(memory uint64) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(memory-memory/8) + heapFloor)
+	}
 }
 
 // captureCouchbaseLog redirects gocb's global logger. Call it before opening a store.

@@ -56,6 +56,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 					return err
 				}
 			}
+			limitMemory(cfg.Memory)
 			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
 			level := zap.NewAtomicLevelAt(cfg.LogLevel)
 			cfg.LogLevels = &level

@@ -54,9 +54,8 @@ store: sqlite:/var/lib/klatch/sqlite/klatch.db
 #session.absolute: never
 
 # --- Memory -----------------------------------------------------------------------------------------------------------
-# Memory budgets for the near cache (sessions and documents) and for cached responses.
-#near.max-bytes: 256MiB
-#cache.max-bytes: 256MiB
+# The node sizes all caches and buffers from this. Default: 75 % of the cgroup limit, or half of the machine's memory.
+#memory: 1GiB
 
 # --- Operation --------------------------------------------------------------------------------------------------------
 # How long a stopping node keeps serving so that load balancers notice. Must exceed two health check intervals.

@@ -53,6 +53,10 @@ type Config struct {
 	LogFormat        string
 	AccessLog        string // none, combined or json
 
+	Memory      uint64
+	BufferBytes int64 // the part of Memory for requests and responses in flight
+	MaxTimers   int   // expiry timers per record kind; derived from Memory
+
 	Store             string
 	StoreUser         string
 	StorePassword     Secret // from KLATCH_STORE_PASSWORD; not a setting, because --print-config prints all settings
@@ -138,7 +142,7 @@ type ChangesConfig struct {
 
 // NearConfig configures the near cache.
 type NearConfig struct {
-	MaxBytes uint64
+	MaxBytes uint64        // derived from Config.Memory
 	MaxAge   time.Duration // see record.Options
 	Outage   time.Duration // see record.Options
 	Share    uint64        // bytes reserved per tenant, in addition to MaxBytes
@@ -288,6 +292,10 @@ func (c *Config) conflicts() (all problemList) {
 	if l := c.ownListener(); l != nil {
 		all.addf("--origin %s is the address of --%s of this node: "+
 			"name the server behind the proxy", c.Origin, l.Key)
+	}
+	if c.Cache.MaxBytes < 1<<20 || c.Cache.MaxBytes > c.Memory/2 {
+		all = append(all, fmt.Errorf("--cache.max-bytes %d: use from 1MiB to half of --memory, which is %dMiB",
+			c.Cache.MaxBytes, c.Memory>>20))
 	}
 	if c.Peered() && c.Gossip == "" {
 		all.addf("--store=cluster:DIR needs --gossip, because the nodes keep the data together: " +

@@ -106,6 +106,7 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 			_ = s.set(s.Default) // the checks below need a value
 		}
 	}
+	config.divideMemory()
 	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, IsRemote) {
 		config.Gossip = everywhere // protected by the cluster secret
 	}

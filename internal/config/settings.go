@@ -39,6 +39,9 @@ func (c *Config) groups() []Group {
 				Help: "listen `address` of the admin API, the console and the metrics"},
 			{Key: "app", Value: address(&c.App),
 				Help: "listen `address` of the test application (default: none)"},
+			{Key: "memory", Value: memory(&c.Memory),
+				Help: "memory of this node in `bytes`, from which all caches and buffers are sized (default: 75 % of " +
+					"the cgroup limit, or else half of the machine's memory)"},
 			{Key: "drain-grace", Default: "3s", Value: duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
 			{Key: "log-level", Default: "info", Value: choice(&c.LogLevel, map[string]zapcore.Level{
@@ -227,9 +230,9 @@ func (c *Config) groups() []Group {
 			{Key: "client.min-rate", Default: "500", Value: number(&c.ClientMinRate, 0, unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
-			{Key: "cache.max-bytes", Default: "256MiB", Needs: proxy,
-				Value: size(&cache.MaxBytes, 1<<20, unbounded),
-				Help:  "memory for cached responses, in `bytes`"},
+			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
+				Value: size(&cache.MaxBytes, 0, unbounded),
+				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
 			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
 				Value: size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a cached response in `bytes`; larger responses pass through"},
@@ -296,8 +299,6 @@ func (c *Config) groups() []Group {
 				Help: "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
 		{"Near cache", []Setting{
-			{Key: "near.max-bytes", Default: "256MiB", Value: size(&c.Near.MaxBytes, 1<<20, unbounded),
-				Help: "memory for the near cache, in `bytes`"},
 			{Key: "near.share", Default: "0", PerTenant: true, Value: size(&c.Near.Share, 0, unbounded),
 				Help: "additional `bytes` of near cache reserved for each tenant"},
 			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),

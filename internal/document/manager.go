@@ -49,6 +49,7 @@ func New(opts Options) (*Manager, error) {
 	}
 	opts.MaxBytes = cmp.Or(opts.MaxBytes, 1<<20)
 	m := &Manager{opts, &shared{records: opts.Records, working: make(chan struct{}, maxWorking)}}
+	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Tombstones: true, Weigh: weigh,
 	})

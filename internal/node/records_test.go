@@ -129,6 +129,33 @@ func TestRedisValuesMayUseTheWholeNearCache(t *testing.T) {
 	})
 }
 
+func TestRedisValuesCannotEvictAllOtherKinds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const budget, documents = 1 << 20, 40 // the documents need just under half
+		r := makeRig(t, 1, netsim.Options{})
+		r.configure = func(c *Config) { c.Near.MaxBytes = budget }
+		r.start()
+		node := r.nodes[0].running()
+		draft := document.Draft{ContentType: "text/plain", Body: make([]byte, 10<<10)}
+		for i := range documents {
+			_, _, err := node.documents.Put(t.Context(), fmt.Sprint(i), draft, document.Condition{})
+			r.must(err)
+		}
+		for range 8 { // makes the values more popular than the documents
+			r.setValues(node.values, 120)
+		}
+		before := node.records.Stats()
+		for i := range documents {
+			_, err := node.documents.Get(t.Context(), fmt.Sprint(i), document.ReadOptions{})
+			r.must(err)
+		}
+		if misses := node.records.Stats().Misses - before.Misses; misses > 0 || before.Bytes > budget {
+			t.Errorf("got %d misses with %d bytes cached, want none with at most %d", misses, before.Bytes, budget)
+		}
+	})
+}
+
 func TestRedisValuesCountAgainstTheTenantShare(t *testing.T) {
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {

@@ -33,6 +33,9 @@ type Options struct {
 	// MaxBytes is the memory budget for the cache entries of all kinds. Tenants with a share of their own do not count
 	// against it. Default 256 MiB.
 	MaxBytes uint64
+	// MaxTimers limits the expiry timers that a service keeps for its kind. Zero selects the default of
+	// clock.Deadlines.
+	MaxTimers int
 	// MaxAge bounds the age of a cache entry, and with it the staleness after a node crashes between a write and its
 	// invalidation. Default 1 minute.
 	MaxAge time.Duration

@@ -40,7 +40,7 @@ func (e *Engine) Served(key proto.Key) (content proto.Version, ok bool) {
 
 // Inspect is like [Table.Peek], but does not protect the entry from eviction.
 func (t *Table[V]) Inspect(key proto.Key) (*Entry[V], bool) {
-	found, ok := t.engine.memory.of(key.Tenant).GetEntryQuietly(key)
+	found, ok := t.engine.memory.of(key).GetEntryQuietly(key)
 	if !ok {
 		return nil, false
 	}

@@ -13,9 +13,12 @@ import (
 )
 
 // entryCache holds the cache entries of all kinds. A tenant with a share has a partition of its own, and all other
-// tenants use the common one.
+// tenants use the two common ones.
 type entryCache struct {
-	common *partition
+	// Redis values are kept apart from the other kinds, so that neither can evict all entries of the other.
+	common, values *partition
+	maxBytes       uint64        // of both together
+	added          atomic.Uint64 // bytes ever cached; see balance
 
 	mu   sync.Mutex // serializes changes of shares
 	seed maphash.Seed
@@ -42,23 +45,46 @@ func newPartition(maxBytes uint64) *partition {
 }
 
 func (m *entryCache) init(maxBytes uint64) {
-	m.common, m.seed = newPartition(maxBytes), maphash.MakeSeed()
+	m.common, m.values = newPartition(maxBytes), newPartition(maxBytes)
+	m.maxBytes, m.seed = maxBytes, maphash.MakeSeed()
+}
+
+// balance notes that bytes have been cached, and divides the budget between the common partitions. Each is entitled to
+// half, and may borrow what the other does not use. Resizing takes locks, so it is done in steps of 1/64 of the budget.
+func (m *entryCache) balance(bytes uint64) {
+	step := max(m.maxBytes/64, 1)
+	if m.added.Add(bytes)%step >= bytes {
+		return
+	}
+	leftBy := func(p *partition) uint64 { return m.maxBytes - min((p.WeightedSize()+step-1)/step*step, m.maxBytes/2) }
+	m.common.SetMaximum(leftBy(m.values))
+	m.values.SetMaximum(leftBy(m.common))
 }
 
 func (m *entryCache) shares(tenant string) *atomic.Pointer[map[string]*partition] {
 	return &m.own[maphash.String(m.seed, tenant)%uint64(len(m.own))]
 }
 
-func (m *entryCache) of(tenant string) *partition {
+// share returns a tenant's own partition, or nil.
+func (m *entryCache) share(tenant string) *partition {
 	if shares := m.shares(tenant).Load(); shares != nil {
-		if own := (*shares)[tenant]; own != nil {
-			return own
-		}
+		return (*shares)[tenant]
+	}
+	return nil
+}
+
+// of returns the partition that holds a key.
+func (m *entryCache) of(key proto.Key) *partition {
+	if own := m.share(key.Tenant); own != nil {
+		return own
+	}
+	if key.Kind == proto.KindValue {
+		return m.values
 	}
 	return m.common
 }
 
-// assign sets the partition of a tenant. If own is nil, the tenant returns to the common one.
+// assign sets the partition of a tenant. If own is nil, the tenant returns to the common ones.
 func (m *entryCache) assign(tenant string, own *partition) {
 	shard := m.shares(tenant)
 	next := map[string]*partition{}
@@ -74,7 +100,7 @@ func (m *entryCache) assign(tenant string, own *partition) {
 
 func (m *entryCache) partitions() iter.Seq[*partition] {
 	return func(yield func(*partition) bool) {
-		if !yield(m.common) {
+		if !yield(m.common) || !yield(m.values) {
 			return
 		}
 		for i := range m.own {
@@ -102,7 +128,7 @@ func (m *entryCache) size() (bytes uint64, entries int) {
 
 // Peek returns the cache entry for a key, even if it may not be served.
 func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
-	found, ok := t.engine.memory.of(key.Tenant).GetIfPresent(key)
+	found, ok := t.engine.memory.of(key).GetIfPresent(key)
 	if !ok {
 		return nil, false
 	}
@@ -117,11 +143,12 @@ const entryOverhead = 216
 func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
 	entry.slot.entry = entry
 	entry.size = uint32(min(len(key.Tenant)+len(key.ID)+entry.Value.Size()+entryOverhead, 1<<31))
-	t.engine.memory.of(key.Tenant).Set(key, &entry.slot)
+	t.engine.memory.of(key).Set(key, &entry.slot)
+	t.engine.memory.balance(uint64(entry.size))
 }
 
 // evict removes an entry. The caller holds the lock of the key's shard.
-func (t *Table[V]) evict(key proto.Key) { t.engine.memory.of(key.Tenant).Invalidate(key) }
+func (t *Table[V]) evict(key proto.Key) { t.engine.memory.of(key).Invalidate(key) }
 
 // SetShare reserves memory for a tenant's entries of all kinds, in addition to MaxBytes, so that it and the other
 // tenants cannot evict each other's entries. Zero returns the tenant to the common budget.
@@ -129,19 +156,21 @@ func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 	m := &e.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	own := m.of(tenant)
-	switch had := own != m.common; {
+	own := m.share(tenant)
+	switch had := own != nil; {
 	case maxBytes > 0 && had:
 		own.SetMaximum(maxBytes)
 	case maxBytes > 0:
 		m.assign(tenant, newPartition(maxBytes))
 	case had:
-		// Entries left in the common partition from before the share have missed every invalidation since. A fill that
+		// Entries left in a common partition from before the share have missed every invalidation since. A fill that
 		// chose the partition back then may still be adding one.
 		e.eachTable(anyTable.awaitFills)
-		for key := range m.common.Keys() {
-			if key.Tenant == tenant {
-				m.common.Invalidate(key)
+		for _, p := range []*partition{m.common, m.values} {
+			for key := range p.Keys() {
+				if key.Tenant == tenant {
+					p.Invalidate(key)
+				}
 			}
 		}
 		m.assign(tenant, nil)

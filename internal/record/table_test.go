@@ -446,7 +446,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	for p := range cache.engine.memory.partitions() {
 		p.CleanUp()
 	}
-	if bytes := cache.engine.memory.of("noisy").WeightedSize(); bytes > share {
+	if bytes := cache.engine.memory.share("noisy").WeightedSize(); bytes > share {
 		t.Errorf("%d bytes of a tenant are kept, its share is %d", bytes, share)
 	}
 	for i := range 10 {

@@ -68,6 +68,7 @@ func New(opts Options) (*Manager, error) {
 		opts: opts, records: opts.Records, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(),
 		locks: lockTable{queues: newLockQueues()},
 	}, proto.DefaultTenant, opts.Settings.withDefaults()}
+	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: m.corruptSession, OnNotification: m.onNotification,
 	})

@@ -16,7 +16,7 @@ type Stats struct {
 	WaitedForLease metrics.Distribution // time spent waiting for a peer or a client
 
 	Created uint64 // sessions created
-	Alive   int    // live sessions last written by this node, capped at 262,144
+	Alive   int    // live sessions last written by this node, capped at record.Options.MaxTimers
 
 	Corrupt uint64 // reads of corrupt records
 

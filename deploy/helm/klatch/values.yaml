@@ -42,7 +42,7 @@ resources:
     cpu: 250m
     memory: 512Mi
   limits:
-    memory: 2Gi # twice near.max-bytes plus cache.max-bytes (GC headroom), plus the store
+    memory: 2Gi # the node sizes its caches and buffers from this limit
 
 # Scheduling, as in a pod's spec.
 nodeSelector: {}

@@ -1,17 +1,21 @@
 package clock
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
 
-// maxDeadlines is the maximum number of keys in one Deadlines. Set ignores further keys.
-const maxDeadlines = 1 << 18
+// defaultLimit is the default of Deadlines.Limit.
+const defaultLimit = 1 << 18
 
 // Deadlines calls a function for each key at its deadline. The earliest deadline set for a key wins, so a deadline
 // cannot be extended. Instead, the function must check whether the key has really expired, and call Set again if not.
 // The zero value is ready to use. Deadlines is safe for concurrent use.
 type Deadlines[K comparable] struct {
+	// Limit is the maximum number of keys; Set ignores further ones. It must not change after the first Set.
+	Limit int
+
 	mu      sync.Mutex // guards the fields below
 	set     map[K]deadline
 	yielded int // number of entries marked by Yield
@@ -35,7 +39,7 @@ func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 		d.set[key] = known
 		d.yielded--
 	}
-	if d.closed || ok && !at.Before(known.at) || !ok && len(d.set) >= maxDeadlines {
+	if d.closed || ok && !at.Before(known.at) || !ok && len(d.set) >= cmp.Or(d.Limit, defaultLimit) {
 		return
 	}
 	if ok {

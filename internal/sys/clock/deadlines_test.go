@@ -39,3 +39,14 @@ func TestDeadlinesFireOnceAtEarliestTime(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadlinesIgnoreKeysOverLimit(t *testing.T) {
+	deadlines := Deadlines[int]{Limit: 3}
+	defer deadlines.Close()
+	for key := range 10 {
+		deadlines.Set(key, time.Now(), time.Now().Add(time.Hour), func(int) {})
+	}
+	if got := deadlines.Len(); got != 3 {
+		t.Errorf("Len() = %d, want 3", got)
+	}
+}

@@ -1,0 +1,51 @@
+package config
+
+import (
+	"cmp"
+	"os"
+
+	"klatch/internal/sys/platform"
+)
+
+// minMemory is the lowest value of the memory setting.
+const minMemory = 64 << 20
+
+// The parts of the memory setting, as divisors. The rest is for connections, the store's client, the copies that
+// requests make of their data, and garbage. docs/reference/sizing.md has the same table.
+const (
+	nearPart   = 4
+	cachePart  = 4
+	bufferPart = 8
+	timerPart  = 16
+)
+
+// timerBytes is the approximate size of one expiry timer.
+const timerBytes = 400
+
+// memory accepts a size, or an empty value for [defaultMemory].
+func memory(field *uint64) Value {
+	v := size(field, minMemory, unbounded)
+	set := v.set
+	v.set = func(text string) error {
+		if text != "" {
+			return set(text)
+		}
+		*field = defaultMemory(platform.Memory(os.DirFS("/")))
+		return nil
+	}
+	return v
+}
+
+// defaultMemory returns the memory setting for a machine and a cgroup limit, each of which is zero if unknown. A cgroup
+// is also charged for socket buffers and the page cache, and a machine runs other programs.
+func defaultMemory(machine, limit uint64) uint64 {
+	return max(cmp.Or(limit/4*3, machine/2, 2<<30), minMemory)
+}
+
+// divideMemory derives the sizes of the caches and budgets from the memory setting.
+func (c *Config) divideMemory() {
+	c.Near.MaxBytes = c.Memory / nearPart
+	c.Cache.MaxBytes = cmp.Or(c.Cache.MaxBytes, c.Memory/cachePart)
+	c.BufferBytes = int64(c.Memory / bufferPart)
+	c.MaxTimers = int(c.Memory / timerPart / timerBytes)
+}
