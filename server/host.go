@@ -21,6 +21,7 @@ import (
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/server/readable"
 	"klatch/internal/server/redis"
+	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/web/inbound"
 )
@@ -35,6 +36,7 @@ type host struct {
 
 	guard     *access.Guard
 	transport transport
+	buffers   *budget.Budget                // shared by all listeners
 	sockets   map[string]net.Listener       // keyed by setting name
 	shutdowns []func(context.Context) error // one per HTTP server
 	serving   sync.WaitGroup
@@ -60,6 +62,7 @@ func (h *host) Check(cfg *config.Config) (problems []error) {
 // Bind implements node.Servers.
 func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logger *zap.Logger) error {
 	h.node, h.config, h.logger = n, cfg, logger
+	h.buffers = budget.New(cfg.BufferBytes)
 	h.guard, h.sockets = access.NewGuard(logger), map[string]net.Listener{}
 	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files)); err != nil {
 		return err
@@ -130,7 +133,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Logs: members.Cluster,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
-		Problems: h.Problems, Guard: h.guard,
+		Problems: h.Problems, Guard: h.guard, Buffers: h.buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
 		Backup:   h.node.WriteBackup, Announce: h.announce,
@@ -171,7 +174,9 @@ func (h *host) handler(key string) http.Handler {
 
 // application returns the test application, combined with Options.Site if that is set.
 func (h *host) application() http.Handler {
-	test := readable.Handler(app.New(app.Options{Middleware: h.node.SessionHandler, Node: h.config.Name}))
+	test := readable.Handler(app.New(app.Options{
+		Middleware: h.node.SessionHandler, Node: h.config.Name, Buffers: h.buffers,
+	}))
 	if h.opts.Site == nil {
 		return test
 	}

@@ -15,6 +15,10 @@ func (h *host) writeMetrics(out metrics.Writer) {
 			"Expiry of a listener's certificate, in Unix time.",
 			float64(end.Unix()), "file", path)
 	}
+	buffered, refusals := h.buffers.Stats()
+	out.Gauge("klatch_buffer_bytes", "Memory reserved for large requests and responses in flight.", float64(buffered))
+	out.Counter("klatch_buffer_refusals_total",
+		"Requests refused because there was no memory for them or their response.", refusals)
 	if h.proxy != nil {
 		h.proxy.WriteMetrics(out, h.Tenants.Traffic().Tenants())
 	}

@@ -23,8 +23,8 @@ func (h *host) startProxy() (err error) {
 		Trusted: h.config.TrustedProxies, Purgers: h.config.PurgeFrom,
 		Timeout: h.config.OriginTimeout, MaxConnections: h.config.OriginConnections,
 		Policy: httpcache.New(h.config.Cache.Policy), MaxBytes: h.config.Cache.MaxBytes,
-		MaxObject: h.config.Cache.MaxObjectBytes,
-		Details:   h.config.Cache.Details, Disk: cacheDisk(h.config), Counts: h.cacheCounts,
+		MaxObject: h.config.Cache.MaxObjectBytes, Buffers: h.buffers,
+		Details: h.config.Cache.Details, Disk: cacheDisk(h.config), Counts: h.cacheCounts,
 		StoreID: h.StoreID,
 		Changed: func(space string, paths []string) {
 			if !h.hasFeed(space) { // a change feed announces the changes itself

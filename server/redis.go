@@ -16,6 +16,7 @@ import (
 func (h *host) serveRedis(socket net.Listener) {
 	options := redis.Options{
 		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions, Logger: h.logger,
+		Buffers: h.buffers,
 	}
 	if h.config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values

@@ -28,6 +28,8 @@ type Txn struct {
 	order    []*usedValue // in order of first use
 	bytes    int          // total size of the values to be written
 	keyBytes int          // see KeyBytes
+	read     int          // total size of the records read
+	largest  int          // size of the largest record read
 	multiKey bool         // see MultiKey
 	writing  bool         // see Writing
 	writer   bool         // Writing was called with true
@@ -167,6 +169,9 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		}
 	}
 	noteRead(base, u.Now)
+	if base != nil {
+		u.read, u.largest = u.read+base.Value.size, max(u.largest, base.Value.size)
+	}
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, flushed),
 		flushed: flushed, decides: u.writing, fresh: want.Level == record.Latest,
@@ -186,6 +191,10 @@ const usedValueBytes = 256
 
 // KeyBytes estimates the memory needed to track the keys that the transaction has used, without their values.
 func (u *Txn) KeyBytes() int { return u.keyBytes }
+
+// Retained returns the size in bytes of the records that the transaction has read, which it keeps in memory. The
+// largest is not counted, so the result is zero for a single key.
+func (u *Txn) Retained() int { return u.read - u.largest }
 
 // Full reports whether the transaction is so large that the next command should start a new one.
 func (u *Txn) Full() bool { return len(u.order) > store.PortableChanges/2 }

@@ -21,6 +21,7 @@ import (
 	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
 	"klatch/internal/server/readable"
+	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
@@ -50,7 +51,7 @@ type Membership interface {
 	RemoveMember(ctx context.Context, name string) error
 }
 
-// Options configures an [API]. All fields except PublicHosts and AdminHosts are required.
+// Options configures an [API]. All fields except PublicHosts, AdminHosts and Buffers are required.
 type Options struct {
 	Tenants    Tenants
 	Registry   *tenant.Registry[Tenant] // manages tenants
@@ -74,6 +75,9 @@ type Options struct {
 	// Overview returns the response body for GET /v1/overview.
 	Overview func(ctx context.Context) any
 	Logs     cluster.Peers
+
+	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
+	Buffers *budget.Budget
 
 	Metrics http.Handler // serves GET /metrics on the admin listener
 	Logger  *zap.Logger

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/session"
+	"klatch/internal/sys/budget"
 	"klatch/internal/web/problem"
 )
 
@@ -23,9 +24,10 @@ type call struct {
 	*http.Request
 	w http.ResponseWriter
 
-	caller    *access.Token     // nil if the operation needs no token
-	cookie    session.Token     // from the Klatch-Session header; see readCookie
-	operation *record.Operation // nil without an Idempotency-Key; see applyOnce
+	caller    *access.Token       // nil if the operation needs no token
+	cookie    session.Token       // from the Klatch-Session header; see readCookie
+	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
+	held      *budget.Reservation // nil if the request is small; see withMemory
 }
 
 // handler serves a call. It either writes the response, or returns an error for [call.respond] to write.
@@ -111,6 +113,15 @@ func (c call) notFound() error { return problem.NotFound(c.URL.Path) }
 
 // write responds with a status and a body.
 func (c call) write(status int, body []byte) error {
+	if len(body) > budget.Small {
+		if c.held == nil {
+			c.held = c.newReservation()
+			defer c.held.Release()
+		}
+		if err := c.reserveResponse(len(body)); err != nil {
+			return err
+		}
+	}
 	c.w.WriteHeader(status)
 	_, _ = c.w.Write(body) // fails only if the client is gone
 	return nil

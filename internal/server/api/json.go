@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/session"
+	"klatch/internal/sys/budget"
 	"klatch/internal/web/problem"
 )
 
@@ -49,11 +50,13 @@ func encodeJSON(v any) ([]byte, error) {
 
 // readBody reads the whole request body. On success the result is non-nil.
 func (c call) readBody(limit int) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(c.w, c.Body, int64(limit)))
+	body, err := c.bufferBody(http.MaxBytesReader(c.w, c.Body, int64(limit)), limit)
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
 		return nil, problem.TooLarge(
 			"The body is over %d bytes. No changes were made. Send less, or raise session.max-bytes.", limit)
+	case errors.Is(err, budget.ErrExhausted):
+		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, problem.New(http.StatusRequestTimeout, "request-timeout", "The request took too long",
 			"The body did not arrive within %s. No changes were made. Send it again.", requestTimeout)

@@ -109,7 +109,7 @@ func (c call) dispatch(m methods, find finder) error {
 	if err := c.authorize(op.scope, tenant); err != nil {
 		return err
 	}
-	return op.run(c)
+	return c.withMemory(op.run)
 }
 
 // serveTenant serves an operation on the selected tenant's data, within that tenant's limits.
@@ -128,9 +128,9 @@ func (c call) serveTenant(op operation, find finder) (err error) {
 		}
 	}
 	if op.repeatable && c.Header[keyHeader] != nil {
-		return c.applyOnce(op.run)
+		return c.withMemory(func(c call) error { return c.applyOnce(op.run) })
 	}
-	return op.run(c)
+	return c.withMemory(op.run)
 }
 
 // authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's

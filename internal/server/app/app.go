@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"klatch/internal/session"
+	"klatch/internal/sys/budget"
 	"klatch/internal/sys/clock"
 	"klatch/internal/web/problem"
 )
@@ -45,6 +46,7 @@ const (
 type Options struct {
 	Middleware func(http.Handler) http.Handler // session middleware
 	Node       string                          // node name reported in responses
+	Buffers    *budget.Budget                  // bounds the memory for new sessions; optional
 }
 
 type app struct{ Options }
@@ -56,7 +58,7 @@ type arrivalKey struct{}
 func New(opts Options) http.Handler {
 	a := app{opts}
 	mux := http.NewServeMux()
-	mux.Handle("POST /app", a.handle(http.StatusCreated, create))
+	mux.Handle("POST /app", a.handle(http.StatusCreated, a.create))
 	mux.Handle("GET /app", a.handle(http.StatusOK, withSession(save)))
 	mux.Handle("PUT /app", a.handle(http.StatusOK, withSession(update)))
 	mux.Handle("DELETE /app", a.handle(http.StatusOK, withSession(destroy)))
@@ -114,7 +116,7 @@ func withSession(op operation) operation {
 	}
 }
 
-func create(r *http.Request, s *session.Current) (response, error) {
+func (a app) create(r *http.Request, s *session.Current) (response, error) {
 	query := r.URL.Query()
 	count, countErr := number(query, "attributes", 10, maxAttributes)
 	size, sizeErr := number(query, "size", 100, maxBytes)
@@ -125,6 +127,11 @@ func create(r *http.Request, s *session.Current) (response, error) {
 		return nil, fmt.Errorf("%w: %d attributes of %d bytes", session.ErrTooLarge, count, size)
 	}
 	if err := sleep(r); err != nil {
+		return nil, err
+	}
+	held := budget.Reservation{Budget: a.Buffers, Account: "test application"}
+	defer held.Release()
+	if err := held.Await(r.Context(), count*size); err != nil {
 		return nil, err
 	}
 	err := s.Logout(r.Context()) // the browser may still have an older session

@@ -5,45 +5,35 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"sync/atomic"
 	"weak"
+
+	"klatch/internal/sys/budget"
 )
 
-// budget bounds the memory held by bodies. The proxy has one for bodies being received and one for bodies being sent. A
-// body stays in memory while a client reads it, even after eviction, so without a bound a few thousand slow clients
-// could exhaust memory.
-type budget struct{ free atomic.Int64 }
-
-// reserve takes n bytes from the budget and returns n, or returns 0 if not enough is left.
-func (b *budget) reserve(n int64) int64 {
-	if b.free.Add(-n) >= 0 {
-		return n
-	}
-	b.free.Add(n)
-	return 0
-}
-
-// release returns n bytes to the budget.
-func (b *budget) release(n int64) { b.free.Add(n) }
-
-// maxUncounted is the largest body, in bytes, exempt from budgets. Such a body costs no more than the client's
-// connection buffers.
-const maxUncounted = 64 << 10
+// The proxy's accounts in Options.Buffers. A body stays in memory while a client reads it, even after eviction, so
+// without a bound a few thousand slow clients could exhaust memory. The accounts are separate, so that such clients
+// cannot stop responses from being cached, nor use up a tenant's share of the other listeners.
+const (
+	receivingAccount = "proxy receiving"
+	sendingAccount   = "proxy sending"
+)
 
 // pins counts the active readers of an object's body.
 type pins struct {
-	mu    sync.Mutex // guards count
+	mu    sync.Mutex // guards the fields below
 	count int
+	held  budget.Reservation
 }
 
 // pin keeps o's body in memory while a client reads it. It returns false if the budget is exhausted.
-func (b *budget) pin(o *object) bool {
-	if len(o.body) <= maxUncounted {
+func (o *object) pin(buffers *budget.Budget) bool {
+	if len(o.body) <= budget.Small {
 		return true
 	}
 	o.pins.mu.Lock()
 	defer o.pins.mu.Unlock()
-	if o.pins.count == 0 && b.reserve(int64(len(o.body))) == 0 {
+	o.pins.held.Budget, o.pins.held.Account = buffers, sendingAccount
+	if !o.pins.held.Grow(len(o.body)) {
 		return false
 	}
 	o.pins.count++
@@ -51,22 +41,22 @@ func (b *budget) pin(o *object) bool {
 }
 
 // unpin releases one pin.
-func (b *budget) unpin(o *object) {
-	if len(o.body) <= maxUncounted {
+func (o *object) unpin() {
+	if len(o.body) <= budget.Small {
 		return
 	}
 	o.pins.mu.Lock()
 	defer o.pins.mu.Unlock()
 	if o.pins.count--; o.pins.count == 0 {
-		b.release(int64(len(o.body)))
+		o.pins.held.Release()
 	}
 }
 
 // reader returns a reader for a range of o's body and a function to call when done. If the budget is exhausted, unpin
 // is nil and the reader fails with errEvicted if o is evicted mid-read.
-func (b *budget) reader(o *object, offset, length int64) (reader io.Reader, unpin func()) {
-	if b.pin(o) {
-		return bytes.NewReader(o.body[offset : offset+length]), sync.OnceFunc(func() { b.unpin(o) })
+func (o *object) reader(buffers *budget.Budget, offset, length int64) (reader io.Reader, unpin func()) {
+	if o.pin(buffers) {
+		return bytes.NewReader(o.body[offset : offset+length]), sync.OnceFunc(o.unpin)
 	}
 	return &unpinnedReader{weak.Make(o), offset, offset + length}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sys/budget"
 	"klatch/internal/testkit"
 )
 
@@ -45,7 +46,7 @@ func TestProxyBoundsMemoryOfSlowClients(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := newLocalProxy(t, func(*http.Request) *http.Response {
 					return localResponse(http.StatusOK, body, "Cache-Control: max-age=3600")
-				}, func(o *Options) { o.MaxBytes, o.MaxObject = room, size })
+				}, func(o *Options) { o.MaxBytes, o.MaxObject, o.Buffers = room, size, budget.New(room*3/2) })
 				before := heap()
 				var served sync.WaitGroup
 				goOn := make(chan struct{})
@@ -63,7 +64,7 @@ func TestProxyBoundsMemoryOfSlowClients(t *testing.T) {
 				}
 				time.Sleep(time.Minute) // timers keep finished requests reachable until they fire
 				// The bound covers the cache, the bodies being sent, and per-client buffers.
-				if held, most := heap()-before, 2*room+clients*2*maxUncounted; held > most {
+				if held, most := heap()-before, 2*room+clients*2*budget.Small; held > most {
 					t.Errorf("%d clients hold %d MB, more than %d", clients, held>>20, most>>20)
 				}
 				hit := false
@@ -84,9 +85,8 @@ func TestProxyBoundsMemoryOfSlowClients(t *testing.T) {
 				close(goOn)
 				served.Wait()
 				time.Sleep(readTime)
-				receiving, sending := p.receiving.free.Load(), p.sending.free.Load()
-				if receiving != room || sending != room {
-					t.Errorf("%d and %d bytes of %d are free after all clients have left", receiving, sending, room)
+				if used, _ := p.opts.Buffers.Stats(); used != 0 {
+					t.Errorf("%d bytes are reserved after all clients have left, want 0", used)
 				}
 			})
 		})

@@ -163,7 +163,7 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	}
 	r := &streamingResponse{
 		stored: storage.Response, shared: storage.Shared, original: response, trailer: response.Trailer.Clone(),
-		body: newSpool(p.opts.MaxObject, f.cancel, &p.receiving, &p.sending),
+		body: newSpool(p.opts.MaxObject, f.cancel, p.opts.Buffers),
 	}
 	if reloaded {
 		r.replaced = m.stored

@@ -14,6 +14,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/sys/budget"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/sys/task"
 	"klatch/internal/web/traffic"
@@ -50,9 +51,11 @@ type Options struct {
 	Changed func(tenant string, paths []string)
 	// Policy decides what is stored and reused.
 	Policy *httpcache.Policy
-	// MaxBytes limits the memory for stored responses. Bodies being received and large bodies being sent may each use
-	// the same amount again.
+	// MaxBytes limits the memory for stored responses.
 	MaxBytes uint64
+	// Buffers bounds the memory for large bodies that are being received or sent. Without room, a body is passed
+	// through uncached. Default: no bound.
+	Buffers *budget.Budget
 	// MaxObject is the largest cacheable body, in bytes. Larger bodies are passed through.
 	MaxObject int
 	// Timeout bounds the wait for the origin's response header.
@@ -78,15 +81,13 @@ type Proxy struct {
 	via         string   // Via entry for requests, used for loop detection
 	responseVia []string // Via field for responses
 
-	memory    *memory
-	disk      *diskTier // nil if there is none
-	flights   singleflight.Group[flightKey, *flight]
-	receiving budget // bodies being received
-	sending   budget // bodies being sent
-	reverse   *httputil.ReverseProxy
-	origin    originTransport
-	leases    *leases
-	counts    sync.Map // tenant -> *counts
+	memory  *memory
+	disk    *diskTier // nil if there is none
+	flights singleflight.Group[flightKey, *flight]
+	reverse *httputil.ReverseProxy
+	origin  originTransport
+	leases  *leases
+	counts  sync.Map // tenant -> *counts
 
 	life       context.Context // canceled by Close
 	end        context.CancelFunc
@@ -110,8 +111,6 @@ func New(opts Options) (*Proxy, error) {
 		leases:     newLeases(),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
 	}
-	p.receiving.release(int64(opts.MaxBytes))
-	p.sending.release(int64(opts.MaxBytes))
 	if opts.Disk.Dir != "" {
 		var err error
 		if p.disk, err = newDiskTier(opts); err != nil {

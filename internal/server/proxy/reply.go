@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/sys/budget"
 	"klatch/internal/web/problem"
 )
 
@@ -26,7 +27,7 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	}
 	w.WriteHeader(reply.Status)
 	// Write fails only if the client has disconnected.
-	if reply.Whole && len(o.body) <= maxUncounted {
+	if reply.Whole && len(o.body) <= budget.Small {
 		_, _ = w.Write(o.body)
 		return
 	}
@@ -52,7 +53,7 @@ func (p *Proxy) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
 			pieces[i] = strings.NewReader(piece.Text)
 			continue
 		}
-		reader, unpin := p.sending.reader(o, piece.Offset, piece.Length)
+		reader, unpin := o.reader(p.opts.Buffers, piece.Offset, piece.Length)
 		if pieces[i] = reader; unpin != nil {
 			body.unpin = append(body.unpin, unpin)
 		}

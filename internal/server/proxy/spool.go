@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 	"weak"
+
+	"klatch/internal/sys/budget"
 )
 
 // spool buffers a response body as it arrives. It has one writer and any number of readers, each reading from the start
@@ -20,11 +22,11 @@ import (
 // consumed, and the slowest reader applies backpressure to the writer. A reader that stalls for too long is
 // disconnected so that the others can continue.
 type spool struct {
-	limit     int
-	abandon   func()  // cancels the fetch
-	receiving *budget // shared by all spools
-	reserved  int64   // bytes reserved from receiving; owned by the writer
-	sending   *budget // shared by all stored bodies being sent
+	limit   int
+	abandon func() // cancels the fetch
+	buffers *budget.Budget
+	held    budget.Reservation // covers buf; owned by the writer
+	length  int                // of the body, or -1 if unknown; owned by the writer
 
 	mu      sync.Mutex           // guards all fields below
 	base    int                  // bytes dropped from the front
@@ -43,7 +45,7 @@ const orphanTime = 30 * time.Second
 // stallTime is how long a stalled reader may block the others.
 const stallTime = 30 * time.Second
 
-// readTime is how long a complete body is kept alive for its readers when the sending budget is exhausted. Otherwise it
+// readTime is how long a complete body is kept alive for its readers when the budget is exhausted. Otherwise it
 // could be evicted before even a fast client has read it.
 const readTime = 5 * time.Second
 
@@ -52,9 +54,10 @@ var (
 	errReaderRemoved = errors.New("the client has stopped reading the response, and others were waiting")
 )
 
-func newSpool(limit int, abandon func(), receiving, sending *budget) *spool {
+func newSpool(limit int, abandon func(), buffers *budget.Budget) *spool {
 	return &spool{
-		limit: limit, abandon: abandon, receiving: receiving, sending: sending,
+		limit: limit, abandon: abandon, buffers: buffers,
+		held:    budget.Reservation{Budget: buffers, Account: receivingAccount},
 		readers: map[*spoolReader]bool{}, moved: make(chan struct{}),
 	}
 }
@@ -76,21 +79,16 @@ func (s *spool) await(ctx context.Context) error {
 const (
 	// firstBuffer caps the initial buffer allocation.
 	firstBuffer = 64 << 10
-	// minSpool is the capacity guaranteed to a spool even when the receiving budget is exhausted.
+	// minSpool is the capacity guaranteed to a spool even when the budget is exhausted.
 	minSpool = 128 << 10
 )
 
 // fill reads body to EOF. If it fits, fill calls keep before releasing the last chunk to the readers, so that a client
 // that has the full body gets a hit on its next request.
 func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *object) {
-	wanted := length
-	if wanted < 0 {
-		wanted = int64(s.limit)
-	}
-	s.reserved = s.receiving.reserve(wanted)
-	defer func() { s.receiving.release(s.reserved) }()
+	defer s.held.Release()
+	s.length = int(length)
 	s.mu.Lock()
-	s.limit = min(s.limit, int(max(s.reserved, minSpool)))
 	s.buf = make([]byte, 0, min(max(length, 4<<10), firstBuffer))
 	s.mu.Unlock()
 	part, end, received := make([]byte, 32<<10), make([]byte, 1), int64(0)
@@ -115,9 +113,29 @@ func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *obje
 	}
 }
 
+// grow makes room for n more bytes, if that is within the limit. If the budget is exhausted, it lowers the limit
+// instead. A body of known length gets its final buffer at once: growing it by append would allocate five times its
+// size. The caller must hold s.mu.
+func (s *spool) grow(n int) {
+	need := len(s.buf) + n
+	if need <= cap(s.buf) || need > s.limit {
+		return
+	}
+	size := min(max(need, s.length), s.limit)
+	if need > s.length {
+		size = min(max(need, 2*cap(s.buf)), s.limit)
+	}
+	if size > minSpool && !s.held.Grow(size) {
+		s.limit = min(s.limit, max(cap(s.buf), minSpool))
+		return
+	}
+	s.buf = append(make([]byte, 0, size), s.buf...)
+}
+
 // writeLast appends the final chunk and stores the body. If the body is too large, it does nothing and returns false.
 func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 	s.mu.Lock()
+	s.grow(len(part))
 	fits := !s.over && len(s.buf)+len(part) <= s.limit
 	whole := s.buf
 	s.mu.Unlock()
@@ -137,11 +155,11 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 		pinned = pinned && r.unpin != nil
 	}
 	if !pinned {
-		reserved := s.reserved
-		s.reserved = 0 // released by the timer
+		held := s.held
+		s.held = budget.Reservation{} // released by the timer
 		time.AfterFunc(readTime, func() {
 			runtime.KeepAlive(o)
-			s.receiving.release(reserved)
+			held.Release()
 		})
 	}
 	s.kept, s.buf = weak.Make(o), nil
@@ -153,6 +171,7 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 func (s *spool) write(part []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.grow(len(part))
 	for len(s.buf)+len(part) > s.limit {
 		if !s.over {
 			s.over = true
@@ -261,7 +280,7 @@ type spoolReader struct {
 
 // continueFrom switches r to reading from the stored response. The caller must hold spool.mu.
 func (r *spoolReader) continueFrom(o *object) {
-	r.rest, r.unpin = r.spool.sending.reader(o, int64(r.at), int64(len(o.body)-r.at))
+	r.rest, r.unpin = o.reader(r.spool.buffers, int64(r.at), int64(len(o.body)-r.at))
 }
 
 // Read implements io.Reader.

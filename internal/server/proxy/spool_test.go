@@ -5,16 +5,19 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/sys/budget"
 )
 
 func TestSpoolHonorsLimit(t *testing.T) {
 	body := bytes.Repeat([]byte("0123456789"), 100_000)
-	s := newSpool(64<<10, func() {}, plenty(), plenty())
+	s := newSpool(64<<10, func() {}, nil)
 	var reading sync.WaitGroup
 	for i := range 3 {
 		r, ok := s.reader(t.Context())
@@ -46,7 +49,7 @@ func TestSpoolHonorsLimit(t *testing.T) {
 }
 
 func TestSpoolDiscardsTruncatedBody(t *testing.T) {
-	s := newSpool(1<<10, func() {}, plenty(), plenty())
+	s := newSpool(1<<10, func() {}, nil)
 	r, _ := s.reader(t.Context())
 	broken := errors.New("broken")
 	if kept := fill(s, io.MultiReader(bytes.NewReader([]byte("half")), iotest.ErrReader(broken)), 8); kept {
@@ -60,7 +63,7 @@ func TestSpoolDiscardsTruncatedBody(t *testing.T) {
 func TestSpoolCancelsOrphanedFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		s := newSpool(1<<10, cancel, plenty(), plenty())
+		s := newSpool(1<<10, cancel, nil)
 		r, _ := s.reader(t.Context())
 		r.Close()
 		time.Sleep(orphanTime - time.Second)
@@ -86,30 +89,39 @@ func fill(s *spool, body io.Reader, length int64) (kept bool) {
 	return kept
 }
 
-func plenty() *budget {
-	b := new(budget)
-	b.release(1 << 30)
-	return b
-}
-
 func TestSpoolsShareReceivingBudget(t *testing.T) {
-	b := new(budget)
-	b.release(300 << 10)
+	b := budget.New(500 << 10) // has room for one body
 	body := bytes.Repeat([]byte("x"), 200<<10)
 	first, release := io.Pipe()
 	done := make(chan bool)
-	one := newSpool(1<<20, func() {}, b, plenty())
+	one := newSpool(1<<20, func() {}, b)
 	go func() {
 		done <- fill(one, first, int64(len(body)))
 	}()
-	_, _ = release.Write(body[:1]) // the first spool now holds its reservation
-	other := newSpool(1<<20, func() {}, b, plenty())
+	_, _ = release.Write(body[:minSpool]) // the first spool now holds its reservation
+	other := newSpool(1<<20, func() {}, b)
 	if kept := fill(other, bytes.NewReader(body), int64(len(body))); kept {
 		t.Error("a body was stored although there is no memory for it")
 	}
-	_, _ = release.Write(body[1:])
+	_, _ = release.Write(body[minSpool:])
 	release.Close()
-	if !<-done || b.free.Load() != 300<<10 {
-		t.Errorf("the first body was not stored, or the budget is wrong: %d bytes are free", b.free.Load())
+	kept := <-done
+	if used, _ := b.Stats(); !kept || used != 0 {
+		t.Errorf("first body stored = %t with %d bytes still reserved, want true and 0", kept, used)
+	}
+}
+
+func TestSpoolAllocatesBodyOfKnownLengthOnce(t *testing.T) {
+	body := make([]byte, 4<<20)
+	allocations := testing.AllocsPerRun(1, func() {
+		s := newSpool(8<<20, func() {}, nil)
+		s.length = len(body)
+		for part := range slices.Chunk(body, 32<<10) {
+			s.grow(len(part))
+			s.buf = append(s.buf, part...)
+		}
+	})
+	if allocations > 8 {
+		t.Errorf("buffering 4 MiB made %v allocations, want at most 8", allocations)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/sys/budget"
 )
 
 // expectBody sends a request and fails the test unless the full body arrives.
@@ -55,7 +57,7 @@ func TestProxyServesConditionalRequestWithoutBudget(t *testing.T) {
 	p := newProxy(t, func(w http.ResponseWriter, _ *http.Request) {
 		set(w.Header(), "Cache-Control: max-age=60", `ETag: "2"`, fmt.Sprint("Content-Length: ", size))
 		_, _ = w.Write(make([]byte, size))
-	}, func(o *Options) { o.MaxBytes = 1 << 20 })
+	}, func(o *Options) { o.MaxBytes, o.Buffers = 1<<20, budget.New(1<<20) })
 	expectBody(t, listen(t, p).URL, size, `If-None-Match: "1"`)
 }
 
@@ -66,16 +68,18 @@ func TestProxyRefetchesStaleResponseWithoutBudget(t *testing.T) {
 		set(w.Header(), "Cache-Control: no-cache", fmt.Sprintf(`ETag: "%d"`, changes.Add(1)),
 			fmt.Sprint("Content-Length: ", size))
 		_, _ = w.Write(make([]byte, size))
-	})
+	}, func(o *Options) { o.Buffers = budget.New(4 << 20) })
 	url := listen(t, p).URL
 	expectBody(t, url, size)
-	p.receiving.reserve(p.receiving.free.Load()) // exhaust the budget, as concurrent responses would
+	// Exhaust the budget, as concurrent responses would.
+	for (&budget.Reservation{Budget: p.opts.Buffers, Account: receivingAccount}).Grow(size / 2) {
+	}
 	expectBody(t, url, size)
 }
 
 func TestSpoolRemovesStalledReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSpool(64<<10, func() {}, plenty(), plenty())
+		s := newSpool(64<<10, func() {}, nil)
 		stopped, _ := s.reader(t.Context())
 		defer stopped.Close()
 		reader, _ := s.reader(t.Context())

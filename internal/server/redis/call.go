@@ -66,10 +66,18 @@ func (c *call) get(key []byte) *keyspace.Value { return c.getIn(c.database, key)
 func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 	switch {
 	case c.stopped():
+	case c.out.err != nil: // the reply is lost, so further reads are wasted
+		c.err = c.out.err
 	case c.unit == nil:
 		v, c.err = c.values.Get(c.ctx, database, key)
 	default:
-		v, c.err = c.unit.Get(database, key)
+		// The values read and the reply share a reservation, since a large reply consists of those values.
+		if v, c.err = c.unit.Get(database, key); c.err == nil {
+			c.err = c.out.hold(c.unit.Retained())
+		}
+		if c.err != nil {
+			return nil
+		}
 	}
 	return v
 }

@@ -170,10 +170,11 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	c.readOnly = !c.has(writes) || compiled.readOnly
 	// The script's commands get an empty RESP2 buffer for their replies, and its SELECT lasts only until it returns.
 	out, database := c.out, c.database
-	c.out = reply{}
+	c.out = reply{held: out.held}
 	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c)
+	out.held, out.wanted = c.out.held, c.out.wanted
 	if c.out, c.database = out, database; c.stopped() {
 		return
 	}
@@ -313,6 +314,7 @@ func fromScript(l *lua.LState) lua.LValue {
 		before := c.unit.KeyBytes()
 		inner.handler(inner)
 		script.Retain(l, c.unit.KeyBytes()-before)
+		inner.fail(c.out.err)
 	}
 	if own, ok := errors.AsType[errorReply](inner.err); ok {
 		return luaStatus("err", string(own))

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record/quota"
+	"klatch/internal/sys/budget"
 	"klatch/store"
 )
 
@@ -25,9 +26,10 @@ const (
 	// maxPipeline is the maximum number of commands per unit of work.
 	maxPipeline = 1000
 	// keptBytes is the largest buffer that a connection retains for reuse.
-	keptBytes = 64 << 10
-	// flushBytes is the buffered reply size that triggers a flush in mid-pipeline.
-	flushBytes = 1 << 20
+	keptBytes = budget.Small
+	// flushBytes is the buffered reply size that triggers a flush in mid-pipeline. It leaves room for a small reply,
+	// which therefore never needs the budget.
+	flushBytes = budget.Small / 2
 	// loginTimeout is how long a connection may stay unauthenticated.
 	loginTimeout = 30 * time.Second
 )
@@ -51,6 +53,8 @@ type connection struct {
 	multi        *transaction // non-nil after MULTI
 	watched      []watched
 	watchedBytes int
+	queued       budget.Reservation // covers multi and watched
+	stall        *time.Timer        // see watchStall; nil if stopped
 
 	ctx      context.Context // see limitTime
 	cancel   context.CancelFunc
@@ -66,7 +70,8 @@ type connection struct {
 
 func newConnection(s *Server, accepted net.Conn) *connection {
 	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), began: time.Now(), cancel: func() {}}
-	c.reader.source = accepted
+	c.reader.source, c.out.streams = accepted, true
+	c.reader.held.Budget, c.out.held.Budget, c.queued.Budget = s.Buffers, s.Buffers, s.Buffers
 	c.watchdog.start(func() bool { return s.peerClosed(accepted) })
 	c.initialize()
 	return c
@@ -79,6 +84,7 @@ func (c *connection) wake() { _ = c.net.SetReadDeadline(time.Now()) }
 func (c *connection) serve() {
 	defer c.net.Close()
 	defer c.endTracking()
+	defer c.releaseMemory()
 	defer func() {
 		if p := recover(); p != nil { // a panic in one command must not crash the node
 			c.server.Logger.Error("panic in a Redis command", zap.Any("panic", p), zap.Stack("stack"))
@@ -108,8 +114,7 @@ func (c *connection) serve() {
 		case err != errIncomplete:
 			return
 		}
-		c.trim()
-		if err := c.reader.wait(); errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := c.receive(); errors.Is(err, os.ErrDeadlineExceeded) {
 			// Other goroutines set closed or changed and then call wake.
 			_ = c.net.SetReadDeadline(time.Time{})
 		} else if err != nil {
@@ -136,10 +141,9 @@ func (c *connection) flush() {
 	if len(c.out.buf) == 0 {
 		return
 	}
-	if _, err := c.net.Write(c.out.buf); err != nil {
+	if c.out.sendTo(c.net) != nil {
 		c.closing = true
 	}
-	c.out.buf = c.out.buf[:0]
 }
 
 // limitTime sets the context for the next commands and the write deadline for their replies. Per-command timers would
@@ -153,22 +157,12 @@ func (c *connection) limitTime(now time.Time) {
 	}
 }
 
-// trim frees large buffers.
-func (c *connection) trim() {
-	if cap(c.out.buf) > keptBytes {
-		c.out.buf = nil
-	}
-	if len(c.reader.buf) == c.reader.begin && cap(c.reader.buf) > keptBytes {
-		c.reader.buf, c.reader.begin = nil, 0
-	}
-}
-
 // process runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
 // connection.
 func (c *connection) process() error {
 	defer func() { clear(c.arguments); c.pipeline, c.arguments = c.pipeline[:0], c.arguments[:0] }()
 	defer c.usage.flush()
-	for count := 0; !c.closing && count < maxPipeline && len(c.out.buf) < flushBytes; count++ {
+	for count := 0; !c.closing && count < maxPipeline && !c.out.full(); count++ {
 		begin := len(c.arguments)
 		args, err := c.reader.next(c.arguments)
 		if err != nil {
@@ -179,6 +173,7 @@ func (c *connection) process() error {
 			return err
 		}
 		c.arguments = args
+		c.stopStall()
 		c.countCommand()
 		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
 	}
@@ -199,7 +194,9 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 	case c.multi != nil && !r.has(immediate):
 		c.queue(r)
 	case r.has(standalone):
-		c.run()
+		if c.run(); c.out.full() {
+			c.flush()
+		}
 		c.watchdog.next()
 		c.runStandalone(r)
 	default:
@@ -244,8 +241,8 @@ func (c *connection) runStandalone(r request) {
 	} else {
 		r.handler(made)
 	}
-	if made.err != nil {
-		c.out.buf = c.out.buf[:begin]
+	if made.fail(c.out.err); made.err != nil {
+		c.out.truncate(begin)
 		c.writeError(made.err)
 	}
 }
@@ -277,7 +274,7 @@ func (c *connection) run() {
 // that the last command failed to acquire, if any.
 func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Value) {
 	for first := true; len(rest) > 0; first = false {
-		if !first && len(c.out.buf) >= flushBytes {
+		if !first && c.out.full() {
 			c.flush()
 		}
 		c.watchdog.next()
@@ -288,7 +285,10 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 			continue
 		}
 		c.reading = call{connection: c, request: rest[0], now: now}
-		if err := c.reading.execute(); err != nil {
+		if err := c.reading.execute(); c.out.awaitRoom(c.ctx, err) {
+			now = time.Now()
+			continue
+		} else if err != nil {
 			c.writeError(err)
 		}
 		rest = rest[1:]
@@ -300,15 +300,15 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.Value) {
 	begin := len(c.out.buf)
 	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
-		c.out.buf = c.out.buf[:begin]
-		for done = 0; done < len(rest) && !u.Full() && len(c.out.buf)-begin < flushBytes; done++ {
+		c.out.truncate(begin)
+		for done = 0; done < len(rest) && !u.Full() && (done == 0 || !c.out.full()); done++ {
 			made, mark := c.newCall(u, rest[done]), len(c.out.buf)
 			if err := made.execute(); err != nil {
 				done++
 				return err
 			}
 			if made.unsaved && done > 0 {
-				c.out.buf = c.out.buf[:mark]
+				c.out.truncate(mark)
 				return nil
 			}
 			refused = made.refused
@@ -323,8 +323,8 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	if err == nil {
 		return done, refused
 	}
-	c.out.buf = c.out.buf[:begin]
-	tooLarge := isTooLarge(err)
+	c.out.truncate(begin)
+	tooLarge := isTooLarge(err) || errors.Is(err, budget.ErrExhausted)
 	switch name := rest[0].name; {
 	// Pipelined commands may belong to unrelated requests, so only the one that does not fit may fail.
 	case (tooLarge || quota.Refused(err)) && done > 1:
@@ -335,6 +335,8 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 			return before, nil
 		}
 		c.writeError(err)
+	case c.out.awaitRoom(c.ctx, err):
+		return c.writeTogether(rest[:1])
 	case tooLarge && (name == "del" || name == "unlink"):
 		c.deleteInParts(rest[0])
 	default:
@@ -345,21 +347,27 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	return done, nil
 }
 
-// deleteInParts executes, in chunks, a DEL with too many keys for one transaction. Libraries send these to clear a
-// cache.
+// deleteInParts executes, in chunks, a DEL with too many keys for one transaction, or too much data for the
+// memory that is left. Libraries send these to clear a cache.
 func (c *connection) deleteInParts(r request) {
 	var all, deleted int
-	for part := range slices.Chunk(r.args, store.PortableChanges) {
+	for rest, size := r.args, store.PortableChanges; len(rest) > 0; {
+		part := rest[:min(size, len(rest))]
 		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 			made := c.newCall(u, r)
 			deleted = made.delete(part)
 			return made.err
 		})
+		if errors.Is(err, budget.ErrExhausted) && len(part) > 1 {
+			c.out.truncate(len(c.out.buf))
+			size = len(part) / 2
+			continue
+		}
 		if err != nil {
 			c.writeError(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
 			return
 		}
-		all += deleted
+		all, rest = all+deleted, rest[len(part):]
 	}
 	c.out.count(all)
 }
@@ -374,13 +382,14 @@ func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
 // A returned error may leave the command half-applied, so the caller must not commit the unit of work.
 func (c *call) execute() error {
 	begin := len(c.out.buf)
-	if c.handler(c); c.out.overflowed() {
-		c.err = errReplyTooLarge
+	c.handler(c)
+	if err := c.out.reserve(0); err != nil {
+		c.err = err
 	}
 	if c.err == nil {
 		return nil
 	}
-	c.out.buf = c.out.buf[:begin]
+	c.out.truncate(begin)
 	if resp, ok := errors.AsType[errorReply](c.err); ok {
 		c.out.failure(resp)
 		return nil

@@ -9,6 +9,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/sys/budget"
 	"klatch/store"
 )
 
@@ -90,6 +91,8 @@ func replyOf(err error) errorReply {
 		return errorf("OOM command not allowed when used memory > 'maxmemory': %s", refused.Reason)
 	case errors.Is(err, store.ErrFull) && refused != nil:
 		return errorf("OOM command not allowed: %s", refused.Reason)
+	case errors.Is(err, budget.ErrExhausted):
+		return "TRYAGAIN node overloaded: not enough memory for the command or its reply; command not applied"
 	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR store timed out; write outcome unknown"
 	case refused != nil:

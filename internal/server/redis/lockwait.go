@@ -35,7 +35,7 @@ func (c *connection) awaitLock(r request, refused *keyspace.Value, begin int) {
 				return
 			}
 		}
-		c.out.buf = c.out.buf[:begin]
+		c.out.truncate(begin)
 		refused = c.write(time.Now(), []request{r})
 	}
 }

@@ -1,12 +1,16 @@
 package redis
 
 import (
+	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"strconv"
+
+	"klatch/internal/sys/budget"
 )
 
 // Per-command limits. They are much lower for unauthenticated clients, since anyone can connect.
@@ -39,6 +43,8 @@ type reader struct {
 	need   int  // lower bound on the bytes missing from the next command
 	known  bool // the client is authenticated
 
+	held budget.Reservation // covers buf
+
 	checked progress // of an incomplete command, so that each packet does not cost a pass over all earlier ones
 }
 
@@ -57,20 +63,70 @@ func (r *reader) wait() error {
 	return r.fill(r.need)
 }
 
-// fill reads more input, first making room for need more bytes.
+// fill reads more input, first making room for need more bytes. It returns budget.ErrExhausted if there is no memory.
 func (r *reader) fill(need int) error {
 	if r.begin > 0 && len(r.buf)+max(need, 1) > cap(r.buf) {
 		r.buf, r.begin = r.buf[:copy(r.buf, r.buf[r.begin:])], 0
 	}
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
-		// Grow with the data received, not the declared length, which a client can inflate for free.
-		r.buf = append(make([]byte, 0, 2*cap(r.buf)+readBuffer), r.buf...)
+		// A client can inflate the declared length for free, so it counts only once the command has proved large.
+		// Then it is reserved in one step, so that clients do not wait for each other with half a command each.
+		size := 2*cap(r.buf) + readBuffer
+		if cap(r.buf) < keptBytes {
+			size = min(size, keptBytes)
+		} else {
+			size = max(size, len(r.buf)+need+readBuffer)
+		}
+		if err := r.held.Await(context.Background(), size); err != nil {
+			return err
+		}
+		r.buf = append(make([]byte, 0, size), r.buf...)
 	}
 	n, err := r.source.Read(r.buf[len(r.buf):cap(r.buf)])
 	r.buf = r.buf[:len(r.buf)+n]
 	if n > 0 {
 		return nil
 	}
+	return err
+}
+
+// midLarge reports whether the buffer holds the start of a command that may need a reservation.
+func (r *reader) midLarge() bool { return len(r.buf)-r.begin > keptBytes/2 }
+
+// trim frees a large buffer that is no longer needed, and reports whether it did.
+func (r *reader) trim() bool {
+	if cap(r.buf) <= keptBytes || r.midLarge() {
+		return false
+	}
+	r.buf, r.begin = append([]byte(nil), r.buf[r.begin:]...), 0
+	r.held.Release()
+	return true
+}
+
+// skip discards the incomplete command without buffering its remainder, so that the connection stays usable.
+func (r *reader) skip() error {
+	r.held.Release()
+	in := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(r.buf[r.begin:]), r.source), readBuffer)
+	*r = reader{source: r.source, known: r.known, held: r.held}
+	header := func(kind byte) (int, error) {
+		line, err := in.ReadSlice('\n')
+		if err != nil {
+			return 0, err
+		}
+		if n, ok := number(bytes.TrimSpace(line[1:])); ok && line[0] == kind && n >= 0 && n <= maxArgument {
+			return n, nil
+		}
+		return 0, protocolError("invalid length")
+	}
+	count, err := header('*')
+	for ; count > 0 && err == nil; count-- {
+		var size int
+		if size, err = header('$'); err == nil {
+			_, err = in.Discard(size + 2)
+		}
+	}
+	rest, _ := in.Peek(in.Buffered()) // cannot fail
+	r.buf = bytes.Clone(rest)
 	return err
 }
 

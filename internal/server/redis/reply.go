@@ -1,13 +1,71 @@
 package redis
 
 import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
 	"strconv"
+
+	"klatch/internal/sys/budget"
 )
 
 // reply buffers replies. Its methods write RESP3 types, or the RESP2 equivalents that Redis uses.
 type reply struct {
 	buf   []byte
 	resp3 bool
+
+	streams    bool          // large strings go into large instead of buf
+	large      []largeString // in order
+	largeBytes int
+
+	held    budget.Reservation
+	err     error // set if a string was dropped, so that the reply must not be sent
+	wanted  int   // the size that the budget last refused
+	awaited bool  // see awaitRoom
+}
+
+// largeString is an immutable string that is sent from where it is stored, without a copy.
+type largeString struct {
+	at   int // offset in reply.buf
+	text []byte
+}
+
+// size returns the number of buffered bytes.
+func (r *reply) size() int { return len(r.buf) + r.largeBytes }
+
+// full reports whether the replies must be sent before the next command runs.
+func (r *reply) full() bool { return r.size() >= flushBytes }
+
+// truncate discards what was written since buf had the given length.
+func (r *reply) truncate(length int) {
+	r.buf, r.err = r.buf[:length], nil
+	for last := len(r.large) - 1; last >= 0 && r.large[last].at > length; last-- {
+		r.largeBytes -= len(r.large[last].text)
+		r.large = slices.Delete(r.large, last, last+1)
+	}
+}
+
+// sendTo writes the buffered replies to w, and releases their memory.
+func (r *reply) sendTo(w io.Writer) (err error) {
+	if len(r.large) == 0 {
+		_, err = w.Write(r.buf)
+	} else {
+		parts, from := make(net.Buffers, 0, 2*len(r.large)+1), 0
+		for _, s := range r.large {
+			parts, from = append(parts, r.buf[from:s.at], s.text), s.at
+		}
+		parts = append(parts, r.buf[from:])
+		_, err = parts.WriteTo(w)
+	}
+	r.truncate(0)
+	if r.held.Held() && cap(r.buf) > keptBytes {
+		r.buf = nil
+	}
+	r.held.Release()
+	r.awaited = false
+	return err
 }
 
 // length writes the header of a length-prefixed type.
@@ -44,15 +102,47 @@ func (r *reply) texts(all []string) {
 // maxReply caps the size of a reply in bytes, since a short command can request a large value many times.
 const maxReply = 128 << 20
 
-// overflowed reports whether the reply has exceeded the limit, in which case it is truncated and must not be sent.
-func (r *reply) overflowed() bool { return len(r.buf) > maxReply }
+// reserve reserves memory for the buffered replies and n more bytes. It does not wait, because the caller holds the
+// data and may be in a transaction. Its error is sticky until truncate.
+func (r *reply) reserve(n int) error {
+	if r.size()+n > maxReply {
+		r.err = errReplyTooLarge
+	}
+	return r.hold(r.size() + n)
+}
 
+// hold extends the reservation to at least total bytes. Like reserve, it returns the sticky error.
+func (r *reply) hold(total int) error {
+	const step = budget.Small // saves locking the budget for every string
+	if total = (total + step - 1) / step * step; r.err == nil && !r.held.Grow(total) {
+		r.err, r.wanted = budget.ErrExhausted, total
+	}
+	return r.err
+}
+
+// awaitRoom reports whether a command that failed with err should run again. If the budget had no room for its reply,
+// awaitRoom waits for that room. It waits only once per flush, however long the pipeline is.
+func (r *reply) awaitRoom(ctx context.Context, err error) bool {
+	if !errors.Is(err, budget.ErrExhausted) || r.awaited {
+		return false
+	}
+	r.awaited = true
+	r.held.Release()
+	return r.held.Await(ctx, r.wanted) == nil
+}
+
+// bulk writes a string, which must not change until the reply is sent.
 func (r *reply) bulk(p []byte) {
-	if r.overflowed() {
+	if r.reserve(len(p)) != nil {
 		return
 	}
 	r.length('$', len(p))
-	r.buf = append(append(r.buf, p...), '\r', '\n')
+	if r.streams && len(p) > keptBytes {
+		r.large, r.largeBytes = append(r.large, largeString{len(r.buf), p}), r.largeBytes+len(p)
+	} else {
+		r.buf = append(r.buf, p...)
+	}
+	r.buf = append(r.buf, '\r', '\n')
 }
 
 // bulks writes strings without an array header.

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/sys/budget"
 	"klatch/internal/sys/preauth"
 	"klatch/internal/tenant"
 	"klatch/internal/web/traffic"
@@ -31,7 +32,9 @@ type Options struct {
 	Tenant func(space string) (*traffic.Commands, *tenant.Limiter)
 	// Sessions lists the patterns of keys that hold JSON sessions; see session.go.
 	Sessions []string
-	Logger   *zap.Logger
+	// Buffers bounds the memory for large commands and replies. If it is nil, there is no bound.
+	Buffers *budget.Budget
+	Logger  *zap.Logger
 }
 
 // Grant returns the keyspace that a client may currently access. It returns nil once the token or tenant has been

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 
@@ -25,6 +26,10 @@ type watched struct {
 func (c *connection) queue(r request) {
 	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
 		c.refuse(errorReply("ERR the transaction is too large, send fewer commands"))
+		return
+	}
+	if !c.queued.Grow(c.multi.bytes + c.watchedBytes) {
+		c.refuse(budget.ErrExhausted)
 		return
 	}
 	r.args = copyAll(r.args)
@@ -78,6 +83,9 @@ func watch(c *call) {
 	}
 	if c.watchedBytes += weight(c.args); c.watchedBytes > maxCommand {
 		c.failf("ERR too many keys are watched, send UNWATCH")
+	} else if !c.queued.Grow(c.watchedBytes) {
+		c.watchedBytes -= weight(c.args)
+		c.fail(budget.ErrExhausted)
 	}
 	for _, key := range c.args {
 		if v := c.get(key); c.err == nil {
@@ -113,7 +121,8 @@ func exec(c *call) {
 	}
 	begin, database, resp3, info := len(c.out.buf), c.database, c.out.resp3, c.info.Load()
 	c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
-		c.out.buf, c.database, c.out.resp3 = c.out.buf[:begin], database, resp3
+		c.out.truncate(begin)
+		c.database, c.out.resp3 = database, resp3
 		c.info.Store(info)
 		u.Writing(len(watched) > 0) // watched keys must be validated against the store
 		for _, w := range watched {
@@ -133,8 +142,8 @@ func exec(c *call) {
 			} else if err := c.newCall(u, r).execute(); err != nil {
 				return err
 			}
-			if c.out.overflowed() {
-				return errReplyTooLarge
+			if err := c.out.reserve(0); err != nil {
+				return err
 			}
 		}
 		u.Isolate()

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/record/quota"
 	"klatch/internal/session"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -147,6 +148,10 @@ func Of(err error) Problem {
 		return New(status, "outcome-unknown", "The outcome of the write is unknown",
 			"The store did not acknowledge the write. Send the request again with the same Idempotency-Key, "+
 				"or read the resource to see whether it was applied.").Retry(1)
+	case errors.Is(err, budget.ErrExhausted):
+		return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
+			"The node has no memory for this request or its response. No changes were made. "+
+				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
 	case errors.Is(err, proto.ErrSchema):
 		return New(status, "newer-schema", "Written by a newer release",
 			"A newer release of klatch wrote this record. Upgrade this node.")

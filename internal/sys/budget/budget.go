@@ -1,0 +1,170 @@
+// Package budget bounds the memory that requests and responses occupy while a node buffers them.
+//
+// A server reserves bytes before it buffers them. A reservation of n bytes, for an account that already holds h, is
+// granted if 2n + h/2 bytes are free. As the budget runs out, large requests and heavy accounts are therefore refused
+// first, and no account can hold more than two thirds. This is the dynamic threshold scheme of shared-memory switches
+// (Choudhury and Hahne, 1998).
+//
+// Waits are bounded, so clients that hold bytes and wait for more cannot deadlock.
+package budget
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// Small is the size up to which a reservation is always granted, without a lock. It is part of the cost of a
+	// connection.
+	Small = 64 << 10
+	// MaxWait is how long [Reservation.Await] waits.
+	MaxWait = time.Second
+)
+
+// ErrExhausted reports that a reservation was refused.
+var ErrExhausted = errors.New("node overloaded: not enough memory for the request or its response")
+
+// Budget is a number of bytes that all listeners of a node share. It is safe for concurrent use.
+type Budget struct {
+	limit int64
+
+	mu       sync.Mutex // guards the fields below
+	used     int64
+	held     map[string]int64 // by account; has no zeros
+	waiters  []*waiter        // oldest first
+	refusals uint64
+}
+
+// waiter is a blocked call of Await.
+type waiter struct {
+	account string
+	bytes   int64
+	granted chan struct{}
+}
+
+// New returns a budget of limit bytes.
+func New(limit int64) *Budget { return &Budget{limit: limit, held: map[string]int64{}} }
+
+// Stats returns the bytes in use, and how often Await has failed.
+func (b *Budget) Stats() (used int64, refusals uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used, b.refusals
+}
+
+// take charges n bytes to an account if the rule allows it. The caller holds b.mu.
+func (b *Budget) take(account string, n int64) bool {
+	if 2*n+b.held[account]/2 > b.limit-b.used {
+		return false
+	}
+	b.used += n
+	b.held[account] += n
+	return true
+}
+
+// await is like take, but waits for up to MaxWait. The caller holds b.mu, which is released meanwhile.
+func (b *Budget) await(ctx context.Context, account string, n int64) bool {
+	if 2*n > b.limit {
+		return false
+	}
+	w := &waiter{account, n, make(chan struct{})}
+	b.waiters = append(b.waiters, w)
+	b.mu.Unlock()
+	select {
+	case <-w.granted:
+	case <-ctx.Done():
+	case <-time.After(MaxWait):
+	}
+	b.mu.Lock()
+	i := slices.Index(b.waiters, w)
+	if i >= 0 {
+		b.waiters = slices.Delete(b.waiters, i, i+1)
+	}
+	return i < 0
+}
+
+// release returns n bytes of an account, and passes them on to the waiters that now fit.
+func (b *Budget) release(account string, n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.used -= n
+	if b.held[account] -= n; b.held[account] == 0 {
+		delete(b.held, account)
+	}
+	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {
+		fits := b.take(w.account, w.bytes)
+		if fits {
+			close(w.granted)
+		}
+		return fits
+	})
+}
+
+// Reservation holds bytes of a budget until Release, after which it can be used again. It is not safe for concurrent
+// use.
+type Reservation struct {
+	// Budget is the source of the bytes. If it is nil, every size is granted.
+	Budget *Budget
+	// Account is who is charged, usually a tenant. A change takes effect after the next Release.
+	Account string
+
+	charged string
+	bytes   int64
+}
+
+// Held reports whether r holds any bytes.
+func (r *Reservation) Held() bool { return r.bytes > 0 }
+
+// Grow extends r to at least total bytes, and reports whether it could. It does not wait.
+func (r *Reservation) Grow(total int) bool {
+	return r.covers(total) || r.extend(total, r.Budget.take)
+}
+
+// Await is like Grow, but waits for up to [MaxWait], or until ctx is done. It returns [ErrExhausted] on failure. The
+// caller must not have buffered the bytes yet, since the number of waiters is not limited.
+func (r *Reservation) Await(ctx context.Context, total int) error {
+	if r.covers(total) {
+		return nil
+	}
+	b := r.Budget
+	granted := r.extend(total, func(account string, n int64) bool {
+		if b.take(account, n) || b.await(ctx, account, n) {
+			return true
+		}
+		b.refusals++
+		return false
+	})
+	if !granted {
+		return ErrExhausted
+	}
+	return nil
+}
+
+func (r *Reservation) covers(total int) bool {
+	return total <= Small || int64(total) <= r.bytes || r.Budget == nil
+}
+
+// extend calls take, with the budget locked, for the bytes that r lacks.
+func (r *Reservation) extend(total int, take func(account string, n int64) bool) bool {
+	if !r.Held() {
+		r.charged = r.Account
+	}
+	r.Budget.mu.Lock()
+	defer r.Budget.mu.Unlock()
+	if !take(r.charged, int64(total)-r.bytes) {
+		return false
+	}
+	r.bytes = int64(total)
+	return true
+}
+
+// Release returns all bytes of r.
+func (r *Reservation) Release() {
+	if r.Held() {
+		r.Budget.release(r.charged, r.bytes)
+		r.bytes = 0
+	}
+}
