@@ -189,6 +189,10 @@ soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and cha
 	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h)
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
+.PHONY: overload
+overload: e2e-build ## attack every listener of a node that has 512 MiB, and check its memory and another tenant (OVERLOAD=5m)
+	$(E2E) -timeout 60m -run '^TestOverload$$' -v ./e2e -args -overload $(or $(OVERLOAD),5m)
+
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench

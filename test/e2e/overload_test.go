@@ -1,0 +1,252 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/testkit"
+)
+
+var overloadFor = flag.Duration("overload", 0, "how long TestOverload runs")
+
+const (
+	overloadMemory = 512 << 20
+	// hostileKeys is the number of large values that the hostile clients use. Together they exceed the near cache.
+	hostileKeys = 200
+)
+
+// overloaded is a node with two tenants, hog and shop. Each has the host NAME.example and a token whose secret is NAME.
+type overloaded struct {
+	*node
+	redis string
+}
+
+// TestOverload attacks every listener of a node as the tenant hog. The node must stay within its memory, and serve
+// every request of the tenant shop.
+func TestOverload(t *testing.T) {
+	if *overloadFor == 0 {
+		t.Skip("NOT TESTED: make overload runs this for five minutes")
+	}
+	n := startOverloaded(t)
+	ctx, cancel := context.WithTimeout(t.Context(), *overloadFor)
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	for _, a := range n.attacks() {
+		for range a.clients {
+			clients.Go(func() { a.run(ctx) })
+		}
+	}
+	requests, took := n.wellBehaved(), map[string][]time.Duration{}
+	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
+		for name, send := range requests {
+			began := time.Now()
+			if err := send(); err != nil {
+				t.Errorf("%s failed after %s: %v", name, time.Since(began), err)
+			}
+			took[name] = append(took[name], time.Since(began))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(took)) {
+		all := slices.Sorted(slices.Values(took[name]))
+		t.Logf("%s: %d times, median %s, p99 %s", name, len(all), all[len(all)/2], all[len(all)*99/100])
+	}
+	peak := n.peakMemory()
+	t.Logf("peak resident memory: %d MiB", peak>>20)
+	if peak > overloadMemory*5/4 {
+		t.Errorf("peak resident memory = %d MiB, want at most 1.25 times %d", peak>>20, overloadMemory>>20)
+	}
+}
+
+func startOverloaded(t *testing.T) overloaded {
+	page := make([]byte, 4<<20)
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=5")
+		if r.URL.Path != "/small" {
+			_, _ = w.Write(page) // fails only if the proxy is gone
+		}
+	}))
+	t.Cleanup(origin.Close)
+	tokens, lines := filepath.Join(t.TempDir(), "tokens"), ""
+	for name, scope := range map[string]string{"ops": "admin", "hog": "write:hog", "shop": "write:shop"} {
+		lines += fmt.Sprintf("%s %x %s\n", name, sha256.Sum256([]byte(name)), scope)
+	}
+	if err := os.WriteFile(tokens, []byte(lines), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	redis := testkit.ReserveAddress(t)
+	n := overloaded{launchNodes(t, 1, newStore(t), "--memory", fmt.Sprint(overloadMemory), "--redis", redis,
+		"--origin", origin.URL, "--api-tokens", tokens)[0], redis}
+	n.waitReady()
+	for _, name := range []string{"hog", "shop"} {
+		send(t, http.MethodPut, "http://"+n.admin+"/v1/tenants/"+name,
+			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin":%q}}`, name, origin.URL),
+			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
+	}
+	hog, value := n.redisClient("hog"), strings.Repeat("x", 1e6)
+	for i := range hostileKeys {
+		if err := hog("+OK\r\n", "SET", fmt.Sprint(i), value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return n
+}
+
+// attack is a group of hostile clients.
+type attack struct {
+	clients int
+	address string
+	reads   bool                 // the clients read the responses
+	request func(i int) []string // returns the parts of a request for the key i
+}
+
+func (n overloaded) attacks() []attack {
+	const head = " HTTP/1.1\r\nHost: hog.example\r\nAuthorization: Bearer hog\r\nKlatch-Tenant: hog\r\n"
+	value := strings.Repeat("x", 1e6)
+	login, keys := redisCommand("AUTH", "hog", "hog"), []string{}
+	for i := range hostileKeys {
+		keys = append(keys, fmt.Sprint(i))
+	}
+	set := func(i int) []string {
+		return []string{login, fmt.Sprintf("*3\r\n$3\r\nSET\r\n$3\r\n%03d\r\n$1000000\r\n", i), value, "\r\n"}
+	}
+	command := func(args ...string) func(int) []string {
+		return func(int) []string { return []string{login, redisCommand(args...)} }
+	}
+	// repeated pipelines enough requests to fill the socket buffers.
+	repeated := func(format string) func(int) []string {
+		return func(i int) []string { return []string{strings.Repeat(fmt.Sprintf(format, i), 10)} }
+	}
+	put := func(body string) func(int) []string {
+		return func(i int) []string {
+			return []string{fmt.Sprintf("PUT /v1/documents/%d%sContent-Length: 1000000\r\n\r\n", i, head), body}
+		}
+	}
+	return []attack{
+		{600, n.redis, true, set},
+		{50, n.redis, false, func(i int) []string { return set(i)[:3] }},
+		{20, n.redis, false, func(i int) []string {
+			return append([]string{login, "MULTI\r\n"}, slices.Repeat(set(i)[1:], 30)...)
+		}},
+		{20, n.redis, false, command(append([]string{"MGET"}, keys[:120]...)...)},
+		{20, n.redis, true, command(append([]string{"EXISTS"}, keys...)...)},
+		{100, n.redis, false, repeated(login + "GET %d\r\n")},
+		{100, n.api, true, put(value)},
+		{100, n.api, false, put(value[1:])},
+		{100, n.api, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
+		{100, n.admin, false, put(value[1:])},
+		{20, n.app, true, repeated("POST /app?attributes=80&size=100%03d" + head + "\r\n")},
+		{20, n.proxy, true, func(i int) []string { return []string{fmt.Sprintf("GET /%d%s\r\n", i, head)} }},
+		{100, n.proxy, false, repeated("GET /%d" + head + "\r\n")},
+	}
+}
+
+// run is one client. It sends a request on a new connection every ten seconds on average, until ctx is done.
+func (a attack) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		round, cancel := context.WithTimeout(ctx, rand.N(20*time.Second))
+		if conn, err := new(net.Dialer).DialContext(round, "tcp", a.address); err == nil {
+			context.AfterFunc(round, func() { conn.Close() })
+			for _, part := range a.request(rand.N(hostileKeys)) {
+				_, _ = io.WriteString(conn, part) // the node may hang up
+			}
+			if a.reads {
+				_, _ = io.Copy(io.Discard, conn) // until the round ends
+			}
+		}
+		<-round.Done()
+		cancel()
+	}
+}
+
+// wellBehaved returns the requests of the tenant shop, by name.
+func (n overloaded) wellBehaved() map[string]func() error {
+	client := &http.Client{Timeout: maxWait}
+	send := func(method, url, body string) func() error {
+		return func() error {
+			r, err := http.NewRequest(method, url, strings.NewReader(body))
+			if err != nil {
+				return err
+			}
+			r.Host = "shop.example"
+			r.Header.Set("Authorization", "Bearer shop")
+			response, err := client.Do(r)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			text, err := io.ReadAll(response.Body)
+			if response.StatusCode >= http.StatusMultipleChoices {
+				return fmt.Errorf("%s: %s", response.Status, text)
+			}
+			return err
+		}
+	}
+	redis, large := n.redisClient("shop"), strings.Repeat("x", 200<<10)
+	return map[string]func() error{
+		"create a session":        send(http.MethodPost, "http://"+n.api+"/v1/sessions", `{"attributes":{"a":1}}`),
+		"put a 200 KiB document":  send(http.MethodPut, "http://"+n.api+"/v1/documents/a", large),
+		"get a page":              send(http.MethodGet, "http://"+n.proxy+"/small", ""),
+		"get a Redis key":         func() error { return redis("$-1\r\n", "GET", "none") },
+		"set a 200 KiB Redis key": func() error { return redis("+OK\r\n", "SET", "large", large) },
+	}
+}
+
+// redisClient connects as a tenant, and returns a function that sends a command and checks its one-line reply.
+func (n overloaded) redisClient(tenant string) func(want string, args ...string) error {
+	conn, err := net.Dial("tcp", n.redis)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { conn.Close() })
+	replies := bufio.NewReader(conn)
+	do := func(want string, args ...string) error {
+		_ = conn.SetDeadline(time.Now().Add(maxWait))
+		_, _ = io.WriteString(conn, redisCommand(args...)) // a failure shows in the read
+		if got, err := replies.ReadString('\n'); got != want {
+			return fmt.Errorf("%s = %q, %v, want %q", args[0], got, err, want)
+		}
+		return nil
+	}
+	if err := do("+OK\r\n", "AUTH", tenant, tenant); err != nil {
+		n.t.Fatal(err)
+	}
+	return do
+}
+
+func redisCommand(args ...string) string {
+	text := fmt.Appendf(nil, "*%d\r\n", len(args))
+	for _, a := range args {
+		text = fmt.Appendf(text, "$%d\r\n%s\r\n", len(a), a)
+	}
+	return string(text)
+}
+
+// peakMemory returns the highest resident memory of the node so far, in bytes.
+func (n *node) peakMemory() (bytes int) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Process.Pid)) // a missing file fails to parse
+	_, peak, _ := strings.Cut(string(status), "VmHWM:")
+	if _, err := fmt.Sscan(peak, &bytes); err != nil {
+		n.t.Fatalf("cannot read the peak memory of %s, which may have exited: %v", n.name, err)
+	}
+	return bytes << 10
+}
