@@ -72,9 +72,9 @@ func (s *state) reachableBytes() int {
 type heap struct {
 	bytes     int
 	seen      map[uintptr]struct{}
-	shared    map[*lua.LTable]tableLayout // the libraries, which are not counted
-	unscanned []lua.LValue                // marked tables and functions
-	lastBlock uintptr                     // neighboring numbers tend to share a block
+	shared    map[*lua.LTable]tableCopy // the libraries, which are not counted
+	unscanned []lua.LValue              // marked tables and functions
+	lastBlock uintptr                   // neighboring numbers tend to share a block
 }
 
 // first reports whether address is seen for the first time.

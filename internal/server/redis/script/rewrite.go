@@ -45,6 +45,7 @@ func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	if script, err = lua.Compile(block, name); err != nil {
 		return nil, err
 	}
+	script.IsVarArg &^= lua.VarArgNeedsArg // the main chunk cannot refer to its arg table
 	dropSizeHints(script)
 	return script, nil
 }

@@ -1,7 +1,6 @@
 package script
 
 import (
-	"maps"
 	"slices"
 
 	lua "github.com/yuin/gopher-lua"
@@ -9,14 +8,31 @@ import (
 
 // snapshot is a copy of everything in an interpreter that outlives a script.
 type snapshot struct {
-	tables     map[*lua.LTable]tableLayout
+	tables     map[*lua.LTable]tableCopy
 	functions  map[*lua.LFunction]bool
 	metatables map[lua.LValue]lua.LValue // of userdata, and of one value of each type that has a common metatable
 }
 
+// tableCopy is the content of a table.
+type tableCopy struct {
+	metatable    lua.LValue
+	keys, values []lua.LValue
+}
+
+// equals compares with a table. It avoids iterating over maps, which would take longer than most scripts.
+func (c tableCopy) equals(table *lua.LTable) bool {
+	for i, key := range c.keys {
+		if table.RawGet(key) != c.values[i] {
+			return false
+		}
+	}
+	now := layoutOf(table)
+	return now.Metatable == c.metatable && len(now.array)+len(now.dict)+len(now.strdict) == len(c.keys)
+}
+
 // takeSnapshot copies what is reachable from the global variables and from the metatables of the basic types.
 func takeSnapshot(l *lua.LState) *snapshot {
-	s := &snapshot{map[*lua.LTable]tableLayout{}, map[*lua.LFunction]bool{}, map[lua.LValue]lua.LValue{}}
+	s := &snapshot{map[*lua.LTable]tableCopy{}, map[*lua.LFunction]bool{}, map[lua.LValue]lua.LValue{}}
 	s.add(l, l.G.Global)
 	for _, value := range []lua.LValue{lua.LNil, lua.LTrue, lua.LNumber(0), lua.LString(""), l.GetGlobal("type")} {
 		s.addMetatable(l, value)
@@ -30,16 +46,12 @@ func (s *snapshot) add(l *lua.LState, value lua.LValue) {
 		if s.has(v) {
 			return
 		}
-		table := layoutOf(v)
-		s.tables[v] = tableLayout{
-			Metatable: v.Metatable, array: slices.Clone(table.array),
-			dict: maps.Clone(table.dict), strdict: maps.Clone(table.strdict),
+		c := tableCopy{metatable: v.Metatable}
+		v.ForEach(func(key, value lua.LValue) { c.keys, c.values = append(c.keys, key), append(c.values, value) })
+		s.tables[v] = c
+		for _, inner := range slices.Concat(c.keys, c.values, []lua.LValue{c.metatable}) {
+			s.add(l, inner)
 		}
-		s.add(l, v.Metatable)
-		v.ForEach(func(key, value lua.LValue) {
-			s.add(l, key)
-			s.add(l, value)
-		})
 	case *lua.LFunction:
 		s.functions[v] = true
 		for _, upvalue := range v.Upvalues {
@@ -63,9 +75,7 @@ func (s *snapshot) has(table *lua.LTable) bool {
 // matches reports whether the interpreter is unchanged. Library functions are immutable.
 func (s *snapshot) matches(l *lua.LState) bool {
 	for table, was := range s.tables {
-		now := layoutOf(table)
-		if now.Metatable != was.Metatable || !slices.Equal(now.array, was.array) ||
-			!maps.Equal(now.dict, was.dict) || !maps.Equal(now.strdict, was.strdict) {
+		if !was.equals(table) {
 			return false
 		}
 	}

@@ -105,6 +105,12 @@ func TestModifiedInterpreterIsNotReused(t *testing.T) {
 	}
 }
 
+func TestUnchangedInterpreterMatchesSnapshot(t *testing.T) {
+	if s := newPool().newState(""); !s.reset(nil) {
+		t.Error("reset() = false, want true")
+	}
+}
+
 func TestRandomSeedDoesNotSurvive(t *testing.T) {
 	p := newPool()
 	const text = "local n=math.random() math.randomseed(1) return n"
