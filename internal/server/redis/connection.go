@@ -141,6 +141,7 @@ func (c *connection) flush() {
 	if len(c.out.buf) == 0 {
 		return
 	}
+	c.watchdog.idle() // waiting for a slow reader is not a slow command
 	if c.out.sendTo(c.net) != nil {
 		c.closing = true
 	}

@@ -60,6 +60,27 @@ func TestFastCommandsCompleteAfterClientLeaves(t *testing.T) {
 	})
 }
 
+// slowReader is a client that takes longer to accept replies than the watchdog takes to cancel a command.
+type slowReader struct{ scriptedConn }
+
+func (c *slowReader) Write(p []byte) (int, error) {
+	time.Sleep(3 * probeInterval)
+	return c.scriptedConn.Write(p)
+}
+
+func TestPipelineCompletesForSlowReaderAfterHalfClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, _ := slowServer(t, true)
+		converse(server, encode("set big "+strings.Repeat("x", flushBytes/10)))
+		input := encode(strings.Repeat("get big; ", 12) + "incr n")
+		conn := &slowReader{scriptedConn{input: input, packet: len(input)}}
+		newConnection(server, conn).serve()
+		if got := conn.output.String(); !strings.HasSuffix(got, "x\r\n:1\r\n") {
+			t.Errorf("replies end with %q, want a value and :1", got[max(0, len(got)-80):])
+		}
+	})
+}
+
 // stopAfter is a context that ends after a number of checks.
 type stopAfter struct {
 	context.Context
