@@ -17,15 +17,21 @@ func (e *engine) newMeter() *quota.Meter {
 		return nil
 	}
 	return quota.New(quota.Options{
-		Store: e.nodeStore, Paused: e.paused, Problems: e.problems,
-		Values: func(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
-			return e.values.Reclaim(ctx, e.scanStore, r)
-		},
+		Store: e.nodeStore, Paused: e.paused, Problems: e.problems, Values: e.reclaimValues,
 		Nodes: func() (int, bool) {
 			ready := cluster.Ready(e.publisher)
 			return len(ready), len(ready) > 0 && ready[0] == e.config.Name
 		},
 	})
+}
+
+// reclaimValues implements quota.Options.Values. Only a node that serves Redis clients evicts: the others need not know
+// which keys are protected, and cannot even be given redis-sessions.
+func (e *engine) reclaimValues(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
+	if e.config.Redis == "" {
+		r.Policy = quota.NoEviction
+	}
+	return e.values.Reclaim(ctx, e.scanStore, r)
 }
 
 // clockTrusted reports whether this node's clock agrees with its peers', as far as it knows.

@@ -31,6 +31,10 @@ func TestNodeAppliesQuotas(t *testing.T) {
 			t.Errorf("setting %s to 2 MiB: got %v, want %v", step.key, err, step.want)
 		}
 	}
+	evictAll := quota.Reclaim{Tenant: proto.DefaultTenant, Policy: quota.AllKeysLRU}
+	if usage, err := n.reclaimValues(t.Context(), evictAll); err != nil || usage[quota.Redis] == 0 {
+		t.Errorf("without a Redis listener, reclaimValues() = %v, %v, want no eviction", usage, err)
+	}
 	if _, err := n.sessions.Create(t.Context(), session.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
 		t.Errorf("Create() = %v, want over-quota", err)
 	}
