@@ -113,10 +113,13 @@ func (u *maintenance) work(ctx context.Context) error {
 		return nil
 	}
 	u.sinceCompaction++
-	// When the store is nearly full, compact often so that old revisions do not count toward its capacity.
+	// When the store is nearly full, compact often so that old revisions do not count toward its capacity. This
+	// starts where package quota stops cache writes: the database may not grow any further, and deletes free no space
+	// without a compaction.
+	crowded := status.DbSizeInUse >= remote.Capacity*7/10
 	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
 	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) &&
-		!(nearlyFull && u.sinceCompaction >= measureIntervals) {
+		!(crowded && u.sinceCompaction >= measureIntervals) {
 		if !nearlyFull {
 			u.storage.used.Store(status.DbSizeInUse)
 		} else if u.storage.used.Load() < remote.Capacity*3/4 {
