@@ -139,6 +139,10 @@ func TestMeterReservesSpaceForSessions(t *testing.T) {
 				}
 			}
 		}
+		time.Sleep(2 * surveyInterval)
+		if all[0].opts.Problems.Has(health.QuotaFull) {
+			t.Error("the alert is still raised, although the store has room again")
+		}
 	})
 }
 

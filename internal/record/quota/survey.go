@@ -77,7 +77,7 @@ func (m *Meter) measureDue(a *account) (some bool) {
 // alert raises or clears health.QuotaFull.
 func (m *Meter) alert() {
 	now, text := time.Now(), ""
-	if now.Sub(time.Unix(m.reserved.Load(), 0)) < alertFor {
+	if now.Sub(time.Unix(m.reserved.Load(), 0)) < alertFor && math.Float64frombits(m.fullness.Load()) >= stopLarge {
 		text = "Redis writes are refused, because " + errReserved.Reason
 	}
 	highest := int64(alertPercent - 1)
