@@ -1,8 +1,13 @@
 package proto
 
-import "time"
+import (
+	"math"
+	"strconv"
+	"time"
+)
 
-// PurgeRecord holds a tenant's current purge epoch and the generation of each purged scope.
+// PurgeRecord holds a tenant's purge epoch and the generations of purged scopes. A tenant has a chain of these records,
+// which starts at level 0 with the current epoch and the newest generations.
 type PurgeRecord struct {
 	// Epoch increases with every purge.
 	Epoch uint64
@@ -11,6 +16,14 @@ type PurgeRecord struct {
 	// Generations has an entry for each recently purged scope, oldest first. Entries at or below Floor are redundant
 	// and are dropped.
 	Generations []Generation
+	// Older refers to the record with the earlier generations. It is zero if there are none.
+	Older PurgeLink
+}
+
+// PurgeLink refers to the next [PurgeRecord] of a chain.
+type PurgeLink struct {
+	Level int    // higher than that of the referring record
+	Epoch uint64 // of the next record, when the link was made
 }
 
 // Generation records the last purge of a scope, such as a tag. Objects in Scope whose fetch began before Epoch are
@@ -24,11 +37,19 @@ type Generation struct {
 const (
 	purgeRecordFields = 4
 	generationFields  = 3
-	purgeSchema       = 1
+	// A record with a link has schema 2, because a release that ignored the link would miss purges.
+	purgeSchema, linkedPurgeSchema = 1, 2
 )
 
-// PurgesKey returns the key of a tenant's [PurgeRecord].
+// PurgesKey returns the key of a tenant's [PurgeRecord] at level 0.
 func PurgesKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindPurges, ID: "stamps"} }
+
+// Key returns the key of the record that l refers to.
+func (l PurgeLink) Key(tenant string) Key {
+	key := PurgesKey(tenant)
+	key.ID += "-" + strconv.Itoa(l.Level)
+	return key
+}
 
 // Encode returns the msgpack encoding.
 func (r PurgeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
@@ -39,7 +60,11 @@ func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
 }
 
 func (r *PurgeRecord) wire(c *codec) {
-	c.record(purgeSchema, purgeRecordFields, 0)
+	if c.decoding || r.Older != (PurgeLink{}) {
+		c.record(linkedPurgeSchema, purgeRecordFields, 2)
+	} else {
+		c.record(purgeSchema, purgeRecordFields, 0)
+	}
 	c.uint(&r.Epoch)
 	c.uint(&r.Floor)
 	tuples(c, &r.Generations, generationFields, func(c *codec, g *Generation) {
@@ -47,4 +72,8 @@ func (r *PurgeRecord) wire(c *codec) {
 		c.uint(&g.Epoch)
 		c.time(&g.Time)
 	})
+	if c.appended(2) {
+		clamped(c, &r.Older.Level, math.MaxInt)
+		c.uint(&r.Older.Epoch)
+	}
 }

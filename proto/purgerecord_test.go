@@ -15,7 +15,9 @@ func samplePurges() PurgeRecord {
 }
 
 func TestPurgeRecordRoundTrip(t *testing.T) {
-	for _, want := range []PurgeRecord{samplePurges(), {Generations: []Generation{}}} {
+	for _, want := range []PurgeRecord{
+		samplePurges(), {Generations: []Generation{}}, {Epoch: 9, Generations: []Generation{}, Older: PurgeLink{2, 8}},
+	} {
 		got, err := DecodePurgeRecord(want.Encode())
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v, want %+v", got, err, want)

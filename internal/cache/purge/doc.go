@@ -4,7 +4,7 @@
 // To purge a scope, such as a tag, a node increments the epoch with a compare-and-swap, and in the same write records
 // the new epoch as that scope's purge generation. An object is invalid if any of its scopes has a generation above the
 // object's epoch. Purges therefore need no clocks, cover fetches in flight, and cost the same regardless of the number
-// of objects.
+// of objects. The write is small, because older generations are kept in other records: see levels.go.
 //
 //	_, err := register.Latest(ctx, tenant) // before each use of an object
 //	if register.Alive(tenant, object.Epoch, object.Scopes...) { serve from memory }

@@ -114,75 +114,37 @@ func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification
 	var before proto.PurgeRecord
 	update := func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
 		before = old
-		return newWrite(r.nextRecord(old, t, scopes)), nil
+		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, scopes)}, nil
 	}
-	next, err := record.Update(ctx, lastWriteCache{r.records, t}, proto.PurgesKey(t.name), update)
+	next, err := record.Update(ctx, levels{r.records, r, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
 		return nil, 0, fmt.Errorf("purge: %w", err)
 	}
 	if next.Floor > before.Floor {
-		t.merge(before, &read{})
-		r.renew(t, next)
+		r.adopt(t, before, &read{})
 	}
-	t.merge(next, &read{})
+	r.adopt(t, next, &read{})
 	r.stats.purged.Add(uint64(len(scopes)))
 	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
 }
 
-// newWrite returns the write that stores next, without Key and Base.
-func newWrite(next proto.PurgeRecord) *record.Write[proto.PurgeRecord] {
-	return &record.Write[proto.PurgeRecord]{Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true}
-}
-
-// lastWriteCache accesses a tenant's record, caching this node's last write so that the next one needs no read. It
-// bypasses the cache if a notification carried a higher epoch or the caller wants the latest record.
-type lastWriteCache struct {
-	record.Uncached[proto.PurgeRecord]
-	tenant *tenant
-}
-
-func (r lastWriteCache) Get(
-	ctx context.Context, key proto.Key, want record.Want,
-) (*record.Entry[proto.PurgeRecord], error) {
-	t := r.tenant
-	if latest := t.view.Load().latest; t.last != nil && t.last.Value.Epoch >= latest && want.Level != record.Latest {
-		return t.last, nil
-	}
-	return r.Uncached.Get(ctx, key, want)
-}
-
-func (r lastWriteCache) Put(
-	ctx context.Context, w record.Write[proto.PurgeRecord],
-) (_ *record.Entry[proto.PurgeRecord], err error) {
-	r.tenant.last, err = r.Uncached.Put(ctx, w)
-	return r.tenant.last, err
-}
-
-// nextRecord returns record with new generations for scopes, and without those that no object can still need.
-func (r *Register) nextRecord(record proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
+// nextHead returns head with new generations for scopes, which must be sorted.
+func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
 	known, floor := t.known(), r.floor.Load()
-	next := proto.PurgeRecord{Epoch: max(record.Epoch, known, floor) + 1, Floor: record.Floor}
+	epoch := max(head.Epoch, known, floor) + 1
 	_, all := slices.BinarySearch(scopes, whole)
-	if all || record.Epoch < known || record.Floor < floor { // the last two mean the store has lost purges
-		next.Floor = next.Epoch
-		return next
+	if all || head.Epoch < known || head.Floor < floor { // the last two mean the store has lost purges
+		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}
 	}
-	now := r.engine.Now()
-	for _, s := range record.Generations {
-		_, again := slices.BinarySearch(scopes, s.Scope)
-		if !again && now.Sub(s.Time) <= r.opts.Lifetime {
-			next.Generations = append(next.Generations, s)
+	next := proto.PurgeRecord{Epoch: epoch, Floor: head.Floor, Older: head.Older}
+	for _, g := range head.Generations {
+		if _, again := slices.BinarySearch(scopes, g.Scope); !again {
+			next.Generations = append(next.Generations, g)
 		}
 	}
+	now := r.engine.Now()
 	for _, scope := range scopes {
-		next.Generations = append(next.Generations, proto.Generation{Scope: scope, Epoch: next.Epoch, Time: now})
-	}
-	if len(next.Generations) > r.opts.MaxGenerations {
-		next.Floor = next.Generations[len(next.Generations)/2].Epoch
-		next.Generations = slices.DeleteFunc(next.Generations, func(s proto.Generation) bool {
-			return s.Epoch <= next.Floor
-		})
-		r.stats.compactions.Add(1)
+		next.Generations = append(next.Generations, proto.Generation{Scope: scope, Epoch: epoch, Time: now})
 	}
 	return next
 }

@@ -21,8 +21,8 @@ type Options struct {
 	// Lifetime is the longest a cache may use an object after its fetch. Older generations are discarded. Default
 	// DefaultLifetime.
 	Lifetime time.Duration
-	// MaxGenerations limits the generations per tenant. Beyond it, a compaction replaces the older half with a single
-	// tenant-wide generation. Default 4096.
+	// MaxGenerations limits the generations in a tenant's last level. Beyond it, a compaction replaces the older half
+	// with a single tenant-wide generation. Default 4096.
 	MaxGenerations int
 	// Renew is called before a compaction takes effect on this node. A compaction invalidates all objects with a low
 	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
@@ -266,17 +266,16 @@ func (r *Register) read(t *tenant, l *read) error {
 	defer cancel()
 	r.stats.reads.Add(1)
 	known := t.known()
-	record, err := r.load(ctx, t.name)
+	record, err := r.load(ctx, t)
 	if err == nil && record.Floor < r.floor.Load() {
 		if _, err = r.Purge(ctx, t.name, whole); err == nil {
-			record, err = r.load(ctx, t.name)
+			record, err = r.load(ctx, t)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	r.renew(t, record)
-	t.merge(record, l)
+	r.adopt(t, record, l)
 	if record.Epoch < known {
 		// The store has lost acknowledged writes, for example in a restore or failover. Any purge may be missing, so
 		// purge the whole tenant. This also advances the epoch past the lost ones, so that none is reused.
@@ -285,24 +284,24 @@ func (r *Register) read(t *tenant, l *read) error {
 	return nil
 }
 
-// renew calls Options.Renew if next contains a new compaction. It does nothing unless this node has seen all the
-// compacted generations, without which it cannot determine which objects are valid.
-func (r *Register) renew(t *tenant, next proto.PurgeRecord) {
+// adopt merges next into the tenant's state. If next contains a new compaction, adopt first calls Options.Renew,
+// provided that this node has seen all the compacted generations and so can determine which objects are valid.
+func (r *Register) adopt(t *tenant, next proto.PurgeRecord, from *read) {
 	if epoch := t.known(); r.opts.Renew != nil && t.below(next.Floor) && next.Floor <= epoch {
 		r.opts.Renew(t.name, epoch)
 	}
+	t.merge(next, from)
 }
 
-// load returns a tenant's record from the store, or an empty record if there is none. It replaces a corrupt record.
-func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, error) {
-	key, corrupt := proto.PurgesKey(tenant), false
+// load returns a tenant's head with the levels that this node has not seen, or an empty record if there is none. It
+// replaces a corrupt head.
+func (r *Register) load(ctx context.Context, t *tenant) (proto.PurgeRecord, error) {
+	key, corrupt := proto.PurgesKey(t.name), false
 	records := r.records
 	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.all() }
 	entry, err := records.Get(ctx, key, record.Want{})
 	if corrupt {
-		write := newWrite(entry.Value)
-		write.Key, write.Base = key, entry
-		entry, err = records.Put(ctx, *write)
+		entry, err = records.Put(ctx, newWrite(key, entry, entry.Value))
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return proto.PurgeRecord{}, nil
@@ -310,7 +309,7 @@ func (r *Register) load(ctx context.Context, tenant string) (proto.PurgeRecord, 
 	if err != nil {
 		return proto.PurgeRecord{}, err
 	}
-	return entry.Value, nil
+	return r.gather(ctx, t, entry.Value)
 }
 
 // all returns a record that purges everything, as the replacement for a corrupt one. Its epoch, the time in

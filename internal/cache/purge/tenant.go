@@ -29,7 +29,7 @@ type tenant struct {
 	mu     sync.RWMutex      // guards the fields below
 	epoch  uint64            // highest epoch seen in the store
 	floor  uint64            // objects with a lower epoch are invalid
-	scopes map[string]uint64 // stored generations above floor, by scope
+	scopes map[string]uint64 // stored generations, by scope
 	readAt time.Time         // start of the last successful read
 
 	announced    map[string]announced // notified generations not yet seen in the store, by scope
@@ -139,12 +139,15 @@ func (t *tenant) below(floor uint64) bool {
 }
 
 // merge applies the record returned by the store read from, which is the zero value for a record from this node's own
-// write. Notifications from before the read are dropped, since they are either in the record or bogus. So are known
-// generations missing from the record, which no object is old enough to need.
+// write. The record must include all levels that this node has not seen. Notifications from before the read are
+// dropped, since they are either stored or bogus. If the record includes the last level, known generations missing from
+// it are dropped too: they have been compacted, or no object is old enough to need them.
 func (t *tenant) merge(record proto.PurgeRecord, from *read) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= record.Epoch })
+	if record.Older == (proto.PurgeLink{}) {
+		maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= record.Epoch })
+	}
 	for _, s := range record.Generations {
 		t.scopes[s.Scope] = max(t.scopes[s.Scope], s.Epoch)
 	}
@@ -158,7 +161,6 @@ func (t *tenant) merge(record proto.PurgeRecord, from *read) {
 		}
 	}
 	t.floor = max(t.floor, record.Floor)
-	maps.DeleteFunc(t.scopes, func(_ string, epoch uint64) bool { return epoch <= t.floor })
 	// A read that began before a notification was dropped may have missed that purge.
 	if from.received >= t.droppedAt && from.Began().After(t.readAt) {
 		t.readAt = from.Began()
