@@ -139,7 +139,9 @@ func (e *engine) startRecords(context.Context) (err error) {
 }
 
 func (e *engine) startPurging(context.Context) error {
-	e.purges = purge.New(e.records, purge.Options{Renew: e.raiseEpochs, Down: e.down})
+	e.purges = purge.New(e.records, purge.Options{
+		Renew: e.raiseEpochs, Down: e.down, Peers: e.publisher, Node: e.config.Name,
+	})
 	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges)
 	e.services.pushFunc(e.purges.Close)
 	if e.config.StoreReplaced && e.config.Cache.Disk != "" {
@@ -202,6 +204,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 func (e *engine) registerHandlers() {
 	e.documents.Register(&e.mux)
 	e.values.Register(&e.mux)
+	e.purges.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)
 	e.checker.Register(&e.mux)

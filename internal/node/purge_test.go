@@ -204,3 +204,35 @@ func (e *edge) fetchAndVerify(t *testing.T, at *chaosNode, scope string, way tim
 	e.origin.check(t, at.name, scope, content, requested)
 	return true
 }
+
+// Bursts of purges on all nodes are forwarded to the tenant's owner, and spill into all levels of its record.
+func TestPurgeBurstsOnAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
+		o := &origin{content: map[string]int{}}
+		e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
+		const clients, each = 12, 20
+		var purgers sync.WaitGroup
+		for c := range clients {
+			purgers.Go(func() {
+				for n := range each {
+					scope := fmt.Sprint("tag:", c*each+n)
+					for _, node := range r.nodes {
+						e.fetchAndVerify(t, node, scope, 0)
+					}
+					o.purge(r.nodes[c%3], scope)
+					time.Sleep(time.Nanosecond) // origin.check covers requests that begin after the purge
+					for _, node := range r.nodes {
+						if !e.fetchAndVerify(t, node, scope, 0) {
+							t.Errorf("%s did not serve %s", node.name, scope)
+						}
+					}
+				}
+			})
+		}
+		purgers.Wait()
+		if len(o.purges) != clients*each {
+			t.Errorf("%d purges succeeded, want %d", len(o.purges), clients*each)
+		}
+	})
+}

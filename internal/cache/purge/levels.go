@@ -118,9 +118,16 @@ func (l levels) Get(ctx context.Context, key proto.Key, want record.Want) (*reco
 }
 
 // Put stores a new head, spilling it if necessary. It returns the record that received the head's generations.
-func (l levels) Put(ctx context.Context, w record.Write[proto.PurgeRecord]) (*record.Entry[proto.PurgeRecord], error) {
+func (l levels) Put(
+	ctx context.Context, w record.Write[proto.PurgeRecord],
+) (_ *record.Entry[proto.PurgeRecord], err error) {
 	t := l.tenant
 	t.last = nil
+	defer func() {
+		if errors.Is(err, store.ErrConflict) {
+			t.contendedAt = l.register.engine.Now()
+		}
+	}()
 	level, rec, err := l.register.spill(ctx, t.name, w.Value)
 	if err != nil {
 		return nil, err

@@ -33,8 +33,11 @@ type Receipt struct {
 // request is a Purge call waiting to be committed and acknowledged by peers.
 type request struct {
 	batch.Request
-	scopes  []string
-	receipt Receipt // set before Finish
+	scopes    []string
+	forwarded bool // by a peer, which announces the purge itself
+
+	outcome     outcome // set before Finish, like unconfirmed
+	unconfirmed []string
 }
 
 // Purge invalidates all objects in the given scopes whose fetch has already begun. The empty scope covers all of the
@@ -44,30 +47,39 @@ type request struct {
 // It fails with ErrInvalid, ErrBusy, ErrClosed or a store error. After store.ErrAmbiguous, the purge may have been
 // applied or may still be. Retrying is safe.
 func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+	one := &request{scopes: scopes}
+	if err := r.submit(ctx, tenant, one); err != nil {
+		return Receipt{}, err
+	}
+	return Receipt{one.outcome.Epoch, one.unconfirmed}, nil
+}
+
+// submit validates and queues a request, and waits until it is finished.
+func (r *Register) submit(ctx context.Context, tenant string, one *request) error {
+	scopes := one.scopes
 	if len(scopes) == 0 || len(scopes) > MaxScopes {
-		return Receipt{}, fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
+		return fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
 	}
 	for _, scope := range scopes {
 		if len(scope) > MaxScopeBytes {
-			return Receipt{}, fmt.Errorf("%w: %.32q... is longer than %d bytes", ErrInvalid, scope, MaxScopeBytes)
+			return fmt.Errorf("%w: %.32q... is longer than %d bytes", ErrInvalid, scope, MaxScopeBytes)
 		}
 	}
 	t := r.tenant(tenant)
-	one := &request{scopes: scopes}
 	idle, err := t.queue.Add(one)
 	if errors.Is(err, batch.ErrFull) {
-		return Receipt{}, ErrBusy
+		return ErrBusy
 	} else if err != nil {
-		return Receipt{}, err
+		return err
 	}
 	if idle && !r.tasks.Go(func() { r.commit(t) }) {
 		t.queue.Close(ErrClosed)
 	}
 	select {
 	case err := <-one.Done():
-		return one.receipt, err
+		return err
 	case <-ctx.Done():
-		return Receipt{}, fmt.Errorf("purge: %w: %w", store.ErrAmbiguous, ctx.Err())
+		return fmt.Errorf("purge: %w: %w", store.ErrAmbiguous, ctx.Err())
 	}
 }
 
@@ -83,49 +95,76 @@ func (t *tenant) nextBatch() []*request {
 // commit writes the queued purges in batches. It writes the next batch while peers acknowledge the previous one.
 func (r *Register) commit(t *tenant) {
 	for group := t.nextBatch(); group != nil; group = t.nextBatch() {
-		var scopes []string
+		written, err := r.writeOrForward(t, group)
+		if err == nil && t.queue.Len() > 0 {
+			t.contendedAt = r.engine.Now()
+		}
+		var own []*request
 		for _, one := range group {
-			scopes = append(scopes, one.scopes...)
-		}
-		slices.Sort(scopes)
-		items, epoch, err := r.write(t, slices.Compact(scopes))
-		confirm := func() {
-			var unconfirmed []string
-			if err == nil {
-				unconfirmed = r.engine.Confirm(r.life, items...)
-			}
-			for _, one := range group {
-				one.receipt = Receipt{epoch, unconfirmed}
+			if one.outcome = written; one.forwarded || err != nil {
 				one.Finish(err)
+			} else {
+				own = append(own, one)
 			}
 		}
-		if !r.tasks.Go(confirm) {
-			confirm() // returns immediately, since r.life is canceled
+		if own != nil {
+			r.announce(t, written, own)
 		}
 	}
 }
 
-// write records the purge in the store and locally, and returns the notifications for peers. If the store's reply is
-// lost, it retries with a higher epoch, which is harmless. Only an epoch known to be stored is published, since any
-// other may later be reused for different scopes.
-func (r *Register) write(t *tenant, scopes []string) (items []proto.Notification, epoch uint64, err error) {
+// scopesOf returns the sorted, distinct scopes of the requests.
+func scopesOf(group []*request) (scopes []string) {
+	for _, one := range group {
+		scopes = append(scopes, one.scopes...)
+	}
+	slices.Sort(scopes)
+	return slices.Compact(scopes)
+}
+
+// announce notifies the peers of written purges, and finishes the requests in the background once they have confirmed.
+func (r *Register) announce(t *tenant, written outcome, group []*request) {
+	scopes := scopesOf(group)
+	items := written.notifications(t.name, scopes)
+	r.stats.purged.Add(uint64(len(scopes)))
+	r.recent.add(items)
+	confirm := func() {
+		unconfirmed := r.engine.Confirm(r.life, items...)
+		for _, one := range group {
+			one.unconfirmed = unconfirmed
+			one.Finish(nil)
+		}
+	}
+	if !r.tasks.Go(confirm) {
+		confirm() // returns immediately, since r.life is canceled
+	}
+}
+
+// write records the purge in the store and locally. If the store's reply is lost, it retries with a higher epoch, which
+// is harmless. It returns only an epoch known to be stored, since any other may later be reused for different scopes.
+// Before each attempt it calls yield, and fails with errForward if that returns true.
+func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome, error) {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	var before proto.PurgeRecord
 	update := func(old proto.PurgeRecord) (*record.Write[proto.PurgeRecord], error) {
+		if yield() {
+			return nil, errForward
+		}
 		before = old
 		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, scopes)}, nil
 	}
 	next, err := record.Update(ctx, levels{r.records, r, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
-		return nil, 0, fmt.Errorf("purge: %w", err)
+		return outcome{}, fmt.Errorf("purge: %w", err)
 	}
+	written := outcome{Epoch: next.Epoch}
 	if next.Floor > before.Floor {
+		written.Floor = next.Floor
 		r.adopt(t, before, &read{})
 	}
 	r.adopt(t, next, &read{})
-	r.stats.purged.Add(uint64(len(scopes)))
-	return r.announce(t.name, before.Floor, next, scopes), next.Epoch, nil
+	return written, nil
 }
 
 // nextHead returns head with new generations for scopes, which must be sorted.
@@ -149,17 +188,21 @@ func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, scopes []string) 
 	return next
 }
 
-func (r *Register) announce(
-	tenant string, floor uint64, next proto.PurgeRecord, scopes []string,
-) (items []proto.Notification) {
-	if next.Floor > floor {
-		items = append(items, proto.Purge{Tenant: tenant, Scope: whole, Epoch: next.Floor})
+// outcome is the result of writing a batch of purges.
+type outcome struct {
+	Epoch uint64
+	Floor uint64 // zero unless the write raised it
+}
+
+// notifications returns those that announce the purge of scopes.
+func (o outcome) notifications(tenant string, scopes []string) (items []proto.Notification) {
+	if o.Floor > 0 {
+		items = append(items, proto.Purge{Tenant: tenant, Scope: whole, Epoch: o.Floor})
 	}
-	if next.Floor < next.Epoch {
+	if o.Floor < o.Epoch {
 		for _, scope := range scopes {
-			items = append(items, proto.Purge{Tenant: tenant, Scope: scope, Epoch: next.Epoch})
+			items = append(items, proto.Purge{Tenant: tenant, Scope: scope, Epoch: o.Epoch})
 		}
 	}
-	r.recent.add(items)
 	return items
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/sys/batch"
 	"klatch/internal/sys/clock"
@@ -31,6 +32,10 @@ type Options struct {
 	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that the
 	// engine's StaleIfError allows instead of waiting for the store. Default: always false.
 	Down func() bool
+	// Peers lets this node, named Node, avoid write conflicts by forwarding purges. The peers must have called
+	// [Register.Register]. Default: each node writes its own purges.
+	Peers cluster.Peers
+	Node  string
 }
 
 // DefaultLifetime is the default for Options.Lifetime.

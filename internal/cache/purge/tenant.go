@@ -40,7 +40,10 @@ type tenant struct {
 
 	queue *batch.Queue[*request] // pending purges
 
-	last *record.Entry[proto.PurgeRecord] // this node's last write; owned by the queue worker
+	// The queue worker owns these fields.
+	last            *record.Entry[proto.PurgeRecord] // this node's last write
+	contendedAt     time.Time                        // last conflict, or last write that others were queued behind
+	forwardFailedAt time.Time
 }
 
 // announced is a generation received in a notification.
