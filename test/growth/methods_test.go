@@ -1,4 +1,5 @@
-package klatch_test
+// Package growth_test checks how the cost of the public Go methods grows with their input and with the stored data.
+package growth_test
 
 import (
 	"context"
@@ -230,4 +231,18 @@ func newFixture(t *testing.T, s *fake.Store, size, records int) *fixture {
 	must(errors.Join(err, f.documents.Put(f.ctx, "doc", f.document())))
 	f.id, f.cookie = created.ID(), cookie
 	return f
+}
+
+func open(t testing.TB, config klatch.Config) *klatch.Node {
+	t.Helper()
+	node, err := klatch.Open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return node
 }
