@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/proto"
 )
 
 // Nodes that purge one tenant at the same time would keep losing the compare-and-swap to each other, and one that
@@ -73,10 +74,25 @@ func (r *Register) forwardTo(t *tenant) string {
 	if r.opts.Peers == nil || now.Sub(t.contendedAt) > forwardFor || now.Sub(t.forwardFailedAt) < forwardFor {
 		return ""
 	}
-	if owner := cluster.Owner(cluster.Ready(r.opts.Peers), t.name); owner != r.opts.Node {
+	if owner := cluster.Owner(r.writers(), t.name); owner != r.opts.Node {
 		return owner
 	}
 	return ""
+}
+
+// writers returns the ready members that share this node's store. A purge written to another store would be lost.
+func (r *Register) writers() (names []string) {
+	members := r.opts.Peers.Members()
+	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == r.opts.Node })
+	if self < 0 {
+		return nil
+	}
+	for _, m := range members {
+		if m.Alive && m.Meta.State == proto.Ready && m.Meta.StoreID == members[self].Meta.StoreID {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // forward has owner write a purge, and applies it locally.

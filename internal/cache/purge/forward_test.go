@@ -17,13 +17,15 @@ import (
 
 // network carries the RPCs of registers named n0, n1 and so on.
 type network struct {
-	muxes map[string]*cluster.Mux
-	fault func(context.Context) error // replaces all calls, if set
+	muxes  map[string]*cluster.Mux
+	stores map[string]string           // the store ID of each member
+	fault  func(context.Context) error // replaces all calls, if set
 }
 
 func (n *network) Members() (members []cluster.Member) {
 	for name := range n.muxes {
-		members = append(members, cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{State: proto.Ready}})
+		meta := proto.NodeMeta{State: proto.Ready, StoreID: n.stores[name]}
+		members = append(members, cluster.Member{Name: name, Alive: true, Meta: meta})
 	}
 	return members
 }
@@ -135,6 +137,21 @@ func TestForwardRejectsReusedEpoch(t *testing.T) {
 		if err := p.store.Delete(t.Context(), proto.PurgesKey(shop), store.Any); err != nil {
 			t.Fatal(err)
 		}
+		p.request(other, "tag:red")
+		p.wants(false, before, "tag:red")
+	})
+}
+
+// A node that became ready before it met its peers stays a ready member, even if it has the wrong store.
+func TestForwardSkipsOwnerWithOtherStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, n, other := newConnectedPeers(t, 2)
+		stray, owner := newPeers(t, 1), fmt.Sprint("n", 1-other)
+		stray.fill(0, 5) // its epoch is ahead
+		n.muxes[owner], n.stores = &cluster.Mux{}, map[string]string{owner: "stray"}
+		stray.registers[0].Register(n.muxes[owner])
+		p.conflict(other)
+		before := p.current(other)
 		p.request(other, "tag:red")
 		p.wants(false, before, "tag:red")
 	})
