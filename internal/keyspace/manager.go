@@ -32,7 +32,7 @@ type Options struct {
 	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
 	// evicted.
 	Protected []string
-	// Peers are asked which keys they have read, before an eviction. Default: no peers.
+	// Peers are queried for their recently read keys before an eviction. Default: no peers.
 	Peers cluster.Peers
 	// ClockTrusted reports whether the clock is good enough to drop expired values. Default: always.
 	ClockTrusted func() bool

@@ -204,7 +204,7 @@ func (p *reclaimer) isGone(ctx context.Context, key proto.Key) bool {
 	return err == nil && valueOf(entry, p.now, 0) == nil
 }
 
-// A read must not cause a write, so only the near cache knows when a key was last read. A pass asks its peers. A key
+// A read must not cause a write, so only the near cache knows when a key was last read. A pass queries peers. A key
 // that is in no near cache ranks by its last write.
 
 // lastReadMethod returns when a node last read each of some records, in Unix milliseconds, or zero.

@@ -118,7 +118,7 @@ func (m *Meter) SetLimits(tenant, name string, limits Limits) {
 	}
 }
 
-// Remove forgets a tenant.
+// Remove discards a tenant's usage.
 func (m *Meter) Remove(tenant string) {
 	if m != nil {
 		m.accounts.Delete(tenant)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// watchInterval is how often a node counts its peers and, while Redis clients write, asks how full the store is.
+	// watchInterval is how often a node counts its peers and, while Redis clients write, checks the store's usage.
 	watchInterval = time.Second
 	// surveyInterval is the pause between two rounds over all tenants, and tenantPause the one after each tenant.
 	surveyInterval = 5 * time.Second

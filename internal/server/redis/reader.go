@@ -70,7 +70,7 @@ func (r *reader) fill(need int) error {
 	}
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
 		// A client can inflate the declared length for free, so it counts only once the command has proved large.
-		// Then it is reserved in one step, so that clients do not wait for each other with half a command each.
+		// Then it is reserved all at once, so that clients do not wait for each other with half a command each.
 		size := 2*cap(r.buf) + readBuffer
 		if cap(r.buf) < keptBytes {
 			size = min(size, keptBytes)
