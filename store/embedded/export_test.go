@@ -37,10 +37,12 @@ func BeginCommit(node store.Conn) (fail func()) {
 func CommitBeyondLog(ctx context.Context, node store.Conn) {
 	if m := node.(*Store).member.Load(); m != nil {
 		server := m.etcd.Server
-		_ = server.Process(ctx, &raftpb.Message{ // the caller waits for the effect
+		heartbeat := &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: new(server.Lead()), To: new(uint64(server.MemberID())),
 			Term: new(server.Term()), Commit: new(uint64(1 << 30)),
-		})
+		}
+		// Once an earlier heartbeat has stopped raft's goroutine, Process blocks. The caller waits for the effect.
+		_ = m.do(func() error { return server.Process(ctx, heartbeat) })
 	}
 }
 
