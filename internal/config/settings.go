@@ -291,6 +291,8 @@ func (c *Config) groups() []Group {
 					"`bytes`; 0 means unlimited"},
 			{Key: "quota.documents", Default: "0", PerTenant: true, Value: size(&c.Quota.Documents, 0, unbounded),
 				Help: "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
+			{Key: "quota.idempotency", Default: "0", PerTenant: true, Value: size(&c.Quota.Idempotency, 0, unbounded),
+				Help: "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node; 0 means unlimited"},
 			{Key: "limits.burst", Default: "0", PerTenant: true, Value: number(&c.Limits.Burst, 0, unbounded),

@@ -72,7 +72,7 @@ func (m *Manager) Close() {
 
 // Operation returns the tenant's idempotent operation identified by key. See [record.NewOperation] for respond.
 func (m *Manager) Operation(respond func(result any) *proto.Operation, key ...string) *record.Operation {
-	return record.NewOperation(m.records.Store, proto.OperationKey(m.opts.Tenant, key...), respond)
+	return record.NewOperation(m.records, proto.OperationKey(m.opts.Tenant, key...), respond)
 }
 
 // MaxBytes returns the size limit of one body.

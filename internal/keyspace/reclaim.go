@@ -23,6 +23,8 @@ const (
 	keyOverhead = 128
 	// maxLockBytes is the size of the largest value that is taken for a lock if SET NX has created it.
 	maxLockBytes = 256
+	// maxExemptTTL is the longest TTL of a lock that can be acquired in a full store.
+	maxExemptTTL = 15 * time.Minute
 	// minReclaimBytes is the size of the smallest expired record that is worth a write to shrink it.
 	minReclaimBytes = 512
 	// expiryGrace is how long an expired value keeps its payload, so that nodes with a slower clock can still use it.
@@ -54,6 +56,21 @@ func (m *Manager) class(database int, name string) quota.Class {
 	}
 	return quota.Redis
 }
+
+// charge returns the effect of writing v on its tenant's quota. A protected lock is exempt, because PHP cannot save or
+// destroy a session without one. Its size and TTL limit it to about the space that any delete leaves behind.
+func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
+	class := m.class(v.database, v.name)
+	return quota.Charge{
+		Tenant: v.key.Tenant, Class: class,
+		Old: weight(v.name, valueOf(v.base, now, v.flushed)), New: weight(v.name, v.now),
+		Exempt: class == quota.RedisSessions && v.now != nil && isLock(v.now) && len(v.name) <= maxLockBytes &&
+			!v.now.Expires.IsZero() && v.now.Expires.Sub(now) <= maxExemptTTL,
+	}
+}
+
+// isLock reports whether v may be a lock.
+func isLock(v *Value) bool { return v.Lock && Size(v) <= maxLockBytes }
 
 // Quota returns the tenant's limits, and an estimate of the bytes that count against maxmemory.
 func (m *Manager) Quota() (limits quota.Limits, used int64) {
@@ -148,7 +165,7 @@ func (p *reclaimer) mayEvict(v *Value) bool {
 	if v.Expires.IsZero() {
 		return p.request.Policy == quota.AllKeysLRU
 	}
-	return p.request.Policy != quota.NoEviction && (!v.Lock || Size(v) > maxLockBytes)
+	return p.request.Policy != quota.NoEviction && !isLock(v)
 }
 
 func (p *reclaimer) addEvictable(v victim) {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -390,9 +389,6 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
 		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,
 		Notifications: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
-		Charge: quota.Charge{
-			Tenant: v.key.Tenant, Class: m.class(v.database, v.name),
-			Old: weight(v.name, valueOf(v.base, now, v.flushed)), New: weight(v.name, v.now),
-		},
+		Charge:        v.charge(m, now),
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/coherence"
 	"klatch/internal/session"
+	"klatch/internal/storage/encryption"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -39,7 +40,7 @@ type engine struct {
 	meta        proto.NodeMeta
 	dataStore   store.Store          // for sessions, documents and purges
 	nodeStore   store.Store          // for node records; may be the same as dataStore
-	scanStore   store.Store          // for background scans: decrypts, but is not monitored. If nil, no quota applies
+	scanStore   *encryption.Store    // for background scans: decrypts, but is not monitored. If nil, no quota applies
 	down        func() bool          // reports whether the store is down; optional
 	voters      func() []string      // returns the voting members; nil unless the store is embedded
 	restarting  func() bool          // see keyring.Options

@@ -9,6 +9,7 @@ import (
 	"klatch/internal/record/quota"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
+	"klatch/proto"
 )
 
 // newMeter returns the meter for the tenants' quotas, or nil without e.scanStore.
@@ -18,6 +19,10 @@ func (e *engine) newMeter() *quota.Meter {
 	}
 	return quota.New(quota.Options{
 		Store: e.nodeStore, Paused: e.paused, Problems: e.problems, Values: e.reclaimValues,
+		Dead: func(key proto.Key, stored []byte) bool {
+			data, err := e.scanStore.Keys().Decrypt(key, stored)
+			return err == nil && e.records.Dead(key, data)
+		},
 		Nodes: func() (int, bool) {
 			ready := cluster.Ready(e.publisher)
 			return len(ready), len(ready) > 0 && ready[0] == e.config.Name

@@ -1,26 +1,26 @@
 package node
 
 import (
+	"context"
 	"errors"
+	"strconv"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/document"
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/session"
 	"klatch/internal/web/problem"
 	"klatch/proto"
+	"klatch/store"
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
-	config := valid()
-	config.Store, config.Quota = "memory:", quota.Limits{Sessions: 1, Redis: 3 << 20}
-	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	n := startWithQuota(t, quota.Limits{Sessions: 1, Redis: 3 << 20})
 	for _, step := range []struct {
 		key  string
 		want error
@@ -37,6 +37,94 @@ func TestNodeAppliesQuotas(t *testing.T) {
 	}
 	if _, err := n.sessions.Create(t.Context(), session.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
 		t.Errorf("Create() = %v, want over-quota", err)
+	}
+}
+
+// startWithQuota starts a node on an empty store.
+func startWithQuota(t *testing.T, limits quota.Limits) *Node {
+	config := valid()
+	config.Store, config.Quota, config.RedisProtected = "memory:", limits, []string{"sess:*"}
+	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	return n
+}
+
+func TestIdempotencyQuotaSparesDeletes(t *testing.T) {
+	n := startWithQuota(t, quota.Limits{Idempotency: 1})
+	once := func(key string) context.Context {
+		return record.WithOperation(t.Context(), n.documents.Operation(nil, key))
+	}
+	if _, _, err := n.documents.Put(once("a"), "d", document.Draft{}, document.Condition{}); !quota.Refused(err) {
+		t.Errorf("Put() with an idempotency key = %v, want it refused", err)
+	}
+	if err := n.documents.Operation(nil, "b").Keep(t.Context(), &proto.Operation{}); !quota.Refused(err) {
+		t.Errorf("Keep() = %v, want it refused", err)
+	}
+	if _, _, err := n.documents.Put(t.Context(), "d", document.Draft{}, document.Condition{Absent: true}); err != nil {
+		t.Errorf("Put() = %v, want nil", err)
+	}
+	if _, _, err := n.documents.Delete(once("c"), "d", document.Condition{}); err != nil {
+		t.Errorf("Delete() with an idempotency key = %v, want nil", err)
+	}
+}
+
+func TestSessionQuotaSparesShortLocks(t *testing.T) {
+	n := startWithQuota(t, quota.Limits{Sessions: 1, Redis: 1})
+	for _, c := range []struct {
+		key      string
+		bytes    int
+		ttl      time.Duration
+		nx, want bool
+	}{
+		{"sess:1_LOCK", 20, 30 * time.Second, true, true},
+		{"sess:plain", 20, 30 * time.Second, false, false},
+		{"sess:large", 300, 30 * time.Second, true, false},
+		{"sess:lasting", 20, time.Hour, true, false},
+		{"cache:1", 20, 30 * time.Second, true, false},
+	} {
+		value := &keyspace.Value{
+			Type: proto.StringValue, Members: [][]byte{make([]byte, c.bytes)},
+			Expires: time.Now().Add(c.ttl), Lock: c.nx,
+		}
+		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(c.key), value) })
+		if (err == nil) != c.want {
+			t.Errorf("setting %s = %v, want success: %v", c.key, err, c.want)
+		}
+	}
+}
+
+// The node that wrote these records has crashed, so no timer removes them.
+func TestExpiredRecordsLeaveQuota(t *testing.T) {
+	n := startWithQuota(t, quota.Limits{Sessions: 5000, Documents: 5000})
+	past, payload := time.Now().Add(-time.Hour), make([]byte, 10_000)
+	expiredSession := &proto.Session{
+		Version: 1, Changed: 1, Created: past, LastAccess: past, Absolute: time.Minute, User: string(payload[:200]),
+	}
+	for i := range 50 {
+		for kind, value := range map[proto.Kind][]byte{
+			proto.KindDocument: (&proto.Document{Version: 1, Body: payload, Expires: past}).Encode(),
+			proto.KindSession:  expiredSession.Encode(),
+		} {
+			key := proto.NewKey(proto.DefaultTenant, kind, strconv.Itoa(i))
+			if _, err := n.scanStore.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, class := range []quota.Class{quota.Sessions, quota.Documents} {
+		// The second charge does not fit the node's estimate, so it waits for a measurement.
+		for _, bytes := range []int64{4000, 4000} {
+			c := quota.Charge{Tenant: proto.DefaultTenant, Class: class, New: bytes}
+			if err := n.records.Quotas.Admit(t.Context(), c); err != nil {
+				t.Errorf("Admit(%v) = %v, want nil", c, err)
+			}
+			n.records.Quotas.Settle(true, c)
+			n.records.Quotas.Invalidate(c.Tenant, proto.KindSession)
+			n.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
+		}
 	}
 }
 

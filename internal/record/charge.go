@@ -2,6 +2,7 @@ package record
 
 import (
 	"klatch/internal/record/quota"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -19,6 +20,41 @@ func (t *Table[V]) charge(w *Write[V]) quota.Charge {
 		c.Old = t.weigh(w.Base.Value)
 	}
 	return c
+}
+
+// charges appends the charges of a transaction. The idempotency record of a delete is exempt, so that deletes always
+// work.
+func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
+	deletes := len(tx.writes) > 0
+	for _, w := range tx.writes {
+		c := w.charge()
+		all, deletes = append(all, c), deletes && c.Old > 0 && c.New == 0
+	}
+	for _, other := range tx.others {
+		if other.Verb == store.Put {
+			c := creation(other.Key, other.Value)
+			c.Exempt = deletes
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// creation returns the charge for a new record that belongs to no table.
+func creation(key proto.Key, value []byte) quota.Charge {
+	return quota.Charge{Tenant: key.Tenant, Class: quota.ClassOf(key.Kind), New: quota.RecordBytes(key, value)}
+}
+
+// Dead reports whether a record that the caller has read from the store has expired or is a tombstone. It is false for
+// a corrupt record, and for a kind without a table.
+func (e *Engine) Dead(key proto.Key, data []byte) bool {
+	t, ok := e.table(key.Kind)
+	return ok && t.dead(key, data)
+}
+
+func (t *Table[V]) dead(key proto.Key, data []byte) bool {
+	value, err := t.kind.Decode(key, data)
+	return err == nil && (value.Expired(t.engine.Now()) || t.weigh(value) == 0)
 }
 
 func (t *Table[V]) weigh(value V) int64 {

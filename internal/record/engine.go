@@ -76,6 +76,7 @@ type anyTable interface {
 	notify(proto.Sender, proto.Notification)
 	notifyBarrier()
 	drop(proto.Key)
+	dead(proto.Key, []byte) bool
 	abandonFills()
 	awaitFills()
 	served(proto.Key) (proto.Version, bool)

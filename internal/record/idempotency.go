@@ -26,7 +26,7 @@ var ErrApplied = errors.New("the operation was applied before")
 //
 // An Operation is not safe for concurrent use. Prepare and Applied accept a nil receiver.
 type Operation struct {
-	store     store.Store
+	engine    *Engine
 	key       proto.Key
 	respond   func(result any) *proto.Operation
 	attempted bool
@@ -35,8 +35,8 @@ type Operation struct {
 
 // NewOperation returns the operation with this key. respond builds the idempotency record from the result of the write,
 // before the commit. If it is nil, the record only says that the operation was applied.
-func NewOperation(records store.Store, key proto.Key, respond func(result any) *proto.Operation) *Operation {
-	return &Operation{store: records, key: key, respond: respond}
+func NewOperation(e *Engine, key proto.Key, respond func(result any) *proto.Operation) *Operation {
+	return &Operation{engine: e, key: key, respond: respond}
 }
 
 // Key returns the key of the idempotency record.
@@ -53,8 +53,8 @@ func CheckOperationKey(key string) error {
 // Find returns the operation's idempotency record, or nil if it has not been applied. It returns store.ErrAmbiguous if
 // the record is visible but not confirmed durable.
 func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
-	barrier := store.NewBarrier(o.store)
-	stored, err := o.store.Get(ctx, o.key)
+	barrier := store.NewBarrier(o.engine.Store)
+	stored, err := o.engine.Store.Get(ctx, o.key)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
@@ -103,7 +103,13 @@ func (o *Operation) Keep(ctx context.Context, record *proto.Operation) error {
 	if o.applied {
 		return nil
 	}
-	_, err := o.store.Put(ctx, o.key, record.Encode(), conditions)
+	encoded := record.Encode()
+	charge := creation(o.key, encoded)
+	if err := o.engine.Quotas.Admit(ctx, charge); err != nil {
+		return err
+	}
+	_, err := o.engine.Store.Put(ctx, o.key, encoded, conditions)
+	o.engine.Quotas.Settle(err == nil, charge)
 	if errors.Is(err, store.ErrConflict) {
 		return ErrApplied
 	}

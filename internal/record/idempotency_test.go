@@ -13,7 +13,9 @@ func TestIdempotencyRecordLastsADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		records := memory.New(memory.Options{})
 		defer records.Close()
-		withWrite := NewOperation(records, proto.NewKey("t", proto.KindOperation, "with a write"), nil)
+		engine := New(Options{Store: records})
+		defer engine.Close()
+		withWrite := NewOperation(engine, proto.NewKey("t", proto.KindOperation, "with a write"), nil)
 		changes, err := withWrite.Prepare(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -21,7 +23,7 @@ func TestIdempotencyRecordLastsADay(t *testing.T) {
 		if _, err := records.Transact(t.Context(), changes); err != nil {
 			t.Fatal(err)
 		}
-		alone := NewOperation(records, proto.NewKey("t", proto.KindOperation, "alone"), nil)
+		alone := NewOperation(engine, proto.NewKey("t", proto.KindOperation, "alone"), nil)
 		if err := alone.Keep(t.Context(), &proto.Operation{}); err != nil {
 			t.Fatal(err)
 		}

@@ -123,10 +123,7 @@ func (tx *Txn) commit(ctx context.Context) error {
 
 // send is to a transaction what [Table.Put] is to one write.
 func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications []proto.Notification) error {
-	charges := make([]quota.Charge, 0, 4) // on the stack
-	for _, w := range tx.writes {
-		charges = append(charges, w.charge())
-	}
+	charges := tx.charges(make([]quota.Charge, 0, 4)) // on the stack
 	if err := tx.engine.Quotas.Admit(ctx, charges...); err != nil {
 		return err
 	}

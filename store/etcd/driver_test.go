@@ -205,3 +205,23 @@ func TestDescribeReportsDialErrors(t *testing.T) {
 		t.Errorf("Describe() = %q, want the endpoint and the dial error", text)
 	}
 }
+
+func TestFullnessFollowsBackendQuota(t *testing.T) {
+	t.Parallel()
+	server, address := serve(t, func(config *embed.Config) { config.QuotaBackendBytes = 16 << 20 })
+	s, err := connect(t, "etcd://"+address, store.OpenOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ bytes, least, most int }{{1, 0, 2}, {1 << 20, 6, 40}, {1, 6, 40}} {
+		if _, err := s.Put(t.Context(), key("k"), make([]byte, c.bytes), store.PutOptions{TTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		server.Server.Backend().ForceCommit()
+		// Old revisions count, and so do the pages that etcd has copied but not yet freed.
+		got, err := s.(store.Gauged).Fullness(t.Context())
+		if percent := int(100 * got); err != nil || percent < c.least || percent > c.most {
+			t.Errorf("Fullness() = %v, %v, want %d to %d%%", got, err, c.least, c.most)
+		}
+	}
+}

@@ -22,6 +22,10 @@ func (s *Store) Capacity(context.Context) (int64, error) {
 	return file.Size() + space.Free, nil
 }
 
+// minCapacity keeps a small store from counting as full when other files have filled its disk. Its writes then fail
+// with an error that names the disk.
+const minCapacity = 16 << 20
+
 // Fullness implements store.Gauged. It returns the pages in use as a share of the capacity.
 func (s *Store) Fullness(ctx context.Context) (float64, error) {
 	capacity, err := s.Capacity(ctx)
@@ -32,5 +36,5 @@ func (s *Store) Fullness(ctx context.Context) (float64, error) {
 		"FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 	var used int64
 	err = s.query(ctx, sql, func(row *sqlite3.Stmt) { used = row.ColumnInt64(0) })
-	return float64(used) / float64(max(capacity, 1)), err
+	return float64(used) / float64(max(capacity, minCapacity)), err
 }

@@ -20,5 +20,6 @@
 // # The reserve
 //
 // Quotas do not protect a store that is smaller than their sum, or that keeps old revisions. So if the store reports
-// how full it is, its last part is reserved: cache writes stop first, and deletes never do.
+// how full it is, its last part is reserved, whatever the quotas are. Caches and documents stop growing first, then
+// idempotency records, then the number of sessions. Deletes, and saves of existing sessions, are never refused.
 package quota

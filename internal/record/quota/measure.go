@@ -127,9 +127,8 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 		share = valueShare
 		usage, err = m.opts.Values(ctx, limits.reclaim(a.tenant, need))
 	} else {
-		class := ClassOf(g.kind)
-		exact := class == Documents && limits.Documents > 0 // their IDs are not random, so a sample is biased
-		usage[class], err = size(ctx, m.opts.Store.(measurable), proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
+		exact := ClassOf(g.kind) == Documents && limits.Documents > 0 // their IDs are not random, so a sample is biased
+		usage, err = m.size(ctx, proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
 	}
 	now := time.Now()
 	took := now.Sub(began)
@@ -182,18 +181,30 @@ type measurable interface {
 var errSampled = errors.New("the sample is complete")
 
 // size returns the bytes of the keys and values under prefix. Unless exact is set, it extrapolates from the first ones.
-func size(ctx context.Context, s measurable, prefix proto.Key, exact bool) (int64, error) {
-	var bytes, records int64
-	err := s.List(ctx, prefix, func(key proto.Key, r store.Record) error {
-		bytes, records = bytes+int64(len(key.Tenant)+len(key.ID)+len(r.Value)), records+1
-		if !exact && (records == sampleRecords || bytes >= sampleBytes) {
+func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage Usage, err error) {
+	s, records := m.opts.Store.(measurable), int64(0)
+	err = s.List(ctx, prefix, func(key proto.Key, r store.Record) error {
+		class := ClassOf(key.Kind)
+		if class != Internal && m.opts.Dead(key, r.Value) {
+			class = Internal
+		}
+		usage[class] += RecordBytes(key, r.Value)
+		if records++; !exact && (records == sampleRecords || usage.Total() >= sampleBytes) {
 			return errSampled
 		}
 		return nil
 	})
 	if !errors.Is(err, errSampled) {
-		return bytes, err
+		return usage, err
 	}
 	count, err := s.Count(ctx, prefix)
-	return bytes * int64(count) / records, err
+	for class := range usage {
+		usage[class] = usage[class] * int64(count) / records
+	}
+	return usage, err
+}
+
+// RecordBytes returns what a stored record counts against its class.
+func RecordBytes(key proto.Key, value []byte) int64 {
+	return int64(len(key.Tenant) + len(key.ID) + len(value))
 }

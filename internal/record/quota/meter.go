@@ -19,6 +19,9 @@ type Options struct {
 	Store store.Store
 	// Values measures a tenant's Redis values, and reclaims space while it does so.
 	Values func(context.Context, Reclaim) (Usage, error)
+	// Dead reports whether a stored record of another kind has expired or is a tombstone. Such a record counts as
+	// Internal. Default: never.
+	Dead func(key proto.Key, stored []byte) bool
 	// Nodes returns the number of nodes that may write, and whether this is the one that measures idle tenants.
 	// Default: one node.
 	Nodes func() (count int, first bool)
@@ -46,7 +49,7 @@ type Meter struct {
 	nodes    atomic.Int64
 	first    atomic.Bool
 	fullness atomic.Uint64 // math.Float64bits of the store's last report
-	written  atomic.Bool   // a Redis write has arrived since that report
+	written  atomic.Bool   // a write has arrived since that report
 	reserved atomic.Int64  // when a write was last refused to protect the reserve, in Unix seconds
 
 	life   context.Context // canceled by Close
@@ -64,6 +67,9 @@ func New(opts Options) *Meter {
 	}
 	if opts.Paused == nil {
 		opts.Paused = func() bool { return false }
+	}
+	if opts.Dead == nil {
+		opts.Dead = func(proto.Key, []byte) bool { return false }
 	}
 	m := &Meter{opts: opts, slots: make(chan struct{}, maxMeasuring)}
 	_, m.measurable = opts.Store.(measurable)
@@ -159,8 +165,11 @@ func (m *Meter) Invalidate(tenant string, kind proto.Kind) {
 // It returns a [store.RefusedError] that wraps [ErrExceeded] or store.ErrFull, and then charges nothing. It never
 // refuses deletes, or updates of existing sessions.
 func (m *Meter) Admit(ctx context.Context, charges ...Charge) error {
-	if len(charges) == 0 {
+	if m == nil || len(charges) == 0 {
 		return nil
+	}
+	if m.isReserved(charges) {
+		return errReserved
 	}
 	a := m.account(charges[0].Tenant)
 	if a == nil {
@@ -169,11 +178,8 @@ func (m *Meter) Admit(ctx context.Context, charges ...Charge) error {
 	var growth Usage
 	var refusable [classes]bool
 	for _, c := range charges {
-		if classInfo[c.Class].kind == proto.KindValue && m.isReserved(c) {
-			return errReserved
-		}
 		growth[c.Class] += c.New - c.Old
-		refusable[c.Class] = refusable[c.Class] || c.Old == 0 || c.Class != Sessions && c.Class != RedisSessions
+		refusable[c.Class] = refusable[c.Class] || c.refusable()
 	}
 	limits := a.limits.Load()
 	for c := range Internal {
@@ -212,16 +218,21 @@ func (m *Meter) Settle(committed bool, charges ...Charge) {
 	}
 }
 
-func (m *Meter) isReserved(c Charge) bool {
+func (m *Meter) isReserved(charges []Charge) bool {
 	if !m.written.Load() {
 		m.written.Store(true)
 	}
-	if !c.reserved(math.Float64frombits(m.fullness.Load())) {
-		return false
+	fullness := m.lastFullness()
+	for _, c := range charges {
+		if c.reserved(fullness) {
+			m.reserved.Store(time.Now().Unix())
+			return true
+		}
 	}
-	m.reserved.Store(time.Now().Unix())
-	return true
+	return false
 }
+
+func (m *Meter) lastFullness() float64 { return math.Float64frombits(m.fullness.Load()) }
 
 const (
 	// Eviction starts shortly before the limit, so that writes rarely wait for it. It frees a fixed share of the limit,

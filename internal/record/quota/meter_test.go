@@ -102,19 +102,94 @@ func TestMeterEnforcesQuotaAcrossNodes(t *testing.T) {
 
 func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, all := meters(t, 1, Limits{Sessions: 1, Documents: 1, Redis: 1})
+		_, all := meters(t, 1, Limits{Sessions: 1, Documents: 1, Redis: 1, Idempotency: 1})
 		for class := range classes {
 			for _, c := range []struct {
 				old, new int64
 				refused  bool
 			}{
-				{0, 100, class != Internal}, {100, 200, class == Documents || class == Redis},
+				{0, 100, class != Internal}, {100, 200, class == Documents || class == Redis || class == Idempotency},
 				{100, 100, false}, {100, 0, false}, {0, 0, false},
 			} {
-				err := all[0].Admit(t.Context(), Charge{"t", class, c.old, c.new})
+				err := all[0].Admit(t.Context(), change(class, c.old, c.new))
 				if errors.Is(err, ErrExceeded) != c.refused {
 					t.Errorf("%s from %d to %d bytes: got %v, want refused: %v", class, c.old, c.new, err, c.refused)
 				}
+			}
+		}
+	})
+}
+
+func change(class Class, from, to int64) Charge {
+	return Charge{Tenant: "t", Class: class, Old: from, New: to}
+}
+
+// Whatever fills the store, and however many tenants do so, sessions must keep working without any quota.
+func TestNoKindCanStopSessions(t *testing.T) {
+	const capacity = 1000 << 10
+	// The kinds that are never refused, and what bounds them instead.
+	bounded := map[proto.Kind]string{
+		proto.KindUser: "one per user who has logged in", proto.KindPurges: "a few per tenant",
+		proto.KindOrigin: "one per change feed", proto.KindQuarantine: "one per corrupt record",
+	}
+	for kind := range proto.TenantKinds {
+		floods := []Class{ClassOf(kind)}
+		if kind == proto.KindValue {
+			floods = []Class{Redis, RedisSessions}
+		} else if floods[0] == Internal {
+			if bounded[kind] == "" {
+				t.Errorf("nothing bounds the records of kind %s", kind)
+			}
+			continue
+		}
+		for _, class := range floods {
+			synctest.Test(t, func(t *testing.T) {
+				s, all := meters(t, 1, Limits{})
+				sessions, used := class == Sessions || class == RedisSessions, int64(0)
+				writes := []Charge{change(class, 0, 5000), change(class, 0, 1000), change(class, 100, 1000)}
+				if sessions {
+					writes = writes[:2]
+				}
+				for _, c := range writes {
+					for ; used < capacity && all[0].Admit(t.Context(), c) == nil; time.Sleep(watchInterval) {
+						used, c.Tenant = used+c.New-c.Old, strconv.FormatInt(used, 10)
+						s.percent.Store(used * 100 / capacity)
+					}
+				}
+				if s.percent.Load() > 96 {
+					t.Errorf("%s filled %d%% of the store, want at most 96%%", class, s.percent.Load())
+				}
+				needed := []Charge{
+					change(Sessions, 100, 5000), change(RedisSessions, 100, 5000), change(class, 5000, 0),
+					change(Internal, 0, 100), {Tenant: "t", Class: RedisSessions, New: 200, Exempt: true},
+				}
+				if !sessions {
+					needed = append(needed, change(Sessions, 0, 5000), change(RedisSessions, 0, 5000))
+				}
+				if class == Redis || class == Documents {
+					needed = append(needed, change(Idempotency, 0, 200))
+				}
+				for _, c := range needed {
+					if err := all[0].Admit(t.Context(), c); err != nil {
+						t.Errorf("after %s filled the store: Admit(%+v) = %v, want nil", class, c, err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestMeterAlertsBeforeStoreIsFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, all := meters(t, 1, Limits{})
+		for _, percent := range []int64{79, 80, 79} {
+			s.percent.Store(percent)
+			if err := all[0].Admit(t.Context(), change(Documents, 0, 100)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * surveyInterval)
+			if got := all[0].opts.Problems.Has(health.QuotaFull); got != (percent == 80) {
+				t.Errorf("at %d%%, the alert is raised: %v", percent, got)
 			}
 		}
 	})
@@ -124,12 +199,15 @@ func TestMeterReservesSpaceForSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all := meters(t, 1, Limits{})
 		refusedFrom := map[Charge]int64{ // percent; 0 for never
-			{"t", Redis, 5000, 5000}: 70, {"t", Redis, 0, 5000}: 70, {"t", Redis, 0, 200}: 90,
-			{"t", RedisSessions, 0, 5000}: 100,
-			{"t", Redis, 200, 201}:        0, {"t", Redis, 5000, 0}: 0, {"t", RedisSessions, 200, 5000}: 0,
-			{"t", Internal, 0, 200}: 0,
+			change(Redis, 5000, 5000): 70, change(Redis, 0, 5000): 70,
+			change(Redis, 0, 200): 85, change(Redis, 200, 201): 85,
+			change(Documents, 0, 200): 85, change(Documents, 200, 201): 85,
+			change(Idempotency, 0, 200): 90,
+			change(Sessions, 0, 200):    95, change(RedisSessions, 0, 5000): 95,
+			change(Redis, 200, 200): 0, change(Redis, 5000, 0): 0, change(Documents, 5000, 5000): 0,
+			change(Sessions, 200, 5000): 0, change(RedisSessions, 200, 5000): 0, change(Internal, 0, 200): 0,
 		}
-		for _, percent := range []int64{0, 69, 70, 90, 100, 120, 10} {
+		for _, percent := range []int64{0, 69, 70, 84, 85, 90, 94, 95, 120, 10} {
 			s.percent.Store(percent)
 			time.Sleep(2 * watchInterval)
 			for c, from := range refusedFrom {
@@ -177,7 +255,7 @@ func TestAdmitDoesNotAllocate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, all := meters(t, 1, Limits{Redis: 1 << 30})
 		tenant := string([]byte("t"))
-		admit := func() { _ = all[0].Admit(t.Context(), Charge{tenant, Redis, 0, 100}) }
+		admit := func() { _ = all[0].Admit(t.Context(), Charge{Tenant: tenant, Class: Redis, New: 100}) }
 		admit()
 		synctest.Wait()
 		if got := testing.AllocsPerRun(100, admit); got != 0 {

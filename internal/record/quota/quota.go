@@ -17,19 +17,24 @@ const (
 	Documents           // also kinds of client data that this release does not know
 	Redis               // Redis keys that count against maxmemory
 	RedisSessions       // Redis keys that are declared as sessions or locks
+	Idempotency         // idempotency records
 	Internal            // metadata, tombstones and expired values; never refused
 	classes
 )
 
+// classInfo describes the classes. Their stops form the reserve: each class leaves room for those that stop later, and
+// the last 5 % are for the writes that are never refused.
 var classInfo = [classes]struct {
 	name    string
 	kind    proto.Kind // the records to measure
 	setting string
+	stop    float64 // the fullness of the store from which the class cannot grow
 }{
-	Sessions:      {"sessions", proto.KindSession, "quota.sessions"},
-	Documents:     {"documents", proto.KindDocument, "quota.documents"},
-	Redis:         {"redis", proto.KindValue, "redis-maxmemory"},
-	RedisSessions: {"redis-sessions", proto.KindValue, "quota.sessions"},
+	Sessions:      {"sessions", proto.KindSession, "quota.sessions", 0.95},
+	Documents:     {"documents", proto.KindDocument, "quota.documents", 0.85},
+	Redis:         {"redis", proto.KindValue, "redis-maxmemory", 0.85},
+	RedisSessions: {"redis-sessions", proto.KindValue, "quota.sessions", 0.95},
+	Idempotency:   {"idempotency", proto.KindOperation, "quota.idempotency", 0.9},
 	Internal:      {name: "internal"},
 }
 
@@ -41,6 +46,8 @@ func ClassOf(kind proto.Kind) Class {
 	switch {
 	case kind == proto.KindSession:
 		return Sessions
+	case kind == proto.KindOperation:
+		return Idempotency
 	case kind.Class() == proto.ClientData:
 		return Documents
 	default:
@@ -79,15 +86,19 @@ const (
 
 // Limits are one tenant's limits, in bytes. Zero means unlimited.
 type Limits struct {
-	Sessions  int64 // applies to Sessions and to RedisSessions, separately
-	Documents int64
-	Redis     int64
-	Policy    Policy // default NoEviction
+	Sessions    int64 // applies to Sessions and to RedisSessions, separately
+	Documents   int64
+	Idempotency int64
+	Redis       int64
+	Policy      Policy // default NoEviction
 }
 
 // Of returns the limit of a class.
 func (l *Limits) Of(c Class) int64 {
-	return Usage{Sessions: l.Sessions, RedisSessions: l.Sessions, Documents: l.Documents, Redis: l.Redis}[c]
+	return Usage{
+		Sessions: l.Sessions, RedisSessions: l.Sessions, Documents: l.Documents, Redis: l.Redis,
+		Idempotency: l.Idempotency,
+	}[c]
 }
 
 func (l *Limits) evicts(c Class) bool {
@@ -99,6 +110,14 @@ type Charge struct {
 	Tenant   string
 	Class    Class
 	Old, New int64 // the record's size in bytes before and after the write; zero if it is absent or deleted
+	// Exempt marks a write that is counted but never refused, because a delete or the save of a session depends on it.
+	Exempt bool
+}
+
+// refusable reports whether the write needs room in its quota and in the store. Existing sessions may always grow.
+func (c Charge) refusable() bool {
+	saved := c.Old > 0 && (c.Class == Sessions || c.Class == RedisSessions)
+	return c.New > c.Old && c.Class != Internal && !saved && !c.Exempt
 }
 
 // ErrExceeded is the cause of a [store.RefusedError] for a write that would exceed its tenant's limit.
@@ -115,26 +134,21 @@ func exceeded(c Class) error {
 	}
 }
 
-// The fullness of the store at which Redis writes stop. Small cache keys last longer than large ones, because they
-// include the counters of rate limiters, on which logins may depend.
+// Cache writes of more than smallBytes stop first, at a fullness of stopLarge. That includes overwrites, which leave
+// old revisions. Small keys last longer because they include the counters of rate limiters, on which logins may depend.
 const (
-	stopLarge    = 0.7 // cache writes of more than smallBytes, including overwrites, which leave old revisions
-	stopSmall    = 0.9 // other new cache keys
-	stopSessions = 1.0 // new keys of class RedisSessions
-	smallBytes   = 1 << 10
+	stopLarge  = 0.7
+	smallBytes = 1 << 10
 )
 
 var errReserved = &store.RefusedError{
 	Reason: "the store is nearly full, and the rest is reserved for sessions: " +
-		"delete keys, lower redis-maxmemory, or use a larger store",
+		"delete data, lower the quotas, or use a larger store",
 	Cause: store.ErrFull,
 }
 
-// reserved reports whether a Redis write needs space that is reserved for more important ones.
+// reserved reports whether a write needs space that is reserved for more important ones.
 func (c Charge) reserved(fullness float64) bool {
-	created := c.Old == 0 && c.New > 0
-	if c.Class == Redis {
-		return c.New > smallBytes && fullness >= stopLarge || created && fullness >= stopSmall
-	}
-	return created && fullness >= stopSessions
+	return c.Class == Redis && c.New > smallBytes && fullness >= stopLarge ||
+		c.refusable() && fullness >= classInfo[c.Class].stop
 }

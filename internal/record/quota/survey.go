@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// watchInterval is how often a node counts its peers and, while Redis clients write, checks the store's usage.
+	// watchInterval is how often a node counts its peers and, while it writes, checks the store's usage.
 	watchInterval = time.Second
 	// surveyInterval is the pause between two rounds over all tenants, and tenantPause the one after each tenant.
 	surveyInterval = 5 * time.Second
 	tenantPause    = 100 * time.Millisecond
-	// alertPercent is the share of a quota at which health.QuotaFull is raised.
+	// alertPercent is the share of a quota, or of the store, at which health.QuotaFull is raised.
 	alertPercent = 80
 	// alertFor is how long a refusal, or an overdue measurement, keeps that problem raised.
 	alertFor = time.Minute
@@ -36,12 +36,14 @@ func (m *Meter) watch() {
 	gauged, ok := m.opts.Store.(store.Gauged)
 	for clock.Sleep(m.life, watchInterval) == nil {
 		m.countNodes()
-		if !ok || m.opts.Paused() || !m.written.Swap(false) && math.Float64frombits(m.fullness.Load()) < stopLarge {
+		if !ok || m.opts.Paused() || !m.written.Swap(false) && m.lastFullness() < stopLarge {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(m.life, watchInterval)
 		if fullness, err := gauged.Fullness(ctx); err == nil { // store outages are reported elsewhere
-			m.fullness.Store(math.Float64bits(fullness))
+			if old := math.Float64frombits(m.fullness.Swap(math.Float64bits(fullness))); old >= stopLarge {
+				m.alert()
+			}
 		}
 		cancel()
 	}
@@ -77,8 +79,10 @@ func (m *Meter) measureDue(a *account) (some bool) {
 // alert raises or clears health.QuotaFull.
 func (m *Meter) alert() {
 	now, text := time.Now(), ""
-	if now.Sub(time.Unix(m.reserved.Load(), 0)) < alertFor && math.Float64frombits(m.fullness.Load()) >= stopLarge {
-		text = "Redis writes are refused, because " + errReserved.Reason
+	if fullness := m.lastFullness(); fullness >= stopLarge && now.Sub(time.Unix(m.reserved.Load(), 0)) < alertFor {
+		text = "some writes are refused, because " + errReserved.Reason
+	} else if fullness*100 >= alertPercent {
+		text = "writes will soon be refused, because " + errReserved.Reason
 	}
 	highest := int64(alertPercent - 1)
 	for _, found := range m.accounts.Range {
