@@ -1,9 +1,9 @@
 // Package budget bounds the memory that requests and responses occupy while a node buffers them.
 //
 // A server reserves bytes before it buffers them. A reservation of n bytes, for an account that already holds h, is
-// granted if 2n + h/2 bytes are free. As the budget runs out, large requests and heavy accounts are therefore refused
-// first, and no account can hold more than two thirds. This is the dynamic threshold scheme of shared-memory switches
-// (Choudhury and Hahne, 1998).
+// granted if (h + n) / 2 bytes remain free afterwards. As the budget runs out, large requests and heavy accounts are
+// therefore refused first, and no account can hold more than two thirds. This is the dynamic threshold scheme of
+// shared-memory switches (Choudhury and Hahne, 1998).
 //
 // Waits are bounded, so clients that hold bytes and wait for more cannot deadlock.
 package budget
@@ -11,6 +11,7 @@ package budget
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -22,7 +23,14 @@ const (
 	Small = 64 << 10
 	// MaxWait is how long [Reservation.Await] waits.
 	MaxWait = time.Second
+	// scratch is what [Excess] allows for free.
+	scratch = 256 << 10
 )
+
+// Excess returns how much to reserve for working memory of the given size, such as the decoded form of a request. That
+// can be fifty times as large as the request. The first 256 KiB are free, so that ordinary small requests never depend
+// on the budget.
+func Excess(bytes int) int { return max(bytes-scratch, 0) }
 
 // ErrExhausted reports that a reservation was refused.
 var ErrExhausted = errors.New("node overloaded: not enough memory for the request or its response")
@@ -48,6 +56,14 @@ type waiter struct {
 // New returns a budget of limit bytes.
 func New(limit int64) *Budget { return &Budget{limit: limit, held: map[string]int64{}} }
 
+// Limit returns the size of the budget in bytes. A nil budget is unlimited.
+func (b *Budget) Limit() int64 {
+	if b == nil {
+		return math.MaxInt64
+	}
+	return b.limit
+}
+
 // Stats returns the bytes in use, and how often Await has failed.
 func (b *Budget) Stats() (used int64, refusals uint64) {
 	b.mu.Lock()
@@ -57,7 +73,7 @@ func (b *Budget) Stats() (used int64, refusals uint64) {
 
 // take charges n bytes to an account if the rule allows it. The caller holds b.mu.
 func (b *Budget) take(account string, n int64) bool {
-	if 2*n+b.held[account]/2 > b.limit-b.used {
+	if (b.held[account]+n)/2 > b.limit-b.used-n {
 		return false
 	}
 	b.used += n
@@ -67,7 +83,7 @@ func (b *Budget) take(account string, n int64) bool {
 
 // await is like take, but waits for up to MaxWait. The caller holds b.mu, which is released meanwhile.
 func (b *Budget) await(ctx context.Context, account string, n int64) bool {
-	if 2*n > b.limit {
+	if n/2 > b.limit-n { // it would not fit even alone
 		return false
 	}
 	w := &waiter{account, n, make(chan struct{})}

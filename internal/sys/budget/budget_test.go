@@ -24,9 +24,9 @@ func fill(b *Budget, account string, size int) (all []*Reservation) {
 }
 
 func TestBudgetRefusesLargeRequestsAndHeavyAccountsFirst(t *testing.T) {
-	b := New(60 * mib)
-	if got := len(fill(b, "heavy", mib)); got != 39 {
-		t.Errorf("one account got %d MiB of 60, want 39", got)
+	b := New(61 * mib)
+	if got := len(fill(b, "heavy", mib)); got != 40 {
+		t.Errorf("one account got %d MiB of 61, want 40", got)
 	}
 	for _, c := range []struct {
 		account string
@@ -38,6 +38,14 @@ func TestBudgetRefusesLargeRequestsAndHeavyAccountsFirst(t *testing.T) {
 			t.Errorf("Grow(%d) for the %s account = %t, want %t", c.size, c.account, got, c.want)
 		}
 		r.Release()
+	}
+}
+
+func TestLoneReservationCanTakeTwoThirds(t *testing.T) {
+	for size, want := range map[int]bool{20 * mib: true, 20*mib + 2: false} {
+		if r := (Reservation{Budget: New(30 * mib)}); r.Grow(size) != want {
+			t.Errorf("Grow(%d) of 30 MiB = %t, want %t", size, !want, want)
+		}
 	}
 }
 
@@ -60,7 +68,7 @@ func TestAwaitEndsOnReleaseOrTimeout(t *testing.T) {
 			size int
 			want error
 			wait time.Duration
-		}{{mib, nil, MaxWait / 2}, {mib, ErrExhausted, MaxWait}, {5 * mib, ErrExhausted, 0}} {
+		}{{mib, nil, MaxWait / 2}, {mib, ErrExhausted, MaxWait}, {6 * mib, ErrExhausted, 0}} {
 			r, began := Reservation{Budget: b}, time.Now()
 			if err := r.Await(t.Context(), c.size); !errors.Is(err, c.want) || time.Since(began) != c.wait {
 				t.Errorf("Await(%d) = %v after %s, want %v after %s", c.size, err, time.Since(began), c.want, c.wait)
