@@ -29,6 +29,29 @@ type Entry struct {
 	expires time.Time
 }
 
+// Listing is a sequence of keys. It shares its memory with the other readers of the same scan.
+type Listing struct {
+	entries []Entry
+	now     time.Time
+}
+
+// All yields the keys that have not expired, in position order.
+func (l Listing) All(yield func(Entry) bool) {
+	for _, e := range l.entries {
+		if (e.expires.IsZero() || l.now.Before(e.expires)) && !yield(e) {
+			return
+		}
+	}
+}
+
+// Len counts the keys that have not expired.
+func (l Listing) Len() (n int) {
+	for range l.All {
+		n++
+	}
+	return n
+}
+
 // lists caches each database's latest key listing, because clients page through it.
 type lists struct {
 	mu  sync.Mutex // guards all
@@ -59,13 +82,13 @@ const listAge = time.Minute
 // List returns a database's keys after the given position, in position order. Position zero scans the store, so the
 // result includes every key that existed at the time of the call. Other positions may use a cached listing and, as in
 // Redis, miss keys added since. List returns errors.ErrUnsupported if the store does not support listing.
-func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry, error) {
+func (m *Manager) List(ctx context.Context, database int, after uint64) (Listing, error) {
 	arrived, key := m.records.Now(), listKey{m.opts.Tenant, database}
 	known := m.lists.get(key)
 	if known == nil || arrived.Sub(known.Began()) > listAge || after == 0 {
 		var err error
 		if known, err = m.awaitList(ctx, key, arrived); err != nil {
-			return nil, err
+			return Listing{}, err
 		}
 	}
 	at, found := slices.BinarySearchFunc(known.entries, after, func(e Entry, position uint64) int {
@@ -74,10 +97,7 @@ func (m *Manager) List(ctx context.Context, database int, after uint64) ([]Entry
 	if found {
 		at++
 	}
-	now := m.records.Now()
-	return slices.DeleteFunc(slices.Clone(known.entries[at:]), func(e Entry) bool {
-		return !e.expires.IsZero() && !now.Before(e.expires)
-	}), nil
+	return Listing{known.entries[at:], m.records.Now()}, nil
 }
 
 func (l *lists) get(key listKey) *list {

@@ -29,7 +29,7 @@ func TestListScansForAsLongAsACallerWaits(t *testing.T) {
 		inner := n.store.Store
 		n.store.Store = slowLister{inner}
 		defer func() { n.store.Store = inner }()
-		list := func(timeout time.Duration) ([]Entry, error) {
+		list := func(timeout time.Duration) (Listing, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return n.all[0].List(ctx, 0, 0)
@@ -41,8 +41,8 @@ func TestListScansForAsLongAsACallerWaits(t *testing.T) {
 		time.Sleep(time.Second)
 		began := time.Now()
 		all, err := list(time.Hour)
-		if took, want := time.Since(began), (keys+4)*time.Second; err != nil || len(all) != keys || took > want {
-			t.Errorf("List() = %d keys, %v after %v; want %d within %v", len(all), err, took, keys, want)
+		if took, want := time.Since(began), (keys+4)*time.Second; err != nil || all.Len() != keys || took > want {
+			t.Errorf("List() = %d keys, %v after %v; want %d within %v", all.Len(), err, took, keys, want)
 		}
 	})
 }

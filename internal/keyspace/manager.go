@@ -99,6 +99,9 @@ func (m *Manager) Space() string {
 	return m.opts.Tenant
 }
 
+// MaxBytes returns the size limit of a key or value.
+func (m *Manager) MaxBytes() int { return m.opts.MaxBytes }
+
 // Close stops the background tasks of all tenants' managers.
 func (m *Manager) Close() {
 	m.end()

@@ -303,10 +303,11 @@ func TestFlushEmptiesDatabaseOnAllNodes(t *testing.T) {
 		names := func(node int) (all []string) {
 			t.Helper()
 			for after := uint64(0); ; {
-				page, err := n.all[node].List(t.Context(), 0, after)
+				listing, err := n.all[node].List(t.Context(), 0, after)
 				if err != nil {
 					t.Fatal(err)
 				}
+				page := slices.Collect(listing.All)
 				if len(page) == 0 {
 					slices.Sort(all)
 					return all

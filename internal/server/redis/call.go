@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"cmp"
 	"time"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 
@@ -71,15 +73,20 @@ func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 	case c.unit == nil:
 		v, c.err = c.values.Get(c.ctx, database, key)
 	default:
-		// The values read and the reply share a reservation, since a large reply consists of those values.
 		if v, c.err = c.unit.Get(database, key); c.err == nil {
-			c.err = c.out.hold(c.unit.Retained())
+			c.err = c.holdUnit()
 		}
 		if c.err != nil {
 			return nil
 		}
 	}
 	return v
+}
+
+// holdUnit reserves the memory of the unit of work. It shares the reservation of the reply, since a large reply
+// consists of the values read.
+func (c *call) holdUnit() error {
+	return c.out.hold(c.unit.Retained() + budget.Excess(c.unit.KeyBytes()))
 }
 
 // typed is like get, but fails the call and returns nil if the value is not of type t.
@@ -102,7 +109,7 @@ func (c *call) set(key []byte, v *keyspace.Value) {
 
 func (c *call) setIn(database int, key []byte, v *keyspace.Value) {
 	if !c.stopped() {
-		c.err = c.unit.Set(database, key, v)
+		c.err = cmp.Or(c.unit.Set(database, key, v), c.holdUnit())
 	}
 }
 
@@ -111,7 +118,7 @@ func (c *call) put(key []byte, v *keyspace.Value) {
 	if c.expired(v) {
 		c.set(key, nil)
 	} else if !c.stopped() {
-		c.err = c.unit.Put(c.database, key, v)
+		c.err = cmp.Or(c.unit.Put(c.database, key, v), c.holdUnit())
 	}
 }
 

@@ -57,7 +57,8 @@ func client(c *call) {
 	case "list":
 		var text strings.Builder
 		for _, other := range c.server.clients() {
-			if other.info.Load().space == c.values.Space() { // tenants see only their own clients
+			// Tenants see only their own clients.
+			if other.info.Load().space == c.values.Space() && c.out.reserve(text.Len()) == nil {
 				text.WriteString(other.describe())
 			}
 		}
@@ -78,7 +79,16 @@ func isWord(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
+// maxClientName limits the size of a client's name, library name and library version, in bytes.
+const maxClientName = 1 << 10
+
+const errLongName errorReply = "ERR Client names and library names cannot be longer than 1024 bytes."
+
 func (c *call) setName(name string) {
+	if len(name) > maxClientName {
+		c.fail(errLongName)
+		return
+	}
 	if !isWord(name) {
 		c.failf("ERR Client names cannot contain spaces, newlines or special characters.")
 		return
@@ -89,6 +99,8 @@ func (c *call) setName(name string) {
 
 func (c *call) setLibrary(what []byte, text string) {
 	switch {
+	case len(text) > maxClientName:
+		c.fail(errLongName)
 	case !isWord(text):
 		c.failf("%s cannot contain spaces, newlines or special characters.", lower(what))
 	case is(what, "lib-name"):

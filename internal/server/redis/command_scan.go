@@ -2,6 +2,7 @@ package redis
 
 import (
 	"errors"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -10,7 +11,7 @@ import (
 )
 
 // list returns the selected database's keys after the given cursor position.
-func (c *call) list(after uint64) (all []keyspace.Entry) {
+func (c *call) list(after uint64) (all keyspace.Listing) {
 	if c.err == nil {
 		all, c.err = c.values.List(c.ctx, c.database, after)
 	}
@@ -64,34 +65,47 @@ func (c *call) matches(pattern, name []byte) bool {
 	return !c.stopped() && matched
 }
 
-// names returns the names of the entries that o selects.
-func (c *call) names(o scanOptions, entries []keyspace.Entry) (found []string) {
-	for _, e := range entries {
+// page examines o.count keys after a cursor position. It returns the names that o selects and the next position, which
+// is zero at the end.
+func (c *call) page(after uint64, o scanOptions) (found []string, next uint64) {
+	const nameBytes = 16 // in found
+	for e := range c.list(after).All {
+		if o.count--; o.count < 0 || c.err != nil {
+			return found, after
+		}
 		if c.matches(o.match, []byte(e.Name)) && (o.typeName == "" || o.typeName == typeNames[e.Type]) {
 			found = append(found, e.Name)
+			c.fail(c.out.hold(nameBytes * len(found)))
 		}
+		after = e.Position
 	}
-	return found
+	return found, 0
 }
 
 func scan(c *call) {
-	after, o := c.cursor(c.args[0]), c.scanOptions(c.args[1:])
-	page, next := c.list(after), uint64(0)
-	if c.err == nil && int64(len(page)) > o.count {
-		page, next = page[:o.count], page[o.count-1].Position
-	}
-	c.out.list(strconv.FormatUint(next, 10), c.names(o, page))
+	found, next := c.page(c.cursor(c.args[0]), c.scanOptions(c.args[1:]))
+	c.out.list(strconv.FormatUint(next, 10), found)
 }
 
-func keys(c *call) { c.out.texts(c.names(scanOptions{match: c.args[0]}, c.list(0))) }
+func keys(c *call) {
+	found, _ := c.page(0, scanOptions{count: math.MaxInt64, match: c.args[0]})
+	c.out.texts(found)
+}
 
-func dbsize(c *call) { c.out.count(len(c.list(0))) }
+func dbsize(c *call) { c.out.count(c.list(0).Len()) }
 
 func randomkey(c *call) {
-	if all := c.list(0); len(all) == 0 {
+	var name string
+	var seen int
+	for e := range c.list(0).All { // reservoir sampling
+		if seen++; rand.IntN(seen) == 0 {
+			name = e.Name
+		}
+	}
+	if seen == 0 {
 		c.out.null()
 	} else {
-		c.out.text(all[rand.IntN(len(all))].Name)
+		c.out.text(name)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
+	"klatch/internal/sys/budget"
 )
 
 var scriptCommands = []command{
@@ -58,8 +59,8 @@ type compiledScript struct {
 // maxCompiled is the capacity of a node's cache of compiled scripts, in bytes.
 const maxCompiled = 16 << 20
 
-func newScripts() *scripts {
-	return &scripts{pool: script.NewPool(openRedis), compiled: map[scriptID]*compiledScript{}}
+func newScripts(buffers *budget.Budget) *scripts {
+	return &scripts{pool: script.NewPool(openRedis, buffers.Limit()/4), compiled: map[scriptID]*compiledScript{}}
 }
 
 // find returns a cached compiled script, or nil.
@@ -86,6 +87,9 @@ func (c *call) compile(hash string, source []byte) *compiledScript {
 		return known
 	}
 	text, readOnly, err := cutShebang(string(source))
+	if err == nil {
+		err = c.out.hold(budget.Excess(script.CompileBytes(text)))
+	}
 	if err != nil {
 		c.fail(err)
 		return nil
@@ -171,9 +175,10 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	// The script's commands get an empty RESP2 buffer for their replies, and its SELECT lasts only until it returns.
 	out, database := c.out, c.database
 	c.out = reply{held: out.held}
+	defer c.scripting.Release()
 	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
-	}, c)
+	}, c, &c.scripting)
 	out.held, out.wanted = c.out.held, c.out.wanted
 	if c.out, c.database = out, database; c.stopped() {
 		return
@@ -207,7 +212,7 @@ func scriptError(err error, hash string) error {
 		text = lua.LVAsString(table.RawGetString("err"))
 	}
 	line := scriptLine.FindString(raised.StackTrace)
-	return errorf("%s script: %s, on @%s.", text, hash, line)
+	return errorf("%.4096s script: %s, on @%s.", text, hash, line)
 }
 
 func isScriptLimit(err error) bool {
@@ -371,6 +376,9 @@ const (
 func (r *reply) lua(value lua.LValue, depth, most int) error {
 	if depth == 0 || len(r.buf) > most {
 		return script.LimitError("reached lua stack limit")
+	}
+	if err := r.reserve(0); err != nil {
+		return err
 	}
 	switch v := value.(type) {
 	case lua.LString:

@@ -54,6 +54,7 @@ type connection struct {
 	watched      []watched
 	watchedBytes int
 	queued       budget.Reservation // covers multi and watched
+	scripting    budget.Reservation // covers the running script
 	stall        *time.Timer        // see watchStall; nil if stopped
 
 	ctx      context.Context // see limitTime
@@ -71,7 +72,9 @@ type connection struct {
 func newConnection(s *Server, accepted net.Conn) *connection {
 	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), began: time.Now(), cancel: func() {}}
 	c.reader.source, c.out.streams = accepted, true
-	c.reader.held.Budget, c.out.held.Budget, c.queued.Budget = s.Buffers, s.Buffers, s.Buffers
+	for _, held := range c.reservations() {
+		held.Budget = s.Buffers
+	}
 	c.watchdog.start(func() bool { return s.peerClosed(accepted) })
 	c.initialize()
 	return c
@@ -136,9 +139,9 @@ func (c *connection) allowed() bool {
 	return true
 }
 
-// flush sends the buffered replies.
+// flush sends the buffered replies, and releases their memory.
 func (c *connection) flush() {
-	if len(c.out.buf) == 0 {
+	if len(c.out.buf) == 0 && !c.out.held.Held() {
 		return
 	}
 	c.watchdog.idle() // waiting for a slow reader is not a slow command
@@ -338,6 +341,8 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 		c.writeError(err)
 	case c.out.awaitRoom(c.ctx, err):
 		return c.writeTogether(rest[:1])
+	case name == "mget" && (errors.Is(err, budget.ErrExhausted) || errors.Is(err, errReplyTooLarge)):
+		c.streamValues(rest[0], err)
 	case tooLarge && (name == "del" || name == "unlink"):
 		c.deleteInParts(rest[0])
 	default:

@@ -41,9 +41,11 @@ var errReplyTooLarge = fmt.Errorf("%w: the reply would exceed %d bytes, request 
 // errStopped fails a command whose deadline has passed or whose client has left. It too must abort the transaction.
 var errStopped = errors.New("command timed out; write not applied")
 
-// errorf formats an error reply. The arguments may contain client input.
+// errorf formats an error reply. The arguments may contain client input, so it is truncated.
 func errorf(format string, args ...any) errorReply {
-	return errorReply(printable(fmt.Sprintf(format, args...)))
+	const most = 8 << 10 // bytes
+	text := fmt.Sprintf(format, args...)
+	return errorReply(printable(text[:min(len(text), most)]))
 }
 
 func errArguments(command string) errorReply {

@@ -207,7 +207,7 @@ func TestConversationGrowth(t *testing.T) {
 		{Name: "session members", N: 400, Prepare: saveSession(`"a#":1`, `"a#":2`)},
 		{Name: "new session members", N: 400, Prepare: saveSession(`"a#":1`, `"b#":1`)},
 		{Name: "duplicate session members", N: 200, Prepare: saveSession(`"a":1`, "")},
-		{Name: "full scan", N: 100, Known: "each page copies the rest of the listing", Prepare: scanAll},
+		{Name: "full scan", N: 100, Prepare: scanAll},
 		{Name: "command in small packets", N: 500, Prepare: func(t *testing.T, st *fake.Store, n int) func() {
 			server, input := newGrowthServer(t, st), encode("ping "+growth.Repeat("#", " ", n))
 			return func() { newConnection(server, &scriptedConn{input: input, packet: 64}).serve() }

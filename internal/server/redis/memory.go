@@ -1,14 +1,16 @@
 package redis
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/sys/budget"
 )
 
-// This file accounts for a connection's memory. It has three reservations from Options.Buffers: for the command being
-// read, for an open transaction, and for the replies being sent.
+// This file accounts for a connection's memory. It has four reservations from Options.Buffers: for the command being
+// read, for an open transaction, for a running script, and for the replies being sent.
 
 const (
 	// stallTimeout is how long a client that holds reserved memory may take to send its next command.
@@ -16,6 +18,10 @@ const (
 	// keptArguments is the largest argument list that a connection retains for reuse.
 	keptArguments = 4096
 )
+
+func (c *connection) reservations() [4]*budget.Reservation {
+	return [...]*budget.Reservation{&c.reader.held, &c.queued, &c.scripting, &c.out.held}
+}
 
 // receive waits for more input. If there is no memory for the next command, receive discards and refuses it.
 func (c *connection) receive() error {
@@ -56,7 +62,9 @@ func (c *connection) dropArguments() { c.arguments, c.pipeline, c.reading = nil,
 // chargeTenant charges further reservations to the client's tenant.
 func (c *connection) chargeTenant() {
 	space := c.values.Space()
-	c.reader.held.Account, c.out.held.Account, c.queued.Account = space, space, space
+	for _, held := range c.reservations() {
+		held.Account = space
+	}
 }
 
 // watchStall disconnects a client that holds reserved memory, unless it completes a command within stallTimeout.
@@ -76,7 +84,37 @@ func (c *connection) stopStall() {
 // releaseMemory ends the reservations of a closed connection.
 func (c *connection) releaseMemory() {
 	c.stopStall()
-	c.reader.held.Release()
-	c.out.held.Release()
-	c.queued.Release()
+	for _, held := range c.reservations() {
+		held.Release()
+	}
+}
+
+// streamValues executes an MGET that failed with cause because its reply does not fit in memory. It holds one large
+// value at a time. A reply that has been sent in part cannot become an error, so a late failure closes the connection.
+func (c *connection) streamValues(r request, cause error) {
+	c.flush()
+	made, sent := &call{connection: c, request: r}, false
+	c.out.array(len(r.args))
+	err := c.values.Stream(c.ctx, c.database, r.args, func(key []byte, v *keyspace.Value) error {
+		if made.show(key, v); made.stopped() || c.out.err != nil || !c.out.full() {
+			return cmp.Or(made.err, c.out.err)
+		}
+		sent = true
+		c.watchdog.idle()
+		return c.out.writeTo(c.net)
+	})
+	if err == nil {
+		return
+	}
+	c.out.truncate(0)
+	switch {
+	case sent:
+		c.closing = true
+		c.watchdog.cancel() // the rest of the pipeline must not run
+		c.net.Close()
+	case errors.Is(err, keyspace.ErrNotAtomic):
+		c.writeError(cause)
+	default:
+		c.writeError(err)
+	}
 }

@@ -25,6 +25,9 @@ const (
 	maxInline = 64 << 10 // bytes in an inline command
 
 	readBuffer = 4 << 10
+	// argumentBytes is the size of an entry in the argument list. It is doubled, since the list is reserved when the
+	// buffer doubles, and as many arguments may follow.
+	argumentBytes = 2 * 24
 )
 
 // protocolError reports malformed input. The server sends it to the client and closes the connection.
@@ -43,7 +46,7 @@ type reader struct {
 	need   int  // lower bound on the bytes missing from the next command
 	known  bool // the client is authenticated
 
-	held budget.Reservation // covers buf
+	held budget.Reservation // covers buf and the argument list
 
 	checked progress // of an incomplete command, so that each packet does not cost a pass over all earlier ones
 }
@@ -71,13 +74,14 @@ func (r *reader) fill(need int) error {
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
 		// A client can inflate the declared length for free, so it counts only once the command has proved large.
 		// Then it is reserved all at once, so that clients do not wait for each other with half a command each.
-		size := 2*cap(r.buf) + readBuffer
+		size, list := 2*cap(r.buf)+readBuffer, 0
 		if cap(r.buf) < keptBytes {
 			size = min(size, keptBytes)
 		} else {
 			size = max(size, len(r.buf)+need+readBuffer)
+			list = budget.Excess(argumentBytes * r.checked.arguments)
 		}
-		if err := r.held.Await(context.Background(), size); err != nil {
+		if err := r.held.Await(context.Background(), size+list); err != nil {
 			return err
 		}
 		r.buf = append(make([]byte, 0, size), r.buf...)

@@ -48,7 +48,18 @@ func (r *reply) truncate(length int) {
 }
 
 // sendTo writes the buffered replies to w, and releases their memory.
-func (r *reply) sendTo(w io.Writer) (err error) {
+func (r *reply) sendTo(w io.Writer) error {
+	err := r.writeTo(w)
+	if r.held.Held() && cap(r.buf) > keptBytes {
+		r.buf = nil
+	}
+	r.held.Release()
+	r.awaited = false
+	return err
+}
+
+// writeTo is like sendTo, but keeps the reservation for the rest of a reply.
+func (r *reply) writeTo(w io.Writer) (err error) {
 	if len(r.large) == 0 {
 		_, err = w.Write(r.buf)
 	} else {
@@ -60,11 +71,6 @@ func (r *reply) sendTo(w io.Writer) (err error) {
 		_, err = parts.WriteTo(w)
 	}
 	r.truncate(0)
-	if r.held.Held() && cap(r.buf) > keptBytes {
-		r.buf = nil
-	}
-	r.held.Release()
-	r.awaited = false
 	return err
 }
 
@@ -87,6 +93,9 @@ func (r *reply) failure(err errorReply) { r.line('-', string(err)) }
 
 // blob writes a length-prefixed string.
 func (r *reply) blob(kind byte, s string) {
+	if r.reserve(len(s)) != nil {
+		return
+	}
 	r.length(kind, len(s))
 	r.buf = append(append(r.buf, s...), "\r\n"...)
 }

@@ -32,7 +32,7 @@ type Options struct {
 	Tenant func(space string) (*traffic.Commands, *tenant.Limiter)
 	// Sessions lists the patterns of keys that hold JSON sessions; see session.go.
 	Sessions []string
-	// Buffers bounds the memory for large commands and replies. If it is nil, there is no bound.
+	// Buffers bounds the memory for large commands, replies and scripts. If it is nil, there is no bound.
 	Buffers *budget.Budget
 	Logger  *zap.Logger
 }
@@ -71,7 +71,7 @@ type Server struct {
 func New(opts Options) *Server {
 	return &Server{
 		Options:     opts,
-		scripts:     newScripts(),
+		scripts:     newScripts(opts.Buffers),
 		monitors:    monitors{all: map[chan string]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},

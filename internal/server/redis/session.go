@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 
@@ -30,6 +31,10 @@ const (
 	changesKept = 2 * time.Minute
 	// maxChanges caps the length of a session's change history.
 	maxChanges = 64
+	// tokenBytes is the most that the version token adds to a session.
+	tokenBytes = 60
+	// memberBytes is the memory that a merge needs for each member, in addition to its text.
+	memberBytes = 256
 )
 
 // isSession reports whether key holds a JSON session.
@@ -52,7 +57,7 @@ func (c *call) shown(key []byte, v *keyspace.Value) []byte {
 		return text
 	}
 	request := rand.Uint32()
-	shown := append(make([]byte, 0, len(text)+60), end[:len(end)-1]...)
+	shown := append(make([]byte, 0, len(text)+tokenBytes), end[:len(end)-1]...)
 	if len(bytes.TrimSpace(shown)) > 1 {
 		shown = append(shown, ',')
 	}
@@ -120,6 +125,7 @@ func (c *call) parseObject(text []byte) (o object, ok bool) {
 			return o, false
 		}
 		o.set(name.(string), text)
+		c.fail(c.out.hold(budget.Excess(len(o.names) * memberBytes)))
 	}
 	_, err := d.Token()
 	return o, err == nil
@@ -144,6 +150,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // prepareSession turns next, a session that a client has set, into the value to store. It returns false if the session
 // was deleted after the client read it, so that it is not resurrected.
 func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
+	if len(next.Members[0]) > c.values.MaxBytes()+tokenBytes {
+		return true // the write will fail, so parsing is not worth its cost
+	}
 	sent, ok := c.parseObject(next.Members[0])
 	if !ok {
 		return true

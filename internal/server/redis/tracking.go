@@ -51,7 +51,7 @@ func (c *connection) endTracking() {
 func (c *connection) invalidate() {
 	if c.tracker.changed.Swap(false) && c.tracker.stop != nil {
 		c.out.length('>', 2)
-		c.out.text("invalidate")
+		c.out.buf = append(c.out.buf, "$10\r\ninvalidate\r\n"...) // unlike text, this cannot be refused
 		c.out.null()
 	}
 }

@@ -18,7 +18,7 @@ const (
 	errTime       LimitError = "script exceeded its time limit; write not applied"
 	errMemory     LimitError = "script needs too much memory; write not applied"
 	errStack      LimitError = "script overflowed its stack; write not applied"
-	errOverloaded LimitError = "node overloaded: running scripts need too much memory; write not applied, try again"
+	errOverloaded LimitError = "node overloaded: the script needs too much memory; write not applied, try again"
 )
 
 const (
@@ -37,9 +37,10 @@ const (
 // poll reads the allocation counter of the process, and measure traverses the script's values.
 type budget struct {
 	context.Context
-	state *state
-	done  <-chan struct{} // closed once the script must stop
-	err   error           // see stop
+	state  *state
+	memory Reservation
+	done   <-chan struct{} // closed once the script must stop
+	err    error           // see stop
 
 	// All in bytes.
 	credit   int    // estimated allocations until the next poll
@@ -111,15 +112,14 @@ func (b *budget) poll() {
 
 // measure stops the script if it holds too much. Otherwise it renews the grant, and returns the room to grow in bytes.
 func (b *budget) measure() (headroom int) {
-	pool := b.state.pool
 	b.held = b.state.reachableBytes()
 	b.baseline = allocated()
 	used := b.held + b.reserved + b.retained
 	headroom = used/2 + 2*minCredit
 	switch {
-	case used > pool.scriptBytes:
+	case used > b.state.pool.scriptBytes:
 		b.stop(errMemory)
-	case !pool.regrant(b.granted, used+headroom):
+	case used+headroom > smallBytes && !b.memory.Grow(used+headroom-smallBytes):
 		b.stop(errOverloaded)
 	default:
 		b.granted = used + headroom

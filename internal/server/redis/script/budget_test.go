@@ -174,23 +174,20 @@ func TestMeasurementCoversEveryFunction(t *testing.T) {
 	}
 }
 
-func TestConcurrentScriptsShareMemory(t *testing.T) {
-	p := newPool()
-	p.sharedBytes = 8 << 20
-	const large, small = "local s=('x'):rep(4e6) host()", "local s=('x'):rep(1e5) for i=1,1e4 do end"
-	nothing := func(*lua.LState) int { return 0 }
-	_, err := runWith(t.Context(), p, large, func(*lua.LState) int {
-		if _, err := runWith(t.Context(), p, large, nothing); !errors.Is(err, errOverloaded) {
-			t.Errorf("second large script: got %v, want %v", err, errOverloaded)
+func TestLargeScriptsNeedAReservation(t *testing.T) {
+	const large, small = "local s=('x'):rep(4e6)", "local s=('x'):rep(1e5) for i=1,1e4 do end"
+	for _, c := range []struct {
+		text string
+		most upTo
+		want error
+	}{{large, 8 << 20, nil}, {large, 2 << 20, errOverloaded}, {small, 0, nil}} {
+		compiled, err := Compile("user_script", c.text)
+		if err != nil {
+			t.Fatal(err)
 		}
-		p.sharedBytes = int(p.granted.Load())
-		if _, err := run(t, p, small); err != nil {
-			t.Errorf("small script: got %v, want no error", err)
+		if _, err := newPool().Run(t.Context(), "", compiled, nil, nil, c.most); !errors.Is(err, c.want) {
+			t.Errorf("%s with %d bytes: got %v, want %v", c.text, c.most, err, c.want)
 		}
-		return 0
-	})
-	if granted := p.granted.Load(); err != nil || granted != 0 {
-		t.Errorf("first large script: got %v and %d bytes still granted, want neither", err, granted)
 	}
 }
 

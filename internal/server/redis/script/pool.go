@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
@@ -17,36 +16,38 @@ const (
 	timeout = 5 * time.Second
 	// scriptBytes is the memory that one script may hold.
 	scriptBytes = 64 << 20
-	// sharedBytes limits the sum of all scripts' grants, not counting smallBytes of each.
-	sharedBytes = 128 << 20
-	// smallBytes is the grant that a script gets regardless of the others, so that large scripts cannot starve it.
+	// smallBytes is the grant that a script gets without a reservation, so that large scripts cannot starve it.
 	smallBytes = 512 << 10
-	// maxRunning is the number of scripts that can run at once. Further ones wait.
-	maxRunning = 128
+	// minRunning and maxRunning bound the number of scripts that can run at once. Further ones wait.
+	minRunning, maxRunning = 8, 128
 )
+
+// Reservation is the source of a large script's memory.
+type Reservation interface {
+	// Grow extends the reservation to at least total bytes, and reports whether it could.
+	Grow(total int) bool
+}
 
 // Pool runs scripts, reusing interpreters between them. It is safe for concurrent use.
 type Pool struct {
-	open                     func(*lua.LState)
-	timeout                  time.Duration
-	scriptBytes, sharedBytes int
+	open        func(*lua.LState)
+	timeout     time.Duration
+	scriptBytes int
 
 	states  sync.Pool
 	running chan struct{} // a semaphore
-	granted atomic.Int64  // the part of sharedBytes in use
 }
 
 // NewPool returns a pool. open adds libraries to the global variables of each new interpreter. Their functions must not
-// keep state between scripts.
-func NewPool(open func(*lua.LState)) *Pool {
-	return &Pool{
-		open: open, timeout: timeout, scriptBytes: scriptBytes, sharedBytes: sharedBytes,
-		running: make(chan struct{}, maxRunning),
-	}
+// keep state between scripts. unreserved is the number of bytes that the running scripts may hold in addition to their
+// reservations, which determines how many run at once.
+func NewPool(open func(*lua.LState), unreserved int64) *Pool {
+	running := min(max(unreserved/smallBytes, minRunning), maxRunning)
+	return &Pool{open: open, timeout: timeout, scriptBytes: scriptBytes, running: make(chan struct{}, running)}
 }
 
 // Run runs a script with the given global variables and returns its result. Library functions can retrieve host with
-// [Host].
+// [Host]. The caller releases memory once it no longer needs the result.
 //
 // If the script raises an error, Run returns a *lua.ApiError. Any other error, such as a [LimitError] or the cause of
 // ctx, means that the script was aborted.
@@ -54,6 +55,7 @@ func NewPool(open func(*lua.LState)) *Pool {
 // Tenants never share an interpreter, so a sandbox escape cannot expose another tenant's keys.
 func (p *Pool) Run(
 	ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any,
+	memory Reservation,
 ) (lua.LValue, error) {
 	select {
 	case p.running <- struct{}{}:
@@ -67,13 +69,12 @@ func (p *Pool) Run(
 	if s == nil || s.tenant != tenant {
 		s = p.newState(tenant)
 	}
-	s.host, s.budget = host, budget{Context: ctx, state: s, done: ctx.Done(), credit: minCredit}
+	s.host, s.budget = host, budget{Context: ctx, state: s, memory: memory, done: ctx.Done(), credit: minCredit}
 	for name, value := range globals {
 		s.Env.RawSetString(name, value)
 	}
 	s.Push(s.NewFunctionFromProto(script))
 	err := s.PCall(0, 1, nil)
-	p.regrant(s.budget.granted, 0)
 	if aborted := s.aborted(err); aborted != nil {
 		return nil, aborted // the interpreter is discarded
 	}
@@ -101,14 +102,4 @@ func (s *state) aborted(err error) error {
 		return errStack
 	}
 	return nil
-}
-
-// regrant changes the size of a script's grant. It returns false if too little shared memory is left.
-func (p *Pool) regrant(from, to int) bool {
-	more := int64(max(to, smallBytes) - max(from, smallBytes))
-	if more != 0 && p.granted.Add(more) > int64(p.sharedBytes) && more > 0 {
-		p.granted.Add(-more)
-		return false
-	}
-	return true
 }

@@ -50,6 +50,15 @@ func Compile(name, text string) (script *lua.FunctionProto, err error) {
 	return script, nil
 }
 
+// CompileBytes estimates the memory that Compile needs for a script, in bytes.
+func CompileBytes(text string) int {
+	const perByte = 64 // mostly the syntax tree
+	if len(text) > maxText {
+		return 0
+	}
+	return perByte*len(text) + protoBytes*min(strings.Count(text, "function"), maxFunctions)
+}
+
 // dropSizeHints makes table constructors start with the smallest map, as NewTable does.
 func dropSizeHints(function *lua.FunctionProto) {
 	const opcodeShift, hintShift, hintMask = 26, 9, 0x1ff

@@ -13,10 +13,15 @@ import (
 func newPool() *Pool {
 	p := NewPool(func(l *lua.LState) {
 		l.SetGlobal("host", l.NewFunction(func(l *lua.LState) int { return Host(l).(lua.LGFunction)(l) }))
-	})
+	}, maxRunning*smallBytes)
 	p.timeout = time.Hour
 	return p
 }
+
+// upTo is a reservation that can grow to so many bytes.
+type upTo int
+
+func (most upTo) Grow(total int) bool { return total <= int(most) }
 
 func run(t *testing.T, p *Pool, text string) (string, error) {
 	t.Helper()
@@ -29,7 +34,7 @@ func runWith(ctx context.Context, p *Pool, text string, host lua.LGFunction) (st
 	if err != nil {
 		return "", err
 	}
-	result, err := p.Run(ctx, "", compiled, map[string]lua.LValue{"KEYS": NewTable(0)}, host)
+	result, err := p.Run(ctx, "", compiled, map[string]lua.LValue{"KEYS": NewTable(0)}, host, upTo(1<<30))
 	if err != nil {
 		return "", err
 	}
@@ -134,7 +139,7 @@ func BenchmarkRun(b *testing.B) {
 	for b.Loop() {
 		keys := NewTable(1)
 		keys.Append(lua.LString("a"))
-		if _, err := p.Run(b.Context(), "", compiled, map[string]lua.LValue{"KEYS": keys}, nil); err != nil {
+		if _, err := p.Run(b.Context(), "", compiled, map[string]lua.LValue{"KEYS": keys}, nil, upTo(0)); err != nil {
 			b.Fatal(err)
 		}
 	}
