@@ -302,7 +302,7 @@ func (c *Config) groups() []Group {
 		}},
 		{"Near cache", []Setting{
 			{Key: "near.share", Default: "0", PerTenant: true, Value: size(&c.Near.Share, 0, unbounded),
-				Help: "additional `bytes` of near cache reserved for each tenant"},
+				Help: "`bytes` of the near cache reserved for each tenant; all shares together get at most half"},
 			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
 			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.Outage, 0, 24*time.Hour),

@@ -17,10 +17,15 @@ import (
 type entryCache struct {
 	// Redis values are kept apart from the other kinds, so that neither can evict all entries of the other.
 	common, values *partition
-	maxBytes       uint64        // of both together
+	maxBytes       uint64        // of all partitions together
+	reserved       atomic.Uint64 // the part of maxBytes that is for shares
 	added          atomic.Uint64 // bytes ever cached; see balance
 
-	mu   sync.Mutex // serializes changes of shares
+	mu     sync.Mutex        // serializes changes of shares, and guards the next three fields
+	wanted map[string]uint64 // the configured shares, by tenant
+	sum    uint64            // of wanted
+	shift  int               // how often the shares are halved; see resize
+
 	seed maphash.Seed
 	own  [256]atomic.Pointer[map[string]*partition] // by tenant; copy-on-write, sharded to keep the copies small
 }
@@ -46,7 +51,7 @@ func newPartition(maxBytes uint64) *partition {
 
 func (m *entryCache) init(maxBytes uint64) {
 	m.common, m.values = newPartition(maxBytes), newPartition(maxBytes)
-	m.maxBytes, m.seed = maxBytes, maphash.MakeSeed()
+	m.maxBytes, m.seed, m.wanted = maxBytes, maphash.MakeSeed(), map[string]uint64{}
 }
 
 // balance notes that bytes have been cached, and divides the budget between the common partitions. Each is entitled to
@@ -56,9 +61,34 @@ func (m *entryCache) balance(bytes uint64) {
 	if m.added.Add(bytes)%step >= bytes {
 		return
 	}
-	leftBy := func(p *partition) uint64 { return m.maxBytes - min((p.WeightedSize()+step-1)/step*step, m.maxBytes/2) }
+	total := m.maxBytes - m.reserved.Load()
+	leftBy := func(p *partition) uint64 { return total - min((p.WeightedSize()+step-1)/step*step, total/2) }
 	m.common.SetMaximum(leftBy(m.values))
 	m.values.SetMaximum(leftBy(m.common))
+}
+
+// resize records the configured size of a tenant's share, and applies it. If all shares together exceed half of the
+// budget, they are halved until they fit. A change of one share therefore rarely resizes the others. The caller holds
+// m.mu.
+func (m *entryCache) resize(tenant string, bytes uint64) {
+	bytes = min(bytes, m.maxBytes/2)
+	m.sum += bytes - m.wanted[tenant]
+	if m.wanted[tenant] = bytes; bytes == 0 {
+		delete(m.wanted, tenant)
+	}
+	shift := 0
+	for m.sum>>shift > m.maxBytes/2 {
+		shift++
+	}
+	if shift != m.shift {
+		for other, bytes := range m.wanted {
+			m.share(other).SetMaximum(bytes >> shift)
+		}
+	} else if bytes > 0 {
+		m.share(tenant).SetMaximum(bytes >> shift)
+	}
+	m.shift = shift
+	m.reserved.Store(m.sum >> shift)
 }
 
 func (m *entryCache) shares(tenant string) *atomic.Pointer[map[string]*partition] {
@@ -150,19 +180,17 @@ func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
 // evict removes an entry. The caller holds the lock of the key's shard.
 func (t *Table[V]) evict(key proto.Key) { t.engine.memory.of(key).Invalidate(key) }
 
-// SetShare reserves memory for a tenant's entries of all kinds, in addition to MaxBytes, so that it and the other
-// tenants cannot evict each other's entries. Zero returns the tenant to the common budget.
+// SetShare reserves a part of MaxBytes for a tenant's entries of all kinds, so that it and the other tenants cannot
+// evict each other's entries. Shares are scaled down to at most half of MaxBytes in total. Zero returns the tenant to
+// the common budget.
 func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 	m := &e.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	own := m.share(tenant)
-	switch had := own != nil; {
-	case maxBytes > 0 && had:
-		own.SetMaximum(maxBytes)
-	case maxBytes > 0:
+	switch had := m.share(tenant) != nil; {
+	case maxBytes > 0 && !had:
 		m.assign(tenant, newPartition(maxBytes))
-	case had:
+	case maxBytes == 0 && had:
 		// Entries left in a common partition from before the share have missed every invalidation since. A fill that
 		// chose the partition back then may still be adding one.
 		e.eachTable(anyTable.awaitFills)
@@ -175,4 +203,5 @@ func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 		}
 		m.assign(tenant, nil)
 	}
+	m.resize(tenant, maxBytes)
 }

@@ -465,6 +465,38 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
+func TestSharesArePartOfTheMemoryLimit(t *testing.T) {
+	const limit, tenants = 1 << 20, 10
+	backing := memory.New(memory.Options{})
+	defer backing.Close()
+	cache := newNotes(Options{Store: backing, Publisher: fake.Publisher{}, MaxBytes: limit})
+	defer cache.engine.Close()
+	for i := range tenants {
+		cache.engine.SetShare(fmt.Sprint(i), limit/4)
+	}
+	value := at(1, strings.Repeat("x", 4000))
+	for tenant := range tenants + 1 { // the last has no share
+		for i := range 300 {
+			key := proto.NewKey(fmt.Sprint(tenant), proto.KindDocument, fmt.Sprint(i))
+			if _, err := cache.Put(t.Context(), value.write(key, store.Any)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for p := range cache.engine.memory.partitions() {
+		p.CleanUp()
+	}
+	if bytes, _ := cache.engine.memory.size(); bytes > limit {
+		t.Errorf("%d bytes are kept, want at most %d", bytes, limit)
+	}
+	for i := 1; i < tenants; i++ {
+		cache.engine.SetShare(fmt.Sprint(i), 0)
+	}
+	if got := cache.engine.memory.share("0").GetMaximum(); got != limit/4 {
+		t.Errorf("the last share has %d bytes, want %d", got, limit/4)
+	}
+}
+
 // A tenant's record is written while the tenant temporarily has its own share.
 func TestSetShareDropsStaleCommonEntries(t *testing.T) {
 	run(t, func(f *fixture) {
