@@ -145,7 +145,7 @@ func (h *host) newConsole(members node.Membership) *console.Console {
 	opts := console.Options{
 		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events,
-		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages,
+		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages, Buffers: h.buffers,
 	}
 	if h.proxy != nil {
 		opts.Fetch = h.fetchPage

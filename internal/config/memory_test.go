@@ -1,6 +1,36 @@
 package config
 
-import "testing"
+import (
+	"crypto/rand"
+	"runtime"
+	"testing"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+func TestExpiryTimersStayWithinTheirPart(t *testing.T) {
+	c, err := Parse(map[string]string{"memory": "128MiB"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	live := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	timers, before := clock.Deadlines[proto.Key]{Limit: c.MaxTimers}, live()
+	defer timers.Close()
+	for range 3 * c.MaxTimers {
+		key := proto.NewKey(proto.DefaultTenant, proto.KindSession, rand.Text()+rand.Text()[:17])
+		timers.Set(key, time.Now(), time.Now().Add(time.Hour), func(proto.Key) {})
+	}
+	if got, want := live()-before, int(c.Memory/timerPart); got > want*5/4 { // a map grows in steps
+		t.Errorf("%d timers take %d bytes, want about %d", timers.Len(), got, want)
+	}
+}
 
 func TestMemoryDeterminesAllSizes(t *testing.T) {
 	c, err := Parse(map[string]string{"memory": "512MiB"})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"klatch/internal/record"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -28,6 +29,14 @@ type Written struct {
 // maxChanges is the maximum number of documents in a transaction. One store change is reserved for the idempotency
 // record.
 const maxChanges = store.PortableChanges - 1
+
+type reservationKey struct{}
+
+// WithReservation returns a context that makes Transact reserve memory from held for the documents that it replaces or
+// deletes, which it retains until the commit. Without room, Transact returns [budget.ErrExhausted].
+func WithReservation(ctx context.Context, held *budget.Reservation) context.Context {
+	return context.WithValue(ctx, reservationKey{}, held)
+}
 
 // Transact applies all changes atomically, provided that every condition holds at commit time. Each document may appear
 // only once. written[i] is the result of changes[i]. unconfirmed covers the deleted documents, as for Delete.
@@ -120,6 +129,8 @@ type transaction struct {
 // prepare reads the documents and checks the conditions.
 func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Want) (*transaction, error) {
 	t := &transaction{written: make([]Written, len(changes))}
+	held, _ := ctx.Value(reservationKey{}).(*budget.Reservation)
+	retained := 0
 	for i, c := range changes {
 		key := m.key(c.ID)
 		base, err := m.table.Get(ctx, key, want)
@@ -138,6 +149,11 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		if c.Draft == nil && !c.Delete {
 			t.checks = append(t.checks, record.Unchanged(key, base))
 			continue
+		}
+		if held != nil && old != nil {
+			if retained += old.size; !held.Grow(budget.Excess(retained)) {
+				return nil, budget.ErrExhausted
+			}
 		}
 		write := m.revise(c.ID, old, exists, c.Draft)
 		write.Key, write.Base = key, base

@@ -198,17 +198,17 @@ func intOf(v Value) int64 {
 	return n
 }
 
-// itemsOf returns the elements of v, or nil if v is not a JSON array.
+// itemsOf returns the comma-separated elements of v as one item, or nil if v is not a JSON array or is empty. Splitting
+// them could take forty times the size of v.
 func itemsOf(v Value) [][]byte {
-	var raw []json.RawMessage
-	if v.Kind != proto.JSON || json.Unmarshal(v.Data, &raw) != nil {
+	list := bytes.TrimSpace(v.Data)
+	if v.Kind != proto.JSON || !json.Valid(v.Data) || list[0] != '[' {
 		return nil
 	}
-	items := make([][]byte, len(raw))
-	for i, item := range raw {
-		items[i] = item
+	if items := bytes.TrimSpace(list[1 : len(list)-1]); len(items) > 0 {
+		return [][]byte{items}
 	}
-	return items
+	return nil
 }
 
 // plus returns a+b, saturating on overflow.

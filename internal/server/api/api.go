@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,8 +29,12 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// requestTimeout is the per-request timeout, excluding time spent waiting for a lock.
-const requestTimeout = 10 * time.Second
+const (
+	// requestTimeout is the per-request timeout, excluding time spent waiting for a lock.
+	requestTimeout = 10 * time.Second
+	// responseTimeout is how long a client may take to read a response.
+	responseTimeout = 30 * time.Second
+)
 
 // Node is the part of a node that the API uses.
 type Node interface {
@@ -116,6 +121,10 @@ func (a *API) front(hosts func(string) bool, find finder, served routes) http.Ha
 	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
 	return readable.Handler(a.withHealth(a.handle(func(c call) error {
 		defer c.setTimeout(requestTimeout)()
+		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
+			// IDs are substrings of the request line, and caches and timers keep them long after the request.
+			c.URL.Path = strings.Clone(c.URL.Path)
+		}
 		inner.ServeHTTP(c.w, c.Request)
 		return nil
 	})))

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"klatch/internal/testkit/fake"
@@ -70,6 +72,33 @@ func TestRequestsEndInTimeWhenTheStoreHangs(t *testing.T) {
 				t.Errorf("%s = %d after %s, want 503 %s within %s: %s", c.method, status, took, c.problem, c.bound,
 					text)
 			}
+		}
+	})
+}
+
+// deadlineRecorder records the write deadline of a response.
+type deadlineRecorder struct {
+	*httptest.ResponseRecorder
+	deadline time.Time
+}
+
+func (r *deadlineRecorder) SetWriteDeadline(deadline time.Time) error {
+	r.deadline = deadline
+	return nil
+}
+
+// An HTTP/2 stream is reset at its write deadline, whether or not a write is blocked.
+func TestHTTP2ResponsesHaveADeadlineUnlessIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+		request := httptest.NewRequest(http.MethodGet, "/v1/documents/a", nil)
+		request.ProtoMajor = 2
+		newRig(t).api.Public().ServeHTTP(w, request)
+		if got, want := time.Until(w.deadline), requestTimeout+responseTimeout; got != want {
+			t.Errorf("the write deadline is in %s, want %s", got, want)
+		}
+		if err := Push(w, "event"); err != nil || !w.deadline.IsZero() {
+			t.Errorf("Push() = %v and leaves the deadline %s, want neither", err, w.deadline)
 		}
 	})
 }

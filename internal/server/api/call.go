@@ -59,12 +59,20 @@ func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
 	if !again {
 		client = c.Context()
 	}
-	// Bound the body read too, in case the client is slow. Some test connections do not support deadlines; their
-	// requests end when the connection closes.
-	_ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(timeout))
+	SetDeadlines(c.w, c.Request, timeout)
 	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
 	c.Request = c.WithContext(ctx)
 	return cancel
+}
+
+// SetDeadlines keeps a slow client from holding a request much longer than timeout. It replaces any earlier deadlines.
+func SetDeadlines(w http.ResponseWriter, r *http.Request, timeout time.Duration) {
+	// Some test connections do not support deadlines; their requests end when the connection closes.
+	control, deadline := http.NewResponseController(w), time.Now().Add(timeout)
+	_ = control.SetReadDeadline(deadline)
+	if r.ProtoMajor == 2 { // the listener paces connections, but a stream can block on its own
+		_ = control.SetWriteDeadline(deadline.Add(responseTimeout))
+	}
 }
 
 // knownParameters rejects unknown query parameters, so that a typo is not silently ignored.

@@ -21,8 +21,8 @@ const (
 	writeWithin = 10 * time.Second
 	// maxTopics is the maximum number of topics per stream.
 	maxTopics = 64
-	// forever is the timeout of an event stream: effectively none.
-	forever = 365 * 24 * time.Hour
+	// Forever is the timeout of an event stream: effectively none.
+	Forever = 365 * 24 * time.Hour
 )
 
 // eventBody is an event's payload. A subsequent read with Klatch-After set to Version reflects at least this change.
@@ -56,7 +56,7 @@ func (c call) getEvents() error {
 			"Cause: %v. Reconnect through the load balancer, and send your last id as Last-Event-ID.", err).Retry(1)
 	}
 	defer subscriber.Close()
-	defer c.setTimeout(forever)()
+	defer c.setTimeout(Forever)()
 	c.setHeader("Cache-Control", "no-store")
 	BeginStream(c.w)
 	for text := ": klatch\nretry: 1000\n\n"; err == nil; text, err = nextEvent(c.Context(), subscriber) {
@@ -110,6 +110,7 @@ func Push(w http.ResponseWriter, text string) error {
 	// Some connections do not support deadlines. On those, a slow subscriber is disconnected when its event queue
 	// overflows.
 	_ = control.SetWriteDeadline(time.Now().Add(writeWithin))
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // with HTTP/2, it would end an idle stream too
 	if _, err := w.Write([]byte(text)); err != nil {
 		return err
 	}

@@ -94,6 +94,9 @@ func (c call) readLimitedJSON(v any, limit int) error {
 	if first := bytes.TrimSpace(body); len(first) > 0 && first[0] != '{' {
 		return problem.BadRequest("The body must be a JSON object.")
 	}
+	if err := c.reserveDecoded(body, v); err != nil {
+		return err
+	}
 	if err := decodeJSON(body, v); err != nil {
 		return jsonProblem(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidwall/pretty"
 
 	"klatch/internal/session"
+	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 
@@ -22,7 +23,9 @@ const maxPatchDepth = 64
 //   - null removes the attribute;
 //   - an object is merged into the attribute, if that is an object too;
 //   - anything else replaces the attribute.
-func (a attributes) mergeInto(s *session.Session) error {
+//
+// Merging indexes the members of both objects, with memory from held.
+func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) error {
 	for name, patch := range a {
 		if isNull(patch) {
 			s.Delete(name)
@@ -32,6 +35,9 @@ func (a attributes) mergeInto(s *session.Session) error {
 		if old, ok := s.Get(name); ok && old.Kind == proto.JSON {
 			target = old.Data
 		}
+		if isObject(patch) && !held.Grow(budget.Excess(memberBytes*(maxMembers(target)+maxMembers(patch)))) {
+			return budget.ErrExhausted
+		}
 		merged, err := merge(target, patch)
 		if err != nil {
 			return err
@@ -40,6 +46,12 @@ func (a attributes) mergeInto(s *session.Session) error {
 	}
 	return nil
 }
+
+// memberBytes is the size of a member in the index of appendMerged.
+const memberBytes = 128
+
+// maxMembers returns an upper bound on the number of object members in text.
+func maxMembers(text json.RawMessage) int { return bytes.Count(text, []byte(":")) }
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
 // there is no existing value. patch must be valid JSON.

@@ -90,7 +90,11 @@ func (c call) patchSession() error {
 	if err := c.readJSON(&patch); err != nil {
 		return err
 	}
-	return c.updateSession(patch.mergeInto)
+	return c.updateSession(func(s *session.Session) error {
+		held := c.newReservation()
+		defer held.Release()
+		return patch.mergeInto(s, held)
+	})
 }
 
 func (c call) putSession() error {

@@ -63,7 +63,9 @@ func (c call) transact() error {
 		}
 		changes = append(changes, document.Change{ID: read.Document, Condition: condition})
 	}
-	changed, unconfirmed, err := c.Documents.Transact(c.writeContext(), changes)
+	held := c.newReservation()
+	defer held.Release()
+	changed, unconfirmed, err := c.Documents.Transact(document.WithReservation(c.writeContext(), held), changes)
 	if err != nil {
 		return problem.OfDocument(err)
 	}

@@ -13,12 +13,13 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/readable"
+	"klatch/internal/sys/budget"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
 )
 
-// Options configures a [Console]. All fields except Hosts and Fetch are required.
+// Options configures a [Console]. All fields except Hosts, Buffers and Fetch are required.
 type Options struct {
 	Node    string // this node's name
 	Cluster Cluster
@@ -26,6 +27,8 @@ type Options struct {
 	// Hosts reports whether a Host header is allowed; see inbound.LocalOnly. If nil, all hosts are accepted.
 	Hosts  func(host string) bool
 	Logger *zap.Logger
+	// Buffers bounds the memory for large pages. If it is nil, there is no bound.
+	Buffers *budget.Budget
 
 	Tenants  api.Tenants
 	Registry *tenant.Registry[api.Tenant]
@@ -82,6 +85,7 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 	console := inbound.LocalOnly(c.Hosts, secure(inbound.SameOrigin(mux)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" && fromBrowser(r) {
+			api.SetDeadlines(w, r, requestTimeout)
 			console.ServeHTTP(w, r)
 			return
 		}

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/server/api"
+	"klatch/internal/sys/budget"
 )
 
 //go:embed assets pages
@@ -88,6 +89,12 @@ func (r request) write(status int, name string, f frame) {
 		http.Error(r.w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
 		return
 	}
+	held := budget.Reservation{Budget: r.Buffers, Account: "web console"}
+	defer held.Release()
+	if !held.Grow(len(page)) {
+		http.Error(r.w, "This node has no memory for such a large page now. Try again.", http.StatusServiceUnavailable)
+		return
+	}
 	r.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	r.w.WriteHeader(status)
 	_, _ = io.WriteString(r.w, page) // fails only if the visitor is gone
@@ -129,6 +136,7 @@ const (
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
 func (p *page) stream(r request) {
 	api.BeginStream(r.w)
+	api.SetDeadlines(r.w, r.Request, api.Forever)
 	ctx, cancel := context.WithCancel(r.Context()) // without requestTimeout
 	defer cancel()
 	defer context.AfterFunc(r.open, cancel)()

@@ -1,0 +1,50 @@
+package console
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/server/access"
+	"klatch/internal/sys/budget"
+	"klatch/internal/testkit/netsim"
+)
+
+func TestStalledFormTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(Options{Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()})
+		defer c.Close()
+		server := netsim.NewServer(t, c.Handler(http.NotFoundHandler()))
+		conn, err := server.Listener.(*netsim.Listener).Dial(t.Context(), "", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(2 * requestTimeout))
+		if _, err := io.WriteString(conn, "POST /login HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n"+
+			"Content-Type: application/x-www-form-urlencoded\r\n\r\ntoken="); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.Copy(io.Discard, conn); err != nil {
+			t.Errorf("reading the response: %v, want the connection closed after %s", err, requestTimeout)
+		}
+	})
+}
+
+func TestLargePageNeedsTheBudget(t *testing.T) {
+	c := New(Options{Buffers: budget.New(0), Logger: zap.NewNop()})
+	defer c.Close()
+	for size, want := range map[int]int{100: http.StatusOK, budget.Small: http.StatusServiceUnavailable} {
+		w := httptest.NewRecorder()
+		request{Console: c, w: w}.write(http.StatusOK, "message", frame{Data: strings.Repeat("x", size)})
+		if w.Code != want {
+			t.Errorf("a page with %d bytes of data has status %d, want %d", size, w.Code, want)
+		}
+	}
+}
