@@ -173,7 +173,7 @@ func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*l
 
 func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 	now := m.records.Now()
-	err := m.visit(ctx, key.database, func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) {
+	add := func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) {
 		if v := r.value(now, flushed); v != nil {
 			sum := sha256.Sum256([]byte(v.Name))
 			entry := Entry{Position: binary.BigEndian.Uint64(sum[:]) | 1, Name: v.Name, Type: v.Type}
@@ -182,8 +182,8 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 			}
 			l.entries = append(l.entries, entry)
 		}
-	})
-	if err != nil {
+	}
+	if err := m.visit(ctx, m.records.Store, key.database, add); err != nil {
 		return err
 	}
 	slices.SortFunc(l.entries, func(a, b Entry) int { return cmp.Compare(a.Position, b.Position) })
@@ -193,14 +193,15 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 
 // visit calls f for each record of a database, and passes it the version of the last Flush.
 func (m *Manager) visit(
-	ctx context.Context, database int, f func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version),
+	ctx context.Context, s store.Store, database int,
+	f func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version),
 ) error {
 	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
 		return err
 	}
 	prefix := m.key(strconv.Itoa(database) + "/")
-	return store.List(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) error {
+	return store.List(ctx, s, prefix, func(key proto.Key, stored store.Record) error {
 		if err := ctx.Err(); err != nil { // a driver may check it only between pages
 			return fmt.Errorf("%w: listing keys: %w", store.ErrUnavailable, err)
 		}
@@ -224,7 +225,7 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 	})
 	if err == nil {
 		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
-		m.tasks.Go(func() { m.sweep(database) })
+		m.startSweep(m.records.Store, database)
 	}
 	return err
 }
@@ -232,12 +233,18 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 // sweepTimeout bounds the cleanup after a Flush.
 const sweepTimeout = 10 * time.Minute
 
-// sweep removes flushed records. It is best effort: leftovers only waste space.
-func (m *Manager) sweep(database int) {
+// startSweep removes the flushed records that s lists, in the background. [Manager.Reclaim] finds any leftovers.
+func (m *Manager) startSweep(s store.Store, database int) {
+	m.tasks.Go(func() { m.sweep(s, database) })
+}
+
+func (m *Manager) sweep(s store.Store, database int) {
+	m.sweeps.Add(1)
+	defer m.sweeps.Add(-1)
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
 	dead := map[proto.Key]store.CAS{}
-	_ = m.visit(ctx, database, func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) {
+	_ = m.visit(ctx, s, database, func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) {
 		if r.record.Version <= flushed {
 			dead[key] = cas
 		}

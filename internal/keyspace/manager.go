@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"klatch/cluster"
@@ -46,6 +47,9 @@ type Manager struct {
 	watchers *watchers
 	lists    *lists
 	queues   *queues
+	sweeps   *atomic.Int32 // the number of running sweeps
+
+	maxVictims int // tests lower it
 
 	life  context.Context // canceled by Close
 	end   context.CancelFunc
@@ -62,7 +66,7 @@ func New(opts Options) (*Manager, error) {
 		opts.ClockTrusted = func() bool { return true }
 	}
 	m := &Manager{
-		opts: opts, records: opts.Records, tasks: &task.Group{},
+		opts: opts, records: opts.Records, tasks: &task.Group{}, sweeps: new(atomic.Int32), maxVictims: maxVictims,
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},

@@ -11,7 +11,6 @@ import (
 	"time"
 	"unsafe"
 
-	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/proto"
@@ -29,8 +28,10 @@ const (
 	minReclaimBytes = 512
 	// expiryGrace is how long an expired value keeps its payload, so that nodes with a slower clock can still use it.
 	expiryGrace = 10 * time.Second
-	// maxVictims bounds the memory of a pass: it evicts at most this many keys, and shrinks as many expired ones.
+	// maxVictims bounds the memory of a pass: it samples this many keys, and shrinks at most as many expired ones.
 	maxVictims = 50_000
+	// sweepGrace is how long a pass leaves flushed records to the node that has run Flush.
+	sweepGrace = 30 * time.Second
 	// reclaimWriters is the number of concurrent writes of a pass.
 	reclaimWriters = 32
 )
@@ -81,118 +82,113 @@ func (m *Manager) Quota() (limits quota.Limits, used int64) {
 
 // victim is a record that a pass may replace with a tombstone.
 type victim struct {
-	key   proto.Key
-	base  *cacheEntry // without the payload
-	bytes int64       // what it counts against its class
-	rank  int64       // the lowest is evicted first: the time of the last use or of expiry, in Unix milliseconds
+	key       proto.Key
+	base      *cacheEntry // without the payload
+	class     quota.Class
+	bytes     int64 // what it counts against its class
+	evictable bool
+	expired   bool    // and worth shrinking
+	rank      int64   // the lowest is evicted first: the time of the last use or of expiry, in Unix milliseconds
+	priority  float64 // see sample
 }
 
 // reclaimer is one pass over a tenant's values.
 type reclaimer struct {
 	*Manager
-	request   quota.Reclaim
-	now       time.Time
-	flushes   map[int]proto.Version // by database
-	usage     quota.Usage
-	expired   []victim
-	evictable []victim
+	source  store.Store
+	request quota.Reclaim
+	now     time.Time
+	flushes map[int]proto.Version // by database
+	unswept map[int]bool          // the databases that still hold records from before a Flush
+	usage   quota.Usage
 }
 
 // Reclaim measures a tenant's values in s, replaces expired ones with tombstones, and evicts keys as r requires. It
 // returns the usage after that. Every replacement is a compare-and-swap, so a key that is written meanwhile survives.
 func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (quota.Usage, error) {
-	p := reclaimer{Manager: m.Tenant(r.Tenant, 0), request: r, now: m.records.Now(), flushes: map[int]proto.Version{}}
-	err := store.List(ctx, s, p.key(""), func(key proto.Key, stored store.Record) error {
-		return p.count(ctx, key, stored)
+	p := reclaimer{
+		Manager: m.Tenant(r.Tenant, 0), source: s, request: r, now: m.records.Now(),
+		flushes: map[int]proto.Version{}, unswept: map[int]bool{},
+	}
+	var expired []victim
+	candidates := sample{size: m.maxVictims}
+	err := p.scan(ctx, func(v victim) error {
+		p.usage[v.class] += v.bytes
+		if v.evictable {
+			candidates.add(v)
+		} else if v.expired && len(expired) < m.maxVictims {
+			expired = append(expired, v)
+		}
+		return nil
 	})
+	if err == nil && p.usage[quota.Redis] > r.Above {
+		err = p.evict(ctx, &candidates)
+	}
 	if err != nil {
 		return quota.Usage{}, err
 	}
-	if p.usage[quota.Redis] > r.Above {
-		if r.Policy != quota.VolatileTTL {
-			p.rankByPeers(ctx)
+	p.replace(ctx, expired)
+	if m.sweeps.Load() == 0 {
+		for database := range p.unswept {
+			p.startSweep(s, database)
 		}
-		sortVictims(p.evictable)
-		n := 0
-		for excess := p.usage[quota.Redis] - r.Target; excess > 0 && n < len(p.evictable); n++ {
-			excess -= p.evictable[n].bytes
-		}
-		p.replace(ctx, p.evictable[:n], quota.Redis)
 	}
-	p.replace(ctx, p.expired, quota.Internal)
 	return p.usage, nil
 }
 
-// count adds one record to the usage, and to the victims if it qualifies.
-func (p *reclaimer) count(ctx context.Context, key proto.Key, stored store.Record) error {
+// scan calls visit for each of the tenant's records.
+func (p *reclaimer) scan(ctx context.Context, visit func(victim) error) error {
+	return store.List(ctx, p.source, p.key(""), func(key proto.Key, stored store.Record) error {
+		v, err := p.inspect(ctx, key, stored)
+		if err != nil {
+			return err
+		}
+		return visit(v)
+	})
+}
+
+// inspect classifies one record.
+func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Record) (v victim, err error) {
+	v = victim{key: key, class: quota.Internal, bytes: int64(len(key.ID) + len(stored.Value))}
 	number, _, _ := strings.Cut(key.ID, "/")
 	database, malformed := strconv.Atoi(number)
 	r, corrupt := decode(key, stored.Value)
 	if malformed != nil || corrupt != nil || database >= MaxDatabases { // klatch store check reports these
-		p.usage[quota.Internal] += int64(len(key.ID) + len(stored.Value))
-		return nil
+		return v, nil
 	}
 	flushed, known := p.flushes[database]
 	if !known {
-		var err error
 		if flushed, err = p.flushed(ctx, p.now, database); err != nil {
-			return err
+			return v, err
 		}
 		p.flushes[database] = flushed
 	}
-	v := victim{key: key, base: &cacheEntry{Value: r, CAS: stored.CAS}}
-	if value := r.value(p.now, flushed); value == nil {
-		v.bytes = int64(len(key.ID) + len(stored.Value))
-		p.usage[quota.Internal] += v.bytes
-		if r.record.Type != 0 && r.record.Version > flushed && r.size >= minReclaimBytes &&
-			r.Expired(p.now.Add(-expiryGrace)) && len(p.expired) < maxVictims && p.opts.ClockTrusted() {
-			p.expired = append(p.expired, v)
+	v.base = &cacheEntry{Value: r, CAS: stored.CAS}
+	switch value := r.value(p.now, flushed); {
+	case value != nil:
+		v.class, v.bytes = p.class(database, value.Name), weight(value.Name, value)
+		if v.evictable = v.class == quota.Redis && p.mayEvict(value); v.evictable {
+			v.rank = p.rank(key, value)
 		}
-	} else {
-		class := p.class(database, value.Name)
-		v.bytes = weight(value.Name, value)
-		p.usage[class] += v.bytes
-		if class == quota.Redis && p.mayEvict(value) {
-			p.addEvictable(v)
-		}
+	case r.record.Version > flushed:
+		v.expired = r.record.Type != 0 && r.size >= minReclaimBytes && r.Expired(p.now.Add(-expiryGrace)) &&
+			p.opts.ClockTrusted()
+	case flushed > 0 && p.now.Sub(flushed.Time()) > sweepGrace:
+		p.unswept[database] = true
 	}
 	r.record.Name, r.record.Members, r.record.Changes = "", nil, nil
-	return nil
+	return v, nil
 }
 
-// mayEvict reports whether the policy allows the eviction of v. No policy evicts what looks like a lock.
-func (p *reclaimer) mayEvict(v *Value) bool {
-	if v.Expires.IsZero() {
-		return p.request.Policy == quota.AllKeysLRU
-	}
-	return p.request.Policy != quota.NoEviction && !isLock(v)
-}
-
-func (p *reclaimer) addEvictable(v victim) {
-	if value := v.base.Value.record; p.request.Policy == quota.VolatileTTL {
-		v.rank = value.Expires.UnixMilli()
-	} else {
-		v.rank = max(value.Version.Time().UnixMilli(), p.lastRead(v.key))
-	}
-	if p.evictable = append(p.evictable, v); len(p.evictable) == 2*maxVictims {
-		sortVictims(p.evictable)
-		p.evictable = slices.Delete(p.evictable, maxVictims, len(p.evictable))
-	}
-}
-
-func sortVictims(all []victim) {
-	slices.SortFunc(all, func(a, b victim) int { return cmp.Compare(a.rank, b.rank) })
-}
-
-// replace writes tombstones for the victims, and moves their bytes out of class.
-func (p *reclaimer) replace(ctx context.Context, victims []victim, class quota.Class) {
+// replace writes tombstones for the victims, and moves their bytes out of their class.
+func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 	var mu sync.Mutex // guards p.usage
 	var writers sync.WaitGroup
 	for part := range slices.Chunk(victims, max(1, (len(victims)+reclaimWriters-1)/reclaimWriters)) {
 		writers.Go(func() {
 			for _, v := range part {
 				used := usedValue{key: v.key, base: v.base}
-				if class == quota.Internal {
+				if v.expired {
 					used.now = &Value{Expires: v.base.Value.record.Expires} // see Txn.Deleted
 				}
 				w := used.write(p.Manager, p.records.Now(), false)
@@ -206,7 +202,7 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim, class quota.C
 					continue
 				}
 				mu.Lock()
-				p.usage[class] -= v.bytes
+				p.usage[v.class] -= v.bytes
 				p.usage[quota.Internal] += int64(len(v.key.ID) + len(w.Encoded))
 				mu.Unlock()
 			}
@@ -219,62 +215,4 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim, class quota.C
 func (p *reclaimer) isGone(ctx context.Context, key proto.Key) bool {
 	entry, err := p.read(ctx, key.ID, record.Want{Level: record.Latest})
 	return err == nil && valueOf(entry, p.now, 0) == nil
-}
-
-// A read must not cause a write, so only the near cache knows when a key was last read. A pass queries peers. A key
-// that is in no near cache ranks by its last write.
-
-// lastReadMethod returns when a node last read each of some records, in Unix milliseconds, or zero.
-var lastReadMethod = cluster.Method[lastReadRequest, []int64]{Name: "keyspace.last-read"}
-
-type lastReadRequest struct {
-	Tenant string
-	IDs    []string
-}
-
-const (
-	// lastReadBatch keeps a lastReadRequest below the size limit of an RPC.
-	lastReadBatch = 3000
-	// lastReadTimeout is how long a pass waits for its peers in all.
-	lastReadTimeout = time.Second
-)
-
-// Register registers the manager's RPC handlers, for all tenants.
-func (m *Manager) Register(mux *cluster.Mux) {
-	cluster.Handle(mux, lastReadMethod, func(_ context.Context, r lastReadRequest) ([]int64, error) {
-		times := make([]int64, len(r.IDs))
-		for i, id := range r.IDs {
-			times[i] = m.lastRead(proto.Key{Tenant: r.Tenant, Kind: proto.KindValue, ID: id})
-		}
-		return times, nil
-	})
-}
-
-func (m *Manager) lastRead(key proto.Key) int64 {
-	if entry, ok := m.table.Inspect(key); ok {
-		return entry.Value.read.Load()
-	}
-	return 0
-}
-
-// rankByPeers raises the rank of the keys that peers have read, starting with the likeliest victims. A peer that does
-// not reply only makes the choice less accurate.
-func (p *reclaimer) rankByPeers(ctx context.Context) {
-	if p.opts.Peers == nil || len(p.opts.Peers.Members()) < 2 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, lastReadTimeout)
-	defer cancel()
-	sortVictims(p.evictable)
-	for part := range slices.Chunk(p.evictable, lastReadBatch) {
-		request := lastReadRequest{Tenant: p.opts.Tenant}
-		for _, v := range part {
-			request.IDs = append(request.IDs, v.key.ID)
-		}
-		for _, reply := range cluster.CallAll(ctx, p.opts.Peers, lastReadMethod, request) {
-			for i, read := range reply.Value[:min(len(reply.Value), len(part))] {
-				part[i].rank = max(part[i].rank, read)
-			}
-		}
-	}
 }

@@ -95,6 +95,84 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 	}
 }
 
+// countedList counts the records that it lists.
+type countedList struct {
+	store.Store
+	listed int
+}
+
+func (c *countedList) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+	return store.List(ctx, c.Store, prefix, func(key proto.Key, r store.Record) error {
+		c.listed++
+		return visit(key, r)
+	})
+}
+
+// One pass must free all that is needed, however few of the keys it can hold in memory.
+func TestReclaimEvictsMoreKeysThanItSamples(t *testing.T) {
+	const keys = 2000
+	for name, size := range map[string]func(i int) int{
+		"equal":           func(int) int { return 1 },
+		"old keys larger": func(i int) int { return 1 + 900*(1-i*5/keys/4) },
+		"new keys larger": func(i int) int { return 1 + 900*(i*5/keys/4) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, func(t *testing.T, n *nodes) {
+				n.all[0].maxVictims = keys / 10
+				for i := range keys {
+					n.set(1, fmt.Sprint(i), text(strings.Repeat("x", size(i))))
+					time.Sleep(time.Millisecond)
+				}
+				before, s := n.reclaim(quota.NoEviction, math.MaxInt64)[quota.Redis], &countedList{Store: n.store}
+				r := quota.Reclaim{Tenant: "t", Policy: quota.AllKeysLRU, Target: before / 2}
+				usage, err := n.all[0].Reclaim(t.Context(), s, r)
+				left := usage[quota.Redis] * 100 / before
+				if err != nil || left < 49 || left > 57 || s.listed > 2*keys {
+					t.Errorf("Reclaim() = %v: left %d%% after listing %d records, want about 50%% after at most %d",
+						err, left, s.listed, 2*keys)
+				}
+				for i := keys * 9 / 10; i < keys; i++ {
+					if v, _ := n.all[1].Get(t.Context(), 0, fmt.Append(nil, i)); v == nil {
+						t.Fatalf("key %d of %d was evicted", i, keys)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestReclaimEvictsLockWithoutTTLLast(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		lock := text("v")
+		lock.Lock = true
+		n.set(1, "l", lock)
+		time.Sleep(time.Hour)
+		n.set(1, "k", text("v"))
+		n.reclaim(quota.AllKeysLRU, weight("l", lock))
+		n.expect("l", "v")
+		n.reclaim(quota.AllKeysLRU, 0)
+		n.expect("l", "none")
+	})
+}
+
+func TestReclaimRemovesWhatFlushLeftBehind(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.set(1, "k", text("v"))
+		time.Sleep(time.Second)
+		n.store.Inject(fake.Delete, fake.Fail(store.ErrUnavailable))
+		if err := n.all[1].Flush(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		n.store.Inject(fake.Delete, nil)
+		n.reclaim(quota.NoEviction, math.MaxInt64)
+		synctest.Wait()
+		if _, err := n.store.Get(t.Context(), n.all[0].keyOf(0, []byte("k"))); !errors.Is(err, store.ErrNotFound) {
+			t.Errorf("Get() = %v, want the record removed", err)
+		}
+	})
+}
+
 func TestReclaimSparesKeyThatIsWrittenMeanwhile(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.set(1, "k", text("old"))

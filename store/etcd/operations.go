@@ -193,7 +193,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 const (
 	// pageBytes is the target page size, estimated from the size of the preceding records.
 	pageBytes = 1 << 20
-	// maxPage is the maximum number of records per page. etcd counts all remaining records for every page.
+	// maxPage is the maximum number of records per page.
 	maxPage = 1000
 )
 
@@ -203,19 +203,18 @@ func (s *Store) pages(
 	ctx context.Context, prefix string, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error,
 ) error {
 	start := s.opts.Prefix + records
-	from := start + prefix
-	end := clientv3.GetPrefixRangeEnd(from)
+	w := newWindow(start + prefix)
 	now := s.opts.Now().UnixMilli()
 	limit := int64(64)
 	for more := true; more; {
-		page, err := s.get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(revision))
+		page, err := s.get(ctx, w.from,
+			clientv3.WithRange(w.end()), clientv3.WithLimit(limit), clientv3.WithRev(revision))
 		if err != nil {
 			return err
 		}
 		bytes := 1
 		for _, kv := range page.Kvs {
 			bytes += len(kv.Value)
-			from = string(kv.Key) + "\x00" // the next possible key
 			key, err := proto.ParseKey(string(kv.Key[len(start):]))
 			if err != nil || !live(kv, now) {
 				continue
@@ -224,8 +223,9 @@ func (s *Store) pages(
 				return err
 			}
 		}
-		more = page.More
-		limit = min(2*limit, maxPage, 1+int64(len(page.Kvs))*pageBytes/int64(bytes))
+		if more = w.advance(page); len(page.Kvs) > 0 {
+			limit = min(2*limit, maxPage, 1+int64(len(page.Kvs))*pageBytes/int64(bytes))
+		}
 	}
 	return nil
 }
