@@ -39,9 +39,16 @@ var (
 	// ErrSetAside is reported by a [Checker] for data that the driver has quarantined. The store itself is intact.
 	ErrSetAside = errors.New("data was set aside")
 
-	// ErrFull is returned by a write that would add a record to a store at capacity. Existing records can still be
-	// updated and deleted. The error also wraps ErrUnavailable.
+	// ErrFull is the cause of a [RefusedError] for a write that the store has no room for. Unless the cause is
+	// ErrNoSpace, existing sessions can still be saved, and any record can be deleted.
 	ErrFull = errors.New("store at capacity")
+
+	// ErrNoSpace is an ErrFull that may affect all writes, because the database has run out of disk space or memory.
+	ErrNoSpace = fmt.Errorf("%w: no space left", ErrFull)
+
+	// ErrOverQuota is the cause of a [RefusedError] for a write that would exceed its tenant's quota. Nodes return it;
+	// drivers do not.
+	ErrOverQuota = errors.New("over quota")
 
 	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.
 	ErrNoStandby = errors.New("no synchronous standby")

@@ -247,7 +247,7 @@ func TestDeleteSucceedsInBatchWithRefusedWrite(t *testing.T) {
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			time.Sleep(time.Millisecond)
 			if v, _ := proto.DecodeValue(op.Value); Size(v) > 1 {
-				return fmt.Errorf("%w: %w", store.ErrUnavailable, quota.ErrExceeded)
+				return fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverQuota)
 			}
 			return op.Apply()
 		})

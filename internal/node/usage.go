@@ -18,7 +18,7 @@ func (e *engine) newMeter() *quota.Meter {
 		return nil
 	}
 	return quota.New(quota.Options{
-		Store: e.nodeStore, Paused: e.paused, Problems: e.problems, Values: e.reclaimValues,
+		Store: e.scanStore.Store, Paused: e.paused, Problems: e.problems, Values: e.reclaimValues,
 		Dead: func(key proto.Key, stored []byte) bool {
 			data, err := e.scanStore.Keys().Decrypt(key, stored)
 			return err == nil && e.records.Dead(key, data)

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
@@ -24,7 +25,7 @@ func TestNodeAppliesQuotas(t *testing.T) {
 	for _, step := range []struct {
 		key  string
 		want error
-	}{{"a", nil}, {"b", quota.ErrExceeded}} {
+	}{{"a", nil}, {"b", store.ErrOverQuota}} {
 		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 2<<20)}}
 		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(step.key), value) })
 		if !errors.Is(err, step.want) {
@@ -43,7 +44,7 @@ func TestNodeAppliesQuotas(t *testing.T) {
 // startWithQuota starts a node on an empty store.
 func startWithQuota(t *testing.T, limits quota.Limits) *Node {
 	config := valid()
-	config.Store, config.Quota, config.RedisProtected = "memory:", limits, []string{"sess:*"}
+	config.Store, config.Quota, config.RedisProtected = "scanned:", limits, []string{"sess:*"}
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
@@ -126,6 +127,21 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 			n.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
 		}
 	}
+}
+
+// scanned is a store that lists its records only as a store.Scanner. It is its own connector.
+type scanned struct{ store.Conn }
+
+func init() {
+	store.Register("scanned", func(string) (store.Connector, error) { return scanned{}, nil })
+}
+
+func (scanned) String() string       { return "scanned:" }
+func (scanned) Dir() string          { return "" }
+func (s scanned) Scans() store.Store { return s.Conn }
+
+func (scanned) Open(context.Context, store.OpenOptions) (store.Conn, error) {
+	return scanned{memory.New(memory.Options{})}, nil
 }
 
 func TestDescribeUsage(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/couchbase/gocb/v2"
 
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // These errors require operator intervention. Open returns them; if the problem arises later, Ready returns them and
@@ -83,10 +84,20 @@ func writeFailed(err error) error {
 		kind = store.ErrConflict
 	case errors.Is(err, gocb.ErrValueTooLarge):
 		kind = store.ErrTooLarge
+	case isOutOfSpace(err):
+		return driver.NoSpace("the Couchbase bucket is out of memory or disk space: delete data, or enlarge it",
+			described(err))
 	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		kind = store.ErrUnavailable
 	}
 	return fmt.Errorf("%w: %w", kind, described(err))
+}
+
+// isOutOfSpace reports whether the server rejected a write for lack of space. gocb has no errors for these statuses.
+func isOutOfSpace(err error) bool {
+	const scopeSizeLimit, diskSpaceTooLow, outOfMemory = 0x34, 0x38, 0x82 // 0x35 to 0x37 are limits of the bucket
+	kv, ok := errors.AsType[*gocb.KeyValueError](err)
+	return ok && (kv.StatusCode == outOfMemory || scopeSizeLimit <= kv.StatusCode && kv.StatusCode <= diskSpaceTooLow)
 }
 
 // refusals are the errors that guarantee that the write was not applied.

@@ -42,6 +42,7 @@ type Store struct {
 	settled bool       // whether first has been signaled; owned by the maintain goroutine
 
 	running  task.Group         // in-flight gocb operations
+	scanning task.Group         // range scans, which may end only when the connections close
 	open     context.Context    // canceled by Close
 	stop     context.CancelFunc // cancels open
 	prober   sync.WaitGroup
@@ -101,6 +102,7 @@ func (s *Store) Ready() error {
 func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
+	defer s.scanning.Close()
 	s.Store.Close()
 	s.stop()
 	s.running.Close()

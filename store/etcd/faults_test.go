@@ -194,7 +194,7 @@ func TestFullServerAllowsReadsAndDeletes(t *testing.T) {
 		}
 	}
 	var refused *store.RefusedError
-	if !errors.As(err, &refused) || !strings.Contains(refused.Reason, "full") {
+	if !errors.As(err, &refused) || !strings.Contains(refused.Reason, "full") || !errors.Is(err, store.ErrNoSpace) {
 		t.Fatalf("Put after %d records = %v, want a RefusedError for a full store", len(written), err)
 	}
 	if _, err := s.Get(t.Context(), written[0]); err != nil {

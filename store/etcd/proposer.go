@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (
@@ -236,10 +237,7 @@ func first(found []*mvccpb.KeyValue) *mvccpb.KeyValue {
 // deleteOnly applies the deletes of a batch that etcd rejected for lack of space. It writes no receipt, because etcd
 // would reject that too.
 func (p *proposer) deleteOnly(batch []*write, full error) {
-	refusal := &store.RefusedError{
-		Reason: "etcd is full: delete old keys, compact and defragment it, then disarm its alarm",
-		Cause:  full,
-	}
+	refusal := driver.NoSpace("etcd is full: delete old keys, compact and defragment it, then disarm its alarm", full)
 	for _, w := range batch {
 		if w.puts() {
 			w.Finish(refusal)

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // SQLSTATE codes and classes.
@@ -64,7 +65,7 @@ func writeFailed(err error) error {
 	case errors.Is(err, errUnconfirmed), errors.Is(err, store.ErrReplaced):
 		return err
 	case code(err) == codeDiskFull:
-		return &store.RefusedError{Reason: "the disk of the database is full", Cause: err}
+		return driver.NoSpace("the disk of the database is full", err)
 	case code(err) != "", pgconn.SafeToRetry(err), errors.As(err, new(pgx.ErrPreprocessingBatch)):
 		return unavailable(err)
 	}

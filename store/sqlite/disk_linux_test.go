@@ -28,6 +28,7 @@ func TestPutReportsFullDisk(t *testing.T) {
 			var refused *store.RefusedError
 			_, err := putInternal(s, "a", 10, cas)
 			if !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrAmbiguous) ||
+				!errors.Is(err, store.ErrNoSpace) ||
 				!errors.As(err, &refused) || !strings.Contains(refused.Reason, "disk of the store is full") {
 				t.Errorf("Put on a full disk = %v, want a RefusedError that says so", err)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (
@@ -76,7 +77,7 @@ func notWritten(err error) error {
 	reason := ""
 	switch {
 	case errors.Is(err, sqlite3.FULL):
-		reason = "the disk of the store is full: make room on it"
+		return driver.NoSpace("the disk of the store is full: make room on it", err)
 	case errors.Is(err, sqlite3.IOERR_WRITE):
 		reason = "cannot write to the store file: check the user's quota and the disk"
 	case errors.Is(err, sqlite3.READONLY), errors.Is(err, sqlite3.PERM), errors.Is(err, sqlite3.CANTOPEN):

@@ -132,6 +132,9 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	}
 	now := time.Now()
 	took := now.Sub(began)
+	if err == nil || errors.Is(err, errors.ErrUnsupported) {
+		m.unsupported.Store(err != nil)
+	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()

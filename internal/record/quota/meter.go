@@ -15,7 +15,8 @@ import (
 
 // Options configure a [Meter]. Store and Values are required.
 type Options struct {
-	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies.
+	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies. None
+	// does either while they return errors.ErrUnsupported.
 	Store store.Store
 	// Values measures a tenant's Redis values, and reclaims space while it does so.
 	Values func(context.Context, Reclaim) (Usage, error)
@@ -46,11 +47,12 @@ type Meter struct {
 	accounts   sync.Map      // *account by tenant
 	slots      chan struct{} // semaphore for measurements
 
-	nodes    atomic.Int64
-	first    atomic.Bool
-	fullness atomic.Uint64 // math.Float64bits of the store's last report
-	written  atomic.Bool   // a write has arrived since that report
-	reserved atomic.Int64  // when a write was last refused to protect the reserve, in Unix seconds
+	unsupported atomic.Bool // the last measurement returned errors.ErrUnsupported
+	nodes       atomic.Int64
+	first       atomic.Bool
+	fullness    atomic.Uint64 // math.Float64bits of the store's last report
+	written     atomic.Bool   // a write has arrived since that report
+	reserved    atomic.Int64  // when a write was last refused to protect the reserve, in Unix seconds
 
 	life   context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -143,7 +145,7 @@ func (m *Meter) account(tenant string) *account {
 // Status returns the limits that apply to a tenant, and this node's estimate of the classes that have one.
 func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
 	a := m.account(tenant)
-	if a == nil {
+	if a == nil || m.unsupported.Load() {
 		return limits, used
 	}
 	for c := range Internal {
@@ -162,7 +164,7 @@ func (m *Meter) Invalidate(tenant string, kind proto.Kind) {
 // Admit charges the writes of one atomic commit, which must belong to one tenant. If it succeeds, the caller must call
 // Settle after the commit. Admit may wait a few seconds for a measurement or for eviction.
 //
-// It returns a [store.RefusedError] that wraps [ErrExceeded] or store.ErrFull, and then charges nothing. It never
+// It returns a [store.RefusedError] that wraps store.ErrOverQuota or store.ErrFull, and then charges nothing. It never
 // refuses deletes, or updates of existing sessions.
 func (m *Meter) Admit(ctx context.Context, charges ...Charge) error {
 	if m == nil || len(charges) == 0 {
@@ -245,6 +247,9 @@ const (
 
 // makeRoom returns nil once class c has room for growth more bytes.
 func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64) error {
+	if m.unsupported.Load() {
+		return nil
+	}
 	limits, g := a.limits.Load(), a.gauges[classInfo[c].kind]
 	limit, used := limits.Of(c), &a.counters[c]
 	var timeout <-chan time.Time
@@ -271,7 +276,7 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 			need = growth
 		}
 		if !m.measure(a, g, need).succeeds(ctx, timeout) {
-			if used.own()+growth <= limit {
+			if used.own()+growth <= limit || m.unsupported.Load() {
 				return nil // the write fits unless the peers have used the space
 			}
 			break

@@ -84,7 +84,7 @@ func TestMeterEnforcesQuotaAcrossNodes(t *testing.T) {
 					for i := range 5 * records {
 						if err := create(t, all[writer(i)], kind, i); err == nil {
 							stored++
-						} else if !errors.Is(err, ErrExceeded) || stored < records {
+						} else if !errors.Is(err, store.ErrOverQuota) || stored < records {
 							t.Fatalf("after %d records: got %v, want room for %d", stored, err, records)
 						}
 					}
@@ -112,7 +112,7 @@ func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 				{100, 100, false}, {100, 0, false}, {0, 0, false},
 			} {
 				err := all[0].Admit(t.Context(), change(class, c.old, c.new))
-				if errors.Is(err, ErrExceeded) != c.refused {
+				if errors.Is(err, store.ErrOverQuota) != c.refused {
 					t.Errorf("%s from %d to %d bytes: got %v, want refused: %v", class, c.old, c.new, err, c.refused)
 				}
 			}

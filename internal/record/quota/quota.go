@@ -120,17 +120,16 @@ func (c Charge) refusable() bool {
 	return c.New > c.Old && c.Class != Internal && !saved && !c.Exempt
 }
 
-// ErrExceeded is the cause of a [store.RefusedError] for a write that would exceed its tenant's limit.
-var ErrExceeded = errors.New("over quota")
-
 // Refused reports whether a write failed for lack of space, either in its quota or in the store.
-func Refused(err error) bool { return errors.Is(err, ErrExceeded) || errors.Is(err, store.ErrFull) }
+func Refused(err error) bool {
+	return errors.Is(err, store.ErrOverQuota) || errors.Is(err, store.ErrFull)
+}
 
 func exceeded(c Class) error {
 	return &store.RefusedError{
 		Reason: fmt.Sprintf("the tenant is over its quota for %s: delete some data, or raise %s",
 			c, classInfo[c].setting),
-		Cause: ErrExceeded,
+		Cause: store.ErrOverQuota,
 	}
 }
 

@@ -55,6 +55,10 @@ func (m *Meter) survey() {
 		m.alert()
 		alerted := time.Now()
 		for _, found := range m.accounts.Range {
+			if m.unsupported.Load() { // the server may have been upgraded, and one tenant is enough to find out
+				m.measureDue(found.(*account))
+				break
+			}
 			if !m.first.Load() || m.measureDue(found.(*account)) && clock.Sleep(m.life, tenantPause) != nil {
 				break
 			}

@@ -8,7 +8,6 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/record/quota"
 	"klatch/internal/sys/budget"
 	"klatch/store"
 )
@@ -89,7 +88,7 @@ func replyOf(err error) errorReply {
 		return own
 	case errors.Is(err, keyspace.ErrTooLarge):
 		return "ERR string exceeds maximum allowed size (redis-max-bytes)"
-	case errors.Is(err, quota.ErrExceeded):
+	case errors.Is(err, store.ErrOverQuota):
 		return errorf("OOM command not allowed when used memory > 'maxmemory': %s", refused.Reason)
 	case errors.Is(err, store.ErrFull) && refused != nil:
 		return errorf("OOM command not allowed: %s", refused.Reason)

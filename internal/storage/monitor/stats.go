@@ -56,7 +56,7 @@ func outcomeOf(err error) outcome {
 		return outcomeConflict
 	case errors.Is(err, store.ErrTooLarge), errors.Is(err, store.ErrInvalid):
 		return outcomeRefused
-	case errors.Is(err, store.ErrFull):
+	case errors.Is(err, store.ErrFull) && !errors.Is(err, store.ErrNoSpace):
 		return outcomeFull
 	case errors.Is(err, store.ErrAmbiguous):
 		return outcomeAmbiguous

@@ -62,7 +62,7 @@ func (b *broken) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return b.Store.Get(ctx, key)
 }
 
-var errFull = &store.RefusedError{Reason: "the disk of the store is full: make room on it", Cause: errors.New("test")}
+var errFull = &store.RefusedError{Reason: "the disk of the store is full: make room on it", Cause: store.ErrNoSpace}
 
 func (b *broken) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	end, err := b.begin(ctx)

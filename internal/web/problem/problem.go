@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"klatch/internal/record/quota"
 	"klatch/internal/session"
 	"klatch/internal/sys/budget"
 	"klatch/proto"
@@ -160,8 +159,10 @@ func Of(err error) Problem {
 		"The store timed out, or the node is stopping. No changes were made. "+
 			"Try again. If the error persists, see the node's log.")
 	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
-		if errors.Is(err, quota.ErrExceeded) {
+		if errors.Is(err, store.ErrOverQuota) {
 			p.Name, p.Title = "over-quota", "The tenant is over its quota"
+		} else if errors.Is(err, store.ErrFull) {
+			p.Name, p.Title = "store-full", "The store is full"
 		}
 		p.Detail = "No changes were made: " + refused.Reason + ". Try again once this is resolved."
 	}

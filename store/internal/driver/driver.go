@@ -28,6 +28,11 @@ func Usable(ctx, open context.Context) error {
 	return nil
 }
 
+// NoSpace returns the error for a write that was not applied because the database has run out of space.
+func NoSpace(reason string, cause error) *store.RefusedError {
+	return &store.RefusedError{Reason: reason, Cause: fmt.Errorf("%w: %w", store.ErrNoSpace, cause)}
+}
+
 // queueLength is how many writes may wait for a driver's writer.
 const queueLength = 1024
 

@@ -19,7 +19,7 @@ const DiskReserve = 192 << 20
 
 var errNoDisk = &store.RefusedError{
 	Reason: "the disk of the store is full: make room on it",
-	Cause:  fmt.Errorf("less than %d MiB are free", DiskReserve>>20),
+	Cause:  fmt.Errorf("%w: less than %d MiB are free", store.ErrNoSpace, DiskReserve>>20),
 }
 
 var errFull = &store.RefusedError{

@@ -152,9 +152,11 @@ func (n *Node) config(withBucket bool) []byte {
 		config["uri"] = fmt.Sprintf("/pools/default/buckets/%s?bucket_uuid=%s", bucket, n.bucketUUID)
 		config["nodeLocator"] = "vbucket"
 		config["bucketCapabilitiesVer"] = ""
-		config["bucketCapabilities"] = []string{
-			"collections", "durableWrite", "cccp", "cbhello", "touch", "nodesExt", "xattr",
+		capabilities := []string{"collections", "durableWrite", "cccp", "cbhello", "touch", "nodesExt", "xattr"}
+		if n.options.RangeScans {
+			capabilities = append(capabilities, "rangeScan")
 		}
+		config["bucketCapabilities"] = capabilities
 		config["nodes"] = []any{map[string]any{
 			"hostname": fmt.Sprintf("%s:%d", loopback, n.options.MgmtPort),
 			"ports":    map[string]any{"direct": n.options.KVPort},

@@ -23,6 +23,10 @@ func (n *Node) execute(p *memd.Packet, withTokens bool) reply {
 	switch p.Command {
 	case memd.CmdCollectionsGetID:
 		return n.collectionID(p)
+	case memd.CmdRangeScanCreate:
+		return n.createScan(p)
+	case memd.CmdRangeScanContinue, memd.CmdRangeScanCancel:
+		return n.continueScan(p)
 	case memd.CmdCollectionsGetManifest:
 		return reply{value: mustJSON(n.manifest.document())}
 	}

@@ -20,7 +20,7 @@
 // # Limitations
 //
 // There is only one node, so there are no replicas and no rebalancing, and every write is immediately durable;
-// [Node.Replicate] only simulates a failover. TLS, compression, range scans, queries, counters and append are not
+// [Node.Replicate] only simulates a failover. TLS, compression, queries, counters and append are not
 // supported. Sub-document commands can only read a document with its expiry. A new collection is usable immediately,
 // whereas a real cluster takes a moment to propagate it.
 package cbnode

@@ -42,6 +42,9 @@ type Options struct {
 	// clock, in which case the node translates the timestamps that clients send.
 	Now func() time.Time
 
+	// RangeScans enables the range scans of Couchbase Server 7.6, for keys only.
+	RangeScans bool
+
 	// Hook decides what happens to each request. SetHook replaces it.
 	Hook Hook
 }
@@ -57,6 +60,7 @@ type Node struct {
 
 	connections atomic.Uint64
 	requests    atomic.Uint64
+	scans       sync.Map // the remaining keys of each range scan, by its ID
 	perCommand  [256]atomic.Uint64
 	hook        atomic.Pointer[Hook]
 
