@@ -20,10 +20,10 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
 	settle := func() {
 		t.Helper()
-		for range 2 * max(keptIntervals, measureIntervals) {
+		for range 2 * max(keptIntervals, maxPause) {
 			if err := u.work(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -37,7 +37,7 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 			}
 			if time.Since(began) > 20*time.Second {
 				t.Fatalf("want Full() = %t; problems = %+v, used = %d",
-					full, s.peering.Problems.Now(), s.storage.used.Load())
+					full, s.peering.Problems.Now(), s.storage.compacted.Load())
 			}
 		}
 	}
@@ -110,5 +110,69 @@ func TestObserveWarnsBeforeFull(t *testing.T) {
 		if got, err := s.Fullness(t.Context()); err != nil || int64(100*got) != step.percent {
 			t.Errorf("at %d%%: Fullness() = %v, %v", step.percent, got, err)
 		}
+	}
+}
+
+func TestStorageUsed(t *testing.T) {
+	percent := remote.Capacity / 100
+	for _, c := range []struct {
+		name                   string
+		compacted, inUse, want int64 // in percent
+	}{
+		{"growth counts at once", 20, 72, 72},
+		{"also before the first compaction", 0, 72, 72},
+		{"old revisions cannot fill the store", 20, 150, 75},
+		{"records can", 101, 150, 101},
+		{"a running compaction frees space", 101, 30, 30},
+		{"a new leader cannot tell them apart", 0, 150, 0},
+	} {
+		var storage storageState
+		storage.compacted.Store(c.compacted * percent)
+		if got := storage.used(c.inUse*percent) / percent; got != c.want {
+			t.Errorf("%s: used = %d%%, want %d%%", c.name, got, c.want)
+		}
+	}
+}
+
+// Rewriting records that fit must trigger a compaction before the old revisions stop cache writes.
+func TestMaintenanceCompactsBeforeCrowded(t *testing.T) {
+	u, percent := maintenance{store: &Store{}, minGrowth: minGrowth, pause: 1}, remote.Capacity/100
+	for live := int64(1); live <= 65; live++ {
+		u.store.storage.compacted.Store(live * percent)
+		if u.isDue(live*percent+minGrowth-1) || !u.isDue((crowdedPercent-1)*percent) {
+			t.Errorf("with %d%% of records: want a compaction after minGrowth, and before %d%%", live, crowdedPercent)
+		}
+	}
+}
+
+// A crowded store refuses cache writes, so it does not grow. Deletes must free space all the same.
+func TestMaintenanceCompactsCrowdedStoreWithoutGrowth(t *testing.T) {
+	testkit.Integration(t)
+	defer func(old int64) { remote.Capacity = old }(remote.Capacity)
+	remote.Capacity = 4 << 20
+	s := openAlone(t, t.TempDir(), zap.NewNop())
+	defer s.Close()
+	u := maintenance{store: s, member: s.member.Load(), minGrowth: minGrowth}
+	settle := func() (percent int64) {
+		for range keptIntervals + maxPause + 1 {
+			u.member.etcd.Server.Backend().ForceCommit() // updates the size
+			if err := u.work(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return 100 * s.storage.used(u.member.etcd.Server.Backend().SizeInUse()) / remote.Capacity
+	}
+	const records = 32
+	saveEach(t, s, records, 100<<10)
+	if got := settle(); got < crowdedPercent {
+		t.Fatalf("used = %d%%, want at least %d%%", got, crowdedPercent)
+	}
+	for i := range records {
+		if err := s.Delete(t.Context(), session(i), store.Any); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := settle(); got >= crowdedPercent {
+		t.Errorf("used after the deletes = %d%%, want less than %d%%", got, crowdedPercent)
 	}
 }

@@ -88,24 +88,32 @@ func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]
 	return tx.UnsafeRange(schema.Key, from, end, digestBatch)
 }
 
-// withDigest adds digestPath to the peer handler.
-func (m *member) withDigest(peers http.Handler) http.Handler {
+// peerHandler adds digestPath and prefetchPath to etcd's peer handler.
+func (m *member) peerHandler(peers http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != digestPath {
+		switch r.URL.Path {
+		case digestPath:
+			serveRevision(w, r, m.digest)
+		case prefetchPath:
+			serveRevision(w, r, m.prefetch)
+		default:
 			peers.ServeHTTP(w, r)
-			return
 		}
-		var result digest
-		revision, err := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64)
-		if err == nil {
-			result, err = m.digest(r.Context(), revision)
-		}
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(result) // fails only if the peer has disconnected
 	})
+}
+
+// serveRevision responds with the result of call for the revision in the query.
+func serveRevision[T any](w http.ResponseWriter, r *http.Request, call func(context.Context, int64) (T, error)) {
+	var result T
+	revision, err := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64)
+	if err == nil {
+		result, err = call(r.Context(), revision)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(result) // fails only if the peer has disconnected
 }
 
 // comparison is the result of comparing the records of a member with those of the others.

@@ -19,10 +19,12 @@ import (
 // ShrinkLimits lowers the maintenance thresholds and intervals for the duration of the test.
 func ShrinkLimits(t *testing.T) {
 	interval, growth, gain, records, file := maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota
+	kept := keptIntervals
 	t.Cleanup(func() {
+		keptIntervals = kept
 		maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota = interval, growth, gain, records, file
 	})
-	maintenanceInterval, minGrowth, defragThreshold = 100*time.Millisecond, 1<<18, 1<<20
+	maintenanceInterval, keptIntervals, minGrowth, defragThreshold = 100*time.Millisecond, 6, 1<<18, 1<<20
 	remote.Capacity, quota = 4<<20, 16<<20
 }
 
@@ -70,4 +72,18 @@ func Corrupt(data []byte, way string, random *rand.Rand) []byte {
 		panic(way)
 	}
 	return data
+}
+
+// ObservePrefetch passes the values that members prefetch to visit. Call it before starting any.
+func ObservePrefetch(t *testing.T, visit func(value []byte)) {
+	old := prefetchValue
+	t.Cleanup(func() { prefetchValue = old })
+	prefetchValue = visit
+}
+
+// Compact discards the old revisions of the node's cluster.
+func Compact(t *testing.T, node store.Conn) error {
+	s := node.(*Store)
+	m := s.member.Load()
+	return s.compact(t.Context(), m, m.revision(0), time.Minute)
 }

@@ -14,7 +14,7 @@ import (
 // seconds. Releases never set it.
 func init() {
 	wal.SegmentSizeBytes = 512 << 10
-	snapshotEntries = 100
+	snapshotEntries, keptIntervals = 100, 6
 	maintenanceInterval, minGrowth, defragThreshold = 250*time.Millisecond, 1<<19, 2<<20
 	remote.Capacity, quota = 16<<20, 24<<20
 }

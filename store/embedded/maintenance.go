@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -19,10 +18,14 @@ import (
 const (
 	// diskInterval is how often a member checks free disk space. Another program can fill a disk within a second.
 	diskInterval = 100 * time.Millisecond
-	// keptIntervals is the minimum retention of old revisions, in maintenance intervals.
-	keptIntervals = 6
-	// measureIntervals is the number of intervals between compactions while the store is nearly full.
-	measureIntervals = 6
+	// crowdedPercent is the share of the capacity at which package quota stops large cache writes.
+	crowdedPercent = 70
+	// uncompactedPercent is the highest share of the capacity that is reported unless a compaction has confirmed it.
+	uncompactedPercent = 75
+	// A crowded store is compacted again after pauseShare times the duration of the last compaction, or after maxPause
+	// intervals if that is sooner.
+	pauseShare = 10
+	maxPause   = 6
 	// defragIntervals is how many intervals a file must stay fragmented before its member stops to defragment it. The
 	// leader waits longer, so that it goes last and leadership moves only once.
 	defragIntervals       = 2
@@ -35,6 +38,9 @@ var (
 	snapshotEntries uint64 = 1000
 	// maintenanceInterval is how often a member checks its database size.
 	maintenanceInterval = 5 * time.Second
+	// keptIntervals is the minimum retention of old revisions. Package etcd may read them for the duration of an
+	// operation. Under heavy writes, they are most of the database.
+	keptIntervals = 2
 	// minGrowth is how much the database must grow to trigger a compaction, which reads all data.
 	minGrowth int64 = 64 << 20
 	// defragThreshold is how many bytes of the file must be free before the member stops to defragment it.
@@ -47,20 +53,19 @@ var (
 
 // maintenance bounds the database size. etcd retains every revision of a record until it is compacted.
 type maintenance struct {
-	member          *member
-	storage         *storageState
-	minGrowth       int64
-	revisions       []int64 // store revision at each recent interval, oldest first
-	compacted       int64   // bytes in use after the last compaction; 0 if unknown
-	sinceCompaction int     // intervals since the last compaction
-	fragmented      int     // consecutive intervals with a fragmented file
-	sparse          bool    // the member should defragment
+	store      *Store
+	member     *member
+	minGrowth  int64
+	revisions  []int64 // store revision at each recent interval, oldest first
+	pause      int     // intervals until a crowded store is compacted again
+	fragmented int     // consecutive intervals with a fragmented file
+	sparse     bool    // the member should defragment
 }
 
 // maintain runs maintenance on m until ctx is done or the member must be suspended.
 func (s *Store) maintain(ctx context.Context, m *member) {
-	u := maintenance{member: m, storage: &s.storage, minGrowth: minGrowth}
-	defer s.storage.used.Store(0)
+	u := maintenance{store: s, member: m, minGrowth: minGrowth}
+	defer s.storage.compacted.Store(0)
 	defer s.storage.noDisk.Store(false)
 	for looked := time.Now(); clock.Sleep(ctx, diskInterval) == nil; {
 		if s.lacksDisk(ctx, m) {
@@ -108,32 +113,20 @@ func (u *maintenance) work(ctx context.Context) error {
 	}
 	u.revisions = u.revisions[1:]
 	if !leads {
-		u.compacted = 0
-		u.storage.used.Store(0)
+		u.store.storage.compacted.Store(0)
 		return nil
 	}
-	u.sinceCompaction++
-	// When the store is nearly full, compact often so that old revisions do not count toward its capacity. This
-	// starts where package quota stops cache writes: the database may not grow any further, and deletes free no space
-	// without a compaction.
-	crowded := status.DbSizeInUse >= remote.Capacity*7/10
-	nearlyFull := status.DbSizeInUse >= remote.Capacity*3/4
-	if status.DbSizeInUse < u.compacted+max(u.minGrowth, u.compacted/2) &&
-		!(crowded && u.sinceCompaction >= measureIntervals) {
-		if !nearlyFull {
-			u.storage.used.Store(status.DbSizeInUse)
-		} else if u.storage.used.Load() < remote.Capacity*3/4 {
-			u.storage.used.Store(remote.Capacity * 3 / 4) // stops cache writes until the compaction tells more
-		}
+	u.pause = max(0, u.pause-1)
+	if !u.isDue(status.DbSizeInUse) {
 		return nil
 	}
-	revision := u.revisions[0]
+	revision, began := u.revisions[0], time.Now()
 	if status.DbSizeInUse < quota/2 {
 		if revision, err = etcd.Removable(ctx, u.member.client, "", revision); err != nil {
 			return err
 		}
 	}
-	if err := u.member.compact(ctx, revision); err != nil {
+	if err := u.store.compact(ctx, u.member, revision, maintenanceInterval); err != nil {
 		return err
 	}
 	if revision < u.revisions[0] {
@@ -142,9 +135,32 @@ func (u *maintenance) work(ctx context.Context) error {
 	if status, err = u.member.status(ctx); err != nil {
 		return err
 	}
-	u.compacted, u.sinceCompaction = status.DbSizeInUse, 0
-	u.storage.used.Store(u.compacted)
+	u.pause = min(maxPause, int(pauseShare*time.Since(began)/maintenanceInterval))
+	u.store.storage.compacted.Store(status.DbSizeInUse)
 	return nil
+}
+
+// isDue reports whether a database with this many bytes in use needs a compaction.
+func (u *maintenance) isDue(inUse int64) bool {
+	compacted, crowded := u.store.storage.compacted.Load(), remote.Capacity*crowdedPercent/100
+	if inUse >= crowded && u.pause == 0 {
+		return true // the database may have stopped growing, and deletes free no space without a compaction
+	}
+	growth := compacted / 2
+	if compacted < crowded {
+		growth = min(growth, (crowded-compacted)/2) // before old revisions stop cache writes
+	}
+	return inUse >= compacted+max(u.minGrowth, growth)
+}
+
+// used returns how much of a database with this many bytes in use counts toward the capacity, or 0 if that is unknown.
+// Growth since the last compaction may be nothing but old revisions, so it can stop cache writes, but never logins.
+func (r *storageState) used(inUse int64) int64 {
+	compacted, limit := r.compacted.Load(), remote.Capacity*uncompactedPercent/100
+	if compacted == 0 && inUse > limit {
+		return 0
+	}
+	return min(inUse, max(compacted, limit))
 }
 
 // alarms returns the active NOSPACE alarms. While any is raised, etcd accepts only deletes.
@@ -166,7 +182,7 @@ func (u *maintenance) reclaimSpace(
 	ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool,
 ) error {
 	if leads {
-		if err := u.member.compact(ctx, status.Header.Revision); err != nil {
+		if err := u.store.compact(ctx, u.member, status.Header.Revision, maintenanceInterval); err != nil {
 			return err
 		}
 	}
@@ -177,7 +193,7 @@ func (u *maintenance) reclaimSpace(
 	if !leads {
 		return nil
 	}
-	u.storage.used.Store(data.SizeInUse())
+	u.store.storage.compacted.Store(data.SizeInUse())
 	if data.Size() > quota-defragThreshold {
 		return nil
 	}
@@ -187,15 +203,6 @@ func (u *maintenance) reclaimSpace(
 		}
 	}
 	return nil
-}
-
-// compact discards the revisions before the given one, and waits until their pages are free.
-func (m *member) compact(ctx context.Context, revision int64) error {
-	_, err := m.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		return nil
-	}
-	return err
 }
 
 // status returns the member's etcd status.

@@ -46,7 +46,7 @@ func TestMaintenanceBoundsFileSize(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
-	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
 	var sizes []int64
 	for range 50 {
 		saveEach(t, s, 100, 10<<10)
@@ -107,7 +107,7 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{member: s.member.Load(), storage: &s.storage, minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
 	const sessions = 100
 	work := func() {
 		for range 3 * keptIntervals {
@@ -118,7 +118,7 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 		}
 	}
 	work()
-	before, found := s.storage.used.Load(), 0
+	before, found := s.storage.compacted.Load(), 0
 	err := store.Snapshot(t.Context(), s, func(proto.Key, []byte, time.Time) error {
 		if found++; found == 1 {
 			work()
@@ -128,7 +128,7 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	if err != nil || found != sessions {
 		t.Errorf("Snapshot = %d records, %v, want %d", found, err, sessions)
 	}
-	if used := s.storage.used.Load(); used > 3*before {
+	if used := s.storage.compacted.Load(); used > 3*before {
 		t.Errorf("used bytes = %d, want at most three times %d", used, before)
 	}
 }

@@ -81,7 +81,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		}()
 		if m.etcd, err = embed.StartEtcd(config); err == nil {
 			m.client = m.newClient()
-			s.listener.Serve(m.withDigest(etcdhttp.NewPeerHandler(logger, m.etcd.Server)),
+			s.listener.Serve(m.peerHandler(etcdhttp.NewPeerHandler(logger, m.etcd.Server)),
 				v3rpc.Server(m.etcd.Server, nil, nil))
 		}
 		return err

@@ -29,7 +29,11 @@ func (s *Store) state() state {
 		server := m.etcd.Server
 		ctx, cancel := context.WithTimeout(context.Background(), 2*remote.StateTimeout)
 		defer cancel()
-		revision, err := guardContext(ctx, m, func() (int64, error) { return server.KV().Rev(), nil })
+		var inUse int64
+		revision, err := guardContext(ctx, m, func() (int64, error) {
+			inUse = server.Backend().SizeInUse()
+			return server.KV().Rev(), nil
+		})
 		if err != nil { // a hung member is not serving
 			return now
 		}
@@ -37,7 +41,7 @@ func (s *Store) state() state {
 		now.Revision, now.Saved = revision, now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
-		now.Used, now.NoDisk = s.storage.used.Load(), s.storage.noDisk.Load()
+		now.Used, now.NoDisk = s.storage.used(inUse), s.storage.noDisk.Load()
 		now.DiskLatency, _ = s.disk.latency()
 		now.Bypassed, now.Distrusts = s.Bypassed(), s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)

@@ -51,7 +51,7 @@ type Store struct {
 
 // storageState tracks the disk usage and health of the local member.
 type storageState struct {
-	used atomic.Int64 // total record bytes, measured while this node is the leader; 0 if unknown
+	compacted atomic.Int64 // bytes in use after the last compaction, while this node is the leader; 0 if unknown
 
 	noDisk    atomic.Bool // the local disk is full, but the member is needed for quorum
 	suspended atomic.Bool // the member is temporarily stopped
