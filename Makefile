@@ -193,6 +193,15 @@ soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and cha
 overload: e2e-build ## attack every listener of a node that has 512 MiB, and check its memory and another tenant (OVERLOAD=5m)
 	$(E2E) -timeout 60m -run '^TestOverload$$' -v ./e2e -args -overload $(or $(OVERLOAD),5m)
 
+.PHONY: churn
+churn: e2e-build ## rewrite large sessions on embedded storage and SQLite, and check that small ones never pause (CHURN=10m)
+	$(E2E) -timeout 120m -run '^TestChurn$$' -v ./e2e -args -churn $(or $(CHURN),10m) $(ARGS)
+
+.PHONY: quota
+quota: e2e-build ## write five times redis-maxmemory, and check logins, locks, disk use and the hit rate (QUOTA=256, in MiB)
+	$(call need,php redis-server)
+	$(E2E) -timeout 120m -run '^TestQuota' -v ./e2e -args -quota $(or $(QUOTA),256) $(ARGS)
+
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench

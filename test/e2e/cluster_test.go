@@ -122,6 +122,16 @@ func (all nodes) waitWhole() {
 	}
 }
 
+// waitThreeVoters waits until embedded storage tolerates the failure of a node.
+func (all nodes) waitThreeVoters() {
+	testkit.Eventually(all[0].t, maxWait, func() error {
+		if _, status, _ := all[0].command("status"); !strings.Contains(status, "any one of them may fail") {
+			return fmt.Errorf("status = %s, want three voters", status)
+		}
+		return nil
+	})
+}
+
 // launchNodes starts n nodes without waiting for them.
 func launchNodes(t *testing.T, n int, storeURL string, flags ...string) nodes {
 	t.Helper()

@@ -68,12 +68,7 @@ var restorable = map[string]func(t *testing.T) (nodes, []string){
 			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name))
 		}
 		t.Cleanup(all.stop)
-		testkit.Eventually(t, maxWait, func() error {
-			if _, status, _ := all[0].command("status"); !strings.Contains(status, "any one of them may fail") {
-				return fmt.Errorf("status = %s, want three voters", status)
-			}
-			return nil
-		})
+		all.waitThreeVoters()
 		return all, []string{"--store", "cluster:" + first}
 	},
 }
