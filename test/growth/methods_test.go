@@ -4,6 +4,7 @@ package growth_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -19,21 +20,7 @@ import (
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
 	"klatch/session"
-	"klatch/store"
 )
-
-// measured is a store driver for the store that TestMethodGrowth is measuring.
-type measured struct{ store *fake.Store }
-
-func (m *measured) Open(context.Context, store.OpenOptions) (store.Conn, error) { return m.store, nil }
-func (*measured) String() string                                                { return "measured:" }
-func (*measured) Dir() string                                                   { return "" }
-
-var measuredStore measured
-
-func init() {
-	store.Register("measured", func(string) (store.Connector, error) { return &measuredStore, nil })
-}
 
 // fixture is a node with a session, a document and a cache, whose size is len(keys).
 type fixture struct {
@@ -180,22 +167,15 @@ func TestMethodGrowthCoversAllMethods(t *testing.T) {
 	}
 }
 
-const rewritesLevel = "each batch of 1,024 purges reads and rewrites the level that holds the previous batches"
-
-var known = map[string]string{
-	"Cache.Invalidate/input and record":    rewritesLevel,
-	"Cache.InvalidateTag/input and record": rewritesLevel,
-}
-
 // Every method is linear in its input and in the record that it uses. Only List depends on other records.
 func TestMethodGrowth(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		check := func(what string, n int, want growth.Order, at func(n int) (size, records int)) {
 			growth.Check(t, growth.Case{
-				Name: name + "/" + what, N: n, Want: want, Known: known[name+"/"+what],
-				Prepare: func(t *testing.T, s *fake.Store, n int) func() {
+				Name: name + "/" + what, N: n, Want: want,
+				Prepare: func(t *testing.T, _ *fake.Store, n int) func() {
 					size, records := at(n)
-					f := newFixture(t, s, size, records)
+					f := newFixture(t, size, records)
 					return func() {
 						if err := uses[name](f); err != nil {
 							t.Error(err)
@@ -209,18 +189,43 @@ func TestMethodGrowth(t *testing.T) {
 			want = growth.Linear
 		}
 		check("records", 10, want, func(n int) (int, int) { return 1, n })
-		check("input and record", 200, growth.Linear, func(n int) (int, int) { return n, 0 })
+		if !strings.HasPrefix(name, "Cache.Invalidate") { // see TestInvalidateGrowth
+			check("input and record", 200, growth.Linear, func(n int) (int, int) { return n, 0 })
+		}
 	}
 }
 
-func newFixture(t *testing.T, s *fake.Store, size, records int) *fixture {
+// One write purges up to 1024 keys, and rewrites at most the few thousand purges that the store retains. So the cost
+// per key rises once after the first write, and is constant from then on.
+func TestInvalidateGrowth(t *testing.T) {
+	for _, name := range []string{"Cache.Invalidate", "Cache.InvalidateTag", "Cache.InvalidateAll"} {
+		for _, n := range []int{100, 4096} {
+			growth.Check(t, growth.Case{
+				Name: fmt.Sprint(name, "/", n), N: n, Want: growth.Linear,
+				Prepare: func(t *testing.T, _ *fake.Store, n int) func() {
+					f := newFixture(t, 1, 0)
+					f.keys = strings.Fields(growth.Repeat("k#", " ", n))
+					if err := errorOf(f.cache.Get(f.ctx, f.keys[0])); err != nil { // so that no purge is skipped
+						t.Fatal(err)
+					}
+					return func() {
+						if err := uses[name](f); err != nil {
+							t.Error(err)
+						}
+					}
+				},
+			})
+		}
+	}
+}
+
+func newFixture(t *testing.T, size, records int) *fixture {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	measuredStore.store = s
-	node := open(t, klatch.Config{Store: "measured:", Zap: zap.NewNop()})
+	node := open(t, klatch.Config{Store: growth.StoreURL, Zap: zap.NewNop()})
 	f := &fixture{
 		ctx: t.Context(), node: node, sessions: node.Sessions(), documents: node.Documents(),
 		keys: strings.Fields(growth.Repeat("k#", " ", size)), values: map[string]any{},

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -60,8 +59,8 @@ var samples = map[string][]string{
 	"GET /readyz":             {""},
 }
 
-// unmeasured lists the operator routes that only call another component, which the rig does not have.
-var unmeasured = []string{
+// needNode lists the routes that need a whole node. Each has an entry in the growth test of package server.
+var needNode = []string{
 	"GET /v1/overview", "GET /v1/logs", "GET /v1/store/backup", "POST /v1/coherence", "GET /v1/coherence/{id}",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics",
@@ -80,7 +79,7 @@ func TestRouteGrowth(t *testing.T) {
 		if all[route].byCookie {
 			bodies = samples[strings.Replace(route, "/v1/session", "/v1/sessions/{id}", 1)]
 		}
-		if len(bodies) == 0 && !slices.Contains(unmeasured, route) {
+		if len(bodies) == 0 && !slices.Contains(needNode, route) {
 			t.Errorf("%s has no entry in samples", route)
 		}
 		for i, body := range bodies {
@@ -110,14 +109,12 @@ func TestRouteGrowth(t *testing.T) {
 				check("input and record", 200, growth.Linear, func(n int) (data, int) { return data{0, n, 0}, n })
 			case ofTenants:
 				check("input", 10, growth.Linear, func(n int) (data, int) { return data{0, 1, 0}, n })
-			case group.MatchString(body):
+			case strings.Contains(body, "<"):
 				check("input", 100, growth.Linear, func(n int) (data, int) { return data{0, 1, 0}, n })
 			}
 		}
 	}
 }
-
-var group = regexp.MustCompile(`<.*>`)
 
 // prepareRoute stores data and returns a function that sends a request whose group is repeated n times.
 func prepareRoute(r *rig, route, body string, d data, n int) func() {
@@ -157,9 +154,7 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
 		"/v1/events", "/v1/events?topic=tenant").Replace(path)
-	body = group.ReplaceAllStringFunc(body, func(g string) string {
-		return growth.Repeat(strings.Trim(g, "<>"), ",", n)
-	})
+	body = growth.Expand(body, ",", n)
 	return func() {
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second) // ends an event stream
 		defer cancel()

@@ -69,18 +69,8 @@ func (c *Console) Close() {
 // Handler serves the console to browsers. It passes API requests and unknown paths to next.
 func (c *Console) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /assets/", assets())
-	mux.Handle("GET "+loginPath, c.handle(request.showLogin))
-	mux.Handle("POST "+loginPath, c.handle(request.logIn))
-	mux.Handle("POST /logout", c.handle(request.logOut))
-	mux.Handle("POST /sessions/find", c.with(forTenant(access.Admin), request.findSessions))
-	mux.Handle("POST /sessions", c.with(forTenant(access.Admin), request.showAttributes))
-	for _, p := range pages {
-		mux.Handle("GET "+exactly(p.Path), c.with(p.need, p.serve))
-	}
-	for _, a := range actions {
-		mux.Handle("GET "+a.path, c.with(a.need, a.serve))
-		mux.Handle("POST "+a.path, c.with(a.need, a.serve))
+	for pattern, handler := range c.Routes() {
+		mux.Handle(pattern, handler)
 	}
 	console := inbound.LocalOnly(c.Hosts, secure(inbound.SameOrigin(mux)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -91,6 +81,26 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// Routes returns the handlers behind [Console.Handler], by their [http.ServeMux] pattern.
+func (c *Console) Routes() map[string]http.Handler {
+	all := map[string]http.Handler{
+		"GET /assets/":        assets(),
+		"GET " + loginPath:    c.handle(request.showLogin),
+		"POST " + loginPath:   c.handle(request.logIn),
+		"POST /logout":        c.handle(request.logOut),
+		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
+		"POST /sessions":      c.with(forTenant(access.Admin), request.showAttributes),
+	}
+	for _, p := range pages {
+		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)
+	}
+	for _, a := range actions {
+		all["GET "+a.path] = c.with(a.need, a.serve)
+		all["POST "+a.path] = c.with(a.need, a.serve)
+	}
+	return all
 }
 
 func exactly(path string) string {

@@ -59,12 +59,13 @@ var samples = []string{
 
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.
 var (
-	linearInKeys = strings.Fields("keys flushdb flushall")
+	// Nodes share no index or count of the keys, because every write would contend for it.
+	linearInKeys = strings.Fields("keys dbsize randomkey flushdb flushall")
 	// A value is one record, so a command that changes any part of it rewrites all of it.
 	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals hscan")
 
-	knownLinearInKeys  = strings.Fields("scan dbsize randomkey")
+	knownLinearInKeys  = strings.Fields("scan")
 	knownLinearInValue = strings.Fields("hget hmget hexists hstrlen hset hmset hsetnx hdel hincrby hincrbyfloat")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}

@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"math"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -100,6 +101,7 @@ func (c Case) measure(t *testing.T, n int) (spent cost) {
 	synctest.Test(t, func(t *testing.T) {
 		s := fake.NewStore(memory.New(memory.Options{}))
 		t.Cleanup(func() { s.Close() })
+		measured.store = s
 		operation := c.Prepare(t, s, n)
 		synctest.Wait()
 		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // also waits for a running collection
@@ -125,4 +127,11 @@ func Repeat(pattern, sep string, n int) string {
 		copies[i] = strings.ReplaceAll(pattern, "#", fmt.Sprintf("%06d", i))
 	}
 	return strings.Join(copies, sep)
+}
+
+var group = regexp.MustCompile(`<.*?>`)
+
+// Expand replaces each group in angle brackets with n copies of its content, as in [Repeat].
+func Expand(text, sep string, n int) string {
+	return group.ReplaceAllStringFunc(text, func(g string) string { return Repeat(strings.Trim(g, "<>"), sep, n) })
 }

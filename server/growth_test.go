@@ -1,0 +1,170 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
+	"klatch/session"
+)
+
+// routeSample is a request to the admin listener: a method, a target and a body, separated by spaces. A group in angle
+// brackets can repeat, with # standing for its number. ID is a session of the user bob.
+type routeSample struct {
+	request string
+	status  int
+	records growth.Order // the complexity in the number of sessions, documents and tenants
+}
+
+// operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
+var operatorSamples = []routeSample{
+	{`GET /v1/overview`, 200, growth.Constant},
+	{`GET /v1/logs?<after=1@n#&>`, 200, growth.Constant},
+	{`GET /v1/store/backup`, 200, growth.Linear},
+	{`POST /v1/coherence {"samples":5,"after":[<"1s",>"1s"]}`, 202, growth.Constant},
+	{`GET /v1/coherence/<#>`, 200, growth.Constant},
+	{`GET /v1/keyring`, 200, growth.Constant},
+	{`POST /v1/keyring/install {"secret":"<#>"}`, 400, growth.Constant},
+	{`POST /v1/keyring/use {"fingerprint":"<#>"}`, 409, growth.Constant},
+	{`POST /v1/keyring/remove {"fingerprint":"<#>"}`, 409, growth.Constant},
+	{`GET /debug/pprof/threadcreate`, 200, growth.Constant},
+	{`GET /debug/pprof/<#>`, 404, growth.Constant},
+	{`GET /metrics`, 200, growth.Constant},
+}
+
+var consoleSamples = []routeSample{
+	{`GET /assets/<#/>`, 404, growth.Constant},
+	{`GET /login?to=</#>`, 200, growth.Constant},
+	{`POST /login to=</#>&token=<#>`, 303, growth.Constant},
+	{`POST /logout`, 303, growth.Constant},
+	{`GET /?<a#&>`, 200, growth.Constant},
+	{`GET /nodes`, 200, growth.Constant},
+	{`GET /nodes/drain?node=n1`, 200, growth.Constant},
+	{`POST /nodes/drain?node=<#>`, 400, growth.Constant},
+	{`GET /nodes/remove?node=n1`, 400, growth.Constant},
+	{`POST /nodes/remove?node=<#>`, 400, growth.Constant},
+	{`GET /nodes/log-level?node=n1&level=warn`, 200, growth.Constant},
+	{`POST /nodes/log-level?node=n1&level=warn`, 502, growth.Constant}, // a Go program controls logging
+	{`GET /sessions?id=ID`, 200, growth.Constant},
+	{`GET /sessions?user=bob`, 200, growth.Constant},
+	{`POST /sessions?id=ID`, 200, growth.Constant},
+	{`POST /sessions/find text=bob`, 303, growth.Constant},
+	{`POST /sessions/find text=<c#%3D1%3B>`, 200, growth.Constant},
+	{`GET /sessions/end?user=<#>`, 200, growth.Constant},
+	{`POST /sessions/end?id=ID`, 200, growth.Constant},
+	{`POST /sessions/end?user=bob`, 200, growth.Constant},
+	{`GET /cache?url=http://shop.test</#>`, 200, growth.Constant},
+	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
+	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
+	{`GET /requests`, 200, growth.Constant},
+	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
+	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
+}
+
+func TestRouteGrowthCoversTheConsole(t *testing.T) {
+	servers, _ := openNode(t, "memory:")
+	missing, mux := servers.host.console.Routes(), http.NewServeMux()
+	for pattern, handler := range missing {
+		mux.Handle(pattern, handler)
+	}
+	for _, sample := range consoleSamples {
+		_, pattern := mux.Handler(sample.expand(t.Context(), "", 1))
+		delete(missing, pattern)
+	}
+	for pattern := range missing {
+		t.Errorf("%s has no entry in consoleSamples", pattern)
+	}
+}
+
+// Every route is linear in its input and in the user and session that it shows.
+func TestRouteGrowth(t *testing.T) {
+	for _, sample := range slices.Concat(operatorSamples, consoleSamples) {
+		check := func(what string, n int, want growth.Order, at func(n int) (records, size int)) {
+			growth.Check(t, growth.Case{
+				Name: sample.request + " " + what, N: n, Want: want,
+				Prepare: func(t *testing.T, _ *fake.Store, n int) func() {
+					records, size := at(n)
+					return sample.prepare(t, records, size)
+				},
+			})
+		}
+		check("records", 10, sample.records, func(n int) (int, int) { return n, 1 })
+		if strings.Contains(sample.request, "<") || strings.Contains(sample.request, " /sessions") {
+			check("input and record", 100, growth.Linear, func(n int) (int, int) { return 0, n })
+		}
+	}
+}
+
+func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request {
+	parts := strings.Split(strings.ReplaceAll(growth.Expand(s.request, "", n), "=ID", "="+id)+" ", " ")
+	r := httptest.NewRequestWithContext(ctx, parts[0], "http://localhost"+parts[1], strings.NewReader(parts[2]))
+	r.RemoteAddr = "127.0.0.1:1"
+	if slices.Contains(consoleSamples, s) {
+		r.Header.Set("Accept", "text/html")
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	return r
+}
+
+// prepare starts a node with the given number of records of each kind, and returns a function that sends the request.
+func (s routeSample) prepare(t *testing.T, records, size int) func() {
+	servers, node := openNode(t, growth.StoreURL)
+	ctx, admin := t.Context(), servers.host.handler("admin")
+	send := func(s routeSample, id string, n int) {
+		w := httptest.NewRecorder()
+		// A repeated group may exceed a limit, which must be cheap too.
+		if admin.ServeHTTP(w, s.expand(ctx, id, n)); w.Code != s.status && n == 1 {
+			t.Errorf("%.80s = %d %.2000s, want %d", s.request, w.Code, w.Body, s.status)
+		}
+	}
+	create := func(draft session.Draft) (id string) {
+		created, _, err := node.Sessions().Create(ctx, draft)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return created.ID()
+	}
+	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", records)) {
+		create(session.Draft{User: name})
+		send(routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
+	}
+	if records > 0 {
+		send(routeSample{request: `PUT /v1/tenants {"tenants":[` +
+			growth.Repeat(`{"name":"r#","hosts":["r#.test"]}`, ",", records) + "]}", status: 200}, "", 1)
+	}
+	values := map[string]any{}
+	for name := range strings.FieldsSeq(growth.Repeat("a#", " ", size)) {
+		values[name] = 1
+	}
+	for range size / 10 {
+		create(session.Draft{User: "bob"})
+	}
+	id := create(session.Draft{User: "bob", Values: values})
+	time.Sleep(time.Second) // the node reports its load once a second
+	return func() { send(s, id, size) }
+}
+
+func openNode(t *testing.T, store string) (*Server, *klatch.Node) {
+	servers := New(Options{})
+	node, err := klatch.Open(klatch.Config{
+		Name: "n1", Store: store, Servers: servers, Origin: "http://127.0.0.1:1", Zap: zap.NewNop(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return servers, node
+}
