@@ -22,6 +22,8 @@ type Member struct {
 	Meta    proto.NodeMeta
 	Self    bool
 	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
+
+	Incarnation uint64 // see [proto.Sender]
 }
 
 // StateName returns the state shown to operators: the name of the member's NodeState, or "vanished" if it has failed.
@@ -341,6 +343,7 @@ func (m *members) list() []Member {
 func (m *members) member(p *peer, alive bool) Member {
 	return Member{
 		Name: p.sender.Node, Address: p.address().String(), Meta: p.meta, Self: p.sender == m.self, Alive: alive,
+		Incarnation: p.sender.Incarnation,
 	}
 }
 

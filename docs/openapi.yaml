@@ -1001,6 +1001,7 @@ paths:
       operationId: getStamps
       security: [{ token: [read] }]
       summary: Get the current epoch, and check an object against the purge generations
+      description: A write through the proxy is recorded here only if a node's proxy may have cached its URL.
       parameters:
         - name: fetched
           in: query

@@ -196,7 +196,13 @@ func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) (unconfirmed []s
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
 	}
-	return c.invalidate(ctx, scopes)
+	var needed []string
+	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
+		if len(needed) > 0 || c.purges.MayBeCached(ctx, c.space, chunk...) { // pay for one failed poll at most
+			needed = append(needed, chunk...)
+		}
+	}
+	return c.invalidate(ctx, needed)
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.

@@ -159,6 +159,9 @@ func (c *Cache[K, V]) owner(nodes []string, key K) string {
 // run executes the loads and finishes their flights.
 func (c *Cache[K, V]) run(ctx context.Context, nodes []string, loads map[K]*flight[V], maxAge time.Duration) {
 	j := job[K, V]{Cache: c, flights: loads, maxAge: maxAge}
+	for key := range loads {
+		c.purges.Track(c.space, keyScope(key))
+	}
 	_, err := c.purges.View(ctx, c.space)
 	if j.inSync = err == nil; j.inSync {
 		j.epoch, err = c.purges.Current(ctx, c.space)

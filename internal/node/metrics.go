@@ -91,8 +91,11 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 
 	purges := n.purges.Stats()
 	out.Counters("klatch_purges_total",
-		"Purges issued here, applied from peers, or compacted.",
-		"event", metrics.Counts{"issued": purges.Purged, "applied": purges.Applied, "compacted": purges.Compactions})
+		"Purges issued here, skipped because no node had fetched the object, applied from peers, or compacted.",
+		"event", metrics.Counts{
+			"issued": purges.Purged, "skipped": purges.Skipped, "applied": purges.Applied,
+			"compacted": purges.Compactions,
+		})
 	out.Counter("klatch_purge_reads_total",
 		"Reloads of a tenant's purges from the store after a possible gap.",
 		purges.Reads)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
@@ -85,6 +86,7 @@ func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.
 	if err != nil {
 		return 0, err
 	}
+	at.purges.Track("shop", scope)
 	o := object{epoch, e.origin.get(scope)}
 	time.Sleep(way)
 	e.keep(at, scope, o)
@@ -143,15 +145,18 @@ func purgeUnderFaults(t *testing.T, seed uint64) (gets int, o *origin) {
 	o = &origin{content: map[string]int{}}
 	e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
 	until := time.Now().Add(chaosTime)
-	counts := make([]int, 6)
+	counts := make([]int, 8)
 	var clients sync.WaitGroup
 	for i := range counts {
 		random := rand.New(rand.NewPCG(seed, uint64(i+1)))
 		clients.Go(func() {
 			for time.Now().Before(until) {
 				node := r.nodes[random.IntN(len(r.nodes))]
-				scope := fmt.Sprint("tag:", random.IntN(4))
-				if random.IntN(20) == 0 {
+				scope, purgeOneIn := fmt.Sprint("tag:", random.IntN(4)), 20
+				if i >= 6 { // URLs that few nodes have fetched, or none, so that some purges are skipped
+					scope, purgeOneIn = fmt.Sprint("url:/", random.IntN(100)), 2
+				}
+				if random.IntN(purgeOneIn) == 0 {
 					o.purge(node, scope)
 				} else if e.fetchAndVerify(t, node, scope, time.Duration(random.Int64N(int64(50*time.Millisecond)))) {
 					counts[i]++
@@ -181,7 +186,11 @@ func (o *origin) purge(at *chaosNode, scope string) {
 		return
 	}
 	content := o.change(scope)
-	receipt, err := engine.purges.Purge(context.Background(), "shop", scope)
+	var receipt purge.Receipt
+	var err error
+	if !strings.HasPrefix(scope, "url:") || engine.purges.MayBeCached(context.Background(), "shop", scope) {
+		receipt, err = engine.purges.Purge(context.Background(), "shop", scope)
+	}
 	if err != nil || engine.store.dead.Load() {
 		return // a failed purge guarantees nothing
 	}
@@ -233,6 +242,33 @@ func TestPurgeBurstsOnAllNodes(t *testing.T) {
 		purgers.Wait()
 		if len(o.purges) != clients*each {
 			t.Errorf("%d purges succeeded, want %d", len(o.purges), clients*each)
+		}
+	})
+}
+
+// Purges of URLs that no node has fetched are skipped, also after a node has restarted.
+func TestPurgeOfUnfetchedURLIsSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
+		o := &origin{content: map[string]int{}}
+		e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
+		for round := range 2 {
+			const urls = 50
+			purges := r.nodes[0].running().purges
+			before := purges.Stats().Purged
+			e.fetchAndVerify(t, r.nodes[2], "url:/", 0)
+			for n := range urls {
+				o.purge(r.nodes[0], fmt.Sprint("url:/", round*urls+n))
+			}
+			if got := purges.Stats().Purged - before; got > 1 {
+				t.Errorf("round %d: %d of %d purges were written, want at most 1", round, got, urls)
+			}
+			o.purge(r.nodes[0], "url:/")
+			time.Sleep(time.Nanosecond) // origin.check covers requests that begin after the purge
+			e.fetchAndVerify(t, r.nodes[2], "url:/", 0)
+			r.nodes[2].leave()
+			r.nodes[2].start()
+			r.awaitWhole(30 * time.Second)
 		}
 	})
 }

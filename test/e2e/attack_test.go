@@ -349,6 +349,11 @@ func writesToManyURLs(t *testing.T, s *site) {
 	if written != writers {
 		t.Fatalf("%d of %d writers succeeded", written, writers)
 	}
+	skipped := s.nodes[0].counter("klatch_purges_total", `event="skipped"`)
+	t.Logf("%d purges skipped, %d written", skipped, s.nodes[0].counter("klatch_purges_total", `event="issued"`))
+	if skipped == 0 {
+		t.Error("want purges of URLs that no node has fetched to be skipped")
+	}
 	get("/kept")
 	if after := s.origin.count("/kept"); after != before {
 		t.Errorf("writes to other URLs removed this page from the cache: the origin got %d more requests", after-before)

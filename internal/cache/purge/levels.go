@@ -140,7 +140,8 @@ func (l levels) Put(
 		return t.last, err
 	}
 	link := proto.PurgeLink{Level: level, Epoch: rec.Epoch}
-	head := proto.PurgeRecord{Epoch: rec.Epoch, Floor: rec.Floor, Older: link}
+	head := proto.PurgeRecord{Epoch: rec.Epoch, Floor: rec.Floor, Older: link, Holders: w.Value.Holders}
+	rec.Holders = nil
 	options := store.PutOptions{CAS: store.Any, TTL: store.Forever, Durable: true}
 	changes := []store.Change{
 		{Verb: store.Put, Key: w.Key, Value: head.Encode(), PutOptions: options},

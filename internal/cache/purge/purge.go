@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"klatch/internal/record"
 	"klatch/internal/sys/batch"
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -19,6 +21,10 @@ const (
 
 	// maxWaiting limits the pending Purge calls per tenant.
 	maxWaiting = 1024
+
+	// paceInterval and paceBurst limit the writes of PurgePaced per tenant.
+	paceInterval = 20 * time.Millisecond
+	paceBurst    = 50
 )
 
 // Receipt is the result of Purge.
@@ -30,11 +36,19 @@ type Receipt struct {
 	Unconfirmed []string
 }
 
-// request is a Purge call waiting to be committed and acknowledged by peers.
+// change is what a write does to a tenant's head.
+type change struct {
+	Scopes []string       // to purge
+	Join   []proto.Sender // to add to the holders, if there are any
+	Enroll bool           // list all members as holders, if there are none
+}
+
+// request is a queued call, usually of Purge, which waits to be committed and acknowledged by peers.
 type request struct {
 	batch.Request
-	scopes    []string
+	change
 	forwarded bool // by a peer, which announces the purge itself
+	paced     bool
 
 	outcome     outcome // set before Finish, like unconfirmed
 	unconfirmed []string
@@ -47,16 +61,26 @@ type request struct {
 // It fails with ErrInvalid, ErrBusy, ErrClosed or a store error. After store.ErrAmbiguous, the purge may have been
 // applied or may still be. Retrying is safe.
 func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
-	one := &request{scopes: scopes}
-	if err := r.submit(ctx, tenant, one); err != nil {
+	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}})
+}
+
+// PurgePaced is like [Register.Purge], for purges that anonymous clients cause. However many there are, this node makes
+// at most one write per paceInterval for them, after a burst. Each write serves all calls that are waiting.
+func (r *Register) PurgePaced(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}, paced: true})
+}
+
+func (r *Register) purge(ctx context.Context, tenant string, one *request) (Receipt, error) {
+	if err := validate(one.Scopes); err != nil {
+		return Receipt{}, err
+	}
+	if err := r.enqueue(ctx, r.tenant(tenant), one); err != nil {
 		return Receipt{}, err
 	}
 	return Receipt{one.outcome.Epoch, one.unconfirmed}, nil
 }
 
-// submit validates and queues a request, and waits until it is finished.
-func (r *Register) submit(ctx context.Context, tenant string, one *request) error {
-	scopes := one.scopes
+func validate(scopes []string) error {
 	if len(scopes) == 0 || len(scopes) > MaxScopes {
 		return fmt.Errorf("%w: %d scopes: use 1 to %d", ErrInvalid, len(scopes), MaxScopes)
 	}
@@ -65,15 +89,24 @@ func (r *Register) submit(ctx context.Context, tenant string, one *request) erro
 			return fmt.Errorf("%w: %.32q... is longer than %d bytes", ErrInvalid, scope, MaxScopeBytes)
 		}
 	}
-	t := r.tenant(tenant)
-	idle, err := t.queue.Add(one)
+	return nil
+}
+
+// enqueue queues a request for the tenant's next write, and waits until it is finished.
+func (r *Register) enqueue(ctx context.Context, t *tenant, one *request) error {
+	return r.submit(ctx, t.queue, one, func() { r.commit(t) })
+}
+
+// submit queues a request, starts the worker if the queue was idle, and waits until the request is finished.
+func (r *Register) submit(ctx context.Context, queue *batch.Queue[*request], one *request, worker func()) error {
+	idle, err := queue.Add(one)
 	if errors.Is(err, batch.ErrFull) {
 		return ErrBusy
 	} else if err != nil {
 		return err
 	}
-	if idle && !r.tasks.Go(func() { r.commit(t) }) {
-		t.queue.Close(ErrClosed)
+	if idle && !r.tasks.Go(worker) {
+		queue.Close(ErrClosed)
 	}
 	select {
 	case err := <-one.Done():
@@ -83,25 +116,26 @@ func (r *Register) submit(ctx context.Context, tenant string, one *request) erro
 	}
 }
 
-// nextBatch dequeues as many purges as fit in one write. If there are none, the worker must exit.
-func (t *tenant) nextBatch() []*request {
+// nextBatch dequeues as many requests as fit in one write. If there are none, the worker must exit.
+func nextBatch(queue *batch.Queue[*request]) []*request {
 	scopes := 0
-	return t.queue.Take(nil, func(one *request) bool {
-		scopes += len(one.scopes)
+	return queue.Take(nil, func(one *request) bool {
+		scopes += len(one.Scopes)
 		return scopes <= MaxScopes
 	})
 }
 
 // commit writes the queued purges in batches. It writes the next batch while peers acknowledge the previous one.
 func (r *Register) commit(t *tenant) {
-	for group := t.nextBatch(); group != nil; group = t.nextBatch() {
+	for group := nextBatch(t.queue); group != nil; group = nextBatch(t.queue) {
+		paced := !slices.ContainsFunc(group, func(one *request) bool { return !one.paced })
 		written, err := r.writeOrForward(t, group)
 		if err == nil && t.queue.Len() > 0 {
 			t.contendedAt = r.engine.Now()
 		}
 		var own []*request
 		for _, one := range group {
-			if one.outcome = written; one.forwarded || err != nil {
+			if one.outcome = written; one.forwarded || err != nil || len(one.Scopes) == 0 && written.Floor == 0 {
 				one.Finish(err)
 			} else {
 				own = append(own, one)
@@ -110,21 +144,34 @@ func (r *Register) commit(t *tenant) {
 		if own != nil {
 			r.announce(t, written, own)
 		}
+		if paced {
+			r.pace(t)
+		}
 	}
 }
 
-// scopesOf returns the sorted, distinct scopes of the requests.
-func scopesOf(group []*request) (scopes []string) {
-	for _, one := range group {
-		scopes = append(scopes, one.scopes...)
+// pace counts a paced write, and pauses if it exceeded the rate (the generic cell rate algorithm).
+func (r *Register) pace(t *tenant) {
+	t.pacedUntil = time.Now().Add(max(time.Until(t.pacedUntil), 0) + paceInterval)
+	if pause := time.Until(t.pacedUntil) - paceBurst*paceInterval; pause > 0 {
+		_ = clock.Sleep(r.life, pause) // after Close, the next write fails
 	}
-	slices.Sort(scopes)
-	return slices.Compact(scopes)
+}
+
+// merge combines the changes of the requests. Its scopes are sorted and distinct.
+func merge(group []*request) (all change) {
+	for _, one := range group {
+		all.Scopes, all.Join = append(all.Scopes, one.Scopes...), append(all.Join, one.Join...)
+		all.Enroll = all.Enroll || one.Enroll
+	}
+	slices.Sort(all.Scopes)
+	all.Scopes = slices.Compact(all.Scopes)
+	return all
 }
 
 // announce notifies the peers of written purges, and finishes the requests in the background once they have confirmed.
 func (r *Register) announce(t *tenant, written outcome, group []*request) {
-	scopes := scopesOf(group)
+	scopes := merge(group).Scopes
 	items := written.notifications(t.name, scopes)
 	r.stats.purged.Add(uint64(len(scopes)))
 	r.recent.add(items)
@@ -143,7 +190,7 @@ func (r *Register) announce(t *tenant, written outcome, group []*request) {
 // write records the purge in the store and locally. If the store's reply is lost, it retries with a higher epoch, which
 // is harmless. It returns only an epoch known to be stored, since any other may later be reused for different scopes.
 // Before each attempt it calls yield, and fails with errForward if that returns true.
-func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome, error) {
+func (r *Register) write(t *tenant, c change, yield func() bool) (outcome, error) {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	var before proto.PurgeRecord
@@ -152,7 +199,7 @@ func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome
 			return nil, errForward
 		}
 		before = old
-		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, scopes)}, nil
+		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, c)}, nil
 	}
 	next, err := record.Update(ctx, levels{r.records, r, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
@@ -167,15 +214,16 @@ func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome
 	return written, nil
 }
 
-// nextHead returns head with new generations for scopes, which must be sorted.
-func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
-	known, floor := t.known(), r.floor.Load()
-	epoch := max(head.Epoch, known, floor) + 1
+// nextHead returns head after a change, whose scopes must be sorted.
+func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, c change) proto.PurgeRecord {
+	known, scopes := t.known(), c.Scopes
+	epoch := max(head.Epoch, known, r.floor.Load()) + 1
 	_, all := slices.BinarySearch(scopes, whole)
-	if all || head.Epoch < known || head.Floor < floor { // the last two mean the store has lost purges
+	if all || r.lostPurges(head, known) {
 		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}
 	}
 	next := proto.PurgeRecord{Epoch: epoch, Floor: head.Floor, Older: head.Older}
+	next.Holders = r.nextHolders(head.Holders, c)
 	for _, g := range head.Generations {
 		if _, again := slices.BinarySearch(scopes, g.Scope); !again {
 			next.Generations = append(next.Generations, g)
@@ -186,6 +234,11 @@ func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, scopes []string) 
 		next.Generations = append(next.Generations, proto.Generation{Scope: scope, Epoch: epoch, Time: now})
 	}
 	return next
+}
+
+// lostPurges reports whether head shows that the store has lost purges. known is an epoch that was seen there before.
+func (r *Register) lostPurges(head proto.PurgeRecord, known uint64) bool {
+	return head.Epoch < known || head.Floor < r.floor.Load()
 }
 
 // outcome is the result of writing a batch of purges.

@@ -38,12 +38,16 @@ type tenant struct {
 	droppedAt    uint64               // value of received when a notification was last dropped
 	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
-	queue *batch.Queue[*request] // pending purges
+	queue  *batch.Queue[*request] // pending purges
+	polls  *batch.Queue[*request] // pending calls of MayBeCached
+	used   atomic.Bool            // a read has succeeded, so this node may have objects
+	enroll atomic.Bool            // a poll found no holders, so the next write should list them
 
 	// The queue worker owns these fields.
 	last            *record.Entry[proto.PurgeRecord] // this node's last write
 	contendedAt     time.Time                        // last conflict, or last write that others were queued behind
 	forwardFailedAt time.Time
+	pacedUntil      time.Time // when the paced writes so far would end if they were evenly spaced
 }
 
 // announced is a generation received in a notification.

@@ -66,7 +66,12 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	}
 	scopes = scopes[:min(len(scopes), purge.MaxScopes)]
 	// The write has been applied, so the purge must survive a client disconnect.
-	receipt, err := p.opts.Purges.Purge(context.WithoutCancel(client.Context()), tenant, scopes...)
+	ctx := context.WithoutCancel(client.Context())
+	if len(outdated.Groups) == 0 && !p.opts.Purges.MayBeCached(ctx, tenant, scopes...) { // groups are not tracked
+		p.announceChange(tenant, paths)
+		return ""
+	}
+	receipt, err := p.opts.Purges.PurgePaced(ctx, tenant, scopes...)
 	if err == nil {
 		p.announceChange(tenant, paths)
 		if len(receipt.Unconfirmed) == 0 {
@@ -106,7 +111,7 @@ func (p *Proxy) retryPurge(ctx context.Context, tenant string, scopes, paths []s
 	defer cancel()
 	defer context.AfterFunc(p.life, cancel)()
 	for clock.Sleep(ctx, purgePause) == nil {
-		if _, err := p.opts.Purges.Purge(ctx, tenant, scopes...); err == nil {
+		if _, err := p.opts.Purges.PurgePaced(ctx, tenant, scopes...); err == nil {
 			p.announceChange(tenant, paths)
 			return
 		}
