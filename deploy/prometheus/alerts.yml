@@ -12,15 +12,15 @@ groups:
           summary: "Prometheus cannot scrape any klatch node."
           runbook: docs/reference/alerts.md#klatchallnodesdown
 
-      - alert: KlatchScrapeFails
+      - alert: KlatchTargetDown
         expr: up{job="klatch"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
-          runbook: docs/reference/alerts.md#klatchscrapefails
+          runbook: docs/reference/alerts.md#klatchtargetdown
 
-      # Load balancers send no requests in this state, so KlatchErrors does not fire.
+      # Load balancers send no requests in this state, so KlatchHighErrorRate does not fire.
       - alert: KlatchNoNodeReady
         expr: max by (job) (klatch_ready) == 0
         for: 1m
@@ -49,20 +49,20 @@ groups:
           summary: "{{ $value }} nodes have crashed or are partitioned."
           runbook: docs/reference/alerts.md#klatchnodedown
 
-      - alert: KlatchNodeFlaps
+      - alert: KlatchNodeCrashLooping
         expr: changes(process_start_time_seconds{job="klatch"}[15m]) >= 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times again within 15 minutes."
-          runbook: docs/reference/alerts.md#klatchnodeflaps
+          runbook: docs/reference/alerts.md#klatchnodecrashlooping
 
-      - alert: KlatchStoreFails
+      - alert: KlatchStoreWritesFailing
         expr: klatch_problem{problem=~"store-down|store-read-only|store-full"} == 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
-          runbook: docs/reference/alerts.md#klatchstorefails
+          runbook: docs/reference/alerts.md#klatchstorewritesfailing
 
       - alert: KlatchPropagationSlow
         expr: >
@@ -74,7 +74,7 @@ groups:
           summary: "{{ $labels.instance }} receives invalidations late, and so reads the store more often."
           runbook: docs/reference/alerts.md#klatchpropagationslow
 
-      - alert: KlatchErrors
+      - alert: KlatchHighErrorRate
         expr: >
           sum by (job, listener) (rate(klatch_http_requests_total{code="5xx"}[5m]))
           / sum by (job, listener) (rate(klatch_http_requests_total[5m])) > 0.05
@@ -82,9 +82,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to the listener {{ $labels.listener }} fail."
-          runbook: docs/reference/alerts.md#klatcherrors
+          runbook: docs/reference/alerts.md#klatchhigherrorrate
 
-      - alert: KlatchLocksWait
+      - alert: KlatchHighLockContention
         expr: >
           sum by (job, instance) (rate(klatch_lease_wait_duration_seconds_sum[5m])) > 5
           or sum by (job, instance) (rate(klatch_leases_total{event="refused"}[5m])) > 0.1
@@ -92,10 +92,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests to {{ $labels.instance }} wait long for locked sessions."
-          runbook: docs/reference/alerts.md#klatchlockswait
+          runbook: docs/reference/alerts.md#klatchhighlockcontention
 
       # Compares the last 15 minutes with the last day, for tenants with at least one request per second.
-      - alert: KlatchHitRateFallen
+      - alert: KlatchLowCacheHitRate
         expr: >
           sum by (job, tenant) (rate(klatch_http_cache_hits_total[15m]))
           / (sum by (job, tenant) (rate(klatch_http_cache_hits_total[15m])) + sum by (job, tenant) (rate(klatch_http_cache_misses_total[15m])) > 1)
@@ -105,31 +105,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cache serves only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
-          runbook: docs/reference/alerts.md#klatchhitratefallen
+          runbook: docs/reference/alerts.md#klatchlowcachehitrate
 
-      - alert: KlatchDiskLow
+      - alert: KlatchLowDiskSpace
         expr: klatch_problem{problem="disk-low"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The disk of the store is nearly full on {{ $labels.instance }}."
-          runbook: docs/reference/alerts.md#klatchdisklow
+          runbook: docs/reference/alerts.md#klatchlowdiskspace
 
-      - alert: KlatchBackupOld
+      - alert: KlatchBackupStale
         expr: time() - klatch_backup_last_success_timestamp_seconds > 2 * klatch_backup_interval_seconds
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no scheduled backup from the last two intervals."
-          runbook: docs/reference/alerts.md#klatchbackupold
+          runbook: docs/reference/alerts.md#klatchbackupstale
 
-      - alert: KlatchCertificateExpires
+      - alert: KlatchCertificateExpiring
         expr: klatch_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          runbook: docs/reference/alerts.md#klatchcertificateexpires
+          runbook: docs/reference/alerts.md#klatchcertificateexpiring
 
       - alert: KlatchProblem
         expr: klatch_problem{problem!~"store-down|store-read-only|store-full|disk-low"} == 1

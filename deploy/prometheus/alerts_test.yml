@@ -47,15 +47,15 @@ tests:
         eval_time: 1h
         exp_samples:
           - {labels: '{alertname="KlatchNodeDown"}', value: 1}
-          - {labels: '{alertname="KlatchNodeFlaps"}', value: 1}
-          - {labels: '{alertname="KlatchStoreFails"}', value: 1}
+          - {labels: '{alertname="KlatchNodeCrashLooping"}', value: 1}
+          - {labels: '{alertname="KlatchStoreWritesFailing"}', value: 1}
           - {labels: '{alertname="KlatchPropagationSlow"}', value: 1}
-          - {labels: '{alertname="KlatchErrors"}', value: 1}
-          - {labels: '{alertname="KlatchLocksWait"}', value: 1}
-          - {labels: '{alertname="KlatchHitRateFallen"}', value: 1}
-          - {labels: '{alertname="KlatchDiskLow"}', value: 1}
-          - {labels: '{alertname="KlatchBackupOld"}', value: 1}
-          - {labels: '{alertname="KlatchCertificateExpires"}', value: 1}
+          - {labels: '{alertname="KlatchHighErrorRate"}', value: 1}
+          - {labels: '{alertname="KlatchHighLockContention"}', value: 1}
+          - {labels: '{alertname="KlatchLowCacheHitRate"}', value: 1}
+          - {labels: '{alertname="KlatchLowDiskSpace"}', value: 1}
+          - {labels: '{alertname="KlatchBackupStale"}', value: 1}
+          - {labels: '{alertname="KlatchCertificateExpiring"}', value: 1}
           - {labels: '{alertname="KlatchProblem"}', value: 1}
 
   - name: all nodes are down
@@ -68,7 +68,7 @@ tests:
         eval_time: 14m
         exp_samples:
           - {labels: '{alertname="KlatchAllNodesDown"}', value: 1}
-          - {labels: '{alertname="KlatchScrapeFails"}', value: 2}
+          - {labels: '{alertname="KlatchTargetDown"}', value: 2}
 
   - name: service discovery has dropped all nodes
     interval: 1m
@@ -90,7 +90,7 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 14m
         exp_samples:
-          - {labels: '{alertname="KlatchScrapeFails"}', value: 1}
+          - {labels: '{alertname="KlatchTargetDown"}', value: 1}
 
   - name: the quorum is lost
     interval: 1m

@@ -244,7 +244,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
 	testkit.Eventually(t, maxWait, func() error { // cluster startup may trigger transient alerts
-		firing, err := p.query(`ALERTS{alertname!~"KlatchDiskLow|KlatchCertificateExpires"}`)
+		firing, err := p.query(`ALERTS{alertname!~"KlatchLowDiskSpace|KlatchCertificateExpiring"}`)
 		if err != nil || len(firing) > 0 {
 			return fmt.Errorf("alerts without a fault: %v, %v", firing, err)
 		}
