@@ -80,6 +80,9 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	}
 
 	for i := range 450 {
+		if i == 1 {
+			continue // it expires by itself
+		}
 		if err := s.Delete(t.Context(), session(i), store.Any); err != nil {
 			t.Fatal(err)
 		}

@@ -61,14 +61,16 @@ type handover struct {
 // awaitStart sets h.self to the member of this node. If the member is still starting and the others have no quorum
 // without it, awaitStart waits for it. It leaves h.self 0 if there is nothing to hand over.
 func (h *handover) awaitStart(ctx context.Context) error {
+	alone := true // one missed poll does not prove that the others have stopped
 	for h.self = h.served.Load(); h.self == 0 && hasCurrentMember(h.dir); h.self = h.served.Load() {
 		if h.observe(ctx, nil); h.served.Load() != 0 {
 			continue
 		}
+		alone = alone && len(h.states) == 1
 		switch late := time.Since(h.began) > absenceTimeout || ctx.Err() != nil; {
 		case h.leader != 0 && hasQuorum(h.peers, isUp):
 			return nil
-		case len(h.states) == 1 || late && !h.joining && count(h.peers, isActive) == 0:
+		case alone || late && !h.joining && count(h.peers, isActive) == 0:
 			h.logger.Warn("this node stops before it has reached a quorum: "+
 				"the restart of the cluster may need its disk", zap.String("dir", h.dir))
 			return nil
@@ -160,7 +162,7 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 
 // poll returns the states of all nodes known to this node or to any node that responds.
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
-	own, members := h.state(), slices.Concat(h.peers, listed)
+	own, members := h.state(), slices.Concat(listed, h.peers) // listed knows which members have returned
 	states, polled := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
 	for range 2 { // the second round queries the nodes that only others know
 		known := slices.Concat(h.Others(members), slices.Collect(maps.Keys(h.nodes)))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"klatch/internal/sys/clock"
 	"klatch/store"
@@ -73,6 +75,8 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
 	m := &member{failed: failed, trusted: trusted}
+	var peerHandler http.Handler
+	var clientServer *grpc.Server
 	err = m.do(func() (err error) {
 		defer func() {
 			if cause := recover(); cause != nil { // the files stay locked, so a second start would hang
@@ -81,14 +85,15 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 		}()
 		if m.etcd, err = embed.StartEtcd(config); err == nil {
 			m.client = m.newClient()
-			s.listener.Serve(m.peerHandler(etcdhttp.NewPeerHandler(logger, m.etcd.Server)),
-				v3rpc.Server(m.etcd.Server, nil, nil))
+			peerHandler = m.peerHandler(etcdhttp.NewPeerHandler(logger, m.etcd.Server))
+			clientServer = v3rpc.Server(m.etcd.Server, nil, nil)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start the store: %w", err)
 	}
+	s.listener.Serve(peerHandler, clientServer) // not in the call above, which may go on after the member has failed
 	return m, nil
 }
 
