@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"golang.org/x/time/rate"
 
 	"klatch/internal/node"
@@ -56,6 +57,13 @@ func anonymous(next http.Handler) http.Handler {
 		preauth.Authenticated(r)
 		next.ServeHTTP(w, r)
 	})
+}
+
+// requestLogger returns a logger for messages that every request can cause. It writes each at most ten times a second.
+func (h *host) requestLogger() *zap.Logger {
+	return h.logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+		return zapcore.NewSamplerWithOptions(core, time.Second, 10, 0)
+	}))
 }
 
 // connectionLog receives net/http's connection errors, such as failed TLS handshakes. It is rate-limited so that

@@ -19,7 +19,7 @@ func (h *host) startProxy() (err error) {
 		return nil
 	}
 	h.proxy, err = proxy.New(proxy.Options{
-		Purges: h.Purges, Peers: h.Bus, Node: h.config.Name, Now: h.Now, Logger: h.logger,
+		Purges: h.Purges, Peers: h.Bus, Node: h.config.Name, Now: h.Now, Logger: h.requestLogger(),
 		Trusted: h.config.TrustedProxies, Purgers: h.config.PurgeFrom,
 		Timeout: h.config.OriginTimeout, MaxConnections: h.config.OriginConnections,
 		Policy: httpcache.New(h.config.Cache.Policy), MaxBytes: h.config.Cache.MaxBytes,

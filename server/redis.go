@@ -15,7 +15,8 @@ import (
 // serveRedis serves Redis clients on socket until Shutdown.
 func (h *host) serveRedis(socket net.Listener) {
 	options := redis.Options{
-		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions, Logger: h.logger,
+		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions,
+		Logger:  h.requestLogger(),
 		Buffers: h.buffers,
 	}
 	if h.config.APITokens == "" {
