@@ -231,10 +231,14 @@ func text(s *session.Current, name string) string {
 }
 
 func randomText(size int) string {
-	const letters = "abcdefghijklmnopqrstuvwxyz0123456789"
+	const letters, perWord = "abcdefghijklmnopqrstuvwxyz234567", 12 // 5 bits each
 	p := make([]byte, size)
+	var bits uint64
 	for i := range p {
-		p[i] = letters[rand.IntN(len(letters))]
+		if bits /= 32; i%perWord == 0 {
+			bits = rand.Uint64()
+		}
+		p[i] = letters[bits%32]
 	}
 	return string(p)
 }

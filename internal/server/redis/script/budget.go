@@ -2,6 +2,7 @@ package script
 
 import (
 	"context"
+	"runtime"
 	"runtime/metrics"
 	"strings"
 
@@ -102,6 +103,7 @@ func (b *budget) charge(bytes int) {
 
 // poll measures the script, unless the whole process has allocated too little for the script to exceed its grant.
 func (b *budget) poll() {
+	runtime.Gosched() // otherwise every busy script would delay every request by a time slice of 10 ms
 	b.state.frames.forgetTailCalls()
 	headroom := b.granted - b.held - b.reserved - b.retained - int(allocated()-b.baseline)
 	if headroom < minCredit && b.err == nil {
