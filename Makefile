@@ -184,14 +184,14 @@ chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bu
 CHARTS ?= docs/images
 
 .PHONY: soak
-soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h), and chart its resource use: docs/images/soak.svg
+soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h, SEED), and chart its resource use: docs/images/soak.svg
 	$(call need,haproxy nft ip gnuplot)
-	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h)
+	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h) -soak-seed $(or $(SEED),$$(date +%s%N))
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
 .PHONY: overload
-overload: e2e-build ## attack every listener of a node that has 512 MiB, and check its memory and another tenant (OVERLOAD=5m)
-	$(E2E) -timeout 60m -run '^TestOverload$$' -v ./e2e -args -overload $(or $(OVERLOAD),5m)
+overload: e2e-build ## attack every listener of a node that has 512 MiB, then offer ten times its capacity (OVERLOAD=5m)
+	$(E2E) -timeout 60m -run '^TestOverload' -v ./e2e -args -overload $(or $(OVERLOAD),5m)
 
 .PHONY: churn
 churn: e2e-build ## rewrite large sessions on embedded storage and SQLite, and check that small ones never pause (CHURN=10m)

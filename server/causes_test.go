@@ -61,6 +61,7 @@ func TestEveryListenerNamesTheCause(t *testing.T) {
 		{store.ErrFull, "store-full", "-OOM command not allowed: "},
 		{store.ErrNoSpace, "store-full", "-OOM command not allowed: "},
 		{store.ErrOverQuota, "over-quota", "-OOM command not allowed when used memory > 'maxmemory'"},
+		{store.ErrOverloaded, "overloaded", "-TRYAGAIN store overloaded"},
 		{store.ErrUnavailable, "store-unavailable", "-TRYAGAIN store unavailable"},
 	} {
 		injected := c.cause

@@ -50,6 +50,10 @@ var (
 	// drivers do not.
 	ErrOverQuota = errors.New("over quota")
 
+	// ErrOverloaded is returned by a node for an operation that it did not send, because the store cannot keep up. The
+	// error also wraps ErrUnavailable.
+	ErrOverloaded = errors.New("more requests are waiting than the store can serve")
+
 	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.
 	ErrNoStandby = errors.New("no synchronous standby")
 

@@ -308,9 +308,14 @@ func (r *faulty) until(begin time.Time, failure string, check func() error) stri
 	}
 }
 
-// moveStore renames the store's files.
+// moveStore renames the store's files. The database is never in place without its log: a node that saw that would stop
+// using the files for good.
 func (r *faulty) moveStore(from, to string) {
-	for _, suffix := range []string{"", "-wal", "-shm"} {
+	suffixes := []string{"", "-wal", "-shm"}
+	if to == "" {
+		slices.Reverse(suffixes)
+	}
+	for _, suffix := range suffixes {
 		path := filepath.Join(r.storeDir, "klatch.db")
 		if err := os.Rename(path+from+suffix, path+to+suffix); err != nil {
 			r.t.Fatal(err)

@@ -37,6 +37,7 @@ var (
 
 	long        = flag.Bool("long", false, "let the faults of the chaos tests last long")
 	soakFor     = flag.Duration("soak", 0, "how long TestSoak lets random faults happen")
+	soakSeed    = flag.Uint64("soak-seed", 0, "selects the sequence of faults of TestSoak")
 	oldProgram  = flag.String("old", "", "a klatch program of an older release, from which a cluster is upgraded")
 	heldRuns    = flag.Int("held-runs", 3, "how many random faults TestChaosHeldIsLinearizable tries")
 	heldSeed    = flag.Int("held-seed", 0, "the first seed that it tries")

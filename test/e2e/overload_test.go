@@ -102,6 +102,9 @@ func startOverloaded(t *testing.T) overloaded {
 			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin":%q}}`, name, origin.URL),
 			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
 	}
+	deep := strings.Repeat("[", 9000) + strings.Repeat("]", 9000)
+	send(t, http.MethodPut, "http://"+n.admin+"/v1/documents/deep", deep, []int{http.StatusCreated},
+		"Authorization: Bearer hog", "Klatch-Tenant: hog", "Content-Type: application/json")
 	hog, value := n.redisClient("hog"), strings.Repeat("x", 1e6)
 	for i := range hostileKeys {
 		if err := hog("+OK\r\n", "SET", fmt.Sprint(i), value); err != nil {
@@ -121,6 +124,7 @@ type attack struct {
 
 func (n overloaded) attacks() []attack {
 	const head = " HTTP/1.1\r\nHost: hog.example\r\nAuthorization: Bearer hog\r\nKlatch-Tenant: hog\r\n"
+	const allocate = "local s,t=('x'):rep(4000),{} for i=1,1e5 do t[i]={s:byte(1,-1)} end"
 	value := strings.Repeat("x", 1e6)
 	login, keys := redisCommand("AUTH", "hog", "hog"), []string{}
 	for i := range hostileKeys {
@@ -130,7 +134,8 @@ func (n overloaded) attacks() []attack {
 		return []string{login, fmt.Sprintf("*3\r\n$3\r\nSET\r\n$3\r\n%03d\r\n$1000000\r\n", i), value, "\r\n"}
 	}
 	command := func(args ...string) func(int) []string {
-		return func(int) []string { return []string{login, redisCommand(args...)} }
+		request := []string{login, redisCommand(args...)}
+		return func(int) []string { return request }
 	}
 	// repeated pipelines enough requests to fill the socket buffers.
 	repeated := func(format string) func(int) []string {
@@ -140,6 +145,14 @@ func (n overloaded) attacks() []attack {
 		return func(i int) []string {
 			return []string{fmt.Sprintf("PUT /v1/documents/%d%sContent-Length: 1000000\r\n\r\n", i, head), body}
 		}
+	}
+	post := func(path, body string) func(int) []string {
+		request := fmt.Sprintf("POST %s%sContent-Length: %d\r\n\r\n%s", path, head, len(body), body)
+		return func(int) []string { return []string{request} }
+	}
+	fields := make([]string, 800_000)
+	for i := range fields {
+		fields[i] = fmt.Sprint(i)
 	}
 	return []attack{
 		{600, n.redis, true, set},
@@ -154,6 +167,21 @@ func (n overloaded) attacks() []attack {
 		{100, n.api, false, put(value[1:])},
 		{100, n.api, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
 		{100, n.admin, false, put(value[1:])},
+		{20, n.redis, true, command("EVAL", allocate, "0")},
+		{10, n.redis, true, command("EVAL", "while true do end", "0")},
+		{5, n.redis, true, command(append([]string{"HSET", "hash"}, fields...)...)},
+		{10, n.redis, true, command("KEYS", "*")},
+		{200, n.redis, true, func(i int) []string {
+			return []string{login, strings.Repeat(redisCommand("INCR", fmt.Sprint("counter", i)), 1000)}
+		}},
+		{20, n.api, true, repeated("GET /v1/documents/deep" + head + "Accept: text/html\r\nX-Key: %d\r\n\r\n")},
+		{20, n.api, true, post("/v1/sessions", `{"attributes":{"a":[`+strings.Repeat("{},", 300_000)+`{}]}}`)},
+		{100, n.api, true, func(i int) []string {
+			return slices.Repeat(post("/v1/sessions", `{"attributes":{"a":1}}`)(i), 100)
+		}},
+		{20, n.proxy, true, repeated("POST /small?%d" + head + "\r\n")},
+		{200, n.gossip, false, func(int) []string { return nil }},
+		{20, n.gossip, false, func(int) []string { return []string{value} }},
 		{20, n.app, true, repeated("POST /app?attributes=80&size=100%03d" + head + "\r\n")},
 		{20, n.proxy, true, func(i int) []string { return []string{fmt.Sprintf("GET /%d%s\r\n", i, head)} }},
 		{100, n.proxy, false, repeated("GET /%d" + head + "\r\n")},

@@ -27,10 +27,12 @@ func TestSoak(t *testing.T) {
 
 	r, balancer := startFaulty(t)
 	r.pause = 50 * time.Millisecond // an hour of history must fit in memory
+	t.Logf("seed %d", *soakSeed)
+	random := rand.New(rand.NewPCG(*soakSeed, 0))
 	begin, requests, failed, count := time.Now(), 0, 0, 0
 	for time.Since(begin) < *soakFor {
-		f := faults[rand.IntN(len(faults))]
-		r.victim = r.nodes[rand.IntN(3)]
+		f := faults[random.IntN(len(faults))]
+		r.victim = r.nodes[random.IntN(3)]
 		t.Logf("%s: %s happens to %s", time.Since(begin).Round(time.Second), f.name, r.victim.name)
 		clients := f.round(r, balancer.nonsticky)
 		requests, failed, count = requests+clients.requests, failed+len(clients.failures), count+1

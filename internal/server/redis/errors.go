@@ -96,6 +96,8 @@ func replyOf(err error) errorReply {
 		return "TRYAGAIN node overloaded: not enough memory for the command or its reply; command not applied"
 	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR store timed out; write outcome unknown"
+	case errors.Is(err, store.ErrOverloaded):
+		return "TRYAGAIN store overloaded; command not applied"
 	case refused != nil:
 		return errorf("TRYAGAIN write not applied: %s", refused.Reason)
 	case errors.Is(err, store.ErrUnavailable):

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/sys/clock"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -19,15 +20,7 @@ const (
 	retryInterval = 250 * time.Millisecond
 	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
 	probeTimeout = 2 * time.Second
-	// maxInFlight limits concurrent operations, so that requests do not pile up in memory when the store is slow.
-	maxInFlight = 4096
 )
-
-// errBusy is returned for operations beyond maxInFlight.
-var errBusy = &store.RefusedError{
-	Reason: "the store is overloaded: too many requests are waiting for the store",
-	Cause:  errors.New("the store is slow"),
-}
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once
 // and only probes are sent, so no request waits for a failing store, and the store is not overrun when it recovers.
@@ -38,9 +31,10 @@ type breaker struct {
 	now    func() time.Time
 	report func() // called when fault has changed
 
-	refusal  atomic.Pointer[store.RefusedError] // if set, fails all operations; see Store.Refuse
-	fault    atomic.Pointer[fault]              // nil while the store is healthy
-	inFlight atomic.Int32
+	admission admission
+
+	refusal atomic.Pointer[store.RefusedError] // if set, fails all operations; see Store.Refuse
+	fault   atomic.Pointer[fault]              // nil while the store is healthy
 	// lastSuccess is the start time of the last operation that got a response, in Unix nanoseconds. The response time
 	// would be misleading: a store with 5 s of latency may still respond continuously.
 	lastSuccess atomic.Int64
@@ -59,35 +53,46 @@ type fault struct {
 func newBreaker(idle time.Duration, probe func(context.Context) error, now func() time.Time, report func()) *breaker {
 	up := make(chan struct{})
 	return &breaker{
-		idle: idle, probe: probe, now: now, report: report,
+		idle: idle, probe: probe, now: now, report: report, admission: admission{now: now, flows: map[flowID]*flow{}},
 		failed: make(chan error, 1), up: up, markUp: sync.OnceFunc(func() { close(up) }),
 	}
 }
 
-// allow returns the current time if an operation may begin. The caller must then call record when it ends.
-func (b *breaker) allow() (began time.Time, err error) {
+// allow waits until an operation on key may begin. Unless it fails, the caller must call record when the operation
+// ends.
+func (b *breaker) allow(ctx context.Context, key proto.Key, cost int) (permit, error) {
+	if err := b.check(); err != nil {
+		return permit{}, err
+	}
+	p, err := b.admission.enter(ctx, key, cost)
+	if err != nil {
+		return permit{}, err
+	}
+	if err := b.check(); err != nil { // the breaker may have opened during the wait
+		b.admission.leave(p, false)
+		return permit{}, err
+	}
+	return p, nil
+}
+
+// check returns the error with which all operations fail, or nil.
+func (b *breaker) check() error {
 	if refusal := b.refusal.Load(); refusal != nil {
-		return began, refusal
+		return refusal
 	}
-	if f := b.fault.Load(); f != nil && f.open != nil {
-		return began, f.open
+	if f := b.fault.Load(); f != nil {
+		return f.open
 	}
-	if b.inFlight.Add(1) > maxInFlight {
-		b.inFlight.Add(-1)
-		b.suspect(errBusy)
-		return began, errBusy
-	}
-	return b.now(), nil
+	return nil
 }
 
 // record records the outcome of an operation. Failures are ignored if the caller had already given up.
-func (b *breaker) record(ctx context.Context, began time.Time, o outcome, err error) {
-	b.inFlight.Add(-1)
-	switch {
-	case o == outcomeRefused, o == outcomeFull: // the operation did not reach the store
-	case !o.failed():
-		b.lastSuccess.Store(began.UnixNano())
-	case ctx.Err() == nil:
+func (b *breaker) record(ctx context.Context, p permit, o outcome, err error) {
+	responded := !o.failed() && o != outcomeRefused && o != outcomeFull // these two do not reach the store
+	b.admission.leave(p, responded)
+	if responded {
+		b.lastSuccess.Store(p.began.UnixNano())
+	} else if o.failed() && ctx.Err() == nil {
 		b.suspect(err)
 	}
 }
@@ -127,7 +132,7 @@ func (b *breaker) watch(ctx context.Context) {
 // probeDue reports whether no operation has succeeded for too long.
 func (b *breaker) probeDue(now time.Time) bool {
 	since := now.UnixNano() - b.lastSuccess.Load()
-	return since >= int64(b.idle) || since >= int64(checkInterval) && b.inFlight.Load() > 0
+	return since >= int64(b.idle) || since >= int64(checkInterval) && b.admission.busy()
 }
 
 // await waits for checkInterval or for a failed operation, whose error it returns.

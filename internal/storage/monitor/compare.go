@@ -190,7 +190,7 @@ func (c *comparison) step(ctx context.Context, late bool) {
 func (c *comparison) due() bool {
 	now := c.opts.Now().UnixNano()
 	return now < c.trial.until.Load() || now-c.trial.proven.Load() >= int64(maxUnproven) ||
-		c.writes.inFlight.Load() > 0 && now-c.writes.lastSuccess.Load() >= int64(checkInterval)
+		c.writes.admission.busy() && now-c.writes.lastSuccess.Load() >= int64(checkInterval)
 }
 
 // openCause returns the cause if a circuit breaker is open.

@@ -32,6 +32,7 @@ const (
 	outcomeAmbiguous
 	outcomeCorrupt
 	outcomeFull
+	outcomeOverloaded
 	outcomes
 )
 
@@ -39,7 +40,7 @@ var (
 	verbNames    = [verbs]string{"get", "get_many", "put", "delete", "transact", "list"}
 	spanNames    = [verbs]string{"store get", "store get many", "store put", "store delete", "store transact"}
 	outcomeNames = [outcomes]string{
-		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full",
+		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full", "overloaded",
 	}
 )
 
@@ -58,6 +59,8 @@ func outcomeOf(err error) outcome {
 		return outcomeRefused
 	case errors.Is(err, store.ErrFull) && !errors.Is(err, store.ErrNoSpace):
 		return outcomeFull
+	case errors.Is(err, store.ErrOverloaded):
+		return outcomeOverloaded
 	case errors.Is(err, store.ErrAmbiguous):
 		return outcomeAmbiguous
 	default:
@@ -83,6 +86,7 @@ func (s *Store) count(o operation, write bool) {
 	}
 	count.(*atomic.Uint64).Add(1)
 	switch {
+	case o.outcome == outcomeOverloaded: // says nothing about this node's path to the store
 	case o.outcome.failed():
 		s.trial.failures.Add(1)
 	case write:
@@ -96,7 +100,7 @@ func (s *Store) count(o operation, write bool) {
 type Count struct {
 	Kind    string // see proto.Kind
 	Verb    string // get, get_many, put, delete, transact or list
-	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged or full
+	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged, full or overloaded
 	N       uint64
 }
 

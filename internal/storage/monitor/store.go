@@ -1,4 +1,4 @@
-// Package monitor wraps a store with metrics, health probes and a circuit breaker.
+// Package monitor wraps a store with metrics, health probes, a circuit breaker and admission control.
 //
 // It judges the store by the operations of the node, and by small probe records that it writes and reads back.
 // [Store.Compare] detects gray failures: a store that works worse for this node than for its peers.
@@ -112,7 +112,7 @@ func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	return run(ctx, s, verbGet, key.Kind, func(ctx context.Context) (store.Record, error) {
+	return run(ctx, s, verbGet, key, 1, func(ctx context.Context) (store.Record, error) {
 		return s.opts.Store.Get(ctx, key)
 	})
 }
@@ -122,21 +122,21 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	return run(ctx, s, verbGetMany, keys[0].Kind, func(ctx context.Context) ([]store.Record, error) {
+	return run(ctx, s, verbGetMany, keys[0], len(keys), func(ctx context.Context) ([]store.Record, error) {
 		return s.opts.Store.GetMany(ctx, keys)
 	})
 }
 
 // Put implements store.Store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	return run(ctx, s, verbPut, key.Kind, func(ctx context.Context) (store.CAS, error) {
+	return run(ctx, s, verbPut, key, writeCost(value), func(ctx context.Context) (store.CAS, error) {
 		return s.opts.Store.Put(ctx, key, value, opts)
 	})
 }
 
 // Delete implements store.Store.
 func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	_, err := run(ctx, s, verbDelete, key.Kind, func(ctx context.Context) (any, error) {
+	_, err := run(ctx, s, verbDelete, key, 1, func(ctx context.Context) (any, error) {
 		return nil, s.opts.Store.Delete(ctx, key, cas)
 	})
 	return err
@@ -144,18 +144,22 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 
 // Transact implements store.Store. It counts as one operation, with the kind of its first record.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	var kind proto.Kind
+	var first proto.Key
 	if len(changes) > 0 {
-		kind = changes[0].Key.Kind
+		first = changes[0].Key
 	}
-	return run(ctx, s, verbTransact, kind, func(ctx context.Context) ([]store.CAS, error) {
+	cost := 0
+	for i := range changes {
+		cost += writeCost(changes[i].Value)
+	}
+	return run(ctx, s, verbTransact, first, cost, func(ctx context.Context) ([]store.CAS, error) {
 		return s.opts.Store.Transact(ctx, changes)
 	})
 }
 
 // run calls do if the circuit breaker allows it, and traces, times and counts the operation. It pins writes.
 func run[T any](
-	ctx context.Context, s *Store, v verb, kind proto.Kind, do func(context.Context) (T, error),
+	ctx context.Context, s *Store, v verb, key proto.Key, cost int, do func(context.Context) (T, error),
 ) (result T, err error) {
 	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, spanNames[v])
@@ -163,8 +167,9 @@ func run[T any](
 	if write {
 		b = s.writes
 	}
-	began, err := b.allow()
-	if err == nil && write && s.opts.Pin != nil {
+	p, err := b.allow(ctx, key, cost)
+	allowed := err == nil
+	if allowed && write && s.opts.Pin != nil {
 		var pin store.Pin
 		pin, err = s.opts.Pin(ctx)
 		ctx = store.WithPin(ctx, pin)
@@ -173,17 +178,17 @@ func run[T any](
 		result, err = do(ctx)
 	}
 	o := outcomeOf(err)
-	s.count(operation{kind, v, o}, write)
+	s.count(operation{key.Kind, v, o}, write)
 	if o > outcomeConflict {
 		span.Fail(err)
 	}
 	span.End()
-	if !began.IsZero() { // the breaker has allowed the operation
+	if allowed {
 		now := s.opts.Now()
-		s.times[v].Observe(now.Sub(began))
+		s.times[v].Observe(now.Sub(p.began))
 		// A canceled call is not a store failure, and only an applied write proves that writes work.
-		s.trial.observe(write && o == outcomeOK, began, now, o.failed() && ctx.Err() == nil)
-		b.record(ctx, began, o, err)
+		s.trial.observe(write && o == outcomeOK, p.began, now, o.failed() && ctx.Err() == nil)
+		b.record(ctx, p, o, err)
 	}
 	return result, err
 }
@@ -196,10 +201,10 @@ func (s *Store) Barrier() store.Barrier {
 	}
 	return func(ctx context.Context) error {
 		defer tracing.WaitFor(ctx, tracing.Store).End()
-		began, err := s.writes.allow()
+		p, err := s.writes.allow(ctx, s.opts.Probe, 1)
 		if err == nil {
 			err = barrier(ctx)
-			s.writes.record(ctx, began, outcomeOf(err), err)
+			s.writes.record(ctx, p, outcomeOf(err), err)
 		}
 		return err
 	}

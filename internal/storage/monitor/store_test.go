@@ -317,44 +317,6 @@ func TestBreakerFailsFastAndRecoversQuickly(t *testing.T) {
 	})
 }
 
-func TestStoreLimitsReadsInFlight(t *testing.T) {
-	observed(t, func(t *testing.T, backing *broken, s *Store) {
-		backing.slow.Store(int64(time.Second))
-		var clients sync.WaitGroup
-		var refused atomic.Int64
-		for range 4096 + 10 {
-			clients.Go(func() {
-				if _, err := s.Get(t.Context(), key); errors.Is(err, errBusy) {
-					refused.Add(1)
-				}
-			})
-		}
-		clients.Wait()
-		if got := refused.Load(); got != 10 {
-			t.Errorf("%d reads were refused, want 10", got)
-		}
-	})
-}
-
-func TestStoreLimitsWritesInFlight(t *testing.T) {
-	observed(t, func(t *testing.T, backing *broken, s *Store) {
-		backing.slow.Store(int64(time.Second))
-		var clients sync.WaitGroup
-		var refused atomic.Int64
-		for range 2 * maxInFlight {
-			clients.Go(func() {
-				if err := put(t, s, 1); errors.Is(err, errBusy) {
-					refused.Add(1)
-				}
-			})
-		}
-		clients.Wait()
-		if n := refused.Load(); n != maxInFlight {
-			t.Errorf("%d of %d writes were refused, want half", n, 2*maxInFlight)
-		}
-	})
-}
-
 func TestCounts(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		cas, _ := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour, CAS: store.Absent})

@@ -5,9 +5,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // Fault is a failure that a [Proxy] injects into a request.
@@ -40,6 +43,7 @@ type Proxy struct {
 	fault    atomic.Int64
 	every    atomic.Int64
 	requests atomic.Int64
+	link     *rate.Limiter // in bytes, shared by all connections
 	running  sync.WaitGroup
 
 	lock  sync.Mutex // guards open and ended
@@ -59,6 +63,7 @@ func NewProxy(s *Server) (*Proxy, error) {
 		return nil, err
 	}
 	p := &Proxy{dir: dir, server: filepath.Join(s.dir, socket), listener: listener, open: map[net.Conn]bool{}}
+	p.link = rate.NewLimiter(rate.Inf, 10*packetBytes) // the burst makes up for late wakeups
 	p.running.Go(func() {
 		for {
 			client, err := listener.Accept()
@@ -79,6 +84,9 @@ func (p *Proxy) Cause(fault Fault, every int) {
 	p.every.Store(int64(every))
 	p.fault.Store(int64(fault))
 }
+
+// Throttle limits the traffic of all connections, in both directions together.
+func (p *Proxy) Throttle(bytesPerSecond int) { p.link.SetLimit(rate.Limit(bytesPerSecond)) }
 
 // Close stops the proxy and closes all connections.
 func (p *Proxy) Close() {
@@ -120,7 +128,7 @@ func (p *Proxy) serve(client net.Conn) {
 	answered := make(chan struct{}, 1)
 	p.running.Go(func() {
 		defer client.Close()
-		_ = forward(client, server, func([]byte) error {
+		_ = p.forward(client, server, func([]byte) error {
 			if !deaf.Load() {
 				return nil
 			}
@@ -131,10 +139,10 @@ func (p *Proxy) serve(client net.Conn) {
 			return errSkip
 		})
 	})
-	_ = forward(server, client, func(request []byte) error {
+	_ = p.forward(server, client, func(request []byte) error {
 		switch p.next(request) {
 		case LoseRequest:
-			_ = forward(server, client, func([]byte) error { return errSkip })
+			_ = p.forward(server, client, func([]byte) error { return errSkip })
 			return net.ErrClosed
 		case LoseResponse:
 			deaf.Store(true)
@@ -168,13 +176,19 @@ func (p *Proxy) next(request []byte) Fault {
 // errSkip makes forward discard the chunk.
 var errSkip = errors.New("skip")
 
+// packetBytes is the unit in which connections take turns on a throttled link.
+const packetBytes = 1500
+
 // forward copies data between connections, passing each chunk through check first.
-func forward(to, from net.Conn, check func([]byte) error) error {
+func (p *Proxy) forward(to, from net.Conn, check func([]byte) error) error {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
 		if err != nil {
 			return err
+		}
+		for packet := range slices.Chunk(buffer[:n], packetBytes) {
+			time.Sleep(p.link.ReserveN(time.Now(), len(packet)).Delay())
 		}
 		switch err := check(buffer[:n]); {
 		case errors.Is(err, errSkip):

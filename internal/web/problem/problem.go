@@ -151,6 +151,10 @@ func Of(err error) Problem {
 		return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
 			"The node has no memory for this request or its response. No changes were made. "+
 				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
+	case errors.Is(err, store.ErrOverloaded):
+		return New(status, "overloaded", "The store is overloaded",
+			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+
+				"Try again at a lower rate.").Retry(1)
 	case errors.Is(err, proto.ErrSchema):
 		return New(status, "newer-schema", "Written by a newer release",
 			"A newer release of klatch wrote this record. Upgrade this node.")

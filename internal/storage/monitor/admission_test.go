@@ -1,0 +1,271 @@
+package monitor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// saturable is a store with one FIFO queue. Like a remote server, it also works on operations that were abandoned.
+type saturable struct {
+	perUnit time.Duration // the service time for each unit of cost
+	grouped bool          // operations that arrive during one commit complete together with the next
+
+	mu    sync.Mutex // guards the fields below
+	idle  time.Time  // when the queue will be empty
+	group *group     // the last one
+}
+
+// group is the operations that complete together.
+type group struct{ start, end time.Time }
+
+// occupy appends work to the queue, and returns a function that gives the time until it is done.
+func (s *saturable) occupy(work time.Duration) (remaining func() time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	start := time.Now().Add(max(time.Until(s.idle), 0))
+	if !s.grouped || s.group == nil || s.group.start.Before(time.Now()) {
+		s.group = &group{start: start}
+	}
+	s.idle = start.Add(work)
+	own := s.group
+	own.end = s.idle
+	return func() time.Duration {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return time.Until(own.end)
+	}
+}
+
+func (s *saturable) serve(ctx context.Context, cost int) error {
+	for remaining := s.occupy(time.Duration(cost) * s.perUnit); remaining() > 0; {
+		if err := clock.Sleep(ctx, remaining()); err != nil {
+			return fmt.Errorf("%w: %w", store.ErrAmbiguous, err)
+		}
+	}
+	return nil
+}
+
+func (s *saturable) Get(ctx context.Context, _ proto.Key) (store.Record, error) {
+	return store.Record{}, s.serve(ctx, 1)
+}
+
+func (s *saturable) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	return nil, s.serve(ctx, len(keys))
+}
+
+func (s *saturable) Put(ctx context.Context, _ proto.Key, value []byte, _ store.PutOptions) (store.CAS, error) {
+	return 0, s.serve(ctx, writeCost(value))
+}
+
+func (s *saturable) Delete(ctx context.Context, _ proto.Key, _ store.CAS) error {
+	return s.serve(ctx, 1)
+}
+
+func (s *saturable) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	return nil, s.serve(ctx, len(changes)*writeCost(changes[0].Value))
+}
+
+// call is one kind of store operation.
+type call struct {
+	name string
+	cost int
+	do   func(context.Context, *Store, proto.Key) error
+}
+
+func putCall(size int) call {
+	value := make([]byte, size)
+	do := func(ctx context.Context, s *Store, key proto.Key) error {
+		_, err := s.Put(ctx, key, value, store.PutOptions{})
+		return err
+	}
+	return call{"Put of " + strconv.Itoa(size), writeCost(value), do}
+}
+
+var calls = []call{
+	putCall(100), putCall(100_000), putCall(1_000_000),
+	{"Delete", 1, func(ctx context.Context, s *Store, key proto.Key) error { return s.Delete(ctx, key, 0) }},
+	{"Get", 1, func(ctx context.Context, s *Store, key proto.Key) error {
+		_, err := s.Get(ctx, key)
+		return err
+	}},
+	{"GetMany", 100, func(ctx context.Context, s *Store, key proto.Key) error {
+		_, err := s.GetMany(ctx, append(make([]proto.Key, 0, 100), key)[:100])
+		return err
+	}},
+	{"Transact", 2, func(ctx context.Context, s *Store, key proto.Key) error {
+		_, err := s.Transact(ctx, []store.Change{{Key: key}, {Key: key}})
+		return err
+	}},
+}
+
+// saturated runs a test against a store that completes capacity calls per second.
+func saturated(t *testing.T, c call, capacity int, test func(t *testing.T, backing *saturable, s *Store)) {
+	synctest.Test(t, func(t *testing.T) {
+		backing := &saturable{perUnit: time.Second / time.Duration(capacity*c.cost)}
+		s := New(Options{Store: backing, Probe: proto.NodeKey("t", "#probe"), Problems: health.New(zap.NewNop())})
+		defer s.Close()
+		test(t, backing, s)
+	})
+}
+
+// tally counts the results of a load.
+type tally struct {
+	clients            sync.WaitGroup
+	served, shed, lost atomic.Int64
+}
+
+// offer starts rate calls per second for the duration, whatever their results. Clients give up after timeout.
+func offer(s *Store, c call, key proto.Key, rate int, duration, timeout time.Duration) *tally {
+	var results tally
+	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second / time.Duration(rate)) {
+		results.clients.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
+			defer cancel()
+			switch err := c.do(ctx, s, key); {
+			case err == nil:
+				results.served.Add(1)
+			case errors.Is(err, store.ErrOverloaded) && errors.Is(err, store.ErrUnavailable):
+				results.shed.Add(1)
+			default:
+				results.lost.Add(1)
+			}
+		})
+	}
+	return &results
+}
+
+func TestAdmissionKeepsThroughputAtTenTimesTheCapacity(t *testing.T) {
+	for i, c := range slices.Concat(calls, calls) {
+		grouped := i >= len(calls)
+		t.Run(fmt.Sprintf("%s/grouped=%t", c.name, grouped), func(t *testing.T) {
+			const seconds, timeout = 5, 2 * time.Second
+			capacity := max(150/c.cost, 20)
+			saturated(t, c, capacity, func(t *testing.T, backing *saturable, s *Store) {
+				backing.mu.Lock()
+				backing.grouped = grouped
+				backing.mu.Unlock()
+				flood := offer(s, c, key, 10*capacity, seconds*time.Second, timeout)
+				if problems := s.opts.Problems.Now(); len(problems) > 0 {
+					t.Errorf("problems = %v, want none", problems)
+				}
+				time.Sleep(2 * time.Second)
+				// Only a read probe and a write probe may be ahead, and a group commit can double the wait.
+				prompt := 2 * (2*probeWidth + 1) * time.Second / time.Duration(capacity)
+				after := offer(s, c, key, capacity/2, time.Second, prompt)
+				after.clients.Wait()
+				served, lost := flood.served.Load(), flood.lost.Load()
+				if served < int64(seconds*capacity) || lost > 0 {
+					t.Errorf("%d calls were served and %d timed out, want at least %d and 0",
+						served, lost, seconds*capacity)
+				}
+				if failed := after.shed.Load() + after.lost.Load(); failed > 0 {
+					t.Errorf("%d calls failed or were slow 2 s after the flood, want 0", failed)
+				}
+			})
+		})
+	}
+}
+
+func TestAdmissionProtectsOtherFlows(t *testing.T) {
+	others := map[string]proto.Key{
+		"tenant": proto.NewKey("other", key.Kind, "a"), "kind": proto.NewKey(key.Tenant, proto.KindValue, "a"),
+	}
+	for _, c := range calls {
+		for name, other := range others {
+			t.Run(c.name+"/"+name, func(t *testing.T) {
+				capacity := max(300/c.cost, 20)
+				saturated(t, c, capacity, func(t *testing.T, backing *saturable, s *Store) {
+					var flood sync.WaitGroup
+					flood.Go(func() { offer(s, c, key, 4*capacity, 3*time.Second, time.Minute).clients.Wait() })
+					backlog := targetLatency + time.Duration(minWindow+2*c.cost)*backing.perUnit
+					light := offer(s, c, other, capacity/10, 3*time.Second, backlog*5/4)
+					light.clients.Wait()
+					flood.Wait()
+					if failed := light.shed.Load() + light.lost.Load(); failed > 0 {
+						t.Errorf("%d calls of the light flow failed or were slow, want 0", failed)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestAdmissionSharesTheStoreBetweenBusyFlows(t *testing.T) {
+	const capacity, seconds = 300, 5
+	c := calls[0]
+	saturated(t, c, capacity, func(t *testing.T, _ *saturable, s *Store) {
+		var flood sync.WaitGroup
+		flood.Go(func() { offer(s, c, key, 5*capacity, (seconds+2)*time.Second, time.Minute).clients.Wait() })
+		time.Sleep(time.Second)
+		late := offer(s, c, proto.NewKey("late", key.Kind, "a"), capacity, seconds*time.Second, time.Minute)
+		flood.Wait()
+		if got, want := late.served.Load(), int64(capacity*seconds/2); got < want {
+			t.Errorf("%d calls of the second flow were served, want at least %d", got, want)
+		}
+	})
+}
+
+func TestAdmissionShedsNothingAfterAPause(t *testing.T) {
+	c := calls[0]
+	saturated(t, c, 5000, func(t *testing.T, backing *saturable, s *Store) {
+		offer(s, c, key, 500, time.Second, time.Minute).clients.Wait()
+		backing.occupy(probeTimeout - targetLatency) // a longer pause opens the circuit breaker
+		during := offer(s, c, key, 500, 3*time.Second, time.Minute)
+		during.clients.Wait()
+		if failed := during.shed.Load() + during.lost.Load(); failed > 0 {
+			t.Errorf("%d calls failed, want 0", failed)
+		}
+	})
+}
+
+func TestAdmissionBoundsWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &admission{now: time.Now, flows: map[flowID]*flow{}}
+		ctx, cancel := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		for i, want := range []int{maxOperations / 2, maxOperations / 4} {
+			var refused atomic.Int64
+			for range want + 10 {
+				clients.Go(func() {
+					p, err := a.enter(ctx, proto.NewKey(strconv.Itoa(i), key.Kind, "a"), 1)
+					switch {
+					case err == nil:
+						<-ctx.Done()
+						a.leave(p, true)
+					case errors.Is(err, store.ErrOverloaded):
+						refused.Add(1)
+					case !errors.Is(err, store.ErrUnavailable):
+						t.Errorf("enter = %v, want ErrUnavailable", err)
+					}
+				})
+			}
+			synctest.Wait()
+			if got := refused.Load(); got != 10 {
+				t.Errorf("%d of %d operations of flow %d were refused, want 10", got, want+10, i)
+			}
+		}
+		cancel()
+		clients.Wait()
+		time.Sleep(time.Minute)
+		p, _ := a.enter(t.Context(), key, 1)
+		a.leave(p, false)
+		if len(a.flows) > 0 || a.busy() {
+			t.Errorf("%d flows and %d operations remain, want none", len(a.flows), a.operations)
+		}
+	})
+}
