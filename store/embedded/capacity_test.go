@@ -24,6 +24,7 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	settle := func() {
 		t.Helper()
 		for range 2 * max(keptIntervals, maxPause) {
+			u.member.etcd.Server.Backend().ForceCommit() // updates the size
 			if err := u.work(t.Context()); err != nil {
 				t.Fatal(err)
 			}

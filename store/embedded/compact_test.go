@@ -31,7 +31,8 @@ func TestCompactPrefetchesOnEveryMember(t *testing.T) {
 	if err := embedded.Compact(t, nodes[0].Conn); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := prefetched.Load(), int64(2*records*len(nodes)); got != want {
-		t.Errorf("prefetched %d revisions, want %d", got, want)
+	// The newest revisions may be visited twice: in the file and in the write buffer.
+	if got, want := prefetched.Load(), int64(2*records*len(nodes)); got < want {
+		t.Errorf("prefetched %d revisions, want at least %d", got, want)
 	}
 }

@@ -110,8 +110,9 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
 	const sessions = 100
 	work := func() {
-		for range 3 * keptIntervals {
+		for range 18 {
 			saveEach(t, s, sessions, 10<<10)
+			u.member.etcd.Server.Backend().ForceCommit() // updates the size
 			if err := u.work(t.Context()); err != nil {
 				t.Fatal(err)
 			}
