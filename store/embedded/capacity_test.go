@@ -126,6 +126,7 @@ func TestStorageUsed(t *testing.T) {
 		{"growth counts at once", 20, 72, 72},
 		{"also before the first compaction", 0, 72, 72},
 		{"old revisions cannot fill the store", 20, 150, 75},
+		{"in a crowded store they stop documents, but not logins", 80, 150, 88},
 		{"records can", 101, 150, 101},
 		{"a running compaction frees space", 101, 30, 30},
 		{"a new leader cannot tell them apart", 0, 150, 0},

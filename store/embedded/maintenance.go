@@ -21,7 +21,10 @@ const (
 	// crowdedPercent is the share of the capacity at which package quota stops large cache writes.
 	crowdedPercent = 70
 	// uncompactedPercent is the highest share of the capacity that is reported unless a compaction has confirmed it.
+	// In a store that is crowded with live records, crowdedLimit applies instead. It also stops documents, before they
+	// take the space that is reserved for logins.
 	uncompactedPercent = 75
+	crowdedLimit       = 88
 	// A crowded store is compacted again after pauseShare times the duration of the last compaction, or after maxPause
 	// intervals if that is sooner.
 	pauseShare = 10
@@ -159,6 +162,9 @@ func (r *storageState) used(inUse int64) int64 {
 	compacted, limit := r.compacted.Load(), remote.Capacity*uncompactedPercent/100
 	if compacted == 0 && inUse > limit {
 		return 0
+	}
+	if compacted >= remote.Capacity*crowdedPercent/100 {
+		limit = remote.Capacity * crowdedLimit / 100
 	}
 	return min(inUse, max(compacted, limit))
 }
