@@ -139,7 +139,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 		}
 		want.Level = record.Latest
 	}
-	entry, err := m.read(ctx, string(id), want)
+	entry, err := m.read(m.inLane(ctx, database, name), string(id), want)
 	noteRead(entry, now)
 	return valueOf(entry, now, flushed), err
 }

@@ -13,6 +13,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -58,15 +59,27 @@ func (m *Manager) class(database int, name string) quota.Class {
 	return quota.Redis
 }
 
+// inLane returns the context for reading a key, so that a flood of cache misses does not shed the reads of sessions.
+func (m *Manager) inLane(ctx context.Context, database int, name []byte) context.Context {
+	if m.class(database, unsafe.String(unsafe.SliceData(name), len(name))) == quota.RedisSessions {
+		return monitor.WithLane(ctx, monitor.SessionLane)
+	}
+	return ctx
+}
+
 // charge returns the effect of writing v on its tenant's quota. A protected lock is exempt, because PHP cannot save or
 // destroy a session without one. Its size and TTL limit it to about the space that any delete leaves behind.
 func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
-	class := m.class(v.database, v.name)
+	class, old := m.class(v.database, v.name), valueOf(v.base, now, v.flushed)
+	exempt := func(value *Value) bool {
+		return class == quota.RedisSessions && value != nil && isLock(value) && len(v.name) <= maxLockBytes &&
+			!value.Expires.IsZero() && value.Expires.Sub(now) <= maxExemptTTL
+	}
+	if exempt(old) && v.now != nil && !exempt(v.now) {
+		old = nil // or an exempt lock would become an existing session, which may always grow
+	}
 	return quota.Charge{
-		Tenant: v.key.Tenant, Class: class,
-		Old: weight(v.name, valueOf(v.base, now, v.flushed)), New: weight(v.name, v.now),
-		Exempt: class == quota.RedisSessions && v.now != nil && isLock(v.now) && len(v.name) <= maxLockBytes &&
-			!v.now.Expires.IsZero() && v.now.Expires.Sub(now) <= maxExemptTTL,
+		Tenant: v.key.Tenant, Class: class, Old: weight(v.name, old), New: weight(v.name, v.now), Exempt: exempt(v.now),
 	}
 }
 

@@ -163,7 +163,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	}
 	base, ok := u.snapshot[key]
 	if !ok {
-		if base, err = m.read(u.ctx, key.ID, want); err != nil {
+		if base, err = m.read(m.inLane(u.ctx, database, name), key.ID, want); err != nil {
 			return nil, err
 		}
 	}

@@ -1,7 +1,10 @@
 package record
 
 import (
+	"context"
+
 	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -38,6 +41,18 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 		}
 	}
 	return all
+}
+
+// inLane returns the context for a write with the given charges, of which the first selects the lane.
+func inLane(ctx context.Context, charges ...quota.Charge) context.Context {
+	switch {
+	case len(charges) == 0:
+	case charges[0].Class == quota.RedisSessions:
+		return monitor.WithLane(ctx, monitor.SessionLane)
+	case charges[0].New == 0:
+		return monitor.WithLane(ctx, monitor.ReleaseLane)
+	}
+	return ctx
 }
 
 // creation returns the charge for a new record that belongs to no table.

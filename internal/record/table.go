@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"klatch/internal/storage/monitor"
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
@@ -160,7 +161,8 @@ func (t *Table[V]) read(
 		return f, true
 	}
 	started := t.engine.reads.Go(func() {
-		ctx, cancel := context.WithTimeout(tracing.Continue(t.engine.life, ctx), readTimeout)
+		life := monitor.WithLane(t.engine.life, monitor.LaneOf(ctx))
+		ctx, cancel := context.WithTimeout(tracing.Continue(life, ctx), readTimeout)
 		defer cancel()
 		var err error
 		if f.entry, err = t.load(ctx, key, arrived); errors.Is(err, store.ErrNotFound) {

@@ -130,7 +130,7 @@ func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications [
 	for _, w := range tx.writes {
 		w.beginFill()
 	}
-	written, err := tx.engine.Store.Transact(ctx, changes)
+	written, err := tx.engine.Store.Transact(inLane(ctx, charges...), changes)
 	tx.engine.Quotas.Settle(err == nil, charges...)
 	for i, w := range tx.writes {
 		var cas store.CAS

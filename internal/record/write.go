@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -38,7 +39,7 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 		return nil, err
 	}
 	f := t.beginFill(w.Key)
-	cas, err := t.engine.Store.Put(ctx, w.Key, w.Encoded, w.options())
+	cas, err := t.engine.Store.Put(inLane(ctx, charge), w.Key, w.Encoded, w.options())
 	t.engine.Quotas.Settle(err == nil, charge)
 	t.endWrite(w.Key, f, w.Value, cas, err)
 	t.engine.publishOutcome(notificationsOf(&w), err)
@@ -139,7 +140,7 @@ func (t *Table[V]) remove(
 		err = t.engine.Store.Delete(ctx, key, cas)
 	} else {
 		deletion := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
-		_, err = t.engine.Store.Transact(ctx, append(others, deletion))
+		_, err = t.engine.Store.Transact(monitor.WithLane(ctx, monitor.ReleaseLane), append(others, deletion))
 	}
 	switch {
 	case err == nil, errors.Is(err, store.ErrAmbiguous), errors.Is(err, store.ErrNotFound):

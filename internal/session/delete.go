@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -55,7 +56,7 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 // exist, an earlier attempt with an unknown outcome may have deleted it, so DeleteCookie confirms that the deletion is
 // durable and invalidates the session on all nodes. The results are as for Delete.
 func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed []string, err error) {
-	ctx, cancel := record.Detach(ctx)
+	ctx, cancel := record.Detach(monitor.WithLane(ctx, monitor.ReleaseLane))
 	defer cancel()
 	id, barrier := cookie.Secret.ID(), store.NewBarrier(m.records.Store)
 	s, err := m.Load(ctx, id, LoadOptions{Passive: true})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -260,6 +261,7 @@ func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) 
 func (k Locker) changeLease(
 	ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session),
 ) error {
+	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	return record.Retry(ctx, func(level record.Level) error {
 		entry, err := k.m.read(ctx, key, level)
 		if err != nil {

@@ -69,6 +69,23 @@ func TestFullCacheRefusesOnlyGrowth(t *testing.T) {
 	}
 }
 
+func TestExemptLockCannotBecomeASession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, meter := withQuota(t, quota.NoEviction)
+		meter.SetLimits("t", "t", quota.Limits{Sessions: 500})
+		full := "-OOM command not allowed when used memory > 'maxmemory': " +
+			"the tenant is over its quota for redis-sessions: delete some data, or raise quota.sessions"
+		for i := range 5 {
+			c.expect(fmt.Sprintf("set sess:%d x nx ex 60", i), "+OK")
+			synctest.Wait()
+		}
+		c.expect("set sess:0 "+kilobyte, full)
+		c.expect("persist sess:0", full)
+		c.expect("expire sess:0 90", ":1")
+		c.expect("del sess:0", ":1")
+	})
+}
+
 func TestEvictionKeepsCacheWithinLimit(t *testing.T) {
 	for _, policy := range []quota.Policy{quota.AllKeysLRU, quota.VolatileLRU, quota.VolatileTTL} {
 		t.Run(string(policy), func(t *testing.T) {

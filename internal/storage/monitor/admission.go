@@ -30,7 +30,7 @@ var errOverloaded = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverload
 
 // admission shares a saturated store fairly, and sheds the load that it cannot serve. It is safe for concurrent use.
 //
-// A flow is the operations of one tenant on one kind of record. Each flow has a window, which limits the cost of its
+// A flow is the operations of one tenant on one kind of record, in one [Lane]. Its window limits the cost of its
 // operations in flight to minWindow plus the cost that the store has completed for it within the last targetLatency.
 // This is the window rule of FAST TCP (Wei et al., 2006). It needs no estimate of the store's capacity. The backlog in
 // the store stays near targetLatency, busy flows converge to equal shares, and a light flow never waits for a window.
@@ -50,6 +50,7 @@ type admission struct {
 type flowID struct {
 	tenant string
 	kind   proto.Kind
+	lane   Lane
 }
 
 type flow struct {
@@ -82,7 +83,7 @@ type permit struct {
 // enter waits until an operation on key may be sent. Unless it returns an error, which wraps store.ErrUnavailable, the
 // caller must call leave.
 func (a *admission) enter(ctx context.Context, key proto.Key, cost int) (permit, error) {
-	f, err := a.await(ctx, flowID{key.Tenant, key.Kind}, cost)
+	f, err := a.await(ctx, flowID{key.Tenant, key.Kind, LaneOf(ctx)}, cost)
 	return permit{a.now(), f, cost}, err
 }
 

@@ -205,6 +205,24 @@ func TestAdmissionProtectsOtherFlows(t *testing.T) {
 	}
 }
 
+func TestAdmissionProtectsOtherLanes(t *testing.T) {
+	const capacity = 300
+	c := calls[0]
+	inLane := call{do: func(ctx context.Context, s *Store, key proto.Key) error {
+		return c.do(WithLane(ctx, SessionLane), s, key)
+	}}
+	saturated(t, c, capacity, func(t *testing.T, _ *saturable, s *Store) {
+		var flood sync.WaitGroup
+		flood.Go(func() { offer(s, c, key, 4*capacity, 3*time.Second, time.Minute).clients.Wait() })
+		light := offer(s, inLane, key, capacity/10, 3*time.Second, time.Minute)
+		light.clients.Wait()
+		flood.Wait()
+		if shed := light.shed.Load(); shed > 0 {
+			t.Errorf("%d calls in the other lane were shed, want 0", shed)
+		}
+	})
+}
+
 func TestAdmissionSharesTheStoreBetweenBusyFlows(t *testing.T) {
 	const capacity, seconds = 300, 5
 	c := calls[0]

@@ -136,7 +136,7 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 
 // Delete implements store.Store.
 func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	_, err := run(ctx, s, verbDelete, key, 1, func(ctx context.Context) (any, error) {
+	_, err := run(WithLane(ctx, ReleaseLane), s, verbDelete, key, 1, func(ctx context.Context) (any, error) {
 		return nil, s.opts.Store.Delete(ctx, key, cas)
 	})
 	return err
