@@ -23,7 +23,8 @@ type Member struct {
 	Self    bool
 	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
 
-	Incarnation uint64 // see [proto.Sender]
+	Incarnation uint64    // see [proto.Sender]
+	FailedAt    time.Time // when gossip last declared the member failed; zero if it is alive or only silent
 }
 
 // StateName returns the state shown to operators: the name of the member's NodeState, or "vanished" if it has failed.
@@ -334,7 +335,9 @@ func (m *members) list() []Member {
 		}
 	}
 	for _, v := range m.failed {
-		members = append(members, m.member(v.peer, false))
+		member := m.member(v.peer, false)
+		member.FailedAt = v.at
+		members = append(members, member)
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	return members

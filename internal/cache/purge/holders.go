@@ -195,30 +195,33 @@ func (r *Register) nextHolders(holders []proto.Holder, c change) (next []proto.H
 	if len(holders) == 0 && !c.Enroll {
 		return nil
 	}
-	now, members := r.engine.Now(), map[string]uint64{}
+	now, members := r.engine.Now(), map[proto.Sender]cluster.Member{}
 	if r.opts.Peers != nil && r.engine.InSync(now) { // otherwise this node may be the absent one
 		for _, m := range r.opts.Peers.Members() {
-			if m.Alive {
-				members[m.Name] = m.Incarnation
-			}
+			members[proto.Sender{Node: m.Name, Incarnation: m.Incarnation}] = m
 		}
 	}
+	overdue := func(since time.Time) bool { return !since.IsZero() && now.Sub(since) > maxAbsence }
 	if len(holders) == 0 {
-		for name, incarnation := range members {
-			next = append(next, proto.Holder{Sender: proto.Sender{Node: name, Incarnation: incarnation}})
+		for node, m := range members {
+			if m.Alive {
+				next = append(next, proto.Holder{Sender: node})
+			} else if !overdue(m.FailedAt) && !r.opts.Gone(node) {
+				next = append(next, proto.Holder{Sender: node, AbsentSince: cmp.Or(m.FailedAt, now)})
+			}
 		}
 		return next
 	}
 	for _, h := range holders {
-		switch incarnation, present := members[h.Node]; {
+		switch m, known := members[h.Sender]; {
 		case len(members) == 0:
-		case present && incarnation == h.Incarnation:
+		case m.Alive:
 			h.AbsentSince = time.Time{}
 		case r.opts.Gone(h.Sender):
 			continue
 		case h.AbsentSince.IsZero():
 			h.AbsentSince = now
-		case now.Sub(h.AbsentSince) > maxAbsence:
+		case overdue(h.AbsentSince) && (!known || overdue(m.FailedAt)): // it may have been back between two writes
 			continue
 		}
 		next = append(next, h)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -33,7 +34,8 @@ type cachingNode struct {
 	*Register
 	site      *site
 	mux       cluster.Mux
-	partition int // nodes see only those with the same number
+	partition int       // nodes see only those with the same number
+	movedAt   time.Time // last call of move
 	objects   map[string]cached
 }
 
@@ -70,10 +72,15 @@ func (s *site) start(i int, disk map[string]cached) *cachingNode {
 	return n
 }
 
+func (n *cachingNode) move(partition int) { n.partition, n.movedAt = partition, time.Now() }
+
 func (n *cachingNode) Members() (members []cluster.Member) {
 	for _, peer := range n.site.nodes {
-		alive := peer.partition == n.partition
-		members = append(members, cluster.Member{Name: peer.opts.Node, Incarnation: peer.engine.Writer, Alive: alive})
+		m := cluster.Member{Name: peer.opts.Node, Incarnation: peer.engine.Writer, Alive: peer.partition == n.partition}
+		if !m.Alive {
+			m.FailedAt = slices.MaxFunc([]time.Time{n.movedAt, peer.movedAt}, time.Time.Compare)
+		}
+		members = append(members, m)
 	}
 	return members
 }
@@ -146,14 +153,14 @@ func TestMayBeCachedNeverLeavesStaleObjects(t *testing.T) {
 				i, scope := random.IntN(3), page(step/4+random.IntN(30))
 				switch n, dice := s.nodes[i], random.IntN(200); {
 				case dice < 2:
-					s.start(i, nil).partition = n.partition
+					s.start(i, nil).move(n.partition)
 				case dice < 4 && i == 0:
 					s.start(i, disk)
 					if dice == 2 { // the node stays down
-						s.nodes[i].partition = 2
+						s.nodes[i].move(2)
 					}
 				case dice < 14:
-					n.partition = random.IntN(4) / 3
+					n.move(random.IntN(4) / 3)
 				case dice < 24:
 					time.Sleep(maxAbsence)
 				case dice < 54:
@@ -219,7 +226,7 @@ func TestHoldersFollowMembership(t *testing.T) {
 			stays := s.nodes[0]
 			stays.fetch("url:/", s.nodes[1])()
 			stays.change(page(0))
-			s.nodes[1].partition = 1
+			s.nodes[1].move(1)
 			if stays.change(page(1)) {
 				t.Errorf("%s: a purge was skipped without a holder's reply", name)
 			}
@@ -228,7 +235,7 @@ func TestHoldersFollowMembership(t *testing.T) {
 			if got, want := stays.change(page(3)), test.absence > maxAbsence; got != want {
 				t.Errorf("%s: skipped = %t during the absence, want %t", name, got, want)
 			}
-			if s.nodes[1].partition = 0; test.restart {
+			if s.nodes[1].move(0); test.restart {
 				s.start(1, nil)
 			}
 			s.nodes[1].lookup("url:/")
@@ -237,6 +244,47 @@ func TestHoldersFollowMembership(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShortAbsenceKeepsObjects(t *testing.T) {
+	for name, before := range map[string]func(stays, leaves *cachingNode){
+		"before the first list": func(_, _ *cachingNode) {},
+		"long after another absence": func(stays, leaves *cachingNode) {
+			stays.change(page(0))
+			leaves.move(1)
+			stays.change(page(1))
+			leaves.move(0)
+			time.Sleep(2 * maxAbsence)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, 2)
+			stays, leaves := s.nodes[0], s.nodes[1]
+			stays.fetch("url:/", leaves)()
+			before(stays, leaves)
+			leaves.move(1)
+			stays.change(page(2))
+			time.Sleep(maxAbsence / 2)
+			stays.change(page(3))
+			leaves.move(0)
+			leaves.lookup("url:/")
+			if _, hit := stays.lookup("url:/"); !hit {
+				t.Errorf("a short absence %s purged the tenant", name)
+			}
+		})
+	}
+}
+
+func TestFirstHoldersOmitLongAbsentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 2)
+		s.nodes[1].move(1)
+		time.Sleep(2 * maxAbsence)
+		s.nodes[0].change(page(0)) // lists the holders
+		if !s.nodes[0].change(page(1)) {
+			t.Error("the purge was written, want it skipped")
+		}
+	})
 }
 
 func TestHoldersAreBounded(t *testing.T) {
