@@ -173,7 +173,7 @@ func (m *Manager) awaitList(ctx context.Context, key listKey, now time.Time) (*l
 
 func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 	now := m.records.Now()
-	add := func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) {
+	add := func(_ proto.Key, _ store.CAS, r *revision, flushed proto.Version) error {
 		if v := r.value(now, flushed); v != nil {
 			sum := sha256.Sum256([]byte(v.Name))
 			entry := Entry{Position: binary.BigEndian.Uint64(sum[:]) | 1, Name: v.Name, Type: v.Type}
@@ -182,6 +182,7 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 			}
 			l.entries = append(l.entries, entry)
 		}
+		return nil
 	}
 	if err := m.visit(ctx, m.records.Store, key.database, add); err != nil {
 		return err
@@ -191,10 +192,10 @@ func (m *Manager) readList(ctx context.Context, key listKey, l *list) error {
 	return nil
 }
 
-// visit calls f for each record of a database, and passes it the version of the last Flush.
+// visit calls f for each record of a database until f fails, and passes it the version of the last Flush.
 func (m *Manager) visit(
 	ctx context.Context, s store.Store, database int,
-	f func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version),
+	f func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) error,
 ) error {
 	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
@@ -206,7 +207,7 @@ func (m *Manager) visit(
 			return fmt.Errorf("%w: listing keys: %w", store.ErrUnavailable, err)
 		}
 		if r, err := decode(key, stored.Value); err == nil { // klatch store check reports corrupt records
-			f(key, stored.CAS, r, flushed)
+			return f(key, stored.CAS, r, flushed)
 		}
 		return nil
 	})
@@ -233,27 +234,64 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 // sweepTimeout bounds the cleanup after a Flush.
 const sweepTimeout = 10 * time.Minute
 
-// startSweep removes the flushed records that s lists, in the background. [Manager.Reclaim] finds any leftovers.
-func (m *Manager) startSweep(s store.Store, database int) {
-	m.tasks.Go(func() { m.sweep(s, database) })
+// sweeps allows one sweep at a time for each database.
+type sweeps struct {
+	mu sync.Mutex // guards next
+	// next has an entry for each database that is being swept: the store that its next pass will list, or nil.
+	next map[listKey]store.Store
 }
 
+// request asks for a pass that begins after the call. It reports whether the caller must run the passes.
+func (w *sweeps) request(key listKey, s store.Store) (first bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, running := w.next[key]
+	w.next[key] = s
+	return !running
+}
+
+// take returns the store for the next pass. If none has been requested, it ends the sweep and returns nil.
+func (w *sweeps) take(key listKey) store.Store {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.next[key]
+	if w.next[key] = nil; s == nil {
+		delete(w.next, key)
+	}
+	return s
+}
+
+// idle reports whether no database is being swept.
+func (w *sweeps) idle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.next) == 0
+}
+
+// startSweep removes the flushed records that s lists, in the background. All calls during a pass share the next one.
+// [Manager.Reclaim] finds any leftovers.
+func (m *Manager) startSweep(s store.Store, database int) {
+	if key := (listKey{m.opts.Tenant, database}); m.sweeps.request(key, s) {
+		m.tasks.Go(func() {
+			for s := m.sweeps.take(key); s != nil; s = m.sweeps.take(key) {
+				m.sweep(s, database)
+			}
+		})
+	}
+}
+
+// sweep runs one pass. It deletes the records as they are listed, so its memory does not grow with their number.
 func (m *Manager) sweep(s store.Store, database int) {
-	m.sweeps.Add(1)
-	defer m.sweeps.Add(-1)
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
-	dead := map[proto.Key]store.CAS{}
-	_ = m.visit(ctx, s, database, func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) {
+	_ = m.visit(ctx, s, database, func(key proto.Key, cas store.CAS, r *revision, flushed proto.Version) error {
 		if r.record.Version <= flushed {
-			dead[key] = cas
+			if err := m.records.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
+				return err
+			}
 		}
+		return nil
 	})
-	for key, cas := range dead {
-		if err := m.records.Store.Delete(ctx, key, cas); errors.Is(err, store.ErrUnavailable) {
-			return
-		}
-	}
 }
 
 // flushDatabase is an internal database that holds each database's flush version. Clients cannot select it.

@@ -3,9 +3,11 @@ package keyspace
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -43,6 +45,45 @@ func TestListScansForAsLongAsACallerWaits(t *testing.T) {
 		all, err := list(time.Hour)
 		if took, want := time.Since(began), (keys+4)*time.Second; err != nil || all.Len() != keys || took > want {
 			t.Errorf("List() = %d keys, %v after %v; want %d within %v", all.Len(), err, took, keys, want)
+		}
+	})
+}
+
+// countingLister counts the scans of a store.
+type countingLister struct {
+	store.Store
+	scans atomic.Int64
+}
+
+func (s *countingLister) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+	s.scans.Add(1)
+	return store.List(ctx, s.Store, prefix, visit)
+}
+
+func TestFlushesShareOneSweep(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		const keys = 100
+		for i := range keys {
+			n.set(0, fmt.Sprint(i), text("1"))
+		}
+		inner := n.store.Store
+		counted := &countingLister{Store: slowLister{inner}}
+		n.store.Store = counted
+		defer func() { n.store.Store = inner }()
+		for i := range 20 {
+			n.set(0, fmt.Sprint("later", i), text("1"))
+			if err := n.all[0].Flush(t.Context(), 0); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		if n.store.Succeeded(fake.Delete) == 0 {
+			t.Error("the sweep has deleted nothing, want it to delete while it lists")
+		}
+		time.Sleep(sweepTimeout)
+		scans, deleted := counted.scans.Load(), n.store.Succeeded(fake.Delete)
+		if scans != 2 || deleted != keys+20 || !n.all[0].sweeps.idle() {
+			t.Errorf("%d scans deleted %d records, want 2 finished scans and %d records", scans, deleted, keys+20)
 		}
 	})
 }

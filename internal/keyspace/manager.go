@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 
 	"klatch/cluster"
@@ -47,7 +46,7 @@ type Manager struct {
 	watchers *watchers
 	lists    *lists
 	queues   *queues
-	sweeps   *atomic.Int32 // the number of running sweeps
+	sweeps   *sweeps
 
 	maxVictims int // tests lower it
 
@@ -66,9 +65,10 @@ func New(opts Options) (*Manager, error) {
 		opts.ClockTrusted = func() bool { return true }
 	}
 	m := &Manager{
-		opts: opts, records: opts.Records, tasks: &task.Group{}, sweeps: new(atomic.Int32), maxVictims: maxVictims,
+		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims,
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
+		sweeps:   &sweeps{next: map[listKey]store.Store{}},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())

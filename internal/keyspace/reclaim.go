@@ -141,7 +141,7 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 		return quota.Usage{}, err
 	}
 	p.replace(ctx, expired)
-	if m.sweeps.Load() == 0 {
+	if m.sweeps.idle() {
 		for database := range p.unswept {
 			p.startSweep(s, database)
 		}
