@@ -42,7 +42,7 @@ func (c *connection) receive() error {
 	return nil
 }
 
-// trim frees the memory that an idle connection does not need.
+// trim frees the memory that an idle connection does not need. The replies must have been flushed.
 func (c *connection) trim() {
 	if cap(c.out.buf) > keptBytes {
 		c.out.buf = nil

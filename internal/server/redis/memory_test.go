@@ -85,6 +85,7 @@ func TestExhaustedBudgetRefusesOnlyLargeCommands(t *testing.T) {
 		c.expect("multi; del a; "+setLarge("b")+"; exec",
 			"+OK | +QUEUED | "+overloadedReply+" | -"+string(errAborted))
 		c.expect("multi; get a; del a; exec", "+OK | +QUEUED | +QUEUED | "+overloadedReply)
+		c.expect("watch a x y; multi; exec", "+OK | +OK | "+overloadedReply)
 		c.expect("del x y", ":2") // deletes always work
 		release()
 		c.expect("strlen a; exists b", ":500000 | :0")
@@ -170,6 +171,17 @@ func TestMonitorReleasesTheReadBuffer(t *testing.T) {
 		synctest.Wait()
 		if used, _ := b.Stats(); used != 0 {
 			t.Errorf("%d bytes are reserved, want 0", used)
+		}
+	})
+}
+
+func TestMonitorKeepsEarlierReplies(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		for size := 1000; size < keptBytes; size += 1000 {
+			c, bulk := connect(t, server), fmt.Sprintf("$%d | %s | ", size, largeText[:size])
+			c.expect("set b "+largeText[:size], "+OK")
+			c.expect("get b; get b; get b; monitor", strings.Repeat(bulk, 3)+"+OK")
+			c.net.Close()
 		}
 	})
 }

@@ -52,6 +52,7 @@ func (m *monitors) add(lines chan string, space string) (remove func()) {
 // monitor streams the commands that this node receives for the client's tenant, until the client sends more input.
 func monitor(c *call) {
 	c.usage.flush() // time spent monitoring does not count as latency
+	c.flush()       // trim discards the reply buffer
 	c.trim()        // an earlier command may have been large
 	c.watchStall()
 	lines := make(chan string, 1000)

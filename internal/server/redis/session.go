@@ -162,11 +162,12 @@ func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 	if !ok {
 		return true // a new session
 	}
+	old := c.get(key) // reserves the memory of the record, even if it has been flushed
 	if deleted, err := c.unit.Deleted(c.database, key); err != nil || deleted {
 		c.fail(err)
 		return false
 	}
-	if old := c.get(key); old != nil && old.Type == proto.StringValue {
+	if old != nil && old.Type == proto.StringValue {
 		if current, ok := c.parseObject(old.Members[0]); ok {
 			merged, changes := mergeSession(current, sent, old, read)
 			next.Members[0] = merged.encode()

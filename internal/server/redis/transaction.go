@@ -125,10 +125,11 @@ func exec(c *call) {
 		c.database, c.out.resp3 = database, resp3
 		c.info.Store(info)
 		u.Writing(len(watched) > 0) // watched keys must be validated against the store
+		validation := call{connection: c.connection, unit: u}
 		for _, w := range watched {
-			v, err := u.Get(w.database, w.key)
-			if err != nil {
-				return err
+			v := validation.getIn(w.database, w.key)
+			if validation.err != nil {
+				return validation.err
 			}
 			if version(v) != w.version || u.Changed(w.database, w.key) {
 				c.out.noArray()
