@@ -24,7 +24,7 @@ const maxPatchDepth = 64
 //   - an object is merged into the attribute, if that is an object too;
 //   - anything else replaces the attribute.
 //
-// Merging indexes the members of both objects, with memory from held.
+// Merging indexes the members of the objects that it merges, with memory from held.
 func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) error {
 	for name, patch := range a {
 		if isNull(patch) {
@@ -35,10 +35,7 @@ func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) erro
 		if old, ok := s.Get(name); ok && old.Kind == proto.JSON {
 			target = old.Data
 		}
-		if isObject(patch) && !held.Grow(budget.Excess(memberBytes*(maxMembers(target)+maxMembers(patch)))) {
-			return budget.ErrExhausted
-		}
-		merged, err := merge(target, patch)
+		merged, err := merge(target, patch, held)
 		if err != nil {
 			return err
 		}
@@ -50,31 +47,49 @@ func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) erro
 // memberBytes is the size of a member in the index of appendMerged.
 const memberBytes = 128
 
-// maxMembers returns an upper bound on the number of object members in text.
-func maxMembers(text json.RawMessage) int { return bytes.Count(text, []byte(":")) }
+// countMembers returns the number of members of v, or zero if it is not an object.
+func countMembers(v gjson.Result) (n int) {
+	if v.IsObject() {
+		for range v.ForEach {
+			n++
+		}
+	}
+	return n
+}
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
 // there is no existing value. patch must be valid JSON.
-func merge(target, patch json.RawMessage) (json.RawMessage, error) {
+func merge(target, patch json.RawMessage, held *budget.Reservation) (json.RawMessage, error) {
 	if !isObject(patch) {
 		return patch, nil
 	}
 	if !isObject(target) || !json.Valid(target) {
 		target = nil
 	}
-	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), maxPatchDepth)
+	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{held: held})
 	return pretty.UglyInPlace(merged), err
 }
 
-// appendMerged appends target with patch applied, and sorts the members of merged objects. depth is the remaining
-// nesting budget. All levels share the input and the output, so memory does not grow with the depth.
-func appendMerged(text []byte, target, patch gjson.Result, depth int) (_ []byte, err error) {
+// level describes the objects that enclose a value during a merge.
+type level struct {
+	depth   int                 // their number
+	members int                 // the total size of their indexes
+	held    *budget.Reservation // covers those indexes
+}
+
+// appendMerged appends target with patch applied, and sorts the members of merged objects. All levels share the input
+// and the output, so memory does not grow with the depth.
+func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, err error) {
 	if !patch.IsObject() {
 		return append(text, patch.Raw...), nil
 	}
-	if depth == 0 {
+	if at.depth++; at.depth > maxPatchDepth {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
 			session.ErrInvalid, maxPatchDepth)
+	}
+	at.members += countMembers(target) + countMembers(patch)
+	if !at.held.Grow(budget.Excess(at.members * memberBytes)) {
+		return nil, budget.ErrExhausted
 	}
 	type member struct {
 		name       string // quoted
@@ -101,7 +116,7 @@ func appendMerged(text []byte, target, patch gjson.Result, depth int) (_ []byte,
 		text = append(append(text, m.name...), ':')
 		if m.patch == "" {
 			text = append(text, m.old...)
-		} else if text, err = appendMerged(text, gjson.Parse(m.old), gjson.Parse(m.patch), depth-1); err != nil {
+		} else if text, err = appendMerged(text, gjson.Parse(m.old), gjson.Parse(m.patch), at); err != nil {
 			return nil, err
 		}
 	}
