@@ -123,7 +123,7 @@ func (a *API) front(hosts func(string) bool, find finder, served routes) http.Ha
 		defer c.setTimeout(requestTimeout)()
 		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
 			// IDs are substrings of the request line, and caches and timers keep them long after the request.
-			c.URL.Path = strings.Clone(c.URL.Path)
+			c.URL.Path, c.URL.RawPath = strings.Clone(c.URL.Path), strings.Clone(c.URL.RawPath)
 		}
 		inner.ServeHTTP(c.w, c.Request)
 		return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/netsim"
 	"klatch/store"
 )
 
@@ -123,4 +124,29 @@ func TestRequestWithAStalledBodyTimesOut(t *testing.T) {
 			t.Errorf("status %d after %s, want 408 after 10s", response.StatusCode, took)
 		}
 	})
+}
+
+func TestTimeoutDoesNotCancelTheConnection(t *testing.T) {
+	for _, body := range []string{"", "{}"} {
+		synctest.Test(t, func(t *testing.T) {
+			server := netsim.NewServer(t, new(API).handle(func(c call) error {
+				if err := c.Context().Err(); err != nil {
+					t.Errorf("body %q: a request starts with %v, want a live context", body, err)
+				}
+				defer c.setTimeout(time.Second)()
+				if _, err := c.readBody(len(body)); err != nil {
+					return err
+				}
+				defer c.setTimeout(2 * time.Second)()
+				time.Sleep(3 * time.Second)
+				return c.noContent()
+			}))
+			for range 2 {
+				got, text := send(t, server.Client(), http.MethodPut, server.URL, body)
+				if got != http.StatusNoContent {
+					t.Errorf("body %q: status %d, want 204: %s", body, got, text)
+				}
+			}
+		})
+	}
 }

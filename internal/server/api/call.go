@@ -56,22 +56,32 @@ type clientKey struct{}
 // setTimeout sets the request's timeout, replacing any earlier one.
 func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
 	client, again := c.Context().Value(clientKey{}).(context.Context)
-	if !again {
+	if again {
+		SetResponseDeadline(c.w, c.Request, timeout)
+	} else {
 		client = c.Context()
+		SetDeadlines(c.w, c.Request, timeout)
 	}
-	SetDeadlines(c.w, c.Request, timeout)
 	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
 	c.Request = c.WithContext(ctx)
 	return cancel
 }
 
-// SetDeadlines keeps a slow client from holding a request much longer than timeout. It replaces any earlier deadlines.
+// SetDeadlines keeps a slow client from holding a request much longer than timeout. Call it before reading the body.
 func SetDeadlines(w http.ResponseWriter, r *http.Request, timeout time.Duration) {
-	// Some test connections do not support deadlines; their requests end when the connection closes.
-	control, deadline := http.NewResponseController(w), time.Now().Add(timeout)
-	_ = control.SetReadDeadline(deadline)
+	// At the end of an HTTP/1 body, net/http clears the read deadline and keeps reading to detect a disconnect. If that
+	// read timed out, it would cancel the context of all later requests on the connection.
+	if r.ContentLength != 0 || r.ProtoMajor == 2 {
+		// Some test connections do not support deadlines; their requests end when the connection closes.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout))
+	}
+	SetResponseDeadline(w, r, timeout)
+}
+
+// SetResponseDeadline gives a handler timeout from now to produce its response. It replaces any earlier write deadline.
+func SetResponseDeadline(w http.ResponseWriter, r *http.Request, timeout time.Duration) {
 	if r.ProtoMajor == 2 { // the listener paces connections, but a stream can block on its own
-		_ = control.SetWriteDeadline(deadline.Add(responseTimeout))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(timeout + responseTimeout))
 	}
 }
 

@@ -137,13 +137,17 @@ func TestRecordsDoNotRetainTheRequestLine(t *testing.T) {
 			runtime.ReadMemStats(&stats)
 			return int(stats.HeapAlloc)
 		}
-		r, before := newRig(t), live()
-		for i := range documents {
-			r.expect(http.StatusCreated, http.MethodPut,
-				fmt.Sprintf("/v1/documents/%d?ttl=1h&ttl=%s", i, strings.Repeat("x", padding)), "1")
-		}
-		if got := live() - before; got > documents*padding/2 {
-			t.Errorf("%d tiny documents retain %d bytes, want less than half of their request lines", documents, got)
+		r := newRig(t)
+		for _, id := range []string{"a", "a(1)"} { // the second sets URL.RawPath
+			before := live()
+			for i := range documents {
+				r.expect(http.StatusCreated, http.MethodPut,
+					fmt.Sprintf("/v1/documents/%s%d?ttl=1h&ttl=%s", id, i, strings.Repeat("x", padding)), "1")
+			}
+			if got := live() - before; got > documents*padding/2 {
+				t.Errorf("%d documents like %s retain %d bytes, want less than half of their request lines",
+					documents, id, got)
+			}
 		}
 	})
 }

@@ -136,7 +136,7 @@ const (
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
 func (p *page) stream(r request) {
 	api.BeginStream(r.w)
-	api.SetDeadlines(r.w, r.Request, api.Forever)
+	api.SetResponseDeadline(r.w, r.Request, api.Forever)
 	ctx, cancel := context.WithCancel(r.Context()) // without requestTimeout
 	defer cancel()
 	defer context.AfterFunc(r.open, cancel)()
