@@ -40,7 +40,8 @@ func (s *Store) compact(ctx context.Context, m *member, revision int64, timeout 
 	}
 	began := time.Now()
 	_, _ = m.prefetch(ctx, revision)
-	defer time.AfterFunc(timeout+time.Since(began), cancel).Stop()
+	giveUp := time.AfterFunc(timeout+time.Since(began), cancel)
+	defer giveUp.Stop()
 	peers.Wait()
 	_, err := m.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
 	if errors.Is(err, rpctypes.ErrCompacted) {
