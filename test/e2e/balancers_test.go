@@ -6,7 +6,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -130,7 +132,9 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	return reply.Node, err
 }
 
-// testKilledNode kills a node while users update their sessions. Only requests in flight at that moment may fail.
+// testKilledNode kills a node while users update their sessions. Only requests in flight at that moment may fail,
+// and those that HAProxy sends on a pooled connection before it has seen that connection close. It then closes the
+// client's connection without a response.
 func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
 	url := startBalancer(t, name, cluster[0].app, cluster[1].app, cluster[2].app)[mode]
@@ -154,11 +158,14 @@ func testKilledNode(t *testing.T, name, mode string) {
 	defer stop()
 	for _, user := range users {
 		running.Go(func() {
-			for ; ctx.Err() == nil; answered.Add(1) {
-				late := dead.Load()
+			for late := 0; ctx.Err() == nil; answered.Add(1) {
+				if dead.Load() {
+					late++
+				}
 				if _, err := user.do(http.MethodPut); err != nil {
 					failed.Add(1)
-					if late {
+					pooled := name == "haproxy" && late == 1 && errors.Is(err, io.EOF)
+					if late > 0 && !pooled {
 						t.Errorf("a request that began after the kill failed: %v", err)
 					}
 				}
