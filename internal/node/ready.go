@@ -58,5 +58,7 @@ func (n *Node) checkCluster() {
 			"the address at which they reach it, and let them connect by TCP and UDP",
 		n.cluster.Address(), strings.Join(triedBy, ", "))
 
-	n.checkIsolation()
+	if !n.problems.Has(health.Isolated) || !n.observed.Recovering() { // or it would be ready, and refuse all writes
+		n.checkIsolation()
+	}
 }

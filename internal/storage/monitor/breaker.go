@@ -38,7 +38,8 @@ type breaker struct {
 	// lastSuccess is the start time of the last operation that got a response, in Unix nanoseconds. The response time
 	// would be misleading: a store with 5 s of latency may still respond continuously.
 	lastSuccess atomic.Int64
-	failed      chan error // receives the error of an operation; watch then probes the store
+	recovered   atomic.Int64 // when the last fault ended, in Unix nanoseconds
+	failed      chan error   // receives the error of an operation; watch then probes the store
 
 	up     chan struct{} // closed on the store's first response
 	markUp func()        // closes up, once
@@ -192,6 +193,9 @@ func (b *breaker) open(cause error) {
 
 // setFault replaces the fault; nil closes the breaker. Only the watch goroutine may call it.
 func (b *breaker) setFault(f *fault) {
+	if f == nil && b.fault.Load() != nil {
+		b.recovered.Store(b.now().UnixNano())
+	}
 	if old := b.fault.Swap(f); old != nil || f != nil {
 		b.report()
 	}

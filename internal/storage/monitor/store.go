@@ -98,6 +98,14 @@ func (s *Store) Down() bool {
 	}
 }
 
+// Recovering reports whether reads have just recovered from an outage, while the circuit breaker for writes still waits
+// for its next successful probe. It is true for at most the duration of that probe.
+func (s *Store) Recovering() bool {
+	f := s.writes.fault.Load()
+	since := time.Duration(s.opts.Now().UnixNano() - s.reads.recovered.Load())
+	return f != nil && f.open != nil && !s.Down() && since.Abs() < retryInterval+probeTimeout
+}
+
 // Up returns a channel that is closed on the store's first response.
 func (s *Store) Up() <-chan struct{} { return s.reads.up }
 

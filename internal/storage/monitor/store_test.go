@@ -317,6 +317,24 @@ func TestBreakerFailsFastAndRecoversQuickly(t *testing.T) {
 	})
 }
 
+func TestRecoveringCoversWritesThatLagBehindReads(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		check := func(when string, after time.Duration, want bool) {
+			t.Helper()
+			if time.Sleep(after); s.Recovering() != want {
+				t.Errorf("Recovering() %s = %t, want %t", when, !want, want)
+			}
+		}
+		check("at the start", time.Second, false)
+		backing.out.Store(true)
+		check("in an outage", 10*time.Second, false)
+		backing.refuses.Store(new(store.ErrUnavailable))
+		backing.out.Store(false)
+		check("once reads work", 2*retryInterval, true)
+		check("if writes keep failing", retryInterval+probeTimeout, false)
+	})
+}
+
 func TestCounts(t *testing.T) {
 	observed(t, func(t *testing.T, backing *broken, s *Store) {
 		cas, _ := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour, CAS: store.Absent})
