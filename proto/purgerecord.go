@@ -23,7 +23,7 @@ type PurgeRecord struct {
 	Holders []Holder
 }
 
-// Holder is a node that must be asked before a purge is skipped.
+// Holder is a node that must be queried before a purge is skipped.
 type Holder struct {
 	Sender
 	AbsentSince time.Time // when it was first missed among the members; zero while it is one

@@ -20,7 +20,7 @@ import (
 // reads the list, and every holder must then reply that it has not fetched the scope. A fetch that begins after that
 // reply, or on a node that joins after that read, sees the origin's new data.
 //
-// The invariant is that every holder was asked about every skipped purge that could concern its valid objects:
+// The invariant is that every holder was queried for every skipped purge that could concern its valid objects:
 //
 //   - Without a list, no purge has been skipped since the floor. The first list can therefore name any nodes.
 //   - Afterwards a node is added only at its own request, before its first fetch.
