@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -46,6 +47,11 @@ type Config struct {
 
 	// Idle is the session idle timeout. The default is 30 minutes; [session.Never] disables it.
 	Idle time.Duration
+
+	// OnError writes the response if [Node.Middleware] cannot load or save a request's session. Whatever the handler
+	// wrote is discarded. [session.Status] returns a suitable status code for err. By default, browsers get a short
+	// HTML page, and other clients a problem document (RFC 9457).
+	OnError func(w http.ResponseWriter, r *http.Request, err error)
 
 	// Settings holds any other settings by name, such as "cookie.secure": "always" or "session.max-bytes": "4MiB". See
 	// docs/reference/settings.md.
@@ -99,7 +105,7 @@ func (c *Config) node() (config.Config, error) {
 		}
 	}
 	cfg, err := config.Parse(texts, problems...)
-	cfg.StorePassword, cfg.Origin = password, origin
+	cfg.StorePassword, cfg.Origin, cfg.Cookie.OnError = password, origin, c.OnError
 	return cfg, err
 }
 

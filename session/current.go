@@ -15,6 +15,10 @@ const Never time.Duration = session.Never
 // Current is the session of an HTTP request, as returned by [From]. It is safe for concurrent use, even after the
 // handler has returned.
 //
+// The session is loaded on first use, so a request that never uses it costs no store read, works during a store outage
+// and does not reset the idle timeout. If loading fails, the session reads as empty, changes fail, and an error page
+// replaces the response. To handle the error yourself, call [Current.Load] first.
+//
 // Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
 type Current session.Current
@@ -31,13 +35,21 @@ func From(r *http.Request) *Current { return FromContext(r.Context()) }
 func FromContext(ctx context.Context) *Current { return (*Current)(session.FromContext(ctx)) }
 
 // Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
-// is not a valid T, it returns the zero value and [ErrInvalid].
+// is not a valid T, it returns the zero value and [ErrInvalid]. If the session cannot be loaded, it returns that error.
 func Get[T any, S *Current | *Session](s S, key string) (T, error) {
 	if c, ok := any(s).(*Current); ok {
 		return session.Get[T](c.impl(), key)
 	}
 	return session.Get[T](any(s).(*Session).impl(), key)
 }
+
+// Load loads the session now, unless it is already loaded, and resets its idle timeout. Calling it is optional. Having
+// no session is not an error.
+//
+// Once Load, or any other method that takes a context, has returned a load error, the handler is responsible for the
+// response: it can serve a page for anonymous visitors, for example. The visitor's cookie is left unchanged. A
+// streaming handler should call Load before it writes, since an error page cannot replace a response that has started.
+func (c *Current) Load(ctx context.Context) error { return c.impl().Load(ctx) }
 
 // String returns the string for key, or "" if the key is absent or holds another type.
 func (c *Current) String(key string) string { return c.impl().String(key) }

@@ -6,7 +6,7 @@
 //		fmt.Fprintln(w, "visit", session.From(r).Add("visits", 1))
 //	}
 //
-// The middleware loads the session before the handler runs and saves it before the first byte of the response is sent.
+// The middleware loads the session on first use and saves it before the first byte of the response is sent.
 // Values are stored as JSON; read them with [Get] or a shorthand such as [Current.String]. Code that runs outside a
 // request, such as a background job or an admin tool, addresses sessions by ID through a [Manager].
 //

@@ -78,7 +78,7 @@ type Config struct {
 	Insecure    []string
 
 	Session SessionConfig
-	Cookie  session.MiddlewareOptions // cookie attributes only; the node sets the other fields
+	Cookie  session.MiddlewareOptions // cookie attributes and a program's OnError; the node sets the other fields
 	Hosts   tenant.Hosts
 	Limits  tenant.Limits
 	Quota   quota.Limits

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
@@ -48,14 +49,14 @@ type Upstream struct {
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
 // true, the caller must call Limiter.Release when the request completes.
-func (t *Tenant) Admit(w http.ResponseWriter) bool {
+func (t *Tenant) Admit(w http.ResponseWriter, r *http.Request) bool {
 	traffic.Of(w, t.Traffic, t.Space)
 	err := t.Limiter.Acquire(time.Now())
 	if err != nil {
 		if t.Traffic != nil {
 			t.Traffic.Limited.Add(1)
 		}
-		problem.Limited(w, err)
+		problem.Limited(w, r, err)
 	}
 	return err == nil
 }
@@ -247,15 +248,19 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	})
 }
 
-// ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.
+// ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve. While
+// the store is unavailable, it sets "Klatch-Degraded: store" on every response.
 func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n.problems.Has(health.StoreDown) {
+			w.Header().Set("Klatch-Degraded", "store")
+		}
 		found, err := n.tenants.ByHost(r.Host)
 		if err != nil {
-			problem.OfTenant(err).Write(w)
+			problem.OfTenant(err).WriteToVisitor(w, r)
 			return
 		}
-		if found.Admit(w) {
+		if found.Admit(w, r) {
 			defer found.Limiter.Release()
 			serve(found, w, r)
 		}
@@ -270,13 +275,18 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 		opts.Exclusive = c.Session.Exclusive.MayMatch
 	}
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
+	onError := c.Cookie.OnError
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
 		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
 			errors.Is(err, session.ErrInvalid) {
 			s.requestLog.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
 				zap.Error(err))
 		}
-		problem.Of(err).Write(w)
+		if onError != nil {
+			onError(w, r, err)
+			return
+		}
+		problem.Of(err).WriteToVisitor(w, r)
 	}
 	opts.OnLate = func(r *http.Request) {
 		s.requestLog.Warn("a handler changed the session after the response had begun; the change is lost",

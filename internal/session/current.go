@@ -21,16 +21,20 @@ const saveTimeout = 10 * time.Second
 // Current is the session of one HTTP request, as returned by [From]. It is safe for concurrent use, even after the
 // request has completed.
 //
+// The session is loaded on first use. If that fails, it reads as empty, changes fail, and an error page replaces the
+// response, unless a method that takes a context has returned the error to the handler.
+//
 // The middleware saves the session before the first byte of the response is written. Later changes are not saved: they
 // are reported to MiddlewareOptions.OnLate, and methods that return an error return ErrLate.
 type Current struct {
 	manager  *Manager // nil without the middleware
 	readOnly bool     // the request must not modify the session
 	request  *http.Request
+	cookies  []string // the Cookie header on arrival; the handler may modify the request's
 	mw       *Middleware
 	late     atomic.Bool // the handler tried to modify the session after the response started
 
-	// mu guards the fields below. It is held during a save, so concurrent changes are ordered before or after it.
+	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu      sync.Mutex
 	session *Session  // nil if the visitor has none
 	visited *Session  // the session identified by the request's cookie
@@ -41,7 +45,11 @@ type Current struct {
 	wrote   bool      // the response needs a new cookie
 	used    bool      // the handler accessed the session, so the response may be personalized
 	over    bool      // the response has started
-	lastUse time.Time // arrival time, advanced while the request is in flight
+	lastUse time.Time // time of the load, advanced while the request is in flight
+
+	spare        *Session // memory for the session of the first cookie; nil once it has been loaded
+	loadErr      error
+	loadReported bool // loadErr has been returned to the handler
 
 	part          *inFlightShard // its lock guards before and after, the links of the in-flight list
 	before, after *Current
@@ -133,6 +141,9 @@ func (c *Current) Login(ctx context.Context, user string) error {
 	if user == "" {
 		return fmt.Errorf("%w: login requires a user name", ErrInvalid)
 	}
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
 	if err := c.edit(func(*Session) {}); err != nil {
 		return err
 	}
@@ -145,9 +156,12 @@ func (c *Current) Login(ctx context.Context, user string) error {
 // Logout deletes the session on all nodes and clears the cookie. If the browser sent several session cookies, all of
 // their sessions are deleted. Setting a value afterwards starts a new session.
 func (c *Current) Logout(ctx context.Context) error {
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
 	gone := false
 	err := c.beforeResponse(func() {
-		gone = c.manager != nil && c.visited == nil
+		gone = c.visited == nil
 		c.end()
 	})
 	if err == nil && gone { // possibly a retry of a logout with an unknown outcome
@@ -190,12 +204,11 @@ func (c *Current) LogoutEverywhere(ctx context.Context) error {
 //   - ErrLate: the response has started.
 //   - ErrNoMiddleware: the handler is not wrapped in the middleware.
 func (c *Current) Lock(ctx context.Context) (err error) {
-	if c.manager == nil {
-		return ErrNoMiddleware
+	if err := c.Load(ctx); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.used = true
 	switch {
 	case c.over:
 		return ErrLate
@@ -222,6 +235,10 @@ func (c *Current) Save(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.loadErr != nil {
+		c.loadReported = true
+		return c.loadErr
+	}
 	if c.over && (c.unsaved() || c.late.Load()) {
 		return ErrLate
 	}
@@ -232,10 +249,16 @@ func (c *Current) Save(ctx context.Context) error {
 
 // use returns the session, or nil if the visitor has none, and marks the response as personalized.
 func (c *Current) use() *Session {
+	s, _ := c.loaded()
+	return s
+}
+
+// loaded is like use, but also returns the error if the session could not be loaded.
+func (c *Current) loaded() (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.used = true
-	return c.session
+	c.access()
+	return c.session, c.loadErr
 }
 
 // edit applies change to the session, starting one if necessary.
@@ -244,9 +267,9 @@ func (c *Current) edit(change func(*Session)) error {
 		return ErrNoMiddleware
 	}
 	c.mu.Lock()
-	c.used = true
-	var err error
-	if c.session == nil && !c.over {
+	c.access()
+	err := c.loadErr // a new session would replace the visitor's cookie
+	if c.session == nil && !c.over && err == nil {
 		c.session, err = c.begin(Draft{})
 	}
 	s, over := c.session, c.over
@@ -294,7 +317,7 @@ func (c *Current) end() {
 // beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.
 func (c *Current) beforeResponse(do func()) error {
 	c.mu.Lock()
-	c.used = true
+	c.access()
 	over := c.over
 	if !over {
 		do()
@@ -324,6 +347,9 @@ type outcome struct {
 func (c *Current) saveLast(ctx context.Context) (outcome, error) {
 	c.mu.Lock()
 	err := c.save(ctx)
+	if c.loadErr != nil && !c.loadReported { // the handler took the visitor for one without a session
+		err = c.loadErr
+	}
 	missed := c.finish() && err == nil
 	o := outcome{setCookie: c.wrote, personal: c.used}
 	if c.session != nil && c.session.stored() != nil {
@@ -402,7 +428,7 @@ func (c *Current) deleteAll(ctx context.Context, ended *Session) error {
 
 // deleteCookies deletes the sessions of all cookies in the request, except the one with the given ID.
 func (c *Current) deleteCookies(ctx context.Context, except string) error {
-	for _, token := range c.mw.tokens(nil, c.request) {
+	for _, token := range c.tokens(nil) {
 		if token.Secret.ID() == except {
 			continue
 		}

@@ -25,6 +25,7 @@ type inFlightShard struct {
 	_ [40]byte // padding against false sharing
 }
 
+// add starts to keep the session of c alive. The caller must hold c.mu.
 func (u *inFlight) add(c *Current) {
 	p := &u.parts[rand.IntN(len(u.parts))]
 	c.part = p
@@ -42,6 +43,9 @@ func (u *inFlight) add(c *Current) {
 
 func (c *Current) removeInFlight() {
 	p := c.part
+	if p == nil {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.after != nil {
@@ -76,10 +80,9 @@ func (p *inFlightShard) check() {
 	}
 }
 
-// keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu, unless c is not yet
-// shared.
+// keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu.
 func (c *Current) keepAlive(now time.Time) {
-	if c.visited == nil || c.session != c.visited {
+	if c.session != c.visited {
 		return
 	}
 	c.lastUse = now

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// An in-flight request keeps its session alive, even far beyond the idle timeout.
+// An in-flight request keeps its session alive from its first use, even far beyond the idle timeout.
 func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	for _, idle := range []time.Duration{time.Second, time.Minute, 30 * time.Minute} {
 		for _, locking := range []Locking{Optimistic, Exclusive} {
@@ -19,6 +19,9 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 				request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
 				resp := httptest.NewRecorder()
 				n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+					if locking == Optimistic { // an exclusive request has loaded its session on arrival
+						From(r).User()
+					}
 					time.Sleep(5*idle + time.Second)
 					setX("1")(r)
 				})).ServeHTTP(resp, request)

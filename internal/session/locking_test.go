@@ -322,8 +322,8 @@ func TestLockErrors(t *testing.T) {
 		"held by another request": {func(n *nodes, s *Session, _ http.ResponseWriter, _ *http.Request) {
 			n.acquire(1, s.ID())
 		}, ErrLocked},
-		"session deleted": {func(n *nodes, s *Session, _ http.ResponseWriter, r *http.Request) {
-			_, _ = n.all[1].Delete(r.Context(), s.ID())
+		"session deleted": {func(n *nodes, _ *Session, _ http.ResponseWriter, r *http.Request) {
+			_, _ = n.all[1].Delete(r.Context(), From(r).ID())
 		}, ErrGone},
 		"response started": {func(_ *nodes, _ *Session, w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusOK)

@@ -62,6 +62,8 @@ func (s *site) session(t *testing.T) *Session {
 	return s.nodes.create(0, map[string]string{"x": "0"})
 }
 
+func readSession(_ http.ResponseWriter, r *http.Request) { From(r).User() }
+
 func setX(value string) func(r *http.Request) {
 	return func(r *http.Request) { From(r).use().Set("x", Bytes([]byte(value))) }
 }
@@ -305,7 +307,7 @@ func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 }
 
 func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
-	s := serveSite(t, func(http.ResponseWriter, *http.Request) {})
+	s := serveSite(t, readSession)
 	gets := s.nodes.store.Calls(fake.Get)
 	var cookies []string
 	for i := range 100 {

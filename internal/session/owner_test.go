@@ -17,7 +17,7 @@ func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
 	})
 	t.Cleanup(n.close)
 	middleware := n.all[1].Middleware(MiddlewareOptions{})
-	server := httptest.NewServer(middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	server := httptest.NewServer(middleware(http.HandlerFunc(readSession)))
 	t.Cleanup(server.Close)
 	owned := n.create(0, map[string]string{"x": "0"})
 	read := func(cookie string) (set []*http.Cookie) {

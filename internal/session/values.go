@@ -10,8 +10,10 @@ import (
 
 // source is a [Current] or a [Session].
 type source interface {
-	find(name string) (Value, bool)
+	loaded() (*Session, error)
 }
+
+func (s *Session) loaded() (*Session, error) { return s, nil }
 
 // Encode returns value as JSON, or ErrInvalid if encoding/json cannot encode it. name appears in the error.
 func Encode(name string, value any) (Value, error) {
@@ -22,10 +24,14 @@ func Encode(name string, value any) (Value, error) {
 	return JSON(text), nil
 }
 
-// Get decodes the named JSON value into a T. It returns the zero value if the value is missing, and the zero value and
-// ErrInvalid if it cannot be decoded.
-func Get[T any](s source, name string) (T, error) {
+// Get decodes the named JSON value into a T. It returns the zero value if the value is missing. It fails with
+// ErrInvalid if the value cannot be decoded, and with a store error if the request's session cannot be loaded.
+func Get[T any](from source, name string) (T, error) {
 	var value T
+	s, err := from.loaded()
+	if s == nil {
+		return value, err
+	}
 	stored, ok := s.find(name)
 	if !ok {
 		return value, nil

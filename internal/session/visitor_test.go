@@ -168,7 +168,7 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 		begun, reads := time.Now(), n.store.Calls(fake.Get)
 		for i := range 10 {
 			forged.Version = token.Version + proto.Version(i+1)<<20
-			set := visit(n.all[0], forged.Cookie(), func(http.ResponseWriter, *http.Request) {}).Cookies()
+			set := visit(n.all[0], forged.Cookie(), readSession).Cookies()
 			if len(set) != 1 || set[0].Value != token.Cookie() {
 				t.Errorf("cookies %v, want %s", set, token.Cookie())
 			}

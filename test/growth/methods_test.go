@@ -118,6 +118,7 @@ var uses = map[string]use{
 	"Current.Keys":   inRequest(func(_ *fixture, s *session.Current) error { return errorOf(s.Keys(), nil) }),
 	"Current.Login":  inRequest(func(f *fixture, s *session.Current) error { return s.Login(f.ctx, "bob") }),
 	"Current.Logout": inRequest(func(f *fixture, s *session.Current) error { return s.Logout(f.ctx) }),
+	"Current.Load":   inRequest(func(f *fixture, s *session.Current) error { return s.Load(f.ctx) }),
 	"Current.Lock":   inRequest(func(f *fixture, s *session.Current) error { return s.Lock(f.ctx) }),
 	"Current.LogoutEverywhere": inRequest(func(f *fixture, s *session.Current) error {
 		return s.LogoutEverywhere(f.ctx)

@@ -118,7 +118,7 @@ func (c call) serveTenant(op operation, find finder) (err error) {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
 		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.w) {
+	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.w, c.Request) {
 		return err // nil if Admit has responded
 	}
 	defer c.Limiter.Release()

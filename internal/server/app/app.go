@@ -84,8 +84,13 @@ type response map[string]any
 // handle responds with the result of op, to which it adds the node and the times.
 func (a app) handle(status int, op operation) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		s := session.From(r)
+		if err := s.Load(r.Context()); err != nil {
+			problem.Of(err).Write(w)
+			return
+		}
 		came, began := r.Context().Value(arrivalKey{}).(time.Time), time.Now()
-		switch body, err := op(r, session.From(r)); {
+		switch body, err := op(r, s); {
 		case errors.Is(err, errDisconnected):
 		case err != nil:
 			problem.Of(err).Write(w)

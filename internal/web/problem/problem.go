@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"klatch/internal/session"
 	"klatch/internal/sys/budget"
@@ -71,6 +72,34 @@ func (p Problem) Write(w http.ResponseWriter) {
 
 // ServeHTTP implements http.Handler by responding to every request with p.
 func (p Problem) ServeHTTP(w http.ResponseWriter, _ *http.Request) { p.Write(w) }
+
+// WriteToVisitor sends p in response to a request from a site's visitor. A browser that navigates gets a short page
+// without the detail, which is addressed to operators. Other clients get the problem document.
+func (p Problem) WriteToVisitor(w http.ResponseWriter, r *http.Request) {
+	if !wantsPage(r) {
+		p.Write(w)
+		return
+	}
+	advice := "Your request could not be completed. Please go back, reload the page and try again."
+	if p.RetryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))
+		advice = "Your request cannot be handled right now. Please try again in a moment."
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(p.Status)
+	_, _ = fmt.Fprintf(w, page, http.StatusText(p.Status), advice) // fails only if the client is gone
+}
+
+const page = `<!doctype html>
+<html lang="en">
+<meta name="viewport" content="width=device-width">
+<title>%[1]s</title>
+<h1>%[1]s</h1>
+<p>%[2]s</p>
+`
+
+func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
 // BadRequest describes a malformed request.
 func BadRequest(format string, args ...any) Problem {

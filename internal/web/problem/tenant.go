@@ -60,7 +60,11 @@ var limited = map[error][]byte{
 }
 
 // Limited writes the response for a request that a tenant.Limiter rejected with err.
-func Limited(w http.ResponseWriter, err error) {
+func Limited(w http.ResponseWriter, r *http.Request, err error) {
+	if wantsPage(r) {
+		Problem{Status: http.StatusTooManyRequests, RetryAfter: 1}.WriteToVisitor(w, r)
+		return
+	}
 	header := w.Header()
 	header.Set("Retry-After", "1")
 	header.Set("Content-Type", ContentType)

@@ -1,0 +1,221 @@
+package session_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch"
+	"klatch/internal/testkit/fake"
+	"klatch/session"
+	"klatch/store"
+	"klatch/store/memory"
+)
+
+// faultyConnector opens the store that the running test has put into it.
+type faultyConnector struct{ store *fake.Store }
+
+var faulty faultyConnector
+
+func init() { store.Register("faulty", func(string) (store.Connector, error) { return faulty, nil }) }
+
+func (c faultyConnector) Open(context.Context, store.OpenOptions) (store.Conn, error) {
+	return c.store, nil
+}
+func (faultyConnector) String() string { return "faulty:" }
+func (faultyConnector) Dir() string    { return "" }
+
+// site is a node on a fault-injecting store, with the cookie of a logged-in user.
+type site struct {
+	node   *klatch.Node
+	store  *fake.Store
+	cookie string
+}
+
+// uncached is the cookie of a session that the node has to look up in the store.
+var uncached = strings.Repeat("0", 27)
+
+func onSite(t *testing.T, config klatch.Config, test func(*testing.T, site)) {
+	synctest.Test(t, func(t *testing.T) {
+		faulty.store = fake.NewStore(memory.New(memory.Options{}))
+		config.Store, config.Zap = "faulty:", zap.NewNop()
+		node, err := klatch.Open(config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		_, cookie, err := node.Sessions().Create(t.Context(), session.Draft{User: "ann"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(t, site{node, faulty.store, cookie})
+	})
+}
+
+// visit requests a page as a browser would. The handler calls use and then writes "page".
+func (s site) visit(cookie string, use func(http.ResponseWriter, *http.Request)) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+	r.Header.Set("Accept", "text/html,*/*;q=0.8")
+	r.Header.Set("Cookie", "klatch="+cookie)
+	s.node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		use(w, r)
+		_, _ = io.WriteString(w, "page")
+	})).ServeHTTP(w, r)
+	return w
+}
+
+func readUser(_ http.ResponseWriter, r *http.Request) { session.From(r).User() }
+
+func TestUnusedSessionCostsNothing(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		synctest.Wait()
+		s.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+		before := s.store.Calls(fake.Get)
+		w := s.visit(uncached, func(_ http.ResponseWriter, r *http.Request) { session.From(r).Tenant() })
+		if reads := s.store.Calls(fake.Get) - before; w.Body.String() != "page" || reads != 0 {
+			t.Errorf("got status %d after %d store reads, want the page without a read", w.Code, reads)
+		}
+		if w := s.visit(uncached, readUser); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("status of a page that uses the session = %d, want 503", w.Code)
+		}
+	})
+}
+
+// Whichever method a handler calls first, a failed load is either returned by a method that takes a context, or
+// replaces the response. It never replaces the visitor's cookie.
+func TestLoadFailureIsNeverSilent(t *testing.T) {
+	contextType := reflect.TypeFor[context.Context]()
+	for method := range reflect.TypeFor[*session.Current]().Methods() {
+		if method.Name == "Tenant" || method.Name == "Save" { // these do not load
+			continue
+		}
+		onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+			s.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+			var returned error
+			w := s.visit(uncached, func(_ http.ResponseWriter, r *http.Request) {
+				args := []reflect.Value{reflect.ValueOf(session.From(r))}
+				for i := 1; i < method.Type.NumIn(); i++ {
+					switch in := method.Type.In(i); {
+					case in == contextType:
+						args = append(args, reflect.ValueOf(t.Context()))
+					case in.Kind() == reflect.String:
+						args = append(args, reflect.ValueOf("x"))
+					default:
+						args = append(args, reflect.Zero(in))
+					}
+				}
+				results := method.Func.Call(args)
+				if len(args) > 1 && method.Type.In(1) == contextType {
+					returned, _ = results[len(results)-1].Interface().(error)
+				}
+			})
+			want := http.StatusServiceUnavailable
+			if errors.Is(returned, store.ErrUnavailable) {
+				want = http.StatusOK
+			}
+			if w.Code != want || w.Header().Get("Set-Cookie") != "" {
+				t.Errorf("%s returned %v: got status %d and headers %v, want %d and no cookie",
+					method.Name, returned, w.Code, w.Header(), want)
+			}
+		})
+	}
+}
+
+func TestGetReturnsLoadError(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		s.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+		s.visit(uncached, func(_ http.ResponseWriter, r *http.Request) {
+			if _, err := session.Get[int](session.From(r), "n"); !errors.Is(err, store.ErrUnavailable) {
+				t.Errorf("Get() error = %v, want %v", err, store.ErrUnavailable)
+			}
+		})
+	})
+}
+
+func TestFirstUseCanComeLate(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		for name, before := range map[string]func(http.ResponseWriter, *http.Request){
+			"after the header": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) },
+			"without a cookie": func(_ http.ResponseWriter, r *http.Request) { r.Header.Del("Cookie") },
+		} {
+			s.visit(s.cookie, func(w http.ResponseWriter, r *http.Request) {
+				if before(w, r); session.From(r).User() != "ann" {
+					t.Errorf("User() %s = %q, want ann", name, session.From(r).User())
+				}
+			})
+		}
+
+		time.Sleep(10 * time.Minute) // the cache entry expires
+		ctx, cancel := context.WithCancel(t.Context())
+		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
+		r.Header.Set("Cookie", "klatch="+s.cookie)
+		var kept *session.Current
+		s.node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { kept = session.From(r) })).
+			ServeHTTP(httptest.NewRecorder(), r)
+		cancel()
+		if user, err := kept.User(), kept.Set("x", 1); user != "ann" || !errors.Is(err, session.ErrLate) {
+			t.Errorf("after the request: User() = %q, Set() = %v, want ann and ErrLate", user, err)
+		}
+	})
+}
+
+func TestErrorPageIsForVisitors(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		s.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+		w := s.visit(uncached, readUser)
+		if body := w.Body.String(); !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") ||
+			!strings.Contains(body, "try again") || strings.Contains(body, "store") || strings.Contains(body, "node") {
+			t.Errorf("got headers %v and body %q, want a page without advice for operators", w.Header(), body)
+		}
+	})
+}
+
+func TestOnErrorKeepsTheSettings(t *testing.T) {
+	config := klatch.Config{
+		Settings: map[string]string{
+			"cookie.name": "__Host-s", "cookie.same-site": "strict", "session.max-bytes": "1KiB",
+		},
+		OnError: func(w http.ResponseWriter, _ *http.Request, err error) {
+			http.Error(w, "sorry", session.Status(err))
+		},
+	}
+	onSite(t, config, func(t *testing.T, s site) {
+		set := func(size int) *httptest.ResponseRecorder {
+			return s.visit("", func(_ http.ResponseWriter, r *http.Request) {
+				_ = session.From(r).Set("x", strings.Repeat("x", size))
+			})
+		}
+		if cookie := set(1).Header().Get("Set-Cookie"); !strings.HasPrefix(cookie, "__Host-s=") ||
+			!strings.HasSuffix(cookie, "Secure; SameSite=Strict") {
+			t.Errorf("Set-Cookie = %q, want __Host-s with Secure and SameSite=Strict", cookie)
+		}
+		if w := set(2000); w.Code != http.StatusRequestEntityTooLarge || w.Body.String() != "sorry\n" {
+			t.Errorf("got status %d and body %q, want 413 from OnError", w.Code, w.Body)
+		}
+	})
+}
+
+func TestOutageMarksResponses(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		for _, step := range []struct {
+			fault fake.Fault
+			want  string
+		}{{nil, ""}, {fake.Fail(store.ErrUnavailable), "store"}, {nil, ""}} {
+			s.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, step.fault)
+			time.Sleep(10 * time.Second)
+			w := s.visit(s.cookie, readUser)
+			if got := w.Header().Get("Klatch-Degraded"); got != step.want || w.Body.String() != "page" {
+				t.Errorf("got status %d and Klatch-Degraded %q, want the page and %q", w.Code, got, step.want)
+			}
+		}
+	})
+}
