@@ -2,11 +2,8 @@ package klatch
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/cache"
 )
 
@@ -73,8 +70,10 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 // Invalidate removes keys from the cache on all nodes. Call it after every write to the underlying data, even a failed
 // one: the database may have committed the write and lost only the acknowledgement.
 //
-// Once Invalidate returns nil, no subsequent read on any node returns a stale value. If some nodes do not acknowledge
-// in time, it returns a [*StaleError]. On any other error, the caller should retry.
+// Once Invalidate returns nil, no subsequent read on any node returns a stale value. That normally takes one store
+// write and one round trip. If a node does not acknowledge, for example because it has just crashed, Invalidate waits
+// up to four seconds, until that node can no longer use its cache. It fails if the store does or if ctx ends first;
+// retrying is safe.
 //
 // Keys that differ from the given ones only in pointers, or in times held in unexported fields, are invalidated as
 // well.
@@ -82,35 +81,16 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 // Every 1024 keys cost one store write, of up to about 150 KB, unless no node has loaded any of them. For thousands of
 // keys, prefer a tag.
 func (c *Cache[K, V]) Invalidate(ctx context.Context, keys ...K) error {
-	return staleError(c.cache.Invalidate(ctx, keys))
+	return c.cache.Invalidate(ctx, keys)
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values that have any of the tags. It also drops all cached errors
 // and not-found results, whose tags are unknown.
 func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags ...string) error {
-	return staleError(c.cache.InvalidateTag(ctx, tags))
+	return c.cache.InvalidateTag(ctx, tags)
 }
 
 // InvalidateAll is like [Cache.Invalidate] for the entire cache.
 func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
-	return staleError(c.cache.InvalidateAll(ctx))
-}
-
-func staleError(unconfirmed []string, err error) error {
-	if err != nil || len(unconfirmed) == 0 {
-		return err
-	}
-	return &StaleError{Nodes: unconfirmed, Until: time.Now().Add(cluster.MaxLag)}
-}
-
-// StaleError reports that some nodes did not acknowledge an invalidation and may briefly serve stale values. Such nodes
-// are usually partitioned or have just crashed. The caller need not retry.
-type StaleError struct {
-	Nodes []string  // the nodes that did not acknowledge
-	Until time.Time // when they stop serving the stale values
-}
-
-// Error implements error.
-func (e *StaleError) Error() string {
-	return fmt.Sprintf("%s may use old values until %s", strings.Join(e.Nodes, ", "), e.Until.Format(time.TimeOnly))
+	return c.cache.InvalidateAll(ctx)
 }

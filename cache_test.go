@@ -20,6 +20,7 @@ import (
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/session"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -53,9 +54,16 @@ func simulatedNodes(t *testing.T, count int) []*klatch.Node {
 	return simulatedNodesOn(t, "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), count)
 }
 
-func simulatedNodesOn(t *testing.T, store string, count int) (all []*klatch.Node) {
+func simulatedNodesOn(t *testing.T, store string, count int) []*klatch.Node {
 	t.Helper()
-	network := netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
+	_, all := simulatedCluster(t, store, count)
+	return all
+}
+
+// simulatedCluster is like simulatedNodesOn, and also returns the network. Node i has the address netsim.Addr(i+1).
+func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Network, all []*klatch.Node) {
+	t.Helper()
+	network = netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
 	t.Cleanup(func() {
 		for _, node := range all {
 			if err := node.Close(); err != nil {
@@ -85,7 +93,7 @@ func simulatedNodesOn(t *testing.T, store string, count int) (all []*klatch.Node
 			return node.Ready() && len(klatch.Members(node)) == count
 		})
 	}
-	return all
+	return network, all
 }
 
 // source is a fake database behind the caches.
@@ -183,10 +191,7 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 			}
 			for i := range 100 {
 				s.cents.Add(1)
-				err := invalidate(all[i%3])
-				if stale := (*klatch.StaleError)(nil); errors.As(err, &stale) { // can happen on a busy machine
-					time.Sleep(time.Until(stale.Until))
-				} else if err != nil {
+				if err := invalidate(all[i%3]); err != nil {
 					t.Error(err)
 					break
 				}
@@ -499,5 +504,122 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 		wantLoads("while only the other node can write", 3)
 		link.Inject(fake.Get|fake.Put, nil)
 		time.Sleep(cluster.MaxLag + time.Millisecond)
+	})
+}
+
+// removal caches something on reader. It returns a function that removes it through writer, and one that reports
+// whether reader still serves it.
+type removal func(t *testing.T, writer, reader *klatch.Node) (remove func(context.Context) error, served func() bool)
+
+func cacheRemoval(remove func(context.Context, *klatch.Cache[string, price]) error) removal {
+	return func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
+		var s source
+		both := caches([]*klatch.Node{writer, reader}, &s, klatch.CacheOptions[string, price]{})
+		return func(ctx context.Context) error { s.cents.Add(1); return remove(ctx, both[0]) },
+			func() bool { got, err := both[1].Get(t.Context(), "tea"); return err == nil && got.Cents == 0 }
+	}
+}
+
+func sessionRemoval(remove func(ctx context.Context, m *session.Manager, id string) error) removal {
+	return func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
+		s, _, err := reader.Sessions().Create(t.Context(), session.Draft{User: "ann"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return func(ctx context.Context) error { return remove(ctx, writer.Sessions(), s.ID()) }, func() bool {
+			_, err := reader.Sessions().Load(t.Context(), s.ID(), session.Options{})
+			return err == nil
+		}
+	}
+}
+
+var removals = map[string]removal{
+	"Invalidate": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
+		return c.Invalidate(ctx, "tea")
+	}),
+	"InvalidateTag": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
+		return c.InvalidateTag(ctx, "acme")
+	}),
+	"InvalidateAll": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
+		return c.InvalidateAll(ctx)
+	}),
+	"Sessions.Delete": sessionRemoval(func(ctx context.Context, m *session.Manager, id string) error {
+		return m.Delete(ctx, id)
+	}),
+	"RevokeAll": sessionRemoval(func(ctx context.Context, m *session.Manager, _ string) error {
+		return m.RevokeAll(ctx, "ann")
+	}),
+	"Documents.Delete": func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
+		if err := reader.Documents().Put(t.Context(), "tea", &klatch.Document{}); err != nil {
+			t.Fatal(err)
+		}
+		return func(ctx context.Context) error { return writer.Documents().Delete(ctx, "tea") },
+			func() bool { _, err := reader.Documents().Get(t.Context(), "tea"); return err == nil }
+	},
+}
+
+func TestRemovalWaitsOutAnUnreachableNode(t *testing.T) {
+	writer, reader := netsim.Addr(1), netsim.Addr(2)
+	for fault, inject := range map[string]func(*netsim.Network){
+		"crash":     func(n *netsim.Network) { n.Crash(reader) },
+		"pause":     func(n *netsim.Network) { n.Freeze(reader) },
+		"partition": func(n *netsim.Network) { n.Cut(writer, reader); n.Cut(reader, writer) },
+		"one way":   func(n *netsim.Network) { n.Cut(writer, reader) },
+	} {
+		for name, prepare := range removals {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
+					network, all := simulatedCluster(t, "shared:", 2)
+					remove, served := prepare(t, all[0], all[1])
+					if !served() {
+						t.Fatal("not served before the removal")
+					}
+					inject(network)
+					began := time.Now()
+					err := remove(t.Context())
+					if took := time.Since(began); err != nil || took > cluster.MaxLag+2*time.Second || served() {
+						t.Errorf("got %v after %v, served = %v, want nil and false", err, took, served())
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestInvalidateReturnsWhenItsContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
+		network, all := simulatedCluster(t, "shared:", 2)
+		remove, _ := removals["InvalidateAll"](t, all[0], all[1])
+		network.Freeze(netsim.Addr(2))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		if err := remove(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "n2") {
+			t.Errorf("InvalidateAll() = %v, want DeadlineExceeded and the name n2", err)
+		}
+	})
+}
+
+// The reader starts while the writer's record has expired, so neither knows the other.
+func TestRemovalWaitsAfterTheWriterWasCountedAsDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
+		writer := open(t, klatch.Config{Store: "shared:", Name: "writer"})
+		link := shared.links[len(shared.links)-1]
+		time.Sleep(time.Second)
+		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
+		time.Sleep(20 * time.Second)
+		reader := open(t, klatch.Config{Store: "shared:", Name: "reader"})
+		time.Sleep(1100 * time.Millisecond)
+		remove, served := removals["InvalidateAll"](t, writer, reader)
+		if !served() {
+			t.Fatal("not served before the removal")
+		}
+		link.Inject(fake.Get|fake.Put, nil)
+		testkit.WaitFor(t, 30*time.Second, "an invalidation", func() bool { return remove(t.Context()) == nil })
+		if served() {
+			t.Error("the old value is served after InvalidateAll returned nil")
+		}
 	})
 }

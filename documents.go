@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/proto"
@@ -119,10 +120,14 @@ func (d *Documents) Update(ctx context.Context, id string, change func(*Document
 	}
 }
 
-// Delete deletes the document with the given ID. Deleting a nonexistent document is not an error.
+// Delete deletes the document with the given ID. Deleting a nonexistent document is not an error. Like
+// [Cache.Invalidate], it returns once no node can serve the document.
 func (d *Documents) Delete(ctx context.Context, id string) error {
-	_, _, err := d.manager.Delete(ctx, id, document.Condition{})
-	return err
+	_, unconfirmed, err := d.manager.Delete(ctx, id, document.Condition{})
+	if err != nil {
+		return err
+	}
+	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
 }
 
 // Tx is an optimistic transaction that reads and writes documents atomically. The function that receives a Tx is

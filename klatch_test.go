@@ -130,22 +130,17 @@ func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 
 	job := open(t, klatch.Config{})
 	price.Store(2)
-	if got, err := job.Sessions().RevokeAll(ctx, "alice"); err != nil || len(got) != 1 {
-		t.Errorf("RevokeAll() = %v, %v, want the server as unconfirmed", got, err)
+	var changing sync.WaitGroup // each call waits out the staleness bound
+	var revokeErr, invalidateErr error
+	changing.Go(func() { revokeErr = job.Sessions().RevokeAll(ctx, "alice") })
+	changing.Go(func() { invalidateErr = prices(job).Invalidate(ctx, "tea") })
+	changing.Wait()
+	if err := errors.Join(revokeErr, invalidateErr, job.Close()); err != nil {
+		t.Fatal(err)
 	}
-	stale, ok := errors.AsType[*klatch.StaleError](prices(job).Invalidate(ctx, "tea"))
-	if err := job.Close(); !ok || err != nil {
-		t.Fatalf("got a StaleError: %v, want true; Close() = %v", ok, err)
-	}
-	for ; ; time.Sleep(10 * time.Millisecond) {
-		late := time.Now().After(stale.Until)
-		_, err := server.Sessions().Load(ctx, login.ID(), session.Options{})
-		got, _ := cache.Get(ctx, "tea")
-		if errors.Is(err, session.ErrNotFound) && got == 2 {
-			return
-		} else if late {
-			t.Fatalf("after the staleness bound: Load() = %v and Get() = %d, want ErrNotFound and 2", err, got)
-		}
+	_, err = server.Sessions().Load(ctx, login.ID(), session.Options{})
+	if got, _ := cache.Get(ctx, "tea"); !errors.Is(err, session.ErrNotFound) || got != 2 {
+		t.Fatalf("Load() = %v and Get() = %d, want ErrNotFound and 2", err, got)
 	}
 }
 

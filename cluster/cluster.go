@@ -7,6 +7,7 @@ import (
 	"log"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 )
@@ -184,7 +186,7 @@ func (c *Cluster) configure(opts Options) *memberlist.Config {
 // that misses a batch detects the sequence gap, and either requests a retransmission or raises its staleness barrier.
 func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(items, nil) }
 
-// UnknownNodes is the placeholder name that Confirm returns if this node has not yet determined its set of peers.
+// UnknownNodes is the placeholder name that Confirm returns if this node has no current list of its peers.
 const UnknownNodes = "(unknown)"
 
 // Confirm publishes items and waits until every live peer has applied them or raised its staleness barrier, for at most
@@ -196,7 +198,7 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 	if c.health.alone() {
 		c.Publish(items...)
 		if c.health.alone() { // a peer that joins later starts by raising its barrier
-			return []string{}
+			return c.health.orUnknown([]string{}, c.now())
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
@@ -216,7 +218,20 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 	case <-ctx.Done():
 	case <-c.stopWorkers:
 	}
-	return c.health.removeWaiter(w)
+	return c.health.orUnknown(c.health.removeWaiter(w), c.now())
+}
+
+// AwaitUnconfirmed waits until the nodes that [Cluster.Confirm] has just returned can no longer serve stale entries,
+// which takes [MaxLag] unless there are none. It fails only if ctx is done first.
+func AwaitUnconfirmed(ctx context.Context, unconfirmed []string) error {
+	if len(unconfirmed) == 0 {
+		return nil
+	}
+	if err := clock.Sleep(ctx, MaxLag); err != nil {
+		return fmt.Errorf("applied, but %s may serve the old state for up to %v: %w",
+			strings.Join(unconfirmed, ", "), MaxLag, err)
+	}
+	return nil
 }
 
 // InSync reports whether cached records may be served without checking the store. It is true while this node has

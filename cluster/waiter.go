@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 
@@ -75,6 +76,17 @@ func (h *peerHealth) alone() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.hasChecked() && len(h.known) == 0 && len(h.unreachable) == 0
+}
+
+// orUnknown returns unconfirmed, or UnknownNodes if that is empty and the list of nodes is out of date. While this node
+// was paused or partitioned, its record may have expired, and nodes may have started that do not know it.
+func (h *peerHealth) orUnknown(unconfirmed []string, now time.Time) []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(unconfirmed) == 0 && h.records && clock.Elapsed(h.lastRead, now) >= MaxLag {
+		return []string{UnknownNodes}
+	}
+	return unconfirmed
 }
 
 // hasWaiters reports whether any Confirm call is waiting.

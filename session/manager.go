@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/session"
 	"klatch/proto"
 )
@@ -113,10 +114,15 @@ func (m *Manager) UpdateLocked(
 
 // Delete deletes the session with the given ID. It is not an error if there is none.
 //
-// Delete waits up to one second for all nodes to drop the session from their caches, and returns the names of those
-// that did not confirm. Such a node stops serving the session within three seconds.
-func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
-	return m.impl().Delete(ctx, id)
+// Once Delete has deleted the session and returned nil, no node serves it. If a node does not acknowledge, for example
+// because it has just crashed, Delete waits up to four seconds, until that node can no longer use its cache. If ctx
+// ends during that wait, Delete returns its error although the session is deleted.
+func (m *Manager) Delete(ctx context.Context, id string) error {
+	unconfirmed, err := m.impl().Delete(ctx, id)
+	if err != nil {
+		return err
+	}
+	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
 }
 
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
@@ -145,7 +151,11 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 }
 
 // RevokeAll atomically ends all sessions of user, for example after a password change. Later logins are not affected.
-// Like [Manager.Delete], it returns the names of the nodes that did not confirm in time.
-func (m *Manager) RevokeAll(ctx context.Context, user string) (unconfirmed []string, err error) {
-	return m.impl().Users().RevokeAll(ctx, user)
+// Like [Manager.Delete], it returns once no node can serve them.
+func (m *Manager) RevokeAll(ctx context.Context, user string) error {
+	unconfirmed, err := m.impl().Users().RevokeAll(ctx, user)
+	if err != nil {
+		return err
+	}
+	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
 }

@@ -140,7 +140,7 @@ func TestUpdateLockedCancelsWhenLeaseIsLost(t *testing.T) {
 		nodes := pair.New(t, nil)
 		s, _ := create(t, nodes[0], session.Draft{})
 		deleteAndWait := func(ctx context.Context, s *session.Session) error {
-			if _, err := nodes[1].Delete(ctx, s.ID()); err != nil {
+			if err := nodes[1].Delete(ctx, s.ID()); err != nil {
 				return err
 			}
 			<-ctx.Done()

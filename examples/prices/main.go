@@ -60,13 +60,8 @@ func main() {
 		}
 		ctx, sku := context.WithoutCancel(r.Context()), r.PathValue("sku") // finish even if the client disconnects
 		_, err = db.ExecContext(ctx, "INSERT OR REPLACE INTO prices VALUES (?, ?)", sku, cents)
-		invalidateErr := prices.Invalidate(ctx, sku) // even on error: the write may have committed anyway
-		if stale, ok := errors.AsType[*klatch.StaleError](invalidateErr); ok {
-			log.Print(stale) // a node has probably just crashed
-		} else {
-			err = errors.Join(err, invalidateErr)
-		}
-		if err != nil {
+		// Invalidate even after an error: the write may have committed anyway.
+		if err := errors.Join(err, prices.Invalidate(ctx, sku)); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})

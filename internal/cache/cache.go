@@ -19,6 +19,7 @@ import (
 
 	"github.com/maypok86/otter/v2"
 
+	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/sys/clock"
@@ -189,9 +190,8 @@ func (c *Cache[K, V]) alive(found *entry[V]) bool {
 	return c.purges.Alive(c.space, found.epoch, found.scopes...)
 }
 
-// Invalidate drops the values for the keys on all nodes. It returns the sorted names of the nodes that have not
-// confirmed in time.
-func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) (unconfirmed []string, err error) {
+// Invalidate drops the values for the keys on all nodes. It returns once no node can serve them.
+func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
@@ -206,7 +206,7 @@ func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) (unconfirmed []s
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
-func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) (unconfirmed []string, err error) {
+func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) error {
 	scopes := make([]string, len(tags))
 	for i, tag := range tags {
 		scopes[i] = scope('t', []byte(tag))
@@ -215,20 +215,24 @@ func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) (unconfi
 }
 
 // InvalidateAll is like [Cache.Invalidate] for all values.
-func (c *Cache[K, V]) InvalidateAll(ctx context.Context) (unconfirmed []string, err error) {
+func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
 	return c.invalidate(ctx, []string{""})
 }
 
-func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
+func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) error {
+	var unconfirmed []string
 	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
 		receipt, err := c.purges.Purge(ctx, c.space, chunk...)
 		if err != nil {
-			return nil, fmt.Errorf("invalidate cache %s: %w", c.name, err)
+			return fmt.Errorf("invalidate cache %s: %w", c.name, err)
 		}
 		unconfirmed = append(unconfirmed, receipt.Unconfirmed...)
 	}
 	slices.Sort(unconfirmed)
-	return slices.Compact(unconfirmed), nil
+	if err := cluster.AwaitUnconfirmed(ctx, slices.Compact(unconfirmed)); err != nil {
+		return fmt.Errorf("invalidate cache %s: %w", c.name, err)
+	}
+	return nil
 }
 
 // errorScope is the purge scope of all cached errors.

@@ -43,7 +43,7 @@ func TestInvalidateDropsOnlyEqualKeys(t *testing.T) {
 
 			version.Store(1)
 			changing.Cents++
-			if _, err := writer.Invalidate(t.Context(), []any{keys.invalidated}); err != nil {
+			if err := writer.Invalidate(t.Context(), []any{keys.invalidated}); err != nil {
 				t.Fatal(err)
 			}
 

@@ -513,7 +513,7 @@ func TestSaveLogoutRetryNeedsDurableDelete(t *testing.T) {
 	}))
 	browser.Expect("/", "1")
 	browser.Expect("/id", "")
-	if _, err := nodes[0].Delete(t.Context(), id.Load().(string)); err != nil {
+	if err := nodes[0].Delete(t.Context(), id.Load().(string)); err != nil {
 		t.Fatal(err)
 	}
 	if status, _ := browser.Get("/logout"); status != http.StatusServiceUnavailable {

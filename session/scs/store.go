@@ -108,8 +108,7 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 // Delete calls [Store.DeleteCtx] with a background context.
 func (s *Store) Delete(token string) error { return s.DeleteCtx(context.Background(), token) }
 
-// DeleteCtx deletes the session for token on all nodes, like [session.Manager.Delete]. It is not an error if there is
-// none.
+// DeleteCtx deletes the session for token on all nodes, like a logout. It is not an error if there is none.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if _, err := s.sessions.Delete(ctx, idOf(token)); err != nil {
 		return fmt.Errorf("deleting the session: %w", err)

@@ -99,9 +99,9 @@ var uses = map[string]use{
 		return errorOf(f.sessions.UpdateLocked(f.ctx, f.id, session.Options{},
 			func(_ context.Context, s *session.Session) error { return f.setAll(s) }))
 	},
-	"Manager.Delete":    func(f *fixture) error { return errorOf(f.sessions.Delete(f.ctx, f.id)) },
+	"Manager.Delete":    func(f *fixture) error { return f.sessions.Delete(f.ctx, f.id) },
 	"Manager.Devices":   func(f *fixture) error { return errorOf(f.sessions.Devices(f.ctx, "ann")) },
-	"Manager.RevokeAll": func(f *fixture) error { return errorOf(f.sessions.RevokeAll(f.ctx, "ann")) },
+	"Manager.RevokeAll": func(f *fixture) error { return f.sessions.RevokeAll(f.ctx, "ann") },
 	"Manager.List": func(f *fixture) error {
 		return f.sessions.List(f.ctx, func(*session.Session) error { return nil })
 	},

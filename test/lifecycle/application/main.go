@@ -35,7 +35,7 @@ func main() {
 		log.Fatal(err)
 	}
 	if os.Args[1] == "revoke" {
-		if _, err := node.Sessions().RevokeAll(ctx, os.Args[2]); err != nil {
+		if err := node.Sessions().RevokeAll(ctx, os.Args[2]); err != nil {
 			log.Fatal(err)
 		}
 	} else {
