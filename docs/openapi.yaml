@@ -325,6 +325,9 @@ paths:
         learn the new ID or secret. For ten seconds, the old cookie gives read-only access to the previous state; after
         that, it is invalid.
 
+        If the session belongs to a different principal, it is destroyed instead, and the response is a new session that
+        inherits no attributes, timeouts, label or `remember`.
+
         If another request has already rotated the session, a call with `principal` creates a second session from the
         state visible to the old cookie. A call without `principal` fails with 409 `session-replaced`.
       requestBody:

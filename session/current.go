@@ -51,6 +51,16 @@ func Get[T any, S *Current | *Session](s S, key string) (T, error) {
 // streaming handler should call Load before it writes, since an error page cannot replace a response that has started.
 func (c *Current) Load(ctx context.Context) error { return c.impl().Load(ctx) }
 
+// Pop is like [Get], but also deletes the key. If several requests pop the same value, on any nodes, only one gets it,
+// and the others get the zero value. Use it for flash messages and one-time tokens.
+//
+// If the key is present, Pop commits the deletion before it returns, so the value stays deleted even if the handler
+// panics. The request's other changes are not saved early. An absent key costs no write.
+//
+// Pop returns [ErrInvalid] if the value is not a valid T, and otherwise fails like [Current.Save]. The value is then
+// kept, except that it may be lost after [ErrOutcomeUnknown].
+func Pop[T any](s *Current, key string) (T, error) { return session.Pop[T](s.impl(), key) }
+
 // String returns the string for key, or "" if the key is absent or holds another type.
 func (c *Current) String(key string) string { return c.impl().String(key) }
 
@@ -75,8 +85,9 @@ func (c *Current) Set(key string, value any) error { return c.impl().Set(key, va
 // Delete deletes key, if it is present.
 func (c *Current) Delete(key string) { c.impl().Delete(key) }
 
-// Pop returns the string for key and deletes it. It suits flash messages, which are shown only once.
-func (c *Current) Pop(key string) string { return c.impl().Pop(key) }
+// Clear deletes all keys that this request can see. It keeps the user and the timeouts; to end the session, use
+// [Current.Logout]. A key that a concurrent request adds is kept, unless you call [Current.Lock] first.
+func (c *Current) Clear() { c.impl().Clear() }
 
 // Add adds n to the integer for key and returns the sum as seen by this request. The save applies the increment to the
 // latest stored value, so concurrent increments are never lost. An absent or non-integer value counts as 0.
@@ -86,8 +97,13 @@ func (c *Current) Add(key string, n int) int { return c.impl().Add(key, n) }
 // never lost. An absent or non-list value counts as empty. Append returns [ErrInvalid] if item cannot be encoded.
 func (c *Current) Append(key string, item any) error { return c.impl().Append(key, item) }
 
-// Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The values are
-// kept. Set any new values before calling Login, so that one save covers both.
+// Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The session
+// of an anonymous visitor or of the same user keeps its values. Set any new values before calling Login, so that one
+// save covers both.
+//
+// If a different user is logged in, Login deletes that user's session and starts an empty one, with the default
+// timeouts and a non-persistent cookie. Only this request's unsaved changes apply to it: Set, SetTimeouts and Remember
+// as called, and Add and Append starting from nothing.
 //
 // Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
 func (c *Current) Login(ctx context.Context, user string) error { return c.impl().Login(ctx, user) }

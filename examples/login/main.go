@@ -45,7 +45,8 @@ func main() {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		s := session.From(r)
-		if err := page.Execute(w, map[string]string{"User": s.User(), "Flash": s.Pop("flash")}); err != nil {
+		flash, _ := session.Pop[string](s, "flash") // on error, show the page without it
+		if err := page.Execute(w, map[string]string{"User": s.User(), "Flash": flash}); err != nil {
 			log.Print(err)
 		}
 	})

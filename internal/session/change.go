@@ -39,6 +39,9 @@ const (
 	appendItems
 )
 
+// isDelta reports whether the result of c depends on the old value.
+func (c change) isDelta() bool { return c.kind == addNumber || c.kind == appendItems }
+
 // apply returns the result of applying c to old, or false if c deletes the attribute. old is zero if the attribute
 // does not exist.
 func (c change) apply(old Value) (Value, bool) {
@@ -156,7 +159,7 @@ func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts Co
 		return nil
 	}
 	for name, made := range s.changes {
-		if made.kind == addNumber || made.kind == appendItems {
+		if made.isDelta() {
 			continue // additions never conflict
 		}
 		before, had := seen.Attributes.Get(name)

@@ -42,6 +42,7 @@ type Current struct {
 	lease   *Lease    // the session lock, if held
 	lockErr error     // why the lock was lost; returned by the next save
 	login   *Login    // if set, the next save rotates the secret
+	persist bool      // the handler has called Remember(true)
 	wrote   bool      // the response needs a new cookie
 	used    bool      // the handler accessed the session, so the response may be personalized
 	over    bool      // the response has started
@@ -125,15 +126,14 @@ func (c *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
 // apply; see SetTimeouts.
 func (c *Current) Remember(yes bool) error {
 	return c.edit(func(s *Session) {
-		if s.Remember(yes) && s.stored() != nil {
-			c.mu.Lock()
-			c.wrote = true
-			c.mu.Unlock()
-		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.persist = yes
+		c.wrote = s.Remember(yes) && s.stored() != nil || c.wrote
 	})
 }
 
-// Login binds the session to a user and saves it, keeping its values. It rotates the secret, which defeats session
+// Login binds the session to a user and saves it; see [Manager.Rotate]. It rotates the secret, which defeats session
 // fixation and makes a stolen pre-login cookie useless.
 //
 // Set values before calling Login to avoid a second save.
@@ -451,7 +451,7 @@ func (c *Current) discard(err error) {
 
 func (c *Current) commit(ctx context.Context, s *Session) error {
 	if login := c.login; login != nil {
-		c.login = nil
+		c.login, login.Remember = nil, c.persist
 		_, err := c.manager.Rotate(ctx, s, *login)
 		return err
 	}

@@ -165,14 +165,14 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 func TestLoginRetryAfterLostResponse(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
-		first := n.load(0, old)
+		first, late := n.load(0, old), n.load(1, old)
 		first.Set("account", Bytes([]byte("of ann")))
 		if _, err := n.all[0].Rotate(t.Context(), first, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		again := n.load(1, old)
-		again.Set("x", Bytes([]byte("1")))
+		again.Add("x", 1)
 		if _, err := n.all[1].Rotate(t.Context(), again, Login{User: "bob"}); err != nil {
 			t.Fatal(err)
 		}
@@ -180,12 +180,11 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 			again.User() != "bob" {
 			t.Errorf("the second login got session %s of %q, want a new session of bob", again.ID(), again.User())
 		}
+		n.expectContent(again, map[string]string{"cart": "book", "x": "1"})
 		n.expectContent(n.load(2, again.ID()), map[string]string{"cart": "book", "x": "1"})
 		n.expectContent(n.load(2, first.ID()), map[string]string{"cart": "book", "account": "of ann"})
 		time.Sleep(rotateGrace)
-		late := &Session{state: again.state}
 		// A slow request that loaded before the first login.
-		late.id, late.base, late.record = old, first.base, first.record
 		if _, err := n.all[1].Rotate(t.Context(), late, Login{User: "bob"}); !errors.Is(err, ErrGone) {
 			t.Errorf("Rotate() after the grace period = %v, want ErrGone", err)
 		}

@@ -21,6 +21,8 @@ type Login struct {
 	Label string // as in Draft
 	// Unnamed marks a login with an empty User, for applications that do not disclose the user name.
 	Unnamed bool
+	// Remember makes the new cookie persistent. Otherwise it is like the old one, unless the user changes.
+	Remember bool
 }
 
 // Rotate saves s under a new secret and ID. Call it on every login to prevent session fixation and invalidate a stolen
@@ -34,19 +36,31 @@ type Login struct {
 // compromised. A login then creates a separate session from the old state plus the changes in s, so a user who repeats
 // a login after a lost response is logged in and keeps their values. Without a login, Rotate returns ErrReplaced.
 //
+// A login by a different user is not a rotation: it deletes the session, and starts a new one that has only the unsaved
+// changes in s.
+//
 // Rotate returns ErrInvalid if s was loaded by ID and has no secret; see [Session.Authenticate]. Other errors are as
 // for Commit.
 func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
 	if err := checkUser(login.User, login.Label); err != nil {
 		return nil, err
 	}
-	if s.loginBeforeSave(login) { // no client has the secret yet
+	otherUser := s.changesUser(login)
+	defer func() {
+		if err == nil && (login.Remember || otherUser) {
+			s.Remember(login.Remember)
+		}
+	}()
+	if !otherUser && s.loginBeforeSave(login) { // no client has the secret yet
 		return nil, m.Commit(ctx, s, CommitOptions{})
 	}
 	fork := s.fork()
 	defer s.join(fork, fork.state)
 	if fork.secret == "" {
 		return nil, fmt.Errorf("%w: rotation requires the session's current secret", ErrInvalid)
+	}
+	if otherUser {
+		return m.switchUser(ctx, fork, login)
 	}
 	if fork.replaced() {
 		return nil, m.loginAgain(ctx, fork, login)
@@ -113,6 +127,9 @@ func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
 		case errors.Is(err, ErrLocked), overtaken && r.lease == nil && attempt >= maxLostRotations:
 			if r.lease, err = m.Locker().Acquire(ctx, r.old.Value.key.ID, LeaseOptions{saving: true}); err != nil {
 				return err
+			}
+			if r.lease.session.replaced() { // the lease followed another login, whose session is off limits
+				return ErrReplaced
 			}
 			r.old = r.lease.session.base
 		case overtaken:
@@ -198,9 +215,6 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	}
 	r.old = old
 	m.Users().bound(ctx, r.binding)
-	if alias.User != r.binding.name {
-		m.Users().unlistLater(old.Value)
-	}
 	return nil
 }
 
@@ -242,12 +256,19 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 	}
 	seed := old.Value
 	again.record.Idle, again.record.Absolute, again.record.Attributes = seed.Idle, seed.Absolute, seed.Attributes
-	again.changes, again.timeouts = s.changes, s.timeouts
-	if err := m.Commit(ctx, again, CommitOptions{}); err != nil {
+	if err := m.createWithChanges(ctx, again, s); err != nil {
 		return err
 	}
 	s.state = again.state
 	return nil
+}
+
+// createWithChanges saves the new session next with the unsaved changes in s, so that its state can replace that of s.
+func (m *Manager) createWithChanges(ctx context.Context, next, s *Session) error {
+	next.changes, next.timeouts = s.changes, s.timeouts
+	err := m.Commit(ctx, next, CommitOptions{})
+	next.changes = nil // join takes an empty map for a failed save, and would repeat the additions
+	return err
 }
 
 // Rotated reports whether the session has been rotated, or has ceased to exist, since s was loaded. If so, do not send

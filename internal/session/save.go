@@ -31,6 +31,7 @@ type CommitOptions struct {
 
 	behind  bool // as in LeaseOptions
 	visited bool // the request's cookie identifies this session
+	sameID  bool // fail with ErrReplaced instead of following a rotation
 
 	once idempotency
 }
@@ -160,6 +161,9 @@ func (m *Manager) save(
 				return err
 			}
 			refusal, key = nil, base.Value.key
+		}
+		if opts.sameID && key.ID != s.id {
+			return ErrReplaced
 		}
 		next, notifications, err := m.revise(s, base, opts.Passive, lease, mutate)
 		// A lease does not prove that base is current: another node may have taken it over.

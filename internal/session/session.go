@@ -190,7 +190,7 @@ func (s *Session) Authenticate(presented Secret) bool {
 }
 
 // Version returns the session's version as of the last load or save. It is zero before the first save.
-func (s *Session) Version() proto.Version { return s.baseRecord().Changed }
+func (s *Session) Version() proto.Version { return s.Token().Version }
 
 // Created returns the session's creation time.
 func (s *Session) Created() time.Time { return s.baseRecord().Created }
@@ -246,7 +246,11 @@ func (s *Session) Route() string { return s.baseRecord().Route }
 func (s *Session) Token() Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Token{Secret: s.secret, Version: s.record.Changed, Route: s.record.Route, Remember: s.remember}
+	newest := s.record
+	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.replaced() { // see popped
+		newest = s.base.Value.Session
+	}
+	return Token{Secret: s.secret, Version: newest.Changed, Route: newest.Route, Remember: s.remember}
 }
 
 // Remember sets whether the cookie persists across browser restarts, and reports whether the setting changed.

@@ -36,6 +36,11 @@ func Get[T any](from source, name string) (T, error) {
 	if !ok {
 		return value, nil
 	}
+	return decodeValue[T](name, stored)
+}
+
+func decodeValue[T any](name string, stored Value) (T, error) {
+	var value T
 	if text, wanted := any(&value).(*string); wanted && stored.Kind == proto.Opaque {
 		*text = string(stored.Data)
 		return value, nil
@@ -122,13 +127,11 @@ func (c *Current) Append(name string, item any) error {
 	return c.edit(func(s *Session) { s.Append(name, encoded.Data) })
 }
 
-// Pop returns the named string and deletes it. Use it for flash messages.
-func (c *Current) Pop(name string) string {
-	text := c.String(name)
-	if c.Has(name) { // a blind delete could remove a value set by a concurrent request
-		c.Delete(name)
+// Clear removes all values that the request can see.
+func (c *Current) Clear() {
+	if s := c.use(); s != nil {
+		s.Replace(nil)
 	}
-	return text
 }
 
 func (c *Current) find(name string) (Value, bool) {

@@ -87,7 +87,7 @@ func TestCurrentTypedValues(t *testing.T) {
 			t.Errorf("Keys() = %v, want the five names in order", names)
 		}
 		if step == 2 {
-			if s.Pop("name") != "ann" || s.Has("name") {
+			if popString(t, s, "name") != "ann" || s.Has("name") {
 				t.Error("Pop() did not return and delete the value")
 			}
 			_ = s.Set("name", "ann")
@@ -102,7 +102,7 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 	urls, browser, n := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
 		s := From(r)
 		s.Delete("visits")
-		fmt.Fprint(w, s.Int("visits"), s.Has("visits"), s.Keys(), s.Pop("flash"))
+		fmt.Fprint(w, s.Int("visits"), s.Has("visits"), s.Keys(), popString(t, s, "flash"))
 		if err := s.Save(r.Context()); err != nil {
 			t.Error(err)
 		}
@@ -268,10 +268,10 @@ func TestPopKeepsConcurrentSet(t *testing.T) {
 		case "/set":
 			_ = s.Set("flash", "saved")
 		case "/slow":
-			_ = s.Pop("flash")
+			_ = popString(t, s, "flash")
 			set()
 		case "/pop":
-			fmt.Fprint(w, s.Pop("flash"))
+			fmt.Fprint(w, popString(t, s, "flash"))
 		default:
 			s.Add("visits", 1)
 		}

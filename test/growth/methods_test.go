@@ -112,7 +112,6 @@ var uses = map[string]use{
 	"Node.Middleware Current.Set Current.Save": perKey(func(s *session.Current, key string) { _ = s.Set(key, 2) }),
 
 	"Current.Delete": perKey(func(s *session.Current, key string) { s.Delete(key) }),
-	"Current.Pop":    perKey(func(s *session.Current, key string) { s.Pop(key) }),
 	"Current.Add":    perKey(func(s *session.Current, key string) { s.Add(key, s.Add("sum", 1)) }),
 	"Current.Append": perKey(func(s *session.Current, key string) { _ = s.Append("list", key) }),
 	"Current.Keys":   inRequest(func(_ *fixture, s *session.Current) error { return errorOf(s.Keys(), nil) }),
@@ -120,6 +119,11 @@ var uses = map[string]use{
 	"Current.Logout": inRequest(func(f *fixture, s *session.Current) error { return s.Logout(f.ctx) }),
 	"Current.Load":   inRequest(func(f *fixture, s *session.Current) error { return s.Load(f.ctx) }),
 	"Current.Lock":   inRequest(func(f *fixture, s *session.Current) error { return s.Lock(f.ctx) }),
+	"Current.Clear": inRequest(func(f *fixture, s *session.Current) error {
+		_, err := session.Pop[any](s, f.keys[0])
+		s.Clear()
+		return errors.Join(err, s.Save(f.ctx))
+	}),
 	"Current.LogoutEverywhere": inRequest(func(f *fixture, s *session.Current) error {
 		return s.LogoutEverywhere(f.ctx)
 	}),

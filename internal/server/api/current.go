@@ -43,8 +43,9 @@ func (c call) rotateSession() error {
 		return err
 	}
 	s.Authenticate(c.cookie.Secret)
-	s.Remember(login.Remember || c.cookie.Remember)
-	unconfirmed, err := c.Sessions.Rotate(c.Context(), s, session.Login{User: login.User, Label: login.Label})
+	s.Remember(c.cookie.Remember)
+	unconfirmed, err := c.Sessions.Rotate(c.Context(), s,
+		session.Login{User: login.User, Label: login.Label, Remember: login.Remember})
 	if err != nil {
 		return err
 	}
