@@ -13,16 +13,23 @@
 package klatch
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
 	"net/http"
+	"time"
 
+	"klatch/cluster"
 	"klatch/internal/config"
+	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/node"
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/session"
+	"klatch/store"
 )
 
 // Node is a cluster node embedded in this process. It is safe for concurrent use.
@@ -80,9 +87,9 @@ func (n *Node) Ready() bool {
 // the load balancer stops sending traffic, and then call Close.
 func (n *Node) Drain() { n.node().BeginDrain() }
 
-// Close waits up to ten seconds for in-flight requests, flushes pending writes and leaves the cluster. It takes at most
-// 30 seconds in total. Shut down the http.Server first, because requests that arrive after Close fail. Subsequent calls
-// return the same result.
+// Close ends the contexts from [session.Current.Watch], waits up to ten seconds for in-flight requests, flushes pending
+// writes and leaves the cluster. It takes at most 30 seconds in total. Shut down the http.Server first, because
+// requests that arrive after Close fail. Subsequent calls return the same result.
 //
 // With klatch/store/embedded, handing over the node's data takes up to 30 seconds more. If Close then returns an error,
 // keep the data directory and restart the program.
@@ -151,4 +158,248 @@ func newEvent(e events.Event) Event {
 		public.Document, public.Version = e.Key.ID, e.Version
 	}
 	return public
+}
+
+var (
+	// ErrNotFound is returned for a document that does not exist.
+	ErrNotFound = document.ErrNotFound
+
+	// ErrConflict is returned by [Documents.Put] if the document was modified since it was read. The write is not
+	// applied.
+	ErrConflict = document.ErrConflict
+)
+
+// Documents provides access to small records shared by all nodes, such as prices or feature flags. Every node serves
+// reads from memory. Programs in other languages can access the same documents through the HTTP API. Documents is safe
+// for concurrent use.
+type Documents struct{ manager *document.Manager }
+
+// Document is a single record in [Documents].
+type Document struct {
+	Body        []byte    // at most 1 MiB
+	ContentType string    // served by the HTTP API; defaults to "application/octet-stream"
+	Expires     time.Time // zero if the document never expires
+
+	// Version increases with each write. It is zero if the document does not exist yet.
+	Version proto.Version
+}
+
+// Get returns the document with the given ID, or [ErrNotFound]. The caller may modify the result.
+func (d *Documents) Get(ctx context.Context, id string) (*Document, error) {
+	return d.get(ctx, id, record.Session)
+}
+
+// GetLatest is like Get but linearizable: it never returns a version older than one that any client has already written
+// or read. A frequently read document is still served from memory; the next write to it then waits for this node's
+// acknowledgement, or for one second if this node is unresponsive.
+func (d *Documents) GetLatest(ctx context.Context, id string) (*Document, error) {
+	return d.get(ctx, id, record.Latest)
+}
+
+func (d *Documents) get(ctx context.Context, id string, level record.Level) (*Document, error) {
+	found, err := d.manager.Get(ctx, id, document.ReadOptions{Level: level})
+	if err != nil {
+		return nil, err
+	}
+	return &Document{
+		Body: bytes.Clone(found.Body), ContentType: found.ContentType, Expires: found.Expires, Version: found.Version,
+	}, nil
+}
+
+// getOrEmpty is like Get, but returns an empty document if none exists.
+func (d *Documents) getOrEmpty(ctx context.Context, id string) (*Document, error) {
+	doc, err := d.Get(ctx, id)
+	if errors.Is(err, ErrNotFound) {
+		return &Document{}, nil
+	}
+	return doc, err
+}
+
+// unchanged returns the condition that the stored document still has the version of doc.
+func (doc *Document) unchanged() document.Condition {
+	return document.Condition{Version: doc.Version, Absent: doc.Version == 0}
+}
+
+func (doc *Document) clone() *Document {
+	clone := *doc
+	clone.Body = bytes.Clone(doc.Body)
+	return &clone
+}
+
+// Put writes doc with a compare-and-swap on doc.Version, which must be the version that Get returned, or zero to create
+// the document. If the stored version differs, Put returns [ErrConflict]. On success, it sets doc.Version to the new
+// version. For a read-modify-write with retries, use [Documents.Update].
+func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
+	written, _, err := d.manager.Put(ctx, id, *doc.draft(), doc.unchanged())
+	if err != nil {
+		return err
+	}
+	doc.Version = written.Version
+	return nil
+}
+
+func (doc *Document) draft() *document.Draft {
+	draft := &document.Draft{
+		Body: bytes.Clone(doc.Body), ContentType: cmp.Or(doc.ContentType, "application/octet-stream"),
+	}
+	if !doc.Expires.IsZero() {
+		draft.TTL = max(time.Until(doc.Expires), time.Second) // the minimum TTL is one second
+	}
+	return draft
+}
+
+// Update performs an atomic read-modify-write. It calls change with the current document, or an empty one if none
+// exists, and writes the result. On a conflict with a concurrent write, it calls change again. If change returns an
+// error, Update writes nothing and returns that error.
+func (d *Documents) Update(ctx context.Context, id string, change func(*Document) error) error {
+	for {
+		doc, err := d.getOrEmpty(ctx, id)
+		if err != nil {
+			return err
+		}
+		if err := change(doc); err != nil {
+			return err
+		}
+		if err := d.Put(ctx, id, doc); !errors.Is(err, ErrConflict) {
+			return err
+		}
+	}
+}
+
+// Delete deletes the document with the given ID. Deleting a nonexistent document is not an error. Like
+// [Cache.Invalidate], it returns once no node can serve the document.
+func (d *Documents) Delete(ctx context.Context, id string) error {
+	_, unconfirmed, err := d.manager.Delete(ctx, id, document.Condition{})
+	if err != nil {
+		return err
+	}
+	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
+}
+
+// Tx is an optimistic transaction that reads and writes documents atomically. The function that receives a Tx is
+// retried if a document it has read is modified concurrently, so it must have no other side effects. A Tx is not safe
+// for concurrent use and must not be used after that function returns.
+type Tx struct {
+	ctx       context.Context
+	documents *Documents
+	ids       []string // in order of first use
+	used      map[string]*txDocument
+}
+
+// txDocument is a document's state within a transaction.
+type txDocument struct {
+	condition document.Condition // the version that was read
+	current   *Document          // includes pending writes; nil if deleted
+	written   bool
+}
+
+// Get returns a copy of the document with the given ID, reflecting the transaction's earlier writes. If the document
+// does not exist, Get returns an empty one with Version zero.
+func (tx *Tx) Get(id string) (*Document, error) {
+	d := tx.used[id]
+	if d == nil {
+		found, err := tx.documents.getOrEmpty(tx.ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		d = tx.use(id)
+		d.current, d.condition = found, found.unchanged()
+	}
+	if d.current == nil {
+		return &Document{}, nil
+	}
+	return d.current.clone(), nil
+}
+
+// Put writes the document when the transaction commits. It ignores doc.Version.
+func (tx *Tx) Put(id string, doc *Document) {
+	d := tx.use(id)
+	d.current, d.written = doc.clone(), true
+}
+
+// Delete deletes the document, if it exists, when the transaction commits.
+func (tx *Tx) Delete(id string) {
+	d := tx.use(id)
+	d.current, d.written = nil, true
+}
+
+func (tx *Tx) use(id string) *txDocument {
+	d := tx.used[id]
+	if d == nil {
+		d = &txDocument{}
+		tx.ids, tx.used[id] = append(tx.ids, id), d
+	}
+	return d
+}
+
+// changes returns the conditions and writes to commit. For an aborted transaction it returns only the conditions, to
+// verify that the abort was not based on stale reads.
+func (tx *Tx) changes(aborted bool) []document.Change {
+	changes := make([]document.Change, len(tx.ids))
+	for i, id := range tx.ids {
+		d := tx.used[id]
+		changes[i] = document.Change{ID: id, Condition: d.condition}
+		switch {
+		case !d.written || aborted:
+		case d.current == nil:
+			changes[i].Delete = true
+		default:
+			changes[i].Draft = d.current.draft()
+		}
+	}
+	return changes
+}
+
+// Transact calls change and commits its writes atomically. If a document that the transaction has read is modified
+// concurrently, Transact calls change again. If change returns an error, Transact writes nothing and returns that error
+// once the store has confirmed that the reads were current. A transaction may access at most 60 documents.
+func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error {
+	return d.transact(ctx, nil, change)
+}
+
+// transact implements Transact. If operation is non-nil, its idempotency record is committed atomically with the
+// writes.
+func (d *Documents) transact(ctx context.Context, operation *record.Operation, change func(*Tx) error) error {
+	for {
+		tx := &Tx{ctx: ctx, documents: d, used: map[string]*txDocument{}}
+		abort, commit := change(tx), ctx
+		if abort == nil {
+			commit = record.WithOperation(ctx, operation)
+		}
+		switch _, _, err := d.manager.Transact(commit, tx.changes(abort != nil)); {
+		case errors.Is(err, ErrConflict):
+		case abort != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0:
+			// The abort may be based on stale reads.
+			return err
+		case abort != nil:
+			return abort
+		default:
+			return err
+		}
+	}
+}
+
+// Once is like [Documents.Transact], but applies the transaction at most once per idempotency key. The key must be 1 to
+// 1024 bytes long. It is committed atomically with the writes and retained for 24 hours. A repeated call with the same
+// key, on any node, returns nil without calling change, so a client can safely retry a request whose response was lost.
+// If change returns an error, the key is not recorded.
+//
+// Concurrent calls with the same key may both run change, but only one commits. Do not pass results out through
+// captured variables: write them to a document in change, and read it after Once returns.
+func (n *Node) Once(ctx context.Context, key string, change func(*Tx) error) error {
+	if err := record.CheckOperationKey(key); err != nil {
+		return err
+	}
+	documents := n.Documents()
+	operation := documents.manager.Operation(nil, "once", key)
+	if done, err := operation.Find(ctx); done != nil || err != nil {
+		return err
+	}
+	err := documents.transact(ctx, operation, change)
+	if err != nil { // a concurrent call with the same key may have caused the failure
+		if done, _ := operation.Find(ctx); done != nil {
+			return nil
+		}
+	}
+	return err
 }

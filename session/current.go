@@ -145,6 +145,27 @@ func (c *Current) Lock(ctx context.Context) error { return c.impl().Lock(ctx) }
 // Canceling ctx does not abort the save, so a client that disconnects loses no change.
 func (c *Current) Save(ctx context.Context) error { return c.impl().Save(ctx) }
 
+// Watch returns a copy of ctx for a long-lived connection, such as a WebSocket or an event stream. While that context
+// is live, the session does not idle out. Call cancel when the connection closes. When the context ends, [context.Cause]
+// returns the cause of ctx or one of:
+//
+//   - [ErrGone]: the session has ended on any node, by a logout, a revocation, a login of another user or its absolute
+//     timeout.
+//   - [ErrReplaced], which wraps ErrGone: a login has replaced the secret, even if the user is the same. The browser
+//     can reconnect with its new cookie. A handler that logs in should do so before it calls Watch.
+//   - [ErrClosed]: the node is closing. The client can reconnect to another one.
+//   - A store error: the session could not be loaded, or has been unreadable for a minute.
+//
+// The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
+//
+// Watch may be called before or after the response starts, and after the handler has returned. To outlive the handler,
+// ctx must not be the request's context; use [context.WithoutCancel]. Watch does not authenticate: if the visitor has
+// no session when the response starts, the context ends only with ctx or the node. It does not refresh the session's
+// values either; use [Manager.Load] for that.
+func (c *Current) Watch(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
+	return c.impl().Watch(ctx)
+}
+
 // ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
 // is not a secret. It changes at login.
 func (c *Current) ID() string { return c.impl().ID() }

@@ -37,6 +37,7 @@ func (n *Node) RunInBackground() {
 		result <- err
 	}()
 	n.program.close = sync.OnceValue(func() error {
+		n.sessions.StopWatches()
 		for end := time.Now().Add(maxRequestWait); n.program.requests.Load() > 0 && time.Now().Before(end); {
 			time.Sleep(5 * time.Millisecond)
 		}

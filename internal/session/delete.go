@@ -118,6 +118,7 @@ func (m *Manager) delete(ctx context.Context, id string, ifMatch proto.Version) 
 			errors.Is(err, record.ErrApplied)
 		switch {
 		case err == nil || notFound:
+			m.watches.wake(key)
 			m.locks.queues.wake(key) // fail the requests waiting for this session's lease
 			if known != nil {        // otherwise it is pruned from the user's list later
 				m.Users().unlistLater(known)

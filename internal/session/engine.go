@@ -44,6 +44,7 @@ type shared struct {
 	writeBehind    writeBehind
 	pendingTouches pendingTouches
 	inFlight       inFlight
+	watches        watches
 	locks          lockTable
 	deadlines      clock.Deadlines[proto.Key] // expiry timers for the sessions written by this node
 	created        atomic.Uint64
@@ -66,14 +67,14 @@ func New(opts Options) (*Manager, error) {
 	}
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(),
-		locks: lockTable{queues: newLockQueues()},
+		locks: lockTable{queues: newLockQueues()}, watches: newWatches(),
 	}, proto.DefaultTenant, opts.Settings.withDefaults()}
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: m.corruptSession, OnNotification: m.onNotification,
 	})
 	m.users = record.NewTable(m.records, record.Kind[*userRecord]{
-		ID: proto.KindUser, Decode: decodeUser, Corrupt: m.corruptUser,
+		ID: proto.KindUser, Decode: decodeUser, Corrupt: m.corruptUser, OnNotification: m.watches.onUserNotification,
 	})
 	return m, nil
 }
@@ -81,6 +82,7 @@ func New(opts Options) (*Manager, error) {
 // Close flushes pending changes and access times, and shuts down the managers of all tenants. The error reports how
 // many changes were lost, and how many sessions may expire early because their access time could not be written.
 func (m *Manager) Close() error {
+	m.StopWatches()
 	m.deadlines.Close()
 	m.writeBehind.close()
 	m.tasks.Close()
@@ -97,11 +99,13 @@ func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
 // LeaseWait returns the default timeout for acquiring a lease.
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
-// onNotification updates the expiry timers and lock queues after a peer's notification about a session of any tenant.
+// onNotification updates the expiry timers, lock queues and watches after a peer's notification about a session of any
+// tenant.
 func (m *Manager) onNotification(from proto.Sender, notification proto.Notification) {
 	switch n := notification.(type) {
 	case proto.Invalidate:
 		m.deadlines.Yield(n.Key)
+		m.watches.wake(n.Key)
 		if n.Dead {
 			m.locks.queues.wake(n.Key)
 		}

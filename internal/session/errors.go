@@ -23,6 +23,7 @@ var (
 	ErrTooMany        = errors.New("too many sessions for this user")
 	ErrReadOnly       = errors.New("session modified in a read-only request")
 	ErrLate           = errors.New("response already started")
+	ErrClosed         = errors.New("node is shutting down")
 	ErrNoMiddleware   = errors.New("handler is not wrapped in the session middleware")
 )
 

@@ -11,9 +11,9 @@ import (
 // expireWithin is the timeout for expiring one session.
 const expireWithin = 5 * time.Second
 
-// watch sets an expiry timer for a session written by this node, so that subscribers get the expiry event even if the
+// scheduleExpiry sets a timer for a session written by this node, so that subscribers get the expiry event even if the
 // session is never read again.
-func (m *Manager) watch(r *revision) {
+func (m *Manager) scheduleExpiry(r *revision) {
 	if deadline, ok := r.deadline(); ok {
 		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
 	}
@@ -27,7 +27,7 @@ func (m *Manager) expire(key proto.Key) {
 	m.background(expireWithin, func(ctx context.Context) {
 		entry, err := m.read(ctx, key, record.Session)
 		if err == nil && entry.Value.Writer == m.records.Writer { // otherwise the last writer owns the timer
-			m.watch(entry.Value)
+			m.scheduleExpiry(entry.Value)
 		}
 	})
 }

@@ -323,7 +323,10 @@ func (m *Manager) write(
 	if base != nil && base.Value.Lease != nil && rec.Lease == nil {
 		m.locks.queues.wake(key)
 	}
-	m.watch(saved.Value)
+	if base != nil && (rec.Successor != nil || rec.Idle != base.Value.Idle || rec.Absolute != base.Value.Absolute) {
+		m.watches.wake(key)
+	}
+	m.scheduleExpiry(saved.Value)
 	return saved, nil
 }
 

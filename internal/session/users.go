@@ -140,6 +140,7 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 	if err != nil {
 		return nil, err
 	}
+	u.m.watches.wake(u.key(name))
 	u.m.background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
 	return u.m.records.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }

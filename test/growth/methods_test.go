@@ -124,6 +124,11 @@ var uses = map[string]use{
 		s.Clear()
 		return errors.Join(err, s.Save(f.ctx))
 	}),
+	"Current.Watch": inRequest(func(f *fixture, s *session.Current) error {
+		ctx, cancel := s.Watch(f.ctx)
+		defer cancel()
+		return ctx.Err()
+	}),
 	"Current.LogoutEverywhere": inRequest(func(f *fixture, s *session.Current) error {
 		return s.LogoutEverywhere(f.ctx)
 	}),

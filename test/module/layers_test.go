@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
 	{"cmd"},
 	{"internal/demo", "internal/bench"},
-	{"server"},
+	{"server", "klatchtest"},
 	{"internal/server"},
 	{"."},
 	{"internal/node", "internal/config"},
