@@ -1147,12 +1147,13 @@ components:
       name: Idempotency-Key
       in: header
       description: |
-        A unique quoted string of up to 1024 bytes. For 24 hours, a retry with the same key on any node returns the
+        A unique ASCII string of up to 1024 bytes. Quotes around it are optional, unless it contains a space, comma or
+        quote, and are not part of the key. For 24 hours, a retry with the same key on any node returns the
         original response without being applied again. A retried session write returns the original `ETag` with the
         session as it is now, or 404 if it has ended. Reusing the key for a different request results in 422, and
         retrying while the original is in progress may result in 409.
       schema: { type: string }
-      example: '"8e03978e-40d5-43e8-bc93-6894a57f9324"'
+      example: 8e03978e-40d5-43e8-bc93-6894a57f9324
     Conflict:
       name: conflict
       in: query

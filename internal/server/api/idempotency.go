@@ -75,12 +75,17 @@ func (c call) applyOnce(handle handler) error {
 // commit atomically with the write.
 func (c call) writeContext() context.Context { return record.WithOperation(c.Context(), c.operation) }
 
-// idempotencyKey parses the header, which must be a single quoted string.
+// idempotencyKey parses the header, which must hold a single key. The draft requires a quoted string, but most clients
+// follow Stripe and send a bare one.
 func idempotencyKey(fields []string) (string, error) {
+	needsQuotes := func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == ',' }
+	if len(fields) == 1 && !strings.ContainsFunc(fields[0], needsQuotes) {
+		return fields[0], record.CheckOperationKey(fields[0])
+	}
 	item, err := httpsfv.UnmarshalItem(fields)
 	key, ok := item.Value.(string)
 	if err != nil || !ok {
-		return "", errors.New(`send one string in quotes, such as "8e03978e-40d5-43e8-bc93-6894a57f9324"`)
+		return "", errors.New("send one ASCII key, such as a UUID, and quote it if it contains a space, comma or quote")
 	}
 	return key, record.CheckOperationKey(key)
 }

@@ -188,6 +188,19 @@ func TestIdempotencySkipsRejectedRequests(t *testing.T) {
 	}
 }
 
+func TestIdempotencyKeyIsTheSameWithoutQuotes(t *testing.T) {
+	r := newRig(t)
+	path, _ := r.create(`{"attributes":{}}`)
+	for i, key := range []string{"8e03978e-40d5", "7", "order:1/2", "aGk+Lw==", `a\b;c=d`} {
+		for _, form := range []string{key, fmt.Sprintf("%q", key), key} {
+			got := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, "Idempotency-Key: "+form)
+			if n := got.body["attributes"].(map[string]any)["n"]; fmt.Sprint(n) != fmt.Sprint(i+1) {
+				t.Errorf("after a request with the key %s: n = %v, want %d", form, n, i+1)
+			}
+		}
+	}
+}
+
 func TestIdempotencyKeyRejectedIfUnsupportedOrMalformed(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{"attributes":{}}`)
@@ -198,8 +211,11 @@ func TestIdempotencyKeyRejectedIfUnsupportedOrMalformed(t *testing.T) {
 		{"POST", path + "/lease", opKey},
 		{"PUT", "/v1/tenants/a", opKey},
 		{"POST", "/v1/cluster/drain", opKey},
-		{"PATCH", path, "Idempotency-Key: 8e03978e-40d5"},
-		{"PATCH", path, "Idempotency-Key: 7"},
+		{"PATCH", path, "Idempotency-Key: a,b"},
+		{"PATCH", path, "Idempotency-Key: a b"},
+		{"PATCH", path, `Idempotency-Key: "a`},
+		{"PATCH", path, "Idempotency-Key: é"},
+		{"PATCH", path, "Idempotency-Key: " + strings.Repeat("k", 1025)},
 		{"PATCH", path, `Idempotency-Key: ""`},
 		{"PATCH", path, `Idempotency-Key: "a", "b"`},
 		{"PATCH", path, `Idempotency-Key: "` + strings.Repeat("k", 1025) + `"`},
