@@ -18,7 +18,7 @@ start() { # NODE
 	local url=sqlite:$work/$1/klatch.db
 	[ "$store" = sqlite ] || url=cluster:$work/$1
 	bin/klatch serve --name "n$1" --store "$url" --secret-file "$work/secret" --gossip "127.0.0.1:700$1" --join 127.0.0.1:7001,127.0.0.1:7002 \
-		--app "127.0.0.1:800$1" --admin "127.0.0.1:810$1" --http "127.0.0.1:820$1" --session.first-idle 30m --drain-grace 0s --log-level error &
+		--app "127.0.0.1:800$1" --admin "127.0.0.1:810$1" --http "127.0.0.1:820$1" --drain-grace 0s --log-level error &
 	pids[$1]=$!
 }
 ready() { until curl -sf -o /dev/null "127.0.0.1:810$1/readyz"; do kill -0 "${pids[$1]}" && sleep 0.02 || exit 1; done; }

@@ -146,8 +146,8 @@ func (c *Current) Lock(ctx context.Context) error { return c.impl().Lock(ctx) }
 func (c *Current) Save(ctx context.Context) error { return c.impl().Save(ctx) }
 
 // Watch returns a copy of ctx for a long-lived connection, such as a WebSocket or an event stream. While that context
-// is live, the session does not idle out. Call cancel when the connection closes. When the context ends, [context.Cause]
-// returns the cause of ctx or one of:
+// is live, the session does not idle out. Call cancel when the connection closes. When the context ends,
+// [context.Cause] returns the cause of ctx or one of:
 //
 //   - [ErrGone]: the session has ended on any node, by a logout, a revocation, a login of another user or its absolute
 //     timeout.

@@ -46,9 +46,9 @@ store: sqlite:/var/lib/klatch/sqlite/klatch.db
 #tls-key: /etc/klatch/tls.key
 
 # --- Sessions ---------------------------------------------------------------------------------------------------------
-# Idle timeout. Until a visitor's second request, first-idle applies instead.
+# Idle timeout. Until a visitor's second request, it is capped at first-idle.
 #session.idle: 30m
-#session.first-idle: 10m
+#session.first-idle: 24h
 
 # Absolute timeout, after which a session expires even if it is in use.
 #session.absolute: never

@@ -150,8 +150,9 @@ func (c *Config) groups() []Group {
 		{"Sessions", []Setting{
 			{Key: "session.idle", Default: "30m", PerTenant: true, Value: lifetime(&sessions.Idle),
 				Help: "idle `timeout` of a session, or never"},
-			{Key: "session.first-idle", Default: "10m", PerTenant: true, Value: lifetime(&sessions.FirstIdle),
-				Help: "idle `timeout` until the client's second request, so that crawler sessions expire early"},
+			{Key: "session.first-idle", Default: "24h", PerTenant: true, Value: lifetime(&sessions.FirstIdle),
+				Help: "cap on the idle `timeout` until the client's second request, so that crawler sessions expire; " +
+					"at most 10m while the store or quota.sessions is 70 % full, unless never"},
 			{Key: "session.absolute", Default: "never", PerTenant: true, Value: lifetime(&sessions.Absolute),
 				Help: "absolute `timeout` of a session, regardless of activity, or never"},
 			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, Value: size(&sessions.MaxBytes, 1<<10, 16<<20),

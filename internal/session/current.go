@@ -287,12 +287,11 @@ func (c *Current) edit(change func(*Session)) error {
 	return nil
 }
 
-// begin returns a new session. Its idle timeout is capped at Settings.FirstIdle until the visitor returns with the
-// cookie.
+// begin returns a new session. Its idle timeout is capped until the visitor returns with the cookie.
 func (c *Current) begin(draft Draft) (*Session, error) {
 	s, err := c.manager.Start(draft)
 	if err == nil {
-		s.record.FirstIdle = max(c.manager.settings.FirstIdle, 0)
+		s.record.FirstIdle = c.manager.firstIdle()
 	}
 	return s, err
 }

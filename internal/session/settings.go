@@ -3,6 +3,8 @@ package session
 import (
 	"cmp"
 	"time"
+
+	"klatch/internal/record/quota"
 )
 
 // Never disables a timeout. A session without timeouts lives until it is deleted.
@@ -21,7 +23,7 @@ type Settings struct {
 	// the lease between requests, until a peer requests it.
 	Sticky      bool
 	Idle        time.Duration // idle timeout of new sessions. Default 30 m; Never for none
-	FirstIdle   time.Duration // replaces Idle until the visitor returns the cookie. Default 10 m; Never for none
+	FirstIdle   time.Duration // caps Idle until the visitor returns the cookie. Default 24 h; Never for none
 	Absolute    time.Duration // absolute timeout of new sessions. Default Never
 	MaxSessions int           // maximum sessions per user. Default 1000, at most 10,000
 	LeaseWait   time.Duration // how long a request waits for a lease. Default 5 s
@@ -32,12 +34,25 @@ func (s Settings) withDefaults() Settings {
 	s.Locking = cmp.Or(s.Locking, Optimistic)
 	s.Conflict = cmp.Or(s.Conflict, Merge)
 	s.Idle = cmp.Or(s.Idle, 30*time.Minute)
-	s.FirstIdle = cmp.Or(s.FirstIdle, 10*time.Minute)
+	s.FirstIdle = cmp.Or(s.FirstIdle, 24*time.Hour)
 	s.Absolute = cmp.Or(s.Absolute, Never)
 	s.MaxSessions = min(cmp.Or(s.MaxSessions, defaultMaxSessions), maxListed)
 	s.LeaseWait = cmp.Or(s.LeaseWait, 5*time.Second)
 	s.MaxBytes = cmp.Or(s.MaxBytes, 1<<20)
 	return s
+}
+
+// scarceFirstIdle caps Settings.FirstIdle while space for sessions is running out. Clients that ignore cookies start a
+// session with every request, and would otherwise take the space that logins need.
+const scarceFirstIdle = 10 * time.Minute
+
+// firstIdle returns the cap on the idle timeout of a new visitor's session, or zero for none.
+func (m *Manager) firstIdle() time.Duration {
+	first := max(m.settings.FirstIdle, 0)
+	if m.records.Quotas.Scarce(m.tenant, quota.Sessions) {
+		return min(first, scarceFirstIdle)
+	}
+	return first
 }
 
 // Conflict is the policy for a save when another request has modified the same attribute since the session was loaded.

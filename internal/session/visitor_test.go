@@ -1,12 +1,18 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -80,7 +86,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 		}, none, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			onVirtualTime(t, func(o *Options) { o.FirstIdle = 10 * time.Minute }, func(t *testing.T, n *nodes) {
 				set := visit(n.all[0], "", test.first).Cookies()
 				if len(set) != 1 {
 					t.Fatalf("got cookies %v, want one", set)
@@ -96,6 +102,40 @@ func TestFirstIdleTimeout(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A form with a CSRF token must stay valid for the whole idle timeout, up to a day.
+func TestFirstVisitLastsForIdleTimeout(t *testing.T) {
+	for idle, lasts := range map[time.Duration]time.Duration{
+		0: 30 * time.Minute, 8 * time.Hour: 8 * time.Hour, Never: 24 * time.Hour,
+	} {
+		onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
+			returning, crawler := n.flashed(), n.flashed()
+			time.Sleep(lasts)
+			n.load(1, idOf(returning))
+			time.Sleep(lasts / idleTolerance)
+			n.expectGone(1, idOf(crawler))
+		})
+	}
+}
+
+// The quota holds about 100 sessions, and a crawler starts 300 within an idle timeout.
+func TestFirstVisitsOfCrawlerLeaveRoomForLogins(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		meter := quota.New(quota.Options{
+			Store: n.store, Problems: health.New(zap.NewNop()),
+			Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
+		})
+		defer meter.Close()
+		meter.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 120 << 10})
+		m.records.Quotas = meter
+		for i := 0; i < 300 && !t.Failed(); i++ {
+			n.request(0, "", func(s *Current) error { return s.Set("token", strings.Repeat("t", 1000)) })
+			time.Sleep(time.Minute)
+		}
+		n.admin()
+	})
 }
 
 func TestMiddlewareCacheHeaders(t *testing.T) {

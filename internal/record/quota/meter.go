@@ -154,6 +154,17 @@ func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
 	return *a.limits.Load(), used
 }
 
+// Scarce reports whether a class is running out of space: the store or the tenant's quota for the class is at least
+// 70 % full. Callers can then give dispensable records a shorter life. It never waits for a measurement.
+func (m *Meter) Scarce(tenant string, c Class) bool {
+	if m == nil {
+		return false
+	}
+	limits, used := m.Status(tenant)
+	limit := limits.Of(c)
+	return m.lastFullness() >= stopLarge || limit > 0 && float64(used[c]) >= stopLarge*float64(limit)
+}
+
 // Invalidate makes the next write measure a tenant's records of one kind again. Call it after deleting many at once.
 func (m *Meter) Invalidate(tenant string, kind proto.Kind) {
 	if a := m.account(tenant); a != nil {

@@ -120,6 +120,20 @@ func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 	})
 }
 
+func TestMeterScarceFollowsStoreFullness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, all := meters(t, 1, Limits{})
+		for i, percent := range []int64{69, 70, 10} {
+			s.percent.Store(percent)
+			_ = create(t, all[0], proto.KindSession, i)
+			time.Sleep(2 * watchInterval)
+			if got := all[0].Scarce("t", Sessions); got != (percent >= 70) {
+				t.Errorf("Scarce() at %d %% = %t, want %t", percent, got, !got)
+			}
+		}
+	})
+}
+
 func change(class Class, from, to int64) Charge {
 	return Charge{Tenant: "t", Class: class, Old: from, New: to}
 }
