@@ -31,7 +31,8 @@ func (c *Current) impl() *session.Current { return (*session.Current)(c) }
 // If r did not pass through the middleware, the session is empty and every write fails with [ErrNoMiddleware].
 func From(r *http.Request) *Current { return FromContext(r.Context()) }
 
-// FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver.
+// FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver. It also
+// accepts a *gin.Context.
 func FromContext(ctx context.Context) *Current { return (*Current)(session.FromContext(ctx)) }
 
 // Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value

@@ -69,6 +69,11 @@ func FromContext(ctx context.Context) *Current {
 	if c, ok := ctx.Value(contextKey{}).(*Current); ok {
 		return c
 	}
+	if r := ginRequest(ctx); r != nil {
+		if c, ok := r.Context().Value(contextKey{}).(*Current); ok {
+			return c
+		}
+	}
 	warnNoMiddleware()
 	return &Current{}
 }
@@ -350,25 +355,33 @@ func (c *Current) saveLast(ctx context.Context) (outcome, error) {
 		err = c.loadErr
 	}
 	missed := c.finish() && err == nil
+	c.mu.Unlock()
+	if missed {
+		c.reportLate()
+	}
+	return c.outcome(ctx), err
+}
+
+// abandon ends the request without a final save.
+func (c *Current) abandon() outcome {
+	c.mu.Lock()
+	if !c.over {
+		c.finish()
+	}
+	c.mu.Unlock()
+	return c.outcome(c.request.Context())
+}
+
+// outcome is valid once the request is over.
+func (c *Current) outcome(ctx context.Context) outcome {
+	c.mu.Lock()
 	o := outcome{setCookie: c.wrote, personal: c.used}
 	if c.session != nil && c.session.stored() != nil {
 		o.session = c.session
 	}
 	c.mu.Unlock()
-	if missed {
-		c.reportLate()
-	}
 	o.setCookie = o.setCookie && (o.session == nil || !c.manager.Rotated(ctx, o.session))
-	return o, err
-}
-
-// close is called when the handler has returned or panicked.
-func (c *Current) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.over {
-		c.finish()
-	}
+	return o
 }
 
 // finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether

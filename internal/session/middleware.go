@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 )
 
@@ -43,8 +42,9 @@ type MiddlewareOptions struct {
 // first use, and saved, if modified, before the first byte of the response is written. If either fails, an error page
 // replaces the handler's response. Nothing is saved if the handler panics.
 //
-// A handler may use its session and ResponseWriter from multiple goroutines, even after it has returned. Only the map
-// returned by ResponseWriter.Header needs external synchronization.
+// A handler may use its session and ResponseWriter from multiple goroutines. Only the map returned by
+// ResponseWriter.Header needs external synchronization. The session remains safe to use after the handler has returned,
+// and so does the ResponseWriter, except where responseWriter.release leaves it open.
 //
 // A Middleware is separate from [Manager], because tenants without settings of their own share one.
 type Middleware struct{ MiddlewareOptions }
@@ -98,14 +98,33 @@ func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter
 		return
 	}
 	e.request = *r.WithContext(e)
-	e.writer = responseWriter{to: w, current: &e.current}
-	a := &e.writer
-	if len(w.Header()) > 0 {
-		a.header = maps.Clone(w.Header())
+	e.writer.open(w, &e.current)
+	defer copyBack(r, &e.request)
+	defer e.writer.release()
+	next.ServeHTTP(&e.writer, &e.request)
+	e.writer.finish()
+}
+
+// copyBack copies the fields that routers and handlers set in place from inner, the handler's copy of r, so that outer
+// middleware can read them. It writes only those that have changed, because other goroutines may be reading r.
+func copyBack(r, inner *http.Request) {
+	if inner.Pattern != r.Pattern {
+		r.Pattern = inner.Pattern
 	}
-	defer a.close() // runs even if the handler panics
-	next.ServeHTTP(a, &e.request)
-	_ = a.send(func() error { return nil }) // on error, send has already written the error page
+	if inner.RemoteAddr != r.RemoteAddr {
+		r.RemoteAddr = inner.RemoteAddr
+	}
+	if r.Form == nil && inner.Form != nil {
+		r.Form = inner.Form
+	}
+	if r.PostForm == nil && inner.PostForm != nil {
+		r.PostForm = inner.PostForm
+	}
+	if form := inner.MultipartForm; form != nil && form != r.MultipartForm {
+		r.MultipartForm = form
+		// net/http removes the temporary files only if r is its own request, and on HTTP/1 not after a panic.
+		context.AfterFunc(r.Context(), func() { _ = form.RemoveAll() }) // net/http ignores the error too
+	}
 }
 
 // fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.

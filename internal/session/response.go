@@ -2,7 +2,11 @@ package session
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"maps"
 	"net"
 	"net/http"
@@ -13,69 +17,117 @@ import (
 
 // responseWriter wraps a handler's ResponseWriter to save the session when the response starts.
 //
-// It is safe for concurrent use, even after the handler has returned. The ResponseWriter of net/http is not: it may
-// crash the process, or write into the next response on the connection, which behind a load balancer may belong to
-// another user.
+// It is safe for concurrent use, and is closed when the handler returns. The ResponseWriter of net/http is neither: a
+// stray goroutine may crash the process, or write into the next response on the connection, which behind a load
+// balancer may belong to another user. See release for the cases in which the writer must stay open.
 type responseWriter struct {
 	to      http.ResponseWriter
 	current *Current
-	room    [2]string // for limitCaches
+	room    [2]string   // for limitCaches
+	outer   http.Header // if shared: the headers on arrival, which an error page keeps
 
-	sending sync.Mutex // guards begun and err, and serializes writes to the client
-	begun   bool
-	err     error // the save error; if set, the handler's output is discarded
+	sending sync.Mutex // guards the next three fields, and serializes writes to the client
+	settled bool       // the session has been saved or abandoned
+	begun   bool       // the header has been sent
+	err     error      // the save error; if set, the handler's output is discarded
 
-	mu       sync.Mutex  // guards the fields below; writing ended also requires sending
+	mu       sync.Mutex  // guards the fields below; writing closed also requires sending
 	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
-	personal bool        // the response has started and may depend on the session
-	ended    bool        // the handler has returned
+	shared   bool        // header is the underlying writer's own map
+	personal bool        // the session is settled, and the response may depend on it
+	closed   bool
 }
 
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
+
+// open prepares w to write to the client through to.
+func (w *responseWriter) open(to http.ResponseWriter, current *Current) {
+	w.to, w.current = to, current
+	header := to.Header()
+	if len(header) > 0 {
+		w.header = maps.Clone(header)
+	}
+	if inFramework(to) { // its handlers also reach the headers through the framework's own writer
+		w.outer, w.header, w.shared = w.header, header, true
+	}
+}
 
 // send calls do to write to the client, saving the session before the first such write. If the save fails, send writes
 // an error page instead, and this and all later calls return the error.
 func (w *responseWriter) send(do func() error) error {
 	w.sending.Lock()
 	defer w.sending.Unlock()
-	if w.ended {
+	if w.closed {
 		return errReturned
 	}
-	if !w.begun {
-		w.begun = true
-		w.err = w.begin()
-	}
-	if w.err != nil {
+	if w.prepare(); w.err != nil {
 		return w.err
 	}
-	return do()
+	err := do()
+	w.begun = w.begun || !errors.Is(err, http.ErrNotSupported) // a handler may respond after a refused Hijack
+	return err
 }
 
-func (w *responseWriter) begin() error {
-	c := w.current
-	o, err := c.saveLast(c.request.Context())
-	if err != nil {
-		c.fail(w.to, err)
-		return err
+// prepare saves the session, unless it is settled, and brings the unsent header up to date. The caller must hold
+// w.sending.
+func (w *responseWriter) prepare() {
+	if w.begun {
+		return
 	}
-	if o.setCookie {
+	if !w.settled {
+		o, err := w.current.saveLast(w.current.request.Context())
+		if err != nil {
+			w.fail(err)
+			return
+		}
+		w.settle(o)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.header == nil {
+		limitCaches(w.to.Header(), w.personal, &w.room)
+		return
+	}
+	limitCaches(w.header, w.personal, &w.room)
+	w.publish()
+}
+
+// settle records the final state of the session for the header.
+func (w *responseWriter) settle(o outcome) {
+	w.settled = true
+	if c := w.current; o.setCookie {
 		w.Header().Add("Set-Cookie", c.mw.Cookie(c.request, o.session).String())
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.personal = o.personal; w.header == nil {
-		limitCaches(w.to.Header(), w.personal, &w.room)
-		return nil
+	w.personal = o.personal
+}
+
+// fail replaces the handler's response, including its headers, with an error page.
+func (w *responseWriter) fail(err error) {
+	w.settled, w.begun, w.err = true, true, err
+	w.mu.Lock()
+	if w.shared {
+		w.header, w.shared = maps.Clone(w.header), false
+		replace(w.to.Header(), w.outer)
 	}
-	limitCaches(w.header, w.personal, &w.room)
-	w.publish()
-	return nil
+	w.mu.Unlock()
+	w.current.fail(w.to, err)
+	if gin, ok := w.to.(ginWriter); ok {
+		gin.WriteHeaderNow() // until then the handler could change the status
+	}
 }
 
 // publish copies the handler's headers to the underlying response. The caller must hold w.mu.
 func (w *responseWriter) publish() {
-	clear(w.to.Header())
-	maps.Copy(w.to.Header(), w.header)
+	if !w.shared {
+		replace(w.to.Header(), w.header)
+	}
+}
+
+func replace(header, with http.Header) {
+	clear(header)
+	maps.Copy(header, with)
 }
 
 // publishTrailers copies only the trailers; the other headers have been sent or belong to another middleware. The
@@ -96,24 +148,51 @@ func (w *responseWriter) publishTrailers() {
 	}
 }
 
-// close is called when the handler returns. It waits for any write in progress.
-func (w *responseWriter) close() {
+// finish saves the session of a handler that has returned without writing. It does not send the header, because the
+// caller of the middleware may still respond.
+func (w *responseWriter) finish() {
 	w.sending.Lock()
 	defer w.sending.Unlock()
-	w.current.close()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.begun && w.err == nil {
-		w.publishTrailers()
+	if gin, ok := w.to.(ginWriter); ok && !w.settled && gin.Written() && w.current.changed() {
+		panic(bypassed)
 	}
-	w.ended = true
+	w.prepare()
 }
 
-// Header implements http.ResponseWriter. Changes made after the handler has returned have no effect.
+// release is called when the handler has returned or panicked. It waits for any write in progress.
+//
+// Frameworks keep a middleware's writer in their request context, and use it to report errors and panics after the
+// middleware has returned. Such a write cannot be told from that of a stray goroutine. So w stays open inside Gin and
+// Echo, and inside any other wrapper if the response has not started.
+func (w *responseWriter) release() {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if !w.settled { // a panic; the recovery's response must carry the cookie of an earlier Login or Save
+		w.settle(w.current.abandon())
+		w.prepare()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, wrapped := w.to.(unwrapper)
+	switch {
+	case w.shared:
+	case w.err != nil:
+		w.closed = !inFramework(w.to)
+	case w.begun:
+		w.publishTrailers()
+		w.closed = true
+	case wrapped:
+		w.header, w.shared = w.to.Header(), true
+	default:
+		w.closed = true
+	}
+}
+
+// Header implements http.ResponseWriter. Changes made after w is closed have no effect.
 func (w *responseWriter) Header() http.Header {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ended {
+	if w.closed {
 		return http.Header{}
 	}
 	if w.header == nil {
@@ -140,16 +219,17 @@ func (w *responseWriter) WriteHeader(status int) {
 func (w *responseWriter) inform(status int) {
 	w.sending.Lock()
 	defer w.sending.Unlock()
-	if w.ended || w.begun {
+	if w.closed || w.begun {
 		return
 	}
 	before := maps.Clone(w.to.Header()) // keep the handler's headers out of a later error page
 	w.mu.Lock()
 	w.publish()
+	shared := w.shared
 	w.mu.Unlock()
-	w.to.WriteHeader(status)
-	clear(w.to.Header())
-	maps.Copy(w.to.Header(), before)
+	if w.to.WriteHeader(status); !shared {
+		replace(w.to.Header(), before)
+	}
 }
 
 // Write saves the session before the first byte.
@@ -159,6 +239,70 @@ func (w *responseWriter) Write(p []byte) (n int, err error) {
 		return err
 	})
 	return n, err
+}
+
+// WriteString implements io.StringWriter.
+func (w *responseWriter) WriteString(s string) (n int, err error) {
+	err = w.send(func() error {
+		n, err = io.WriteString(w.to, s)
+		return err
+	})
+	return n, err
+}
+
+// ReadFrom implements io.ReaderFrom, so that net/http can use sendfile. Sources other than files go through Write: they
+// may block indefinitely, which must not happen under w.sending, or fail before the response has started.
+func (w *responseWriter) ReadFrom(source io.Reader) (n int64, err error) {
+	to, ok := w.to.(io.ReaderFrom)
+	if !ok || !isFile(source) {
+		return io.Copy(struct{ io.Writer }{w}, source)
+	}
+	err = w.send(func() error {
+		n, err = to.ReadFrom(source)
+		return err
+	})
+	return n, err
+}
+
+// isFile reports whether source reads from a non-empty regular file.
+func isFile(source io.Reader) bool {
+	if limited, ok := source.(*io.LimitedReader); ok {
+		source = limited.R
+	}
+	file, ok := source.(interface {
+		fs.File
+		Fd() uintptr
+	})
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+}
+
+// CloseNotify implements the deprecated http.CloseNotifier, which Gin's Context.Stream requires.
+func (w *responseWriter) CloseNotify() <-chan bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if to, ok := w.to.(interface{ CloseNotify() <-chan bool }); ok && !w.closed {
+		return to.CloseNotify()
+	}
+	gone := make(chan bool, 1)
+	context.AfterFunc(w.current.request.Context(), func() { gone <- true })
+	return gone
+}
+
+// Push implements http.Pusher.
+func (w *responseWriter) Push(target string, opts *http.PushOptions) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.closed {
+		return errReturned
+	}
+	if to, ok := w.to.(http.Pusher); ok {
+		return to.Push(target, opts)
+	}
+	return http.ErrNotSupported
 }
 
 // FlushError saves the session and flushes. http.ResponseController calls it.
@@ -177,7 +321,7 @@ func (w *responseWriter) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err erro
 }
 
 // SetReadDeadline and the next two methods support http.ResponseController. Unwrap is deliberately missing, because it
-// would let a handler write to the client after close.
+// would let a handler write to the client after w is closed.
 func (w *responseWriter) SetReadDeadline(deadline time.Time) error {
 	return w.control(func(c *http.ResponseController) error { return c.SetReadDeadline(deadline) })
 }
@@ -195,7 +339,7 @@ func (w *responseWriter) EnableFullDuplex() error {
 func (w *responseWriter) control(do func(*http.ResponseController) error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ended {
+	if w.closed {
 		return errReturned
 	}
 	return do(http.NewResponseController(w.to))
