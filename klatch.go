@@ -64,6 +64,9 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 
 // Middleware attaches a session to each request and calls next. Handlers access the session with [session.From]. It is
 // saved before the response is sent.
+//
+// Middleware can wrap any router. To install it with the Use method of Gin or Echo, see the modules session/gin,
+// session/echo and session/echov4.
 func (n *Node) Middleware(next http.Handler) http.Handler { return n.node().Middleware(next) }
 
 // Sessions returns the session manager, for access to sessions outside of a request. Load, Update and Delete operate on

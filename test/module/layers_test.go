@@ -138,11 +138,12 @@ func imports(t *testing.T) map[edge]string {
 	t.Helper()
 	module := matches(t, "go.mod", `^module (\S+)`)[0]
 	edges := map[edge]string{}
+	skipped := append(nestedModules(t), ".git", "bin")
 	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains([]string{".git", "bin", "examples", "test"}, name):
+		case entry.IsDir() && slices.Contains(skipped, name):
 			return fs.SkipDir
 		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
 			return nil

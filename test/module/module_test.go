@@ -35,7 +35,7 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 	// go list catches imports of nonexistent packages, including in tests. Compiling everything would take minutes, so
 	// build only the root package.
 	run("go", "build", ".")
-	for _, module := range []string{".", "examples", "test"} {
+	for _, module := range []string{".", "session/gin", "session/echo", "session/echov4", "examples", "test"} {
 		for imported := range strings.Lines(run("go", "list", "-C", module, "-deps", "-test", "./...")) {
 			if strings.HasPrefix(imported, "klatch") {
 				t.Errorf("a package in %q still imports %s", module, imported)

@@ -1,8 +1,9 @@
 package module
 
 import (
-	"path/filepath"
-	"slices"
+	"io/fs"
+	"os"
+	"path"
 	"strings"
 	"testing"
 )
@@ -18,18 +19,45 @@ func requirements(t *testing.T, file string) map[string]string {
 	return versions
 }
 
-// With equal versions, the nested modules test what ships, and each dependency is compiled once.
-func TestNestedModulesRequireTheMainModulesVersions(t *testing.T) {
-	shipped := requirements(t, "go.mod")
-	nested, err := filepath.Glob("../*/go.mod")
-	if err != nil || len(nested) == 0 || len(shipped) == 0 {
-		t.Fatalf("found %d modules and %d requirements, %v, want some of each", len(nested), len(shipped), err)
+// nestedModules returns the directories of all modules but the main one, relative to the root.
+func nestedModules(t *testing.T) (dirs []string) {
+	t.Helper()
+	for _, pattern := range []string{"*/go.mod", "*/*/go.mod"} {
+		files, err := fs.Glob(os.DirFS(root), pattern)
+		if err != nil || len(files) == 0 {
+			t.Fatalf("Glob(%s) = %v, %v, want some files", pattern, files, err)
+		}
+		for _, file := range files {
+			if !under(file, "bin") {
+				dirs = append(dirs, path.Dir(file))
+			}
+		}
 	}
-	for _, path := range slices.Concat(nested, []string{"../go.mod", "../../examples/go.mod"}) {
-		file := filepath.Join("test/module", path)
-		for module, got := range requirements(t, file) {
-			if want, ok := shipped[module]; ok && got != want {
-				t.Errorf("%s requires %s %s, want %s as in go.mod; run go get and go mod tidy", file, module, got, want)
+	return dirs
+}
+
+// With equal versions, the nested modules test what ships, and each dependency is compiled once.
+func TestNestedModulesRequireTheShippedVersions(t *testing.T) {
+	nested := nestedModules(t)
+	for _, shipped := range append([]string{"."}, nested...) {
+		if shipped != "." && !under(shipped, "session") {
+			continue
+		}
+		source := path.Join(shipped, "go.mod")
+		name, wanted := matches(t, source, `^module (\S+)`)[0], requirements(t, source)
+		if len(wanted) == 0 {
+			t.Fatalf("found no requirements in %s, want some", source)
+		}
+		for _, dir := range nested {
+			versions := requirements(t, path.Join(dir, "go.mod"))
+			if shipped != "." && versions[name] == "" {
+				continue
+			}
+			for module, got := range versions {
+				if want, ok := wanted[module]; ok && got != want {
+					t.Errorf("%s requires %s %s, want %s as in %s; run go get and go mod tidy",
+						dir, module, got, want, source)
+				}
 			}
 		}
 	}

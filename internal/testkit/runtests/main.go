@@ -29,6 +29,9 @@ type module struct {
 
 var modules = []module{
 	{dir: "."},
+	{dir: "session/gin"},
+	{dir: "session/echo"},
+	{dir: "session/echov4"},
 	{dir: "examples"},
 	{dir: "test", flags: []string{"-count=1"}}, // Go's test cache ignores files outside the module
 	{dir: "test/couchbase", flags: []string{"-parallel=4"}, suppressions: "gocb.race"},
