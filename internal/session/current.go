@@ -340,11 +340,10 @@ func (c *Current) reportLate() {
 	}
 }
 
-// outcome determines the response's cookie and cache headers.
+// outcome determines the response's cookie.
 type outcome struct {
 	setCookie bool
 	session   *Session // nil clears the cookie
-	personal  bool     // the response may depend on the session
 }
 
 // saveLast performs the request's final save when the response starts.
@@ -375,7 +374,7 @@ func (c *Current) abandon() outcome {
 // outcome is valid once the request is over.
 func (c *Current) outcome(ctx context.Context) outcome {
 	c.mu.Lock()
-	o := outcome{setCookie: c.wrote, personal: c.used}
+	o := outcome{setCookie: c.wrote}
 	if c.session != nil && c.session.stored() != nil {
 		o.session = c.session
 	}

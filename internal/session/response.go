@@ -82,25 +82,23 @@ func (w *responseWriter) prepare() {
 		}
 		w.settle(o)
 	}
+	personal := w.current.wasUsed() // a framework's error handler may read a session that is already settled
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.header == nil {
-		limitCaches(w.to.Header(), w.personal, &w.room)
+	if w.personal = personal; w.header == nil {
+		limitCaches(w.to.Header(), personal, &w.room)
 		return
 	}
-	limitCaches(w.header, w.personal, &w.room)
+	limitCaches(w.header, personal, &w.room)
 	w.publish()
 }
 
-// settle records the final state of the session for the header.
+// settle adds the cookie for the final state of the session to the header.
 func (w *responseWriter) settle(o outcome) {
 	w.settled = true
 	if c := w.current; o.setCookie {
 		w.Header().Add("Set-Cookie", c.mw.Cookie(c.request, o.session).String())
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.personal = o.personal
 }
 
 // fail replaces the handler's response, including its headers, with an error page.

@@ -49,7 +49,8 @@ func TestWriterStaysOpenOnlyForFrameworks(t *testing.T) {
 				"wrapped framework": wrapper{echoLike{wrapper{sent}}},
 			}[outer]
 			var kept http.ResponseWriter
-			serveOnce(n, to, httptest.NewRequest(http.MethodGet, "/", nil), func(w http.ResponseWriter, _ *http.Request) {
+			r := httptest.NewRequest(http.MethodGet, "/", nil)
+			serveOnce(n, to, r, func(w http.ResponseWriter, _ *http.Request) {
 				kept = w
 				switch w.Header().Set("Early", "1"); ending {
 				case "panic":
@@ -93,7 +94,8 @@ func TestMiddlewareCopiesRequestFieldsBack(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/items/1", strings.NewReader("a=b"))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	serveOnce(n, httptest.NewRecorder(), r, mux.ServeHTTP)
-	if r.Pattern != "POST /items/{id}" || r.RemoteAddr != "b" || r.FormValue("a") != "b" || r.PostFormValue("a") != "b" {
+	if r.Pattern != "POST /items/{id}" || r.RemoteAddr != "b" ||
+		r.FormValue("a") != "b" || r.PostFormValue("a") != "b" {
 		t.Errorf("got pattern %q, address %q and forms %v, %v; want those that the handler saw",
 			r.Pattern, r.RemoteAddr, r.Form, r.PostForm)
 	}
@@ -167,7 +169,8 @@ func TestWriterDelegatesReadFromOnlyForFiles(t *testing.T) {
 		http.ServeFile(w, r, path)
 	})
 	if sent.calls != 1 || sent.Body.String() != "content" || len(sent.Result().Cookies()) != 1 {
-		t.Errorf("got %d calls of ReadFrom, %v and %q; want 1, a cookie and the file", sent.calls, sent.Header(), sent.Body)
+		t.Errorf("got %d calls of ReadFrom, %v and %q; want 1, a cookie and the file",
+			sent.calls, sent.Header(), sent.Body)
 	}
 }
 

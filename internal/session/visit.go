@@ -61,6 +61,13 @@ func (c *Current) access() {
 	c.loadOnce(ctx, false)
 }
 
+// wasUsed reports whether the response may depend on the session.
+func (c *Current) wasUsed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.used
+}
+
 // loadOnce loads the session on the first call. A failure is final, so that a request sees one state throughout. The
 // caller must hold c.mu.
 func (c *Current) loadOnce(ctx context.Context, exclusive bool) {
