@@ -34,6 +34,7 @@ var modules = []module{
 	{dir: "session/echov4"},
 	{dir: "examples"},
 	{dir: "test", flags: []string{"-count=1"}}, // Go's test cache ignores files outside the module
+	{dir: "test/routers", flags: []string{"-count=1"}},
 	{dir: "test/couchbase", flags: []string{"-parallel=4"}, suppressions: "gocb.race"},
 }
 
