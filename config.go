@@ -1,6 +1,7 @@
 package klatch
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -24,16 +25,22 @@ import (
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.
 type Config struct {
 	// Store is the store URL. Use sqlite:PATH for programs on a single host and memory: for tests. For multiple hosts,
-	// use couchbase://USER:PASSWORD@HOST/BUCKET and import klatch/store/couchbase. The password is redacted in logs and
+	// use postgres://USER:PASSWORD@HOST/DATABASE, etcd://HOST or couchbase://USER:PASSWORD@HOST/BUCKET, and import the
+	// driver, such as klatch/store/postgres. Programs with the same such URL form a cluster without further
+	// configuration: the store lists their addresses and holds the cluster secret. The password is redacted in logs and
 	// errors. The default is "sqlite:klatch-data/klatch.db".
 	Store string
 
-	// Join lists seed nodes by host, such as "web2", or by gossip address, such as "web2:7900". All nodes of a cluster
-	// must share one secret. The first node writes it to a file named "secret" next to its store; copy that file to the
-	// other hosts.
+	// Join lists seed nodes by host, such as "web2", or by gossip address, such as "web2:7900". It is not needed
+	// with PostgreSQL, etcd or Couchbase. With other stores, the first node writes the cluster secret to a file named
+	// "secret" next to its store; copy that file to the other hosts.
 	Join []string
-	// Gossip is the TCP and UDP listen address for peer traffic. The default depends on Join: no listener if Join is
-	// empty, an ephemeral loopback port if all seeds are on this host, and "0.0.0.0:7946" otherwise.
+	// Gossip is the TCP and UDP listen address for peer traffic, such as "0.0.0.0:7946", or "off".
+	//
+	// With PostgreSQL, etcd or Couchbase, the default is the address from which this host reaches the store, and the
+	// first free port from 7946 to 7955. If the store is on loopback, so is the listener; set Gossip if that is a local
+	// proxy for a remote database. With other stores, there is no listener by default. If Join is set, the default is a
+	// free loopback port if all seeds are on this host, and "0.0.0.0:7946" otherwise.
 	Gossip string
 	// Name is the node's name, which must be unique in the cluster: 1 to 32 characters from a-z, 0-9 and "-". By
 	// default, a random name is generated at each start.
@@ -75,6 +82,9 @@ func (c *Config) node() (config.Config, error) {
 	texts := map[string]string{
 		"name": "go-" + strings.ToLower(rand.Text()[:10]), "http": "", "admin": "", "gossip": "", "drain-grace": "0s",
 		"memory": "256MiB",
+	}
+	if config.StoreServers(cmp.Or(c.Settings["store"], store)) != nil {
+		texts["gossip"] = config.AutoGossip
 	}
 	if len(c.Join) > 0 {
 		texts["gossip"] = "0.0.0.0:7946"

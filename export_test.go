@@ -2,8 +2,10 @@ package klatch
 
 import (
 	"testing"
+	"time"
 
 	"klatch/cluster"
+	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -22,6 +24,26 @@ func OpenOn(transport *netsim.Transport, config Config) (*Node, error) {
 
 // GossipAddress returns the address that peers use to join n.
 func GossipAddress(n *Node) string { return n.node().Address("gossip") }
+
+// StoreOperations returns the number of store operations that n has made.
+func StoreOperations(n *Node) uint64 {
+	var sum operationSum
+	n.node().WriteMetrics(&sum)
+	return uint64(sum)
+}
+
+// operationSum is a metrics.Writer that adds up klatch_store_operations_total.
+type operationSum uint64
+
+func (s *operationSum) Counter(name, _ string, n uint64, _ ...string) {
+	if name == "klatch_store_operations_total" {
+		*s += operationSum(n)
+	}
+}
+func (*operationSum) Counters(string, string, string, metrics.Counts, ...string) {}
+func (*operationSum) Seconds(string, string, time.Duration)                      {}
+func (*operationSum) Gauge(string, string, float64, ...string)                   {}
+func (*operationSum) Histogram(string, string, metrics.Distribution, ...string)  {}
 
 func TestSplitUser(t *testing.T) {
 	for url, want := range map[string][3]string{

@@ -8,8 +8,9 @@
 //
 // In a handler, [session.From] returns the request's session.
 //
-// The program keeps its own HTTP listeners. The node opens a single port, for peer traffic, and only if Gossip or Join
-// is set in [Config]. Package klatch/server adds the HTTP API, the console, the caching proxy and the Redis port.
+// The program keeps its own HTTP listeners. The node opens a single port, for peer traffic, and only with a network
+// store or if Gossip or Join is set in [Config]. Package klatch/server adds the HTTP API, the console, the caching
+// proxy and the Redis port.
 package klatch
 
 import (

@@ -55,6 +55,8 @@ type interfaces struct {
 	all    []netip.Addr
 	route  netip.Addr // source address of the default route, if any
 	toSeed netip.Addr // source address of the route to a remote seed, if any
+
+	seedsHere bool // all seeds are loopback addresses
 }
 
 // private returns the host's private address. If there are several, it picks the one on the default route; the others
@@ -91,15 +93,43 @@ func hostInterfaces(seeds []string) interfaces {
 			h.all = append(h.all, prefix.Addr().Unmap())
 		}
 	}
+	h.seedsHere = len(seeds) > 0
 	for _, seed := range seeds {
+		var from netip.Addr
 		if to, err := SeedAddress(seed); err == nil {
-			if from := source(to, lookupTimeout); from.IsGlobalUnicast() {
-				h.toSeed = from
-				break
-			}
+			from = source(to, lookupTimeout)
+		}
+		h.seedsHere = h.seedsHere && from.IsLoopback()
+		if from.IsGlobalUnicast() {
+			h.toSeed = from
+			break
 		}
 	}
 	return h
+}
+
+// autoPorts is the number of consecutive ports, starting at the default, that [ListenNear] tries.
+const autoPorts = 10
+
+// autoBinds returns the addresses that [ListenNear] tries, in order. The seeds of h are the store's servers.
+func autoBinds(advertise string, h interfaces) (binds []netip.AddrPort) {
+	ip, err := h.toSeed, error(nil)
+	switch {
+	case advertise != "": // it may be the address of a NAT gateway
+		ip = netip.IPv4Unspecified()
+		if public, err := netip.ParseAddrPort(advertise); err == nil && public.Port() != 0 {
+			return []netip.AddrPort{netip.AddrPortFrom(ip, defaultPort)} // only this port is forwarded
+		}
+	case !ip.IsValid(): // the servers are local, or their names do not resolve yet
+		ip, err = h.private()
+		if h.seedsHere || err != nil { // no firewall needs a fixed port
+			return []netip.AddrPort{netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0)}
+		}
+	}
+	for i := range uint16(autoPorts) {
+		binds = append(binds, netip.AddrPortFrom(ip, defaultPort+i))
+	}
+	return append(binds, netip.AddrPortFrom(ip, 0))
 }
 
 // lookupTimeout bounds the DNS lookup of one seed.

@@ -96,6 +96,8 @@ type members struct {
 	// removed holds silent peers that an operator removed before memberlist did.
 	removed  map[proto.Sender]bool
 	recorded []netip.AddrPort // addresses of nodes that are registered in the store but are not members
+	// attempts holds the outcome of the last attempt to join each recorded address.
+	attempts map[netip.AddrPort]error
 
 	// search wakes keepJoining when there is a new address to join.
 	search chan struct{}
@@ -117,7 +119,7 @@ func newMembers(self proto.Sender, health *peerHealth, now func() time.Time) *me
 	m := &members{
 		self: self, now: now, health: health, alive: map[proto.Sender]*peer{},
 		current: map[string]proto.Sender{}, failed: map[string]failed{}, removed: map[proto.Sender]bool{},
-		search: make(chan struct{}, 1),
+		attempts: map[netip.AddrPort]error{}, search: make(chan struct{}, 1),
 	}
 	m.peers.Store(&peers{})
 	return m
@@ -172,6 +174,16 @@ func (m *members) record(addrs []netip.AddrPort) {
 		signal(m.search)
 	}
 	m.recorded = addrs
+	maps.DeleteFunc(m.attempts, func(a netip.AddrPort, _ error) bool { return !slices.Contains(addrs, a) })
+}
+
+// noteAttempt records the outcome of an attempt to join addr.
+func (m *members) noteAttempt(addr netip.AddrPort, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Contains(m.recorded, addr) {
+		m.attempts[addr] = err
+	}
 }
 
 // remove removes an incarnation. If it was the node's last, the node is marked as failed.

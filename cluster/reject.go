@@ -29,7 +29,7 @@ var rejections = []rejection{{
 	rejectKey,
 	[]string{"Decrypt packet failed", "no installed keys could decrypt", "encryption is configured but"},
 	"its secret differs from the secret of this node; " +
-		"if it should be a member, copy the secret file of this node to it",
+		"if it should be a member, give both the same secret file, or, with a network store, give neither one",
 }, {
 	rejectName,
 	[]string{errNotKlatch.Error()},

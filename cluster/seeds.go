@@ -36,6 +36,41 @@ func (c *Cluster) Join(ctx context.Context, addrs ...string) (joined int, failed
 	return 0, failed
 }
 
+// maxSought caps the addresses that [Cluster.JoinSought] tries. One live member is enough to learn of all others.
+const maxSought = 64
+
+// JoinSought tries to join the addresses given to [Cluster.Seek], and returns when all attempts have ended or ctx is
+// done. The attempts are concurrent, so any number of dead addresses costs one timeout.
+func (c *Cluster) JoinSought(ctx context.Context) {
+	sought := c.members.lost()
+	rand.Shuffle(len(sought), func(a, b int) { sought[a], sought[b] = sought[b], sought[a] })
+	sought = sought[:min(len(sought), maxSought)]
+	ended := make(chan struct{}, len(sought))
+	for _, addr := range sought {
+		if !c.joins.Go(func() {
+			c.members.noteAttempt(addr, c.join(addr))
+			ended <- struct{}{}
+		}) {
+			return
+		}
+	}
+	for range sought {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// SeekError returns the error of the last attempt to join an address given to [Cluster.Seek], or nil.
+func (c *Cluster) SeekError(address string) error {
+	addr, _ := netip.ParseAddrPort(address)
+	c.members.mu.Lock()
+	defer c.members.mu.Unlock()
+	return c.members.attempts[addr]
+}
+
 // eagerPause is the initial backoff after a failed join. It is short, so that nodes started together find each other
 // quickly and a restarted member rejoins quickly. It doubles after each failed round, up to the interval.
 const eagerPause = 250 * time.Millisecond
@@ -47,18 +82,18 @@ func (c *Cluster) keepJoining() {
 	eager := eagerPause
 	for first := true; ; first = false {
 		pause := interval
-		joined, refused := c.joinRound(ctx, outcomes)
-		if joined {
-			eager = eagerPause
-		} else {
-			pause = min(eager, interval)
-			eager = min(2*eager, interval)
-		}
+		joined, refused := c.joinSeeds(ctx, outcomes)
 		if first {
 			if len(c.members.live()) == 0 { // with a live peer, one seed's rejection does not matter
 				c.refused = refused
 			}
 			close(c.searched)
+		}
+		if c.rejoinLost(ctx) && joined {
+			eager = eagerPause
+		} else {
+			pause = min(eager, interval)
+			eager = min(2*eager, interval)
 		}
 		// Jitter keeps nodes that started together from retrying in lockstep.
 		pause = time.Duration(float64(pause) * (0.8 + 0.4*rand.Float64()))
@@ -72,9 +107,9 @@ func (c *Cluster) keepJoining() {
 	}
 }
 
-// joinRound tries each seed once, then some of the lost members, and reports whether all are joined. refused is
-// ErrOtherKey if a seed has different keys.
-func (c *Cluster) joinRound(ctx context.Context, outcomes map[string]string) (joined bool, refused error) {
+// joinSeeds tries each seed once, and reports whether all are joined. refused is ErrOtherKey if a seed has different
+// keys.
+func (c *Cluster) joinSeeds(ctx context.Context, outcomes map[string]string) (joined bool, refused error) {
 	joined = true
 	for _, seed := range c.opts.Seeds {
 		n, err := c.joinSeed(ctx, seed)
@@ -90,17 +125,23 @@ func (c *Cluster) joinRound(ctx context.Context, outcomes map[string]string) (jo
 		}
 		joined = joined && err == nil
 	}
+	return joined, refused
+}
+
+// rejoinLost tries some of the lost members, and reports whether none is left.
+func (c *Cluster) rejoinLost(ctx context.Context) bool {
 	lost := c.members.lost()
 	rand.Shuffle(len(lost), func(a, b int) { lost[a], lost[b] = lost[b], lost[a] })
 	for _, addr := range lost[:min(len(lost), lostPerRound)] {
 		if ctx.Err() != nil {
-			return false, nil
+			return false
 		}
-		if err := c.join(addr); err == nil {
+		err := c.join(addr)
+		if c.members.noteAttempt(addr, err); err == nil {
 			c.log.Info("reconnected to a failed member", zap.Stringer("address", addr))
 		}
 	}
-	return joined && len(c.members.lost()) == 0, refused
+	return len(c.members.lost()) == 0
 }
 
 // joinSeed joins every address of a seed and returns how many are now members. It fails only if none is, with ErrSelf

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/connqueue"
+	"klatch/internal/sys/platform"
 	"klatch/internal/sys/preauth"
 )
 
@@ -72,6 +73,24 @@ func Listen(bind, advertise string, seeds []string, logger *zap.Logger) (*Socket
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.running.Go(s.accept)
 	return s, nil
+}
+
+// ListenNear is like [Listen], but chooses the address. Nodes that share a database can usually reach each other on the
+// network over which they reach it, so ListenNear binds the source address of the route to one of the servers, or all
+// interfaces if advertise is set. It takes the first free port from 7946 to 7955, or else any free port. If all
+// servers are loopback addresses, it binds a free loopback port.
+func ListenNear(servers []string, advertise string, logger *zap.Logger) (*Socket, error) {
+	return listenFirst(autoBinds(advertise, hostInterfaces(servers)), advertise, logger)
+}
+
+// listenFirst listens on the first address that is not in use.
+func listenFirst(binds []netip.AddrPort, advertise string, logger *zap.Logger) (s *Socket, err error) {
+	for _, bind := range binds {
+		if s, err = Listen(bind.String(), advertise, nil, logger); !errors.Is(err, platform.ErrAddrInUse) {
+			break
+		}
+	}
+	return s, err
 }
 
 func (s *Socket) open(bind netip.AddrPort) error {

@@ -3,7 +3,7 @@ package proto
 // NodeRecord is a node's liveness record in the store.
 type NodeRecord struct {
 	Incarnation uint64
-	Address     string // advertised IP:port
+	Address     string // advertised IP:port; encrypted if the store is
 }
 
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
@@ -30,6 +30,9 @@ func NodeIndexKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode
 
 // StoreIDKey returns the key of the record that holds the store's random ID.
 func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#store"} }
+
+// SecretsKey returns the key of the record that holds the cluster secrets, if the store holds them.
+func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#secrets"} }
 
 // Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }

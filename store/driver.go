@@ -33,6 +33,15 @@ type LocalConnector interface {
 	Dir() string
 }
 
+// NetworkConnector is a Connector whose store is a database server. Nodes that share such a store find each other
+// through it.
+type NetworkConnector interface {
+	Connector
+
+	// Servers returns the servers as host or host:port. A Unix socket counts as localhost.
+	Servers() []string
+}
+
 // Conn is an open store.
 type Conn interface {
 	Store

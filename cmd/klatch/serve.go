@@ -39,7 +39,7 @@ order of precedence. See docs/reference/settings.md.
 Certificates and tokens are reloaded when their files change. SIGHUP reloads them at once, with the cluster secret.`,
 		Example: `  klatch serve
   klatch serve --name n3 --join 10.0.0.1:7946,10.0.0.2:7946 --config /etc/klatch.yaml
-  KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store couchbase://db1,db2/klatch
+  KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store postgres://db1/shop   # on every host
   klatch serve --print-config`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -301,6 +301,9 @@ func (c *Config) conflicts() (all problemList) {
 		all.addf("--store=cluster:DIR needs --gossip, because the nodes keep the data together: " +
 			"name the nodes that hold the data in --join")
 	}
+	if c.Gossip == AutoGossip && StoreServers(c.Store) == nil {
+		all.addf("--gossip auto needs a PostgreSQL, etcd or Couchbase store: give an address, such as %s", everywhere)
+	}
 	if IsLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {
 			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {

@@ -107,8 +107,16 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 		}
 	}
 	config.divideMemory()
-	if _, given := texts["gossip"]; !given && slices.ContainsFunc(config.Join, IsRemote) {
-		config.Gossip = everywhere // protected by the cluster secret
+	switch _, given := texts["gossip"]; { // the cluster secret protects the gossip port
+	case given:
+		on["gossip"] = config.Gossip != ""
+	case slices.ContainsFunc(config.Join, IsRemote):
+		config.Gossip = everywhere
+	case len(config.Join) == 0 && StoreServers(config.Store) != nil:
+		config.Gossip = AutoGossip
+	}
+	if config.Gossip == AutoGossip && strings.TrimSpace(texts["name"]) == "" {
+		config.Name = config.instanceName()
 	}
 	for _, s := range settings {
 		if len(s.Needs) > 0 && on[s.Key] && s.Text(texts) != s.Default &&

@@ -23,6 +23,8 @@ import (
 const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
 	":?:django.contrib.sessions.*,scs:session:*,lock:*,locks:*"
 
+const defaultHTTPPort = "7070"
+
 // groups declares all settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./internal/config.
 func (c *Config) groups() []Group {
@@ -32,8 +34,9 @@ func (c *Config) groups() []Group {
 	return []Group{
 		{"Node", []Setting{
 			{Key: "name", Value: nodeName(&c.Name),
-				Help: "`name` of this node, unique in the cluster (default: the host name)"},
-			{Key: "http", Default: "127.0.0.1:7070", Value: address(&c.HTTP),
+				Help: "`name` of this node, unique in the cluster (default: the host name; if gossip is auto, " +
+					"followed by the HTTP port unless that is 7070)"},
+			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: address(&c.HTTP),
 				Help: "listen `address` of the application API"},
 			{Key: "admin", Default: "127.0.0.1:7071", Value: address(&c.Admin),
 				Help: "listen `address` of the admin API, the console and the metrics"},
@@ -78,9 +81,10 @@ func (c *Config) groups() []Group {
 			{Key: "store.replace-after", Default: "10m",
 				Value: duration(&c.StoreReplaceAfter, time.Second, year),
 				Help:  "`time` after which a failed embedded storage member is replaced"},
-			{Key: "gossip", Default: "127.0.0.1:7946", Value: address(&c.Gossip),
-				Help: "listen `address` for peer traffic, TCP and UDP (default if --join names other machines: " +
-					"0.0.0.0:7946)"},
+			{Key: "gossip", Default: "127.0.0.1:7946", Value: gossipAddress(&c.Gossip),
+				Help: "listen `address` for peer traffic, TCP and UDP, or off. With PostgreSQL, etcd or Couchbase " +
+					"and no seeds, the default is auto: the address that reaches the store, and the first free " +
+					"port from 7946 to 7955. With seeds on other machines, the default is 0.0.0.0:7946"},
 			{Key: "advertise", Needs: []string{"gossip"}, Value: advertised(&c.Advertise),
 				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
 					"--gossip)"},
@@ -88,12 +92,13 @@ func (c *Config) groups() []Group {
 				Value: listOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
 					"or their gossip addresses as host:port", cluster.SeedAddress),
 				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
-					"web1:7900"},
+					"web1:7900. Not needed with PostgreSQL, etcd or Couchbase"},
 			{Key: "cluster", Default: "klatch", Value: valueOf(&c.Cluster, "a name", asIs, isText),
 				Help: "cluster `name`. Nodes of other clusters are rejected"},
 			{Key: "secret-file", Value: text(&c.SecretFile),
 				Help: "`file` containing the cluster secret, the same on all nodes; the first node creates it " +
-					"(default: secret in the store directory, or else in klatch-data)"},
+					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
+					"themselves, unless klatch-data/secret exists and seeds or a gossip address are set)"},
 		}},
 		{"Scheduled backups", []Setting{
 			{Key: "backup.dir", Value: text(&c.Backup.Dir),

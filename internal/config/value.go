@@ -51,11 +51,13 @@ func text(field *string) Value { return valueOf(field, "", asIs, all) }
 // address accepts a listen address. An empty value disables the listener.
 func address(field *string) Value {
 	return valueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070",
-		asIs, func(text string) bool {
-			_, port, err := net.SplitHostPort(text)
-			_, notPort := strconv.ParseUint(port, 10, 16)
-			return text == "" || err == nil && notPort == nil
-		})
+		asIs, isListenAddress)
+}
+
+func isListenAddress(text string) bool {
+	_, port, err := net.SplitHostPort(text)
+	_, notPort := strconv.ParseUint(port, 10, 16)
+	return text == "" || err == nil && notPort == nil
 }
 
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.

@@ -224,6 +224,7 @@ func (e *engine) startLiveness(context.Context) error {
 		Store:       e.nodeStore,
 		Self:        e.self(),
 		Address:     e.cluster.Address(),
+		Keys:        e.addressKeys(),
 		Incarnation: e.cluster.Incarnation,
 		Report:      e.cluster.Present,
 		Missed:      e.cluster.Missed,

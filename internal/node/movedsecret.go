@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,19 +19,22 @@ import (
 )
 
 // The secret file's default location depends on the store. "klatch store copy" therefore records the old location in
-// the new store, and a node that starts on the new store copies the file from there. The secret itself is never stored.
+// the new store, and a node that starts on the new store copies the file from there. The secret itself is never copied.
 
 // formerSecretKey is the key of a record that holds the secret's fingerprint and file path, separated by a space.
 var formerSecretKey = proto.NodeKey(idKey.Tenant, "#former-secret-file")
 
 // RecordSecretFile records the configured secret file's location in target, the destination of a store copy.
 func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store) error {
-	file, fingerprint := c.SecretPath(), "-"
+	// The command does not know the nodes' --join and --gossip, and so whether they use a default file.
+	dir, _ := c.StoreDir()
+	file := secret.File(cmp.Or(c.SecretFile, filepath.Join(cmp.Or(dir, config.DefaultDir), secret.FileName)))
+	fingerprint := "-"
 	if secrets, err := file.Load(); err == nil { // the command may run on another host or as another user
 		fingerprint = secrets[0].Fingerprint()
 	}
 	path := string(file)
-	if dir, _ := c.StoreDir(); dir != "" { // otherwise the path is relative to each node's working directory
+	if dir != "" { // otherwise the path is relative to each node's working directory
 		var err error
 		if path, err = filepath.Abs(path); err != nil {
 			return err
@@ -47,7 +51,7 @@ func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store)
 // usesDefaultSecret reports whether the secret file is at a default location, which a store migration may have changed.
 // An embedded store has its own secret.
 func usesDefaultSecret(c *config.Config) bool {
-	return c.SecretFile == "" && c.SecretPath() != "" && !c.Peered()
+	return c.DefaultSecretPath() != "" && !c.Peered()
 }
 
 // inheritMissingSecret calls inheritSecret early for a joining node without a secret file, which [Check] would
@@ -56,7 +60,7 @@ func inheritMissingSecret(ctx context.Context, c *config.Config, logger *zap.Log
 	if !usesDefaultSecret(c) || len(c.Others()) == 0 {
 		return
 	}
-	if _, err := os.Stat(string(c.SecretPath())); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(string(c.DefaultSecretPath())); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if opened, err := OpenExistingStore(ctx, *c, logger); err == nil {
@@ -79,7 +83,7 @@ func inheritSecret(ctx context.Context, c *config.Config, s store.Store, logger 
 	if err != nil {
 		return nil // the file is not on this host
 	}
-	file := c.SecretPath()
+	file := c.DefaultSecretPath()
 	switch own, err := file.Load(); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil, own[0].Fingerprint() == fingerprint, secrets[0].Fingerprint() != fingerprint,

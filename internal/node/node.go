@@ -49,6 +49,7 @@ type Node struct {
 	storeDisk  atomic.Pointer[disk.Space] // nil until the first check, and for a store without a directory
 	rollbacks  rollbacks
 	backups    *backup.Schedule // nil without backup.dir
+	discovery  discovery
 
 	// Data for the console and klatch logs.
 	tail         *logtail.Ring // recent log lines
@@ -147,6 +148,7 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	if err := n.wrapStore(ctx); err != nil {
 		return err
 	}
+	n.startDiscovery(ctx)
 	if err := n.startEngine(ctx, release); err != nil {
 		return err
 	}
@@ -162,6 +164,7 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	}
 	n.logServing()
 	n.startTasks(background, &tasks)
+	n.awaitDiscovery(ctx)
 	return nil
 }
 
@@ -189,6 +192,8 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 	for _, task := range []func(context.Context){
 		n.watchFiles,
+		n.followSecrets,
+		n.tryRegisteredNodes,
 		n.watchDescriptors,
 		n.vitals.Run,
 		n.watchDurability,
@@ -213,13 +218,15 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
 		n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
+		n.discovery.tried,
 	} {
 		if !await(ctx, done) {
 			return
 		}
-		if err := n.cluster.Refused(); err != nil {
-			n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster",
-				err, n.config.SecretPath()))
+		// A stored secret may differ for a moment: the seed may not have read it yet, or still use the previous store.
+		if file, err := n.config.SecretPath(), n.cluster.Refused(); err != nil && file != "" {
+			n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster. "+
+				"If that node has no secret file, delete this one and omit --secret-file", err, file))
 			return
 		}
 	}
@@ -308,7 +315,7 @@ func (n *Node) logServing() {
 		fields = append(fields, zap.String(key, n.Address(key)))
 	}
 	n.logger.Info("serving", append(fields, zap.String("redis", n.config.Redis),
-		zap.String("gossip", n.config.Gossip), zap.String("store", store.Redact(n.config.Store)))...)
+		zap.String("gossip", cmp.Or(n.Address("gossip"), "off")), zap.String("store", store.Redact(n.config.Store)))...)
 	for _, value := range n.config.Insecure {
 		n.logger.Warn("--insecure=" + value + ": " + config.InsecureRisk(value))
 	}

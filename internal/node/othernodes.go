@@ -2,10 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"klatch/cluster"
+	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
@@ -18,7 +21,7 @@ func (e *engine) claimName(ctx context.Context) error {
 	if e.socket == nil {
 		return nil
 	}
-	other, err := liveness.Find(ctx, e.nodeStore, e.config.Name)
+	other, err := liveness.Find(ctx, e.nodeStore, e.addressKeys(), e.config.Name)
 	if err != nil || !cluster.Lives(ctx, e.config.Cluster, secret.GossipKeys(e.secrets), other.Address,
 		other.Incarnation) {
 		return nil
@@ -51,6 +54,14 @@ func (e *engine) nameTaken(other proto.NodeRecord) error {
 		health.NameTaken.Name, other.Address, e.config.Name)
 }
 
+// addressKeys returns the keys that encrypt the addresses in node records.
+func (e *engine) addressKeys() liveness.Keys {
+	if e.scanStore == nil {
+		return nil
+	}
+	return e.scanStore.Keys
+}
+
 // seekUnreachable tries to contact nodes that share the store but are not members, and reports those that remain
 // unreachable.
 func (e *engine) seekUnreachable(nodes []liveness.Node) {
@@ -58,12 +69,48 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 	for _, n := range nodes {
 		addresses = append(addresses, n.Address)
 		if n.Renews {
-			living = append(living, fmt.Sprintf("%s at %s", n.Name, n.Address))
+			living = append(living, e.diagnose(n))
 		}
 	}
 	e.cluster.Seek(addresses)
 	e.problems.SetIf(len(living) > 0, health.PeerUnreachable,
-		"these nodes use the same store, but are unreachable from this node: %s: let all nodes reach each other "+
-			"at their --gossip addresses, by TCP and UDP, with the same --cluster and secret",
-		strings.Join(living, ", "))
+		"these nodes use the same store, but are unreachable from this node, so all reads go to the store: %s",
+		strings.Join(living, "; "))
+}
+
+// diagnose names an unreachable node, the likely cause and the remedy.
+func (e *engine) diagnose(n liveness.Node) string {
+	const listen = "set --gossip (in Go, Config.Gossip) to 0.0.0.0:7946"
+	at, invalid := netip.ParseAddrPort(n.Address)
+	own, _ := netip.ParseAddrPort(e.cluster.Address())
+	advice := fmt.Sprintf("open port %d on %s for TCP and UDP, and port %d on %s, the address of this node",
+		at.Port(), at.Addr(), own.Port(), own.Addr())
+	switch err := e.cluster.SeekError(n.Address); {
+	case invalid != nil:
+		return n.Name + " has an unreadable address in the store: give all nodes the same --store-key-file"
+	case at.Port() == 0:
+		return n.Name + " has gossip turned off: " + listen + " there"
+	case own.Port() == 0:
+		advice = "this node has gossip turned off: " + listen
+	case errors.Is(err, cluster.ErrOtherKey):
+		advice = "it has a different cluster secret, and this node has " + e.secretSource() +
+			": give all nodes the same secret file, or, with a network store, give none of them one"
+	case errors.Is(err, cluster.ErrOtherCluster), errors.Is(err, cluster.ErrOtherRelease):
+		advice = err.Error()
+	case at.Addr().IsLoopback() || own.Addr().IsLoopback():
+		advice = "a node on loopback is reachable only on its own host, which is the default if it reaches the store " +
+			"there: " + listen + " on such nodes, and open that port for TCP and UDP"
+	}
+	return fmt.Sprintf("%s at %s: %s", n.Name, n.Address, advice)
+}
+
+// secretSource describes where this node keeps the cluster secret.
+func (e *engine) secretSource() string {
+	switch keeper := e.keeper.(type) {
+	case secret.File:
+		return "the one in " + string(keeper)
+	case keyring.Stored:
+		return "the one in the store"
+	}
+	return "a random one"
 }

@@ -21,11 +21,15 @@ func (n *Node) openSocket() (err error) {
 	if n.config.Gossip == "" || n.config.Transport != nil {
 		return nil
 	}
-	n.socket, err = cluster.Listen(n.config.Gossip, n.config.Advertise, n.config.Join, n.logger.Named("cluster"))
+	if cfg, logger := n.config, n.logger.Named("cluster"); cfg.Gossip == config.AutoGossip {
+		n.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
+	} else {
+		n.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
+	}
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
 		return config.Invalid(err)
-	case errors.Is(err, platform.ErrAddrInUse):
+	case errors.Is(err, platform.ErrAddrInUse) && n.config.Gossip != config.AutoGossip:
 		return AddressInUse("gossip", n.config.Gossip)
 	case err != nil:
 		return err

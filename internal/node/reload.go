@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/membership/keyring"
 )
 
 // reloadInterval is how often the node checks its files for changes.
@@ -102,6 +104,9 @@ func (n *Node) Reload() {
 	select {
 	case n.reload <- struct{}{}:
 	default: // a reload is already pending
+	}
+	if _, stored := n.keeper.(keyring.Stored); stored { // followSecrets rereads it
+		return
 	}
 	if err := n.keys.Reload(); err != nil {
 		n.logger.Error("cannot reload the cluster secret file; keeping the previous secrets", zap.Error(err))

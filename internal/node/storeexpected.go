@@ -39,7 +39,7 @@ func expectedStoreFile(c *config.Config) string {
 	dir, local := c.StoreDir()
 	name := store.Redact(c.Store)
 	switch {
-	case local && dir == "", !local && c.SecretFile != "":
+	case local && dir == "", !local && (c.SecretFile != "" || c.SecretPath() == ""):
 		return ""
 	case !local:
 		dir = config.DefaultDir

@@ -32,3 +32,6 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 	}
 	return opened, nil
 }
+
+// Servers implements store.NetworkConnector.
+func (c connector) Servers() []string { return c.Hosts }

@@ -84,6 +84,9 @@ func (a *address) String() string {
 	return a.scheme + "://" + strings.Join(a.hosts, ",") + "/" + a.prefix
 }
 
+// Servers implements store.NetworkConnector.
+func (a *address) Servers() []string { return a.hosts }
+
 // tls returns the TLS configuration, or nil if TLS is off.
 func (a *address) tls() (*tls.Config, error) {
 	if a.scheme != "etcds" {

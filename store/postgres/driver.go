@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,3 +81,17 @@ func (c *connector) Open(ctx context.Context, opts store.OpenOptions) (store.Con
 
 // String implements store.Connector.
 func (c *connector) String() string { return c.url }
+
+// Servers implements store.NetworkConnector.
+func (c *connector) Servers() []string {
+	hosts := []string{c.config.ConnConfig.Host}
+	for _, fallback := range c.config.ConnConfig.Fallbacks {
+		hosts = append(hosts, fallback.Host)
+	}
+	for i, host := range hosts {
+		if network, _ := pgconn.NetworkAddress(host, 0); network == "unix" {
+			hosts[i] = "localhost"
+		}
+	}
+	return slices.Compact(hosts) // sslmode=prefer lists each host twice
+}

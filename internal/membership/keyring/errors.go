@@ -9,4 +9,7 @@ var (
 	// ErrRefused is returned for a change that would lock a node out or is not currently possible. The message gives
 	// the reason and the remedy.
 	ErrRefused = errors.New("refused")
+
+	// ErrUnreadable is returned by [Stored] for a record that yields no secrets.
+	ErrUnreadable = errors.New("the cluster secret in the store is unreadable")
 )

@@ -207,6 +207,18 @@ func (r *Rotation) Reload() error {
 	return r.set(saved)
 }
 
+// Follow replaces this node's secrets with the result of load, which receives the current ones. No rotation step runs
+// in between, so a step is never undone by an earlier read.
+func (r *Rotation) Follow(load func(own []secret.Secret) ([]secret.Secret, error)) error {
+	r.saving.Lock()
+	defer r.saving.Unlock()
+	secrets, err := load(r.Secrets())
+	if err != nil || slices.Equal(secrets, r.Secrets()) {
+		return err
+	}
+	return r.set(secrets)
+}
+
 // saved returns the secrets that a restart would load.
 func (r *Rotation) saved() ([]secret.Secret, error) {
 	if r.opts.Keeper == nil {

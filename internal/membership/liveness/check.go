@@ -39,7 +39,7 @@ func (m *Monitor) check(began time.Time) error {
 		case err != nil:
 			return err
 		case record.CAS != 0 && age <= recordTTL:
-			decoded, _ := proto.DecodeNodeRecord(record.Value) // on failure, only the incarnation is unknown
+			decoded, _ := m.opts.Keys.decode(name, record.Value) // the node is alive even if this fails
 			alive = append(alive, proto.Sender{Node: name, Incarnation: decoded.Incarnation})
 			unreachable = append(unreachable, Node{name, decoded.Address, m.seen[name].renewals >= minRenewals})
 		case age > pruneAfter:

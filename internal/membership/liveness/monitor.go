@@ -47,11 +47,14 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except Paused are required.
+// Options configure a [Monitor]. All fields except Keys and Paused are required.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
 	Address string       // this node's cluster address
+	// Keys returns the keys that encrypt the addresses in the records. The rest of a record is plaintext, so that a
+	// node counts as alive whichever keys it has.
+	Keys Keys
 	// Incarnation returns the incarnation of a node that gossip can reach. For any other node ok is false, and the
 	// monitor falls back to its liveness record.
 	Incarnation func(name string) (incarnation uint64, ok bool)
@@ -77,7 +80,7 @@ type Options struct {
 // Node is a node that gossip cannot reach.
 type Node struct {
 	Name    string
-	Address string // its cluster address
+	Address string // its cluster address; empty if its record is unreadable
 	Renews  bool   // it has renewed its record while unreachable, so it is definitely alive
 }
 

@@ -3,8 +3,10 @@ package liveness
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"time"
 
+	"klatch/internal/storage/encryption"
 	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
@@ -18,7 +20,8 @@ import (
 func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	key := nodeKey(m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
-		record := proto.NodeRecord{Incarnation: m.opts.Self.Incarnation, Address: m.opts.Address}
+		address := m.opts.Keys.get().Seal(key, []byte(m.opts.Address))
+		record := proto.NodeRecord{Incarnation: m.opts.Self.Incarnation, Address: string(address)}
 		return m.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: recordTTL})
 	}
 	first := m.renewed.IsZero()
@@ -32,7 +35,7 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, err
 	}
-	if other, err := proto.DecodeNodeRecord(found.Value); found.CAS != 0 && err == nil &&
+	if other, err := m.opts.Keys.decode(key.ID, found.Value); found.CAS != 0 && err == nil &&
 		other.Incarnation != m.opts.Self.Incarnation {
 		switch {
 		case first:
@@ -47,12 +50,33 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 }
 
 // Find reads a node's liveness record. It returns store.ErrNotFound if there is none.
-func Find(ctx context.Context, records store.Store, name string) (proto.NodeRecord, error) {
+func Find(ctx context.Context, records store.Store, keys Keys, name string) (proto.NodeRecord, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	found, err := records.Get(ctx, nodeKey(name))
 	if err != nil {
 		return proto.NodeRecord{}, err
 	}
-	return proto.DecodeNodeRecord(found.Value)
+	return keys.decode(name, found.Value)
+}
+
+// Keys returns the current keys for encryption at rest. A nil Keys means no encryption.
+type Keys func() encryption.Keys
+
+func (k Keys) get() encryption.Keys {
+	if k == nil {
+		return encryption.Off()
+	}
+	return k()
+}
+
+// decode decodes a node's record. It leaves the address empty unless it can be decrypted and is an IP:port.
+func (k Keys) decode(name string, value []byte) (proto.NodeRecord, error) {
+	record, err := proto.DecodeNodeRecord(value)
+	text, _ := k.get().Open(nodeKey(name), []byte(record.Address))
+	record.Address = ""
+	if address, err := netip.ParseAddrPort(string(text)); err == nil {
+		record.Address = address.String()
+	}
+	return record, err
 }

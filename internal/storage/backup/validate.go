@@ -56,14 +56,14 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	summary, err := read(in, func(one record) error {
 		_, err := r.Keys.Decrypt(one.key, one.value)
 		switch {
+		case one.key.Kind == proto.KindNode:
+			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.key)
 		case errors.Is(err, store.ErrCorrupt):
 			corrupt.add(one.key)
 			return nil
 		case errors.Is(err, encryption.ErrNoKey) && !encryption.Encrypted(one.value):
 			plain++
 			return nil
-		case err == nil && one.key.Kind == proto.KindNode:
-			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.key)
 		case err == nil:
 			err = store.CheckPut(one.key, one.value, store.PutOptions{TTL: store.Forever})
 		}

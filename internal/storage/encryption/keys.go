@@ -77,8 +77,16 @@ func Parse(text []byte) (Keys, error) {
 
 // Encrypt returns the stored form of a value.
 func (k Keys) Encrypt(record proto.Key, value []byte) []byte {
+	if exempt(record) {
+		return value
+	}
+	return k.Seal(record, value)
+}
+
+// Seal is like Encrypt for a confidential field of a node record, which as a whole is not encrypted.
+func (k Keys) Seal(record proto.Key, value []byte) []byte {
 	first := k[0]
-	if first.aead == nil || exempt(record) {
+	if first.aead == nil {
 		return value
 	}
 	header := make([]byte, headerBytes, headerBytes+len(value)+first.aead.Overhead())
@@ -93,6 +101,11 @@ func (k Keys) Decrypt(record proto.Key, stored []byte) ([]byte, error) {
 	if exempt(record) {
 		return stored, nil
 	}
+	return k.Open(record, stored)
+}
+
+// Open is the inverse of Seal, with the errors of Decrypt.
+func (k Keys) Open(record proto.Key, stored []byte) ([]byte, error) {
 	if Encrypted(stored) && len(stored) < headerBytes {
 		return nil, fmt.Errorf("%w: it is truncated", store.ErrCorrupt)
 	}
@@ -157,5 +170,7 @@ func keyID(stored []byte) string {
 }
 
 // exempt reports whether a record is never encrypted. Node records contain no user data, and CLI commands read them
-// without keys.
-func exempt(record proto.Key) bool { return record.Kind == proto.KindNode }
+// without keys. The cluster secrets are the exception.
+func exempt(record proto.Key) bool {
+	return record.Kind == proto.KindNode && record != proto.SecretsKey(record.Tenant)
+}

@@ -1,0 +1,59 @@
+package cluster
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	"go.uber.org/zap"
+)
+
+func TestAutoBinds(t *testing.T) {
+	lan, vpn := netip.MustParseAddr("10.0.0.5"), netip.MustParseAddr("172.16.0.9")
+	host := interfaces{all: []netip.Addr{lan, vpn}, route: lan}
+	remote, local := host, host
+	remote.toSeed, local.seedsHere = vpn, true
+	for name, tt := range map[string]struct {
+		host            interfaces
+		advertise, want string
+	}{
+		"remote store":      {remote, "", "11 from 172.16.0.9:7946 to 172.16.0.9:0"},
+		"local store":       {local, "", "1 from 127.0.0.1:0 to 127.0.0.1:0"},
+		"unresolved store":  {host, "", "11 from 10.0.0.5:7946 to 10.0.0.5:0"},
+		"no network":        {interfaces{}, "", "1 from 127.0.0.1:0 to 127.0.0.1:0"},
+		"advertised":        {local, "203.0.113.1", "11 from 0.0.0.0:7946 to 0.0.0.0:0"},
+		"with its own port": {remote, "203.0.113.1:17946", "1 from 0.0.0.0:7946 to 0.0.0.0:7946"},
+	} {
+		binds := autoBinds(tt.advertise, tt.host)
+		if got := fmt.Sprint(len(binds), " from ", binds[0], " to ", binds[len(binds)-1]); got != tt.want {
+			t.Errorf("%s: autoBinds() = %s, want %s", name, got, tt.want)
+		}
+	}
+}
+
+func TestListenNearALocalStoreStaysOnLoopback(t *testing.T) {
+	for _, servers := range [][]string{{"localhost"}, {"127.0.0.1:2379", "127.0.0.1:2380"}} {
+		s, err := ListenNear(servers, "", zap.NewNop())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if bound := netip.MustParseAddrPort(s.tcp.Addr().String()); !bound.Addr().IsLoopback() {
+			t.Errorf("ListenNear(%v) listens on %s, want loopback", servers, bound)
+		}
+		_ = s.Close()
+	}
+}
+
+func TestListenFirstSkipsAddressesInUse(t *testing.T) {
+	free := netip.MustParseAddrPort("127.0.0.1:0")
+	first, err := listenFirst([]netip.AddrPort{free}, "", zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	second, err := listenFirst([]netip.AddrPort{first.address, free}, "", zap.NewNop())
+	if err != nil {
+		t.Fatalf("listenFirst() after an address in use = %v, want nil", err)
+	}
+	_ = second.Close()
+}

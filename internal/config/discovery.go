@@ -1,0 +1,59 @@
+package config
+
+import (
+	"crypto/rand"
+	"net"
+	"strings"
+
+	"klatch/store"
+)
+
+// AutoGossip is the value of Config.Gossip that lets the node choose its gossip address; see cluster.ListenNear.
+const AutoGossip = "auto"
+
+// gossipAddress accepts a listen address, [AutoGossip], or "off", which is stored as "".
+func gossipAddress(field *string) Value {
+	return valueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
+		func(text string) (string, error) {
+			if text == "off" {
+				text = ""
+			}
+			return text, nil
+		}, func(text string) bool { return text == AutoGossip || isListenAddress(text) })
+}
+
+// StoreServers returns the hosts of a network store, and nil for any other store.
+func StoreServers(url string) []string {
+	connector, _ := store.Parse(url) // Problems reports the error
+	if on, ok := connector.(store.NetworkConnector); ok {
+		return on.Servers()
+	}
+	return nil
+}
+
+// SeedsInStore reports whether the node finds its peers only through the store.
+func (c *Config) SeedsInStore() bool {
+	return c.Gossip != "" && len(c.Join) == 0 && StoreServers(c.Store) != nil
+}
+
+// SecretInStore reports whether the store holds the cluster secret.
+func (c *Config) SecretInStore() bool {
+	return c.Gossip != "" && c.SecretPath() == "" && StoreServers(c.Store) != nil
+}
+
+// instanceName returns the default name of a node that may share its host with others. They differ in their client
+// ports, so the port makes the name unique and keeps it stable across restarts.
+func (c *Config) instanceName() string {
+	suffix := strings.ToLower(rand.Text()[:6])
+	if listeners := c.ClientListeners(); len(listeners) > 0 {
+		switch _, port, _ := net.SplitHostPort(listeners[0].Address); port {
+		case defaultHTTPPort:
+			return hostName()
+		case "0":
+		default:
+			suffix = port
+		}
+	}
+	host := hostName()
+	return host[:min(len(host), 31-len(suffix))] + "-" + suffix
+}
