@@ -20,7 +20,8 @@ import (
 // ports, and logs warnings and errors to t. Nodes are independent, so tests can run in parallel. In a
 // [testing/synctest] bubble, a test can sleep through timeouts and TTLs.
 //
-// Open accepts at most one config. Its Store and Logger, if set, replace the defaults above.
+// Open accepts at most one config. Its Store and Logger, if set, replace the defaults above. Without Settings, cookies
+// are never marked Secure.
 func Open(t testing.TB, config ...klatch.Config) *klatch.Node {
 	t.Helper()
 	if len(config) > 1 {
@@ -32,6 +33,10 @@ func Open(t testing.TB, config ...klatch.Config) *klatch.Node {
 	}
 	c.Store = cmp.Or(c.Store, "memory:")
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
+	// The requests of httptest come from a remote address without TLS, about which the node would warn.
+	if c.Settings == nil {
+		c.Settings = map[string]string{"cookie.secure": "never"}
+	}
 	node, err := klatch.Open(c)
 	if err != nil {
 		t.Fatal(err)

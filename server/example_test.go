@@ -36,3 +36,17 @@ func ExampleServer_Proxy() {
 
 	http.Handle("shop.example/", servers.Proxy())
 }
+
+// The console is for operators on this host, while Prometheus scrapes a listener of the program.
+func ExampleServer_Metrics() {
+	servers := server.New(server.Options{})
+	node, err := klatch.Open(klatch.Config{Servers: servers, Settings: map[string]string{"admin": "127.0.0.1:7071"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+
+	internal := http.NewServeMux()
+	internal.Handle("GET /metrics/klatch", servers.Metrics())
+	log.Print(http.ListenAndServe(":9100", internal))
+}

@@ -7,8 +7,8 @@
 //		Settings: map[string]string{"admin": "127.0.0.1:7071", "redis": "127.0.0.1:6380"},
 //	})
 //
-// The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API] or
-// [Server.Proxy] on a listener of your own.
+// The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API],
+// [Server.Metrics] or [Server.Proxy] on a listener of your own.
 package server
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"klatch"
 	"klatch/internal/node"
+	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 )
@@ -27,7 +28,7 @@ type Options struct {
 	Site func(*klatch.Node) http.Handler
 }
 
-// Server holds the servers of one node. Pass it to klatch.Open in Config.Servers, once, before you call API or Proxy.
+// Server holds the servers of one node. Pass it to klatch.Open in Config.Servers, once, before you call its methods.
 // Closing the node stops it.
 type Server struct{ host host }
 
@@ -53,6 +54,10 @@ func (s *Server) API(allow func(*http.Request) bool) http.Handler {
 		public.ServeHTTP(w, r)
 	}))
 }
+
+// Metrics returns the node's metrics in the Prometheus format, as on the admin listener. The handler does not
+// authenticate, and the metrics include the names of nodes and tenants, so mount it on an internal listener.
+func (s *Server) Metrics() http.Handler { return prometheus.Handler(s.host.writeMetrics) }
 
 // Proxy returns a caching reverse proxy for Config.Origin. It caches the responses that the origin marks as shareable,
 // and invalidates them on all nodes. It forwards all other requests, so every client of the handler can reach the

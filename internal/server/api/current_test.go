@@ -38,6 +38,28 @@ func (b *browser) do(status int, method, path, body string, headers ...string) (
 	return a, a.header.Get("Klatch-Set-Cookie") != ""
 }
 
+func TestRotateToAnotherPrincipalStartsEmptySession(t *testing.T) {
+	for _, login := range []struct {
+		body              string
+		inherit, remember bool
+	}{
+		{`{}`, true, true},
+		{`{"principal":"ann"}`, true, true},
+		{`{"principal":"bob"}`, false, false},
+		{`{"principal":"bob","remember":true}`, false, true},
+	} {
+		r := newRig(t)
+		_, created := r.create(`{"attributes":{"admin":true}}`)
+		b := newBrowser(r, created)
+		b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"principal":"ann","remember":true}`)
+		got, _ := b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", login.body)
+		if strings.Contains(got.text, "admin") != login.inherit || (b.cookie.MaxAge > 0) != login.remember {
+			t.Errorf("%s: got %s with Max-Age %d, want values kept = %t and a persistent cookie = %t",
+				login.body, got.text, b.cookie.MaxAge, login.inherit, login.remember)
+		}
+	}
+}
+
 func TestCookieSessionLifecycle(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{"attributes":{"n":1}}`)
