@@ -162,6 +162,9 @@ func build(t *testing.T) (binary string, addresses map[string]string) {
 	var imports, cases string
 	for _, source := range sources {
 		name := filepath.Dir(source)
+		if name == "shop" { // it has its own tests
+			continue
+		}
 		addresses[name] = testkit.ReserveAddress(t)
 		text, err := os.ReadFile(source)
 		if err != nil {
