@@ -52,11 +52,14 @@ func From(c echo.Context) *session.Current { return session.From(c.Request()) }
 type recorder struct {
 	http.ResponseWriter
 	response *echo.Response
-	status   int // as sent; 0 until then
+	status   int   // as sent; 0 until then
+	replaced bool  // the node's page is being sent instead of the handler's response
+	size     int64 // of that page
 }
 
 func (w *recorder) WriteHeader(status int) {
 	if w.status == 0 && status >= http.StatusOK {
+		w.replaced = status != w.response.Status
 		w.status, w.response.Status = status, status
 	}
 	w.ResponseWriter.WriteHeader(status)
@@ -64,9 +67,10 @@ func (w *recorder) WriteHeader(status int) {
 
 func (w *recorder) Write(p []byte) (int, error) {
 	n, err := w.ResponseWriter.Write(p)
-	if !w.response.Committed { // a Response commits before it writes, so this write is not counted there
-		w.status = cmp.Or(w.status, http.StatusOK)
-		w.response.Size += int64(n)
+	if w.replaced || !w.response.Committed { // a Response commits before it writes
+		w.status, w.replaced = cmp.Or(w.status, http.StatusOK), true
+		w.size += int64(n)
+		w.response.Size = w.size
 	}
 	return n, err
 }
@@ -75,6 +79,9 @@ func (w *recorder) Write(p []byte) (int, error) {
 func (w *recorder) report() {
 	if w.status != 0 {
 		w.response.Status, w.response.Committed = w.status, true
+	}
+	if w.replaced {
+		w.response.Size = w.size
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,6 +66,15 @@ func eachCase(t *testing.T, test func(*testing.T, *site, router, way, scenario))
 // leaksUploads reports whether the form is parsed on a copy of the request that the session middleware never sees.
 func leaksUploads(r router, w way) bool { return r.name == "chi" && w == around }
 
+func removeSessionHeaders(header http.Header) {
+	header.Del("Set-Cookie")
+	header.Del("Cache-Control")
+	vary := slices.DeleteFunc(header["Vary"], func(name string) bool { return name == "Cookie" })
+	if header.Del("Vary"); len(vary) > 0 {
+		header["Vary"] = vary
+	}
+}
+
 func TestResponsesMatchControl(t *testing.T) {
 	node := open(t, klatch.Config{})
 	eachCase(t, func(t *testing.T, site *site, router router, way way, s scenario) {
@@ -88,12 +98,10 @@ func TestResponsesMatchControl(t *testing.T) {
 				t.Errorf("%s: the counter went from %d to %d, want it saved: %t", u.name, u.before, n, saved)
 			}
 			if u.read && !s.preempted {
-				if got.Header.Get("Cache-Control") != "private" || got.Header.Get("Vary") != "Cookie" {
+				if got.Header.Get("Cache-Control") != "private" || !slices.Contains(got.Header["Vary"], "Cookie") {
 					t.Errorf("%s: got %v, want Cache-Control: private and Vary: Cookie", u.name, got.Header)
 				}
-				for _, name := range []string{"Set-Cookie", "Cache-Control", "Vary"} {
-					got.Header.Del(name)
-				}
+				removeSessionHeaders(got.Header)
 			}
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%s:\n got %.600s\nwant %.600s", u.name, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
@@ -134,7 +142,7 @@ func TestFailedSaveReplacesResponse(t *testing.T) {
 				}
 				// Otherwise the logger is inside klatch, or reads the Response that Echo's WrapMiddleware put there.
 				if way == adapter || router.name == "chi" && way == use {
-					if got.Logged.Status != got.Status || got.Logged.Size != len(body) {
+					if got.Logged.Status != got.Status || got.Logged.Size != len(body) && s.outer != compression {
 						t.Errorf("logged %+v, want status %d and size %d", got.Logged, got.Status, len(body))
 					}
 				}

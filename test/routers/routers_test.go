@@ -1,6 +1,7 @@
 package routers
 
 import (
+	"compress/gzip"
 	"context"
 	"fmt"
 	"io"
@@ -39,6 +40,7 @@ const (
 	none layer = iota
 	sessions
 	recovery
+	compression
 	deadline       // cancels the request's context
 	timeoutHandler // http.TimeoutHandler; only outside the router
 )
@@ -101,6 +103,8 @@ func (a app) standard(l layer) func(http.Handler) http.Handler {
 				}()
 				next.ServeHTTP(w, r)
 			})
+		case l == compression:
+			return chimiddleware.Compress(gzip.BestSpeed)(next)
 		case l == deadline:
 			return chimiddleware.Timeout(never)(next)
 		case l == timeoutHandler:
@@ -171,6 +175,17 @@ type quiet struct{ chimiddleware.LogEntry }
 
 func (quiet) Panic(any, []byte) {}
 
+// ginBody diverts the body to another writer.
+type ginBody struct {
+	gin.ResponseWriter
+	to http.ResponseWriter
+}
+
+func (w ginBody) Write(p []byte) (int, error) {
+	w.to.WriteHeader(w.Status())
+	return w.to.Write(p)
+}
+
 func buildGin(a app) http.Handler {
 	router := gin.New()
 	router.Use(func(c *gin.Context) {
@@ -183,7 +198,14 @@ func buildGin(a app) http.Handler {
 			router.Use(klatchgin.Middleware(a.node))
 		case l == recovery:
 			router.Use(gin.RecoveryWithWriter(nil))
-		case l == deadline: // Gin has none of its own
+		case l == compression: // Gin has neither this nor the next of its own
+			router.Use(func(c *gin.Context) {
+				a.standard(l)(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					c.Writer = ginBody{c.Writer, w}
+					c.Next()
+				})).ServeHTTP(c.Writer, c.Request)
+			})
+		case l == deadline:
 			router.Use(func(c *gin.Context) {
 				ctx, cancel := context.WithTimeout(c.Request.Context(), never)
 				defer cancel()
@@ -230,6 +252,8 @@ func buildEcho4(a app) http.Handler {
 			router.Use(klatchecho4.Middleware(a.node))
 		case l == recovery:
 			router.Use(middleware4.RecoverWithConfig(middleware4.RecoverConfig{DisablePrintStack: true}))
+		case l == compression:
+			router.Use(middleware4.Gzip())
 		case l == deadline:
 			router.Use(middleware4.ContextTimeout(never))
 		}
@@ -273,6 +297,8 @@ func buildEcho5(a app) http.Handler {
 			router.Use(klatchecho5.Middleware(a.node))
 		case l == recovery:
 			router.Use(middleware5.RecoverWithConfig(middleware5.RecoverConfig{DisablePrintStack: true}))
+		case l == compression:
+			router.Use(middleware5.Gzip())
 		case l == deadline:
 			router.Use(middleware5.ContextTimeout(never))
 		}

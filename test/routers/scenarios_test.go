@@ -47,6 +47,9 @@ var scenarios = []scenario{
 		c.w.Header().Set("Declared", "1")
 		c.w.Header().Set(http.TrailerPrefix+"Undeclared", "2")
 	}},
+	{name: "Compression outside", outer: compression, want: 200, handle: plainText},
+	{name: "Compression inside", inner: compression, want: 200, handle: plainText},
+	{name: "Error, compression outside", outer: compression, want: 401, handle: func(_ *run, c call) { c.fail(401) }},
 	{name: "Upload", upload: true, want: 200, handle: receive},
 	{name: "Upload, then panic", upload: true, unsaved: true, preempted: true, handle: func(r *run, c call) {
 		r.check(c.r.ParseMultipartForm(0))
@@ -75,6 +78,11 @@ var scenarios = []scenario{
 			overrun(r, standardCall(w, request))
 		}), never, "timed out").ServeHTTP(c.w, c.r)
 	}},
+}
+
+func plainText(_ *run, c call) {
+	c.w.Header().Set("Content-Type", "text/plain")
+	c.text(200, "text")
 }
 
 func crash(*run, call) { panic("handler") }
