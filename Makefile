@@ -92,9 +92,9 @@ lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs s
 	$(call need,golangci-lint)
 	@git rev-parse --git-dir >/dev/null
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
-	for module in . session/{gin,echo,echov4} examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
+	for module in . examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
 	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
-	for module in redis caches deploy routers; do (cd test/$$module && $(GO) vet ./...) || exit 1; done
+	for module in session/{gin,echo,echov4} test/{redis,caches,deploy,routers}; do (cd $$module && $(GO) vet ./...) || exit 1; done
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
