@@ -9,20 +9,38 @@ import (
 
 // CacheOptions configures a [Cache]. The zero value is valid.
 type CacheOptions[K comparable, V any] struct {
-	// TTL is how long a value stays fresh. A read in the last fifth of the TTL refreshes the value in the background.
-	// By default, a value is kept until it is invalidated, for at most 30 days.
+	// TTL is how long a value stays fresh, from the start of its load. A read after a random point between 80% and 90%
+	// of the TTL refreshes the value in the background. By default, a value is kept until it is invalidated, for at
+	// most 30 days.
 	TTL time.Duration
-	// StaleIfError is how long past its TTL a value may be served if reloading it fails or takes more than three
-	// seconds. The default is five minutes and the maximum is 15 days. A negative value disables stale reads.
+	// TTLFor, if set, returns the TTL of each value, in place of TTL. If that is not positive, the value is not cached.
+	TTLFor func(key K, value V) time.Duration
+	// StaleIfError is how long past its TTL a value may be served if reloading it fails or exceeds SoftTimeout. An
+	// invalidated value is never served. The default is five minutes and the maximum is 15 days. A negative value
+	// disables stale reads.
 	StaleIfError time.Duration
 	// ErrorTTL is how long load errors, including [ErrNotFound], are cached. By default, errors are not cached.
 	ErrorTTL time.Duration
 
 	// Tags, if set, returns the tags of a value for [Cache.InvalidateTag].
 	Tags func(key K, value V) []string
-	// LoadMany, if set, loads a batch of keys for [Cache.GetMany]. Keys missing from the result are treated as not
-	// found. If it is nil, GetMany calls load for each key.
+
+	// LoadMany, if set, loads up to 500 keys at once, for [Cache.GetMany] and for refreshes. Keys missing from the
+	// result are treated as not found. If it is nil, load is called for each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
+	// MaxLoads limits the concurrent calls of load and LoadMany on each node, including refreshes and loads for other
+	// nodes. The default is 16.
+	MaxLoads int
+	// SoftTimeout is how long readers wait for the reload of an expired value before they get that value instead. The
+	// load continues. The default is three seconds.
+	SoftTimeout time.Duration
+	// LoadTimeout limits each call of load or LoadMany, and separately its wait for MaxLoads. The load then fails with
+	// [context.DeadlineExceeded], even if the function ignores its context. The default is ten seconds.
+	LoadTimeout time.Duration
+	// OnError, if set, is called for each key whose load fails, panics or times out, even if readers get a stale value
+	// instead. [ErrNotFound] is not a failure. OnError runs on the node that made the load, possibly concurrently, and
+	// should return quickly. Failures are also logged, at most three times a minute.
+	OnError func(key K, err error)
 
 	// Marshal and Unmarshal encode the values that nodes exchange. Marshal receives a V and Unmarshal a *V. Set both or
 	// neither; the default is msgpack. If either fails, each node loads the value itself.
@@ -33,9 +51,29 @@ type CacheOptions[K comparable, V any] struct {
 	Marshal   func(value any) ([]byte, error)
 	Unmarshal func(data []byte, value any) error
 
-	// MaxBytes limits the cache's memory on each node. The default is 64 MiB. Data behind pointers and in maps is
-	// counted only if it is in exported fields.
+	// MaxBytes limits the cache's memory on each node. The default is 64 MiB.
 	MaxBytes uint64
+	// MaxEntries, if positive, also limits the number of entries on each node: each takes up at least
+	// MaxBytes/MaxEntries of the limit.
+	MaxEntries int
+	// Weigher, if set, returns the memory in bytes that a key and its value reference. By default the cache reads
+	// everything that they reference, exported or not, except the unexported contents of structs with a lock, an atomic
+	// or a channel. Set Weigher if values keep their data there, or reference other data that is being modified.
+	Weigher func(key K, value V) int
+}
+
+// CacheStats describes one node's part of a [Cache]. The counters start at zero in [NewCache].
+type CacheStats struct {
+	Hits   uint64 // keys that Get and GetMany found in memory, including cached errors
+	Misses uint64 // keys that they had to wait for
+	Stale  uint64 // hits and misses that returned a value past its TTL
+
+	Loads      uint64 // calls of load and LoadMany, including refreshes and loads for other nodes
+	LoadErrors uint64 // keys whose load failed; see [CacheOptions.OnError]
+
+	Evictions uint64 // entries removed to stay within MaxBytes and MaxEntries
+	Entries   uint64 // including expired and invalidated ones that have not been replaced or evicted
+	Bytes     uint64 // estimated memory of those entries
 }
 
 // Cache is a read-through cache in the memory of every node, so a hit needs no network. It loads each value once for
@@ -51,7 +89,8 @@ type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
 // values; for such a V, set [CacheOptions.Marshal]. Nodes share at most 200 KiB per call, and share nothing with a
 // build of the program whose K or V differs.
 //
-// NewCache panics if the node already has a cache with this name, or if only one of Marshal and Unmarshal is set.
+// NewCache panics if the node already has a cache with this name, if only one of Marshal and Unmarshal is set, or if a
+// limit or timeout is negative.
 func NewCache[K comparable, V any](
 	node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V],
 ) *Cache[K, V] {
@@ -61,10 +100,22 @@ func NewCache[K comparable, V any](
 // Get returns the value for key. On a miss it loads the value and returns any error from load.
 func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) { return c.cache.Get(ctx, key) }
 
-// GetMany returns the values for keys, loading the misses with one [CacheOptions.LoadMany] call per node. Keys that are
+// GetMany returns the values for keys, loading the misses in batches with [CacheOptions.LoadMany]. Keys that are
 // not found are omitted from the result. If some values fail to load, GetMany returns the rest along with an error.
 func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	return c.cache.GetMany(ctx, keys)
+}
+
+// Set is like [Cache.Invalidate], but also caches value, which saves the next load. Call it after the value has been
+// committed to the underlying data. Once Set returns nil, every read on any node returns value, the value of a later
+// Set, or the result of a load that began after Set did.
+//
+// The last Set wins, whatever the order of the commits. If two writers commit A and then B, but call Set with B and
+// then with A, the cache serves A until it expires or is invalidated. The same happens if the second writer calls
+// Invalidate. So use Set only if each write to a key, together with its Set, finishes before the next one begins.
+// Otherwise use Invalidate, which is correct in any order.
+func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
+	return c.cache.Set(ctx, key, value)
 }
 
 // Invalidate removes keys from the cache on all nodes. Call it after every write to the underlying data, even a failed
@@ -94,3 +145,6 @@ func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags ...string) error {
 func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
 	return c.cache.InvalidateAll(ctx)
 }
+
+// Stats returns the statistics of this node's part of the cache.
+func (c *Cache[K, V]) Stats() CacheStats { return CacheStats(c.cache.Stats()) }

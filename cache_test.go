@@ -437,11 +437,11 @@ func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, 
 
 func TestCacheServesStaleWhileLoadHangs(t *testing.T) {
 	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *klatch.Cache[string, int]) {
-		for i, want := range []int{1, 1, 1, 3} { // after a minute, a new load replaces the hung one
+		for i, want := range []int{1, 1, 1, 3} { // after LoadTimeout, a new load replaces the hung one
 			if got, err := cache.Get(t.Context(), "tea"); got != want || err != nil {
 				t.Errorf("read %d: the value of load %d (%v), want %d", i+1, got, err, want)
 			}
-			time.Sleep(40 * time.Second)
+			time.Sleep([]time.Duration{40 * time.Second, 40 * time.Second, time.Second, 0}[i])
 		}
 	})
 }
@@ -620,6 +620,42 @@ func TestRemovalWaitsAfterTheWriterWasCountedAsDead(t *testing.T) {
 		testkit.WaitFor(t, 30*time.Second, "an invalidation", func() bool { return remove(t.Context()) == nil })
 		if served() {
 			t.Error("the old value is served after InvalidateAll returned nil")
+		}
+	})
+}
+
+func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
+		var hang atomic.Bool
+		var all []*klatch.Cache[int, string]
+		for _, node := range simulatedNodesOn(t, "shared:", 3) {
+			all = append(all, klatch.NewCache(node, "texts", func(ctx context.Context, _ int) (string, error) {
+				if hang.Swap(false) {
+					<-ctx.Done()
+				}
+				return "loaded", nil
+			}, klatch.CacheOptions[int, string]{}))
+		}
+		get := func(node, key int) string {
+			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+			defer cancel()
+			got, _ := all[node].Get(ctx, key) // empty on failure
+			return got
+		}
+		for key := range 9 {
+			hang.Store(true)
+			hung := get(0, key)
+			time.Sleep(10 * time.Millisecond)
+			retried, err := get(1, key), all[2].Set(t.Context(), key, "set")
+			if got := []string{hung, retried, get(0, key), get(1, key), get(2, key)}; err != nil ||
+				!slices.Equal(got, []string{"", "loaded", "set", "set", "set"}) {
+				t.Errorf("key %d: reads = %q, Set() = %v, want a timeout, a load and three times the set value",
+					key, got, err)
+			}
+		}
+		if got := all[2].Stats(); got.Hits != 9 || got.Misses != 0 {
+			t.Errorf("Stats() = %+v, want 9 hits and no misses", got)
 		}
 	})
 }

@@ -37,7 +37,7 @@ func main() {
 		log.Print("reading the price of ", sku)
 		err = db.QueryRowContext(ctx, "SELECT cents FROM prices WHERE sku = ?", sku).Scan(&cents)
 		if errors.Is(err, sql.ErrNoRows) {
-			err = klatch.ErrNotFound
+			err = klatch.ErrNotFound // any other error counts as an outage, and keeps the old price alive
 		}
 		return cents, err
 	}, klatch.CacheOptions[string, int]{TTL: time.Minute})

@@ -3,39 +3,69 @@
 // Each node keeps its own entries. On a miss, the node calls the owner of the key (see [cluster.Owner]), which loads
 // the value once and returns it to all nodes that need it. If that fails, the node loads the value itself.
 // Invalidations are purges: see package purge.
+//
+// Misses, refreshes and requests from peers all take the same path, and so obey the same limits:
+//
+//   - A flight is the load of one key, which its readers wait for (flight.go).
+//   - A job runs the flights that began together, and sends their keys to the owners (job.go, peer.go).
+//   - A call is one invocation of the application's load function (call.go).
 package cache
 
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/maypok86/otter/v2"
 
-	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/document"
 	"klatch/internal/sys/clock"
-	"klatch/internal/sys/singleflight"
+	"klatch/internal/telemetry/tracing"
 )
 
-// Options configure a [Cache]. klatch.Options has the same fields, and documents them.
+// Options configure a [Cache]. klatch.CacheOptions has the same fields, and documents them.
 type Options[K comparable, V any] struct {
 	TTL          time.Duration
+	TTLFor       func(key K, value V) time.Duration
 	StaleIfError time.Duration
 	ErrorTTL     time.Duration
 	Tags         func(key K, value V) []string
 	LoadMany     func(ctx context.Context, keys []K) (map[K]V, error)
+	MaxLoads     int
+	SoftTimeout  time.Duration
+	LoadTimeout  time.Duration
+	OnError      func(key K, err error)
 	Marshal      func(value any) ([]byte, error)
 	Unmarshal    func(data []byte, value any) error
 	MaxBytes     uint64
+	MaxEntries   int
+	Weigher      func(key K, value V) int
+}
+
+// withDefaults returns o with its defaults and limits applied.
+func (o Options[K, V]) withDefaults() Options[K, V] {
+	o.StaleIfError = min(max(cmp.Or(o.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
+	o.MaxLoads = cmp.Or(o.MaxLoads, 16)
+	o.SoftTimeout = cmp.Or(o.SoftTimeout, 3*time.Second)
+	o.LoadTimeout = min(cmp.Or(o.LoadTimeout, 10*time.Second), maxLoadTimeout)
+	o.MaxBytes = cmp.Or(o.MaxBytes, 64<<20)
+	return o
+}
+
+func (o Options[K, V]) validate() error {
+	if (o.Marshal == nil) != (o.Unmarshal == nil) {
+		return errors.New("needs both Marshal and Unmarshal, or none")
+	}
+	if o.MaxLoads < 0 || o.MaxEntries < 0 || o.SoftTimeout < 0 || o.LoadTimeout < 0 {
+		return errors.New("has a negative MaxLoads, MaxEntries, SoftTimeout or LoadTimeout")
+	}
+	return nil
 }
 
 // ErrNotFound is what a load function returns for a key without a value.
@@ -51,59 +81,44 @@ type Cache[K comparable, V any] struct {
 	shares      bool   // keys and values can be sent to peers
 	format      string // fingerprint of K, V and the codec; peers share values only if it matches
 	values      *otter.Cache[K, *entry[V]]
+	stats       *counters
+	sizes       sizer
 
-	mu    sync.Mutex // makes finishing a load atomic with storing its result
-	loads singleflight.Group[K, *flight[V]]
-}
+	slots     chan struct{} // has an element for each call that counts toward MaxLoads
+	abandoned chan struct{} // has an element for each call that has outlived LoadTimeout
 
-// entry is a cached value or error.
-type entry[V any] struct {
-	value  V
-	err    error
-	scopes []string
-	size   int
-	// checked is the latest purge view in which the entry was valid. It is shared by copies of the entry.
-	checked *atomic.Pointer[purge.View]
+	// serial numbers the flights and the calls of Set in the order in which they begin.
+	serial atomic.Uint64
 
-	epoch   uint64        // purge epoch before the load began
-	asOf    time.Time     // when the load began
-	refresh time.Duration // age at which a read triggers a background refresh
-	expires time.Duration // age at which the entry expires
+	mu      sync.Mutex         // guards the fields below, and makes finishing a flight atomic with caching its result
+	flights map[K][]*flight[V] // oldest first; a flight is listed until its job is done with it
+	due     []K                // keys that wait for their refresh
 }
 
 // spacePrefix prefixes the names under which caches store their purge generations. It cannot collide with a tenant
 // name.
 const spacePrefix = "cache:"
 
-// defaultMaxBytes is the default for Options.MaxBytes. entryOverhead is the approximate per-entry overhead in bytes.
-const (
-	defaultMaxBytes = 64 << 20
-	entryOverhead   = 250
-)
-
-// New adds a cache to a hub. It panics if the name is taken, or if only one of Marshal and Unmarshal is set.
+// New adds a cache to a hub. It panics if the name is taken or the options are invalid.
 func New[K comparable, V any](
 	hub *Hub, name string, load func(context.Context, K) (V, error), opts Options[K, V],
 ) *Cache[K, V] {
-	opts.StaleIfError = min(max(cmp.Or(opts.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
-	if (opts.Marshal == nil) != (opts.Unmarshal == nil) {
-		panic(fmt.Sprintf("klatch: the cache %q needs both Marshal and Unmarshal, or none", name))
+	if err := opts.validate(); err != nil {
+		panic(fmt.Sprintf("klatch: the cache %q %v", name, err))
 	}
+	opts = opts.withDefaults()
 	format := fingerprint(reflect.TypeFor[K](), reflect.TypeFor[V]())
 	if opts.Marshal == nil && portable(reflect.TypeFor[V]()) {
 		format, opts.Marshal, opts.Unmarshal = format+"msgpack", marshalValue, unmarshalValue
 	}
 	c := &Cache[K, V]{
 		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,
-		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format,
+		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, stats: new(counters),
+		slots: make(chan struct{}, opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
+		flights: map[K][]*flight[V]{},
 	}
-	c.values = otter.Must(&otter.Options[K, *entry[V]]{
-		MaximumWeight: cmp.Or(opts.MaxBytes, defaultMaxBytes),
-		Weigher: func(key K, v *entry[V]) uint32 {
-			return uint32(min(sizeOf(key)+sizeOf(v.scopes)+v.size+entryOverhead, 1<<31))
-		},
-	})
-	if _, taken := hub.caches.LoadOrStore(c.space, anyCache(c)); taken {
+	c.values = c.newValues()
+	if !hub.add(name, c) {
 		panic(fmt.Sprintf("klatch: this node already has a cache with the name %q", name))
 	}
 	return c
@@ -111,29 +126,31 @@ func New[K comparable, V any](
 
 // Get returns the value for key, loading it on a miss. It returns any error from the load function.
 func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
-	now := time.Now()
-	found := c.inMemory(ctx, key, now)
-	if found == nil {
-		loaded, err := c.await(ctx, []K{key}, want{}, now)
-		if err != nil {
-			var none V
-			return none, err
-		}
-		found = loaded[0]
+	if found := c.inMemory(ctx, key, time.Now()); found != nil {
+		c.stats.hits.add(1)
+		c.countStale(found)
+		return found.value, found.err
 	}
-	return found.value, found.err
+	c.stats.misses.Add(1)
+	loaded, err := c.await(ctx, []K{key}, want{})
+	if err != nil {
+		var none V
+		return none, err
+	}
+	c.countStale(loaded[0])
+	return loaded[0].value, loaded[0].err
 }
 
 // GetMany returns the values for the keys that exist. If some loads fail, it returns the other values and an error.
 func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	now, values := time.Now(), make(map[K]V, len(keys))
 	var missing []K
-	var failed error
+	var failures []error
 	take := func(key K, found *entry[V]) {
-		if found.err == nil {
+		if c.countStale(found); found.err == nil {
 			values[key] = found.value
-		} else if !errors.Is(found.err, ErrNotFound) {
-			failed = errors.Join(failed, fmt.Errorf("%v: %w", key, found.err))
+		} else if found.failed() {
+			failures = append(failures, fmt.Errorf("%v: %w", key, found.err))
 		}
 	}
 	for _, key := range keys {
@@ -143,21 +160,21 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 			missing = append(missing, key)
 		}
 	}
+	c.stats.hits.add(uint64(len(keys) - len(missing)))
 	if len(missing) == 0 {
-		return values, failed
+		return values, errors.Join(failures...)
 	}
-	loaded, err := c.await(ctx, missing, want{}, now)
-	if err != nil {
-		return values, errors.Join(failed, err)
-	}
+	c.stats.misses.Add(uint64(len(missing)))
+	loaded, err := c.await(ctx, missing, want{})
 	for i, found := range loaded {
-		take(missing[i], found)
+		if found != nil {
+			take(missing[i], found)
+		}
 	}
-	return values, failed
+	return values, errors.Join(append(failures, err)...)
 }
 
-// inMemory returns the valid cached entry for key, or nil. It starts a background refresh if the entry is close to
-// expiry.
+// inMemory returns the valid cached entry for key, or nil. It schedules a refresh if the entry is close to expiry.
 func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry[V] {
 	found, ok := c.values.GetIfPresent(key)
 	if !ok {
@@ -167,10 +184,29 @@ func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry
 	if age >= found.expires || !c.purges.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
 		return nil
 	}
-	if age >= found.refresh {
-		c.begin(ctx, []K{key}, want{maxAge: found.refresh})
+	if age >= found.refresh && !found.refreshing.Load() && found.refreshing.CompareAndSwap(false, true) {
+		c.refreshSoon(key, min(refreshWindow, found.ttl/50))
 	}
 	return found
+}
+
+// refreshWindow is how long a refresh waits for other keys to share its batch.
+const refreshWindow = 10 * time.Millisecond
+
+// refreshSoon reloads key in the background, together with all keys that become due within the delay.
+func (c *Cache[K, V]) refreshSoon(key K, delay time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.due = append(c.due, key); len(c.due) > 1 {
+		return
+	}
+	time.AfterFunc(delay, func() {
+		c.mu.Lock()
+		keys := c.due
+		c.due = nil
+		c.mu.Unlock()
+		c.begin(c.hub.life, keys, want{refresh: true}) // counts as a reader that never leaves
+	})
 }
 
 // valid reports whether found has not been invalidated since its load began. It returns false if that cannot be
@@ -190,56 +226,9 @@ func (c *Cache[K, V]) alive(found *entry[V]) bool {
 	return c.purges.Alive(c.space, found.epoch, found.scopes...)
 }
 
-// Invalidate drops the values for the keys on all nodes. It returns once no node can serve them.
-func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
-	scopes := make([]string, len(keys))
-	for i, key := range keys {
-		scopes[i] = keyScope(key)
-	}
-	var needed []string
-	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
-		if len(needed) > 0 || c.purges.MayBeCached(ctx, c.space, chunk...) { // pay for one failed poll at most
-			needed = append(needed, chunk...)
-		}
-	}
-	return c.invalidate(ctx, needed)
-}
-
-// InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
-func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) error {
-	scopes := make([]string, len(tags))
-	for i, tag := range tags {
-		scopes[i] = scope('t', []byte(tag))
-	}
-	return c.invalidate(ctx, append(scopes, errorScope))
-}
-
-// InvalidateAll is like [Cache.Invalidate] for all values.
-func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
-	return c.invalidate(ctx, []string{""})
-}
-
-func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) error {
-	var unconfirmed []string
-	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
-		receipt, err := c.purges.Purge(ctx, c.space, chunk...)
-		if err != nil {
-			return fmt.Errorf("invalidate cache %s: %w", c.name, err)
-		}
-		unconfirmed = append(unconfirmed, receipt.Unconfirmed...)
-	}
-	slices.Sort(unconfirmed)
-	if err := cluster.AwaitUnconfirmed(ctx, slices.Compact(unconfirmed)); err != nil {
-		return fmt.Errorf("invalidate cache %s: %w", c.name, err)
-	}
-	return nil
-}
-
-// errorScope is the purge scope of all cached errors.
-const errorScope = "e"
-
-// scope returns the purge scope of a key or tag. Hashing keeps it short and hides the text from the store.
-func scope(kind byte, text []byte) string {
-	sum := sha256.Sum256(text)
-	return string(append([]byte{kind}, sum[:16]...))
+// startSpan starts a span that is labeled with the cache's name. The caller must end it.
+func (c *Cache[K, V]) startSpan(ctx context.Context, name string) (context.Context, tracing.Span) {
+	ctx, span := tracing.Start(ctx, name)
+	span.Label("klatch.cache", c.name)
+	return ctx, span
 }

@@ -4,87 +4,103 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 )
 
-// loadMethod fetches values from the owner of their keys. It is a long call if the owner has to load any. The timeout
-// is generous because a duplicate load costs more than waiting.
-var loadMethod = cluster.Method[loadRequest, loadReply]{
-	Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
-}
-
-// maxReplyBytes limits the total size of the values in a reply. The caller loads the rest itself.
-const maxReplyBytes = 200 << 10
-
-type loadRequest struct {
-	Name   string // cache name
-	Format string // see Cache.format
-	Keys   [][]byte
-	MaxAge time.Duration // see want
-}
-
-type loadReply struct {
-	Values []peerValue   // in key order; empty if none can be supplied
-	Took   time.Duration // from request arrival until the ages were measured
-}
-
-// peerValue is the reply for one key.
-type peerValue struct {
-	Kind  valueKind
-	Epoch uint64 // see entry
-	Age   time.Duration
-	Data  []byte
-}
-
-type valueKind uint8
-
-const (
-	kindUnknown valueKind = iota // the caller must load the value itself
-	kindAbsent                   // the key does not exist
-	kindPresent
-)
+// maxLogged limits how often each message of each cache is logged per minute.
+const maxLogged = 3
 
 // Hub connects the caches of one node with those of its peers. It is safe for concurrent use.
 type Hub struct {
-	self   string
-	peers  cluster.Peers
-	purges *purge.Register
-	life   context.Context // canceled by Close
-	end    context.CancelFunc
-	caches sync.Map // anyCache by Cache.space
+	self    string
+	peers   cluster.Peers
+	purges  *purge.Register
+	logger  *zap.Logger
+	life    context.Context // canceled by Close
+	end     context.CancelFunc
+	serving sync.Map // *context.CancelFunc by ID, for the requests of peers that wait for a load
+
+	mu     sync.RWMutex // guards the fields below
+	caches map[string]anyCache
+	names  []string // in order of creation
 }
 
 // anyCache is a [Cache] of any type.
 type anyCache interface {
 	serve(context.Context, loadRequest) (loadReply, error)
+	pull(context.Context, loadRequest) error
 	renew(epoch uint64)
+	measure() measurement
 }
 
 // NewHub returns a hub for the node named self.
-func NewHub(self string, peers cluster.Peers, purges *purge.Register) *Hub {
-	life, end := context.WithCancel(context.Background())
-	return &Hub{self: self, peers: peers, purges: purges, life: life, end: end}
+func NewHub(self string, peers cluster.Peers, purges *purge.Register, logger *zap.Logger) *Hub {
+	h := &Hub{self: self, peers: peers, purges: purges, caches: map[string]anyCache{}}
+	h.life, h.end = context.WithCancel(context.Background())
+	h.logger = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+		return zapcore.NewSamplerWithOptions(core, time.Minute, maxLogged, 0)
+	}))
+	return h
 }
 
-// Register adds the RPC handler of h to mux.
+// add adds a cache. It returns false if the name is taken.
+func (h *Hub) add(name string, c anyCache) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.caches[name] != nil {
+		return false
+	}
+	h.caches[name], h.names = c, append(h.names, name)
+	return true
+}
+
+func (h *Hub) find(name string) (anyCache, error) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	if c := h.caches[name]; c != nil {
+		return c, nil
+	}
+	return nil, fmt.Errorf("this node has no cache named %.40q", name)
+}
+
+// Register adds the RPC handlers of h to mux.
 func (h *Hub) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, loadMethod, func(ctx context.Context, req loadRequest) (loadReply, error) {
-		c, ok := h.caches.Load(spacePrefix + req.Name)
-		if !ok {
-			return loadReply{}, fmt.Errorf("this node has no cache named %.40q", req.Name)
+		c, err := h.find(req.Name)
+		if err != nil {
+			return loadReply{}, err
 		}
-		return c.(anyCache).serve(ctx, req)
+		return c.serve(ctx, req)
+	})
+	cluster.Handle(mux, pullMethod, func(ctx context.Context, req loadRequest) (struct{}, error) {
+		c, err := h.find(req.Name)
+		if err != nil {
+			return struct{}{}, err
+		}
+		return struct{}{}, c.pull(ctx, req)
+	})
+	cluster.Handle(mux, leaveMethod, func(_ context.Context, id uint64) (struct{}, error) {
+		if cancel, ok := h.serving.Load(id); ok {
+			(*cancel.(*context.CancelFunc))()
+		}
+		return struct{}{}, nil
 	})
 }
 
 // Renew implements purge.Options.Renew. It ignores a space that belongs to no cache.
 func (h *Hub) Renew(space string, epoch uint64) {
-	if c, ok := h.caches.Load(space); ok {
-		c.(anyCache).renew(epoch)
+	if name, ok := strings.CutPrefix(space, spacePrefix); ok {
+		if c, err := h.find(name); err == nil {
+			c.renew(epoch)
+		}
 	}
 }
 

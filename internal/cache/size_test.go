@@ -2,6 +2,7 @@ package cache
 
 import (
 	"reflect"
+	"sync"
 	"testing"
 	"time"
 )
@@ -12,18 +13,79 @@ type tree struct {
 	Data     []byte
 }
 
-func TestSizeOfFollowsPointers(t *testing.T) {
+type list struct{ next *list }
+
+// handle resembles a database handle: it has a lock, and is modified at any time.
+type handle struct {
+	mu    sync.Mutex
+	Conns map[int][]byte
+}
+
+func sizeOf(s *sizer, value any) int { return s.referenced(&value) }
+
+func TestSizerFollowsReferences(t *testing.T) {
 	data := make([]byte, 1<<20)
-	root := &tree{}
+	root, long := &tree{}, &list{}
 	root.Children = []*tree{{Parent: root, Data: data}}
+	for range len(data) / 8 {
+		long = &list{long}
+	}
+	loop := []any{nil, data}
+	loop[0] = loop
 	for name, value := range map[string]any{
-		"a cycle":         root,
-		"a private field": struct{ data []byte }{data},
-		"a map":           map[string]any{"a": string(data), "b": time.Now(), "c": nil},
+		"a cycle":                 root,
+		"a slice in itself":       loop,
+		"a long list":             long,
+		"a private slice":         struct{ data []byte }{data},
+		"a private pointer":       struct{ tree *tree }{root},
+		"a private map":           struct{ m map[int][]byte }{map[int][]byte{1: data}},
+		"a private interface":     struct{ v any }{string(data)},
+		"a map":                   map[string]any{"a": string(data), "b": time.Now(), "c": nil},
+		"two references":          [2][]byte{data, data},
+		"exported next to a lock": &handle{Conns: map[int][]byte{1: data}},
 	} {
-		if size := sizeOf(value); size < len(data) || size > len(data)+500 {
-			t.Errorf("%s: sizeOf = %d, want about %d", name, size, len(data))
+		if size := sizeOf(new(sizer), value); size < len(data) || size > len(data)+500 {
+			t.Errorf("%s: size = %d, want about %d", name, size, len(data))
 		}
+	}
+}
+
+// The race detector, or the runtime's check of maps, fails this test if the sizer reads the handle.
+func TestSizerSkipsLiveObjects(t *testing.T) {
+	db := &handle{Conns: map[int][]byte{0: make([]byte, 1<<20)}}
+	row := struct {
+		db *handle
+		at time.Time
+	}{db, time.Now()}
+	var using sync.WaitGroup
+	defer using.Wait()
+	using.Go(func() {
+		_ = row.at.String() // initializes time.Local
+		for i := range 1000 {
+			db.mu.Lock()
+			db.Conns[1+i] = nil
+			db.mu.Unlock()
+		}
+	})
+	if size := sizeOf(new(sizer), row); size > 100 {
+		t.Errorf("size = %d, want at most 100", size)
+	}
+}
+
+func TestSizerCountsSharedDataOnce(t *testing.T) {
+	type product struct{ catalog, own map[int]string }
+	catalog, s := map[int]string{}, new(sizer)
+	for i := range 10_000 {
+		catalog[i] = "a name"
+	}
+	for i := range 3 * maxRemembered {
+		size := sizeOf(s, product{catalog, map[int]string{0: string(make([]byte, sharedBytes))}})
+		if size < sharedBytes || (size > 2*sharedBytes) != (i == 0) {
+			t.Fatalf("value %d: size = %d, want about %d, plus the catalog for the first", i, size, sharedBytes)
+		}
+	}
+	if len(s.large) > maxRemembered {
+		t.Errorf("%d objects remembered, want at most %d", len(s.large), maxRemembered)
 	}
 }
 

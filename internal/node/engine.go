@@ -144,7 +144,7 @@ func (e *engine) startPurging(context.Context) error {
 		Renew: e.raiseEpochs, Down: e.down, Peers: e.publisher, Node: e.config.Name,
 		Gone: e.publisher.Gone, Persistent: e.config.Cache.Disk != "",
 	})
-	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges)
+	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges, e.logger.Named("cache"))
 	e.services.pushFunc(e.purges.Close)
 	if e.config.StoreReplaced && e.config.Cache.Disk != "" {
 		e.purges.PurgeBefore(e.now()) // an older copy of the store has the same ID but lacks recent purges

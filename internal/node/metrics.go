@@ -24,6 +24,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 	n.writeStoreMetrics(out)
 	writeUsage(n.records.Quotas.Tenants(), out)
 	n.writeCacheMetrics(out)
+	n.caches.WriteMetrics(out)
 	n.writeSessionMetrics(out)
 	n.writeClusterMetrics(out)
 	writeTraffic(n.tenants.traffic, out)

@@ -34,6 +34,9 @@ type Receipt struct {
 	// Unconfirmed lists the nodes that did not acknowledge the purge in time and may still serve purged objects. Such a
 	// node rereads the generations from the store after three seconds without a message from this node.
 	Unconfirmed []string
+	// Tied is set if the write purged some scope for more than one call, which may therefore have the same epoch and
+	// the same scope as this one.
+	Tied bool
 }
 
 // change is what a write does to a tenant's head.
@@ -77,7 +80,7 @@ func (r *Register) purge(ctx context.Context, tenant string, one *request) (Rece
 	if err := r.enqueue(ctx, r.tenant(tenant), one); err != nil {
 		return Receipt{}, err
 	}
-	return Receipt{one.outcome.Epoch, one.unconfirmed}, nil
+	return Receipt{one.outcome.Epoch, one.unconfirmed, one.outcome.Tied}, nil
 }
 
 func validate(scopes []string) error {
@@ -133,6 +136,7 @@ func (r *Register) commit(t *tenant) {
 		if err == nil && t.queue.Len() > 0 {
 			t.contendedAt = r.engine.Now()
 		}
+		written.Tied = written.Tied || tied(group)
 		var own []*request
 		for _, one := range group {
 			if one.outcome = written; one.forwarded || err != nil || len(one.Scopes) == 0 && written.Floor == 0 {
@@ -167,6 +171,15 @@ func merge(group []*request) (all change) {
 	slices.Sort(all.Scopes)
 	all.Scopes = slices.Compact(all.Scopes)
 	return all
+}
+
+// tied reports whether the requests name a scope more than once.
+func tied(group []*request) bool {
+	scopes := 0
+	for _, one := range group {
+		scopes += len(one.Scopes)
+	}
+	return len(group) > 1 && scopes > len(merge(group).Scopes)
 }
 
 // announce notifies the peers of written purges, and finishes the requests in the background once they have confirmed.
@@ -245,6 +258,7 @@ func (r *Register) lostPurges(head proto.PurgeRecord, known uint64) bool {
 type outcome struct {
 	Epoch uint64
 	Floor uint64 // zero unless the write raised it
+	Tied  bool   // see Receipt
 }
 
 // notifications returns those that announce the purge of scopes.

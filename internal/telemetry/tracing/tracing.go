@@ -8,6 +8,7 @@ import (
 	"context"
 	"net/http"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
@@ -46,6 +47,13 @@ func StartCall(ctx context.Context, name string, header http.Header) Span {
 	ctx, span := parent.TracerProvider().Tracer(Scope).Start(ctx, name, trace.WithSpanKind(trace.SpanKindClient))
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
 	return Span{span}
+}
+
+// Label sets an attribute of the span.
+func (s Span) Label(key, value string) {
+	if s.span != nil {
+		s.span.SetAttributes(attribute.String(key, value))
+	}
 }
 
 // Fail marks the span as failed. It does nothing if err is nil.

@@ -1,0 +1,187 @@
+package cache
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestFailedRefreshIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		fail func(context.Context) error
+		want error
+	}{
+		"error":     {func(context.Context) error { return sql.ErrNoRows }, sql.ErrNoRows},
+		"panic":     {func(context.Context) error { panic("no such table") }, errPanic},
+		"Goexit":    {func(context.Context) error { runtime.Goexit(); return nil }, errGoexit},
+		"timeout":   {func(ctx context.Context) error { <-ctx.Done(); return sql.ErrConnDone }, errTimeout},
+		"not found": {func(context.Context) error { return fmt.Errorf("row: %w", ErrNotFound) }, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var loads, reports atomic.Uint64
+				nodes := newCluster(t, 1)
+				cache := newCaches(nodes.hubs, func(ctx context.Context, _ int) (int, error) {
+					if loads.Add(1) == 1 {
+						return 1, nil
+					}
+					return 0, c.fail(ctx)
+				}, Options[int, int]{TTL: 10 * time.Second, StaleIfError: 30 * time.Second,
+					OnError: func(key int, err error) {
+						if reports.Add(1); key != 7 || !errors.Is(err, c.want) {
+							t.Errorf("OnError(%d, %v), want 7 and %v", key, err, c.want)
+						}
+					}})[0]
+				began := time.Now()
+				for ; time.Since(began) < 50*time.Second; time.Sleep(500 * time.Millisecond) {
+					got, err := cache.Get(t.Context(), 7)
+					age, until := time.Since(began), 40*time.Second
+					if c.want == nil {
+						until = 10 * time.Second // or earlier, at the refresh
+					}
+					if age >= until && err == nil || age < until && c.want != nil && got != 1 {
+						t.Fatalf("Get() after %v = %d, %v, want the old value for %v", age, got, err, until)
+					}
+				}
+				synctest.Wait()
+				stats, logged := cache.Stats(), nodes.logs.FilterMessageSnippet("cache test: load").Len()
+				if c.want == nil {
+					if reports.Load()+stats.LoadErrors+stats.Stale > 0 || logged > 0 {
+						t.Errorf("%d reports, %d log entries, %+v, want no failure", reports.Load(), logged, stats)
+					}
+				} else if failures := loads.Load() - 1; reports.Load() != failures || stats.LoadErrors != failures ||
+					stats.Stale == 0 || logged == 0 || logged > maxLogged {
+					t.Errorf("%d failures: %d reports, %d log entries, %+v", failures, reports.Load(), logged, stats)
+				}
+			})
+		})
+	}
+}
+
+func TestBrokenCallbackNeverBlocksReaders(t *testing.T) {
+	for how, fail := range map[string]func(){"panic": func() { panic("broken") }, "Goexit": runtime.Goexit} {
+		encode, decode := marshalValue, unmarshalValue
+		for name, opts := range map[string]Options[int, int]{
+			"Tags":      {Tags: func(int, int) []string { fail(); return nil }},
+			"TTLFor":    {TTLFor: func(int, int) time.Duration { fail(); return 0 }},
+			"Weigher":   {Weigher: func(int, int) int { fail(); return 0 }},
+			"LoadMany":  {LoadMany: func(context.Context, []int) (map[int]int, error) { fail(); return nil, nil }},
+			"OnError":   {OnError: func(int, error) { fail() }},
+			"Marshal":   {Marshal: func(any) ([]byte, error) { fail(); return nil, nil }, Unmarshal: decode},
+			"Unmarshal": {Marshal: encode, Unmarshal: func([]byte, any) error { fail(); return nil }},
+		} {
+			t.Run(how+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					nodes := newCluster(t, 2)
+					opts.MaxLoads = 1
+					cache := newCaches(nodes.hubs, func(_ context.Context, key int) (int, error) {
+						if name == "OnError" {
+							return 0, sql.ErrNoRows
+						}
+						return key, nil
+					}, opts)[0]
+					began := time.Now()
+					got, err := cache.GetMany(t.Context(), sequence(10))
+					if codec := opts.Marshal != nil; (err == nil) != codec || codec && len(got) != 10 {
+						t.Errorf("GetMany() = %v, %v, want an error unless only the codec is broken", got, err)
+					}
+					if synctest.Wait(); time.Since(began) > 0 || nodes.logs.Len() == 0 {
+						t.Errorf("took %v with %d log entries, want 0s and some", time.Since(began), nodes.logs.Len())
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestSoftTimeoutServesOnlyExpiredValues(t *testing.T) {
+	for _, invalidateAt := range []time.Duration{0, 50 * time.Millisecond, time.Minute} {
+		for node := range 2 {
+			synctest.Test(t, func(t *testing.T) {
+				opts := Options[int, int64]{TTL: time.Second, SoftTimeout: 100 * time.Millisecond}
+				all := newCaches(newHubs(t, 2), hangOnce(t, 2), opts)
+				key := ownedBy(all[0], 0)
+				if _, err := all[node].Get(t.Context(), key); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * time.Second)
+				var invalidating sync.WaitGroup
+				defer invalidating.Wait()
+				invalidating.Go(func() {
+					time.Sleep(invalidateAt)
+					if err := all[1-node].Invalidate(t.Context(), []int{key}); err != nil {
+						t.Error(err)
+					}
+				})
+				synctest.Wait()
+				got, took, err := getWithin(t, all[node], key, 5*time.Second)
+				expired := invalidateAt == time.Minute
+				if expired != (got == 1) || expired && took != opts.SoftTimeout {
+					t.Errorf("node %d, invalidation at %v: Get() = %d, %v after %v", node, invalidateAt, got, err, took)
+				}
+			})
+		}
+	}
+}
+
+func TestMaxLoadsCoversReadersAndPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var loads [2]gauge
+		var reading sync.WaitGroup
+		var all []*Cache[int, int]
+		for i, hub := range newHubs(t, 2) {
+			all = append(all, New(hub, "test", func(context.Context, int) (int, error) {
+				defer loads[i].enter()()
+				time.Sleep(time.Millisecond)
+				return 0, nil
+			}, Options[int, int]{MaxLoads: 3}))
+		}
+		for key := range 100 {
+			reading.Go(func() {
+				if _, err := all[key%2].Get(t.Context(), key); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		reading.Wait()
+		for i := range loads {
+			if _, peak, _ := loads[i].read(); peak != 3 {
+				t.Errorf("node %d made %d loads at once, want 3", i, peak)
+			}
+		}
+	})
+}
+
+func TestAbandonedCallsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var loads gauge
+		release := make(chan struct{})
+		cache := newCaches(newHubs(t, 1), func(context.Context, int) (int, error) {
+			defer loads.enter()()
+			<-release
+			return 1, nil
+		}, Options[int, int]{MaxLoads: 100})[0]
+		for range 15 {
+			if _, err := cache.GetMany(t.Context(), sequence(100)); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("GetMany() = %v, want DeadlineExceeded", err)
+			}
+		}
+		if now, _, _ := loads.read(); now != maxAbandoned+100 {
+			t.Errorf("%d calls are running, want %d", now, maxAbandoned+100)
+		}
+		close(release)
+		if got, err := cache.Get(t.Context(), 0); got != 1 {
+			t.Errorf("Get() after the calls have returned = %d, %v, want 1", got, err)
+		}
+		if synctest.Wait(); len(cache.slots)+len(cache.abandoned) > 0 {
+			t.Errorf("%d slots and %d abandoned calls remain, want none", len(cache.slots), len(cache.abandoned))
+		}
+	})
+}

@@ -1,0 +1,207 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"klatch/internal/sys/singleflight"
+)
+
+// maxFlights is the number of flights of one key at which readers stop starting new ones. It keeps a key whose loads
+// hang from occupying all of MaxLoads.
+const maxFlights = 4
+
+// flight is an in-progress load of one value, shared by its readers.
+//
+// A new reader does not join a flight that has been invalidated, or whose readers have all left, since it may hang. A
+// key can therefore have several flights. The result of one can finish the others, which cancels their work.
+type flight[V any] struct {
+	singleflight.Call
+	serial uint64
+	remote bool // the key's owner is a peer
+
+	// Cache.mu guards these fields.
+	result  *entry[V] // set before Finish; nil if the flight was dropped for lack of readers
+	readers int
+	calling bool     // the load function has been called
+	epoch   uint64   // purge epoch before the load began
+	scopes  []string // those whose purge may invalidate the result; nil while the epoch is unknown
+}
+
+func (f *flight[V]) finished() bool {
+	select {
+	case <-f.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// finish wakes the readers, unless the flight has finished already. The caller holds Cache.mu.
+func (f *flight[V]) finish(result *entry[V]) {
+	if !f.finished() {
+		f.result = result
+		f.Finish(nil) // a load error is part of the result
+	}
+}
+
+// want specifies which loads a reader accepts.
+type want struct {
+	after   uint64 // the serial number must be higher
+	refresh bool   // an entry that is due for a refresh counts as missing
+	again   bool   // the reader has given up on a flight that may still count it
+	node    string // load through this node instead of the owner
+}
+
+var errNaN = errors.New("a key of a cache must not contain NaN")
+
+// isNaN reports whether key is not equal to itself, which makes it unusable as a map key.
+func isNaN[K comparable](key K) bool { return !slices.Contains([]K{key}, key) }
+
+// await loads values and returns them in key order. The result of a load that began before the call is used only if it
+// has not been invalidated since. If ctx ends first, await returns its error, and nil for the unfinished loads.
+func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results []*entry[V], err error) {
+	if slices.ContainsFunc(keys, isNaN) {
+		return nil, errNaN
+	}
+	arrived := c.serial.Load()
+	if c.inFlight(keys) {
+		_, _ = c.purges.View(ctx, c.space) // learn whether those flights are invalidated; valid covers a failure
+	}
+	results = make([]*entry[V], len(keys))
+	var outdated []K
+	var places []int
+	for i, load := range c.begin(ctx, keys, need) {
+		switch found := c.wait(ctx, keys[i], load, need); {
+		case found == nil:
+			c.leave(keys[i], load)
+			err = context.Cause(ctx)
+		case load.serial > arrived || need.after > 0 || c.valid(ctx, found):
+			results[i] = found
+		default:
+			outdated, places = append(outdated, keys[i]), append(places, i)
+		}
+	}
+	if err != nil || len(outdated) == 0 {
+		return results, err
+	}
+	need.after, need.again = arrived, false // arrived is positive, and all later loads are fresh enough
+	retried, err := c.await(ctx, outdated, need)
+	for i, found := range retried {
+		results[places[i]] = found
+	}
+	return results, err
+}
+
+// inFlight reports whether any of the keys is being loaded.
+func (c *Cache[K, V]) inFlight(keys []K) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key K) bool { return len(c.flights[key]) > 0 })
+}
+
+// wait returns the result of a load, or the stale value after SoftTimeout. It returns nil if ctx is done first.
+func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need want) *entry[V] {
+	var slow <-chan time.Time
+	if need.node == "" && !load.finished() { // peers have no use for stale values
+		slow = time.After(time.Until(load.Began().Add(c.opts.SoftTimeout)))
+	}
+	for !load.finished() {
+		select {
+		case <-load.Done():
+		case <-ctx.Done():
+			return nil
+		case <-slow:
+			if stale := c.fallback(key); stale != nil && c.valid(ctx, stale) {
+				return stale // without leaving, so that the load continues as a refresh
+			}
+		}
+	}
+	return load.result
+}
+
+// leave removes a reader that has given up, and drops the flight if that was the last one. There are two exceptions. If
+// there is a stale value, the flight continues as a refresh, and so reaches SoftTimeout. And a key's oldest call is not
+// canceled, or a load that is slower than its readers' deadlines would never be cached.
+func (c *Cache[K, V]) leave(key K, load *flight[V]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.fallback(key) != nil {
+		return
+	}
+	earlier := func(f *flight[V]) bool { return f.serial < load.serial && f.calling && !f.finished() }
+	if load.readers--; load.readers == 0 && (!load.calling || slices.ContainsFunc(c.flights[key], earlier)) {
+		load.finish(nil)
+	}
+}
+
+// begin adds a reader to a flight for each key, and starts a job for the flights that are new.
+func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[V] {
+	nodes := []string{c.hub.self}
+	if need.node != "" {
+		nodes[0] = need.node
+	} else if c.shares {
+		nodes = c.hub.nodes()
+	}
+	j := &job[K, V]{Cache: c, own: map[K]*flight[V]{}, refresh: need.refresh}
+	loads := make([]*flight[V], len(keys))
+	var started []K
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, key := range keys {
+		load := j.own[key] // keys may have duplicates
+		if load == nil {
+			load = c.joinable(key, need)
+		}
+		if load == nil {
+			load = &flight[V]{
+				Call: singleflight.Begin(time.Now()), serial: c.serial.Add(1),
+				remote: c.owner(nodes, key) != c.hub.self,
+			}
+			j.again = j.again || slices.ContainsFunc(c.flights[key], (*flight[V]).finished)
+			j.own[key], c.flights[key], started = load, append(c.flights[key], load), append(started, key)
+		}
+		load.readers++
+		loads[i] = load
+	}
+	if len(started) > 0 {
+		go j.run(context.WithoutCancel(ctx), nodes, started) // outlives this reader, since others may be waiting
+	}
+	return loads
+}
+
+// joinable returns a flight that satisfies need, or nil. If a load has completed since the reader's cache miss, it
+// returns a finished flight. The caller holds c.mu.
+func (c *Cache[K, V]) joinable(key K, need want) *flight[V] {
+	if found := c.peek(key); found != nil && found.serial > need.after && c.alive(found) {
+		if age := found.age(); age < found.expires && (!need.refresh || age < found.refresh) {
+			load := &flight[V]{Call: singleflight.Begin(found.asOf), serial: found.serial}
+			load.finish(found)
+			return load
+		}
+	}
+	all := c.flights[key]
+	for _, load := range slices.Backward(all) {
+		// A load for a peer must not wait for a peer: two nodes that disagree about the owner would deadlock.
+		if load.finished() || load.serial <= need.after || load.remote && need.node == c.hub.self {
+			continue
+		}
+		invalid := load.scopes != nil && !c.purges.Alive(c.space, load.epoch, load.scopes...)
+		if load.readers > 0 && !invalid && !need.again || len(all) >= maxFlights {
+			return load
+		}
+	}
+	return nil
+}
+
+// overtake finishes the flights of key that the new entry e makes needless: the older ones, and if e is fresh, those
+// that have already checked for invalidations. The caller holds c.mu.
+func (c *Cache[K, V]) overtake(key K, e *entry[V]) {
+	for _, load := range c.flights[key] {
+		if load.serial < e.serial || load.scopes != nil && e.age() < min(e.refresh, e.expires) && c.alive(e) {
+			load.finish(e)
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/testkit/fake"
+)
+
+func TestSetReplacesTheValueOnAllNodes(t *testing.T) {
+	forEachPair(t, func(t *testing.T, first, second *Cache[int, int64], key int) {
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		waiting.Go(func() {
+			if got, took, err := getWithin(t, first, key, time.Hour); got != 100 || took != time.Second {
+				t.Errorf("waiting Get() = %d, %v after %v, want 100 after 1s", got, err, took)
+			}
+		})
+		time.Sleep(time.Second)
+		for value := int64(100); value < 102; value++ {
+			if err := second.Set(t.Context(), key, value); err != nil {
+				t.Fatal(err)
+			}
+			waiting.Wait()
+			for _, cache := range []*Cache[int, int64]{first, second} {
+				if got, err := cache.Get(t.Context(), key); got != value {
+					t.Errorf("Get() = %d, %v, want %d without a load", got, err, value)
+				}
+			}
+		}
+		if err := first.InvalidateTag(t.Context(), []string{"tag"}); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := second.Get(t.Context(), key); got != 2 {
+			t.Errorf("Get() after InvalidateTag = %d, %v, want 2 from the second load", got, err)
+		}
+	})
+}
+
+func TestConcurrentSetsLeaveOneValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newCluster(t, 3)
+		nodes.store.Inject(fake.Put, fake.Delay(time.Millisecond))
+		all := newCaches(nodes.hubs, func(context.Context, int) (int, error) { return -1, nil }, Options[int, int]{})
+		for key := range 20 {
+			var setting sync.WaitGroup
+			for value := range 9 {
+				setting.Go(func() {
+					time.Sleep(rand.N(2 * time.Millisecond))
+					if err := all[value%3].Set(t.Context(), key, value); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			setting.Wait()
+			values := map[int]bool{}
+			for _, cache := range all {
+				got, _ := cache.Get(t.Context(), key)
+				values[got] = true
+			}
+			if len(values) != 1 {
+				t.Fatalf("the nodes have the values %v, want one", values)
+			}
+		}
+	})
+}
+
+// Each key has one writer, which uses Set and all kinds of invalidation. Loads are slow, fail and hang, and readers
+// give up, all at random.
+func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 4
+		var committed, acknowledged [keys]atomic.Int64
+		var checked atomic.Int64
+		nodes := newCluster(t, 3)
+		nodes.store.Inject(fake.Get|fake.Put, fake.Delay(time.Millisecond))
+		all := newCaches(nodes.hubs, func(ctx context.Context, key int) (int64, error) {
+			value := committed[key].Load()
+			switch rand.N(10) {
+			case 0:
+				return 0, errors.New("the database is down")
+			case 1:
+				return value, clock.Sleep(ctx, time.Hour)
+			case 2:
+				return value, clock.Sleep(t.Context(), time.Second) // past LoadTimeout
+			}
+			return value, clock.Sleep(ctx, rand.N(40*time.Millisecond))
+		}, Options[int, int64]{
+			TTL: 60 * time.Millisecond, SoftTimeout: 10 * time.Millisecond, LoadTimeout: 200 * time.Millisecond,
+			MaxLoads: 4, Tags: func(key int, _ int64) []string { return []string{fmt.Sprint(key)} },
+		})
+		var working sync.WaitGroup
+		end := time.Now().Add(15 * time.Second)
+		repeat := func(pause time.Duration, step func(*Cache[int, int64])) {
+			working.Go(func() {
+				for ; time.Now().Before(end) && !t.Failed(); time.Sleep(rand.N(pause)) {
+					step(all[rand.N(len(all))])
+				}
+			})
+		}
+		for key := range keys {
+			repeat(300*time.Millisecond, func(c *Cache[int, int64]) {
+				value := committed[key].Add(1)
+				if err := changeAtRandom(t.Context(), c, key, value); err != nil {
+					t.Error(err)
+				}
+				acknowledged[key].Store(value)
+			})
+			for range 3 {
+				repeat(30*time.Millisecond, func(c *Cache[int, int64]) {
+					oldest := acknowledged[key].Load()
+					if got, _, err := getWithin(t, c, key, rand.N(100*time.Millisecond)); err == nil && got < oldest {
+						t.Errorf("Get(%d) on node %s = %d, want at least %d", key, c.hub.self, got, oldest)
+					} else if err == nil {
+						checked.Add(1)
+					}
+				})
+			}
+		}
+		working.Wait()
+		time.Sleep(time.Minute)
+		for _, c := range all {
+			if c.inFlight(sequence(keys)) || len(c.slots) > 0 || checked.Load() < 1000 {
+				t.Errorf("%d reads succeeded; flights %v and %d slots remain", checked.Load(), c.flights, len(c.slots))
+			}
+		}
+	})
+}
+
+func changeAtRandom(ctx context.Context, c *Cache[int, int64], key int, value int64) error {
+	switch rand.N(8) {
+	case 0:
+		return c.InvalidateAll(ctx)
+	case 1:
+		return c.InvalidateTag(ctx, []string{fmt.Sprint(key)})
+	case 2, 3:
+		return c.Invalidate(ctx, []int{key})
+	}
+	return c.Set(ctx, key, value)
+}

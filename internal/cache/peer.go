@@ -1,0 +1,239 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"klatch/cluster"
+)
+
+var (
+	// loadMethod fetches values from the owner of their keys. It is a long call if the owner has to load any. The
+	// timeout is generous because a duplicate load costs more than waiting.
+	loadMethod = cluster.Method[loadRequest, loadReply]{
+		Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
+	}
+	// leaveMethod tells the owner that no reader waits for the loadRequest with this ID any more.
+	leaveMethod = cluster.Method[uint64, struct{}]{Name: "cache.leave", Idempotent: true}
+	// pullMethod makes the owner of the keys fetch them from the caller, which has just set them.
+	pullMethod = cluster.Method[loadRequest, struct{}]{Name: "cache.pull", Idempotent: true}
+)
+
+const (
+	// maxReplyBytes limits the total size of the values in a reply. The caller loads the rest itself.
+	maxReplyBytes = 200 << 10
+	// hintTimeout bounds the calls of leaveMethod and pullMethod, which correctness does not depend on.
+	hintTimeout = time.Second
+)
+
+type loadRequest struct {
+	Name           string // cache name
+	Format         string // see Cache.format
+	Keys           [][]byte
+	From           string // the calling node
+	ID             uint64 // random
+	Refresh, Again bool   // see want
+}
+
+type loadReply struct {
+	Values []peerValue   // in key order; empty if none can be supplied
+	Took   time.Duration // from request arrival until the ages were measured
+}
+
+// peerValue is the reply for one key.
+type peerValue struct {
+	Kind         valueKind
+	Epoch        uint64 // see entry
+	Age          time.Duration
+	TTL, Refresh time.Duration // see entry
+	Data         []byte
+}
+
+type valueKind uint8
+
+const (
+	kindUnknown valueKind = iota // the caller must load the value itself
+	kindAbsent                   // the key does not exist
+	kindPresent
+	kindTimeout // the load timed out; repeating it would double the wait
+)
+
+// request returns a request for keys, which owner has assigned to a peer.
+func (c *Cache[K, V]) request(keys ...K) loadRequest {
+	req := loadRequest{Name: c.name, Format: c.format, From: c.hub.self, ID: rand.Uint64()}
+	for _, key := range keys {
+		packed, _ := marshalValue(key) // already validated by owner
+		req.Keys = append(req.Keys, packed)
+	}
+	return req
+}
+
+// keysOf returns the keys of a request, or nil if the caller runs a different release.
+func (c *Cache[K, V]) keysOf(req loadRequest) []K {
+	if req.Format != c.format {
+		return nil
+	}
+	keys := make([]K, len(req.Keys))
+	for i, packed := range req.Keys {
+		if unmarshalValue(packed, &keys[i]) != nil {
+			return nil
+		}
+	}
+	return keys
+}
+
+// loadRemote gets values from a peer. It returns the keys that this node must load itself, because the peer could not
+// load them or they were invalidated meanwhile.
+func (j *job[K, V]) loadRemote(ctx context.Context, node string, keys []K) (missing []K, err error) {
+	ctx, span := j.startSpan(ctx, "fetch cache entries from a peer")
+	defer span.End()
+	// The peer may wait for a slot and then for the load function.
+	ctx, cancel := j.withTimeout(ctx, 2*j.opts.LoadTimeout+loadMethod.AckTimeout, nil)
+	defer cancel()
+	req, sent, wanted := j.request(keys...), time.Now(), j.whileWanted(ctx, keys)
+	req.Refresh, req.Again = j.refresh, j.again
+	reply, err := cluster.Call(wanted, j.hub.peers, node, loadMethod, req)
+	if err != nil {
+		if span.Fail(err); wanted.Err() != nil && ctx.Err() == nil {
+			hint(ctx, j.hub, node, leaveMethod, req.ID)
+		}
+		return nil, err
+	}
+	measured := sent.Add(min(reply.Took, time.Since(sent))) // the peer measured the ages no earlier than this
+	epoch := j.epoch
+	if slices.ContainsFunc(reply.Values, func(v peerValue) bool { return v.Epoch > epoch }) {
+		epoch, _ = j.purges.Current(ctx, j.space) // on failure, zero makes the values older than they are
+	}
+	results := make([]*entry[V], len(keys))
+	if err := <-isolate(func() error {
+		for i := range min(len(keys), len(reply.Values)) {
+			results[i] = j.decode(keys[i], reply.Values[i], measured, epoch)
+		}
+		return nil
+	}); err != nil {
+		j.log("Unmarshal", err)
+	}
+	for i, key := range keys {
+		if results[i] == nil {
+			missing = append(missing, key)
+		} else {
+			j.finish(key, results[i])
+		}
+	}
+	return missing, nil
+}
+
+// hint calls a method, best effort.
+func hint[Req any](ctx context.Context, h *Hub, node string, method cluster.Method[Req, struct{}], req Req) {
+	ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+	defer cancel()
+	_, _ = cluster.Call(ctx, h.peers, node, method, req)
+}
+
+// decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to
+// the given one, which this node has seen in the store.
+func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch uint64) *entry[V] {
+	e := &entry[V]{result: result[V]{epoch: min(epoch, remote.Epoch), asOf: measured.Add(-remote.Age)}}
+	switch remote.Kind {
+	case kindAbsent:
+		e.err = ErrNotFound
+	case kindTimeout:
+		e.err = errTimeout
+	case kindPresent:
+		if j.opts.Unmarshal(remote.Data, &e.value) != nil {
+			return nil
+		}
+	default:
+		return nil
+	}
+	if j.complete(key, e, refreshPoint()); remote.Kind == kindPresent {
+		if e.err != nil {
+			return nil // a callback has panicked, which the local load will report
+		}
+		if j.opts.TTLFor != nil && remote.TTL > 0 { // its result may depend on the time of the call
+			e.ttl = min(remote.TTL, j.maxTTL())
+			e.expires = e.ttl
+		}
+		if e.ttl == remote.TTL { // refresh in the peer's batches
+			e.refresh = remote.Refresh
+		}
+		if remote.Age >= e.expires || j.refresh && remote.Age >= e.refresh {
+			return nil
+		}
+	}
+	if !j.alive(e) {
+		return nil
+	}
+	return e
+}
+
+// serve handles loadMethod.
+func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, error) {
+	keys, arrived := c.keysOf(req), time.Now()
+	found := make([]*entry[V], len(keys))
+	var missing []K
+	for i, key := range keys {
+		if e := c.inMemory(ctx, key, arrived); e == nil || req.Refresh && e.age() >= e.refresh {
+			missing = append(missing, key)
+		} else {
+			found[i] = e
+		}
+	}
+	if len(missing) > 0 {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		c.hub.serving.Store(req.ID, &cancel)
+		defer c.hub.serving.CompareAndDelete(req.ID, &cancel)
+		if err := cluster.Detach(ctx); err != nil {
+			return loadReply{}, err
+		}
+		loaded, err := c.await(ctx, missing, want{refresh: req.Refresh, again: req.Again, node: c.hub.self})
+		if err != nil {
+			return loadReply{}, nil
+		}
+		for i := range found {
+			if found[i] == nil {
+				found[i], loaded = loaded[0], loaded[1:]
+			}
+		}
+	}
+	return c.reply(found, arrived), nil
+}
+
+// reply encodes entries for a peer request received at arrived.
+func (c *Cache[K, V]) reply(entries []*entry[V], arrived time.Time) loadReply {
+	reply := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}
+	if err := <-isolate(func() error {
+		size := 0
+		for i, e := range entries {
+			v := &reply.Values[i]
+			switch *v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh}); {
+			case errors.Is(e.err, ErrNotFound):
+				v.Kind = kindAbsent
+			case errors.Is(e.err, errTimeout):
+				v.Kind = kindTimeout
+			case e.err == nil && c.shares && size <= maxReplyBytes:
+				packed, err := c.opts.Marshal(e.value)
+				if size += len(packed); err == nil && size <= maxReplyBytes {
+					v.Kind, v.Data = kindPresent, packed
+				}
+			}
+		}
+		return nil
+	}); err != nil {
+		c.log("Marshal", err)
+	}
+	return reply
+}
+
+// pull handles pullMethod. The values take the path of any other load, so the same checks apply to them.
+func (c *Cache[K, V]) pull(ctx context.Context, req loadRequest) error {
+	if err := cluster.Detach(ctx); err != nil {
+		return err
+	}
+	_, err := c.await(ctx, c.keysOf(req), want{node: req.From})
+	return err
+}
