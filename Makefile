@@ -63,10 +63,11 @@ test: ## run the fast tests, and list what was skipped
 integration: ## run the tests that use real time, start many processes or write a lot of data
 	@go run ./internal/testkit/runtests -integration
 
-# The output is discarded, so optimization is unnecessary.
+# The output is discarded, so optimization is unnecessary. The shop is left out, because Gin takes long to compile.
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
-	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' ./... || exit 1; done
+	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' \
+		$$($(GO) list -C $$module ./... | grep -v /examples/shop) || exit 1; done
 	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/...
 
 .PHONY: fuzz

@@ -15,7 +15,7 @@ const Never time.Duration = session.Never
 // Current is the session of an HTTP request, as returned by [From]. It is safe for concurrent use, even after the
 // handler has returned.
 //
-// The session is loaded on first use, so a request that never uses it costs no store read, works during a store outage
+// The session is loaded on first use, so a request that never uses it waits for no store read, works during an outage
 // and does not reset the idle timeout. If loading fails, the session reads as empty, changes fail, and an error page
 // replaces the response. To handle the error yourself, call [Current.Load] first.
 //
@@ -32,7 +32,7 @@ func (c *Current) impl() *session.Current { return (*session.Current)(c) }
 func From(r *http.Request) *Current { return FromContext(r.Context()) }
 
 // FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver. It also
-// accepts a *gin.Context.
+// accepts a *gin.Context, but only until the handler returns: Gin then reuses it for other visitors' requests.
 func FromContext(ctx context.Context) *Current { return (*Current)(session.FromContext(ctx)) }
 
 // Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
@@ -45,7 +45,7 @@ func Get[T any, S *Current | *Session](s S, key string) (T, error) {
 }
 
 // Load loads the session now, unless it is already loaded, and resets its idle timeout. Calling it is optional. Having
-// no session is not an error.
+// no session is not an error. Canceling ctx does not abort the load.
 //
 // Once Load, or any other method that takes a context, has returned a load error, the handler is responsible for the
 // response: it can serve a page for anonymous visitors, for example. The visitor's cookie is left unchanged. A

@@ -168,6 +168,59 @@ func TestFirstUseCanComeLate(t *testing.T) {
 	})
 }
 
+func TestLogoutSurvivesDisconnectDuringLoad(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		time.Sleep(10 * time.Minute) // the cache entry expires
+		s.store.Inject(fake.Get, fake.Delay(100*time.Millisecond))
+		s.visit(s.cookie, func(_ http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(r.Context(), time.Millisecond)
+			defer cancel()
+			if err := session.From(r).Logout(ctx); err != nil {
+				t.Errorf("Logout() = %v, want nil", err)
+			}
+		})
+		s.visit(s.cookie, func(_ http.ResponseWriter, r *http.Request) {
+			if user := session.From(r).User(); user != "" {
+				t.Errorf("User() after the logout = %q, want none", user)
+			}
+		})
+	})
+}
+
+func TestNestedMiddlewareKeepsOneSession(t *testing.T) {
+	for _, locking := range []string{"optimistic", "exclusive"} {
+		onSite(t, klatch.Config{Settings: map[string]string{"session.locking": locking}}, func(t *testing.T, s site) {
+			for _, cookie := range []string{"", s.cookie} {
+				w := s.visit(cookie, func(w http.ResponseWriter, r *http.Request) {
+					session.From(r).Add("n", 1)
+					s.node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+						if n := session.From(r).Add("n", 1); n != 2 {
+							t.Errorf("%s: the inner handler counts %d, want 2", locking, n)
+						}
+					})).ServeHTTP(w, r)
+				})
+				if cookies := w.Result().Cookies(); w.Body.String() != "page" || len(cookies) != 1 {
+					t.Errorf("%s: got status %d and %d cookies, want the page and one", locking, w.Code, len(cookies))
+				}
+			}
+		})
+	}
+}
+
+// The rules for klatch's own listeners do not apply to a program's.
+func TestMiddlewarePassesAllMethodsAndChunkedBodies(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		for _, method := range []string{http.MethodConnect, http.MethodTrace, http.MethodPost} {
+			r, w := httptest.NewRequest(method, "/", nil), httptest.NewRecorder()
+			r.TransferEncoding = []string{"chunked"}
+			s.node.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, r)
+			if w.Code != http.StatusOK || len(w.Header()) > 0 {
+				t.Errorf("%s: got status %d and headers %v, want 200 and none", method, w.Code, w.Header())
+			}
+		}
+	})
+}
+
 func TestErrorPageIsForVisitors(t *testing.T) {
 	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
 		s.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))

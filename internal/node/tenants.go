@@ -233,7 +233,7 @@ func (e *engine) closeTenant(t *Tenant) {
 // embed a node; handlers access the session with session.From. As on the node's own listeners, an invalid Host is
 // rejected with 400 and klatch control headers are stripped.
 func (n *Node) Middleware(next http.Handler) http.Handler {
-	handler := inbound.Check(inbound.DropKlatchHeaders(n.SessionHandler(next)))
+	handler := inbound.CheckHost(inbound.DropKlatchHeaders(n.SessionHandler(next)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n.program.requests.Add(1)
 		defer n.program.requests.Add(-1)

@@ -32,6 +32,7 @@ type Current struct {
 	request  *http.Request
 	cookies  []string // the Cookie header on arrival; the handler may modify the request's
 	mw       *Middleware
+	writer   *responseWriter
 	late     atomic.Bool // the handler tried to modify the session after the response started
 
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
@@ -46,9 +47,11 @@ type Current struct {
 	wrote   bool      // the response needs a new cookie
 	used    bool      // the handler accessed the session, so the response may be personalized
 	over    bool      // the response has started
-	lastUse time.Time // time of the load, advanced while the request is in flight
+	active  bool      // the request resets the idle timeout: it has used or locked the session
+	lastUse time.Time // arrival time, advanced while the request is in flight
 
 	spare        *Session // memory for the session of the first cookie; nil once it has been loaded
+	preloaded    bool     // a background load has been started
 	loadErr      error
 	loadReported bool // loadErr has been returned to the handler
 
@@ -262,7 +265,7 @@ func (c *Current) use() *Session {
 func (c *Current) loaded() (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.access()
+	c.access(c.context())
 	return c.session, c.loadErr
 }
 
@@ -272,7 +275,7 @@ func (c *Current) edit(change func(*Session)) error {
 		return ErrNoMiddleware
 	}
 	c.mu.Lock()
-	c.access()
+	c.access(c.context())
 	err := c.loadErr // a new session would replace the visitor's cookie
 	if c.session == nil && !c.over && err == nil {
 		c.session, err = c.begin(Draft{})
@@ -321,7 +324,7 @@ func (c *Current) end() {
 // beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.
 func (c *Current) beforeResponse(do func()) error {
 	c.mu.Lock()
-	c.access()
+	c.access(c.context())
 	over := c.over
 	if !over {
 		do()
@@ -389,7 +392,7 @@ func (c *Current) finish() (missed bool) {
 	c.over = true
 	c.removeInFlight()
 	c.unlock()
-	if c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
+	if c.active && c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
 		c.manager.touch(c.session.stored(), c.lastUse)
 	}
 	return c.session != nil && c.session.seal(c)

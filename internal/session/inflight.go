@@ -71,7 +71,11 @@ func (p *inFlightShard) check() {
 	for c := p.first; c != nil; c = c.after {
 		// If c.mu is held, the request is saving or waiting for a lock. Skip it until the next check.
 		if c.mu.TryLock() {
-			c.keepAlive(c.manager.records.Now())
+			if now := c.manager.records.Now(); c.spare == nil {
+				c.keepAlive(now)
+			} else if !c.preloaded && now.Sub(c.lastUse) >= checkEvery {
+				c.preload()
+			}
 			c.mu.Unlock()
 		}
 	}
@@ -82,7 +86,7 @@ func (p *inFlightShard) check() {
 
 // keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu.
 func (c *Current) keepAlive(now time.Time) {
-	if c.session != c.visited {
+	if c.visited == nil || c.session != c.visited {
 		return
 	}
 	c.lastUse = now

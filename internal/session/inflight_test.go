@@ -39,6 +39,38 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	}
 }
 
+// A slow request that has not used its session yet survives what would invalidate its cookie in the meantime.
+func TestMiddlewareLoadsSessionOfSlowRequest(t *testing.T) {
+	for name, meanwhile := range map[string]func(n *nodes, cookie string){
+		"idle timeout": func(*nodes, string) {},
+		"login in another tab": func(n *nodes, cookie string) {
+			visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) {
+				if err := errors.Join(From(r).SetTimeouts(Never, 0), From(r).Login(r.Context(), "ann")); err != nil {
+					n.t.Error(err)
+				}
+			})
+		},
+	} {
+		onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
+			s := n.create(0, map[string]string{"x": "0"})
+			time.Sleep(50 * time.Second)
+			resp := visit(n.all[0], s.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
+				time.Sleep(2 * time.Second)
+				meanwhile(n, s.Token().Cookie())
+				time.Sleep(25 * time.Second)
+				if err := From(r).Set("y", 1); err != nil || !From(r).Has("x") {
+					t.Errorf("%s: Set() = %v with keys %q, want the visitor's session", name, err, From(r).Keys())
+				}
+			})
+			for _, cookie := range resp.Cookies() {
+				if token, _ := ParseToken(cookie.Value); token.Secret != s.Token().Secret {
+					t.Errorf("%s: the response replaces the visitor's cookie", name)
+				}
+			}
+		})
+	}
+}
+
 // Holding a lease counts as activity, unless the lease is passive.
 func TestLeaseKeepsSessionAlive(t *testing.T) {
 	for _, passive := range []bool{false, true} {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 )
 
 // MiddlewareOptions configure a [Middleware]. The zero value is a safe default.
@@ -89,11 +90,16 @@ func (e *exchange) GoString() string { return e.String() }
 
 // Serve calls next with the session that m holds for the request.
 func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter, r *http.Request) {
+	if outer := enclosing(m, r); outer != nil {
+		mw.serveAgain(outer, next, w, r)
+		return
+	}
 	e := &exchange{Context: r.Context()}
 	e.current = Current{
-		manager: m, readOnly: mw.ReadOnly(r), request: r, cookies: r.Header["Cookie"], mw: mw, spare: &e.session,
+		manager: m, readOnly: mw.ReadOnly(r), request: r, cookies: r.Header["Cookie"], mw: mw,
+		writer: &e.writer, spare: &e.session,
 	}
-	if err := e.current.lockIfExclusive(); err != nil {
+	if err := e.current.arrive(); err != nil {
 		e.current.fail(w, err)
 		return
 	}
@@ -103,6 +109,35 @@ func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter
 	defer e.writer.release()
 	next.ServeHTTP(&e.writer, &e.request)
 	e.writer.finish()
+}
+
+// enclosing returns the session that r already has, because a router dispatches it a second time or the middleware is
+// installed twice. A second session would wait for the first one's lock, or compete with its cookie.
+func enclosing(m *Manager, r *http.Request) *Current {
+	c, ok := r.Context().Value(contextKey{}).(*Current)
+	if !ok || c.manager != m || !slices.Equal(c.cookies, r.Header["Cookie"]) {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.over {
+		return nil
+	}
+	return c
+}
+
+// serveAgain calls next with the session of the enclosing middleware, which also saves it.
+func (mw *Middleware) serveAgain(c *Current, next http.Handler, w http.ResponseWriter, r *http.Request) {
+	if _, gin := w.(ginWriter); gin && w == c.writer.to { // Engine.HandleContext has reset the context's writer
+		w = c.writer
+	}
+	if mw.exclusive(c.manager, r, c.readOnly || mw.ReadOnly(r)) {
+		if err := c.Lock(r.Context()); err != nil {
+			c.fail(w, err)
+			return
+		}
+	}
+	next.ServeHTTP(w, r)
 }
 
 // copyBack copies the fields that routers and handlers set in place from inner, the handler's copy of r, so that outer

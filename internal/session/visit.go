@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/textproto"
 	"strings"
 
@@ -25,40 +26,97 @@ func (c *Current) Load(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.used = true
-	c.loadOnce(ctx, false)
+	c.access(ctx)
 	c.loadReported = true
 	return c.loadErr
 }
 
-// lockIfExclusive loads and locks the session of an exclusive request, whose handler must not run without the lock.
-func (c *Current) lockIfExclusive() error {
-	exclusive := !c.readOnly && c.manager.settings.Locking == Exclusive
-	if !c.readOnly && c.mw.Exclusive != nil {
-		exclusive = c.mw.Exclusive(c.request)
-	}
-	if !exclusive {
-		return nil
-	}
+// arrive is called before the handler runs. It loads and locks the session of an exclusive request, whose handler must
+// not run without the lock.
+func (c *Current) arrive() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.loadOnce(c.request.Context(), true)
-	return c.loadErr
+	if len(c.cookies) == 0 {
+		c.spare = nil
+		return nil
+	}
+	if c.lastUse = c.manager.records.Now(); c.mw.exclusive(c.manager, c.request, c.readOnly) {
+		s, outdated, err := c.load(c.request.Context(), c.spare, true)
+		if err != nil {
+			return err
+		}
+		c.attach(s, outdated)
+		c.active = true
+	}
+	c.manager.inFlight.add(c)
+	return nil
 }
 
-// access marks the response as personalized, and loads the session on first use. The caller must hold c.mu.
-func (c *Current) access() {
-	c.used = true
-	if c.spare == nil {
+// exclusive reports whether r locks its session.
+func (mw *Middleware) exclusive(m *Manager, r *http.Request, readOnly bool) bool {
+	if readOnly || mw.Exclusive == nil {
+		return !readOnly && m.settings.Locking == Exclusive
+	}
+	return mw.Exclusive(r)
+}
+
+// access marks the response as personalized, and loads the session on first use. A failed load is final, so that the
+// request sees one state throughout. The caller must hold c.mu.
+func (c *Current) access(ctx context.Context) {
+	if c.used {
 		return
 	}
-	ctx := c.request.Context()
-	if ctx.Err() != nil { // a client that disconnects loses no change, and goroutines may outlive the handler
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), saveTimeout)
-		defer cancel()
+	c.used, c.active = true, true
+	if c.spare != nil {
+		s, outdated, err := c.load(ctx, c.spare, false)
+		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
+			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTimeout)
+			defer cancel()
+			s, outdated, err = c.load(detached, c.spare, false)
+		}
+		if c.attach(s, outdated); err != nil {
+			c.loadErr = fmt.Errorf("loading the session: %w", err)
+		}
 	}
-	c.loadOnce(ctx, false)
+	switch {
+	case c.visited == nil:
+	case c.over:
+		c.manager.touch(c.visited.stored(), c.manager.records.Now())
+		c.visited.seal(c)
+	default:
+		c.keepAlive(c.lastUse)
+	}
+}
+
+// preload loads the session of a slow request in the background, in case the handler uses it later. Otherwise, a login
+// in another tab or the idle timeout could invalidate the cookie in the meantime; the handler would then start a new
+// session, whose cookie logs the user out. The caller must hold c.mu.
+func (c *Current) preload() {
+	c.preloaded = c.manager.background(saveTimeout, func(ctx context.Context) {
+		s, outdated, err := c.load(ctx, new(Session), false)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if err == nil && c.spare != nil && !c.over { // after an error, the first use tries again
+			c.attach(s, outdated)
+		}
+	})
+}
+
+// attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
+func (c *Current) attach(s *Session, outdated bool) {
+	c.spare, c.session, c.visited, c.wrote = nil, s, s, outdated
+	if s != nil && s.lease != nil {
+		c.lease = s.lease
+		c.watchUpload(c.request)
+	}
+}
+
+// context returns the request's context.
+func (c *Current) context() context.Context {
+	if c.request == nil { // no middleware
+		return context.Background()
+	}
+	return c.request.Context()
 }
 
 // wasUsed reports whether the response may depend on the session.
@@ -66,26 +124,6 @@ func (c *Current) wasUsed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.used
-}
-
-// loadOnce loads the session on the first call. A failure is final, so that a request sees one state throughout. The
-// caller must hold c.mu.
-func (c *Current) loadOnce(ctx context.Context, exclusive bool) {
-	spare := c.spare
-	if spare == nil {
-		return
-	}
-	c.spare, c.lastUse = nil, c.manager.records.Now()
-	switch err := c.load(ctx, spare, exclusive); {
-	case err != nil:
-		c.loadErr = fmt.Errorf("loading the session: %w", err)
-	case c.visited == nil:
-	case c.over:
-		c.manager.touch(c.visited.stored(), c.lastUse)
-		c.visited.seal(c)
-	default:
-		c.manager.inFlight.add(c)
-	}
 }
 
 // tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
@@ -105,34 +143,27 @@ func (c *Current) tokens(found []Token) []Token {
 	return found
 }
 
-// load loads the first live session among the request's cookies. A rotated ID is used only as a last resort: the login
-// may have set its cookie for another path, in which case the browser sends both. spare is an empty Session that load
-// may use.
-func (c *Current) load(ctx context.Context, spare *Session, exclusive bool) error {
-	m := c.manager
+// load returns the first live session among the request's cookies, or nil, and whether its cookie needs an update. A
+// rotated ID is used only as a last resort: the login may have set its cookie for another path, in which case the
+// browser sends both. spare is an empty Session that load may use. load does not need c.mu.
+func (c *Current) load(ctx context.Context, spare *Session, exclusive bool) (_ *Session, outdated bool, _ error) {
 	var replaced *Session
 	for _, token := range c.tokens(make([]Token, 0, maxCookies)) {
 		s, err := c.visit(ctx, spare, token, exclusive)
 		switch {
 		case errors.Is(err, ErrNotFound):
 		case err != nil:
-			return err
+			return nil, false, err
 		case s.record.Successor != nil && s.lease == nil:
 			replaced, spare = cmp.Or(replaced, s), new(Session)
 		default:
-			if c.lease = s.lease; c.lease != nil {
-				c.watchUpload(c.request)
-			}
-			m.adopt(ctx, s)
+			c.manager.adopt(ctx, s)
 			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
 			// read per change of owner.
-			c.wrote = m.outdated(s, token, c.mw.Level)
-			c.session, c.visited = s, s
-			return nil
+			return s, c.manager.outdated(s, token, c.mw.Level), nil
 		}
 	}
-	c.session, c.visited = replaced, replaced
-	return nil
+	return replaced, false, nil
 }
 
 // visit loads the session of one cookie, and locks it if the request is exclusive.

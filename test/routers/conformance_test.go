@@ -213,6 +213,25 @@ func TestGinBridgeWorksOrPanics(t *testing.T) {
 	}
 }
 
+func TestGinHandleContextKeepsOneSession(t *testing.T) {
+	node := open(t, klatch.Config{Settings: map[string]string{"session.locking": "exclusive"}})
+	router := gin.New()
+	router.Use(klatchgin.Middleware(node))
+	router.GET("/old", func(c *gin.Context) {
+		klatchgin.From(c).Add("n", 1)
+		c.Request.URL.Path = "/new"
+		router.HandleContext(c)
+	})
+	router.GET("/new", func(c *gin.Context) { c.String(http.StatusOK, "%d", klatchgin.From(c).Add("n", 1)) })
+	_, cookie := count(node, nil, 7)
+	request, response := httptest.NewRequest(http.MethodGet, "/old", nil), httptest.NewRecorder()
+	request.AddCookie(cookie)
+	router.ServeHTTP(response, request)
+	if saved, _ := count(node, cookie, 0); response.Body.String() != "9" || saved != 9 {
+		t.Errorf("got status %d and body %q, and saved %d, want 9 in both", response.Code, response.Body, saved)
+	}
+}
+
 func TestErrorHandlerReadsSessionPrivately(t *testing.T) {
 	node := open(t, klatch.Config{})
 	router := echo4.New()

@@ -75,8 +75,8 @@ func secure(next http.Handler) http.Handler {
 // player returns the visitor's player ID, creating a player with a name and chips on the first visit.
 func (s site) player(r *http.Request) (string, error) {
 	visitor := session.From(r)
-	if id := visitor.String("player"); id != "" {
-		return id, nil
+	if id, err := session.Get[string](visitor, "player"); id != "" || err != nil {
+		return id, err
 	}
 	if err := s.open(r.Context()); err != nil {
 		return "", err

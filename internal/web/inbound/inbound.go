@@ -9,9 +9,9 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// Check rejects TRACE, CONNECT and requests with an invalid host. It normalizes Request.Host with authority.Parse so
-// that later handlers need not, and closes the connection if [ClosesConnection] requires it.
+// Check rejects TRACE and CONNECT, closes the connection if [ClosesConnection] requires it, and applies [CheckHost].
 func Check(next http.Handler) http.Handler {
+	next = CheckHost(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if ClosesConnection(r) {
 			w.Header().Set("Connection", "close")
@@ -21,6 +21,14 @@ func Check(next http.Handler) http.Handler {
 				"%s is not supported for any resource.", r.Method).Write(w)
 			return
 		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// CheckHost rejects requests with an invalid host, and normalizes Request.Host with authority.Parse. The host selects
+// the tenant, so all later handlers must agree on it.
+func CheckHost(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, err := authority.Parse(r.Host)
 		if err != nil || r.URL.User != nil || !agrees(r.Header["Host"], r.Host) {
 			problem.New(http.StatusBadRequest, "bad-host", "The request has no valid host",
