@@ -192,6 +192,12 @@ func TestDiscoveryUnitesNodesThatStartAtOnce(t *testing.T) {
 			if strings.Contains(s.dump(), netsim.Addr(1).String()) {
 				t.Error("the store lists the address of a node that has left")
 			}
+			for name, want := range map[string]error{"n1": store.ErrNotFound, "n2": nil} {
+				_, err := s.db.Get(t.Context(), proto.NodeKey(proto.DefaultTenant, "#keys-"+name))
+				if !errors.Is(err, want) {
+					t.Errorf("Get(the key IDs of %s) = %v, want %v", name, err, want)
+				}
+			}
 			s.wantWhole(2*time.Second, nodes[1:]...)
 		})
 	}

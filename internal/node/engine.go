@@ -22,6 +22,7 @@ import (
 	"klatch/internal/record/coherence"
 	"klatch/internal/session"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/keyregistry"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -279,6 +280,9 @@ func (e *engine) leave(logger *zap.Logger) error {
 	defer cancel()
 	if e.liveness != nil {
 		err := e.liveness.Leave(ctx)
+		if err == nil && !e.config.Peered() { // or each run of a program with a random name would leave a record
+			_ = keyregistry.Withdraw(ctx, e.nodeStore, e.config.Name) // a leftover is harmless
+		}
 		if err != nil && e.config.Peered() { // the peers exited first and took the store with them
 			logger.Warn("could not deregister the node from the store", zap.Error(err))
 			err = nil

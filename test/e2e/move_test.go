@@ -104,8 +104,12 @@ func testMove(t *testing.T, from, to moveSite) {
 	}
 	t.Cleanup(func() { slices.DeleteFunc(slices.Clone(three), func(n *node) bool { return n.ended == nil }).stop() })
 
-	if from.kind == "cluster" {
+	switch from.kind {
+	case "cluster":
 		run("init", from.dir(all[0]))
+	case "postgres", "etcd": // without a file, the store would hold the secret
+		_, err := secret.File(filepath.Join(from.dir(all[0]), secret.FileName)).Make()
+		check(t, err)
 	}
 	start(all[0], all[0], from)
 	all[0].waitReady()

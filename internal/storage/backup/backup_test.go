@@ -3,6 +3,8 @@ package backup_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -12,6 +14,7 @@ import (
 
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -201,5 +204,29 @@ func TestWriteSkipsAndReportsCorruptRecords(t *testing.T) {
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
 		t.Errorf("restore = %v, want nil and the intact record", err)
+	}
+}
+
+// A forged backup must not plant a cluster secret or a peer's address, whichever keys the operator has.
+func TestRestoreRejectsNodeRecords(t *testing.T) {
+	keys, err := encryption.Parse([]byte(secret.New().Encode()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []proto.Key{proto.SecretsKey("default"), proto.NodeKey("default", "n1")} {
+		for _, value := range [][]byte{[]byte("plain"), keys.Seal(key, nil), keys.Seal(ofUser, nil)} {
+			header, _, _ := bytes.Cut(taken(t, memory.New(memory.Options{})), []byte("\n"))
+			file := fmt.Sprintf("%s\n{\"key\":%q,\"value\":%q}\n",
+				header, key.Wire(), base64.StdEncoding.EncodeToString(value))
+			file += fmt.Sprintf("{\"records\":1,\"sha256\":\"%x\"}\n", sha256.Sum256([]byte(file)))
+			for _, keys := range []encryption.Keys{encryption.Off(), keys} {
+				open := func(context.Context) (store.Conn, error) { return memory.New(memory.Options{}), nil }
+				r := backup.Restorer{Open: open, Keys: keys, SkipCorrupt: true}
+				_, err := r.Restore(t.Context(), strings.NewReader(file))
+				if !errors.Is(err, backup.ErrMalformed) || !strings.Contains(err.Error(), "internal record") {
+					t.Errorf("Restore of %s = %v, want ErrMalformed for an internal record", key, err)
+				}
+			}
+		}
 	}
 }

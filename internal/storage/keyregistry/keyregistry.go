@@ -28,6 +28,11 @@ func Announce(ctx context.Context, s store.Store, keys encryption.Keys, node str
 	return updateList(ctx, s, keysOf(node), func([]string) ([]string, error) { return keys.IDs(), nil })
 }
 
+// Withdraw deletes what a node has announced.
+func Withdraw(ctx context.Context, s store.Store, node string) error {
+	return s.Delete(ctx, keysOf(node), store.Any)
+}
+
 // Register records that the primary key is in use. A node must call it before encrypting. It returns
 // [encryption.ErrNoKey] if a key in use is missing, and [ErrPeerKey] if another live node lacks the primary key.
 func Register(ctx context.Context, s store.Store, keys encryption.Keys, node string) error {
