@@ -45,9 +45,11 @@ type Cluster struct {
 	stopWorkers chan struct{} // closed to stop the broadcaster and receiver
 	working     sync.WaitGroup
 
-	rekey  sync.Mutex // held while the keys change
-	update sync.Mutex // serializes announcements, which memberlist cannot run concurrently
-	leave  sync.Mutex // held while leaving or closing
+	rekey sync.Mutex // held while the keys change
+	leave sync.Mutex // held while leaving or closing
+	// update is a lock that serializes announcements, which memberlist cannot run concurrently. It is a channel because
+	// its holder waits for a timer, and a blocked mutex would stop the synctest clock.
+	update chan struct{}
 }
 
 // shared holds the state common to broadcaster, receiver and calls.
@@ -126,6 +128,7 @@ func newCluster(opts Options) *Cluster {
 		opts:        opts,
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
+		update:      make(chan struct{}, 1),
 		stopWorkers: make(chan struct{}),
 	}
 	c.joining, c.stopJoining = context.WithCancel(context.Background())
@@ -328,8 +331,8 @@ func (c *Cluster) SetStore(id, url string) {
 
 // announce updates the metadata that this node gossips.
 func (c *Cluster) announce(change func(*proto.NodeMeta)) {
-	c.update.Lock()
-	defer c.update.Unlock()
+	c.update <- struct{}{}
+	defer func() { <-c.update }()
 	meta := *c.meta.Load()
 	change(&meta)
 	if before := c.meta.Swap(&meta); meta != *before {
