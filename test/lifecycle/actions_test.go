@@ -246,7 +246,8 @@ func (s *site) revokeFromCronJob() {
 		s.await("a read", func() error { return readSession(p, id) })
 	}
 	user, _, _ := strings.Cut(id, "/")
-	_, err := s.try(m, "lifecycle-application", slices.Concat([]string{"revoke", user}, s.storeFlags(m))...)
+	job := []string{"revoke", user, "--gossip=off"} // the nodes can learn of it only through the store
+	_, err := s.try(m, "lifecycle-application", slices.Concat(job, s.storeFlags(m))...)
 	s.check(err)
 	s.sleep(stalenessBound)
 	for _, p := range s.processes() {
