@@ -126,7 +126,7 @@ func New[K comparable, V any](
 
 // Get returns the value for key, loading it on a miss. It returns any error from the load function.
 func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
-	if found := c.inMemory(ctx, key, time.Now()); found != nil {
+	if found := c.inMemory(ctx, key, clock.At(time.Now())); found != nil {
 		c.stats.hits.add(1)
 		c.countStale(found)
 		return found.value, found.err
@@ -143,7 +143,7 @@ func (c *Cache[K, V]) Get(ctx context.Context, key K) (V, error) {
 
 // GetMany returns the values for the keys that exist. If some loads fail, it returns the other values and an error.
 func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
-	now, values := time.Now(), make(map[K]V, len(keys))
+	now, values := clock.At(time.Now()), make(map[K]V, len(keys))
 	var missing []K
 	var failures []error
 	take := func(key K, found *entry[V]) {
@@ -175,12 +175,12 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 }
 
 // inMemory returns the valid cached entry for key, or nil. It schedules a refresh if the entry is close to expiry.
-func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now time.Time) *entry[V] {
+func (c *Cache[K, V]) inMemory(ctx context.Context, key K, now clock.Instant) *entry[V] {
 	found, ok := c.values.GetIfPresent(key)
 	if !ok {
 		return nil
 	}
-	age := clock.Elapsed(found.asOf, now)
+	age := now.Since(found.asOf)
 	if age >= found.expires || !c.purges.Holds(found.checked.Load(), now) && !c.valid(ctx, found) {
 		return nil
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/sys/clock"
 )
 
 const (
@@ -130,7 +132,7 @@ func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (resul
 	}
 	refreshAt := refreshPoint()
 	for _, key := range keys {
-		e, found := &entry[V]{result: result[V]{epoch: j.epoch, asOf: began}}, false
+		e, found := &entry[V]{result: result[V]{epoch: j.epoch, asOf: clock.At(began)}}, false
 		if e.value, found = values[key]; !found {
 			e.err = ErrNotFound
 		}
@@ -143,7 +145,7 @@ func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (resul
 // failures returns an entry with err for each key.
 func (j *job[K, V]) failures(keys []K, began time.Time, err error) (results []*entry[V]) {
 	for _, key := range keys {
-		e := &entry[V]{result: result[V]{epoch: j.epoch, asOf: began, err: err}}
+		e := &entry[V]{result: result[V]{epoch: j.epoch, asOf: clock.At(began), err: err}}
 		j.complete(key, e, 0)
 		results = append(results, e)
 	}
@@ -157,7 +159,7 @@ func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
 		if j.noEpoch {
 			e.expires = 0
 		} else if e.err != nil && e.ttl > 0 { // measure ErrorTTL from now; a timeout may have outlasted it
-			e.ttl += min(time.Since(e.asOf), maxLoadTimeout)
+			e.ttl += min(e.age(), maxLoadTimeout)
 			e.refresh, e.expires = e.ttl, e.ttl
 		}
 		if e.failed() && !j.own[keys[i]].finished() && j.hub.life.Err() == nil {

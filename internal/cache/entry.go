@@ -31,7 +31,7 @@ type entry[V any] struct {
 
 // result is the part of an entry that never changes once other goroutines can see it.
 type result[V any] struct {
-	asOf    time.Time     // when the load began
+	asOf    clock.Instant // when the load began
 	refresh time.Duration // age at which a read triggers a background refresh
 	ttl     time.Duration // age up to which the entry is fresh
 	expires time.Duration // age up to which it is served; exceeds ttl after a failed reload
@@ -47,7 +47,7 @@ type result[V any] struct {
 // failed reports whether the load failed. A missing key is not a failure.
 func (e *entry[V]) failed() bool { return e.err != nil && !errors.Is(e.err, ErrNotFound) }
 
-func (e *entry[V]) age() time.Duration { return clock.Elapsed(e.asOf, time.Now()) }
+func (e *entry[V]) age() time.Duration { return clock.At(time.Now()).Since(e.asOf) }
 
 // newValues returns the table of entries. otter has a single limit, so MaxEntries becomes a minimum weight.
 func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {

@@ -177,7 +177,7 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 func (c *Cache[K, V]) joinable(key K, need want) *flight[V] {
 	if found := c.peek(key); found != nil && found.serial > need.after && c.alive(found) {
 		if age := found.age(); age < found.expires && (!need.refresh || age < found.refresh) {
-			load := &flight[V]{Call: singleflight.Begin(found.asOf), serial: found.serial}
+			load := &flight[V]{Call: singleflight.Begin(time.Now()), serial: found.serial}
 			load.finish(found)
 			return load
 		}

@@ -9,6 +9,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
+	"klatch/internal/sys/clock"
 )
 
 // Invalidate drops the values for the keys on all nodes. It returns once no node can serve them.
@@ -51,7 +52,7 @@ func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
 	if isNaN(key) {
 		return errNaN
 	}
-	e := &entry[V]{result: result[V]{value: value, asOf: time.Now(), serial: c.serial.Add(1)}}
+	e := &entry[V]{result: result[V]{value: value, asOf: clock.At(time.Now()), serial: c.serial.Add(1)}}
 	c.complete(key, e, refreshPoint())
 	return c.change(ctx, "set", func(ctx context.Context) ([]string, error) {
 		// Like a load, become a holder of the key first, so that no later invalidation is skipped.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/sys/clock"
 )
 
 var (
@@ -136,7 +137,7 @@ func hint[Req any](ctx context.Context, h *Hub, node string, method cluster.Meth
 // decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to
 // the given one, which this node has seen in the store.
 func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch uint64) *entry[V] {
-	e := &entry[V]{result: result[V]{epoch: min(epoch, remote.Epoch), asOf: measured.Add(-remote.Age)}}
+	e := &entry[V]{result: result[V]{epoch: min(epoch, remote.Epoch), asOf: clock.At(measured.Add(-remote.Age))}}
 	switch remote.Kind {
 	case kindAbsent:
 		e.err = ErrNotFound
@@ -176,7 +177,7 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 	found := make([]*entry[V], len(keys))
 	var missing []K
 	for i, key := range keys {
-		if e := c.inMemory(ctx, key, arrived); e == nil || req.Refresh && e.age() >= e.refresh {
+		if e := c.inMemory(ctx, key, clock.At(arrived)); e == nil || req.Refresh && e.age() >= e.refresh {
 			missing = append(missing, key)
 		} else {
 			found[i] = e

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sys/clock"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -486,5 +487,36 @@ func TestRemoveTenantReleasesState(t *testing.T) {
 	p.registers[0].RemoveTenant(shop)
 	if n := len(p.registers[0].tenants); n != 0 {
 		t.Errorf("tenants after RemoveTenant = %d, want 0", n)
+	}
+}
+
+func TestHoldsEndsInTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*peers)
+		after  time.Duration
+	}{
+		"purge":       {func(p *peers) { p.request(1, "tag:red") }, 0},
+		"barrier":     {func(p *peers) { p.registers[0].RaiseBarrier() }, 0},
+		"out of sync": {func(p *peers) { p.outOfSync.Store(true) }, lookAhead},
+		"MaxAge":      {func(*peers) {}, time.Second + 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPeers(t, 2, func(o *options) { o.MaxAge = time.Second })
+				view, err := p.registers[0].View(t.Context(), shop)
+				holds := func() bool { return p.registers[0].Holds(view, clock.At(time.Now())) }
+				if err != nil || !holds() {
+					t.Fatalf("View() = %v, want a view that holds", err)
+				}
+				c.change(p)
+				for end := time.Now().Add(c.after); time.Now().Before(end); {
+					holds() // renews the lease
+					time.Sleep(min(time.Until(end), 300*time.Microsecond))
+				}
+				if holds() {
+					t.Errorf("Holds() after %v = true, want false", c.after)
+				}
+			})
+		})
 	}
 }

@@ -52,6 +52,8 @@ const (
 	// joinWithin is how long after its start a store read can still be joined. It must be short: the result may be as
 	// old as the start of the read, and the store is an out-of-sync node's only source of new purges.
 	joinWithin = 100 * time.Millisecond
+	// lookAhead is how long Holds relies on one check of the time limits.
+	lookAhead = time.Millisecond
 )
 
 // Register tracks the purge generations of all tenants on one node. It is safe for concurrent use.
@@ -121,6 +123,7 @@ type View struct {
 	latest uint64 // latest and readAt are copied from tenant
 	readAt time.Time
 	ended  atomic.Bool
+	usable clock.Lease // see Holds
 }
 
 // View is like Latest, but returns the current view. If Alive then returns true for an object, the object stays valid
@@ -133,10 +136,23 @@ func (r *Register) View(ctx context.Context, tenant string) (*View, error) {
 	return t.view.Load(), nil
 }
 
-// Holds reports whether the generations are known to be unchanged since view, which may be nil. It is lock-free and
-// read-only, so concurrent readers do not contend.
-func (r *Register) Holds(view *View, now time.Time) bool {
-	return view != nil && !view.ended.Load() && r.usable(view.readAt, now, r.engine.MaxAge)
+// Holds reports whether the generations are known to be unchanged since view, which may be nil. It is lock-free, and
+// concurrent readers do not contend.
+//
+// Purges and the staleness barrier take effect at once. The time limits are checked for lookAhead in advance, so that
+// most calls can skip them without exceeding any.
+func (r *Register) Holds(view *View, now clock.Instant) bool {
+	if view == nil || view.ended.Load() || !r.afterBarrier(view.readAt) {
+		return false
+	}
+	if view.usable.Covers(now) {
+		return true
+	}
+	if !r.usable(view.readAt, r.engine.Now().Add(lookAhead), r.engine.MaxAge) {
+		return false
+	}
+	view.usable.Renew(now, lookAhead)
+	return true
 }
 
 // Current is like Latest but returns the store's epoch, ignoring epochs from notifications. Call it before each fetch
@@ -170,13 +186,12 @@ func (r *Register) ensureFresh(ctx context.Context, t *tenant) error {
 // usable reports whether a store read that began at readAt can still be trusted: it is at most maxAge old, it began
 // after the staleness barrier, and no notification can have been missed.
 func (r *Register) usable(readAt, now time.Time, maxAge time.Duration) bool {
-	if readAt.IsZero() || clock.Elapsed(readAt, now) > maxAge {
-		return false
-	}
-	if barrier := r.barrier.Load(); barrier != nil && !readAt.After(*barrier) {
-		return false
-	}
-	return r.engine.InSync(now)
+	return !readAt.IsZero() && clock.Elapsed(readAt, now) <= maxAge && r.afterBarrier(readAt) && r.engine.InSync(now)
+}
+
+func (r *Register) afterBarrier(readAt time.Time) bool {
+	barrier := r.barrier.Load()
+	return barrier == nil || readAt.After(*barrier)
 }
 
 // Alive reports whether an object with the given epoch and scopes is still valid. It consults only local state, so call

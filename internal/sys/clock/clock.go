@@ -4,6 +4,7 @@ package clock
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,6 +12,36 @@ import (
 // clock stops during system suspend, and the wall clock may be set back.
 func Elapsed(since, now time.Time) time.Duration {
 	return max(now.Sub(since), time.Duration(now.UnixNano()-since.UnixNano()))
+}
+
+// Instant is a reading of the monotonic and the wall clock, for hot paths that cannot afford the arithmetic of
+// [time.Time].
+type Instant struct{ monotonic, wall time.Duration }
+
+// origin is the zero point of Instant.monotonic.
+var origin = time.Now()
+
+// At returns the instant of t, which must come from [time.Now].
+func At(t time.Time) Instant { return Instant{t.Sub(origin), time.Duration(t.UnixNano())} }
+
+// Since is like [Elapsed].
+func (i Instant) Since(earlier Instant) time.Duration {
+	return max(i.monotonic-earlier.monotonic, i.wall-earlier.wall)
+}
+
+// Lease is a period that ends as soon as either clock says so. The zero value has ended. It is safe for concurrent use,
+// and lock-free: each clock's deadline is valid by itself, so they need not change together.
+type Lease struct{ monotonic, wall atomic.Int64 }
+
+// Renew makes the lease last until d after from.
+func (l *Lease) Renew(from Instant, d time.Duration) {
+	l.monotonic.Store(int64(from.monotonic + d))
+	l.wall.Store(int64(from.wall + d))
+}
+
+// Covers reports whether the lease has not ended at now.
+func (l *Lease) Covers(now Instant) bool {
+	return int64(now.wall) < l.wall.Load() && int64(now.monotonic) < l.monotonic.Load()
 }
 
 // Sleep waits for d. If ctx is done first, it returns the context's cause.
