@@ -40,7 +40,7 @@ func (n *Node) node() *node.Node { return (*node.Node)(n) }
 
 // Open starts a node. With the zero Config, the node runs standalone and stores its data in the klatch-data directory.
 // If the configuration is invalid, the error lists every offending field and how to fix it. The caller must call Close
-// before exiting.
+// before exiting. If a network store is unreachable, Open succeeds, and the node is not ready until it has connected.
 func Open(config Config) (*Node, error) {
 	settings, err := config.node()
 	if err != nil {
@@ -82,13 +82,15 @@ func (n *Node) Documents() *Documents { return &Documents{n.node().Documents()} 
 func (n *Node) Name() string { return n.node().Name() }
 
 // Ready reports whether the node has joined its cluster and reached its store. Use it for load balancer health checks.
+// It stays true if the store later fails for all nodes, because they can still serve cached sessions.
 func (n *Node) Ready() bool {
 	ready, _ := n.node().Ready()
 	return ready
 }
 
-// Drain makes Ready return false while the node keeps serving requests. For a graceful shutdown, call Drain, wait until
-// the load balancer stops sending traffic, and then call Close.
+// Drain makes Ready return false while the node keeps serving requests. It also ends the contexts from
+// [session.Current.Watch], so that streams reconnect elsewhere. For a graceful shutdown, call Drain, wait until the
+// load balancer stops sending traffic, shut down the http.Server, and then call Close.
 func (n *Node) Drain() { n.node().BeginDrain() }
 
 // Close ends the contexts from [session.Current.Watch], waits up to ten seconds for in-flight requests, flushes pending

@@ -154,7 +154,7 @@ func (c *Current) Save(ctx context.Context) error { return c.impl().Save(ctx) }
 //     timeout.
 //   - [ErrReplaced], which wraps ErrGone: a login has replaced the secret, even if the user is the same. The browser
 //     can reconnect with its new cookie. A handler that logs in should do so before it calls Watch.
-//   - [ErrClosed]: the node is closing. The client can reconnect to another one.
+//   - [ErrClosed]: the node is draining or closing. The client can reconnect to another one.
 //   - A store error: the session could not be loaded, or has been unreadable for a minute.
 //
 // The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.

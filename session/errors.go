@@ -43,7 +43,8 @@ var (
 	// wrote to the response after the handler had returned.
 	ErrLate = session.ErrLate
 
-	// ErrClosed is the cause with which [Current.Watch] ends when the node closes. The session is still valid.
+	// ErrClosed is the cause with which [Current.Watch] ends when the node drains or closes. The session is still
+	// valid.
 	ErrClosed = session.ErrClosed
 
 	// ErrNoMiddleware means that the request did not pass through the session middleware.

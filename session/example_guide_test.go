@@ -43,7 +43,7 @@ func Example_gracefulShutdown() {
 
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	_ = srv.Shutdown(ctx) // waits for requests; times out if event streams are open
+	_ = srv.Shutdown(ctx) // waits for requests in flight
 	if err := node.Close(); err != nil {
 		log.Print(err)
 	}

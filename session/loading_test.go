@@ -1,6 +1,7 @@
 package session_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"klatch"
 	"klatch/internal/testkit/fake"
@@ -47,7 +49,7 @@ var uncached = strings.Repeat("0", 27)
 func onSite(t *testing.T, config klatch.Config, test func(*testing.T, site)) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty.store = fake.NewStore(memory.New(memory.Options{}))
-		config.Store, config.Zap = "faulty:", zap.NewNop()
+		config.Store, config.Zap = "faulty:", cmp.Or(config.Zap, zap.NewNop())
 		node, err := klatch.Open(config)
 		if err != nil {
 			t.Fatal(err)
@@ -218,6 +220,65 @@ func TestMiddlewarePassesAllMethodsAndChunkedBodies(t *testing.T) {
 				t.Errorf("%s: got status %d and headers %v, want 200 and none", method, w.Code, w.Header())
 			}
 		}
+	})
+}
+
+// A node that has never reached the store does not know the tenants, but pages without a session need none.
+func TestStartDuringOutageServesUnusedSessions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		faulty.store = fake.NewStore(memory.New(memory.Options{}))
+		faulty.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, fake.Fail(store.ErrUnavailable))
+		node, err := klatch.Open(klatch.Config{
+			Store: "faulty:", Zap: zap.NewNop(),
+			OnError: func(w http.ResponseWriter, _ *http.Request, _ error) { _, _ = io.WriteString(w, "sorry") },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		for name, test := range map[string]struct {
+			use  func(*session.Current)
+			want string
+		}{
+			"nothing": {func(*session.Current) {}, "page"},
+			"User":    {func(s *session.Current) { s.User() }, "sorry"},
+			"Add":     {func(s *session.Current) { s.Add("n", 1) }, "sorry"},
+			"Tenant":  {func(s *session.Current) { s.Tenant() }, "sorry"},
+		} {
+			for _, cookie := range []string{"", uncached} {
+				w := site{node: node}.visit(cookie, func(_ http.ResponseWriter, r *http.Request) {
+					test.use(session.From(r))
+				})
+				if w.Body.String() != test.want {
+					t.Errorf("using %s: got %q, want %q", name, w.Body, test.want)
+				}
+			}
+		}
+	})
+}
+
+func TestUnencodableValueIsLogged(t *testing.T) {
+	core, logs := observer.New(zap.WarnLevel)
+	onSite(t, klatch.Config{Zap: zap.New(core)}, func(t *testing.T, s site) {
+		s.visit(s.cookie, func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = session.From(r).Set("x", t.Name), session.From(r).Append("y", t.Name)
+		})
+		if n := logs.FilterMessageSnippet("refused").Len(); n != 2 {
+			t.Errorf("got %d warnings about refused changes in %v, want 2", n, logs.All())
+		}
+	})
+}
+
+func TestDrainEndsWatches(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		s.visit(s.cookie, func(_ http.ResponseWriter, r *http.Request) {
+			ctx, cancel := session.From(r).Watch(r.Context())
+			defer cancel()
+			s.node.Drain()
+			if synctest.Wait(); !errors.Is(context.Cause(ctx), session.ErrClosed) {
+				t.Errorf("Cause() after Drain = %v, want ErrClosed", context.Cause(ctx))
+			}
+		})
 	})
 }
 

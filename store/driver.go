@@ -119,13 +119,14 @@ func Parse(url string) (Connector, error) {
 	}
 	here := reflect.TypeFor[Record]().PkgPath()
 	if name := imports[scheme]; found && name != "" {
-		return nil, fmt.Errorf("%w: the driver of %s: is not in this program: add import _ %q",
+		return nil, fmt.Errorf("%w: the %s driver is not linked: add import _ %q",
 			ErrInvalid, scheme, path.Join(here, name))
 	}
-	if !found {
-		scheme = "" // the text may be a password
-	}
 	schemes := slices.Sorted(maps.Keys(drivers))
+	if !found { // do not quote the text, which may contain a password
+		return nil, fmt.Errorf("%w: the store must be a URL: use sqlite:PATH, or a URL of another driver (%s)",
+			ErrInvalid, strings.Join(schemes, ", "))
+	}
 	return nil, fmt.Errorf("%w: this program has no driver for %q: use sqlite:PATH, or a URL of another driver (%s)",
 		ErrInvalid, scheme, strings.Join(schemes, ", "))
 }

@@ -42,6 +42,9 @@ klatch serve --config klatch.yaml            # a YAML file with the line session
 klatch serve --print-config                  # prints the merged settings as YAML
 ` + "```" + `
 
+A Go program passes settings in Config.Settings instead, and may put the store's password in its URL. It does not read
+flags, environment variables or the file.
+
 Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` +
 		"`1048576` or `1MiB`" + `.
 A node with invalid settings lists all errors and does not start.

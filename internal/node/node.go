@@ -345,11 +345,10 @@ func (n *Node) stop(ctx context.Context) error {
 	return n.stopped
 }
 
-// interruptWaiters cancels requests that would delay shutdown: event streams and session watches immediately, and
-// session lock waits after lockTimeout.
+// interruptWaiters cancels requests that would delay shutdown: event streams immediately, and session lock
+// waits after lockTimeout.
 func (n *Node) interruptWaiters(ctx context.Context) error {
 	n.events.Close()
-	n.sessions.StopWatches()
 	timer := time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting)
 	context.AfterFunc(ctx, func() { timer.Stop() })
 	return nil

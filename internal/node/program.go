@@ -65,7 +65,9 @@ func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 }
 
 // BeginDrain marks the node not ready and notifies its peers. The node keeps serving requests until Run stops it.
+// It ends session watches, whose streams would otherwise block the shutdown of a program's HTTP server.
 func (n *Node) BeginDrain() {
+	n.sessions.StopWatches()
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
 	if leaver, ok := n.store.(store.Leaver); ok {

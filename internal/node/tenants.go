@@ -243,19 +243,33 @@ func (n *Node) Middleware(next http.Handler) http.Handler {
 
 // SessionHandler is like Middleware, for a listener that has already validated the request.
 func (n *Node) SessionHandler(next http.Handler) http.Handler {
-	return n.ByTenant(func(s *Tenant, w http.ResponseWriter, r *http.Request) {
-		s.Middleware.Serve(&s.Sessions, next, w, r)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch t, err := n.tenantOf(w, r); {
+		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
+			t = n.tenants.defaultTenant
+			t.Middleware.ServeWithoutTenant(&t.Sessions, err, next, w, r)
+		case err != nil:
+			problem.OfTenant(err).WriteToVisitor(w, r)
+		case t.Admit(w, r):
+			defer t.Limiter.Release()
+			t.Middleware.Serve(&t.Sessions, next, w, r)
+		}
 	})
 }
 
-// ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve. While
-// the store is unavailable, it sets "Klatch-Degraded: store" on every response.
+// tenantOf returns the tenant of the request's host. While the store is unavailable, it also sets
+// "Klatch-Degraded: store" on the response.
+func (n *Node) tenantOf(w http.ResponseWriter, r *http.Request) (*Tenant, error) {
+	if n.problems.Has(health.StoreDown) {
+		w.Header().Set("Klatch-Degraded", "store")
+	}
+	return n.tenants.ByHost(r.Host)
+}
+
+// ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.
 func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if n.problems.Has(health.StoreDown) {
-			w.Header().Set("Klatch-Degraded", "store")
-		}
-		found, err := n.tenants.ByHost(r.Host)
+		found, err := n.tenantOf(w, r)
 		if err != nil {
 			problem.OfTenant(err).WriteToVisitor(w, r)
 			return
@@ -276,11 +290,14 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 	}
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
 	onError := c.Cookie.OnError
+	opts.OnInvalid = func(r *http.Request, err error) {
+		s.requestLog.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
+			zap.Error(err))
+	}
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
 		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
 			errors.Is(err, session.ErrInvalid) {
-			s.requestLog.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
-				zap.Error(err))
+			opts.OnInvalid(r, err)
 		}
 		if onError != nil {
 			onError(w, r, err)

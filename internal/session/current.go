@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,13 +26,14 @@ const saveTimeout = 10 * time.Second
 // The middleware saves the session before the first byte of the response is written. Later changes are not saved: they
 // are reported to MiddlewareOptions.OnLate, and methods that return an error return ErrLate.
 type Current struct {
-	manager  *Manager // nil without the middleware
-	readOnly bool     // the request must not modify the session
-	request  *http.Request
-	cookies  []string // the Cookie header on arrival; the handler may modify the request's
-	mw       *Middleware
-	writer   *responseWriter
-	late     atomic.Bool // the handler tried to modify the session after the response started
+	manager   *Manager // nil without the middleware
+	readOnly  bool     // the request must not modify the session
+	request   *http.Request
+	cookies   []string // the Cookie header on arrival; the handler may modify the request's
+	mw        *Middleware
+	writer    *responseWriter
+	tenantErr error       // why the tenant is unknown; manager is then not the request's
+	late      atomic.Bool // the handler tried to modify the session after the response started
 
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu      sync.Mutex
@@ -86,15 +86,6 @@ func FromContext(ctx context.Context) *Current {
 var warnNoMiddleware = sync.OnceFunc(func() {
 	slog.Warn("klatch: session.From called outside the session middleware; changes will not be saved")
 })
-
-// Tenant returns the name of the request's tenant.
-func (c *Current) Tenant() string {
-	if c.manager == nil {
-		return ""
-	}
-	name, _, _ := strings.Cut(c.manager.tenant, "~") // strip the suffix; see proto.Tenant.Space
-	return name
-}
 
 // ID returns the session ID used by [Manager] and the HTTP API, or "" if the session has not been saved. The ID is not
 // a credential and differs from the cookie value. It changes on login.

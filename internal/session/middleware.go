@@ -33,6 +33,9 @@ type MiddlewareOptions struct {
 	// OnPlainHTTP is called when SecureAuto sends a non-Secure cookie to a non-loopback client.
 	OnPlainHTTP func(*http.Request)
 
+	// OnInvalid is called when a handler tries to store a value that cannot be encoded, in case it ignores the error.
+	OnInvalid func(*http.Request, error)
+
 	// OnLate is called when a handler modifies its session after the response has started. Such changes are not saved.
 	// It is called at most once per request, on the goroutine that made the change, possibly long after the handler has
 	// returned.
@@ -94,10 +97,22 @@ func (mw *Middleware) Serve(m *Manager, next http.Handler, w http.ResponseWriter
 		mw.serveAgain(outer, next, w, r)
 		return
 	}
+	mw.serve(m, nil, next, w, r)
+}
+
+// ServeWithoutTenant is like Serve for a request whose tenant could not be determined. Its session fails to load with
+// err, so only a handler that does not use it succeeds. m supplies the settings.
+func (mw *Middleware) ServeWithoutTenant(
+	m *Manager, err error, next http.Handler, w http.ResponseWriter, r *http.Request,
+) {
+	mw.serve(m, err, next, w, r)
+}
+
+func (mw *Middleware) serve(m *Manager, tenantErr error, next http.Handler, w http.ResponseWriter, r *http.Request) {
 	e := &exchange{Context: r.Context()}
 	e.current = Current{
 		manager: m, readOnly: mw.ReadOnly(r), request: r, cookies: r.Header["Cookie"], mw: mw,
-		writer: &e.writer, spare: &e.session,
+		writer: &e.writer, spare: &e.session, tenantErr: tenantErr,
 	}
 	if err := e.current.arrive(); err != nil {
 		e.current.fail(w, err)

@@ -96,11 +96,19 @@ func (s *Session) Keys() []string {
 
 // Set stores value as JSON. It returns ErrInvalid if encoding/json cannot marshal it.
 func (c *Current) Set(name string, value any) error {
-	encoded, err := Encode(name, value)
+	encoded, err := c.encode(name, value)
 	if err != nil {
 		return err
 	}
 	return c.edit(func(s *Session) { s.Set(name, encoded) })
+}
+
+func (c *Current) encode(name string, value any) (Value, error) {
+	encoded, err := Encode(name, value)
+	if err != nil && c.mw != nil && c.mw.OnInvalid != nil {
+		c.mw.OnInvalid(c.request, err)
+	}
+	return encoded, err
 }
 
 // Delete removes a value. It does nothing if the value is missing.
@@ -120,7 +128,7 @@ func (c *Current) Add(name string, n int) int {
 // Append appends item to a list, which can be read with [Get]. As with Add, concurrent appends are never lost. A value
 // that is not a list is replaced.
 func (c *Current) Append(name string, item any) error {
-	encoded, err := Encode(name, item)
+	encoded, err := c.encode(name, item)
 	if err != nil {
 		return err
 	}

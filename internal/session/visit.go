@@ -36,7 +36,10 @@ func (c *Current) Load(ctx context.Context) error {
 func (c *Current) arrive() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.cookies) == 0 {
+	if c.tenantErr != nil && c.mw.exclusive(c.manager, c.request, c.readOnly) {
+		return c.tenantErr
+	}
+	if c.tenantErr != nil || len(c.cookies) == 0 {
 		c.spare = nil
 		return nil
 	}
@@ -66,7 +69,7 @@ func (c *Current) access(ctx context.Context) {
 	if c.used {
 		return
 	}
-	c.used, c.active = true, true
+	c.used, c.active, c.loadErr = true, true, c.tenantErr
 	if c.spare != nil {
 		s, outdated, err := c.load(ctx, c.spare, false)
 		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
@@ -109,6 +112,19 @@ func (c *Current) attach(s *Session, outdated bool) {
 		c.lease = s.lease
 		c.watchUpload(c.request)
 	}
+}
+
+// Tenant returns the name of the request's tenant.
+func (c *Current) Tenant() string {
+	if c.manager == nil {
+		return ""
+	}
+	if c.tenantErr != nil {
+		c.use() // fails the request, whose response depends on the tenant
+		return ""
+	}
+	name, _, _ := strings.Cut(c.manager.tenant, "~") // strip the suffix; see proto.Tenant.Space
+	return name
 }
 
 // context returns the request's context.

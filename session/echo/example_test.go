@@ -1,6 +1,7 @@
 package klatchecho_test
 
 import (
+	"cmp"
 	"fmt"
 	"log"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"github.com/labstack/echo/v5"
 
 	"klatch"
+	"klatch/session"
 	klatchecho "klatch/session/echo"
 )
 
@@ -42,4 +44,30 @@ func ExampleMiddleware() {
 	// 200
 	// 200
 	// 429
+}
+
+// Echo's error handler can also render the errors of the session middleware.
+func ExampleMiddleware_errorPage() {
+	config := klatch.Config{Store: "memory:", Settings: map[string]string{"session.read-only": "/"}}
+	e := echo.New()
+	e.HTTPErrorHandler = func(c *echo.Context, err error) {
+		if response, _ := echo.UnwrapResponse(c.Response()); response == nil || !response.Committed {
+			_ = c.String(cmp.Or(echo.StatusCode(err), http.StatusInternalServerError), "Sorry!")
+		}
+	}
+	config.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
+		e.HTTPErrorHandler(e.NewContext(r, w), echo.NewHTTPError(session.Status(err), "").Wrap(err))
+	}
+	node, err := klatch.Open(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	e.Use(klatchecho.Middleware(node))
+	e.GET("/", func(c *echo.Context) error { return c.JSON(http.StatusOK, klatchecho.From(c).Add("visits", 1)) })
+
+	response := httptest.NewRecorder()
+	e.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/", nil))
+	fmt.Println(response.Code, response.Body)
+	// Output: 403 Sorry!
 }
