@@ -35,11 +35,14 @@ type CacheOptions[K comparable, V any] struct {
 	// load continues. The default is three seconds.
 	SoftTimeout time.Duration
 	// LoadTimeout limits each call of load or LoadMany, and separately its wait for MaxLoads. The load then fails with
-	// [context.DeadlineExceeded], even if the function ignores its context. The default is ten seconds.
+	// [context.DeadlineExceeded], even if the function ignores its context. The keys of a GetMany keep waiting as long
+	// as one of its calls succeeds within each LoadTimeout. If a load for another node fails or times out, that node
+	// tries the load itself. The default is ten seconds.
 	LoadTimeout time.Duration
 	// OnError, if set, is called for each key whose load fails, panics or times out, even if readers get a stale value
-	// instead. [ErrNotFound] is not a failure. OnError runs on the node that made the load, possibly concurrently, and
-	// should return quickly. Failures are also logged, at most three times a minute.
+	// instead. [ErrNotFound] is not a failure. Failures of Marshal and Unmarshal are reported too. OnError runs in the
+	// background on the node where the failure occurred, possibly concurrently, and may use the cache. While 1024 calls
+	// have not returned, further ones are skipped. Failures are also logged, at most three times a minute.
 	OnError func(key K, err error)
 
 	// Marshal and Unmarshal encode the values that nodes exchange. Marshal receives a V and Unmarshal a *V. Set both or
@@ -58,7 +61,8 @@ type CacheOptions[K comparable, V any] struct {
 	MaxEntries int
 	// Weigher, if set, returns the memory in bytes that a key and its value reference. By default the cache reads
 	// everything that they reference, exported or not, except the unexported contents of structs with a lock, an atomic
-	// or a channel. Set Weigher if values keep their data there, or reference other data that is being modified.
+	// or a channel. Set Weigher if values keep their data there, reference other data that is being modified, or share
+	// large data, which would otherwise be read and counted for each of them.
 	Weigher func(key K, value V) int
 }
 
@@ -69,7 +73,7 @@ type CacheStats struct {
 	Stale  uint64 // hits and misses that returned a value past its TTL
 
 	Loads      uint64 // calls of load and LoadMany, including refreshes and loads for other nodes
-	LoadErrors uint64 // keys whose load failed; see [CacheOptions.OnError]
+	LoadErrors uint64 // keys whose load or codec failed; see [CacheOptions.OnError]
 
 	Evictions uint64 // entries removed to stay within MaxBytes and MaxEntries
 	Entries   uint64 // including expired and invalidated ones that have not been replaced or evicted

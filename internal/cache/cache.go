@@ -86,6 +86,8 @@ type Cache[K comparable, V any] struct {
 
 	slots     chan struct{} // has an element for each call that counts toward MaxLoads
 	abandoned chan struct{} // has an element for each call that has outlived LoadTimeout
+	reporting chan struct{} // has an element for each goroutine that calls OnError
+	stalled   atomic.Bool   // the latest load timed out, so peers should not depend on this node
 
 	// serial numbers the flights and the calls of Set in the order in which they begin.
 	serial atomic.Uint64
@@ -115,7 +117,8 @@ func New[K comparable, V any](
 		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,
 		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, stats: new(counters),
 		slots: make(chan struct{}, opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
-		flights: map[K][]*flight[V]{},
+		reporting: make(chan struct{}, maxReporting), flights: map[K][]*flight[V]{},
+		sizes: sizer{limit: opts.MaxBytes},
 	}
 	c.values = c.newValues()
 	if !hub.add(name, c) {

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch/internal/sys/clock"
 )
@@ -24,49 +21,66 @@ const (
 var (
 	errTimeout = fmt.Errorf("cache load exceeded LoadTimeout: %w", context.DeadlineExceeded)
 	errNoSlot  = fmt.Errorf("MaxLoads other loads are running: %w", errTimeout)
-	errPanic   = errors.New("cache callback panicked")
-	errGoexit  = errors.New("cache callback called runtime.Goexit")
 )
 
-// loadLocal starts the calls for keys as slots become free.
+// loadLocal starts the calls for keys as slots become free. It gives up on the remaining keys when none of its calls
+// has succeeded for LoadTimeout.
 func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 	if len(keys) == 0 {
 		return
 	}
-	queued, cancel := j.withTimeout(ctx, j.opts.LoadTimeout, errNoSlot)
-	defer cancel()
-	queued = j.whileWanted(queued, keys)
-	size := 1
-	if j.opts.LoadMany != nil {
-		size = maxBatch
+	queued, cancel := context.WithCancelCause(j.hub.life)
+	defer cancel(nil)
+	timeout := time.AfterFunc(j.opts.LoadTimeout, func() { cancel(errNoSlot) })
+	defer timeout.Stop()
+	wanted := j.whileWanted(queued, keys)
+	succeeded := func() {
+		if queued.Err() == nil {
+			timeout.Reset(j.opts.LoadTimeout)
+		}
 	}
-	for batch := range slices.Chunk(keys, size) {
+	for len(keys) > 0 {
+		size := 1
+		if j.opts.LoadMany != nil {
+			size = min(len(keys), maxBatch)
+		}
 		select {
 		case j.slots <- struct{}{}:
-			go j.call(ctx, batch)
-		case <-queued.Done():
-			j.conclude(batch, j.failures(batch, time.Now(), context.Cause(queued)))
+			go j.call(ctx, keys[:size], succeeded)
+			keys = keys[size:]
+		case <-wanted.Done():
+			j.conclude(keys, j.failures(keys, time.Now(), context.Cause(wanted)))
+			return
 		}
 	}
 }
 
 // call loads keys and finishes their flights within LoadTimeout. It takes over a slot, and holds it until the load
 // function returns or is abandoned.
-func (j *job[K, V]) call(ctx context.Context, keys []K) {
-	var running <-chan error
-	if keys = j.claim(keys); len(keys) > 0 {
-		var results []*entry[V]
-		results, running = j.supervise(ctx, keys)
-		j.conclude(keys, results)
+func (j *job[K, V]) call(ctx context.Context, keys []K, succeeded func()) {
+	held := j.slots
+	defer func() { <-held }()
+	if keys = j.claim(keys); len(keys) == 0 {
+		return
 	}
-	if running != nil {
-		select {
-		case <-running:
-		case j.abandoned <- struct{}{}:
-			defer func() { <-running; <-j.abandoned }()
-		}
+	results, running := j.supervise(ctx, keys)
+	if !results[0].failed() {
+		succeeded()
 	}
-	<-j.slots
+	if j.conclude(keys, results); running == nil {
+		return
+	}
+	var err error
+	select {
+	case err = <-running:
+	case j.abandoned <- struct{}{}:
+		<-j.slots
+		held = j.abandoned
+		err = <-running
+	}
+	if crashed(err) {
+		j.report("load", keys, slices.Repeat([]error{err}, len(keys)))
+	}
 }
 
 // claim returns the keys whose flights still need a result, and marks them as calling.
@@ -107,7 +121,7 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 		if running = nil; err == nil {
 			return results, nil
 		}
-		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && !crashed(err) {
 			err = errTimeout // drivers report the end of a context in their own words
 		}
 	case <-ctx.Done():
@@ -152,65 +166,28 @@ func (j *job[K, V]) failures(keys []K, began time.Time, err error) (results []*e
 	return results
 }
 
-// conclude finishes the flights of one call and reports its failures. It ignores the failures of canceled work.
+// conclude finishes the flights of one call and reports its failures. Of canceled work, it reports only crashes.
 func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
-	var failed []int
+	var failed []K
+	var errs []error
 	for i, e := range results {
-		if j.noEpoch {
+		if j.noEpoch || errors.Is(e.err, errNoSlot) { // the latter says nothing about the key
 			e.expires = 0
 		} else if e.err != nil && e.ttl > 0 { // measure ErrorTTL from now; a timeout may have outlasted it
 			e.ttl += min(e.age(), maxLoadTimeout)
 			e.refresh, e.expires = e.ttl, e.ttl
 		}
-		if e.failed() && !j.own[keys[i]].finished() && j.hub.life.Err() == nil {
-			failed = append(failed, i)
+		wanted := !j.own[keys[i]].finished() && j.hub.life.Err() == nil
+		if wanted {
+			j.stalled.Store(errors.Is(e.err, context.DeadlineExceeded))
+		}
+		if wanted && e.failed() || crashed(e.err) {
+			failed, errs = append(failed, keys[i]), append(errs, e.err)
 		}
 	}
-	if len(failed) > 0 {
-		j.stats.loadErrors.Add(uint64(len(failed)))
-		j.log("load", results[failed[0]].err, zap.Int("keys", len(failed)))
-	}
+	j.record("load", errs) // before the readers wake up
 	for i, key := range keys {
 		j.finish(key, results[i])
 	}
-	if j.opts.OnError == nil {
-		return
-	}
-	for _, i := range failed { // after finish, so that OnError may use the cache
-		if err := <-isolate(func() error { j.opts.OnError(keys[i], results[i].err); return nil }); err != nil {
-			j.log("OnError", err)
-		}
-	}
-}
-
-// log logs the failure of a callback. The hub limits the rate of each message, so a panic has its own. Keys are not
-// logged, because they may be secrets.
-func (c *Cache[K, V]) log(callback string, err error, fields ...zap.Field) {
-	if fields = append(fields, zap.Error(err)); errors.Is(err, errPanic) {
-		c.hub.logger.Error(fmt.Sprintf("cache %s: %s panicked", c.name, callback), fields...)
-	} else {
-		c.hub.logger.Warn(fmt.Sprintf("cache %s: %s failed", c.name, callback), fields...)
-	}
-}
-
-// guard converts a panic in application code into an error. The call runs on behalf of many readers, so no single one
-// could recover it.
-func guard(call func() error) (err error) {
-	defer func() {
-		if reason := recover(); reason != nil {
-			err = fmt.Errorf("%w: %v\n%s", errPanic, reason, debug.Stack())
-		}
-	}()
-	return call()
-}
-
-// isolate is like guard, but runs call in a new goroutine, and so also survives runtime.Goexit.
-func isolate(call func() error) <-chan error {
-	done := make(chan error, 1)
-	go func() {
-		err := errGoexit
-		defer func() { done <- err }()
-		err = guard(call)
-	}()
-	return done
+	j.notify(failed, errs) // afterwards, so that OnError finds the outcome in the cache
 }

@@ -5,12 +5,15 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io/fs"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/sys/clock"
 )
 
 func TestFailedRefreshIsReported(t *testing.T) {
@@ -22,6 +25,8 @@ func TestFailedRefreshIsReported(t *testing.T) {
 		"panic":     {func(context.Context) error { panic("no such table") }, errPanic},
 		"Goexit":    {func(context.Context) error { runtime.Goexit(); return nil }, errGoexit},
 		"timeout":   {func(ctx context.Context) error { <-ctx.Done(); return sql.ErrConnDone }, errTimeout},
+		"typed nil": {func(context.Context) error { return (*fs.PathError)(nil) }, errPanic},
+		"wraps nil": {func(context.Context) error { return fmt.Errorf("%w", (*fs.PathError)(nil)) }, errPanic},
 		"not found": {func(context.Context) error { return fmt.Errorf("row: %w", ErrNotFound) }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -184,4 +189,88 @@ func TestAbandonedCallsAreBounded(t *testing.T) {
 			t.Errorf("%d slots and %d abandoned calls remain, want none", len(cache.slots), len(cache.abandoned))
 		}
 	})
+}
+
+func TestBlockedOnErrorHoldsUpNoLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reports gauge
+		var cache *Cache[int, int]
+		cache = newCaches(newHubs(t, 1), func(_ context.Context, key int) (int, error) {
+			if key < 0 {
+				return 1, nil
+			}
+			return 0, sql.ErrConnDone
+		}, Options[int, int]{MaxLoads: 1, OnError: func(key int, _ error) {
+			if got, took, err := getWithin(t, cache, -1-key, time.Second); got != 1 || took > 0 {
+				t.Errorf("Get() in OnError = %d, %v after %v, want 1 at once", got, err, took)
+			}
+			defer reports.enter()()
+			<-t.Context().Done()
+		}})[0]
+		const keys = maxReporting + 10
+		for key := range keys {
+			if _, _, err := getWithin(t, cache, key, time.Second); !errors.Is(err, sql.ErrConnDone) {
+				t.Fatalf("Get(%d) = %v, want ErrConnDone", key, err)
+			}
+		}
+		if now, _, _ := reports.read(); now != maxReporting || cache.Stats().LoadErrors != keys {
+			t.Errorf("%d calls of OnError, %+v, want %d and %d errors", now, cache.Stats(), maxReporting, keys)
+		}
+	})
+}
+
+func TestGetManyMayOutlastLoadTimeout(t *testing.T) {
+	for nodes := 1; nodes <= 2; nodes++ {
+		synctest.Test(t, func(t *testing.T) {
+			var loads gauge
+			cache := newCaches(newHubs(t, nodes), func(ctx context.Context, key int) (int, error) {
+				defer loads.enter()()
+				return key, clock.Sleep(ctx, 997*time.Millisecond)
+			}, Options[int, int]{MaxLoads: 2})[0]
+			got, err := cache.GetMany(t.Context(), sequence(200))
+			if _, _, total := loads.read(); len(got) != 200 || total != 200 {
+				t.Errorf("%d nodes: %d values after %d loads, want 200 of each: %.99v", nodes, len(got), total, err)
+			}
+		})
+	}
+}
+
+func TestWaitForASlotIsBoundedAndNotCached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		cache := newCaches(newHubs(t, 1), func(ctx context.Context, key int) (int, error) {
+			return key, clock.Sleep(ctx, time.Until(began.Add(time.Minute)))
+		}, Options[int, int]{MaxLoads: 1, ErrorTTL: time.Hour})[0]
+		_, err := cache.GetMany(t.Context(), sequence(100))
+		if took := time.Since(began); !errors.Is(err, errNoSlot) || took > 20*time.Second {
+			t.Errorf("GetMany() = %.99v after %v, want errNoSlot within 20s", err, took)
+		}
+		time.Sleep(time.Minute)
+		if got, err := cache.Get(t.Context(), 99); got != 99 {
+			t.Errorf("Get() after the outage = %d, %v, want 99", got, err)
+		}
+	})
+}
+
+func TestLatePanicIsReported(t *testing.T) {
+	for _, delay := range []time.Duration{2 * time.Second, time.Minute} { // before and after LoadTimeout
+		synctest.Test(t, func(t *testing.T) {
+			var panics atomic.Int64
+			cache := newCaches(newHubs(t, 1), func(context.Context, int) (int, error) {
+				time.Sleep(delay)
+				panic("late")
+			}, Options[int, int]{OnError: func(_ int, err error) {
+				if errors.Is(err, errPanic) {
+					panics.Add(1)
+				}
+			}})[0]
+			_, _, _ = getWithin(t, cache, 0, time.Second)
+			if err := cache.Set(t.Context(), 0, 1); err != nil { // finishes the flight
+				t.Error(err)
+			}
+			if time.Sleep(time.Hour); panics.Load() != 1 || cache.Stats().LoadErrors != 1 {
+				t.Errorf("after %v: %d panics reported, %+v, want 1", delay, panics.Load(), cache.Stats())
+			}
+		})
+	}
 }

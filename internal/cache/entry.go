@@ -102,12 +102,11 @@ func (c *Cache[K, V]) complete(key K, e *entry[V], refreshAt float64) {
 		e.value, e.scopes = none, append(e.scopes, errorScope)
 		// Older purge generations are not retained.
 		e.ttl = min(max(c.opts.ErrorTTL, 0), purge.DefaultLifetime-maxLoadTimeout)
-		e.refresh, e.size = e.ttl, 0
-		if e.ttl > 0 {
-			_ = guard(func() error { // the entry is an error already
-				e.size = c.sizes.referenced(&key) + len(e.err.Error())
-				return nil
-			})
+		e.refresh, e.size = e.ttl, len(e.err.Error())
+		if e.ttl > 0 && c.opts.Weigher == nil {
+			e.size += c.sizes.referenced(&key)
+		} else { // Weigher needs a value
+			e.size += c.sizes.immutable(&key)
 		}
 	}
 	e.expires = e.ttl

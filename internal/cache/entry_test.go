@@ -118,3 +118,18 @@ func TestTTLForSetsTheTTLOnAllNodes(t *testing.T) {
 		}
 	})
 }
+
+func TestCachedErrorLeavesKeyPointersToWeigher(t *testing.T) {
+	type key struct {
+		name string
+		live *[1 << 20]byte
+	}
+	synctest.Test(t, func(t *testing.T) {
+		cache := New(newHubs(t, 1)[0], "test", func(context.Context, key) (int, error) { return 0, ErrNotFound },
+			Options[key, int]{ErrorTTL: time.Hour, Weigher: func(key, int) int { return 0 }})
+		_, err := cache.Get(t.Context(), key{strings.Repeat("x", 1000), new([1 << 20]byte)})
+		if bytes := cache.Stats().Bytes; !errors.Is(err, ErrNotFound) || bytes < 1000 || bytes > 2000 {
+			t.Errorf("Get() = %v, and takes %d bytes, want ErrNotFound and little more than the name", err, bytes)
+		}
+	})
+}

@@ -76,8 +76,11 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results [
 	for i, load := range c.begin(ctx, keys, need) {
 		switch found := c.wait(ctx, keys[i], load, need); {
 		case found == nil:
-			c.leave(keys[i], load)
-			err = context.Cause(ctx)
+			if err = context.Cause(ctx); errors.Is(err, errPending) { // keep the flight for the peer's next request
+				time.AfterFunc(hintTimeout, func() { c.leave(keys[i], load) })
+			} else {
+				c.leave(keys[i], load)
+			}
 		case load.serial > arrived || need.after > 0 || c.valid(ctx, found):
 			results[i] = found
 		default:

@@ -151,12 +151,18 @@ func forEachPair(t *testing.T, test func(t *testing.T, first, second *Cache[int,
 
 func TestHungLoadEndsAtLoadTimeout(t *testing.T) {
 	forEachPair(t, func(t *testing.T, first, second *Cache[int, int64], key int) {
-		_, took, err := getWithin(t, first, key, time.Hour)
-		if !errors.Is(err, context.DeadlineExceeded) || took != 10*time.Second {
-			t.Errorf("Get() = %v after %v, want DeadlineExceeded after 10s", err, took)
+		want, wantErr, next := int64(0), context.DeadlineExceeded, int64(2)
+		if first.hub.self != "0" { // it takes over from the owner
+			if want, wantErr = 2, nil; second != first {
+				next = 3
+			}
 		}
-		if got, took, err := getWithin(t, second, key, time.Hour); got != 2 || took > 0 {
-			t.Errorf("next Get() = %d, %v after %v, want 2 at once", got, err, took)
+		got, took, err := getWithin(t, first, key, time.Hour)
+		if got != want || !errors.Is(err, wantErr) || took != 10*time.Second {
+			t.Errorf("Get() = %d, %v after %v, want %d, %v after 10s", got, err, took, want, wantErr)
+		}
+		if got, took, err := getWithin(t, second, key, time.Hour); got != next || took > 0 {
+			t.Errorf("next Get() = %d, %v after %v, want %d at once", got, err, took, next)
 		}
 	})
 }

@@ -59,7 +59,7 @@ func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
 		scope := keyScope(key)
 		c.purges.Track(c.space, scope)
 		_, viewErr := c.purges.View(ctx, c.space)
-		receipt, err := c.purges.Purge(ctx, c.space, scope)
+		receipt, err := c.purges.PurgeWait(ctx, c.space, scope)
 		switch {
 		case err != nil:
 			return nil, err
@@ -109,7 +109,7 @@ func (c *Cache[K, V]) change(
 // purge purges any number of scopes. It returns the sorted names of the nodes that have not confirmed in time.
 func (c *Cache[K, V]) purge(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
 	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
-		receipt, err := c.purges.Purge(ctx, c.space, chunk...)
+		receipt, err := c.purges.PurgeWait(ctx, c.space, chunk...)
 		if err != nil {
 			return nil, err
 		}

@@ -135,7 +135,7 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 	})
 }
 
-func changeAtRandom(ctx context.Context, c *Cache[int, int64], key int, value int64) error {
+func changeAtRandom[V any](ctx context.Context, c *Cache[int, V], key int, value V) error {
 	switch rand.N(8) {
 	case 0:
 		return c.InvalidateAll(ctx)
@@ -145,4 +145,24 @@ func changeAtRandom(ctx context.Context, c *Cache[int, int64], key int, value in
 		return c.Invalidate(ctx, []int{key})
 	}
 	return c.Set(ctx, key, value)
+}
+
+func TestChangesWaitForRoomInThePurgeQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newCluster(t, 1)
+		nodes.store.Inject(fake.Put, fake.Delay(10*time.Millisecond))
+		cache := newCaches(nodes.hubs, double, Options[int, int]{})[0]
+		var changing sync.WaitGroup
+		var failures atomic.Int64
+		for key := range 2500 {
+			changing.Go(func() {
+				if changeAtRandom(t.Context(), cache, key%10, 0) != nil {
+					failures.Add(1)
+				}
+			})
+		}
+		if changing.Wait(); failures.Load() > 0 {
+			t.Errorf("%d changes failed, want none", failures.Load())
+		}
+	})
 }

@@ -80,17 +80,30 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 	delete(byOwner, j.hub.self)
 	for node, keys := range byOwner {
 		for batch := range slices.Chunk(keys, maxBatch) {
-			go func() {
-				if missing, err := j.loadRemote(ctx, node, batch); err == nil {
-					j.loadLocal(ctx, missing)
-				} else {
-					others := slices.DeleteFunc(slices.Clone(nodes), func(other string) bool { return other == node })
-					j.dispatch(ctx, others, batch)
-				}
-			}()
+			go j.loadRemote(ctx, nodes, node, batch)
 		}
 	}
 	j.loadLocal(ctx, local)
+}
+
+// loadRemote gets values from their owner. So that a slow key does not hold up the others, the owner replies with what
+// it has after a wait, which doubles with each request for the rest.
+func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string, keys []K) {
+	for wait, again := firstWait, j.again; len(keys) > 0; wait, again = min(2*wait, j.opts.LoadTimeout), false {
+		req := j.request(keys...)
+		if req.Refresh, req.Again = j.refresh, again; len(keys) > 1 {
+			req.Wait = wait
+		}
+		missing, pending, err := j.fetch(ctx, owner, req, keys)
+		if err != nil {
+			j.dispatch(ctx, slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == owner }), keys)
+			return
+		}
+		if len(missing) > 0 {
+			go j.loadLocal(ctx, missing)
+		}
+		keys = pending
+	}
 }
 
 // withTimeout returns a context that ends after the timeout with the given cause, or when the hub closes.

@@ -28,7 +28,12 @@ const (
 	maxReplyBytes = 200 << 10
 	// hintTimeout bounds the calls of leaveMethod and pullMethod, which correctness does not depend on.
 	hintTimeout = time.Second
+	// firstWait is the Wait of the first request for a batch of keys. It also limits the wait for a stalled owner.
+	firstWait = 100 * time.Millisecond
 )
+
+// errPending ends the wait for the loads of a peer's request, but not the loads.
+var errPending = errors.New("the reply is due")
 
 type loadRequest struct {
 	Name           string // cache name
@@ -37,6 +42,8 @@ type loadRequest struct {
 	From           string // the calling node
 	ID             uint64 // random
 	Refresh, Again bool   // see want
+
+	Wait time.Duration // if positive, when to reply even if some keys are still being loaded
 }
 
 type loadReply struct {
@@ -59,7 +66,7 @@ const (
 	kindUnknown valueKind = iota // the caller must load the value itself
 	kindAbsent                   // the key does not exist
 	kindPresent
-	kindTimeout // the load timed out; repeating it would double the wait
+	kindPending // the key is still being loaded; the caller should ask again
 )
 
 // request returns a request for keys, which owner has assigned to a peer.
@@ -86,22 +93,23 @@ func (c *Cache[K, V]) keysOf(req loadRequest) []K {
 	return keys
 }
 
-// loadRemote gets values from a peer. It returns the keys that this node must load itself, because the peer could not
-// load them or they were invalidated meanwhile.
-func (j *job[K, V]) loadRemote(ctx context.Context, node string, keys []K) (missing []K, err error) {
+// fetch sends the request for keys to a peer. It returns the keys that this node must load itself, because the peer
+// could not load them or they were invalidated meanwhile, and those that the peer is still loading.
+func (j *job[K, V]) fetch(
+	ctx context.Context, node string, req loadRequest, keys []K,
+) (missing, pending []K, _ error) {
 	ctx, span := j.startSpan(ctx, "fetch cache entries from a peer")
 	defer span.End()
 	// The peer may wait for a slot and then for the load function.
 	ctx, cancel := j.withTimeout(ctx, 2*j.opts.LoadTimeout+loadMethod.AckTimeout, nil)
 	defer cancel()
-	req, sent, wanted := j.request(keys...), time.Now(), j.whileWanted(ctx, keys)
-	req.Refresh, req.Again = j.refresh, j.again
+	sent, wanted := time.Now(), j.whileWanted(ctx, keys)
 	reply, err := cluster.Call(wanted, j.hub.peers, node, loadMethod, req)
 	if err != nil {
 		if span.Fail(err); wanted.Err() != nil && ctx.Err() == nil {
 			hint(ctx, j.hub, node, leaveMethod, req.ID)
 		}
-		return nil, err
+		return nil, nil, err
 	}
 	measured := sent.Add(min(reply.Took, time.Since(sent))) // the peer measured the ages no earlier than this
 	epoch := j.epoch
@@ -109,22 +117,41 @@ func (j *job[K, V]) loadRemote(ctx context.Context, node string, keys []K) (miss
 		epoch, _ = j.purges.Current(ctx, j.space) // on failure, zero makes the values older than they are
 	}
 	results := make([]*entry[V], len(keys))
-	if err := <-isolate(func() error {
-		for i := range min(len(keys), len(reply.Values)) {
-			results[i] = j.decode(keys[i], reply.Values[i], measured, epoch)
-		}
-		return nil
-	}); err != nil {
-		j.log("Unmarshal", err)
-	}
+	j.runCodec("Unmarshal", keys[:min(len(keys), len(reply.Values))], func(i int) (err error) {
+		results[i], err = j.decode(keys[i], reply.Values[i], measured, epoch)
+		return err
+	})
 	for i, key := range keys {
-		if results[i] == nil {
-			missing = append(missing, key)
-		} else {
+		switch {
+		case results[i] != nil:
 			j.finish(key, results[i])
+		case i < len(reply.Values) && reply.Values[i].Kind == kindPending:
+			pending = append(pending, key)
+		default:
+			missing = append(missing, key)
 		}
 	}
-	return missing, nil
+	return missing, pending, nil
+}
+
+// runCodec calls code with the index of each key, and reports its failures.
+func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error) {
+	var failed []K
+	var errs []error
+	for i := 0; i < len(keys); i++ {
+		err := <-isolate(func() error { // one goroutine for all keys up to the next failure
+			for ; i < len(keys); i++ {
+				if err := code(i); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			failed, errs = append(failed, keys[i]), append(errs, err)
+		}
+	}
+	c.report(callback, failed, errs)
 }
 
 // hint calls a method, best effort.
@@ -136,23 +163,21 @@ func hint[Req any](ctx context.Context, h *Hub, node string, method cluster.Meth
 
 // decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to
 // the given one, which this node has seen in the store.
-func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch uint64) *entry[V] {
+func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch uint64) (*entry[V], error) {
 	e := &entry[V]{result: result[V]{epoch: min(epoch, remote.Epoch), asOf: clock.At(measured.Add(-remote.Age))}}
 	switch remote.Kind {
 	case kindAbsent:
 		e.err = ErrNotFound
-	case kindTimeout:
-		e.err = errTimeout
 	case kindPresent:
-		if j.opts.Unmarshal(remote.Data, &e.value) != nil {
-			return nil
+		if err := j.opts.Unmarshal(remote.Data, &e.value); err != nil {
+			return nil, err
 		}
 	default:
-		return nil
+		return nil, nil
 	}
 	if j.complete(key, e, refreshPoint()); remote.Kind == kindPresent {
 		if e.err != nil {
-			return nil // a callback has panicked, which the local load will report
+			return nil, nil // a callback has panicked, which the local load will report
 		}
 		if j.opts.TTLFor != nil && remote.TTL > 0 { // its result may depend on the time of the call
 			e.ttl = min(remote.TTL, j.maxTTL())
@@ -162,19 +187,24 @@ func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch ui
 			e.refresh = remote.Refresh
 		}
 		if remote.Age >= e.expires || j.refresh && remote.Age >= e.refresh {
-			return nil
+			return nil, nil
 		}
 	}
 	if !j.alive(e) {
-		return nil
+		return nil, nil
 	}
-	return e
+	return e, nil
 }
 
-// serve handles loadMethod.
+// serve handles loadMethod. A stalled node leaves slow keys to the caller, whose database connection may be healthy. It
+// still loads them too, and so notices when it has recovered.
 func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, error) {
 	keys, arrived := c.keysOf(req), time.Now()
 	found := make([]*entry[V], len(keys))
+	wait, unfinished := req.Wait, kindPending
+	if c.stalled.Load() {
+		wait, unfinished = firstWait, kindUnknown
+	}
 	var missing []K
 	for i, key := range keys {
 		if e := c.inMemory(ctx, key, clock.At(arrived)); e == nil || req.Refresh && e.age() >= e.refresh {
@@ -191,8 +221,13 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 		if err := cluster.Detach(ctx); err != nil {
 			return loadReply{}, err
 		}
+		if wait > 0 {
+			var stop func()
+			ctx, stop = context.WithTimeoutCause(ctx, wait, errPending)
+			defer stop()
+		}
 		loaded, err := c.await(ctx, missing, want{refresh: req.Refresh, again: req.Again, node: c.hub.self})
-		if err != nil {
+		if err != nil && !errors.Is(err, errPending) {
 			return loadReply{}, nil
 		}
 		for i := range found {
@@ -201,32 +236,32 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 			}
 		}
 	}
-	return c.reply(found, arrived), nil
+	return c.reply(keys, found, unfinished, arrived), nil
 }
 
-// reply encodes entries for a peer request received at arrived.
-func (c *Cache[K, V]) reply(entries []*entry[V], arrived time.Time) loadReply {
-	reply := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}
-	if err := <-isolate(func() error {
-		size := 0
-		for i, e := range entries {
-			v := &reply.Values[i]
-			switch *v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh}); {
-			case errors.Is(e.err, ErrNotFound):
-				v.Kind = kindAbsent
-			case errors.Is(e.err, errTimeout):
-				v.Kind = kindTimeout
-			case e.err == nil && c.shares && size <= maxReplyBytes:
-				packed, err := c.opts.Marshal(e.value)
-				if size += len(packed); err == nil && size <= maxReplyBytes {
-					v.Kind, v.Data = kindPresent, packed
-				}
+// reply encodes entries for a peer request received at arrived. Those that are nil get the kind unfinished.
+func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind, arrived time.Time) loadReply {
+	reply, size := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}, 0
+	c.runCodec("Marshal", keys, func(i int) error {
+		e, v := entries[i], &reply.Values[i]
+		if e == nil {
+			v.Kind = unfinished
+			return nil
+		}
+		switch *v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh}); {
+		case errors.Is(e.err, ErrNotFound):
+			v.Kind = kindAbsent
+		case e.err == nil && c.shares && size <= maxReplyBytes:
+			packed, err := c.opts.Marshal(e.value)
+			if err != nil {
+				return err
+			}
+			if size += len(packed); size <= maxReplyBytes {
+				v.Kind, v.Data = kindPresent, packed
 			}
 		}
 		return nil
-	}); err != nil {
-		c.log("Marshal", err)
-	}
+	})
 	return reply
 }
 

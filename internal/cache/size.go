@@ -1,44 +1,29 @@
 package cache
 
 import (
-	"maps"
 	"math/bits"
 	"reflect"
 	"strings"
 	"sync"
 	"time"
 	"unsafe"
-	"weak"
 )
 
 const (
-	// sharedBytes is the size from which the sizer remembers an object in order to notice that values share it, and
-	// maxRemembered limits the number of such objects.
-	sharedBytes, maxRemembered = 4 << 10, 1024
 	// maxDepth bounds the recursion, and so the stack, for values such as linked lists.
 	maxDepth = 1000
 	// mapHeader is the approximate size of an empty map in bytes.
 	mapHeader = 48
 )
 
-// sizer estimates the memory that values reference, also through unexported fields. Those often lead to things that a
-// value does not own, such as the database handle in an ORM row, so the sizer skips two kinds of object:
+// sizer estimates the memory that values reference, also through unexported fields. It skips the unexported contents of
+// a struct with a lock, an atomic or a channel, such as the database handle in an ORM row, because they are presumably
+// being modified. Data that several values share counts for each, since any of them may be the last to keep it alive.
 //
-//   - A struct with a lock, an atomic or a channel is presumably being modified. See layout.
-//   - A large object behind an unexported field is counted, and walked, only for the first value that references it.
-//
-// The zero value is ready to use. It is safe for concurrent use.
+// It is safe for concurrent use.
 type sizer struct {
+	limit   uint64   // a walk stops once it has counted more bytes than this, which bounds its cost
 	layouts sync.Map // layout by reflect.Type
-
-	mu    sync.RWMutex // guards large
-	large map[uintptr]largeObject
-}
-
-// largeObject is an object that an earlier value has referenced.
-type largeObject struct {
-	object weak.Pointer[byte] // detects the reuse of its address
-	shared bool               // a second value has referenced it
 }
 
 // layout describes how to walk the values of a type.
@@ -49,14 +34,10 @@ type layout struct {
 }
 
 // referenced returns the number of bytes referenced by the variable that pointer points to.
-func (s *sizer) referenced(pointer any) int {
-	w := walk{sizer: s}
-	bytes := w.referenced(reflect.ValueOf(pointer).Elem(), 0)
-	for i := 0; i < len(w.postponed); i++ { // grows during the loop
-		bytes += w.referenced(w.postponed[i], 0)
-	}
-	return bytes
-}
+func (s *sizer) referenced(pointer any) int { return (&walk{sizer: s}).measure(pointer) }
+
+// immutable is like referenced, but does not follow pointers, slices and maps, whose targets might be changing.
+func (s *sizer) immutable(pointer any) int { return (&walk{sizer: s, shallow: true}).measure(pointer) }
 
 func (s *sizer) layoutOf(t reflect.Type) (l layout) {
 	if known, ok := s.layouts.Load(t); ok {
@@ -86,35 +67,11 @@ func (s *sizer) layoutOf(t reflect.Type) (l layout) {
 
 func isSync(t reflect.Type) bool { return t.PkgPath() == "sync" || t.PkgPath() == "sync/atomic" }
 
-// isShared reports whether an earlier value has referenced the object.
-func (s *sizer) isShared(object unsafe.Pointer) bool {
-	s.mu.RLock()
-	known, ok := s.large[uintptr(object)]
-	s.mu.RUnlock()
-	if ok = ok && known.object.Value() != nil; ok && !known.shared {
-		s.remember(object, true)
-	}
-	return ok
-}
-
-func (s *sizer) remember(object unsafe.Pointer, shared bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.large) >= maxRemembered {
-		maps.DeleteFunc(s.large, func(_ uintptr, o largeObject) bool { return !o.shared || o.object.Value() == nil })
-		if len(s.large) > maxRemembered/2 {
-			s.large = nil
-		}
-	}
-	if s.large == nil {
-		s.large = map[uintptr]largeObject{}
-	}
-	s.large[uintptr(object)] = largeObject{weak.Make((*byte)(object)), shared}
-}
-
 // walk measures one value.
 type walk struct {
 	*sizer
+	shallow   bool // see immutable
+	bytes     int  // counted so far
 	visited   map[reference]bool
 	postponed []reflect.Value // beyond maxDepth
 }
@@ -125,91 +82,94 @@ type reference struct {
 	typ     reflect.Type
 }
 
-// referenced returns the number of bytes referenced by v.
-func (w *walk) referenced(v reflect.Value, depth int) (bytes int) {
+func (w *walk) measure(pointer any) int {
+	w.add(reflect.ValueOf(pointer).Elem(), 0)
+	for i := 0; i < len(w.postponed); i++ { // grows during the loop
+		w.add(w.postponed[i], 0)
+	}
+	return w.bytes
+}
+
+func (w *walk) full() bool { return uint64(w.bytes) > w.limit }
+
+// add counts the bytes referenced by v.
+func (w *walk) add(v reflect.Value, depth int) {
 	if v.Kind() == reflect.String {
-		return allocated(v.Len())
+		w.bytes += allocated(v.Len())
+		return
 	}
 	l := w.layoutOf(v.Type())
-	if l.flat {
-		return 0
+	if l.flat || w.full() {
+		return
 	}
 	if depth++; depth > maxDepth {
 		w.postponed = append(w.postponed, v)
-		return 0
+		return
 	}
 	switch v.Kind() {
 	case reflect.Interface:
 		if !v.IsNil() {
-			return int(v.Elem().Type().Size()) + w.referenced(v.Elem(), depth)
+			w.bytes += int(v.Elem().Type().Size())
+			w.add(v.Elem(), depth)
 		}
 	case reflect.Array:
-		return w.elements(v, depth)
+		w.elements(v, depth)
 	case reflect.Struct:
 		// A guarded struct counts only with its exported fields, and only if exported fields lead to it.
 		for i := range v.NumField() {
 			field := v.Field(i)
 			if field.CanInterface() || !l.guarded && (!l.noCopy || v.Type().Field(i).IsExported()) {
-				bytes += w.referenced(field, depth)
+				w.add(field, depth)
 			}
 		}
 	default:
-		return w.follow(v, depth)
+		w.follow(v, depth)
 	}
-	return bytes
 }
 
-// follow is like referenced for a pointer, slice or map.
-func (w *walk) follow(v reflect.Value, depth int) (bytes int) {
+// follow is like add for a pointer, slice or map.
+func (w *walk) follow(v reflect.Value, depth int) {
 	to := reference{v.UnsafePointer(), v.Type()}
-	if to.address == nil || w.visited[to] {
-		return 0
+	if to.address == nil || w.shallow || w.visited[to] {
+		return
 	}
 	if w.visited == nil {
 		w.visited = map[reference]bool{}
 	}
 	w.visited[to] = true
-	if !v.CanInterface() && w.isShared(to.address) {
-		return 0
-	}
-	var own int // the object itself, without what it references
 	switch v.Kind() {
 	case reflect.Pointer:
-		own, bytes = allocated(int(to.typ.Elem().Size())), w.referenced(v.Elem(), depth)
+		w.bytes += allocated(int(to.typ.Elem().Size()))
+		w.add(v.Elem(), depth)
 	case reflect.Slice:
-		own, bytes = allocated(v.Cap()*int(to.typ.Elem().Size())), w.elements(v, depth)
+		w.bytes += allocated(v.Cap() * int(to.typ.Elem().Size()))
+		w.elements(v, depth)
 	default:
-		bytes = w.entries(v, depth)
+		w.entries(v, depth)
 	}
-	// An object without references may lie outside the Go heap, where weak pointers are fatal.
-	if bytes >= sharedBytes && !v.CanInterface() {
-		w.remember(to.address, false)
-	}
-	return own + bytes
 }
 
-func (w *walk) elements(v reflect.Value, depth int) (bytes int) {
+func (w *walk) elements(v reflect.Value, depth int) {
 	if !w.layoutOf(v.Type().Elem()).flat {
-		for i := range v.Len() {
-			bytes += w.referenced(v.Index(i), depth)
+		for i := 0; i < v.Len() && !w.full(); i++ {
+			w.add(v.Index(i), depth)
 		}
 	}
-	return bytes
 }
 
-// entries returns the size of a map. Its table has a power of two of slots, at least 8, and is at most 7/8 full.
-func (w *walk) entries(v reflect.Value, depth int) int {
+// entries counts a map. Its table has a power of two of slots, at least 8, and is at most 7/8 full.
+func (w *walk) entries(v reflect.Value, depth int) {
 	key, element, slots := v.Type().Key(), v.Type().Elem(), 8
 	if v.Len() > slots {
 		slots = 1 << bits.Len(uint((v.Len()*8-1)/7))
 	}
-	bytes := mapHeader + slots*int(key.Size()+element.Size()+1)
+	w.bytes += mapHeader + slots*int(key.Size()+element.Size()+1)
 	if !w.layoutOf(key).flat || !w.layoutOf(element).flat {
-		for iter := v.MapRange(); iter.Next(); {
-			bytes += w.referenced(iter.Key(), depth) + w.referenced(iter.Value(), depth)
+		for iter := v.MapRange(); !w.full() && iter.Next(); {
+			w.add(iter.Key(), depth)
+			w.add(iter.Value(), depth)
 		}
 	}
-	return bytes
 }
 
 // allocated rounds a size up to the allocator's smallest size class.

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"embed"
 	"reflect"
 	"sync"
 	"testing"
@@ -21,7 +22,7 @@ type handle struct {
 	Conns map[int][]byte
 }
 
-func sizeOf(s *sizer, value any) int { return s.referenced(&value) }
+func sizeOf(value any) int { return (&sizer{limit: 64 << 20}).referenced(&value) }
 
 func TestSizerFollowsReferences(t *testing.T) {
 	data := make([]byte, 1<<20)
@@ -44,7 +45,7 @@ func TestSizerFollowsReferences(t *testing.T) {
 		"two references":          [2][]byte{data, data},
 		"exported next to a lock": &handle{Conns: map[int][]byte{1: data}},
 	} {
-		if size := sizeOf(new(sizer), value); size < len(data) || size > len(data)+500 {
+		if size := sizeOf(value); size < len(data) || size > len(data)+500 {
 			t.Errorf("%s: size = %d, want about %d", name, size, len(data))
 		}
 	}
@@ -67,25 +68,38 @@ func TestSizerSkipsLiveObjects(t *testing.T) {
 			db.mu.Unlock()
 		}
 	})
-	if size := sizeOf(new(sizer), row); size > 100 {
+	if size := sizeOf(row); size > 100 {
 		t.Errorf("size = %d, want at most 100", size)
 	}
 }
 
-func TestSizerCountsSharedDataOnce(t *testing.T) {
-	type product struct{ catalog, own map[int]string }
-	catalog, s := map[int]string{}, new(sizer)
-	for i := range 10_000 {
-		catalog[i] = "a name"
+//go:embed cache.go
+var readOnly embed.FS
+
+func TestSizerReadsDataOutsideTheHeap(t *testing.T) {
+	if size := sizeOf(readOnly); size < 4<<10 {
+		t.Errorf("size = %d, want that of the file", size)
 	}
-	for i := range 3 * maxRemembered {
-		size := sizeOf(s, product{catalog, map[int]string{0: string(make([]byte, sharedBytes))}})
-		if size < sharedBytes || (size > 2*sharedBytes) != (i == 0) {
-			t.Fatalf("value %d: size = %d, want about %d, plus the catalog for the first", i, size, sharedBytes)
+}
+
+func TestSizerCountsSharedDataForEachValue(t *testing.T) {
+	value, s := struct{ m map[int][]byte }{map[int][]byte{0: make([]byte, 100<<10)}}, sizer{limit: 1 << 20}
+	for i := range 3 {
+		if size := s.referenced(&value); size < 100<<10 {
+			t.Errorf("walk %d: size = %d, want at least 100 KiB", i, size)
 		}
 	}
-	if len(s.large) > maxRemembered {
-		t.Errorf("%d objects remembered, want at most %d", len(s.large), maxRemembered)
+}
+
+func TestSizerStopsAtItsLimit(t *testing.T) {
+	long, wide, table := &list{}, make([]*list, 100), map[int]*list{}
+	for i := range 10_000 {
+		long, wide[i%100], table[i%50] = &list{long}, &list{wide[i%100]}, &list{table[i%50]}
+	}
+	for _, value := range []any{long, wide, table} {
+		if size := (&sizer{limit: 2000}).referenced(&value); size <= 2000 || size > 2100 {
+			t.Errorf("%T: size = %d, want just over 2000", value, size)
+		}
 	}
 }
 

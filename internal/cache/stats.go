@@ -103,7 +103,7 @@ func (h *Hub) WriteMetrics(out metrics.Writer) {
 		out.Histogram("klatch_go_cache_load_duration_seconds",
 			"Duration of the calls of a Go cache's load functions.", m.loadTimes, "cache", label)
 		out.Counter("klatch_go_cache_load_errors_total",
-			"Keys whose load failed, panicked or timed out.", m.LoadErrors, "cache", label)
+			"Keys whose load or codec failed, panicked or timed out.", m.LoadErrors, "cache", label)
 		out.Counter("klatch_go_cache_evictions_total",
 			"Entries evicted from a Go cache to stay within its limits.", m.Evictions, "cache", label)
 		out.Gauge("klatch_go_cache_entries", "Entries in a Go cache.", float64(m.Entries), "cache", label)

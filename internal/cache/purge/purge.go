@@ -52,6 +52,7 @@ type request struct {
 	change
 	forwarded bool // by a peer, which announces the purge itself
 	paced     bool
+	waits     bool // for room in the queue
 
 	outcome     outcome // set before Finish, like unconfirmed
 	unconfirmed []string
@@ -71,6 +72,11 @@ func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (
 // at most one write per paceInterval for them, after a burst. Each write serves all calls that are waiting.
 func (r *Register) PurgePaced(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
 	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}, paced: true})
+}
+
+// PurgeWait is like [Register.Purge], but waits for room in the queue. It fails with ErrBusy only if ctx ends first.
+func (r *Register) PurgeWait(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}, waits: true})
 }
 
 func (r *Register) purge(ctx context.Context, tenant string, one *request) (Receipt, error) {
@@ -103,6 +109,9 @@ func (r *Register) enqueue(ctx context.Context, t *tenant, one *request) error {
 // submit queues a request, starts the worker if the queue was idle, and waits until the request is finished.
 func (r *Register) submit(ctx context.Context, queue *batch.Queue[*request], one *request, worker func()) error {
 	idle, err := queue.Add(one)
+	if one.waits && errors.Is(err, batch.ErrFull) {
+		idle, err = queue.AddWait(ctx, one)
+	}
 	if errors.Is(err, batch.ErrFull) {
 		return ErrBusy
 	} else if err != nil {

@@ -269,7 +269,7 @@ func (r *Register) tenant(name string) *tenant {
 	defer r.mu.Unlock()
 	if t = r.tenants[name]; t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}, announced: map[string]announced{}}
-		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting})
+		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting, NotApplied: ErrBusy})
 		t.polls = batch.New[*request](batch.Options{Capacity: maxWaiting})
 		t.view.Store(&View{})
 		r.tenants[name] = t

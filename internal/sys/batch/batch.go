@@ -89,12 +89,7 @@ func New[T Item](opts Options) *Queue[T] {
 // Submit queues an item, waiting for room if necessary, and returns its result. If ctx ends first, the error wraps
 // ErrWithdrawn or ErrInFlight.
 func (q *Queue[T]) Submit(ctx context.Context, item T) error {
-	select {
-	case q.slots <- struct{}{}:
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w: %w", q.opts.NotApplied, ErrWithdrawn, ctx.Err())
-	}
-	if _, err := q.push(item); err != nil {
+	if _, err := q.AddWait(ctx, item); err != nil {
 		return err
 	}
 	r := item.request()
@@ -122,6 +117,16 @@ func (q *Queue[T]) Add(item T) (idle bool, err error) {
 		return q.push(item)
 	default:
 		return false, ErrFull
+	}
+}
+
+// AddWait is like [Queue.Add], but waits for room. If ctx ends first, the error wraps ErrWithdrawn.
+func (q *Queue[T]) AddWait(ctx context.Context, item T) (idle bool, err error) {
+	select {
+	case q.slots <- struct{}{}:
+		return q.push(item)
+	case <-ctx.Done():
+		return false, fmt.Errorf("%w: %w: %w", q.opts.NotApplied, ErrWithdrawn, ctx.Err())
 	}
 }
 
