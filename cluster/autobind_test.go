@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 )
 
 func TestAutoBinds(t *testing.T) {
@@ -41,6 +42,19 @@ func TestListenNearALocalStoreStaysOnLoopback(t *testing.T) {
 			t.Errorf("ListenNear(%v) listens on %s, want loopback", servers, bound)
 		}
 		_ = s.Close()
+	}
+}
+
+func TestListenNearWarnsIfItGuesses(t *testing.T) {
+	for want, host := range []interfaces{{seedsHere: true}, {}} {
+		core, logs := observer.New(zap.WarnLevel)
+		s, err := listenNear(host, "", zap.New(core))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = s.Close(); logs.Len() != want {
+			t.Errorf("listenNear(%+v) logged %v, want %d warnings", host, logs.All(), want)
+		}
 	}
 }
 

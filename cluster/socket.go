@@ -78,9 +78,19 @@ func Listen(bind, advertise string, seeds []string, logger *zap.Logger) (*Socket
 // ListenNear is like [Listen], but chooses the address. Nodes that share a database can usually reach each other on the
 // network over which they reach it, so ListenNear binds the source address of the route to one of the servers, or all
 // interfaces if advertise is set. It takes the first free port from 7946 to 7955, or else any free port. If all
-// servers are loopback addresses, it binds a free loopback port.
+// servers are loopback addresses, it binds a free loopback port. If none has a route, it logs a warning and binds the
+// host's private address, or else loopback.
 func ListenNear(servers []string, advertise string, logger *zap.Logger) (*Socket, error) {
-	return listenFirst(autoBinds(advertise, hostInterfaces(servers)), advertise, logger)
+	return listenNear(hostInterfaces(servers), advertise, logger)
+}
+
+func listenNear(h interfaces, advertise string, logger *zap.Logger) (*Socket, error) {
+	s, err := listenFirst(autoBinds(advertise, h), advertise, logger)
+	if err == nil && advertise == "" && !h.toSeed.IsValid() && !h.seedsHere {
+		logger.Warn("the store's host does not resolve or has no route, so the gossip address is a guess; "+
+			"if other nodes cannot reach it, restart this node or set --gossip", zap.String("address", s.Address()))
+	}
+	return s, err
 }
 
 // listenFirst listens on the first address that is not in use.

@@ -32,8 +32,8 @@ To migrate:
 Without step 2, clients get 503 until step 4. No acknowledged write is lost. If --finish fails or is interrupted,
 nodes resume with the old store. To migrate back later, copy in the other direction, which overwrites old records.
 
-A node without --secret-file copies its secret file from the default location for FROM when it starts with TO.
-A secret that the store holds is not copied.
+Without --secret-file, nodes generate a new cluster secret if FROM or TO is PostgreSQL, etcd or Couchbase.
+If TO is SQLite, they otherwise copy the secret file from the default location for FROM when they start.
 
 With --store-key-file, encrypted records are authenticated before they are copied.
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -63,22 +62,14 @@ const DefaultDir = "klatch-data"
 // SecretPath returns the path of the cluster secret file. It is empty if the node has none, because it is standalone or
 // the store holds the secret.
 func (c *Config) SecretPath() secret.File {
-	file := c.DefaultSecretPath()
-	if _, err := os.Lstat(string(file)); err != nil && StoreServers(c.Store) != nil {
-		file = ""
-	}
-	return cmp.Or(secret.File(c.SecretFile), file)
+	return cmp.Or(secret.File(c.SecretFile), c.DefaultSecretPath())
 }
 
 // DefaultSecretPath returns where the node looks for a secret file if none is configured, or "" if it does not. With a
-// network store, it looks only if its seeds or its gossip address are configured. Its peers may then have copied the
-// file. Otherwise the file is a leftover, which differs from host to host.
+// network store it never does, because a leftover file would separate the node from its peers.
 func (c *Config) DefaultSecretPath() secret.File {
 	dir, local := c.StoreDir()
-	switch {
-	case c.SecretFile != "", local && dir == "" && len(c.Others()) == 0:
-		return ""
-	case StoreServers(c.Store) != nil && len(c.Join) == 0 && (c.Gossip == "" || c.Gossip == AutoGossip):
+	if c.SecretFile != "" || StoreServers(c.Store) != nil || local && dir == "" && len(c.Others()) == 0 {
 		return ""
 	}
 	return secret.File(filepath.Join(cmp.Or(dir, DefaultDir), secret.FileName))

@@ -98,7 +98,7 @@ func (c *Config) groups() []Group {
 			{Key: "secret-file", Value: text(&c.SecretFile),
 				Help: "`file` containing the cluster secret, the same on all nodes; the first node creates it " +
 					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
-					"themselves, unless klatch-data/secret exists and seeds or a gossip address are set)"},
+					"themselves)"},
 		}},
 		{"Scheduled backups", []Setting{
 			{Key: "backup.dir", Value: text(&c.Backup.Dir),

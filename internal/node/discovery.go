@@ -45,14 +45,14 @@ func (n *Node) startDiscovery(ctx context.Context) {
 	}
 }
 
-// agreeOnSecrets returns the secrets in the store. If there are none, or they are unreadable, it first writes own. Of
-// several nodes that do so at once, one wins. A node that must not write to the store only reads.
+// agreeOnSecrets returns the secrets in the store. If they are missing, unreadable or include a removed one, it first
+// writes own. Of several nodes that do so at once, one wins. A node that must not write to the store only reads.
 func (n *Node) agreeOnSecrets(
 	ctx context.Context, stored keyring.Stored, own []secret.Secret,
 ) ([]secret.Secret, error) {
-	secrets, cas, problem := stored.Read(ctx)
-	unreadable := errors.Is(problem, keyring.ErrUnreadable)
-	if !unreadable && !errors.Is(problem, store.ErrNotFound) || n.observed.Refuses() {
+	secrets, cas, problem := n.readSecrets(ctx, stored)
+	invalid := errors.Is(problem, keyring.ErrUnreadable) || errors.Is(problem, keyring.ErrRemoved)
+	if !invalid && !errors.Is(problem, store.ErrNotFound) || n.observed.Refuses() {
 		return secrets, problem
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*storeWatchInterval)
@@ -63,14 +63,23 @@ func (n *Node) agreeOnSecrets(
 	}
 	switch err := stored.Write(ctx, own, cas); {
 	case errors.Is(err, store.ErrConflict):
-		secrets, _, err = stored.Read(ctx)
+		secrets, _, err = n.readSecrets(ctx, stored)
 		return secrets, err
 	case err != nil:
 		return nil, err
-	case unreadable:
+	case invalid:
 		n.logger.Error("replaced the cluster secret in the store with the secret of this node", zap.Error(problem))
 	}
 	return own, nil
+}
+
+// readSecrets is like stored.Read, but also returns keyring.ErrRemoved.
+func (n *Node) readSecrets(ctx context.Context, stored keyring.Stored) ([]secret.Secret, store.CAS, error) {
+	secrets, cas, err := stored.Read(ctx)
+	if err == nil && n.keys != nil { // nil during startup
+		err = n.keys.CheckRemoved(secrets)
+	}
+	return secrets, cas, err
 }
 
 // followSecrets keeps this node's secrets equal to those in the store, until ctx is done. This reunites nodes that

@@ -23,11 +23,13 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
+	"klatch/internal/membership/liveness"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -262,10 +264,6 @@ func TestDiscoveryExplainsMixedConfigurations(t *testing.T) {
 			func(c *Config) { c.SecretFile = "my-secret" },
 			"this node has the one in the store", "the one in my-secret",
 		},
-		"default secret file": {func(c *Config) {
-			c.Gossip = "0.0.0.0:7946"
-			_, _ = c.DefaultSecretPath().Make()
-		}, "different cluster secret", "the one in " + filepath.Join("klatch-data", "secret")},
 		"no gossip": {
 			func(c *Config) { c.Gossip, c.Transport = "", nil },
 			"n2 has gossip turned off", "this node has gossip turned",
@@ -284,12 +282,13 @@ func TestDiscoveryExplainsMixedConfigurations(t *testing.T) {
 	}
 }
 
-func TestDiscoveryNeedsNoFileWithSeedsAndIgnoresALeftover(t *testing.T) {
+func TestDiscoveryIgnoresALeftoverSecretFile(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
-		seeded := s.start(func(c *Config) { c.Join = []string{netsim.Addr(2).String()} }, 1)[0]
 		_, err := secret.File(filepath.Join(config.DefaultDir, secret.FileName)).Make()
 		noError(t, err)
-		s.wantWhole(2*time.Second, seeded, s.start(nil, 2)[0])
+		s.wantWhole(2*time.Second, s.start(nil, 1)[0],
+			s.start(func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }, 2)[0],
+			s.start(func(c *Config) { c.Gossip = "0.0.0.0:7946" }, 3)[0])
 	})
 }
 
@@ -415,21 +414,178 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 	})
 }
 
+func (s *site) empty() {
+	var keys []proto.Key
+	noError(s.t, s.db.Snapshot(s.t.Context(), func(key proto.Key, _ []byte, _ time.Time) error {
+		keys = append(keys, key)
+		return nil
+	}))
+	for _, key := range keys {
+		noError(s.t, s.db.Delete(s.t.Context(), key, store.Any))
+	}
+}
+
+func (s *site) wantNeverReady(n *Node, during time.Duration) {
+	s.t.Helper()
+	for began := time.Now(); time.Since(began) < during; time.Sleep(10 * time.Millisecond) {
+		if ready, _ := n.Ready(); ready {
+			s.t.Fatalf("%s is ready after %s, want never", n.Name(), time.Since(began))
+		}
+	}
+}
+
 // The running nodes must reach a node that knows nothing of the loss, or it would serve the empty store.
 func TestDiscoveryTellsANewNodeThatTheStoreIsLost(t *testing.T) {
-	onSite(t, func(t *testing.T, s *site) {
-		first := s.start(nil, 1)[0]
-		s.wantWhole(time.Second, first)
-		time.Sleep(time.Second)
-		var keys []proto.Key
-		noError(t, s.db.Snapshot(t.Context(), func(key proto.Key, _ []byte, _ time.Time) error {
-			keys = append(keys, key)
-			return nil
-		}))
-		for _, key := range keys {
-			noError(t, s.db.Delete(t.Context(), key, store.Any))
+	seeded := func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }
+	for name, tt := range map[string]struct {
+		change func(*Config)
+		after  time.Duration // from the loss to the start
+	}{
+		"seed, at once":  {seeded, 0},
+		"seed, later":    {seeded, 15 * time.Second},
+		"no seed, soon":  {nil, 2100 * time.Millisecond},
+		"no seed, later": {nil, 15 * time.Second},
+	} {
+		for phase := range 3 { // of the first node's renewals and store checks
+			t.Run(fmt.Sprint(name, phase), func(t *testing.T) {
+				onSite(t, func(t *testing.T, s *site) {
+					s.wantWhole(time.Second, s.start(nil, 1)...)
+					time.Sleep(time.Duration(phase)*time.Second + 500*time.Millisecond)
+					s.empty()
+					time.Sleep(tt.after)
+					second := s.start(tt.change, 2)[0]
+					s.wantNeverReady(second, 8*time.Second)
+					awaitState(t, second, health.StoreLost.Name)
+				})
+			})
 		}
-		awaitState(t, first, health.StoreLost.Name)
-		awaitState(t, s.start(nil, 2)[0], health.StoreLost.Name)
+	}
+}
+
+func TestNewStoreIsNotServedWhileASeedRefuses(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		seed := s.start(func(c *Config) { c.SecretFile = "my-secret" }, 1)[0]
+		second := s.start(func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }, 2)[0]
+		s.wantNeverReady(second, 2*newStoreAge)
+		noError(t, seed.stop(t.Context()))
+		awaitState(t, second, "ready")
 	})
+}
+
+func TestCrashedNodesDoNotDelayReadiness(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		noError(t, s.start(nil, 1)[0].stop(t.Context()))
+		time.Sleep(newStoreAge + time.Second)
+		s.put(proto.NodeIndexKey(proto.DefaultTenant), proto.NodeIndex{Names: []string{"dead"}}.Encode(), store.Forever)
+		s.wantWhole(time.Second, s.start(nil, 2)...)
+	})
+}
+
+func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		nodes := s.start(nil, 1, 2)
+		s.wantWhole(2*time.Second, nodes...)
+		old, fresh := nodes[0].keys.Secrets()[0], secret.New()
+		change := func(changes ...keyring.Change) {
+			for _, c := range changes {
+				_, err := nodes[0].keys.Change(t.Context(), c)
+				noError(t, err)
+			}
+		}
+		wantSecrets := func(want ...secret.Secret) {
+			t.Helper()
+			time.Sleep(2 * storeWatchInterval)
+			s.wantWhole(time.Second, nodes...)
+			saved, err := nodes[0].keeper.Load()
+			if got := nodes[0].keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
+				t.Fatalf("secrets = %v, and in the store %v, %v, want %v", got, saved, err, want)
+			}
+		}
+		change(keyring.Change{Step: keyring.Install, Secret: fresh.Encode()},
+			keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()},
+			keyring.Change{Step: keyring.Remove, Fingerprint: old.Fingerprint()})
+		for i, earlier := range []string{old.Encode(), fresh.Encode() + "\n" + old.Encode()} {
+			s.put(secretsKey, []byte(earlier), store.Forever)
+			wantSecrets(fresh)
+			if n := s.logs.FilterLevelExact(zap.ErrorLevel).FilterMessageSnippet("replaced the").Len(); n != i+1 {
+				t.Errorf("%d errors were logged for %d rollbacks, want one each", n, i+1)
+			}
+		}
+		change(keyring.Change{Step: keyring.Install, Secret: old.Encode()})
+		wantSecrets(fresh, old)
+	})
+}
+
+// SECURITY.md says to delete the secret from a clone.
+func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
+	for _, prepared := range []bool{false, true} {
+		onSite(t, func(t *testing.T, s *site) {
+			production := s.start(nil, 1)[0]
+			time.Sleep(newStoreAge + time.Second)
+			clone := *s
+			clone.db = fake.NewStore(memory.New(memory.Options{}))
+			noError(t, s.db.Snapshot(t.Context(), func(key proto.Key, value []byte, expires time.Time) error {
+				ttl := store.Forever
+				if !expires.IsZero() {
+					ttl = time.Until(expires)
+				}
+				clone.put(key, value, ttl)
+				return nil
+			}))
+			if prepared {
+				noError(t, clone.db.Delete(t.Context(), secretsKey, store.Any))
+			}
+			currentSite.Store(&clone)
+			staging := clone.start(nil, 2)[0]
+			time.Sleep(15 * time.Second)
+			_, joined := production.cluster.Incarnation("n2")
+			reports := s.logs.FilterMessageSnippet("clone of the database").Len()
+			if joined == prepared || (reports == 1) == prepared {
+				t.Errorf("secret deleted: %v; joined: %v, with %d reports", prepared, joined, reports)
+			}
+			if prepared {
+				s.wantWhole(0, production)
+				s.wantWhole(0, staging)
+			}
+		})
+	}
+}
+
+func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		n := s.start(nil, 1)[0]
+		got := n.diagnose(liveness.Node{Name: "n2", Address: n.cluster.Address()})
+		if !strings.Contains(got, "--advertise") {
+			t.Errorf("diagnose() = %q, want --advertise in it", got)
+		}
+	})
+}
+
+// This test uses sockets, because the simulated network has no liveness connections.
+func TestNodeThatCanOnlyDialOutStaysReady(t *testing.T) {
+	core, logs := observer.New(zap.InfoLevel)
+	s := &site{
+		t: t, db: fake.NewStore(memory.New(memory.Options{})), logger: zap.New(core), logs: logs,
+		network: netsim.New(netsim.Options{}),
+	}
+	t.Cleanup(s.network.Close)
+	currentSite.Store(s)
+	start := func(number int, advertise string) *Node {
+		n := s.start(func(c *Config) { c.Transport, c.Gossip, c.Advertise = nil, "127.0.0.1:0", advertise }, number)[0]
+		awaitState(t, n, "ready")
+		return n
+	}
+	open, hidden := start(1, ""), start(2, "127.0.0.1:1")
+	testkit.WaitFor(t, 30*time.Second, "a report with the address to open", func() bool {
+		return slices.ContainsFunc(hidden.problems.Now(), func(p health.Problem) bool {
+			return strings.Contains(p.Text, "no other node can connect to this node at 127.0.0.1:1 ")
+		})
+	})
+	hidden.checkCluster()
+	for _, n := range []*Node{open, hidden} {
+		if ready, state := n.Ready(); !ready {
+			t.Errorf("%s is %s, want ready", n.Name(), state)
+		}
+	}
+	s.wantLogoutSeen(open, hidden)
 }

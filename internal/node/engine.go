@@ -69,6 +69,7 @@ type engine struct {
 	keys      *keyring.Rotation
 	checker   *coherence.Checker
 	liveness  *liveness.Monitor
+	listing   listing
 
 	joined   atomic.Bool // set once all components above but liveness exist; other goroutines check it first
 	services closers     // stops the components that need the store and the cluster
@@ -231,6 +232,7 @@ func (e *engine) startLiveness(context.Context) error {
 		Missed:      e.cluster.Missed,
 		Down:        e.storeDown,
 		Unreachable: e.seekUnreachable,
+		Listed:      e.noteListed,
 		Paused:      e.paused,
 		Taken:       func(by proto.NodeRecord) { e.refuse(e.nameTaken(by)) },
 		Now:         e.now,

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,9 +25,8 @@ var formerSecretKey = proto.NodeKey(idKey.Tenant, "#former-secret-file")
 
 // RecordSecretFile records the configured secret file's location in target, the destination of a store copy.
 func RecordSecretFile(ctx context.Context, c *config.Config, target store.Store) error {
-	// The command does not know the nodes' --join and --gossip, and so whether they use a default file.
 	dir, _ := c.StoreDir()
-	file := secret.File(cmp.Or(c.SecretFile, filepath.Join(cmp.Or(dir, config.DefaultDir), secret.FileName)))
+	file := c.SecretPath() // empty if the store holds the secret, which leaves nothing to inherit
 	fingerprint := "-"
 	if secrets, err := file.Load(); err == nil { // the command may run on another host or as another user
 		fingerprint = secrets[0].Fingerprint()

@@ -226,9 +226,12 @@ func (n *Node) becomeReady(ctx context.Context) {
 		// A stored secret may differ for a moment: the seed may not have read it yet, or still use the previous store.
 		if file, err := n.config.SecretPath(), n.cluster.Refused(); err != nil && file != "" {
 			n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster. "+
-				"If that node has no secret file, delete this one and omit --secret-file", err, file))
+				"If that node has no secret file, omit --secret-file", err, file))
 			return
 		}
+	}
+	if !n.awaitFormerNodes(ctx) {
+		return
 	}
 	n.checkCluster()
 	if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {

@@ -62,6 +62,9 @@ func (e *engine) addressKeys() liveness.Keys {
 	return e.scanStore.Keys
 }
 
+// listenAdvice is the advice for a node that does not listen on the network.
+const listenAdvice = "set --gossip (in Go, Config.Gossip) to 0.0.0.0:7946"
+
 // seekUnreachable tries to contact nodes that share the store but are not members, and reports those that remain
 // unreachable.
 func (e *engine) seekUnreachable(nodes []liveness.Node) {
@@ -73,14 +76,20 @@ func (e *engine) seekUnreachable(nodes []liveness.Node) {
 		}
 	}
 	e.cluster.Seek(addresses)
-	e.problems.SetIf(len(living) > 0, health.PeerUnreachable,
-		"these nodes use the same store, but are unreachable from this node, so all reads go to the store: %s",
-		strings.Join(living, "; "))
+	text := ""
+	if len(living) > 0 {
+		text = "these nodes use the same store, but are unreachable from this node, so all reads go to the store: " +
+			strings.Join(living, "; ")
+	} else if triedBy := e.cluster.Unreached(); len(triedBy) > 0 && e.config.SeedsInStore() {
+		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s), so all reads go to the store: "+
+			"open that port for TCP and UDP. If the address is loopback, %s; behind NAT, set --advertise",
+			e.cluster.Address(), strings.Join(triedBy, ", "), listenAdvice)
+	}
+	e.problems.Set(health.PeerUnreachable, text)
 }
 
 // diagnose names an unreachable node, the likely cause and the remedy.
 func (e *engine) diagnose(n liveness.Node) string {
-	const listen = "set --gossip (in Go, Config.Gossip) to 0.0.0.0:7946"
 	at, invalid := netip.ParseAddrPort(n.Address)
 	own, _ := netip.ParseAddrPort(e.cluster.Address())
 	advice := fmt.Sprintf("open port %d on %s for TCP and UDP, and port %d on %s, the address of this node",
@@ -89,9 +98,9 @@ func (e *engine) diagnose(n liveness.Node) string {
 	case invalid != nil:
 		return n.Name + " has an unreadable address in the store: give all nodes the same --store-key-file"
 	case at.Port() == 0:
-		return n.Name + " has gossip turned off: " + listen + " there"
+		return n.Name + " has gossip turned off: " + listenAdvice + " there"
 	case own.Port() == 0:
-		advice = "this node has gossip turned off: " + listen
+		advice = "this node has gossip turned off: " + listenAdvice
 	case errors.Is(err, cluster.ErrOtherKey):
 		advice = "it has a different cluster secret, and this node has " + e.secretSource() +
 			": give all nodes the same secret file, or, with a network store, give none of them one"
@@ -99,7 +108,10 @@ func (e *engine) diagnose(n liveness.Node) string {
 		advice = err.Error()
 	case at.Addr().IsLoopback() || own.Addr().IsLoopback():
 		advice = "a node on loopback is reachable only on its own host, which is the default if it reaches the store " +
-			"there: " + listen + " on such nodes, and open that port for TCP and UDP"
+			"there: " + listenAdvice + " on such nodes, and open that port for TCP and UDP"
+	case at == own:
+		advice = "this node has the same address, as containers on different hosts may: publish the port for TCP and " +
+			"UDP, and set --advertise on each node to the address of its host"
 	}
 	return fmt.Sprintf("%s at %s: %s", n.Name, n.Address, advice)
 }

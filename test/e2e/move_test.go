@@ -41,7 +41,10 @@ func newMoveSite(t *testing.T, kind string) moveSite {
 	return moveSite{kind, func(*node) string { return shared }}
 }
 
-// dir returns the default directory for a node's secret.
+// holdsSecret reports whether the secret is in the store instead of a file.
+func (s moveSite) holdsSecret() bool { return s.kind == "postgres" || s.kind == "etcd" }
+
+// dir returns the default directory for a node's files.
 func (s moveSite) dir(n *node) string {
 	switch _, path, _ := strings.Cut(s.url(n), ":"); s.kind {
 	case "cluster":
@@ -66,7 +69,8 @@ func TestDocumentedMove(t *testing.T) {
 	kinds := []string{"cluster", "sqlite", "postgres", "etcd"}
 	for _, from := range kinds {
 		for _, to := range kinds {
-			if name := from + " to " + to; *long || name == "cluster to postgres" || name == "sqlite to etcd" {
+			if name := from + " to " + to; *long || name == "cluster to postgres" || name == "sqlite to etcd" ||
+				name == "cluster to sqlite" {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					testMove(t, newMoveSite(t, from), newMoveSite(t, to))
@@ -107,13 +111,15 @@ func testMove(t *testing.T, from, to moveSite) {
 	switch from.kind {
 	case "cluster":
 		run("init", from.dir(all[0]))
-	case "postgres", "etcd": // without a file, the store would hold the secret
+	case "postgres", "etcd": // a leftover, which the node must ignore
 		_, err := secret.File(filepath.Join(from.dir(all[0]), secret.FileName)).Make()
 		check(t, err)
 	}
 	start(all[0], all[0], from)
 	all[0].waitReady()
-	copyInto(t, from.dir(all[0]), from.dir(all[1]), "secret")
+	if !from.holdsSecret() {
+		copyInto(t, from.dir(all[0]), from.dir(all[1]), "secret")
+	}
 	start(all[1], all[0], from)
 	all.waitWhole()
 	path, _ := all[0].create(`{"cart":"book"}`)
@@ -133,12 +139,23 @@ func testMove(t *testing.T, from, to moveSite) {
 			}
 			fingerprint, seed = founder.keyring()[0][0], founder
 		}
+		generates := to.kind == "sqlite" && from.holdsSecret()
+		if generates {
+			seed = all[1] // the first node has no other seed
+		}
 		run("store", "copy", from.url(all[0]), to.url(all[0]))
 		start(all[1], seed, to)
 		run("store", "copy", "--finish", from.url(all[0]), to.url(all[0]))
 		all[1:].changedOver(path, "book")
 		start(all[0], seed, to)
 		all.changedOver(path, "book")
+		if generates || to.holdsSecret() {
+			all.waitWhole()
+			if got := all[0].keyring()[0][0]; got == fingerprint {
+				t.Fatalf("secret on %s = %s, want another one than on %s", to.kind, got, from.kind)
+			}
+			return
+		}
 		for _, n := range all {
 			secrets, err := secret.File(filepath.Join(to.dir(n), "secret")).Load()
 			if err != nil || len(secrets) != 1 || secrets[0].Fingerprint() != fingerprint {

@@ -164,7 +164,7 @@ var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	}
 	s.klatch(operator, append([]string{"store", "copy"}, args...)...)
 
-	s.kind, s.database, s.defaultSecretFile = onPostgres, db, true
+	s.kind, s.database = onPostgres, db
 	s.stop(servers[0])
 	s.start(servers[0])
 	s.klatch(operator, append([]string{"store", "copy", "--finish"}, args...)...)

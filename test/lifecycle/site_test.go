@@ -41,8 +41,6 @@ type site struct {
 	keyFile  string // empty if the records are not encrypted
 	database database
 
-	defaultSecretFile bool // nodes get no --secret-file
-
 	machines []*machine // machines whose disks still exist
 	hosts    int        // the last host number used
 
@@ -253,10 +251,7 @@ func (s *site) program(name string) string {
 
 // storeFlags returns the flags with which a node or a command on the machine opens the store.
 func (s *site) storeFlags(m *machine) []string {
-	flags := s.database.flags(m)
-	if !s.defaultSecretFile {
-		flags = append(flags, "--secret-file="+m.secretFile())
-	}
+	flags := append(s.database.flags(m), "--secret-file="+m.secretFile())
 	if s.keyFile != "" {
 		flags = append(flags, "--store-key-file="+s.keyFile)
 	}

@@ -13,3 +13,6 @@ var (
 	// ErrUnreadable is returned by [Stored] for a record that yields no secrets.
 	ErrUnreadable = errors.New("the cluster secret in the store is unreadable")
 )
+
+// ErrRemoved means that a secret is back in the store after a rotation removed it.
+var ErrRemoved = errors.New("the store holds a secret that was removed, so it may have been rolled back")

@@ -47,12 +47,15 @@ type Rotation struct {
 	changing sync.Mutex // held while this node coordinates a change
 	saving   sync.Mutex // held while updating the secrets and their file
 
-	mu      sync.Mutex // guards secrets; held across Ring.SetKeys to keep the two consistent
+	mu      sync.Mutex // guards the fields below; held across Ring.SetKeys to keep it consistent with secrets
 	secrets []secret.Secret
+	removed map[string]bool // fingerprints of the secrets that were removed and not installed again
 }
 
 // New returns the Rotation of a node.
-func New(opts Options) *Rotation { return &Rotation{opts: opts, secrets: opts.Secrets} }
+func New(opts Options) *Rotation {
+	return &Rotation{opts: opts, secrets: opts.Secrets, removed: map[string]bool{}}
+}
 
 // Secrets returns this node's secrets, primary first. The caller must not modify the slice.
 func (r *Rotation) Secrets() []secret.Secret {
@@ -168,11 +171,36 @@ func (r *Rotation) apply(c Change) error {
 	if err != nil {
 		return err
 	}
+	r.noteRemoval(c)
 	if saved, err := r.saved(); err == nil && slices.Equal(saved, secrets) {
 		return nil // already saved by the operator, or by a node that shares the file
 	}
 	if err := r.opts.Keeper.Save(secrets); err != nil {
 		return fmt.Errorf("in use, but not saved: %w", err)
+	}
+	return nil
+}
+
+// noteRemoval updates the set of removed secrets after a step.
+func (r *Rotation) noteRemoval(c Change) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if c.Step == Remove {
+		r.removed[c.Fingerprint] = true
+	}
+	for _, s := range r.secrets {
+		delete(r.removed, s.Fingerprint())
+	}
+}
+
+// CheckRemoved returns [ErrRemoved] if a rotation has removed one of the secrets since this node started.
+func (r *Rotation) CheckRemoved(secrets []secret.Secret) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range secrets {
+		if r.removed[s.Fingerprint()] {
+			return fmt.Errorf("%w: %s", ErrRemoved, s.Fingerprint())
+		}
 	}
 	return nil
 }

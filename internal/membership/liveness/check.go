@@ -51,6 +51,9 @@ func (m *Monitor) check(began time.Time) error {
 	}
 	m.opts.Report(began, alive)
 	m.opts.Unreachable(unreachable)
+	if m.opts.Listed != nil {
+		m.opts.Listed(names, unreachable)
+	}
 	maps.DeleteFunc(m.seen, func(name string, _ *observed) bool { return !slices.Contains(names, name) })
 	m.unlisted.Store(!slices.Contains(names, m.opts.Self.Node))
 	m.stale.Store(&stale)

@@ -47,7 +47,7 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except Keys and Paused are required.
+// Options configure a [Monitor]. All fields except Keys, Listed and Paused are required.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
@@ -68,6 +68,8 @@ type Options struct {
 	// Unreachable is called after each successful check with the nodes that have a live record but that gossip cannot
 	// reach.
 	Unreachable func([]Node)
+	// Listed is called after Unreachable with the same nodes, and with all names in the index. Optional.
+	Listed func(names []string, unreachable []Node)
 	// Paused reports whether this node has stopped using the store, in which case its record is not renewed. Optional.
 	Paused func() bool
 	// Taken is called if another live node has this node's name. This node must then exit.
