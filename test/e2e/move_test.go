@@ -70,7 +70,7 @@ func TestDocumentedMove(t *testing.T) {
 	for _, from := range kinds {
 		for _, to := range kinds {
 			if name := from + " to " + to; *long || name == "cluster to postgres" || name == "sqlite to etcd" ||
-				name == "cluster to sqlite" {
+				name == "sqlite to sqlite" {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					testMove(t, newMoveSite(t, from), newMoveSite(t, to))
