@@ -119,18 +119,23 @@ func (s *site) wantWhole(limit time.Duration, nodes ...*Node) {
 	for deadline := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
 		i := slices.IndexFunc(nodes, func(n *Node) bool {
 			ready, _ := n.Ready()
-			return !ready || len(cluster.Ready(n.cluster)) != len(nodes) || !n.cluster.InSync(time.Now()) ||
+			alive := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return !m.Alive })
+			return !ready || len(alive) != len(nodes) || !n.cluster.InSync(time.Now()) ||
 				len(n.problems.Now()) > 0 && !n.problems.Has(health.StoreRolledBack) ||
 				!slices.Equal(n.keys.Secrets(), nodes[0].keys.Secrets())
 		})
 		if i < 0 {
-			return
+			break
 		}
 		if n := nodes[i]; time.Now().After(deadline) {
 			s.t.Fatalf("after %s, %s has members %v, secrets %v and problems %v, want a whole cluster of %d",
-				limit, n.Name(), cluster.Ready(n.cluster), n.keys.Secrets(), n.problems.Now(), len(nodes))
+				limit, n.Name(), n.cluster.Members(), n.keys.Secrets(), n.problems.Now(), len(nodes))
 		}
 	}
+	// Gossip is probabilistic: a peer that misses a change of state learns it only from a later push/pull sync.
+	testkit.WaitFor(s.t, time.Minute, "all nodes to know that all are ready", func() bool {
+		return !slices.ContainsFunc(nodes, func(n *Node) bool { return len(cluster.Ready(n.cluster)) != len(nodes) })
+	})
 }
 
 func (s *site) put(key proto.Key, value []byte, ttl time.Duration) {
