@@ -5,10 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
 
+	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/internal/driver"
@@ -19,6 +23,8 @@ const (
 	scanBatch = 1000
 	// scanReads is the number of records that List reads concurrently.
 	scanReads = 16
+	// scanTimeout bounds the start of a range scan on one vBucket.
+	scanTimeout = 10 * time.Second
 )
 
 // scans lists records with the range scans of Couchbase Server 7.6, which see only what has been written to disk.
@@ -33,7 +39,7 @@ func (s scans) Count(ctx context.Context, prefix proto.Key) (count int, err erro
 	return count, err
 }
 
-// List implements store.Lister. It scans only the IDs and then reads each record, because gocb would buffer a thousand
+// List implements store.Lister. It scans only the IDs and then reads each record, because a batch could hold a thousand
 // values of any size, and because they may be stale or part of a transaction.
 func (s scans) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
 	var keys []proto.Key
@@ -109,28 +115,113 @@ func (s scans) eachKey(ctx context.Context, prefix proto.Key, visit func(proto.K
 }
 
 // scan sends the IDs of the documents under prefix to ids.
+//
+// It uses gocbcore rather than Collection.Scan, so that it can call awaitConnections before each step.
 func (s scans) scan(ctx context.Context, prefix proto.Key, ids chan<- string) error {
 	collection := s.collection.Load()
 	if collection == nil {
 		return errConnecting
 	}
-	from, to := driver.Range(prefix)
-	result, err := collection.Scan(
-		gocb.RangeScan{From: &gocb.ScanTerm{Term: from}, To: &gocb.ScanTerm{Term: to, Exclusive: true}},
-		&gocb.ScanOptions{
-			Context: ctx, IDsOnly: true, BatchItemLimit: new(uint32(scanBatch)), BatchByteLimit: new(uint32(0)),
-		})
+	agent, err := collection.Bucket().Internal().IORouter()
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = result.Close() })() // Err returns its error
-	for item := result.Next(); item != nil; item = result.Next() {
-		select {
-		case ids <- item.ID():
-		case <-ctx.Done():
+	config, err := agent.ConfigSnapshot()
+	if err != nil {
+		return err
+	}
+	vbuckets, err := config.NumVbuckets()
+	if err != nil {
+		return err
+	}
+	id, err := await(func(done func(*gocbcore.GetCollectionIDResult, error)) (gocbcore.PendingOp, error) {
+		opts := gocbcore.GetCollectionIDOptions{Deadline: time.Now().Add(scanTimeout)}
+		return agent.GetCollectionID(collection.ScopeName(), collection.Name(), opts, done)
+	})
+	if err != nil {
+		return err
+	}
+	from, to := driver.Range(prefix)
+	opts := gocbcore.RangeScanCreateOptions{
+		CollectionID: id.CollectionID, KeysOnly: true,
+		Range: &gocbcore.RangeScanCreateRangeScanConfig{Start: []byte(from), ExclusiveEnd: []byte(to)},
+	}
+	for vbucket := 0; vbucket < vbuckets && err == nil && ctx.Err() == nil; vbucket++ {
+		err = s.scanVBucket(ctx, agent, uint16(vbucket), opts, ids)
+	}
+	return err
+}
+
+// scanVBucket is scan for one vBucket. If it fails, the server ends the scan after a minute.
+func (s scans) scanVBucket(
+	ctx context.Context, agent *gocbcore.Agent, vbucket uint16, opts gocbcore.RangeScanCreateOptions, ids chan<- string,
+) error {
+	scan, err := await(func(done func(gocbcore.RangeScanCreateResult, error)) (gocbcore.PendingOp, error) {
+		opts.Deadline = time.Now().Add(scanTimeout)
+		return agent.RangeScanCreate(vbucket, opts, done)
+	})
+	if errors.Is(err, gocbcore.ErrDocumentNotFound) { // no document is in the range
+		return nil
+	}
+	for err == nil {
+		if err := s.awaitConnections(ctx, agent); err != nil {
+			return err
+		}
+		var batch []gocbcore.RangeScanItem
+		var result *gocbcore.RangeScanContinueResult
+		result, err = await(func(done func(*gocbcore.RangeScanContinueResult, error)) (gocbcore.PendingOp, error) {
+			return scan.RangeScanContinue(gocbcore.RangeScanContinueOptions{MaxCount: scanBatch},
+				func(items []gocbcore.RangeScanItem) { batch = append(batch, items...) }, done)
+		})
+		if err != nil {
+			break
+		}
+		for _, item := range batch {
+			select {
+			case ids <- string(item.Key):
+			case <-ctx.Done():
+			}
+		}
+		if result.Complete {
+			break
 		}
 	}
-	return result.Err()
+	return err
+}
+
+// awaitConnections waits up to KVTimeout until the agent has all its connections, to all servers. Otherwise, gocbcore
+// 10.8.1 dereferences a nil pointer in kvMux.GetByConnID when a scan continues. That panic cannot be recovered from,
+// because it leaves the connection pool locked. It remains possible if a connection breaks right after this check.
+func (s scans) awaitConnections(ctx context.Context, agent *gocbcore.Agent) error {
+	ctx, cancel := context.WithTimeout(ctx, s.opts.KVTimeout)
+	defer cancel()
+	for {
+		info, err := agent.Diagnostics(gocbcore.DiagnosticsOptions{})
+		if err != nil || !slices.ContainsFunc(info.MemdConns, func(c gocbcore.MemdConnInfo) bool {
+			return c.RemoteAddr == ""
+		}) {
+			return err
+		}
+		if clock.Sleep(ctx, 10*time.Millisecond) != nil {
+			return errors.New("a range scan needs connections to all servers")
+		}
+	}
+}
+
+// await starts an asynchronous gocbcore operation and returns its result.
+func await[T any](start func(done func(T, error)) (gocbcore.PendingOp, error)) (result T, err error) {
+	finished := make(chan error, 1)
+	var once sync.Once // after a malformed response, gocbcore may call done again
+	if _, err := start(func(r T, err error) {
+		once.Do(func() {
+			result = r
+			finished <- err
+		})
+	}); err != nil {
+		return result, err
+	}
+	err = <-finished
+	return result, err
 }
 
 // scanFailed maps the error of a range scan, which may be nil, to a store error.
@@ -139,6 +230,7 @@ func scanFailed(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, gocb.ErrFeatureNotAvailable), errors.Is(err, gocb.ErrUnsupportedOperation),
+		errors.Is(err, gocbcore.ErrCollectionsUnsupported),
 		errors.Is(err, gocb.ErrAuthenticationFailure): // the user's roles may allow only reads and writes
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, described(err))
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/couchbase/gocbcore/v10/memd"
 	"go.uber.org/zap"
@@ -87,6 +88,31 @@ func TestScanOfHungServerEndsWithItsContext(t *testing.T) {
 	_, err := s.Scans().(store.Counter).Count(ctx, proto.Key{Tenant: "t", Kind: proto.KindSession})
 	if !errors.Is(err, store.ErrUnavailable) || !hung.Load() {
 		t.Errorf("Count() = %v, want ErrUnavailable from a scan in progress", err)
+	}
+}
+
+// gocbcore panics if a scan continues while one of its connections is down.
+func TestScanWaitsForAllConnections(t *testing.T) {
+	t.Parallel()
+	node := startNode(t, cbnode.Options{RangeScans: true})
+	var handshakes atomic.Int32
+	node.SetHook(func(r cbnode.Request) cbnode.Action {
+		if r.Command == memd.CmdSelectBucket && handshakes.Add(1) > 1 {
+			return cbnode.Action{Fault: cbnode.DropRequest}
+		}
+		return cbnode.Action{}
+	})
+	o := options(t, node, slowMachine)
+	o.Connections = 4
+	s := open(t, o)
+	if _, err := s.Put(t.Context(), key("k"), []byte("v"), hourly(store.Absent)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := s.Scans().(store.Counter).Count(ctx, proto.Key{Tenant: "t", Kind: proto.KindSession})
+	if sent := node.Requests(memd.CmdRangeScanContinue); !errors.Is(err, store.ErrUnavailable) || sent > 0 {
+		t.Errorf("Count() = %v after %d continuations, want ErrUnavailable after none", err, sent)
 	}
 }
 
