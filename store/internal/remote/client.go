@@ -214,6 +214,9 @@ func (c *Client) Connect(voters []string) (err error) {
 		return nil
 	}
 	if c.remote, err = c.Network.Connect(voters, Quiet(c.logger)); err == nil {
+		// A gRPC connection that leaves the idle state reads the endpoints without synchronizing with SetEndpoints
+		// (etcd 3.7.4). So leave it now, rather than in the first request.
+		c.remote.ActiveConnection().Connect()
 		c.Attach(c.remote, nil)
 	}
 	return err

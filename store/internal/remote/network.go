@@ -88,7 +88,8 @@ func (n *Network) Connect(addresses []string, logger *zap.Logger) (*clientv3.Cli
 		Endpoints:          addresses,
 		Logger:             logger,
 		MaxCallSendMsgSize: MaxRequestBytes,
-		DialOptions:        []grpc.DialOption{etcd.ReconnectQuickly(), dialer},
+		// The connection must not become idle again; see Client.Connect.
+		DialOptions: []grpc.DialOption{etcd.ReconnectQuickly(), dialer, grpc.WithIdleTimeout(0)},
 	})
 }
 
