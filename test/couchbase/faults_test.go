@@ -145,13 +145,15 @@ func newRace(t *testing.T) *race {
 		t.Cleanup(func() { _ = m.Close() })
 		r.managers = append(r.managers, m)
 	}
-	s, err := r.managers[0].Create(t.Context(), session.Draft{
-		Attributes: map[string]session.Value{"n": session.Bytes([]byte("0"))},
+	testkit.Eventually(t, maxWait, func() error { // a busy machine can exceed the timeout of faultURL
+		s, err := r.managers[0].Create(t.Context(), session.Draft{
+			Attributes: map[string]session.Value{"n": session.Bytes([]byte("0"))},
+		})
+		if err == nil {
+			r.id = s.ID()
+		}
+		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.id = s.ID()
 	return r
 }
 

@@ -35,7 +35,7 @@ func TestEachTransferHappensOnce(t *testing.T) {
 			node := startNode(t, cbnode.Options{})
 			ctx, cancel := context.WithTimeout(t.Context(), 2*maxWait)
 			defer cancel()
-			first := open(t, options(t, node, faultURL))
+			first := open(t, options(t, node, slowMachine)) // sets up and verifies, while no fault is injected
 			for _, id := range []string{"from", "to"} {
 				if _, err := first.Put(ctx, key(id), []byte(strconv.Itoa(opening)), hourly(store.Absent)); err != nil {
 					t.Fatal(err)
