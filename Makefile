@@ -67,7 +67,7 @@ integration: ## run the tests that use real time, start many processes or write 
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
 	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' \
-		$$($(GO) list -C $$module ./... | grep -v /examples/shop) || exit 1; done
+		$$(GOOS=darwin $(GO) list -C $$module ./... | grep -v /examples/shop) || exit 1; done
 	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/...
 
 .PHONY: fuzz
