@@ -27,24 +27,27 @@ import (
 // The cases run sequentially. In parallel they would have up to 20 nodes, which saturate two CPUs while joining and
 // leaving, and a starved node misses request deadlines.
 func TestScalingBehindHAProxy(t *testing.T) {
-	for name, change := range map[string]func(*site){
-		"3-7-1-3": func(s *site) {
+	for name, change := range map[string]func(s *site, url string){
+		"3-7-1-3": func(s *site, url string) {
 			s.add(4)
+			s.awaitInRotation(url)
 			s.stop(s.servers()[:6]...) // all at once, like docker compose --scale
 			s.discard(s.stopped()...)
 			s.add(2)
 		},
-		"3-7-1-3,staggered": func(s *site) {
+		"3-7-1-3,staggered": func(s *site, url string) {
 			s.add(4)
+			s.awaitInRotation(url)
 			for _, m := range s.servers()[:6] {
 				s.stop(m)
 				s.discard(m)
 			}
 			s.add(2)
 		},
-		"blue-green": func(s *site) {
+		"blue-green": func(s *site, url string) {
 			old := s.servers()
 			s.add(3)
+			s.awaitInRotation(url)
 			s.stop(old...)
 			s.discard(old...)
 		},
@@ -54,8 +57,9 @@ func TestScalingBehindHAProxy(t *testing.T) {
 			s.flags = append(s.flags, "--drain-grace=3s") // the default
 			s.boot()
 			s.awaitTolerance()
-			finish := s.startVisitors(s.startHAProxy())
-			change(s)
+			url := s.startHAProxy()
+			finish := s.startVisitors(url)
+			change(s, url)
 			s.awaitTolerance()
 			finish()
 		})
@@ -81,6 +85,22 @@ func (s *site) startHAProxy() string {
 	// Let the health checks of the unused addresses time out.
 	s.sleep(3 * time.Second)
 	return "http://" + front + ":8002"
+}
+
+// awaitInRotation waits until HAProxy uses the newest node, as an operator does before stopping the old ones. A health
+// check that began before the node's machine existed takes seconds to time out.
+func (s *site) awaitInRotation(url string) {
+	servers := s.servers()
+	newest := servers[len(servers)-1].name
+	s.await("HAProxy to use "+newest, func() error {
+		for range 2 * len(servers) {
+			got, err := request(requestTimeout, http.MethodPost, url+"/app", "")
+			if err == nil && strings.Contains(string(got.body), `"node":"`+newest+`"`) {
+				return nil
+			}
+		}
+		return fmt.Errorf("no response came from %s", newest)
+	})
 }
 
 // startVisitors starts visitors that each update a session ten times per second. finish stops them and logs the totals.
