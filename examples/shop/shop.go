@@ -129,7 +129,7 @@ func (s shop) setPrice(c *gin.Context, visitor *session.Current) error {
 	}
 	if c.ShouldBind(&form) != nil {
 		c.String(http.StatusBadRequest, "Give a product, and a price between 1 and 1,000,000 cents.")
-		return nil // the client has been told
+		return nil // the response is written
 	}
 	ctx := context.WithoutCancel(c.Request.Context()) // invalidate even if the client disconnects
 	err := s.db.SetPrice(ctx, form.Product, form.Cents)

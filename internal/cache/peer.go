@@ -66,7 +66,7 @@ const (
 	kindUnknown valueKind = iota // the caller must load the value itself
 	kindAbsent                   // the key does not exist
 	kindPresent
-	kindPending // the key is still being loaded; the caller should ask again
+	kindPending // the key is still being loaded; the caller should retry
 )
 
 // request returns a request for keys, which owner has assigned to a peer.

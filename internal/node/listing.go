@@ -54,7 +54,7 @@ func (e *engine) noteListed(names []string, unreachable []liveness.Node) {
 	unlisted := map[string]int{}
 	for _, m := range e.cluster.Members() {
 		if m.Self || !m.Alive || m.Meta.State != proto.Ready || slices.Contains(names, m.Name) ||
-			!slices.Contains(names, e.config.Name) { // a store that is full may list nobody
+			!slices.Contains(names, e.config.Name) { // a store that is full may list no nodes
 			continue
 		}
 		// Only log it: from the clone, production looks like nodes that have lost access to the store.

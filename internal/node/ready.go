@@ -51,8 +51,8 @@ func (n *Node) checkCluster() {
 	n.problems.SetIf(skew > maxClockError && clocks <= 2, health.ClocksDiffer,
 		"the clocks of this node and of the other one differ by %s: synchronize both with NTP", skew)
 
-	// A node that its peers cannot reach sees their changes only through the store. Without seeds, nobody has promised
-	// that they can, so seekUnreachable reports it and the node stays ready.
+	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
+	// deployment, so seekUnreachable reports it and the node stays ready.
 	triedBy := n.cluster.Unreached()
 	n.problems.SetIf(len(triedBy) > 0 && !n.config.SeedsInStore(), health.Unreachable,
 		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+

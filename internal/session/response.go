@@ -160,7 +160,7 @@ func (w *responseWriter) finish() {
 // release is called when the handler has returned or panicked. It waits for any write in progress.
 //
 // Frameworks keep a middleware's writer in their request context, and use it to report errors and panics after the
-// middleware has returned. Such a write cannot be told from that of a stray goroutine. So w stays open inside Gin and
+// middleware has returned. Such a write looks like that of a stray goroutine. So w stays open inside Gin and
 // Echo, and inside any other wrapper if the response has not started.
 func (w *responseWriter) release() {
 	w.sending.Lock()

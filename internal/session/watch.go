@@ -17,7 +17,7 @@ const (
 	// invalidation. A check reads the near cache, or the store while the node may be missing invalidations.
 	watchEvery = 15 * time.Second
 	// watchGrace is how long the checks may fail before a watch ends. A short store outage should not disconnect all
-	// clients, but a node that is cut off from the store and its peers must not ignore a logout forever.
+	// clients, but a node that is isolated from the store and its peers must not ignore a logout forever.
 	watchGrace = time.Minute
 )
 

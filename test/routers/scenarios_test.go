@@ -126,7 +126,7 @@ func giveUp(r *run, c call) {
 	r.await(c.r.Context().Done())
 }
 
-// overrun responds after the request has timed out and the client has been told so.
+// overrun responds after the request has timed out and the client has received the error.
 func overrun(r *run, c call) {
 	r.expire()
 	r.await(r.received)
