@@ -21,6 +21,7 @@ func FuzzDecodeRecords(f *testing.F) {
 			Version: 3, Writes: []Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true,
 			Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}},
 		},
+		Replica{Key: Key{"t", KindSession, "a"}, CAS: 7, Version: 3, Value: []byte("record")},
 		Intent{Commit: Key{"t", KindCommit, "x"}, CAS: 7, Exists: true, Value: []byte("old")},
 		Commit{Done: true, Changes: []CommitChange{{Key: Key{"t", KindDocument, "a"}, Verb: 2, Value: []byte("new")}}},
 	} {
@@ -36,6 +37,7 @@ func FuzzDecodeRecords(f *testing.F) {
 		survives(t, p, DecodeIntent)
 		survives(t, p, DecodeCommit)
 		survives(t, p, DecodeOperation)
+		survives(t, p, DecodeReplica)
 	})
 }
 

@@ -48,6 +48,10 @@ type Options struct {
 	// invalidation. The caller must then warn its client. Default: always false.
 	ServeStale func() bool
 
+	// Replicate sends a committed record to the peers. began is when the store write began. It must not block.
+	// Default: no replication.
+	Replicate func(r proto.Replica, began time.Time)
+
 	// Quotas is charged for every write of a table, and may refuse it. Default: no limits.
 	Quotas *quota.Meter
 

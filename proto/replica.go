@@ -1,0 +1,30 @@
+package proto
+
+// Replica is a committed revision of a record, which its writer sends to its peers.
+type Replica struct {
+	Key     Key
+	CAS     uint64 // the store's CAS for this revision
+	Version Version
+	Value   []byte // the encoded record, without encryption at rest
+}
+
+const (
+	replicaFields = 5
+	replicaSchema = 1
+)
+
+// Encode returns the msgpack encoding.
+func (r Replica) Encode() []byte { return encodeRecord(r.wire, len(r.Value)) }
+
+// DecodeReplica decodes the output of [Replica.Encode]. The result does not alias p.
+func DecodeReplica(p []byte) (Replica, error) {
+	return byValue(decodeRecord(p, "replica", (*Replica).wire))
+}
+
+func (r *Replica) wire(c *codec) {
+	c.record(replicaSchema, replicaFields, 0)
+	c.key(&r.Key)
+	c.uint(&r.CAS)
+	c.version(&r.Version)
+	c.bytes(&r.Value)
+}
