@@ -82,6 +82,8 @@ func New(opts Options) (*Manager, error) {
 			}
 		},
 		OnBarrier: m.watchers.notifyAll,
+		// Locks are always read from the store.
+		Replicable: func(_ proto.Key, r *revision) bool { return !r.record.Lock },
 	})
 	m.watchers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
 	return m, nil

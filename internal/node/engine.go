@@ -201,11 +201,13 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		e.publisher.cluster.Store(e.cluster)
 	}
 	e.cluster.Start()
+	e.records.Start(e.publisher)
 	return nil
 }
 
 // registerHandlers lets each service register its RPC handlers.
 func (e *engine) registerHandlers() {
+	e.records.Register(&e.mux)
 	e.documents.Register(&e.mux)
 	e.values.Register(&e.mux)
 	e.purges.Register(&e.mux)

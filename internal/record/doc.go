@@ -42,4 +42,49 @@
 // Every write of a table is charged to [Options.Quotas] first, which may refuse it.
 //
 // An [Operation] extends this guarantee to a client that repeats a request, possibly on another node.
+//
+// # Replicas
+//
+// After the store has acknowledged a write, the writer sends the record and its CAS to its peers. An ambiguous write is
+// never sent, not even once it is resolved. Tombstones, touches and lease writes are, because a peer with an old CAS
+// would pay for a conflict and a read. Replicas may be lost, repeated and reordered, and arrive before or after the
+// invalidation of the same write. Correctness rests on the invalidations alone.
+//
+// A replica is a fill that another node has performed. It comes with a time, began, on the receiver's clock, and the
+// engine assumes only that the revision was the current one in the store at some moment after began. Its entry counts
+// its age from began and is subject to all conditions for reads, including the barrier and InSync. What remains to be
+// shown is the rule for fills: no revision is cached that is older than one that this node has seen since began.
+//
+// A local fill is open, and collects that evidence, from its start. A replica is unknown until it arrives, so the
+// evidence has to be kept for all keys, in a fixed-size hash table of marks that does not depend on the cache. Every
+// invalidation, replica, store read and local write either
+//   - raises its key's mark to its version, or
+//   - advances a horizon to the present, if it has no version to compare: a deletion, a missing record, a failed write.
+//
+// A key that displaces another's mark advances the horizon of that place to when the other was last seen. A barrier,
+// which includes the first contact with a peer, a reset and the creation or removal of a tenant's share advance a
+// horizon for all keys. There are no marks, and no replica is accepted, before the first barrier.
+//
+// A replica is accepted only if began is after both horizons, and its version is not below its key's mark. Suppose that
+// this node has seen a later revision or a deletion, at time s. It was committed before s, and after the moment when
+// the replica's revision was current, so began < s. Either a horizon is now at least s, or the key's mark still holds
+// a higher version. In both cases the replica is dropped. If the node sees it only afterwards, it replaces or drops the
+// entry as usual, under the same lock. The replica's own invalidation has the same version, and so does neither.
+//
+// The argument needs a later revision to have a higher version. Each write derives its version from the one that it
+// replaces, however slow the writer's clock. A key is reused only through a tombstone, and when that expires, every
+// older replica has exceeded MaxAge; see [Engine.Retention]. Invalidations make the same assumption.
+//
+// A replica stays encoded until its first use. It counts against the memory budget and its tenant's share, and competes
+// for them like an entry that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
+//
+// Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
+// peers report that they use them; see account.
+//
+// # Revalidation
+//
+// MaxAge is the last defense against a writer that dies before it publishes. So that requests do not wait for it, an
+// entry that has had a hit is read again in the background, in a batch, shortly before it reaches that age. The result
+// is sent to the peers as a replica, so a record in use costs one read per MaxAge in the whole cluster. After a
+// barrier, each node reads the entries that it expects to use. Both stop as soon as the store fails or is slow.
 package record

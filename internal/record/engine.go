@@ -48,9 +48,11 @@ type Options struct {
 	// invalidation. The caller must then warn its client. Default: always false.
 	ServeStale func() bool
 
-	// Replicate sends a committed record to the peers. began is when the store write began. It must not block.
-	// Default: no replication.
+	// Replicate sends a committed record to the peers. began is when the store operation that wrote or read it began.
+	// It must neither block nor modify r.Value. Default: replicas are neither sent nor accepted.
 	Replicate func(r proto.Replica, began time.Time)
+	// ReplicateAlways sends replicas even if the peers do not use them, to keep the peers warm for a failover.
+	ReplicateAlways bool
 
 	// Quotas is charged for every write of a table, and may refuse it. Default: no limits.
 	Quotas *quota.Meter
@@ -69,9 +71,14 @@ type Engine struct {
 	memory  entryCache
 	stats   counters
 
+	created time.Time
+	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
+	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
+	peers   atomic.Int64              // live peers, as of the last report
+
 	life   context.Context // for store reads, which several callers may share; canceled by Close
 	cancel context.CancelFunc
-	reads  task.Group
+	reads  task.Group // also runs the loops of Start
 }
 
 // anyTable is a [Table] of any value type.
@@ -79,6 +86,9 @@ type anyTable interface {
 	Invalidate(proto.Invalidate)
 	notify(proto.Sender, proto.Notification)
 	notifyBarrier()
+	applyReplica(proto.Sender, proto.Replica, time.Time) bool
+	replicaAccount() *account
+	revalidate(ctx context.Context, keys []proto.Key, share bool) error
 	drop(proto.Key)
 	dead(proto.Key, []byte) bool
 	abandonFills()
@@ -102,7 +112,7 @@ func New(opts Options) *Engine {
 		opts.Now = time.Now
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
-	e := &Engine{Options: opts}
+	e := &Engine{Options: opts, created: opts.Now()}
 	e.memory.init(opts.MaxBytes)
 	e.life, e.cancel = context.WithCancel(context.Background())
 	return e
@@ -160,20 +170,40 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 // before its next use. Call it when invalidations may have been lost. Its cost does not depend on the size of the
 // cache.
 func (e *Engine) RaiseBarrier() {
+	e.joined.Store(e.Replicate != nil) // first, so that the horizon covers everything that has left no mark
 	now := e.Now()
-	for old := e.barrier.Load(); old == nil || now.After(*old); old = e.barrier.Load() {
-		if e.barrier.CompareAndSwap(old, &now) {
-			break
-		}
-	}
+	advance(&e.horizon, now)
+	advance(&e.barrier, now)
 	e.stats.barriers.Add(1)
 	e.eachTable(anyTable.notifyBarrier)
+}
+
+// advance moves a time forward to now.
+func advance(limit *atomic.Pointer[time.Time], now time.Time) {
+	for old := limit.Load(); old == nil || now.After(*old); old = limit.Load() {
+		if limit.CompareAndSwap(old, &now) {
+			return
+		}
+	}
+}
+
+// rejectReplicasInFlight advances the horizon, unless the node has yet to join.
+func (e *Engine) rejectReplicasInFlight() {
+	if e.joined.Load() {
+		advance(&e.horizon, e.Now())
+	}
+}
+
+func (e *Engine) afterBarrier(began time.Time) bool {
+	barrier := e.barrier.Load()
+	return barrier == nil || began.After(*barrier)
 }
 
 // Reset drops all entries, and keeps operations in flight from adding theirs. Call it when the store may have gone back
 // in time. A staleness barrier is not enough then: the entries would be served during an outage, and would win against
 // the lower versions in the store.
 func (e *Engine) Reset() {
+	e.rejectReplicasInFlight()
 	e.eachTable(anyTable.abandonFills)
 	for p := range e.memory.partitions() {
 		p.InvalidateAll()

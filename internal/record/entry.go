@@ -54,9 +54,24 @@ func sameContent[V Value](a, b *Entry[V]) bool {
 	return ofA == ofB
 }
 
-// newer reports whether a replaces b.
-func newer[V Value](a, b *Entry[V]) bool {
-	ofA, _ := a.Value.Versions()
-	ofB, _ := b.Value.Versions()
-	return ofA > ofB || (ofA == ofB && a.began.After(b.began))
+// anyEntry is an [Entry] of any [Value] type.
+type anyEntry interface {
+	Age(now time.Time) time.Duration
+	revision() revision
+}
+
+// revision identifies and orders the entries of a key, whether or not they are decoded.
+type revision struct {
+	version proto.Version
+	cas     store.CAS
+	began   time.Time
+}
+
+func (e *Entry[V]) revision() revision {
+	version, _ := any(e.Value).(Value).Versions()
+	return revision{version, e.CAS, e.began}
+}
+
+func (r revision) replaces(old revision) bool {
+	return r.version > old.version || (r.version == old.version && r.began.After(old.began))
 }

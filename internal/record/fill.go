@@ -27,8 +27,9 @@ type fills[V Value] struct {
 }
 
 type shard[V Value] struct {
-	mu   sync.Mutex // guards open, each fill's mark and dead, and updates to these keys' cache entries
-	open map[proto.Key][]*fill[V]
+	mu    sync.Mutex // guards open, marks, each fill's mark and dead, and updates to these keys' cache entries
+	open  map[proto.Key][]*fill[V]
+	marks *[marksPerShard]mark // nil until the table replicates
 	// reads holds the open reads that no invalidation has overtaken.
 	reads singleflight.Group[proto.Key, *fill[V]]
 }

@@ -13,15 +13,8 @@ import (
 // GetMany returns store.ErrConflict if a corrupt record was replaced during the call.
 func (t *Table[V]) GetMany(ctx context.Context, keys []proto.Key) ([]*Entry[V], error) {
 	t.engine.stats.misses.Add(uint64(len(keys)))
-	fills := make([]*fill[V], len(keys))
-	for i, key := range keys {
-		fills[i] = t.beginFill(key)
-	}
-	defer func() {
-		for i, key := range keys {
-			t.finish(key, fills[i])
-		}
-	}()
+	fills, finish := t.beginFills(keys)
+	defer finish()
 	records, err := t.engine.Store.GetMany(ctx, keys)
 	if err != nil {
 		return nil, err
@@ -48,4 +41,17 @@ func (t *Table[V]) GetMany(ctx context.Context, keys []proto.Key) ([]*Entry[V], 
 		fills[i].entry = entries[i]
 	}
 	return entries, nil
+}
+
+// beginFills opens a fill for each key. The caller must call finish.
+func (t *Table[V]) beginFills(keys []proto.Key) (fills []*fill[V], finish func()) {
+	opened := make([]*fill[V], len(keys))
+	for i, key := range keys {
+		opened[i] = t.beginFill(key)
+	}
+	return opened, func() {
+		for i, key := range keys {
+			t.finish(key, opened[i])
+		}
+	}
 }

@@ -38,18 +38,26 @@ func (e *Engine) Served(key proto.Key) (content proto.Version, ok bool) {
 	return 0, false
 }
 
-// Inspect is like [Table.Peek], but does not protect the entry from eviction.
+// Inspect is like [Table.Peek], but does not protect the entry from eviction, and ignores a replica before its first
+// use.
 func (t *Table[V]) Inspect(key proto.Key) (*Entry[V], bool) {
-	found, ok := t.engine.memory.of(key).GetEntryQuietly(key)
+	found, ok := t.engine.memory.inspect(key)
 	if !ok {
 		return nil, false
 	}
-	entry, ok := found.Value.entry.(*Entry[V])
+	entry, ok := found.entry.(*Entry[V])
 	return entry, ok
 }
 
 func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
-	entry, ok := t.Inspect(key)
+	found, ok := t.engine.memory.inspect(key)
+	if !ok {
+		return 0, false
+	}
+	entry, ok := found.entry.(*Entry[V])
+	if replica, unused := found.entry.(*Entry[*encoded]); unused {
+		entry, ok = t.decodeReplica(replica)
+	}
 	if !ok || !t.usable(entry, Want{Level: Local}, t.engine.Now()) {
 		return 0, false
 	}

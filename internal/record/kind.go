@@ -26,6 +26,9 @@ type Kind[V Value] struct {
 	// Weigh returns roughly how many bytes a value counts against its tenant's quota. It must return zero for a
 	// tombstone, so that a delete is never refused. Default: [Value.Size].
 	Weigh func(V) int
+	// Replicable reports whether peers could use a replica of a record. It must not block. Default: the kind is not
+	// replicated.
+	Replicable func(key proto.Key, value V) bool
 
 	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
 	// updated. It must not block.
@@ -36,10 +39,11 @@ type Kind[V Value] struct {
 
 // Table reads and writes the records of one kind, for all tenants. It is safe for concurrent use.
 type Table[V Value] struct {
-	engine *Engine
-	kind   Kind[V]
-	fills  *fills[V]
-	writes pendingWrites
+	engine  *Engine
+	kind    Kind[V]
+	fills   *fills[V]
+	writes  pendingWrites
+	account account
 }
 
 // NewTable registers a kind with the engine. It panics if the kind is already registered.

@@ -35,11 +35,30 @@ type partition = otter.Cache[proto.Key, *slot]
 // slot is the part of an [Entry] that does not depend on its value type. Partitions hold a pointer to it, because they
 // would have to box an interface value, at the cost of an allocation for every write.
 type slot struct {
-	entry any    // the *Entry that contains this slot
-	size  uint32 // what the entry counts against the memory budget
+	entry anyEntry // the *Entry that contains this slot; an *Entry[*encoded] for a replica before its first use
+	size  uint32   // what the entry counts against the memory budget
+	flags atomic.Uint32
+}
+
+// The flags of a slot.
+const (
 	// refuted is set once a reader has sent a token above the stored version. Either the token is forged, or the store
 	// was restored from a backup.
-	refuted atomic.Bool
+	refuted uint32 = 1 << iota
+	// used is set by the first hit.
+	used
+	// ahead is set if a use is expected: the entry is a replica, was prefetched, or has replaced one that was used.
+	ahead
+)
+
+// has reports whether any of the flags is set.
+func (s *slot) has(flags uint32) bool { return s.flags.Load()&flags != 0 }
+
+// set sets a flag. The readers of a hot entry do not write to it.
+func (s *slot) set(flag uint32) {
+	if !s.has(flag) {
+		s.flags.Or(flag)
+	}
 }
 
 func newPartition(maxBytes uint64) *partition {
@@ -156,11 +175,20 @@ func (m *entryCache) size() (bytes uint64, entries int) {
 	return bytes, entries
 }
 
-// Peek returns the cache entry for a key, even if it may not be served.
+// inspect returns the slot of a key without protecting it from eviction.
+func (m *entryCache) inspect(key proto.Key) (*slot, bool) {
+	found, ok := m.of(key).GetEntryQuietly(key)
+	return found.Value, ok
+}
+
+// Peek returns the cache entry for a key, even if it may not be served. It counts as a use of a replica.
 func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
 	found, ok := t.engine.memory.of(key).GetIfPresent(key)
 	if !ok {
 		return nil, false
+	}
+	if replica, ok := found.entry.(*Entry[*encoded]); ok {
+		return t.firstUse(replica.Value.key) // the caller's key must not escape
 	}
 	entry, ok := found.entry.(*Entry[V])
 	return entry, ok
@@ -170,11 +198,11 @@ func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
 const entryOverhead = 216
 
 // keep caches an entry. The caller holds the lock of the key's shard.
-func (t *Table[V]) keep(key proto.Key, entry *Entry[V]) {
+func keep[V Value](e *Engine, key proto.Key, entry *Entry[V]) {
 	entry.slot.entry = entry
 	entry.size = uint32(min(len(key.Tenant)+len(key.ID)+entry.Value.Size()+entryOverhead, 1<<31))
-	t.engine.memory.of(key).Set(key, &entry.slot)
-	t.engine.memory.balance(uint64(entry.size))
+	e.memory.of(key).Set(key, &entry.slot)
+	e.memory.balance(uint64(entry.size))
 }
 
 // evict removes an entry. The caller holds the lock of the key's shard.
@@ -189,8 +217,10 @@ func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 	defer m.mu.Unlock()
 	switch had := m.share(tenant) != nil; {
 	case maxBytes > 0 && !had:
+		e.rejectReplicasInFlight()
 		m.assign(tenant, newPartition(maxBytes))
 	case maxBytes == 0 && had:
+		e.rejectReplicasInFlight()
 		// Entries left in a common partition from before the share have missed every invalidation since. A fill that
 		// chose the partition back then may still be adding one.
 		e.eachTable(anyTable.awaitFills)

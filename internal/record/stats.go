@@ -3,7 +3,9 @@ package record
 import "sync/atomic"
 
 type counters struct {
-	hits, misses, joins, discarded, invalidated, barriers atomic.Uint64
+	hits, misses, joins, discarded, invalidated, barriers, revalidated atomic.Uint64
+
+	replicasWithheld, replicasAccepted, replicasDropped, replicasUsed atomic.Uint64
 }
 
 // Stats describes the near cache, summed over all kinds.
@@ -14,8 +16,14 @@ type Stats struct {
 	Discarded   uint64 // results not cached because they were already invalidated or expired
 	Invalidated uint64 // entries dropped by invalidations
 	Barriers    uint64 // times the staleness barrier was raised
+	Revalidated uint64 // records read in the background
 	Bytes       uint64 // memory in use
 	Entries     int    // approximate
+
+	ReplicasWithheld uint64 // not sent, because the peers use too few
+	ReplicasAccepted uint64
+	ReplicasDropped  uint64 // received, but possibly stale or already cached
+	ReplicasUsed     uint64 // accepted, and then decoded for a request
 }
 
 // Stats returns a snapshot of the cache statistics.
@@ -28,7 +36,13 @@ func (e *Engine) Stats() Stats {
 		Discarded:   e.stats.discarded.Load(),
 		Invalidated: e.stats.invalidated.Load(),
 		Barriers:    e.stats.barriers.Load(),
+		Revalidated: e.stats.revalidated.Load(),
 		Bytes:       bytes,
 		Entries:     entries,
+
+		ReplicasWithheld: e.stats.replicasWithheld.Load(),
+		ReplicasAccepted: e.stats.replicasAccepted.Load(),
+		ReplicasDropped:  e.stats.replicasDropped.Load(),
+		ReplicasUsed:     e.stats.replicasUsed.Load(),
 	}
 }

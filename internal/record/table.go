@@ -26,10 +26,11 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		entry, ok := t.Peek(key)
 		if ok && t.usable(entry, want, arrived) {
 			t.engine.stats.hits.Add(1)
+			entry.set(used)
 			return entry.found()
 		}
 		// Only the reader's token rules the entry out.
-		if ok && entry.refuted.Load() && t.usable(entry, Want{}, arrived) {
+		if ok && entry.has(refuted) && t.usable(entry, Want{}, arrived) {
 			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
 				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
 			}
@@ -53,7 +54,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		}
 	}
 	if f.Err() == nil && want.Level != Local && f.below(want.After) {
-		f.entry.refuted.Store(true)
+		f.entry.set(refuted)
 	}
 	if errors.Is(f.Err(), store.ErrUnavailable) && want.Level != Latest {
 		now := t.engine.Now()
@@ -75,6 +76,7 @@ func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) 
 		return nil, false
 	}
 	t.engine.stats.hits.Add(1)
+	entry.set(used)
 	return entry, true
 }
 
@@ -101,10 +103,7 @@ func (t *Table[V]) usable(entry *Entry[V], want Want, now time.Time) bool {
 
 // inSync reports whether this node would have received an invalidation for the entry.
 func (t *Table[V]) inSync(entry *Entry[V], now time.Time) bool {
-	if barrier := t.engine.barrier.Load(); barrier != nil && !entry.began.After(*barrier) {
-		return false
-	}
-	return t.engine.InSync(now)
+	return t.engine.afterBarrier(entry.began) && t.engine.InSync(now)
 }
 
 // within reports whether an entry is younger than maxAge, has not expired, and satisfies the reader's token.
@@ -149,7 +148,7 @@ func (t *Table[V]) read(
 	if level == Latest {
 		shard.reads.Forget(key)
 	} else if !since.IsZero() {
-		if entry, ok := t.Peek(key); ok && entry.began.After(since) && t.usable(entry, Want{}, arrived) {
+		if entry, ok := t.Inspect(key); ok && entry.began.After(since) && t.usable(entry, Want{}, arrived) {
 			f := &fill[V]{Call: singleflight.Begin(entry.began), entry: entry}
 			f.Finish(nil)
 			return f, true
@@ -214,7 +213,17 @@ func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (en
 	if err != nil {
 		return nil, err
 	}
-	return &Entry[V]{Value: value, CAS: record.CAS, began: began}, nil
+	entry = &Entry[V]{Value: value, CAS: record.CAS, began: began}
+	if t.replicating() && record.Value != nil && t.agedOut(key, began) { // so have the peers' entries
+		t.replicate(key, entry, record.Value)
+	}
+	return entry, nil
+}
+
+// agedOut reports whether a key has an entry that is older than MaxAge.
+func (t *Table[V]) agedOut(key proto.Key, now time.Time) bool {
+	old, ok := t.engine.memory.inspect(key)
+	return ok && old.entry.Age(now) > t.engine.MaxAge
 }
 
 // finish closes a fill and caches its result, unless it has been invalidated.
@@ -222,19 +231,24 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	keep := shard.close(key, f)
+	valid := shard.close(key, f)
 	if f.entry == nil {
 		return
 	}
-	old, ok := t.Peek(key)
-	deleted := f.entry.CAS == store.Absent && keep && ok && f.entry.began.After(old.began)
+	next := f.entry.revision()
+	t.saw(key, next.version)
+	old, ok := t.engine.memory.inspect(key)
+	deleted := next.cas == store.Absent && valid && ok && next.began.After(old.entry.revision().began)
 	switch {
-	case ok && !newer(f.entry, old) && !deleted:
-	case keep && !f.entry.Value.Expired(t.engine.Now()):
-		if ok && sameContent(f.entry, old) {
-			f.entry.refuted.Store(old.refuted.Load())
+	case ok && !next.replaces(old.entry.revision()) && !deleted:
+	case valid && !f.entry.Value.Expired(t.engine.Now()):
+		if ok && old.has(refuted) && sameContent(f.entry, old.entry.(*Entry[V])) {
+			f.entry.set(refuted)
 		}
-		t.keep(key, f.entry)
+		if ok && old.has(used) {
+			f.entry.set(ahead)
+		}
+		keep(t.engine, key, f.entry)
 	default:
 		t.evict(key) // the entry is older than this result, which may not be cached
 		t.engine.stats.discarded.Add(1)
@@ -247,7 +261,8 @@ func (t *Table[V]) dropOlder(key proto.Key, began time.Time) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	if old, ok := t.Peek(key); ok && began.After(old.began) {
+	t.saw(key, unordered)
+	if old, ok := t.engine.memory.inspect(key); ok && began.After(old.entry.revision().began) {
 		t.evict(key)
 	}
 }

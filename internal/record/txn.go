@@ -147,6 +147,11 @@ func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications [
 		}
 	}
 	tx.engine.publishOutcome(notifications, err)
+	if err == nil {
+		for _, w := range tx.writes {
+			w.replicate()
+		}
+	}
 	return err
 }
 
@@ -159,6 +164,7 @@ type anyWrite interface {
 	track() (*pendingWrites, proto.Version)
 	beginFill()
 	endFill(store.CAS, error)
+	replicate()
 	readBack(context.Context, store.Barrier) (outcome, error)
 	commitAlone(context.Context) error
 }
@@ -190,6 +196,8 @@ func (w *stagedWrite[V]) beginFill() { w.fill = w.table.beginFill(w.Key) }
 func (w *stagedWrite[V]) endFill(cas store.CAS, err error) {
 	w.table.endWrite(w.Key, w.fill, w.Value, cas, err)
 }
+
+func (w *stagedWrite[V]) replicate() { w.table.replicate(w.Key, w.fill.entry, w.Encoded) }
 
 func (w *stagedWrite[V]) readBack(ctx context.Context, sinceSent store.Barrier) (outcome, error) {
 	_, outcome, err := readBack(ctx, w.table, &w.Write, sinceSent)

@@ -43,6 +43,9 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	t.engine.Quotas.Settle(err == nil, charge)
 	t.endWrite(w.Key, f, w.Value, cas, err)
 	t.engine.publishOutcome(notificationsOf(&w), err)
+	if err == nil {
+		t.replicate(w.Key, f.entry, w.Encoded)
+	}
 	return f.entry, err
 }
 
@@ -72,8 +75,10 @@ func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, e
 	if err == nil || errors.Is(err, store.ErrAmbiguous) {
 		version, _ := value.Versions()
 		shard.note(key, version, false, f)
+		t.saw(key, version)
 	}
 	if err != nil && !errors.Is(err, store.ErrUnavailable) {
+		t.saw(key, unordered)
 		t.evict(key)
 	}
 	shard.mu.Unlock()
@@ -84,6 +89,7 @@ func (t *Table[V]) drop(key proto.Key) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
+	t.saw(key, unordered)
 	t.evict(key)
 }
 
@@ -151,23 +157,24 @@ func (t *Table[V]) remove(
 		}
 		return n, err
 	case errors.Is(err, store.ErrConflict):
-		t.evict(key)
+		t.drop(key)
 	}
 	return nil, err
 }
 
-// Invalidate drops the cache entry if it is older than the invalidation, and keeps open fills from caching an older
-// result. It affects only this node.
+// Invalidate drops the cache entry if it is older than the invalidation, and keeps open fills and replicas from caching
+// an older result. It affects only this node.
 func (t *Table[V]) Invalidate(inv proto.Invalidate) {
 	shard := t.fills.shard(inv.Key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
 	shard.note(inv.Key, inv.Version, inv.Dead, nil)
-	entry, ok := t.Peek(inv.Key)
-	if !ok {
-		return
+	if inv.Dead {
+		t.saw(inv.Key, unordered)
+	} else {
+		t.saw(inv.Key, inv.Version)
 	}
-	if version, _ := entry.Value.Versions(); inv.Dead || version < inv.Version {
+	if old, ok := t.engine.memory.inspect(inv.Key); ok && (inv.Dead || old.entry.revision().version < inv.Version) {
 		t.evict(inv.Key)
 		t.engine.stats.invalidated.Add(1)
 	}

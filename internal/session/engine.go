@@ -72,11 +72,19 @@ func New(opts Options) (*Manager, error) {
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: m.corruptSession, OnNotification: m.onNotification,
+		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && m.replicates(key) },
 	})
 	m.users = record.NewTable(m.records, record.Kind[*userRecord]{
 		ID: proto.KindUser, Decode: decodeUser, Corrupt: m.corruptUser, OnNotification: m.watches.onUserNotification,
+		Replicable: func(key proto.Key, _ *userRecord) bool { return m.replicates(key) },
 	})
 	return m, nil
+}
+
+// replicates reports whether the records of key's tenant are of use to peers. With sticky routing, they are only after
+// a failover.
+func (m *Manager) replicates(key proto.Key) bool {
+	return m.records.ReplicateAlways || !m.of(key).settings.Sticky
 }
 
 // Close flushes pending changes and access times, and shuts down the managers of all tenants. The error reports how
@@ -116,7 +124,7 @@ func (m *Manager) onNotification(from proto.Sender, notification proto.Notificat
 		}
 	case proto.Touched:
 		m.deadlines.Yield(n.Key)
-		if entry, ok := m.table.Peek(n.Key); ok {
+		if entry, ok := m.table.Inspect(n.Key); ok {
 			entry.Value.recorded.Store(true)
 		}
 	case proto.LeaseFreed:

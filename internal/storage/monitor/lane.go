@@ -14,6 +14,8 @@ const (
 	ReleaseLane
 	// SessionLane is for the Redis keys that hold sessions and their locks.
 	SessionLane
+	// BackgroundLane is for reads that no request waits for.
+	BackgroundLane
 )
 
 type laneKey struct{}

@@ -1,0 +1,187 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/storage/monitor"
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+	"klatch/store"
+)
+
+const (
+	// sweepsPerAge is how often per MaxAge the cache is searched for entries to revalidate. An entry is due two sweeps
+	// before it reaches MaxAge, which leaves at least one interval for the reads.
+	sweepsPerAge = 12
+	// sweepPoll is the delay of the sweep that follows a staleness barrier.
+	sweepPoll = 250 * time.Millisecond
+	// maxSweepKeys limits the records that one sweep reads.
+	maxSweepKeys = 1 << 16
+	// maxRevalidatedBytes is the size of the largest entry that is read ahead of its use.
+	maxRevalidatedBytes = 64 << 10
+	// slowBatch is the latency at which the store counts as overloaded.
+	slowBatch = 250 * time.Millisecond
+)
+
+var errSlowBatch = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)
+
+// Start starts the background revalidation and, if Replicate is set, the reports to peers. Close stops them.
+func (e *Engine) Start(peers cluster.Peers) {
+	e.reads.Go(e.sweepUntilClosed)
+	if e.Replicate != nil {
+		e.reads.Go(func() { e.keepAccounts(peers) })
+	}
+}
+
+// sweepUntilClosed sweeps once per interval while there are hits, and once more after a staleness barrier.
+func (e *Engine) sweepUntilClosed() {
+	interval := e.MaxAge / sweepsPerAge
+	var (
+		hits                       uint64
+		lastHit, regular, repaired time.Time
+		handled                    *time.Time // the last barrier that a sweep has covered
+	)
+	for clock.Sleep(e.life, min(sweepPoll, interval)) == nil {
+		now := e.Now()
+		if n := e.stats.hits.Load(); n != hits {
+			hits, lastHit = n, now
+		}
+		if !e.InSync(now) { // no entry would be served
+			continue
+		}
+		if barrier := e.barrier.Load(); barrier != handled && clock.Elapsed(repaired, now) >= interval {
+			handled, repaired = barrier, now
+			_ = e.Prefetch(e.life, e.collect(func(s *slot) bool { // after an error, requests fill the cache
+				return s.has(used|ahead) && s.entry.Age(now) < e.MaxAge && !s.entry.revision().began.After(*barrier)
+			}))
+		} else if clock.Elapsed(regular, now) >= interval && clock.Elapsed(lastHit, now) < e.MaxAge {
+			regular = now
+			_ = e.revalidate(e.life, e.collect(func(s *slot) bool { return e.due(s, now) }), true)
+		}
+	}
+}
+
+// due reports whether an entry is in use and about to reach MaxAge, or has just reached it.
+func (e *Engine) due(s *slot, now time.Time) bool {
+	return s.has(used) && (s.entry.Age(now)-e.MaxAge).Abs() <= 2*e.MaxAge/sweepsPerAge
+}
+
+// collect returns the keys of up to maxSweepKeys entries. It neither blocks readers nor affects eviction.
+func (e *Engine) collect(wanted func(*slot) bool) (keys []proto.Key) {
+	for p := range e.memory.partitions() {
+		for key, s := range p.All() {
+			if s.size > maxRevalidatedBytes || !wanted(s) {
+				continue
+			}
+			if keys = append(keys, key); len(keys) == maxSweepKeys {
+				return keys
+			}
+		}
+	}
+	return keys
+}
+
+// Hottest returns up to 65,536 keys that are in use here or were replicated recently, for a new node to
+// [Engine.Prefetch]. That node could not use the entries themselves, which predate its staleness barrier.
+func (e *Engine) Hottest() []proto.Key {
+	now := e.Now()
+	return e.collect(func(s *slot) bool { return s.entry.Age(now) < e.MaxAge && s.has(used|ahead) })
+}
+
+// Prefetch reads records into the cache, in batches and at a pace that leaves the store to requests. It skips keys with
+// a fresh entry or of an unknown kind, and stops with an error if the store fails or is slow.
+func (e *Engine) Prefetch(ctx context.Context, keys []proto.Key) error {
+	return e.revalidate(ctx, keys, false)
+}
+
+// revalidate is like Prefetch. If share is set, it also sends the results to the peers, which then need not read them.
+func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
+	ctx = monitor.WithLane(ctx, monitor.BackgroundLane)
+	byKind := map[proto.Kind][]proto.Key{}
+	for _, key := range keys {
+		byKind[key.Kind] = append(byKind[key.Kind], key)
+	}
+	for kind, keys := range byKind {
+		t, ok := e.table(kind)
+		if !ok {
+			continue
+		}
+		for batch := range slices.Chunk(keys, store.PortableChanges) {
+			began := e.Now()
+			err := t.revalidate(ctx, e.withoutFresh(batch, began), share)
+			took := e.Now().Sub(began)
+			if err == nil && took > slowBatch {
+				err = errSlowBatch
+			}
+			if err != nil || clock.Sleep(ctx, took) != nil {
+				return errors.Join(err, context.Cause(ctx))
+			}
+		}
+	}
+	return nil
+}
+
+// withoutFresh returns the distinct keys that no request or peer has revalidated in the meantime.
+func (e *Engine) withoutFresh(keys []proto.Key, now time.Time) (stale []proto.Key) {
+	for _, key := range keys {
+		s, ok := e.memory.inspect(key)
+		fresh := ok && s.entry.Age(now) < e.MaxAge/2 && e.afterBarrier(s.entry.revision().began)
+		if !fresh && !slices.Contains(stale, key) {
+			stale = append(stale, key)
+		}
+	}
+	return stale
+}
+
+// revalidate fills the cache with one batch of records. It leaves corrupt ones to the next request, which reports them.
+func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	fills, finish := t.beginFills(keys)
+	defer finish()
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	records, err := t.engine.Store.GetMany(ctx, keys)
+	if err != nil {
+		return err
+	}
+	t.engine.stats.revalidated.Add(uint64(len(keys)))
+	for i, record := range records {
+		key, f := keys[i], fills[i]
+		switch {
+		case record.CAS == store.Absent && t.kind.Missing == nil:
+			t.dropOlder(key, f.Began())
+		case record.CAS == store.Absent:
+			f.entry = &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: f.Began()}
+		case record.Value != nil:
+			if f.entry = t.renewed(key, record, f.Began()); f.entry != nil && share {
+				t.replicate(key, f.entry, record.Value)
+			}
+		}
+	}
+	return nil
+}
+
+// renewed returns the entry for a revalidated record, or nil if the record is corrupt.
+func (t *Table[V]) renewed(key proto.Key, record store.Record, began time.Time) *Entry[V] {
+	value, err := t.tryDecode(key, record.Value)
+	if err != nil {
+		return nil
+	}
+	entry := &Entry[V]{Value: value, CAS: record.CAS, began: began}
+	t.engine.Clock.Observe(entry.revision().version)
+	old, ok := t.engine.memory.inspect(key)
+	if value, same := sameRevision[V](old, entry.revision()); same {
+		entry.Value = value
+	}
+	if !ok {
+		entry.set(ahead)
+	}
+	return entry
+}
