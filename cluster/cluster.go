@@ -29,6 +29,7 @@ type Cluster struct {
 	broadcaster   *broadcaster
 	receiver      *receiver
 	livenessConns *livenessConns
+	peerStreams   *peerStreams
 	transport     *netTransport // nil unless Options.Socket is used
 	calls         *calls
 	keyring       *memberlist.Keyring
@@ -149,6 +150,7 @@ func newCluster(opts Options) *Cluster {
 	c.livenessConns = &livenessConns{
 		stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent,
 	}
+	c.peerStreams = c.newPeerStreams()
 	opts.Meta.Started = uint64(opts.Now().UnixMilli())
 	c.meta.Store(new(opts.Meta))
 	return c
@@ -172,7 +174,7 @@ func (c *Cluster) configure(opts Options) *memberlist.Config {
 
 	switch {
 	case opts.Transport != nil:
-		conf.Transport = boundedTransport{opts.Transport}
+		conf.Transport = boundedTransport{c.guardTransport(opts.Transport)}
 	case opts.Socket != nil:
 		c.transport = c.newTransport(conf.Logger)
 		c.livenessConns.open = c.transport.dialLiveness

@@ -64,6 +64,7 @@ func (d delegate) NotifyJoin(node *memberlist.Node) {
 	d.broadcaster.queueHeartbeat(p.sender, proto.ReplyDatagram)
 	if p.sender != d.self {
 		d.livenessConns.track(p)
+		d.peerStreams.track(p)
 	}
 }
 
@@ -82,6 +83,7 @@ func (d delegate) NotifyLeave(node *memberlist.Node) {
 		return
 	}
 	d.livenessConns.leave(sender)
+	d.peerStreams.leave(sender)
 	d.members.remove(sender)
 	d.receiver.enqueue(arrival{gone: &sender})
 }

@@ -1,5 +1,5 @@
 // Package cluster connects klatch nodes. It provides membership, a bus for notifications such as cache invalidations,
-// and typed RPC, all encrypted and all on one port.
+// typed RPC and best-effort streams, all encrypted and all on one port.
 //
 // The store is the source of truth. Nothing in this package is needed for a write to be correct: a lost, late,
 // duplicated or reordered message costs a store read or a bounded stale read. The package answers one question for the
@@ -112,8 +112,31 @@
 //
 // Together with [Owner], which assigns each key to a member, this lets a cluster load a missing value once.
 //
+// # Streams
+//
+// [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps one TCP
+// connection, a stream, to every peer that has [Options.Channels]. Streams share nothing with the bus, so they cannot
+// delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each writes
+// whatever has queued up as one frame. A peer that falls behind loses the oldest payloads. Nothing is sent twice.
+//
+// A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
+// never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:
+//
+//	A                              B
+//	|<--------------------- Tick 7 |  sent at t, by B's clock
+//	|  the write begins            |
+//	|<--------------------- Tick 8 |
+//	|-- Payload, tick 7 ---------->|  the write began after t
+//
+// The bound follows from causality alone. No duration is measured, so it holds whatever the clocks' offsets and rates,
+// and however long either node is paused or the payload is delayed.
+//
 // # Security
 //
 // All traffic is encrypted and authenticated with AES-GCM under shared keys, which [Cluster.SetKeys] rotates. Any node
 // with a key is a full member. There is no plaintext mode.
+//
+// Streams also need a second key, from [Cluster.SetStreamKey]. The keys of each connection are derived from it and from
+// random bytes of both nodes. With a gossip key alone, one can break or delay a stream, but cannot read, forge or
+// replay a payload or a tick.
 package cluster

@@ -26,8 +26,11 @@ const (
 	kindLabelled   = 244
 )
 
-// kindLiveness is the type of the handshake on a liveness connection. memberlist never sees it.
-const kindLiveness = 200
+// The types of the greetings that open a liveness connection and a stream. memberlist never sees them.
+const (
+	kindLiveness = 200
+	kindStream   = 201
+)
 
 // maxStreamBytes is the maximum size of an incoming TCP message. It exceeds the largest reply.
 const maxStreamBytes = 1 << 20
@@ -52,6 +55,8 @@ type guard struct {
 func newGuard(label string, ring *memberlist.Keyring) *guard {
 	return &guard{label: []byte(label), ring: ring, ciphers: map[string]cipher.AEAD{}}
 }
+
+func (c *Cluster) newGuard() *guard { return newGuard(c.opts.Label, c.keyring) }
 
 // packet returns an error if p contains a compressed message. If p is a bus message, packet returns its plaintext,
 // which is valid until the next call. Packets that fail to decrypt are left for memberlist to reject.
@@ -175,7 +180,7 @@ type guardedConn struct {
 	net.Conn
 	guard  *guard
 	proven func()                        // called once a message has been authenticated
-	hold   func(net.Conn, greeting) bool // takes over a liveness connection; nil if outbound
+	hold   func(net.Conn, greeting) bool // takes over after a greeting; nil if outbound
 	held   atomic.Bool                   // hold has taken over the connection
 	read   bool
 	rest   bytes.Reader

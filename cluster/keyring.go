@@ -55,6 +55,7 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	if first < 0 {
 		return nil
 	}
+	defer c.peerStreams.restart() // a stream must not outlive the key that opened it
 	// memberlist removes a key by shifting the rest of its slice, which races with concurrent decryption unless the key
 	// is last. Pop keys off the end back to the first unwanted one, then re-add the wanted ones. A message that needs
 	// one of them in between is dropped, like any lost datagram.

@@ -101,6 +101,7 @@ func (c *Cluster) endJoins() {
 
 func (c *Cluster) stop() error {
 	c.livenessConns.close()
+	c.peerStreams.close()
 	close(c.stopWorkers)
 	c.working.Wait()
 	c.calls.close()

@@ -45,7 +45,7 @@ const (
 	// reachAgain is the delay before retrying a node's advertised address. The first failure is not reported, since the
 	// host may just be busy.
 	reachAgain = time.Second
-	// maxHeld caps the inbound liveness connections.
+	// maxHeld caps the inbound liveness connections, and separately the inbound streams.
 	maxHeld = 1024
 )
 
@@ -151,25 +151,28 @@ func (c *Cluster) Unreached() (names []string) {
 	return sortedSet(names)
 }
 
-// greeting is the handshake message of a liveness connection.
+// greeting is the first message on a liveness connection or a stream.
 type greeting struct {
-	to      uint64 // target incarnation
-	from    uint64 // dialing incarnation
-	address string // the dialer's advertised address; empty to skip the reachability check
+	kind byte   // kindLiveness or kindStream
+	to   uint64 // target incarnation
+	from uint64 // dialing incarnation
+	// body is random for a stream. For a liveness connection, it is the dialer's advertised address, or empty to skip
+	// the reachability check.
+	body string
 }
 
 func (g greeting) encode() []byte {
-	p := binary.BigEndian.AppendUint64([]byte{kindLiveness}, g.to)
-	return append(binary.BigEndian.AppendUint64(p, g.from), g.address...)
+	p := binary.BigEndian.AppendUint64([]byte{g.kind}, g.to)
+	return append(binary.BigEndian.AppendUint64(p, g.from), g.body...)
 }
 
 // decodeGreeting returns false if message is not a greeting.
 func decodeGreeting(message []byte) (g greeting, ok bool) {
-	if len(message) < 17 || message[0] != kindLiveness {
+	if len(message) < 17 || message[0] != kindLiveness && message[0] != kindStream {
 		return g, false
 	}
 	to, from := binary.BigEndian.Uint64(message[1:]), binary.BigEndian.Uint64(message[9:])
-	return greeting{to, from, string(message[17:])}, true
+	return greeting{message[0], to, from, string(message[17:])}, true
 }
 
 // Status bytes sent on a liveness connection.
@@ -198,7 +201,7 @@ func Lives(ctx context.Context, label string, keys [][]byte, address string, inc
 func probe(ctx context.Context, timeout time.Duration, guard *guard, addr netip.AddrPort, incarnation uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := openLiveness(ctx, guard, addr, greeting{to: incarnation})
+	conn, err := openLiveness(ctx, guard, addr, greeting{kind: kindLiveness, to: incarnation})
 	if err != nil {
 		return false
 	}
@@ -208,7 +211,7 @@ func probe(ctx context.Context, timeout time.Duration, guard *guard, addr netip.
 
 // dialLiveness opens a liveness connection from this node.
 func (t *netTransport) dialLiveness(ctx context.Context, to netip.AddrPort, incarnation uint64) (net.Conn, error) {
-	return openLiveness(ctx, t.guard(), to, greeting{incarnation, t.incarnation, t.socket.Address()})
+	return openLiveness(ctx, t.guard(), to, greeting{kindLiveness, incarnation, t.incarnation, t.socket.Address()})
 }
 
 // openLiveness opens a liveness connection to an incarnation. It returns errEnded if that incarnation has exited.
@@ -267,7 +270,7 @@ func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
 // reachBack dials the advertised address of the node that opened conn and reports the outcome to it, retrying until it
 // succeeds. It returns false if conn is closed.
 func (t *netTransport) reachBack(conn net.Conn, hello greeting) bool {
-	addr, err := netip.ParseAddrPort(hello.address)
+	addr, err := netip.ParseAddrPort(hello.body)
 	if err != nil {
 		return true
 	}

@@ -56,7 +56,8 @@ type Options struct {
 	// Keys are one to eight AES-GCM keys of 16, 24 or 32 bytes that encrypt and authenticate all traffic. The first is
 	// used for encryption, and all are tried for decryption. There is no plaintext mode.
 	Keys [][]byte
-	// Meta describes this node to other members. A zero State means [proto.Joining]. New sets Started.
+	// Meta describes this node to other members. A zero State means [proto.Joining]. New sets Started and
+	// Channels.
 	Meta proto.NodeMeta
 	// Records must be set if the caller passes the store's node records to [Cluster.Present]. A failed member is then
 	// considered dead only once its record has expired.
@@ -67,6 +68,9 @@ type Options struct {
 	// Mux serves the RPCs of the members. New adds the handlers of this package, so a Mux can serve only one Cluster.
 	// Default: an empty one.
 	Mux *Mux
+	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. They are called only after
+	// [Cluster.SetStreamKey].
+	Channels map[proto.Channel]ChannelHandler
 
 	// rejoinInterval is the interval between attempts to join seeds and failed members, with ±20% jitter. Default 15 s.
 	rejoinInterval time.Duration
@@ -104,6 +108,10 @@ func (o Options) complete() (Options, error) {
 	o.syncInterval = cmp.Or(o.syncInterval, 5*time.Second)
 	o.probeInterval = cmp.Or(o.probeInterval, time.Second)
 	o.Meta.State = cmp.Or(o.Meta.State, proto.Joining)
+	o.Meta.Channels = 0
+	for channel := range o.Channels {
+		o.Meta.Channels = o.Meta.Channels.With(channel)
+	}
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	o.Mux = cmp.Or(o.Mux, new(Mux))
 	if o.Now == nil {

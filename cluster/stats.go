@@ -35,6 +35,8 @@ type Stats struct {
 	// Propagation is the one-way latency to peers, estimated as half the heartbeat round-trip time. It excludes
 	// queueing delay.
 	Propagation metrics.Distribution
+
+	Streams StreamStats
 }
 
 // counters is a Stats that is safe for concurrent use.
@@ -76,5 +78,6 @@ func (c *Cluster) Stats() Stats {
 		}
 	}
 	stats.Bypassed, stats.Propagation = c.health.measured()
+	stats.Streams = c.peerStreams.stats()
 	return stats
 }

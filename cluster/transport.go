@@ -33,6 +33,7 @@ type netTransport struct {
 	// deliver receives bus datagrams directly. memberlist would decrypt them again and pass them through two more
 	// goroutines.
 	deliver func(message []byte)
+	accept  func(net.Conn, greeting) bool // takes over a stream
 
 	packets       chan *memberlist.Packet
 	streams       chan net.Conn
@@ -48,7 +49,8 @@ func (c *Cluster) newTransport(logger *log.Logger) *netTransport {
 	t := &netTransport{
 		socket:      c.opts.Socket,
 		log:         logger,
-		guard:       func() *guard { return newGuard(c.opts.Label, c.keyring) },
+		guard:       c.newGuard,
+		accept:      c.peerStreams.accept,
 		incarnation: c.self.Incarnation,
 		deliver:     c.receiver.enqueueMessage,
 		packets:     make(chan *memberlist.Packet, packetsAhead),
@@ -95,13 +97,20 @@ func (t *netTransport) acceptStreams() {
 		if err != nil {
 			return // the listener is closed
 		}
-		guarded := &guardedConn{Conn: conn, guard: t.guard(), hold: t.hold, proven: conn.(*inbound).Proven}
+		guarded := &guardedConn{Conn: conn, guard: t.guard(), hold: t.takeOver, proven: conn.(*inbound).Proven}
 		select {
 		case t.streams <- guarded:
 		case <-t.ctx.Done():
 			guarded.Close()
 		}
 	}
+}
+
+func (t *netTransport) takeOver(conn net.Conn, hello greeting) bool {
+	if hello.kind == kindStream {
+		return t.accept(conn, hello)
+	}
+	return t.hold(conn, hello)
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
@@ -138,6 +147,48 @@ func (t *netTransport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *netTransport) Shutdown() error {
 	t.cancel()
 	err := errors.Join(t.socket.streams.Close(), t.socket.udp.Close())
+	t.tasks.Close()
+	return err
+}
+
+// guardedTransport takes the streams out of the connections that an [Options.Transport] accepts.
+type guardedTransport struct {
+	memberlist.Transport
+	conns  chan net.Conn
+	cancel context.CancelFunc
+	tasks  task.Group
+}
+
+func (c *Cluster) guardTransport(inner memberlist.Transport) *guardedTransport {
+	ctx, cancel := context.WithCancel(context.Background())
+	t := &guardedTransport{Transport: inner, conns: make(chan net.Conn), cancel: cancel}
+	hold := func(conn net.Conn, hello greeting) bool {
+		return hello.kind == kindStream && c.peerStreams.accept(conn, hello)
+	}
+	t.tasks.Go(func() {
+		for {
+			select {
+			case conn := <-inner.StreamCh():
+				select {
+				case t.conns <- &guardedConn{Conn: conn, guard: c.newGuard(), hold: hold, proven: func() {}}:
+				case <-ctx.Done():
+					conn.Close()
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return t
+}
+
+// StreamCh implements memberlist.Transport.
+func (t *guardedTransport) StreamCh() <-chan net.Conn { return t.conns }
+
+// Shutdown implements memberlist.Transport.
+func (t *guardedTransport) Shutdown() error {
+	err := t.Transport.Shutdown() // may wait until its last connection has been taken
+	t.cancel()
 	t.tasks.Close()
 	return err
 }

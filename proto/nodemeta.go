@@ -48,9 +48,11 @@ type NodeMeta struct {
 	Store string
 	// Application is set for a node embedded in a Go program. Such a node is not expected to return after a failure.
 	Application bool
+	// Channels are those that the node receives. Peers open a stream to it only if there are any.
+	Channels Channels
 }
 
-// nodeMetaFields is the number of elements that every release sends. Older ones omit StoreID, Store and Application.
+// nodeMetaFields is the number of elements that every release sends. Older ones end with Started.
 const nodeMetaFields = 6
 
 // maxStoreBytes limits NodeMeta.Store, so that the encoded form stays below MaxNodeMetaBytes.
@@ -75,7 +77,7 @@ func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 }
 
 func (m *NodeMeta) wire(c *codec) {
-	c.record(WireVersion, nodeMetaFields, 3)
+	c.record(WireVersion, nodeMetaFields, 4)
 	c.string(&m.Release)
 	c.string(&m.HTTP)
 	c.string(&m.Admin)
@@ -90,5 +92,8 @@ func (m *NodeMeta) wire(c *codec) {
 	set(c, &m.Store, shortened(store, maxStoreBytes))
 	if c.appended(1) {
 		c.bool(&m.Application)
+	}
+	if c.appended(1) {
+		c.uint((*uint64)(&m.Channels))
 	}
 }

@@ -34,6 +34,9 @@ func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 // SecretsKey returns the key of the record that holds the cluster secrets, if the store holds them.
 func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#secrets"} }
 
+// ReplicaSecretKey returns the key of the record that holds the secret under which replicas are encrypted.
+func ReplicaSecretKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#replicas"} }
+
 // Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 

@@ -105,6 +105,7 @@ type Config struct {
 	Backup BackupConfig
 
 	Near          NearConfig
+	Replication   Replication
 	CoherenceRate int
 
 	// StoreReplaced is set when restarting after node.Node.StoreReplaced has fired.
@@ -152,6 +153,16 @@ type NearConfig struct {
 
 // OutageOption returns Outage as a cache option. It never returns zero, which would select the default.
 func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
+
+// Replication selects the writes that a node sends to its peers' near caches.
+type Replication uint8
+
+// The values of Config.Replication.
+const (
+	ReplicateAuto   Replication = iota // those that are likely to save a store read
+	ReplicateAlways                    // also those that peers do not use yet, such as sticky sessions
+	ReplicateOff                       // none; the node also receives none
+)
 
 // problemList collects the errors of a validation.
 type problemList []error

@@ -134,6 +134,9 @@ func (c *chaosNode) start() {
 	if err := e.start(context.Background()); err != nil {
 		c.rig.t.Fatal(err)
 	}
+	if e.replicates() {
+		e.cluster.SetStreamKey(simSecret.StreamKey("rig")) // an engine does not follow the key in the store
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.engine = e

@@ -390,7 +390,8 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 		ctx, nodes := t.Context(), s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
 		s.wantLogoutSeen(nodes[0], nodes[1])
-		shared := nodes[0].keys.Secrets()[0]
+		s.wantStreams(nodes...)
+		shared, replicaSecret := nodes[0].keys.Secrets()[0], s.replicaSecret()
 		var file bytes.Buffer
 		_, err := backup.Write(ctx, s.db, time.Now(), &file)
 		noError(t, err)
@@ -405,17 +406,20 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 		restore(restored, "empty.backup")
 		copied := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
 		noError(t, (&backup.Copier{From: s.db, To: copied.db, Read: func() {}, Say: func(string) {}}).Copy(ctx))
-		for _, text := range []string{shared.Encode(), netsim.Addr(1).String()} {
+		for _, text := range []string{shared.Encode(), replicaSecret, netsim.Addr(1).String()} {
 			if !strings.Contains(s.dump(), text) || strings.Contains(restored.dump()+copied.dump(), text) {
 				t.Errorf("%.6s… is missing in the store, or is in its backup or copy", text)
 			}
 		}
 
 		restore(s, "replaced.backup")
-		s.wantWhole(5*time.Second, append(nodes, s.start(nil, 3)...)...)
+		nodes = append(nodes, s.start(nil, 3)...)
+		s.wantWhole(5*time.Second, nodes...)
 		if got := nodes[0].keys.Secrets()[0]; got != shared {
 			t.Errorf("secret after a restore = %v, want %v", got, shared)
 		}
+		time.Sleep(2 * storeWatchInterval)
+		s.wantStreams(nodes...)
 	})
 }
 

@@ -71,6 +71,8 @@ type engine struct {
 	liveness  *liveness.Monitor
 	listing   listing
 
+	unusableReplicas atomic.Uint64 // received without a time, or malformed
+
 	joined   atomic.Bool // set once all components above but liveness exist; other goroutines check it first
 	services closers     // stops the components that need the store and the cluster
 	closers  closers     // stops everything
@@ -110,7 +112,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 		Store: e.dataStore, Publisher: e.publisher, Node: cfg.Name, Writer: e.incarnation,
 		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
-		Quotas: e.newMeter(),
+		Quotas: e.newMeter(), Replicate: e.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
@@ -171,6 +173,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
 		Mux:         &e.mux,
+		Channels:    e.channels(),
 		Transport:   e.config.Transport,
 		Now:         e.now,
 		Logger:      e.logger.Named("cluster"),

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"klatch/cluster"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
@@ -191,6 +192,21 @@ func (n *Node) writeClusterMetrics(out metrics.Writer) {
 	out.Histogram("klatch_bus_propagation_seconds",
 		"One-way latency to peers, estimated as half the round-trip time. Excludes up to 20 ms of batching delay.",
 		bus.Propagation)
+	n.writeStreamMetrics(out, bus.Streams)
+}
+
+func (n *Node) writeStreamMetrics(out metrics.Writer, streams cluster.StreamStats) {
+	out.Gauge("klatch_stream_peers", "Peers to which this node can send replicas.", float64(streams.Peers))
+	out.Counters("klatch_stream_messages_total",
+		"Replicas, counted once per peer: sent, dropped from a congested or broken stream, received, "+
+			"or received but unusable because they were late or malformed.",
+		"event", metrics.Counts{
+			"sent": streams.Sent, "dropped": streams.Dropped, "received": streams.Received,
+			"unusable": n.unusableReplicas.Load(),
+		})
+	out.Counters("klatch_stream_bytes_total",
+		"Bytes of replicas on the network, including encryption but not TCP.",
+		"direction", metrics.Counts{"sent": streams.BytesSent, "received": streams.BytesReceived})
 }
 
 func oneIf(yes bool) float64 {

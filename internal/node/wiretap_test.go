@@ -94,14 +94,15 @@ func (w *wiretap) packet(b []byte) {
 	}
 }
 
-// open decrypts a memberlist payload and records the plaintext.
-func (w *wiretap) open(sealed, authenticated []byte) {
+// open decrypts a memberlist payload and records and returns the plaintext.
+func (w *wiretap) open(sealed, authenticated []byte) []byte {
 	plain, err := decrypt(w.key, sealed, authenticated)
 	if err != nil {
 		w.unread.Add(1)
-		return
+		return nil
 	}
 	w.evidence.add("gossip", plain)
+	return plain
 }
 
 // decrypt decrypts a payload, which consists of a version byte, a 12-byte nonce and the AES-GCM ciphertext.
@@ -155,22 +156,31 @@ func (c *tapped) Close() error {
 		// The dialer sends the label first. It is the additional authenticated data for both directions.
 		in, inLabel, _ := memberlist.RemoveLabelHeaderFromPacket(c.in.Bytes())
 		out, outLabel, _ := memberlist.RemoveLabelHeaderFromPacket(c.out.Bytes())
-		for _, messages := range [][]byte{in, out} {
-			c.tap.messages(messages, []byte(inLabel+outLabel))
+		if outLabel != "" {
+			in, out = out, in // the dialer's direction first
+		}
+		if label := []byte(inLabel + outLabel); c.tap.messages(in, label) {
+			c.tap.messages(out, label)
+		} else {
+			c.tap.evidence.add("gossip", slices.Concat(in, out))
 		}
 	})
 	return c.Conn.Close()
 }
 
-// messages records all messages in a stream. Each consists of a type byte, a four-byte length and a payload.
-func (w *wiretap) messages(b, label []byte) {
-	const head = 5
+// messages records all messages in a stream. Each consists of a type byte, a four-byte length and a payload. It
+// returns false at the greeting of a replica stream, after which the gossip key decrypts nothing.
+func (w *wiretap) messages(b, label []byte) bool {
+	const head, streamGreeting = 5, "\xc9"
 	for len(b) > head {
 		end := head + int(binary.BigEndian.Uint32(b[1:head]))
 		if end > len(b) {
-			return // truncated stream
+			break // truncated stream
 		}
-		w.open(b[head:end], slices.Concat(b[:head], label))
+		if bytes.HasPrefix(w.open(b[head:end], slices.Concat(b[:head], label)), []byte(streamGreeting)) {
+			return false
+		}
 		b = b[end:]
 	}
+	return true
 }

@@ -1,0 +1,159 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/task"
+	"klatch/proto"
+)
+
+// MaxPayloadBytes is the size of the largest payload that [Cluster.Send] accepts.
+const MaxPayloadBytes = maxFrameBytes - maxEntryHeader
+
+// A ChannelHandler receives the payloads of one channel. Calls for one sender are sequential, and calls for different
+// senders are concurrent. It must not retain payload. While it runs, the sender queues and then drops payloads.
+//
+// before is a time on this node's clock that precedes the time that the sender passed to [Cluster.Send]. It is usually
+// up to 100 ms earlier, and up to a second if the stream was idle. It is zero if no such time is known.
+type ChannelHandler func(from proto.Sender, payload []byte, before time.Time)
+
+// Send sends payload to every connected peer that has a handler for the channel. It never blocks. Delivery is at most
+// once and in the order of the calls, and a loss is not reported. The caller must not modify payload afterwards.
+//
+// at is optional. It must be a reading of [Options.Now], and may be long past; see [ChannelHandler].
+func (c *Cluster) Send(channel proto.Channel, payload []byte, at time.Time) {
+	c.peerStreams.outbox.put(entry{channel: channel, payload: payload, at: at})
+}
+
+// Streaming reports whether any peer is connected. If not, Send does nothing. A call takes a few nanoseconds.
+func (c *Cluster) Streaming() bool { return c.peerStreams.outbox.readers.Load() > 0 }
+
+// SetStreamKey sets the secret from which the keys of the streams are derived. Two nodes connect only if they have the
+// same one, as well as a common gossip key. A change closes all streams. With a nil key, the default, there are none.
+func (c *Cluster) SetStreamKey(key []byte) {
+	s := c.peerStreams
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed && !bytes.Equal(key, s.key) {
+		s.key = bytes.Clone(key)
+		s.restartLocked()
+	}
+}
+
+// StreamStats describes the streams. Payloads are counted once per peer.
+type StreamStats struct {
+	Peers         int    // peers to which a stream is open
+	Sent, Dropped uint64 // payloads written to a stream, or dropped because it was congested or broken
+	Received      uint64
+	// BytesSent and BytesReceived count the frames that carry payloads.
+	BytesSent, BytesReceived uint64
+}
+
+// peerStreams maintains a stream to and from each peer. See the package documentation for the protocol.
+type peerStreams struct {
+	self     proto.Sender
+	now      func() time.Time
+	handlers map[proto.Channel]ChannelHandler
+	guard    func() *guard
+	dial     func(context.Context, netip.AddrPort) (net.Conn, error)
+
+	outbox outbox
+	tasks  task.Group
+
+	accepted                                 atomic.Int32 // inbound connections
+	sent, received, bytesSent, bytesReceived atomic.Uint64
+
+	mu      sync.Mutex // guards the fields below
+	closed  bool
+	key     []byte
+	peers   map[proto.Sender]streamPeer
+	inbound map[proto.Sender]*inboundStream
+}
+
+// streamPeer is a member, for as long as the keys stay the same.
+type streamPeer struct {
+	*peer
+	key    []byte
+	ctx    context.Context // of the streams in both directions
+	cancel context.CancelFunc
+}
+
+func (c *Cluster) newPeerStreams() *peerStreams {
+	s := &peerStreams{
+		self: c.self, now: c.now, handlers: c.opts.Channels, guard: c.newGuard,
+		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
+	}
+	s.outbox.filled.L = &s.outbox.mu
+	s.dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+		if c.opts.Transport != nil {
+			return c.opts.Transport.DialTimeout(to.String(), streamTimeout)
+		}
+		dialer := net.Dialer{Timeout: streamTimeout, KeepAlive: -1} // ticks already detect a dead host
+		return dialer.DialContext(ctx, "tcp", to.String())
+	}
+	return s
+}
+
+// track starts maintaining the streams of a new peer. It never blocks.
+func (s *peerStreams) track(p *peer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.trackLocked(p)
+}
+
+func (s *peerStreams) trackLocked(p *peer) {
+	if old, ok := s.peers[p.sender]; ok {
+		old.cancel()
+	}
+	tracked := streamPeer{peer: p, key: s.key}
+	tracked.ctx, tracked.cancel = context.WithCancel(context.Background())
+	s.peers[p.sender] = tracked
+	if len(s.key) > 0 && p.meta.Channels != 0 {
+		s.tasks.Go(func() { s.keepSending(tracked) })
+	}
+}
+
+// leave closes the streams of a former member.
+func (s *peerStreams) leave(peer proto.Sender) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p, ok := s.peers[peer]; ok {
+		p.cancel()
+		delete(s.peers, peer)
+	}
+}
+
+// restart closes all streams, so that the peers have to authenticate again.
+func (s *peerStreams) restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restartLocked()
+}
+
+func (s *peerStreams) restartLocked() {
+	for _, p := range s.peers {
+		s.trackLocked(p.peer)
+	}
+}
+
+// close closes all streams and waits for their goroutines.
+func (s *peerStreams) close() {
+	s.mu.Lock()
+	s.closed, s.key = true, nil
+	s.restartLocked()
+	s.mu.Unlock()
+	s.tasks.Close()
+}
+
+func (s *peerStreams) stats() StreamStats {
+	return StreamStats{
+		Peers: int(s.outbox.readers.Load()), Sent: s.sent.Load(), Dropped: s.outbox.dropped.Load(),
+		Received: s.received.Load(), BytesSent: s.bytesSent.Load(), BytesReceived: s.bytesReceived.Load(),
+	}
+}

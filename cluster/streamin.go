@@ -1,0 +1,164 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"net"
+	"sync"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+// inboundStream is the one stream that may deliver a peer's payloads.
+type inboundStream struct {
+	cancel context.CancelFunc
+	done   chan struct{} // closed once it delivers no more
+}
+
+// accept takes over a connection whose greeting asks for a stream. It returns false unless the greeting is from a
+// member and for this incarnation, and this node has a stream key.
+func (s *peerStreams) accept(conn net.Conn, hello greeting) bool {
+	p := s.find(hello.from)
+	if len(p.key) == 0 || hello.to != s.self.Incarnation || len(hello.body) != randomBytes {
+		return false
+	}
+	started := s.accepted.Add(1) <= maxHeld && s.tasks.Go(func() {
+		defer s.accepted.Add(-1)
+		s.receive(p, conn, hello)
+	})
+	if !started {
+		s.accepted.Add(-1)
+	}
+	return started
+}
+
+// find returns the member with the given incarnation, or the zero value.
+func (s *peerStreams) find(incarnation uint64) streamPeer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for sender, p := range s.peers {
+		if sender.Incarnation == incarnation {
+			return p
+		}
+	}
+	return streamPeer{}
+}
+
+// receive runs the receiving end of a stream until it breaks, and closes conn.
+func (s *peerStreams) receive(p streamPeer, conn net.Conn, hello greeting) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	var ticking sync.WaitGroup
+	defer ticking.Wait()
+	defer conn.Close()
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	stream, err := authenticate(conn, p.key, hello)
+	if err != nil {
+		return
+	}
+	defer s.supersede(p.sender, cancel)()
+	var sent ticks
+	busy := make(chan struct{}, 1)
+	ticking.Go(func() {
+		defer cancel()
+		s.tick(ctx, stream, &sent, busy)
+	})
+	for {
+		frame, err := stream.read(maxFrameBytes)
+		if err != nil || ctx.Err() != nil {
+			return
+		}
+		signal(busy)
+		s.bytesReceived.Add(uint64(lengthBytes + len(frame) + tagBytes))
+		if s.deliver(p.sender, frame, &sent) != nil {
+			return
+		}
+	}
+}
+
+// authenticate performs the receiver's part of the handshake.
+func authenticate(conn net.Conn, key []byte, hello greeting) (*streamConn, error) {
+	reply := make([]byte, randomBytes)
+	rand.Read(reply)
+	if err := conn.SetDeadline(time.Now().Add(streamTimeout)); err != nil {
+		return nil, err
+	}
+	if _, err := conn.Write(reply); err != nil {
+		return nil, err
+	}
+	stream, err := newStreamConn(conn, key, hello, reply, false)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := stream.read(0); err != nil {
+		return nil, err
+	}
+	return stream, conn.SetDeadline(time.Time{})
+}
+
+// supersede closes the previous stream from a peer and waits for it, which keeps the payloads in order. The caller must
+// call release when its own stream has ended.
+func (s *peerStreams) supersede(from proto.Sender, cancel context.CancelFunc) (release func()) {
+	own := &inboundStream{cancel: cancel, done: make(chan struct{})}
+	s.mu.Lock()
+	previous := s.inbound[from]
+	s.inbound[from] = own
+	s.mu.Unlock()
+	if previous != nil {
+		previous.cancel()
+		<-previous.done
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.inbound[from] == own {
+			delete(s.inbound, from)
+		}
+		close(own.done)
+	}
+}
+
+// tick sends ticks until the stream breaks or ctx is done. busy signals that payloads have arrived.
+func (s *peerStreams) tick(ctx context.Context, stream *streamConn, sent *ticks, busy <-chan struct{}) {
+	idle := time.NewTimer(idleTick)
+	defer idle.Stop()
+	for {
+		sent.add(s.now())
+		idle.Reset(idleTick)
+		if stream.write(stream.newFrame()) != nil || clock.Sleep(ctx, busyTick) != nil {
+			return
+		}
+		select {
+		case <-busy:
+		case <-idle.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// deliver passes the payloads in a frame to their handlers. It is the inverse of appendEntry.
+func (s *peerStreams) deliver(from proto.Sender, frame []byte, sent *ticks) error {
+	for len(frame) > 0 {
+		channel := proto.Channel(frame[0])
+		tick, n := binary.Uvarint(frame[1:])
+		if n <= 0 {
+			return errFrame
+		}
+		frame = frame[1+n:]
+		length, n := binary.Uvarint(frame)
+		if n <= 0 || length > uint64(len(frame)-n) {
+			return errFrame
+		}
+		frame = frame[n:]
+		if handle := s.handlers[channel]; handle != nil {
+			s.received.Add(1)
+			handle(from, frame[:length:length], sent.time(tick))
+		}
+		frame = frame[length:]
+	}
+	return nil
+}

@@ -1,0 +1,228 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+const (
+	// The outbox drops its oldest entries beyond either of these limits.
+	maxOutboxBytes   = 4 << 20
+	maxOutboxEntries = 4096
+	// maxEntryHeader is the most that precedes a payload in a frame: the channel, the tick and the length.
+	maxEntryHeader = 1 + binary.MaxVarintLen64 + binary.MaxVarintLen32
+	// maxRedialAfter limits the backoff of a stream, which begins at reopenAfter.
+	maxRedialAfter = 2 * time.Second
+)
+
+// entry holds the arguments of one call of Send.
+type entry struct {
+	channel proto.Channel
+	payload []byte
+	at      time.Time
+	unread  int32 // streams that have yet to take it
+}
+
+// outbox is a queue that all outbound streams share, each with a position of its own. So its size does not depend on
+// the number of peers, and a slow peer loses entries without holding up the others.
+type outbox struct {
+	readers atomic.Int32 // open streams; changes under mu
+	dropped atomic.Uint64
+
+	mu         sync.Mutex // guards the fields below
+	filled     sync.Cond
+	ring       []entry // allocated for the first stream
+	first, end uint64  // the positions of the queued entries
+	bytes      int
+}
+
+func (o *outbox) at(position uint64) *entry { return &o.ring[position%maxOutboxEntries] }
+
+func (o *outbox) put(e entry) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if e.unread = o.readers.Load(); e.unread == 0 || len(e.payload) > MaxPayloadBytes {
+		o.dropped.Add(uint64(e.unread))
+		return
+	}
+	for o.end-o.first == maxOutboxEntries || o.bytes+len(e.payload) > maxOutboxBytes {
+		o.pop()
+	}
+	*o.at(o.end) = e
+	o.end++
+	o.bytes += len(e.payload)
+	o.filled.Broadcast()
+}
+
+// pop removes the oldest entry. The caller holds the lock.
+func (o *outbox) pop() {
+	e := o.at(o.first)
+	o.dropped.Add(uint64(e.unread))
+	o.bytes -= len(e.payload)
+	*e = entry{}
+	o.first++
+}
+
+// trim removes the entries that all streams have taken. The caller holds the lock.
+func (o *outbox) trim() {
+	for o.first < o.end && o.at(o.first).unread == 0 {
+		o.pop()
+	}
+}
+
+// drain passes the entries that are put from now on to send, until it fails or ctx is done. Each batch is whatever has
+// queued up, as far as it fits in a frame.
+func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
+	defer context.AfterFunc(ctx, func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.filled.Broadcast()
+	})()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.ring == nil {
+		o.ring = make([]entry, maxOutboxEntries)
+	}
+	o.readers.Add(1)
+	next := o.end
+	var batch []entry
+	for err := error(nil); err == nil && ctx.Err() == nil; {
+		if next == o.end {
+			o.filled.Wait()
+			continue
+		}
+		batch, next = o.take(batch[:0], next)
+		o.mu.Unlock()
+		err = send(batch)
+		clear(batch)
+		o.mu.Lock()
+	}
+	for next = max(next, o.first); next < o.end; next++ {
+		o.at(next).unread--
+		o.dropped.Add(1)
+	}
+	o.trim()
+	o.readers.Add(-1)
+}
+
+// take appends a frame's worth of entries to batch, and returns the position after them. The caller holds the lock.
+func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
+	room := maxFrameBytes
+	for next = max(next, o.first); next < o.end; next++ {
+		e := o.at(next)
+		if room -= maxEntryHeader + len(e.payload); room < 0 {
+			break
+		}
+		e.unread--
+		batch = append(batch, *e)
+	}
+	o.trim()
+	return batch, next
+}
+
+// keepSending maintains the stream to p, and redials whenever it breaks.
+func (s *peerStreams) keepSending(p streamPeer) {
+	for pause := reopenAfter; p.ctx.Err() == nil; pause = min(2*pause, maxRedialAfter) {
+		if conn, err := s.dial(p.ctx, p.address()); err == nil && s.send(p, conn) {
+			pause = reopenAfter
+		}
+		_ = clock.Sleep(p.ctx, pause)
+	}
+}
+
+// send runs the sending end of a stream until it breaks, and closes conn. It reports whether the handshake succeeded.
+func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	defer conn.Close()
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	stream, err := s.greet(p, conn)
+	if err != nil {
+		return false
+	}
+	var received ticks
+	readTick := func() bool {
+		if conn.SetReadDeadline(time.Now().Add(tickTimeout)) != nil {
+			return false
+		}
+		if _, err := stream.read(0); err != nil {
+			return false
+		}
+		received.add(s.now())
+		return true
+	}
+	// The first tick proves that the peer has the key, and has stopped delivering payloads of earlier connections.
+	if !readTick() || conn.SetWriteDeadline(time.Time{}) != nil {
+		return false
+	}
+	reading.Go(func() {
+		defer cancel()
+		for readTick() {
+		}
+	})
+	s.outbox.drain(ctx, func(batch []entry) error { return s.sendBatch(stream, p.meta.Channels, batch, &received) })
+	return true
+}
+
+// greet performs the sender's part of the handshake.
+func (s *peerStreams) greet(p streamPeer, conn net.Conn) (*streamConn, error) {
+	random := make([]byte, randomBytes)
+	rand.Read(random)
+	hello := greeting{kind: kindStream, to: p.sender.Incarnation, from: s.self.Incarnation, body: string(random)}
+	message, err := s.guard().seal(hello.encode())
+	if err != nil {
+		return nil, err
+	}
+	if err := conn.SetDeadline(time.Now().Add(streamTimeout)); err != nil {
+		return nil, err
+	}
+	if _, err := conn.Write(message); err != nil {
+		return nil, err
+	}
+	reply := make([]byte, randomBytes)
+	if _, err := io.ReadFull(conn, reply); err != nil {
+		return nil, err
+	}
+	stream, err := newStreamConn(conn, p.key, hello, reply, true)
+	if err != nil {
+		return nil, err
+	}
+	return stream, stream.write(stream.newFrame()) // proves that this node has the key
+}
+
+// sendBatch writes the entries of the wanted channels as one frame.
+func (s *peerStreams) sendBatch(stream *streamConn, wanted proto.Channels, batch []entry, received *ticks) error {
+	frame, count := stream.newFrame(), uint64(0)
+	for _, e := range batch {
+		if wanted.Has(e.channel) {
+			frame = appendEntry(frame, e.channel, received.before(e.at), e.payload)
+			count++
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	if err := stream.write(frame); err != nil {
+		s.outbox.dropped.Add(count)
+		return err
+	}
+	s.sent.Add(count)
+	s.bytesSent.Add(uint64(len(frame) + tagBytes))
+	return nil
+}
+
+func appendEntry(frame []byte, channel proto.Channel, tick uint64, payload []byte) []byte {
+	frame = binary.AppendUvarint(append(frame, byte(channel)), tick)
+	return append(binary.AppendUvarint(frame, uint64(len(payload))), payload...)
+}

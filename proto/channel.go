@@ -1,0 +1,16 @@
+package proto
+
+// Channel identifies the kind of a payload on the stream between two nodes. It must be below 64.
+type Channel uint8
+
+// ChannelReplicas carries one [Replica] per payload.
+const ChannelReplicas Channel = 0
+
+// Channels is a set of channels.
+type Channels uint64
+
+// With returns the set with c added.
+func (s Channels) With(c Channel) Channels { return s | 1<<c }
+
+// Has reports whether c is in the set.
+func (s Channels) Has(c Channel) bool { return s&(1<<c) != 0 }
