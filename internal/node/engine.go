@@ -211,6 +211,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 // registerHandlers lets each service register its RPC handlers.
 func (e *engine) registerHandlers() {
 	e.records.Register(&e.mux)
+	cluster.Handle(&e.mux, hotKeysMethod, e.serveHotKeys)
 	e.documents.Register(&e.mux)
 	e.values.Register(&e.mux)
 	e.purges.Register(&e.mux)

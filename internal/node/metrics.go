@@ -88,6 +88,14 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 		"Store reads that were not cached because a newer invalidation had arrived.",
 		near.Discarded)
 	out.Counter("klatch_near_barriers_total", "Staleness barriers raised in the near cache.", near.Barriers)
+	out.Counter("klatch_near_revalidated_total", "Records read in the background, ahead of requests.", near.Revalidated)
+	out.Counters("klatch_near_replicas_total",
+		"Replicas withheld because the peers use too few; and those from peers that were accepted, "+
+			"refused as possibly stale, or used by a request.",
+		"event", metrics.Counts{
+			"withheld": near.ReplicasWithheld, "accepted": near.ReplicasAccepted,
+			"refused": near.ReplicasDropped + n.unusableReplicas.Load(), "used": near.ReplicasUsed,
+		})
 	out.Gauge("klatch_near_bytes", "Memory used by the near cache.", float64(near.Bytes))
 	out.Gauge("klatch_near_entries", "Entries in the near cache.", float64(near.Entries))
 
@@ -192,18 +200,14 @@ func (n *Node) writeClusterMetrics(out metrics.Writer) {
 	out.Histogram("klatch_bus_propagation_seconds",
 		"One-way latency to peers, estimated as half the round-trip time. Excludes up to 20 ms of batching delay.",
 		bus.Propagation)
-	n.writeStreamMetrics(out, bus.Streams)
+	writeStreamMetrics(out, bus.Streams)
 }
 
-func (n *Node) writeStreamMetrics(out metrics.Writer, streams cluster.StreamStats) {
+func writeStreamMetrics(out metrics.Writer, streams cluster.StreamStats) {
 	out.Gauge("klatch_stream_peers", "Peers to which this node can send replicas.", float64(streams.Peers))
 	out.Counters("klatch_stream_messages_total",
-		"Replicas, counted once per peer: sent, dropped from a congested or broken stream, received, "+
-			"or received but unusable because they were late or malformed.",
-		"event", metrics.Counts{
-			"sent": streams.Sent, "dropped": streams.Dropped, "received": streams.Received,
-			"unusable": n.unusableReplicas.Load(),
-		})
+		"Replicas, counted once per peer: sent, dropped from a congested or broken stream, or received.",
+		"event", metrics.Counts{"sent": streams.Sent, "dropped": streams.Dropped, "received": streams.Received})
 	out.Counters("klatch_stream_bytes_total",
 		"Bytes of replicas on the network, including encryption but not TCP.",
 		"direction", metrics.Counts{"sent": streams.BytesSent, "received": streams.BytesReceived})

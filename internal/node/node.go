@@ -50,6 +50,7 @@ type Node struct {
 	rollbacks  rollbacks
 	backups    *backup.Schedule // nil without backup.dir
 	discovery  discovery
+	warm       chan struct{} // closed when warmUp has ended
 
 	// Data for the console and klatch logs.
 	tail         *logtail.Ring // recent log lines
@@ -90,7 +91,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 			refused:     make(chan error, 1),
 		},
 		storeWatch: storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})},
-		tail:       tail, leaving: make(chan bool, 1), reload: make(chan struct{}, 1),
+		tail:       tail, leaving: make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
@@ -205,6 +206,7 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		n.watchStore,
 		n.watchCluster,
 		func(ctx context.Context) { n.observed.Compare(ctx, storePeers{n.cluster}) },
+		n.warmUp,
 		n.becomeReady,
 	} {
 		tasks.Go(func() { task(ctx) })
@@ -215,11 +217,12 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 }
 
 // becomeReady marks the node ready once it has tried to join the cluster, reached the store, loaded the live nodes and
-// the tenants, and confirmed that its peers use the same store. If the cluster rejects the node, Run returns an error.
+// the tenants, confirmed that its peers use the same store, and warmed up. If the cluster rejects the node, Run returns
+// an error.
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
 		n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
-		n.discovery.tried,
+		n.discovery.tried, n.warm,
 	} {
 		if !await(ctx, done) {
 			return

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/config"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
@@ -66,7 +65,7 @@ func TestReplicaStreamsNeedTheSecretOfTheSameStore(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes := s.start(nil, 1, 2)
 		s.wantStreams(nodes...)
-		other := s.start(func(c *Config) { c.Replication = config.ReplicateOff }, 3)[0]
+		other := s.start(withoutReplication, 3)[0]
 		s.wantWhole(2*time.Second, append(nodes, other)...)
 		time.Sleep(2 * storeWatchInterval)
 		s.wantStreams(nodes...)

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/sys/clock"
+	"klatch/proto"
+)
+
+// A new node cannot use its peers' cache entries: they predate its staleness barrier, and it has missed the
+// invalidations since. So it asks only for their keys, and reads the records from the store in batches.
+
+const (
+	// warmUpTimeout is the most by which warming up delays readiness.
+	warmUpTimeout = 2 * time.Second
+	// warmUpPeerTimeout limits the wait for the peers' keys, and then the wait for the node to be in sync.
+	warmUpPeerTimeout = 500 * time.Millisecond
+	// warmUpPeers is how many peers are asked. With replication, most of their keys are the same.
+	warmUpPeers = 3
+	// maxHotKeyBytes keeps a reply within the size of a message. It holds the keys of about 15,000 sessions.
+	maxHotKeyBytes = 900 << 10
+)
+
+var hotKeysMethod = cluster.Method[struct{}, []string]{Name: "records.hot-keys"}
+
+func (e *engine) serveHotKeys(context.Context, struct{}) (keys []string, _ error) {
+	const overhead = 2 // of a string in msgpack
+	room := maxHotKeyBytes
+	for _, key := range e.records.Hottest() {
+		wire := key.Wire()
+		if room -= len(wire) + overhead; room < 0 {
+			break
+		}
+		keys = append(keys, wire)
+	}
+	return keys, nil
+}
+
+// warmUp fills the near cache with the records that the peers use, and then closes n.warm. It gives up at any failure,
+// since requests fill the cache too.
+func (n *Node) warmUp(ctx context.Context) {
+	defer close(n.warm)
+	if !n.replicates() || !await(ctx, n.cluster.Searched()) || !await(ctx, n.discovery.tried) {
+		return
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, warmUpTimeout)
+	defer cancel()
+	keys := n.hotKeysOfPeers(ctx)
+	if len(keys) == 0 || !n.awaitSync(ctx) {
+		return
+	}
+	err := n.records.Prefetch(ctx, keys)
+	n.logger.Info("warmed up the near cache", zap.Int("keys", len(keys)), zap.Bool("complete", err == nil),
+		zap.Stringer("took", time.Since(began).Round(time.Millisecond)))
+}
+
+// hotKeysOfPeers returns the distinct keys of a few random peers that are ready.
+func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
+	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
+	defer cancel()
+	peers := cluster.Ready(n.cluster) // not this node, which is still joining
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	replies := make([][]string, min(len(peers), warmUpPeers))
+	var calls sync.WaitGroup
+	for i := range replies {
+		calls.Go(func() { replies[i], _ = cluster.Call(ctx, n.cluster, peers[i], hotKeysMethod, struct{}{}) })
+	}
+	calls.Wait()
+	seen := map[proto.Key]bool{}
+	for _, wire := range slices.Concat(replies...) {
+		if key, err := proto.ParseKey(wire); err == nil && !seen[key] {
+			keys, seen[key] = append(keys, key), true
+		}
+	}
+	return keys
+}
+
+// awaitSync reports whether the node soon has its tenants and is in sync. Earlier entries would be wasted: a tenant's
+// memory share discards them, and so does the staleness barrier that each peer's first message raises.
+func (n *Node) awaitSync(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
+	defer cancel()
+	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
+		if closed(n.tenants.Loaded()) && n.publisher.InSync(n.now()) {
+			return true
+		}
+	}
+	return false
+}
