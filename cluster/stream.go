@@ -16,6 +16,9 @@ import (
 // MaxPayloadBytes is the size of the largest payload that [Cluster.Send] accepts.
 const MaxPayloadBytes = maxFrameBytes - maxEntryHeader
 
+// streamSendBuffer limits the kernel's buffer, which would otherwise grow to megabytes for each congested peer.
+const streamSendBuffer = 256 << 10
+
 // A ChannelHandler receives the payloads of one channel. Calls for one sender are sequential, and calls for different
 // senders are concurrent. It must not retain payload. While it runs, the sender queues and then drops payloads.
 //
@@ -95,7 +98,11 @@ func (c *Cluster) newPeerStreams() *peerStreams {
 			return c.opts.Transport.DialTimeout(to.String(), streamTimeout)
 		}
 		dialer := net.Dialer{Timeout: streamTimeout, KeepAlive: -1} // ticks already detect a dead host
-		return dialer.DialContext(ctx, "tcp", to.String())
+		conn, err := dialer.DialContext(ctx, "tcp", to.String())
+		if err == nil {
+			_ = conn.(*net.TCPConn).SetWriteBuffer(streamSendBuffer) // best effort
+		}
+		return conn, err
 	}
 	return s
 }
