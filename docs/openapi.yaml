@@ -771,7 +771,7 @@ paths:
                   items: { $ref: "#/components/schemas/Duration" }
                   description: |
                     Delays after which to compare the samples with the store, at most 10m. Default: 1s, followed by 10s
-                    and 50s if any entry was stale.
+                    and 40s if any entry was stale.
       responses:
         "202":
           description: The check has started on all live nodes.

@@ -31,7 +31,7 @@ func newCheckCoherence() *cobra.Command {
 		Short: "Check the near caches of all nodes for stale entries",
 		Long: `Check the near caches of all nodes for stale entries. Each node samples its cache entries and reads their
 records from the store. One second later it counts the entries that it would still serve although the store had
-a newer version. If there are any, it counts again after 10 and 50 seconds.
+a newer version. If there are any, it counts again after 10 and 40 seconds.
 
 The exit status is 1 if an entry is still stale after three seconds, or if a node could not run the check.`,
 		Example: "  klatch check coherence\n  klatch check coherence --samples 100 --after 1s,10s -o json",
@@ -39,7 +39,7 @@ The exit status is 1 if an entry is still stale after three seconds, or if a nod
 	}
 	cmd.Flags().IntVar(&samples, "samples", 1000, "`entries` to sample on each node")
 	cmd.Flags().DurationSliceVar(&after, "after", nil,
-		"`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 50s if needed)")
+		"`delays` after which to count, such as 1s,10s (default: 1s, then 10s and 40s if needed)")
 	return client.command(cmd, func(ctx context.Context, _ []string) error {
 		return client.checkCoherence(ctx, samples, after)
 	})

@@ -35,6 +35,11 @@ type rig struct {
 
 	configure func(*Config)   // adjusts each node's configuration; may be nil
 	voters    func() []string // see engine
+	// onReplica receives the replicas in place of the record engine; may be nil.
+	onReplica func(*chaosEngine, proto.Sender, proto.Replica, time.Time)
+
+	startedMu sync.Mutex     // guards started while nodes are starting
+	started   []*chaosEngine // all incarnations
 }
 
 // chaosNode is a rig node that tests can crash and restart.
@@ -131,9 +136,15 @@ func (c *chaosNode) start() {
 		now:         func() time.Time { return time.Now().Add(clock) },
 		logger:      zap.NewNop(),
 	}
+	if on := c.rig.onReplica; on != nil {
+		e.interceptReplica = func(from proto.Sender, r proto.Replica, began time.Time) { on(e, from, r, began) }
+	}
 	if err := e.start(context.Background()); err != nil {
 		c.rig.t.Fatal(err)
 	}
+	c.rig.startedMu.Lock()
+	c.rig.started = append(c.rig.started, e)
+	c.rig.startedMu.Unlock()
 	if e.replicates() {
 		e.cluster.SetStreamKey(simSecret.StreamKey("rig")) // an engine does not follow the key in the store
 	}

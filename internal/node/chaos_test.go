@@ -60,6 +60,7 @@ func chaos(t *testing.T, seed uint64) int {
 		Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond},
 	})
 	r.sticky = random.IntN(2) == 0
+	r.disturbReplicas(seed)
 	r.start()
 	r.network.SetConditions(conditions)
 	var log strings.Builder
@@ -98,6 +99,7 @@ func chaos(t *testing.T, seed uint64) int {
 	r.awaitWhole(time.Minute)
 	time.Sleep(2 * time.Second)
 
+	r.wantReplicasUsed()
 	h := recorder.History()
 	givenUp := writesGivenUp(h)
 	r.agree(keys, givenUp)

@@ -53,6 +53,8 @@ type engine struct {
 	register    func(*cluster.Mux)   // adds RPC handlers before the cluster starts; optional
 	refused     chan error           // receives an error if the cluster rejects this node; optional
 
+	interceptReplica func(proto.Sender, proto.Replica, time.Time) // replaces ApplyReplica, to inject faults; optional
+
 	events    *events.Log
 	publisher *publisher
 	versions  *proto.Clock

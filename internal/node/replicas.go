@@ -40,10 +40,13 @@ func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
 }
 
 func (e *engine) receiveReplica(from proto.Sender, payload []byte, began time.Time) {
-	if r, err := proto.DecodeReplica(payload); err == nil && !began.IsZero() {
-		e.records.ApplyReplica(from, r, began)
-	} else {
+	switch r, err := proto.DecodeReplica(payload); {
+	case err != nil || began.IsZero():
 		e.unusableReplicas.Add(1)
+	case e.interceptReplica != nil:
+		e.interceptReplica(from, r, began)
+	default:
+		e.records.ApplyReplica(from, r, began)
 	}
 }
 

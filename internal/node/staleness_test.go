@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
@@ -24,8 +25,22 @@ const anySeed = 7
 // inRig runs a test on n nodes in virtual time.
 func inRig(t *testing.T, n int, test func(r *rig)) {
 	t.Helper()
+	inConfiguredRig(t, n, nil, test)
+}
+
+// inRigWithoutReplicas is like inRig, for tests of invalidations and fills. A replica would hide their failure.
+func inRigWithoutReplicas(t *testing.T, n int, test func(r *rig)) {
+	t.Helper()
+	inConfiguredRig(t, n, func(c *Config) { c.Replication = config.ReplicateOff }, test)
+}
+
+func inConfiguredRig(t *testing.T, n int, configure func(*Config), test func(r *rig)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		test(newRig(t, n, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}}))
+		r := makeRig(t, n, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
+		r.configure = configure
+		r.start()
+		test(r)
 	})
 }
 
@@ -61,7 +76,7 @@ func (c *chaosNode) bus() cluster.Stats { return c.running().cluster.Stats() }
 
 func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 	t.Parallel()
-	inRig(t, 3, func(r *rig) {
+	inRigWithoutReplicas(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
 		id, next := r.cacheEverywhere("old"), r.cacheEverywhere("old")
 		var others []string
@@ -99,7 +114,7 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 		{500 * time.Millisecond, 1450 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprint("nothing comes through for ", tt.deaf), func(t *testing.T) {
-			inRig(t, 3, func(r *rig) {
+			inRigWithoutReplicas(t, 3, func(r *rig) {
 				writer, reader := r.nodes[0], r.nodes[1]
 				id := r.cacheEverywhere("old")
 				time.Sleep(5 * time.Second) // let heartbeats back off to one per second
@@ -123,7 +138,7 @@ func TestLostLastFrameIsDetectedWithinMarkBound(t *testing.T) {
 func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	inRig(t, 5, func(r *rig) {
+	inRigWithoutReplicas(t, 5, func(r *rig) {
 		var ids []string
 		for range 20 {
 			ids = append(ids, r.cacheEverywhere("0"))
@@ -171,7 +186,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 
 func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 	t.Parallel()
-	inRig(t, 3, func(r *rig) {
+	inRigWithoutReplicas(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
 		id, quiet := r.cacheEverywhere("0"), r.cacheEverywhere("quiet")
 		barriers := reader.bus().Barriers[cluster.BarrierGap]
@@ -193,7 +208,8 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 		if got := reader.bus().Barriers[cluster.BarrierGap]; got != barriers+1 {
 			t.Errorf("got %d gap barriers, want 1", got-barriers)
 		}
-		// An entry from before the barrier is revalidated once and then served from memory again.
+		// An entry from before the barrier is revalidated once and then served from memory again. This one has had no
+		// hit, so that is left to the next request.
 		misses := reader.near().Misses
 		reader.read(quiet, record.Local)
 		reader.read(quiet, record.Local)
@@ -205,7 +221,7 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 
 func TestInvalidationDuringFillIsApplied(t *testing.T) {
 	t.Parallel()
-	inRig(t, 2, func(r *rig) {
+	inRigWithoutReplicas(t, 2, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
 		id := writer.create("old")
 		release := reader.faults.holdReads(id)
@@ -225,7 +241,7 @@ func TestInvalidationDuringFillIsApplied(t *testing.T) {
 
 func TestColdKeyCostsOneStoreReadPerNode(t *testing.T) {
 	t.Parallel()
-	inRig(t, 4, func(r *rig) {
+	inRigWithoutReplicas(t, 4, func(r *rig) {
 		id := r.nodes[0].create("cold")
 		cold := r.nodes[1:]
 		var readers sync.WaitGroup
@@ -340,7 +356,7 @@ func TestOneWayPartitionServesNothingStale(t *testing.T) {
 
 func TestBlockedDatagramsServeNothingStale(t *testing.T) {
 	t.Parallel()
-	inRig(t, 3, func(r *rig) {
+	inRigWithoutReplicas(t, 3, func(r *rig) {
 		a := r.newSeries(r.nodes[0])
 		until := time.Now().Add(30 * time.Second)
 		var clients sync.WaitGroup

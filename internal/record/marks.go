@@ -7,9 +7,9 @@ import (
 	"klatch/proto"
 )
 
-// marksPerShard sizes a kind's marks at 1 MiB. A replica is lost to a collision only if another key used its mark
-// between the start of its write and its arrival: for 30 ms and 5,000 writes per second, one in two hundred.
-const marksPerShard = 512
+// marksPerShard sizes a kind's marks at 2 MiB. A replica is lost to a collision only if another key used its mark
+// between began and its arrival: for 100 ms and 5,000 writes per second, less than one in a hundred.
+const marksPerShard = 1024
 
 // A mark remembers the highest version seen of one key. Keys that hash to the same place take it from each other. Two
 // keys with the same hash count as one, which can only reject more replicas. Times count from [Engine.created].

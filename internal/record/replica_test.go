@@ -227,6 +227,7 @@ func TestReplicasDoNotEvictHotEntries(t *testing.T) {
 			}
 		}
 		stats := f.engine.Stats()
+		t.Logf("%d hits, %d misses", stats.Hits, stats.Misses)
 		if stats.Misses > stats.Hits/20 || stats.Bytes > f.engine.MaxBytes || stats.ReplicasAccepted < 3*hot*rounds {
 			t.Errorf("got %+v, want all replicas accepted within the budget, and few misses", stats)
 		}
@@ -306,6 +307,7 @@ func TestRevalidationKeepsEntriesInUseFresh(t *testing.T) {
 		}
 		f.takeSent()
 		for range 10 {
+			time.Sleep(time.Millisecond) // not at the instant of a sweep
 			for _, key := range keys[:100] {
 				if _, ok := f.cache.Hit(key, time.Now()); !ok {
 					t.Fatalf("%s missed, although it is read once per MaxAge", key)

@@ -156,7 +156,7 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 			}
 			a, b := cluster[0], cluster[1]
 			path, created := a.create(`{"x":1}`)
-			cold, _ := b.create(`{"y":1}`)
+			cold, _ := b.create(tooLargeToReplicate)
 			server.command(way.lose)
 			lost := time.Now()
 
@@ -259,8 +259,23 @@ func TestStoreOperationsPerRequest(t *testing.T) {
 	a.expectOperations("a warm change", 20, 0, 1, func(i int) {
 		a.do(http.MethodPatch, path, fmt.Sprintf(`{"x":%d}`, i+1), ok)
 	})
-	b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, path, "", ok) })
+	cold, _ := a.create(tooLargeToReplicate)
+	b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, cold, "", ok) })
+
+	testkit.Eventually(t, maxWait, func() error { // a read may overtake the replica, or the stream may not be open yet
+		path, _ = a.create(`{"x":0}`)
+		time.Sleep(50 * time.Millisecond)
+		before, _ := cluster.operations()
+		b.do(http.MethodPatch, path, `{"x":1}`, ok)
+		if after, _ := cluster.operations(); after != before {
+			return fmt.Errorf("a change on another node made %d store reads, want 0", after-before)
+		}
+		return nil
+	})
 }
+
+// tooLargeToReplicate holds the attributes of a session that other nodes have to read from the store.
+var tooLargeToReplicate = fmt.Sprintf(`{"y":1,"padding":%q}`, strings.Repeat("x", 20<<10))
 
 // expectOperations calls do repeatedly and checks the number of store reads and writes per call. It counts only session
 // operations, which excludes health probes.

@@ -216,7 +216,7 @@ func TestSessionCorruptionAffectsNoOtherSession(t *testing.T) {
 	url := newStore(t)
 	cluster := launchNodes(t, 3, url)
 	cluster.waitWhole()
-	corrupt, created := cluster[0].create(`{"x":1}`)
+	corrupt, created := cluster[0].create(tooLargeToReplicate)
 	healthy, _ := cluster[0].create(`{"x":2}`)
 	key := proto.NewKey("default", proto.KindSession, created.session.ID)
 	corruptRecord(t, url, key)

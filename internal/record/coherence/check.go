@@ -26,8 +26,8 @@ type Plan struct {
 // defaultSamples is the default for Plan.Samples.
 const defaultSamples = 1000
 
-// The last inspection must fall within near.max-age (default one minute), after which no entry predates the check.
-var defaultAfter = []time.Duration{time.Second, 10 * time.Second, 50 * time.Second}
+// The last inspection must precede the revalidation of entries in use, which by default begins at an age of 50 seconds.
+var defaultAfter = []time.Duration{time.Second, 10 * time.Second, 40 * time.Second}
 
 // Limits on a Plan.
 const (

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"klatch/internal/config"
+	"klatch/proto"
+)
+
+// replicaFaults delays, duplicates and reorders the replicas that the streams have delivered.
+type replicaFaults struct {
+	mu     sync.Mutex // guards random
+	random *rand.Rand
+}
+
+// delays returns when a replica arrives. The longest delays outlast the staleness bound and most faults.
+func (f *replicaFaults) delays() (all []time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for len(all) == 0 || f.random.IntN(5) == 0 {
+		most := []time.Duration{1, 1, 100 * time.Millisecond, 2 * lag}[f.random.IntN(4)]
+		all = append(all, time.Duration(f.random.Int64N(int64(most))))
+	}
+	return all
+}
+
+// disturbReplicas configures replication for a chaos run. One seed in eight runs without it, and one in three has a
+// maximum age that brings revalidation into play.
+func (r *rig) disturbReplicas(seed uint64) {
+	r.configure = func(c *Config) {
+		if c.Replication = config.ReplicateAlways; seed%8 == 0 {
+			c.Replication = config.ReplicateOff
+		}
+		if seed%3 == 0 {
+			c.Near.MaxAge = 2 * lag
+		}
+	}
+	faults := &replicaFaults{random: rand.New(rand.NewPCG(seed, 1<<32))}
+	r.onReplica = func(e *chaosEngine, from proto.Sender, replica proto.Replica, began time.Time) {
+		for _, delay := range faults.delays() {
+			r.ending.Go(func() {
+				time.Sleep(delay)
+				e.records.ApplyReplica(from, replica, began)
+			})
+		}
+	}
+}
+
+// wantReplicasUsed fails the test if a run with replication has served no request from a replica.
+func (r *rig) wantReplicasUsed() {
+	var used uint64
+	for _, e := range r.started {
+		used += e.records.Stats().ReplicasUsed
+	}
+	if on := r.started[0].replicates(); (used > 0) != on {
+		r.t.Errorf("%d replicas were used with replication on = %t", used, on)
+	}
+}

@@ -1,0 +1,204 @@
+package node
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"klatch/internal/config"
+	"klatch/internal/keyspace"
+	"klatch/internal/record"
+	"klatch/internal/session"
+	"klatch/proto"
+)
+
+var visitorsTable = flag.Bool("visitors.table", false,
+	"make TestVisitorsRarelyCauseStoreReads log its figures for several think times, with and without replication")
+
+// inReplicatingRig is like inConfiguredRig, but waits until the streams are open and the first barriers are past.
+func inReplicatingRig(t *testing.T, nodes int, configure func(*Config), test func(r *rig)) {
+	t.Helper()
+	inConfiguredRig(t, nodes, configure, func(r *rig) {
+		time.Sleep(3 * time.Second)
+		test(r)
+	})
+}
+
+// storeReads returns how many records the running nodes have read for requests, and in the background.
+func (r *rig) storeReads() (misses, revalidated uint64) {
+	for _, n := range r.nodes {
+		if n.running() != nil {
+			stats := n.near()
+			misses, revalidated = misses+stats.Misses-stats.Joins, revalidated+stats.Revalidated
+		}
+	}
+	return misses, revalidated
+}
+
+func TestReplicasServeEveryKind(t *testing.T) {
+	t.Parallel()
+	inReplicatingRig(t, 2, func(c *Config) { c.Redis = "127.0.0.1:0" }, func(r *rig) {
+		kinds := r.cacheEachKind()
+		// Two sessions, a user, a document and a Redis key.
+		if used := r.nodes[1].near().ReplicasUsed; used != 5 {
+			r.t.Errorf("%d replicas were used, want 5", used)
+		}
+		r.nodes[0].removeAll(kinds)
+		r.nodes[1].wantServed(kinds, false)
+	})
+}
+
+func TestReplicasCarryTheCASOfTouchesAndLocks(t *testing.T) {
+	t.Parallel()
+	inReplicatingRig(t, 2, func(c *Config) { c.Session.Idle = time.Minute }, func(r *rig) {
+		first, other := r.nodes[0], r.nodes[1]
+		id, sessions := first.create("created"), first.running().sessions
+		for _, write := range []func(){
+			func() {
+				time.Sleep(10 * time.Second) // over a tenth of the idle timeout
+				first.load(id, session.LoadOptions{})
+			},
+			func() {
+				lease, err := sessions.Locker().Acquire(r.t.Context(), id, session.LeaseOptions{})
+				noError(r.t, err)
+				lease.Release(r.t.Context())
+			},
+		} {
+			write()
+			time.Sleep(time.Second)
+			other.write(id, time.Now().String())
+			time.Sleep(time.Second)
+		}
+		if reads := first.faults.readsOf(id) + other.faults.readsOf(id); reads != 0 {
+			r.t.Errorf("the session was read from the store %d times, want 0", reads)
+		}
+	})
+}
+
+func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	for policy, want := range map[config.Replication]uint64{config.ReplicateAuto: 0, config.ReplicateAlways: 1} {
+		inReplicatingRig(t, 2, func(c *Config) { c.Session.Sticky, c.Replication = true, policy }, func(r *rig) {
+			r.nodes[0].create("v")
+			time.Sleep(time.Second)
+			if got := r.nodes[1].near().ReplicasAccepted; got != want {
+				r.t.Errorf("policy %d: %d replicas, want %d", policy, got, want)
+			}
+		})
+	}
+}
+
+func TestReplicationFollowsTheUseByPeers(t *testing.T) {
+	t.Parallel()
+	inReplicatingRig(t, 3, func(c *Config) { c.Redis = "127.0.0.1:0" }, func(r *rig) {
+		const keys = 250 // written once per second
+		writer, reader := r.nodes[0], r.nodes[1].running()
+		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
+		// withheld returns the writes of the last second that were not replicated.
+		withheld := func(seconds int, read bool) (n uint64) {
+			for range seconds {
+				n = writer.near().ReplicasWithheld
+				for i := range keys {
+					key := []byte(fmt.Sprint(i))
+					if read {
+						noError(r.t, second(reader.values.Get(r.t.Context(), 0, key)))
+					}
+					noError(r.t, writer.running().values.Do(r.t.Context(), func(u *keyspace.Txn) error {
+						return u.Set(0, key, value)
+					}))
+					time.Sleep(time.Second / keys)
+				}
+			}
+			return writer.near().ReplicasWithheld - n
+		}
+		if got := withheld(20, false); got < keys*9/10 {
+			r.t.Errorf("%d of %d writes that no peer reads were withheld, want nearly all", got, keys)
+		}
+		if got := withheld(15, true); got != 0 {
+			r.t.Errorf("%d of %d writes that a peer reads were withheld, want none", got, keys)
+		}
+	})
+}
+
+func TestNodesStayWarmWhenAPeerFails(t *testing.T) {
+	t.Parallel()
+	inReplicatingRig(t, 3, nil, func(r *rig) {
+		ids := make([]string, 200)
+		for i := range ids {
+			ids[i] = r.nodes[0].create("v")
+		}
+		time.Sleep(10 * time.Second)
+		barriers := r.nodes[1].near().Barriers
+		r.nodes[0].crash()
+		time.Sleep(30 * time.Second)
+		for _, n := range r.nodes[1:] {
+			for _, id := range ids {
+				n.read(id, record.Session)
+			}
+		}
+		if misses, _ := r.storeReads(); misses != 0 || r.nodes[1].near().Barriers == barriers {
+			r.t.Errorf("%d requests read the store, with %+v; want none despite a barrier", misses, r.nodes[1].near())
+		}
+	})
+}
+
+// Logged-in visitors send each request to a random node, and one in five is a write. To save CPU time, the test runs
+// with a sixth of the default maximum age, and of a think time of one second.
+func TestVisitorsRarelyCauseStoreReads(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{3, 8} {
+		inReplicatingRig(t, nodes, func(c *Config) { c.Near.MaxAge = 10 * time.Second }, func(r *rig) {
+			if misses, revalidated := r.visit(20, time.Second/6, 25*time.Second); misses+revalidated >= 0.05 {
+				r.t.Errorf("%d nodes: %.3f misses and %.3f revalidations per request, want under 0.05 in total",
+					nodes, misses, revalidated)
+			}
+		})
+		for _, think := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second, 30 * time.Second} {
+			for _, policy := range []config.Replication{config.ReplicateOff, config.ReplicateAuto} {
+				if !*visitorsTable {
+					continue
+				}
+				inReplicatingRig(t, nodes, func(c *Config) { c.Replication = policy }, func(r *rig) {
+					misses, revalidated := r.visit(100, think, 5*time.Minute)
+					r.t.Logf("%d nodes, think time %s, replication %t: %.3f misses, %.3f revalidations per request",
+						nodes, think, policy != config.ReplicateOff, misses, revalidated)
+				})
+			}
+		}
+	}
+}
+
+// visit simulates visitors with exponentially distributed think times, and returns the store reads per request.
+func (r *rig) visit(visitors int, think, lasts time.Duration) (misses, revalidated float64) {
+	var requests atomic.Int64
+	var running sync.WaitGroup
+	ctx, until := r.t.Context(), time.Now().Add(lasts)
+	for i := range visitors {
+		running.Go(func() {
+			random := rand.New(rand.NewPCG(1, uint64(i)))
+			node := func() *session.Manager { return r.nodes[random.IntN(len(r.nodes))].running().sessions }
+			s, err := node().Create(ctx, session.Draft{User: fmt.Sprint("user", i)})
+			for err == nil {
+				pause := time.Duration(random.ExpFloat64() * float64(think))
+				if pause > time.Until(until) {
+					return
+				}
+				time.Sleep(pause)
+				sessions := node()
+				s, err = sessions.Load(ctx, s.ID(), session.LoadOptions{After: s.Version()})
+				if n := requests.Add(1); err == nil && random.IntN(5) == 0 {
+					s.Set("value", session.Bytes(fmt.Append(nil, n)))
+					err = sessions.Commit(ctx, s, session.CommitOptions{})
+				}
+			}
+			r.t.Error(err)
+		})
+	}
+	running.Wait()
+	m, v := r.storeReads()
+	return float64(m) / float64(requests.Load()), float64(v) / float64(requests.Load())
+}
