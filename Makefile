@@ -239,6 +239,10 @@ gossip-cost: e2e-build ## measure the throughput of three nodes with and without
 	$(GO) build -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
 	$(GO) test -C test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./e2e -pairs $(or $(PAIRS),60)
 
+.PHONY: visibility
+visibility: e2e-build ## count reads that miss an acknowledged write, with and without near.confirm-writes (ROUNDS=150)
+	$(E2E) -timeout 20m -run '^TestVisibility$$' -v ./e2e -args -visibility-rounds $(or $(ROUNDS),150)
+
 NODES ?= 3,10,20,50,100
 
 .PHONY: scaling
@@ -246,7 +250,7 @@ scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes)
 	$(call need,gnuplot)
 	@mkdir -p bin
 	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/testkit/netsim -scaling.table $(CURDIR)/bin/scaling.md \
-		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000
+		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000 $(ARGS)
 	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/testkit/netsim/scaling.gnuplot
 
 .PHONY: sizes

@@ -20,9 +20,9 @@ var heartbeatAfter = [...]time.Duration{25 * time.Millisecond, 100 * time.Millis
 
 const heartbeatEvery = time.Second
 
-// linger is the minimum interval between batches, unless a notification is urgent. Coalescing saves CPU under load: a
-// datagram costs about 50 µs per peer, regardless of its contents. After an idle period, the first notification is sent
-// immediately.
+// linger is the minimum interval between batches, unless a notification is urgent or a writer calls Flush. Coalescing
+// saves CPU under load: a datagram costs about 50 µs per peer, regardless of its contents. After an idle period, the
+// first notification is sent immediately.
 const linger = 20 * time.Millisecond
 
 // broadcaster packs this node's notifications into numbered batches and sends them, along with heartbeats, to every
@@ -41,6 +41,9 @@ type broadcaster struct {
 	overflowed bool                             // the queue has dropped notifications since the last round
 	urgent     bool                             // a client may be waiting on a queued notification
 	lingering  bool                             // run has seen the queue and is waiting for more
+	flushing   pendingFlush                     // Flush calls waiting on queued notifications
+	overdue    bool                             // Flush was over the limit, so send as soon as that allows
+	limit      flushLimit                       // rate limit of Flush
 	waiters    []*waiter                        // Confirm calls waiting on queued notifications
 	heartbeats map[proto.Sender]proto.ReplyPath // peers due an immediate heartbeat, and its transport
 	acks       map[proto.Sender]bool            // peers awaiting an acknowledgement
@@ -49,11 +52,13 @@ type broadcaster struct {
 	// Owned by the run goroutine.
 	spare          [][]byte // the previous queue, for reuse
 	lastBatch      time.Time
+	lastConfirm    uint64    // number of the last batch that requested an acknowledgement
 	lastHeartbeats time.Time // when heartbeats last went to all peers
 	step           int       // next index into heartbeatAfter; past the end, heartbeatEvery applies
 }
 
-// publish enqueues items without blocking. If w is not nil, w.done is closed once the peers have acknowledged them.
+// publish enqueues items without blocking. If w is not nil, w.done is closed once the peers have acknowledged them and
+// all earlier items.
 func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 	if len(items) == 0 && w == nil {
 		return
@@ -154,6 +159,7 @@ func (s *broadcaster) run(stop <-chan struct{}) {
 				timer.Reset(min(wait, s.pause()))
 				continue
 			}
+			s.gather()
 		case <-timer.C:
 		}
 		s.round()
@@ -166,7 +172,11 @@ func (s *broadcaster) lingers() (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.urgent && len(s.heartbeats) == 0 && len(s.leaving) == 0 {
-		wait = s.lastBatch.Add(linger).Sub(s.now())
+		now, interval := s.now(), linger
+		if s.overdue {
+			interval = s.limit.interval(now, len(s.members.live()))
+		}
+		wait = s.lastBatch.Add(interval).Sub(now)
 	}
 	s.lingering = wait > 0
 	return wait
@@ -200,15 +210,21 @@ func (s *broadcaster) round() {
 	heartbeats := s.draft(requested, now)
 
 	s.mu.Lock()
-	items, overflowed, waiters, leaving := s.queue, s.overflowed, s.waiters, s.leaving
-	s.queue, s.overflowed, s.waiters, s.leaving = s.spare[:0], false, nil, nil
-	s.urgent, s.lingering = false, false
+	items, overflowed, flushing, waiters, leaving := s.queue, s.overflowed, s.flushing, s.waiters, s.leaving
+	s.queue, s.overflowed, s.flushing, s.waiters, s.leaving = s.spare[:0], false, pendingFlush{}, nil, nil
+	s.urgent, s.lingering, s.overdue = false, false, false
+	if len(items) > 0 {
+		s.limit.spend(now, len(s.members.live()))
+	}
 	s.mu.Unlock()
 
 	if overflowed {
 		s.ring.skip() // skip a number for the dropped items, so that peers notice a gap
 	}
 	s.sendBatches(items, len(waiters) > 0)
+	if flushing.done != nil {
+		flushing.finish()
+	}
 	for _, w := range waiters {
 		s.health.addWaiter(w, s.ring.number(), now)
 	}
@@ -270,14 +286,19 @@ func (s *broadcaster) sendHeartbeat(m outgoing) {
 	s.send(message, m.to)
 }
 
+// sendBatches sends items. With confirm, it makes sure that the last batch sent has requested an acknowledgement, which
+// takes an empty batch if the items to confirm have left already.
 func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
-	for len(items) > 0 {
+	for ask := confirm && s.lastConfirm < s.ring.number(); ask || len(items) > 0; ask = false {
 		message, packed := s.ring.pack(items, confirm)
 		items = items[packed:]
 		s.sendAll(message)
 		s.stats.add(&s.stats.BatchesSent, 1)
 		s.stats.add(&s.stats.ItemsSent, packed)
 		s.lastBatch, s.step = s.now(), 0
+		if confirm {
+			s.lastConfirm = s.ring.number()
+		}
 	}
 }
 

@@ -194,8 +194,9 @@ func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(i
 // UnknownNodes is the placeholder name that Confirm returns if this node has no current list of its peers.
 const UnknownNodes = "(unknown)"
 
-// Confirm publishes items and waits until every live peer has applied them or raised its staleness barrier, for at most
-// one second or until ctx is done. It returns the names of the nodes that did not acknowledge.
+// Confirm publishes items, if any, and waits until every live peer has applied all that this node has published or
+// has raised its staleness barrier. It waits for at most one second or until ctx is done, and returns the names of the
+// nodes that did not acknowledge.
 //
 // Such a node may be alive and serving stale entries, but only for three seconds after its last contact with this node.
 // After that it validates every read against the store.

@@ -45,6 +45,11 @@
 // peer, without waiting for a gossip round. The first notification after a pause goes out at once; under load,
 // notifications that are not urgent wait up to 20 ms to share a batch.
 //
+// A writer calls [Cluster.Flush] before it responds, so that its invalidation is ahead of the client's next request.
+// The writers of one group commit share a batch. These datagrams are wasted if no peer caches the records, as with
+// sticky load balancing, so Flush has a low rate limit until a peer calls [Cluster.Expedite], which sets a flag in its
+// heartbeats.
+//
 // Notifications are idempotent and commutative, so a receiver applies them on arrival. It only has to detect loss. For
 // that, each sender numbers its batches consecutively, and heartbeats carry the last number, which reveals a lost batch
 // even if no other follows:

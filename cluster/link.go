@@ -62,6 +62,8 @@ type link struct {
 	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
 	storeDownAt time.Time
 
+	expediteUntil time.Time // see Cluster.Expedite
+
 	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
 	rtt    time.Duration // last measured round-trip time; zero if none
 	offset time.Duration // how far the peer's clock is ahead of this node's clock

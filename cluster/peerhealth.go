@@ -355,6 +355,7 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 		return false
 	}
 	out.heartbeat.Sent, out.heartbeat.StoreDownFor = link.send(now), h.storeDownFor(now)
+	out.heartbeat.Expedite = now.Before(link.expediteUntil)
 	if out.heartbeat.Echo != 0 {
 		out.heartbeat.Held = now.Sub(out.receivedAt)
 	}

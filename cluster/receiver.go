@@ -223,6 +223,9 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	if first := r.health.onHeartbeat(m, at); first {
 		r.members.claimName(m.Sender)
 	}
+	if m.Expedite {
+		r.broadcaster.expedite(at)
+	}
 	if m.Reply != proto.NoReply {
 		r.broadcaster.queueHeartbeat(m.Sender, m.Reply)
 	}

@@ -14,7 +14,8 @@ type waiter struct {
 	seq     uint64
 	pending []proto.Sender // peers that have not acknowledged
 	silent  []proto.Sender // unresponsive nodes; not waited for, but reported as unconfirmed
-	over    bool
+	added   bool           // seq, pending and silent are set
+	over    bool           // done is closed, or the caller has given up
 }
 
 func newWaiter() *waiter { return &waiter{done: make(chan struct{})} }
@@ -44,7 +45,10 @@ func (w *waiter) closeIfDone() {
 func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w.seq = seq
+	if w.over {
+		return
+	}
+	w.seq, w.added = seq, true
 	for sender, link := range h.known {
 		switch {
 		case link.acked >= seq, !link.replaced.IsZero():
@@ -100,6 +104,10 @@ func (h *peerHealth) hasWaiters() bool {
 func (h *peerHealth) removeWaiter(w *waiter) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if !w.added { // the caller gives up before its batch has left
+		w.over = true
+		return []string{UnknownNodes}
+	}
 	h.waiters = slices.DeleteFunc(h.waiters, func(other *waiter) bool { return other == w })
 	names := make([]string, 0, len(w.pending)+len(w.silent))
 	for _, sender := range append(w.pending, w.silent...) {

@@ -22,6 +22,9 @@ type Heartbeat struct {
 	// StoreDownFor is zero while the sender can read the store. Otherwise it is the time since its last successful read
 	// began. It is encoded in microseconds.
 	StoreDownFor time.Duration
+	// Expedite asks the peer not to delay its invalidations, because its recent writes have superseded entries in the
+	// sender's cache.
+	Expedite bool
 }
 
 // maxMicros limits decoded durations, so that time.Duration does not overflow.
@@ -33,7 +36,7 @@ func (c *codec) micros(d *time.Duration) {
 	set(c, d, time.Duration(min(n, maxMicros))*time.Microsecond)
 }
 
-func (Heartbeat) kind() (number, fields int) { return 2, 10 }
+func (Heartbeat) kind() (number, fields int) { return 2, 11 }
 
 func (h Heartbeat) wire(c *codec) Message {
 	c.sender(&h.Sender)
@@ -46,6 +49,9 @@ func (h Heartbeat) wire(c *codec) Message {
 	clamped(c, &h.Reply, ReplyStream)
 	if c.more() {
 		c.micros(&h.StoreDownFor)
+	}
+	if c.more() {
+		c.bool(&h.Expedite)
 	}
 	return result[Message](c, h)
 }

@@ -149,6 +149,7 @@ type NearConfig struct {
 	Share    uint64        // bytes reserved per tenant, in addition to MaxBytes
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool
+	ConfirmWrites      bool // see record.Options
 }
 
 // OutageOption returns Outage as a cache option. It never returns zero, which would select the default.

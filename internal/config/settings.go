@@ -321,6 +321,9 @@ func (c *Config) groups() []Group {
 				"auto": ReplicateAuto, "always": ReplicateAlways, "off": ReplicateOff}),
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
+			{Key: "near.confirm-writes", Default: "false", Value: yesNo(&c.Near.ConfirmWrites),
+				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation, so that " +
+					"every later read sees it; costs a network round trip"},
 			{Key: "coherence.rate", Default: "0", Value: number(&c.CoherenceRate, 0, 1000),
 				Help: "`number` of cache entries per second to compare with the store; see klatch check"},
 		}},

@@ -265,7 +265,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		if err := u.validate(barrier); err != nil {
 			return err
 		}
-		invalidations = u.stage(tx)
+		invalidations, tx.CallerPropagates = u.stage(tx), true // the key's next write need not wait for the peers
 		return nil
 	})
 	if err != nil {
@@ -279,8 +279,8 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 	for _, n := range invalidations {
 		m.watchers.notify(n.(proto.Invalidate).Key)
 	}
-	if u.confirms() {
-		m.records.Confirm(ctx, invalidations...)
+	if len(invalidations) > 0 {
+		m.records.Propagate(u.confirms())
 	}
 	return nil
 }

@@ -41,6 +41,20 @@ func (p *publisher) send(item proto.Notification) {
 	}
 }
 
+// Flush implements record.Publisher.
+func (p *publisher) Flush() {
+	if c := p.cluster.Load(); c != nil {
+		c.Flush()
+	}
+}
+
+// expedite implements record.Options.Superseded.
+func (p *publisher) expedite(peer proto.Sender) {
+	if c := p.cluster.Load(); c != nil {
+		c.Expedite(peer)
+	}
+}
+
 // Confirm implements record.Publisher.
 func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	c := p.cluster.Load()

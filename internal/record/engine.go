@@ -17,8 +17,10 @@ import (
 type Publisher interface {
 	// Publish must not block.
 	Publish(notifications ...proto.Notification)
-	// Confirm publishes the notifications and waits, for a bounded time, until every peer has applied them. It returns
-	// the names of the nodes that did not confirm. Such a node soon bypasses its cache.
+	// Flush sends what has been published, unless that is too costly at the moment. It does not wait for the peers.
+	Flush()
+	// Confirm publishes the notifications, if any, and waits for a bounded time until every peer has applied all that
+	// this node has published. It returns the nodes that did not confirm. Such a node soon bypasses its cache.
 	Confirm(ctx context.Context, notifications ...proto.Notification) (unconfirmed []string)
 }
 
@@ -54,6 +56,13 @@ type Options struct {
 	// ReplicateAlways sends replicas even if the peers do not use them, to keep the peers warm for a failover.
 	ReplicateAlways bool
 
+	// ConfirmWrites makes every write that changes a record wait until the healthy peers have applied its invalidation.
+	// By default, it waits only until the invalidation has been sent.
+	ConfirmWrites bool
+	// Superseded is called when a peer's write has made a cache entry stale, other than an unused replica. It is
+	// optional, and must not block.
+	Superseded func(by proto.Sender)
+
 	// Quotas is charged for every write of a table, and may refuse it. Default: no limits.
 	Quotas *quota.Meter
 
@@ -83,7 +92,7 @@ type Engine struct {
 
 // anyTable is a [Table] of any value type.
 type anyTable interface {
-	Invalidate(proto.Invalidate)
+	Invalidate(proto.Invalidate) bool
 	notify(proto.Sender, proto.Notification)
 	notifyBarrier()
 	applyReplica(proto.Sender, proto.Replica, time.Time) bool
@@ -107,6 +116,9 @@ func New(opts Options) *Engine {
 	}
 	if opts.ServeStale == nil {
 		opts.ServeStale = func() bool { return false }
+	}
+	if opts.Superseded == nil {
+		opts.Superseded = func(proto.Sender) {}
 	}
 	if opts.Now == nil {
 		opts.Now = time.Now
@@ -161,7 +173,9 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 	}
 	if about.Version != 0 || about.Dead {
 		e.Clock.Observe(about.Version)
-		t.Invalidate(about)
+		if t.Invalidate(about) {
+			e.Superseded(from)
+		}
 	}
 	t.notify(from, notification)
 }

@@ -49,6 +49,11 @@ func (t *Table[V]) applyReplica(from proto.Sender, r proto.Replica, began time.T
 	t.saw(r.Key, r.Version)
 	shard.note(r.Key, r.Version, false, nil)
 	old, ok := t.engine.memory.inspect(r.Key)
+	if ok && old.entry.revision().version < r.Version {
+		if _, decoded := old.entry.(*Entry[V]); decoded { // the replica has overtaken its invalidation
+			t.engine.Superseded(from)
+		}
+	}
 	if !valid || ok && !next.replaces(old.entry.revision()) {
 		if ok && old.entry.revision().version < r.Version { // even so, the replica shows that the entry is stale
 			t.evict(r.Key)

@@ -16,6 +16,8 @@ import (
 type Txn struct {
 	// Level is the level at which this attempt must read.
 	Level Level
+	// CallerPropagates leaves the call of [Engine.Propagate] to the caller, which can then release its locks first.
+	CallerPropagates bool
 
 	engine    *Engine
 	writes    []anyWrite
@@ -43,6 +45,9 @@ func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
 		}
 		if err == nil {
 			tx.operation.Applied()
+			if len(tx.writes) > 0 && !tx.CallerPropagates {
+				e.Propagate(e.ConfirmWrites)
+			}
 		} else if errors.Is(err, store.ErrNotFound) {
 			return store.ErrConflict
 		} else if level != Latest && quota.Refused(err) {

@@ -46,6 +46,8 @@ func (u Uncached[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 
 func (u Uncached[V]) publish(...proto.Notification) {}
 
+func (u Uncached[V]) propagate([]proto.Notification) {}
+
 func (u Uncached[V]) pending() *pendingWrites { return nil }
 
 func (u Uncached[V]) durability() store.Barrier { return store.NewBarrier(u.Store) }

@@ -49,6 +49,7 @@ type Records[V any] interface {
 	Put(ctx context.Context, w Write[V]) (*Entry[V], error)
 
 	publish(...proto.Notification)
+	propagate([]proto.Notification)
 	pending() *pendingWrites // needed only if V is Tracked
 	durability() store.Barrier
 }
@@ -92,6 +93,9 @@ func Update[V any](
 			if ambiguous != nil || isTracked(old) {
 				err = cmp.Or(AwaitDurable(ctx, barrier), err)
 			}
+			if ambiguous != nil && err == nil {
+				records.propagate(nil) // the earlier attempt may have done the work
+			}
 			saved, ambiguous = old, nil
 			return err
 		}
@@ -100,6 +104,7 @@ func Update[V any](
 		switch {
 		case err == nil:
 			saved, ambiguous = entry.Value, nil
+			records.propagate(write.Notifications)
 		case errors.Is(err, ErrOutcomeUnknown):
 			ambiguous = nil
 		case errors.Is(err, store.ErrAmbiguous):

@@ -22,17 +22,21 @@ func (t *Table[V]) Commit(
 	ctx context.Context, w Write[V], others ...store.Change,
 ) (entry *Entry[V], newest bool, err error) {
 	if len(others) == 0 {
-		return commit(ctx, t, w)
+		entry, newest, err = commit(ctx, t, w)
+	} else {
+		tx := Txn{engine: t.engine, writes: []anyWrite{&stagedWrite[V]{Write: w, table: t}}, others: others}
+		entry, err = &Entry[V]{Value: w.Value}, tx.commit(ctx)
 	}
-	tx := Txn{engine: t.engine, writes: []anyWrite{&stagedWrite[V]{Write: w, table: t}}, others: others}
-	if err := tx.commit(ctx); err != nil {
+	if err != nil {
 		return nil, false, err
 	}
-	return &Entry[V]{Value: w.Value}, false, nil
+	t.propagate(w.Notifications)
+	return entry, newest, nil
 }
 
 // Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous
-// it drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events.
+// it drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events. It does not call
+// [Engine.Propagate].
 func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	charge := t.charge(&w)
 	if err := t.engine.Quotas.Admit(ctx, charge); err != nil {
@@ -163,8 +167,8 @@ func (t *Table[V]) remove(
 }
 
 // Invalidate drops the cache entry if it is older than the invalidation, and keeps open fills and replicas from caching
-// an older result. It affects only this node.
-func (t *Table[V]) Invalidate(inv proto.Invalidate) {
+// an older result. It affects only this node, and reports whether it dropped an entry other than an unused replica.
+func (t *Table[V]) Invalidate(inv proto.Invalidate) (hit bool) {
 	shard := t.fills.shard(inv.Key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
@@ -177,7 +181,9 @@ func (t *Table[V]) Invalidate(inv proto.Invalidate) {
 	if old, ok := t.engine.memory.inspect(inv.Key); ok && (inv.Dead || old.entry.revision().version < inv.Version) {
 		t.evict(inv.Key)
 		t.engine.stats.invalidated.Add(1)
+		_, hit = old.entry.(*Entry[V])
 	}
+	return hit
 }
 
 // abandonFills keeps all open fills from caching their results.

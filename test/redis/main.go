@@ -178,8 +178,8 @@ func countKept(urls []string) (int, error) {
 			return 0, err
 		}
 	}
-	// Responses can arrive out of order and leave the browser with an older cookie. For a few milliseconds, only the
-	// last writer's process is then guaranteed to serve the latest version.
+	// Responses can arrive out of order and leave the browser with an older cookie. Without near.confirm-writes, only
+	// the last writer's process is then certain to serve the latest version; make visibility measures the other.
 	kept := 0
 	for _, url := range urls {
 		body, err := visitor.get(url + "/count")

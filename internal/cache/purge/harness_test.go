@@ -36,6 +36,8 @@ type line struct {
 
 func (l line) Publish(...proto.Notification) {}
 
+func (l line) Flush() {}
+
 func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirmed []string) {
 	for i, to := range l.peers.registers {
 		switch {

@@ -22,6 +22,8 @@ var (
 	scalingNodes = flag.String("scaling.nodes", "5", "comma-separated cluster sizes for TestScaling")
 	scalingRates = flag.String("scaling.rates", "0,10,100,1000", "comma-separated cluster-wide writes per second")
 	scalingTable = flag.String("scaling.table", "", "file to which TestScaling writes its table")
+	scalingShare = flag.Bool("scaling.shared", false,
+		"simulate non-sticky traffic: writers flush each invalidation, and their peers ask them to expedite it")
 )
 
 // measureFor is how long the test measures each write rate, in virtual time.
@@ -106,6 +108,8 @@ func numbers(t *testing.T, list string) (all []int) {
 // witness is a cluster.Handler that measures the time until each notification arrives or is covered by a staleness
 // barrier. A notification's version is its publication time.
 type witness struct {
+	cluster *cluster.Cluster // set before it starts
+
 	mu      sync.Mutex // guards the fields below
 	due     map[proto.Version]bool
 	took    []time.Duration
@@ -119,7 +123,10 @@ func (w *witness) expect(v proto.Version) {
 }
 
 // Apply implements cluster.Handler.
-func (w *witness) Apply(_ proto.Sender, item proto.Notification) {
+func (w *witness) Apply(from proto.Sender, item proto.Notification) {
+	if *scalingShare {
+		w.cluster.Expedite(from)
+	}
 	v := item.(proto.Invalidate).Version
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -184,6 +191,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		if err != nil {
 			t.Fatal(err)
 		}
+		w.cluster = c
 		c.Start()
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
@@ -258,6 +266,9 @@ func (s *scaled) publish(node int, v proto.Version, logout bool) {
 		go s.clusters[node].Confirm(s.t.Context(), item) // returns within a second
 	} else {
 		s.clusters[node].Publish(item)
+	}
+	if *scalingShare && !logout {
+		s.clusters[node].Flush()
 	}
 }
 

@@ -1,0 +1,141 @@
+package cluster
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"klatch/proto"
+)
+
+const (
+	// maxBurst is the number of batches that Flush may send in a row, whatever the rate limit.
+	maxBurst = 16
+	// datagramEvery limits expedited batches to 4000 datagrams per second, about an eighth of a core. At that rate,
+	// the ring retains the batches of at least a second, which is twice repairWithin.
+	datagramEvery = 250 * time.Microsecond
+	// expediteFor is how long a node asks a peer to expedite its batches after the last call of Expedite.
+	expediteFor = time.Minute
+	// flushWithin is the timeout of Flush. Sending blocks if the socket buffer is full.
+	flushWithin = 100 * time.Millisecond
+	// maxGathered is the queue length at which gather stops, because a datagram is full by then.
+	maxGathered = 32
+)
+
+// Flush waits until everything published so far has been handed to the network, for at most 100 ms. It does not wait
+// for the peers. Concurrent calls share a batch.
+//
+// Flush is rate limited, to 4000 datagrams per second while a peer asks for it (see [Cluster.Expedite]), and to 50
+// batches per second otherwise. Over the limit it returns at once, and the batch follows within 20 ms.
+func (c *Cluster) Flush() {
+	if sent := c.broadcaster.flush(); sent != nil {
+		<-sent
+	}
+}
+
+// Expedite asks a peer to raise its rate limit for [Cluster.Flush] for a minute. Call it whenever one of the peer's
+// writes supersedes an entry in this node's cache. With sticky load balancing that does not happen, and the peer saves
+// the datagrams. Expedite never blocks.
+func (c *Cluster) Expedite(peer proto.Sender) {
+	if c.health.expedite(peer, c.now()) {
+		c.broadcaster.queueHeartbeat(peer, proto.NoReply)
+	}
+}
+
+// expedite makes the heartbeats to peer carry proto.Heartbeat.Expedite, and reports whether they did not before.
+func (h *peerHealth) expedite(peer proto.Sender, now time.Time) (began bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	link := h.known[peer]
+	if link == nil {
+		return false
+	}
+	began = !now.Before(link.expediteUntil)
+	link.expediteUntil = now.Add(expediteFor)
+	return began
+}
+
+// flushLimit is the token bucket that limits Flush. One token pays for sending the queue once.
+type flushLimit struct {
+	tokens         float64
+	refilled       time.Time
+	expeditedUntil time.Time // when the last request from a peer lapses
+}
+
+// interval returns the time in which the bucket gains a token.
+func (l *flushLimit) interval(now time.Time, peers int) time.Duration {
+	if now.Before(l.expeditedUntil) {
+		return min(time.Duration(max(peers, 1))*datagramEvery, linger)
+	}
+	return linger
+}
+
+func (l *flushLimit) refill(now time.Time, peers int) {
+	elapsed := max(now.Sub(l.refilled), 0)
+	l.tokens, l.refilled = min(l.tokens+float64(elapsed)/float64(l.interval(now, peers)), maxBurst), now
+}
+
+// allows reports whether there is a token.
+func (l *flushLimit) allows(now time.Time, peers int) bool {
+	l.refill(now, peers)
+	return l.tokens >= 1
+}
+
+// spend takes a token, or what there is of one: urgent batches count against the limit, but are not subject to it.
+func (l *flushLimit) spend(now time.Time, peers int) {
+	l.refill(now, peers)
+	l.tokens = max(l.tokens-1, 0)
+}
+
+// pendingFlush is shared by the Flush calls that wait for the next round. The zero value means that there are none.
+type pendingFlush struct {
+	done   <-chan struct{} // closed by finish, or after flushWithin
+	finish func()
+}
+
+// flush requests a round. It returns a channel that is closed after it, or nil if the caller should not wait.
+func (s *broadcaster) flush() <-chan struct{} {
+	peers := len(s.members.live())
+	if peers == 0 {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch now := s.now(); {
+	case s.flushing.done != nil:
+	case s.limit.allows(now, peers):
+		ctx, finish := context.WithTimeout(context.Background(), flushWithin)
+		s.flushing, s.urgent = pendingFlush{ctx.Done(), finish}, true
+		signal(s.wake)
+	case !s.overdue && len(s.queue) > 0:
+		s.overdue = true
+		if s.limit.interval(now, peers) < linger { // otherwise the timer is right already
+			signal(s.wake)
+		}
+	}
+	return s.flushing.done
+}
+
+// expedite handles a peer's request to raise the rate limit. Heartbeats repeat the request, so it lapses soon.
+func (s *broadcaster) expedite(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limit.expeditedUntil = now.Add(MaxLag)
+	if s.overdue {
+		signal(s.wake)
+	}
+}
+
+// gather yields the CPU while writers are waiting for the queue and it keeps growing. The store acknowledges the writes
+// of a group commit together, so their notifications then share a batch.
+func (s *broadcaster) gather() {
+	for before := 0; ; runtime.Gosched() {
+		s.mu.Lock()
+		queued, awaited := len(s.queue), s.flushing.done != nil || len(s.waiters) > 0
+		s.mu.Unlock()
+		if !awaited || queued == before || queued >= maxGathered {
+			return
+		}
+		before = queued
+	}
+}

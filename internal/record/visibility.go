@@ -1,0 +1,35 @@
+package record
+
+import (
+	"slices"
+
+	"klatch/proto"
+)
+
+// Propagate is the last step of a write before it is acknowledged. It waits until the invalidations that this node has
+// published are on their way to the peers or, if confirm is set, until the healthy peers have applied them. The write
+// is already committed, so Propagate cannot fail or be canceled. It takes at most a second.
+//
+// [Table.Commit], [Update] and [Engine.Txn] call it with [Options.ConfirmWrites].
+func (e *Engine) Propagate(confirm bool) {
+	if confirm {
+		e.Confirm(e.life) // a peer that does not confirm soon bypasses its cache
+	} else {
+		e.Flush()
+	}
+}
+
+// propagate calls Propagate after a write with these notifications, unless it has left the record's content as it was.
+func (t *Table[V]) propagate(notifications []proto.Notification) {
+	if len(notifications) == 0 || slices.ContainsFunc(notifications, announcesChange) {
+		t.engine.Propagate(t.engine.ConfirmWrites)
+	}
+}
+
+func announcesChange(n proto.Notification) bool {
+	switch n.(type) {
+	case proto.Invalidate, proto.Event:
+		return true
+	}
+	return false
+}
