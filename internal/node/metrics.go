@@ -34,7 +34,7 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 func (n *Node) writeStoreMetrics(out metrics.Writer) {
 	for _, c := range n.observed.Counts() {
 		out.Counter("klatch_store_operations_total",
-			"Store operations by record kind, verb and outcome.",
+			"Store operations by record kind, verb and outcome. get_many counts each key.",
 			c.N, "kind", c.Kind, "verb", c.Verb, "outcome", c.Outcome)
 	}
 	for verb, times := range n.observed.Times() {

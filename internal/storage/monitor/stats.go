@@ -78,13 +78,17 @@ type operation struct {
 	outcome outcome
 }
 
-// count counts a client operation, for the metrics and for comparisons with peers.
-func (s *Store) count(o operation, write bool) {
+func (s *Store) counter(o operation) *atomic.Uint64 {
 	count, ok := s.counts.Load(o)
 	if !ok {
 		count, _ = s.counts.LoadOrStore(o, new(atomic.Uint64))
 	}
-	count.(*atomic.Uint64).Add(1)
+	return count.(*atomic.Uint64)
+}
+
+// count counts a client operation, for the metrics and for comparisons with peers.
+func (s *Store) count(o operation, write bool) {
+	s.counter(o).Add(1)
 	switch {
 	case o.outcome == outcomeOverloaded: // says nothing about this node's path to the store
 	case o.outcome.failed():

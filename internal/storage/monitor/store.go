@@ -125,14 +125,19 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	})
 }
 
-// GetMany implements store.Store. It counts as one operation, with the kind of its first key.
+// GetMany implements store.Store. Each key counts as one operation.
 func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	return run(ctx, s, verbGetMany, keys[0], len(keys), func(ctx context.Context) ([]store.Record, error) {
+	records, err := run(ctx, s, verbGetMany, keys[0], len(keys), func(ctx context.Context) ([]store.Record, error) {
 		return s.opts.Store.GetMany(ctx, keys)
 	})
+	o := outcomeOf(err)
+	for _, key := range keys[1:] { // run has counted the first
+		s.counter(operation{key.Kind, verbGetMany, o}).Add(1)
+	}
+	return records, err
 }
 
 // Put implements store.Store.

@@ -343,9 +343,12 @@ func TestCounts(t *testing.T) {
 		_, _ = s.Get(t.Context(), key)
 		_ = s.Delete(t.Context(), key, cas)
 		_, _ = s.Get(t.Context(), key)
+		document := proto.Key{Tenant: key.Tenant, Kind: proto.KindDocument, ID: "d"}
+		_, _ = s.GetMany(t.Context(), []proto.Key{key, document, {Tenant: key.Tenant, Kind: key.Kind, ID: "other"}})
 		backing.out.Store(true)
 		_, _ = s.Get(t.Context(), key)
 		want := map[string]uint64{
+			"session get_many ok": 2, "document get_many ok": 1,
 			"session put ok": 1, "session put conflict": 1, "session put refused": 1, "session get ok": 1,
 			"session delete ok": 1, "session get not_found": 1, "session get unavailable": 1,
 		}
