@@ -31,6 +31,18 @@
 //
 // With --situations, the benchmark starts several kinds of cluster, as klatch demo does, and prints a table.
 //
+// # Visitors
+//
+// A few busy sessions stay in every cache, which flatters a cluster. With --visitors, many sessions are active at once,
+// each visitor keeps its cookie and thinks between requests, and the generator routes the requests itself, like a
+// sticky or a random balancer. The measurement follows a warm-up of half its length.
+//
+// The -t threads take the visitors in turn. If they cannot keep up, visitors think longer, and the throughput is the
+// capacity of the cluster.
+//
+// Store reads come from klatch_store_operations_total, which counts each key of a batched read. They include background
+// revalidation, and exclude the health probes of an idle store.
+//
 // # JSON
 //
 // With -o json, the report is one object, in which empty fields may be omitted:
@@ -44,4 +56,6 @@
 //
 // With --situations, it is {"situations": [{"situation", "attributes", "bytes", …}], "missing": "…"}. Each element
 // also has the fields above, and "missing" names what was not measured.
+//
+// With --visitors, "all" has the latencies of both operations together, and "storeReadsPerRequest" is by record kind.
 package sessions

@@ -61,9 +61,9 @@ func idleWaits(requests []timing) (waits []time.Duration) {
 	return waits
 }
 
-// perform sends one operation on the session in j and verifies the response.
-func (r *run) perform(op string, j *jar) (got reply, err error) {
-	request := bench.Request{Method: methods[op], URL: r.base + "/app?" + r.query(op).Encode(), JSON: &got}
+// perform sends one operation on the session in j to the server at base, and verifies the response.
+func (r *run) perform(base, op string, j *jar) (got reply, err error) {
+	request := bench.Request{Method: methods[op], URL: base + "/app?" + r.query(op).Encode(), JSON: &got}
 	cookie, sent := j.get()
 	if op != create {
 		request.Header = http.Header{"Cookie": {"klatch=" + cookie}}

@@ -73,6 +73,12 @@ func TestMainRejectsInvalidOptions(t *testing.T) {
 		"-b http://127.0.0.1:8002/#here": "use a URL such as",
 		"--situations -a 5":              "-a cannot be used with --situations",
 		"--couchbase couchbase://host/b": "--couchbase requires --situations",
+		"--sticky":                       "require --visitors",
+		"-b http://a,http://b":           "require --visitors",
+		"--visitors 5 -ct 2":             "-ct cannot be used with --visitors",
+		"--visitors 5 -ci 0":             "nothing to measure",
+		"--visitors 5 --metrics n1:7071": "use a URL such as",
+		"--visitors 1000000":             "operations in total",
 		"more":                           `unexpected argument "more"`,
 	} {
 		var stdout, stderr bytes.Buffer

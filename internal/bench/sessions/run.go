@@ -35,6 +35,10 @@ func Main(ctx context.Context, version string, args []string, stdout, stderr io.
 	if o.situations {
 		return report.Run(o.output, stdout, func() (table, error) { return measureSituations(ctx, o, demoCluster) })
 	}
+	if o.visitors > 0 {
+		measure := func() (visitorsResult, error) { return bench.Run(ctx, nil, o.measureVisitors) }
+		return report.Run(o.output, stdout, measure)
+	}
 	return report.Run(o.output, stdout, func() (result, error) { return bench.Run(ctx, nil, o.measure) })
 }
 
@@ -47,11 +51,15 @@ type run struct {
 }
 
 func newRun(runner *bench.Runner, o options) *run {
+	return &run{Runner: runner, options: o, byOperation: newRecorders()}
+}
+
+func newRecorders() map[string]*bench.Recorder {
 	byOperation := map[string]*bench.Recorder{}
 	for _, op := range operations {
 		byOperation[op] = &bench.Recorder{Start: time.Now()}
 	}
-	return &run{Runner: runner, options: o, byOperation: byOperation}
+	return byOperation
 }
 
 // measure runs the workload. It counts failed operations instead of failing.
@@ -74,16 +82,12 @@ func (o options) measure(runner *bench.Runner, res *result) {
 // session creates a session, lets the parent's children use it, and deletes it.
 func (r *run) session(parent, _ int) {
 	name, cookie := fmt.Sprint("parent-", parent+1), &jar{}
-	if _, ok := r.timed(name, create, cookie); ok && r.operations > 0 {
+	if _, ok := r.timed(name, r.base, create, cookie); ok && r.operations > 0 {
 		timings := make([][]timing, r.children)
 		children := bench.Workload{Clients: r.children, Requests: r.operations}
 		children.Pause = time.Duration(r.thinkMs) * time.Millisecond
 		children.Do = func(child, _ int) {
-			op := refresh
-			if rand.N(100) < r.updatePercent {
-				op = update
-			}
-			got, ok := r.timed(fmt.Sprintf("%s|child-%d", name, parent*r.children+child+1), op, cookie)
+			got, ok := r.timed(fmt.Sprintf("%s|child-%d", name, parent*r.children+child+1), r.base, r.pick(), cookie)
 			if ok && got.Arrived > 0 && r.children > 1 {
 				timings[child] = append(timings[child], got.timing)
 			}
@@ -94,14 +98,22 @@ func (r *run) session(parent, _ int) {
 		}
 	}
 	if value, _ := cookie.get(); value != "" { // even a failed CREATE may have created a session
-		r.timed(name, remove, cookie)
+		r.timed(name, r.base, remove, cookie)
 	}
 }
 
+// pick chooses between a read and an update.
+func (r *run) pick() string {
+	if rand.N(100) < r.updatePercent {
+		return update
+	}
+	return refresh
+}
+
 // timed performs and records an operation, and reports whether it succeeded.
-func (r *run) timed(thread, op string, j *jar) (reply, bool) {
+func (r *run) timed(thread, base, op string, j *jar) (reply, bool) {
 	start := time.Now()
-	got, err := r.perform(op, j)
+	got, err := r.perform(base, op, j)
 	latency := time.Since(start)
 	if err != nil && r.Context.Err() != nil {
 		return got, false // an interruption is not an error
