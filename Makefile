@@ -225,6 +225,11 @@ compare-stores: ## compare sessions on each store, and with scs on Redis
 	$(call need,redis-server)
 	@cd test/redis && $(GO) run . $(ARGS) stores
 
+.PHONY: compare-commands
+compare-commands: build ## compare GET and SET with Redis, on one node and on three (BEFORE=another binary)
+	$(call need,redis-server redis-benchmark)
+	@cd test/redis && $(GO) run . $(ARGS) commands $(abspath $(BEFORE) bin/klatch)
+
 .PHONY: compare-caches
 compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis
 	$(call need,redis-server)
@@ -233,6 +238,10 @@ compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Ol
 .PHONY: situations
 situations: e2e-build ## benchmark sessions on the in-memory store, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
 	@internal/bench/sessions/situations.sh $(ARGS)
+
+.PHONY: visitors
+visitors: e2e-build ## measure many visitors, node loss and a store outage, with and without replication (ROUNDS=5, RUN=Load/postgres/3)
+	$(GO) test -C test -tags e2e -count=1 -timeout 90m -run '^TestVisitors$(RUN)' -v ./e2e -args -visitor-rounds $(or $(ROUNDS),5) $(ARGS)
 
 .PHONY: gossip-cost
 gossip-cost: e2e-build ## measure the throughput of three nodes with and without gossip (PAIRS=60)

@@ -408,6 +408,10 @@ func (a reply) attribute(name string) string {
 
 // request sends an HTTP request and returns the response. Each header has the form "Name: value".
 func request(ctx context.Context, method, url, body string, headers ...string) (reply, error) {
+	return requestWith(ctx, http.DefaultClient, method, url, body, headers...)
+}
+
+func requestWith(ctx context.Context, client *http.Client, method, url, body string, headers ...string) (reply, error) {
 	var a reply
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -417,7 +421,7 @@ func request(ctx context.Context, method, url, body string, headers ...string) (
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
 	}
-	response, err := http.DefaultClient.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		return a, err
 	}

@@ -4,11 +4,7 @@ package e2e
 
 import (
 	"flag"
-	"fmt"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 )
@@ -58,13 +54,6 @@ func TestGossipCost(t *testing.T) {
 				*pairs, spread(throughput), spread(latency), spread(processor))
 		})
 	}
-}
-
-// spread returns the median of the ratios, with the quartiles in parentheses.
-func spread(ratios []float64) string {
-	slices.Sort(ratios)
-	n := len(ratios)
-	return fmt.Sprintf("%.3f (%.3f to %.3f)", (ratios[(n-1)/2]+ratios[n/2])/2, ratios[n/4], ratios[3*n/4])
 }
 
 func startGossip(t *testing.T, build string) (cluster nodes) {
@@ -121,20 +110,4 @@ func withBinary(t *testing.T, build string, f func()) {
 	defer func() { binary = before }()
 	binary = filepath.Join(filepath.Dir(binary), build)
 	f()
-}
-
-// cpuSeconds returns the total CPU time used by all nodes since they started.
-func (all nodes) cpuSeconds() (sum float64) {
-	for _, n := range all {
-		for line := range strings.SplitSeq(n.metrics(), "\n") {
-			if text, ok := strings.CutPrefix(line, "process_cpu_seconds_total "); ok {
-				seconds, err := strconv.ParseFloat(text, 64)
-				if err != nil {
-					n.t.Fatal(err)
-				}
-				sum += seconds
-			}
-		}
-	}
-	return sum
 }

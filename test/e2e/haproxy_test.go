@@ -91,6 +91,13 @@ type loadReport struct {
 		MeanMs float64 `json:"mean_ms"`
 		P99Ms  float64 `json:"p99_ms"`
 	}
+
+	// Only with --visitors.
+	StoreReads map[string]float64 `json:"storeReadsPerRequest"`
+	All        struct {
+		P50Ms float64 `json:"p50_ms"`
+		P99Ms float64 `json:"p99_ms"`
+	}
 }
 
 func runLoad(t *testing.T, address string, options ...string) loadReport {

@@ -40,9 +40,9 @@ func startOn(all nodes, store string, flags ...string) func(*node) {
 	return func(n *node) { n.start(all[0].gossip, store, flags...) }
 }
 
-func startPostgres(t *testing.T) (server *pgtest.Server, store, database string) {
+func startPostgres(t *testing.T, settings ...string) (server *pgtest.Server, store, database string) {
 	pgtest.Require(t)
-	server, err := pgtest.Start()
+	server, err := pgtest.Start(settings...)
 	check(t, err)
 	t.Cleanup(server.Close)
 	store, database, err = server.Database()

@@ -6,6 +6,9 @@
 //
 // With the argument "stores", it benchmarks klatch on each of its stores against scs on Redis (make compare-stores).
 //
+// With "commands" and one or more klatch binaries, it benchmarks GET and SET on each against Redis
+// (make compare-commands).
+//
 // The -short flag, which must precede the argument, runs a smoke test whose throughput numbers are meaningless.
 package main
 
@@ -50,8 +53,12 @@ func main() {
 		err = compareStores(1, 100*time.Millisecond)
 	case len(args) == 1 && args[0] == "stores":
 		err = compareStores(3, 2*time.Second)
+	case len(args) > 1 && args[0] == "commands" && *short:
+		err = compareCommands(1, 1000, args[1:])
+	case len(args) > 1 && args[0] == "commands":
+		err = compareCommands(5, 100_000, args[1:])
 	default:
-		err = errors.New("usage: go run . [-short] [stores]")
+		err = errors.New("usage: go run . [-short] [stores | commands BINARY...]")
 	}
 	if err != nil {
 		log.Fatal(err)
