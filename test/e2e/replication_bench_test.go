@@ -26,11 +26,7 @@ var (
 	outageFor     = flag.Duration("outage", time.Minute, "how long TestVisitorsFailover stops the store")
 )
 
-// replicationModes has the flags of the two clusters that are compared.
-var replicationModes = []struct {
-	name  string
-	flags []string
-}{{"on", nil}, {"off", []string{"--replication", "off"}}}
+var replicationOff = []string{"--replication", "off"}
 
 func visitorStores(t *testing.T) []string {
 	if *visitorRounds == 0 {
@@ -98,12 +94,17 @@ type visitorSeries struct {
 }
 
 func compareRouting(t *testing.T, kind string, size int) {
-	var all []*visitorSeries
-	for _, mode := range replicationModes {
-		c := startVisitedCluster(t, kind, size, mode.flags)
-		all = append(all,
-			&visitorSeries{name: "replication " + mode.name + ", sticky", cluster: c.nodes, sticky: true},
-			&visitorSeries{name: "replication " + mode.name + ", non-sticky", cluster: c.nodes})
+	// Replication adapts to the traffic, so each kind of routing needs a cluster of its own.
+	start := func(flags ...string) nodes { return startVisitedCluster(t, kind, size, flags).nodes }
+	off := start(replicationOff...)
+	all := []*visitorSeries{
+		{name: "replication on, sticky", cluster: start(), sticky: true},
+		{name: "replication on, non-sticky", cluster: start()},
+		{name: "replication off, sticky", cluster: off, sticky: true},
+		{name: "replication off, non-sticky", cluster: off},
+	}
+	for _, s := range all[:3] { // a node takes some 16,000 writes to conclude that its replicas are not used
+		s.load(t, "-ci", "12", "-ur", "100")
 	}
 	order := slices.Clone(all)
 	for range *visitorRounds {
@@ -125,15 +126,19 @@ func compareRouting(t *testing.T, kind string, size int) {
 	}
 }
 
-func (s *visitorSeries) measure(t *testing.T) {
-	const measured, all = 10, 17 // requests per visitor; all includes the creation, the warm-up and the deletion
+func (s *visitorSeries) load(t *testing.T, flags ...string) loadReport {
 	var apps, admins []string
 	for _, n := range s.cluster {
 		apps, admins = append(apps, n.app), append(admins, n.admin)
 	}
+	return runLoad(t, strings.Join(apps, ",http://"), append(flags, "--visitors", strconv.Itoa(*visitorCount),
+		"--metrics", "http://"+strings.Join(admins, ",http://"), fmt.Sprint("--sticky=", s.sticky))...)
+}
+
+func (s *visitorSeries) measure(t *testing.T) {
+	const measured, all = 10, 17 // requests per visitor; all includes the creation, the warm-up and the deletion
 	cpu := s.cluster.cpuSeconds()
-	got := runLoad(t, strings.Join(apps, ",http://"), "--metrics", "http://"+strings.Join(admins, ",http://"),
-		"--visitors", strconv.Itoa(*visitorCount), "-ci", strconv.Itoa(measured), fmt.Sprint("--sticky=", s.sticky))
+	got := s.load(t, "-ci", strconv.Itoa(measured))
 	reads := 0.0
 	for _, perRequest := range got.StoreReads {
 		reads += perRequest
@@ -148,9 +153,8 @@ func (s *visitorSeries) measure(t *testing.T) {
 // replacement, and how many sessions stay readable during a store outage. The traffic is non-sticky.
 func TestVisitorsFailover(t *testing.T) {
 	for _, kind := range visitorStores(t) {
-		for _, mode := range replicationModes {
-			t.Run(kind+"/"+mode.name, func(t *testing.T) { disrupt(t, startVisitedCluster(t, kind, 3, mode.flags)) })
-		}
+		t.Run(kind+"/on", func(t *testing.T) { disrupt(t, startVisitedCluster(t, kind, 3, nil)) })
+		t.Run(kind+"/off", func(t *testing.T) { disrupt(t, startVisitedCluster(t, kind, 3, replicationOff)) })
 	}
 }
 
