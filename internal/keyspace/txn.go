@@ -51,7 +51,7 @@ type usedValue struct {
 	touched bool // a client extended the deadline
 	flushed proto.Version
 	checked bool // the commit requires this value to be unchanged
-	assumed bool // assumed absent without a read; see Put
+	assumed bool // base is a guess that only the commit checks; see Put
 	release bool // see Release
 	decides bool // used by a write command; see Writing
 	fresh   bool // base was read from the store by this attempt
@@ -109,22 +109,24 @@ func (u *Txn) Changed(database int, name []byte) bool {
 	return v != nil && v.written
 }
 
-// Put is a blind Set, for callers that do not need the old value. On a cache miss it assumes that the record does not
-// exist instead of reading the store. If it does exist, the commit conflicts and Do retries.
+// Put is a blind Set, for callers that do not need the old value. Instead of reading the store, it assumes that a
+// cache entry of any age is current, and that a record without one does not exist. If it is wrong, the commit conflicts
+// and Do retries. The new version and the quota charge thus always follow from the stored record.
 func (u *Txn) Put(database int, name []byte, value *Value) error {
 	key := txnKey{database, string(name)}
 	if u.used[key] != nil || u.level != record.Session || u.manager.tooLarge(name, value) {
-		return u.Set(database, name, value)
-	}
-	rec := u.manager.keyOf(database, name)
-	if _, known := u.manager.table.Peek(rec); known {
 		return u.Set(database, name, value)
 	}
 	flushed, err := u.manager.flushed(u.ctx, u.Now, database)
 	if err != nil {
 		return err
 	}
-	v := &usedValue{txnKey: key, key: rec, flushed: flushed, now: value, written: true, assumed: true}
+	v := &usedValue{
+		txnKey: key, key: u.manager.keyOf(database, name), flushed: flushed, now: value, written: true, assumed: true,
+	}
+	if entry, ok := u.manager.table.Peek(v.key); ok && entry.CAS != store.Absent {
+		v.base = entry
+	}
 	u.add(v)
 	return u.weigh(v)
 }
@@ -168,9 +170,6 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		}
 	}
 	noteRead(base, u.Now)
-	if base != nil {
-		u.read, u.largest = u.read+base.Value.size, max(u.largest, base.Value.size)
-	}
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, flushed),
 		flushed: flushed, decides: u.writing, fresh: want.Level == record.Latest,
@@ -180,6 +179,9 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 }
 
 func (u *Txn) add(v *usedValue) {
+	if v.base != nil {
+		u.read, u.largest = u.read+v.base.Value.size, max(u.largest, v.base.Value.size)
+	}
 	u.used[v.txnKey] = v
 	u.order = append(u.order, v)
 	u.keyBytes += usedValueBytes + len(v.name) + len(v.key.ID)

@@ -135,6 +135,40 @@ func TestPutSkipsReadForNewKey(t *testing.T) {
 	})
 }
 
+// The commit checks the base of a blind write, so an entry that is too old to serve is good enough.
+func TestPutUsesEntryOfAnyAge(t *testing.T) {
+	for _, overwritten := range []bool{false, true} {
+		onVirtualTime(t, func(t *testing.T, n *nodes) {
+			m, name := n.all[0], []byte("a")
+			n.set(0, "a", text("old"))
+			time.Sleep(2 * m.records.MaxAge)
+			var ahead proto.Version
+			var wantReads int64
+			if overwritten { // by a node with a fast clock, whose invalidation is lost
+				key, v := m.keyOf(0, name), text("unseen")
+				ahead, wantReads = proto.NewClock(func() time.Time { return time.Now().Add(time.Hour) }).Next(0), 1
+				v.Stamp(ahead, 9)
+				opts := store.PutOptions{CAS: store.Any, TTL: store.Forever}
+				if _, err := n.store.Put(t.Context(), key, v.Encode(), opts); err != nil {
+					t.Fatal(err)
+				}
+			}
+			n.expect("other", "none") // revalidates the flush record
+			before := n.store.Calls(fake.Get)
+			if err := m.Do(t.Context(), func(u *Txn) error { return u.Put(0, name, text("new")) }); err != nil {
+				t.Fatal(err)
+			}
+			if reads := n.store.Calls(fake.Get) - before; reads != wantReads {
+				t.Errorf("overwritten = %t: %d store reads, want %d", overwritten, reads, wantReads)
+			}
+			n.expect("a", "new")
+			if v, err := m.Get(t.Context(), 0, name); err != nil || v.Version <= ahead {
+				t.Errorf("Get() = %+v, %v, want a version above %d", v, err, ahead)
+			}
+		})
+	}
+}
+
 // Failed work must not affect other work in the same transaction.
 func TestRestoreUndoesPut(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
