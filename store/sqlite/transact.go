@@ -39,9 +39,11 @@ func (tx *transaction) transact(w *write) error {
 		if part.cas == store.Any {
 			continue
 		}
-		if cas, err := tx.find(part.key); err != nil {
+		cas, row, err := tx.find(part.key)
+		if err != nil {
 			return err
-		} else if cas != part.cas {
+		}
+		if part.row = row; cas != part.cas {
 			w.err = store.ErrConflict
 			return nil
 		}

@@ -20,6 +20,7 @@ type transaction struct {
 	readLast, writeLast     *sqlite3.Stmt
 	readCookie              *sqlite3.Stmt
 	replace, upsert, insert *sqlite3.Stmt // puts with an exact CAS, Any and Absent
+	replaceRow              *sqlite3.Stmt // a put whose precondition has been checked
 	remove, sweep           *sqlite3.Stmt
 	current, matches        *sqlite3.Stmt
 
@@ -39,12 +40,15 @@ const (
 
 	sqlReplace = `UPDATE records SET cas = ?4, expires = ?5, sum = ?7, value = ?6 ` +
 		`WHERE key = ?1 AND cas = ?3 AND ` + live
+	// ?3 is the row ID here.
+	sqlReplaceRow = `UPDATE records SET cas = ?4, expires = ?5, sum = ?7, value = ?6 WHERE rowid = ?3`
+
 	sqlInsert = `INSERT INTO records (key, cas, expires, sum, value) VALUES (?1, ?4, ?5, ?7, ?6)
 		ON CONFLICT (key) DO UPDATE
 		SET cas = excluded.cas, expires = excluded.expires, sum = excluded.sum, value = excluded.value`
 	sqlInsertAbsent = sqlInsert + ` WHERE records.expires <= ?2`
 	sqlRemove       = `DELETE FROM records WHERE key = ?1 AND (cas = ?3 OR ?3 = 0) AND ` + live // 0 is store.Any
-	sqlCurrent      = `SELECT cas FROM records WHERE key = ?1 AND ` + live
+	sqlCurrent      = `SELECT cas, rowid FROM records WHERE key = ?1 AND ` + live
 	sqlMatches      = `SELECT 1 FROM records WHERE key = ?1 AND value = ?2`
 	sqlSweep        = `DELETE FROM records WHERE rowid = ?1 AND expires <= ?2`
 	sqlReadLast     = `SELECT last, mark FROM sequence`
@@ -71,7 +75,7 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		&tx.begin: `BEGIN IMMEDIATE`, &tx.commit: `COMMIT`, &tx.rollback: `ROLLBACK`,
 		&tx.readLast: sqlReadLast, &tx.writeLast: sqlWriteLast, &tx.readCookie: `PRAGMA schema_version`,
 		&tx.replace: sqlReplace, &tx.upsert: sqlInsert, &tx.insert: sqlInsertAbsent,
-		&tx.remove: sqlRemove, &tx.sweep: sqlSweep,
+		&tx.replaceRow: sqlReplaceRow, &tx.remove: sqlRemove, &tx.sweep: sqlSweep,
 		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
 	})
 	if err != nil {
@@ -178,17 +182,19 @@ func (tx *transaction) change(w *write) error {
 }
 
 func (tx *transaction) put(w *write) error {
-	stmt := tx.replace
-	switch w.cas {
-	case store.Any:
+	stmt, match := tx.replace, int64(w.cas)
+	switch {
+	case w.cas == store.Any:
 		stmt = tx.upsert
-	case store.Absent:
+	case w.cas == store.Absent:
 		stmt = tx.insert
+	case w.row != 0:
+		stmt, match = tx.replaceRow, w.row
 	}
 	err := errors.Join(
 		stmt.BindRawText(1, w.key),
 		stmt.BindInt64(2, tx.now.UnixMilli()),
-		stmt.BindInt64(3, int64(w.cas)),
+		stmt.BindInt64(3, match),
 		stmt.BindInt64(4, tx.last+1),
 		stmt.BindBlob(6, w.value),
 		stmt.BindInt64(7, w.sum))
@@ -242,23 +248,23 @@ func (tx *transaction) sweepRows(w *write) error {
 
 // explain sets w.err for a write that changed no row: ErrNotFound if the record is missing, otherwise ErrConflict.
 func (tx *transaction) explain(w *write) error {
-	cas, err := tx.find(w.key)
+	cas, _, err := tx.find(w.key)
 	if w.err = store.ErrConflict; cas == store.Absent {
 		w.err = store.ErrNotFound
 	}
 	return err
 }
 
-// find returns the CAS of the live record with this key, or store.Absent.
-func (tx *transaction) find(key []byte) (store.CAS, error) {
+// find returns the CAS and the row ID of the live record with this key, or store.Absent and 0.
+func (tx *transaction) find(key []byte) (cas store.CAS, row int64, err error) {
 	if err := errors.Join(tx.current.BindRawText(1, key), tx.current.BindInt64(2, tx.now.UnixMilli())); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	cas := store.Absent
+	cas = store.Absent
 	if tx.current.Step() {
-		cas = store.CAS(tx.current.ColumnInt64(0))
+		cas, row = store.CAS(tx.current.ColumnInt64(0)), tx.current.ColumnInt64(1)
 	}
-	return cas, tx.current.Reset()
+	return cas, row, tx.current.Reset()
 }
 
 // run executes a bound statement and reports whether it changed a row.

@@ -34,6 +34,8 @@ type write struct {
 	rows     []int64  // for a sweep: rows to delete if they are still expired
 	parts    []*write // for a transaction: its changes, each with its own result
 
+	row int64 // for a change of a transaction: the row that passed its precondition, which saves a second search
+
 	// The result, set before Finish.
 	newCAS  store.CAS
 	deleted int // rows deleted by a sweep
@@ -55,4 +57,4 @@ func (w *write) prepare(verb verb, cas store.CAS) {
 }
 
 // reset clears the result of an earlier attempt.
-func (w *write) reset() { w.newCAS, w.deleted, w.err = 0, 0, nil }
+func (w *write) reset() { w.row, w.newCAS, w.deleted, w.err = 0, 0, 0, nil }
