@@ -32,6 +32,25 @@ func StoreOperations(n *Node) uint64 {
 	return uint64(sum)
 }
 
+// Streams returns the number of peers to which n can send replicas.
+func Streams(n *Node) int {
+	var gauge streamPeers
+	n.node().WriteMetrics(&gauge)
+	return gauge.peers
+}
+
+// streamPeers is a metrics.Writer that keeps klatch_stream_peers.
+type streamPeers struct {
+	operationSum
+	peers int
+}
+
+func (s *streamPeers) Gauge(name, _ string, n float64, _ ...string) {
+	if name == "klatch_stream_peers" {
+		s.peers = int(n)
+	}
+}
+
 // operationSum is a metrics.Writer that adds up klatch_store_operations_total.
 type operationSum uint64
 

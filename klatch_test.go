@@ -117,6 +117,12 @@ func TestOpenSharesSessionsWithinDirectory(t *testing.T) {
 	}
 }
 
+func TestOpenStreamsReplicasOnSQLite(t *testing.T) {
+	for _, node := range nodes(t, 2) {
+		testkit.WaitFor(t, 30*time.Second, "a stream to the peer", func() bool { return klatch.Streams(node) == 1 })
+	}
+}
+
 func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
 	t.Chdir(t.TempDir())
 	ctx, server := t.Context(), open(t, klatch.Config{})
@@ -563,8 +569,8 @@ func TestOpenFormsAClusterFromOneURL(t *testing.T) {
 		return
 	}
 	for _, node := range all {
-		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
-			return node.Ready() && len(klatch.Members(node)) == len(all)
+		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members, and has streams to them", func() bool {
+			return node.Ready() && len(klatch.Members(node)) == len(all) && klatch.Streams(node) == len(all)-1
 		})
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

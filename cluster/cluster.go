@@ -85,6 +85,9 @@ func New(opts Options) (*Cluster, error) {
 	if c.keyring, err = newKeyring(opts.Keys); err != nil {
 		return nil, err
 	}
+	if c.peerStreams.certificate, err = newCertificate(); err != nil {
+		return nil, err
+	}
 	Handle(opts.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
 		return c.members.removeFailed(name)
 	})
@@ -327,7 +330,8 @@ func (c *Cluster) SetState(state proto.NodeState) {
 	c.announce(func(meta *proto.NodeMeta) { meta.State = state })
 }
 
-// SetStore announces which store this node uses; see [proto.NodeMeta]. Like SetState, it does not wait.
+// SetStore announces which store this node uses; see [proto.NodeMeta]. Like SetState, it does not wait. Streams
+// connect only nodes with the same id.
 func (c *Cluster) SetStore(id, url string) {
 	c.announce(func(meta *proto.NodeMeta) { meta.StoreID, meta.Store = id, url })
 }
@@ -338,7 +342,11 @@ func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 	defer func() { <-c.update }()
 	meta := *c.meta.Load()
 	change(&meta)
-	if before := c.meta.Swap(&meta); meta != *before {
+	before := c.meta.Swap(&meta)
+	if meta.StoreID != before.StoreID {
+		c.peerStreams.restart() // streams connect only the nodes of one store
+	}
+	if meta != *before {
 		// UpdateNode queues the announcement immediately; an error only means that it has not been sent yet. If it is
 		// lost, the next push/pull sync repeats it.
 		_ = c.memberlist.UpdateNode(time.Nanosecond)

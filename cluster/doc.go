@@ -120,9 +120,10 @@
 // # Streams
 //
 // [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps one TCP
-// connection, a stream, to every peer that has [Options.Channels]. Streams share nothing with the bus, so they cannot
-// delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each writes
-// whatever has queued up as one frame. A peer that falls behind loses the oldest payloads. Nothing is sent twice.
+// connection, a stream, to every peer, if both have [Options.Channels]. Streams share nothing with the bus, so they
+// cannot delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each
+// writes whatever has queued up as one frame. A peer that falls behind loses the oldest payloads. Nothing is sent
+// twice.
 //
 // A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
 // never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:
@@ -141,7 +142,8 @@
 // All traffic is encrypted and authenticated with AES-GCM under shared keys, which [Cluster.SetKeys] rotates. Any node
 // with a key is a full member. There is no plaintext mode.
 //
-// Streams also need a second key, from [Cluster.SetStreamKey]. The keys of each connection are derived from it and from
-// random bytes of both nodes. With a gossip key alone, one can break or delay a stream, but cannot read, forge or
-// replay a payload or a tick.
+// Streams do not rely on these keys. They use mutual TLS 1.3 with a key pair that each incarnation generates and keeps
+// in memory. The caller publishes [Cluster.PublicKey], and looks up those of the peers in [Options.PeerKey]. Both ends
+// must also have the same store ID; see [Cluster.SetStore]. With a gossip key and all public keys, one can break or
+// delay a stream, but cannot read, forge or replay a payload or a tick.
 package cluster

@@ -231,6 +231,7 @@ func simulate(t *testing.T, test func(t *testing.T, network *testNetwork)) {
 type testNetwork struct {
 	*netsim.Network
 	nodes int
+	keys  publishedKeys
 }
 
 // start is like startNode, but on the simulated network.

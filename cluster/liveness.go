@@ -156,14 +156,13 @@ type greeting struct {
 	kind byte   // kindLiveness or kindStream
 	to   uint64 // target incarnation
 	from uint64 // dialing incarnation
-	// body is random for a stream. For a liveness connection, it is the dialer's advertised address, or empty to skip
-	// the reachability check.
-	body string
+	// address is the dialer's advertised address. It is empty for a stream, and to skip the reachability check.
+	address string
 }
 
 func (g greeting) encode() []byte {
 	p := binary.BigEndian.AppendUint64([]byte{g.kind}, g.to)
-	return append(binary.BigEndian.AppendUint64(p, g.from), g.body...)
+	return append(binary.BigEndian.AppendUint64(p, g.from), g.address...)
 }
 
 // decodeGreeting returns false if message is not a greeting.
@@ -270,7 +269,7 @@ func (t *netTransport) hold(conn net.Conn, hello greeting) bool {
 // reachBack dials the advertised address of the node that opened conn and reports the outcome to it, retrying until it
 // succeeds. It returns false if conn is closed.
 func (t *netTransport) reachBack(conn net.Conn, hello greeting) bool {
-	addr, err := netip.ParseAddrPort(hello.body)
+	addr, err := netip.ParseAddrPort(hello.address)
 	if err != nil {
 		return true
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"net"
 	"net/netip"
@@ -68,9 +69,12 @@ type Options struct {
 	// Mux serves the RPCs of the members. New adds the handlers of this package, so a Mux can serve only one Cluster.
 	// Default: an empty one.
 	Mux *Mux
-	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. They are called only after
-	// [Cluster.SetStreamKey].
+	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. A node without any has no
+	// streams, and so sends nothing either.
 	Channels map[proto.Channel]ChannelHandler
+	// PeerKey returns a member's [Cluster.PublicKey], from a source that the gossip keys cannot alter. It is required
+	// with Channels. It is called for each new member until it succeeds, one call at a time and at most 50 per second.
+	PeerKey func(context.Context, proto.Sender) (ed25519.PublicKey, error)
 
 	// rejoinInterval is the interval between attempts to join seeds and failed members, with ±20% jitter. Default 15 s.
 	rejoinInterval time.Duration
@@ -128,6 +132,8 @@ func (o Options) complete() (Options, error) {
 		return o, fmt.Errorf("%w: Incarnation must be a random number, new at each start", ErrInvalid)
 	case o.Handler == nil:
 		return o, fmt.Errorf("%w: Handler is required", ErrInvalid)
+	case len(o.Channels) > 0 && o.PeerKey == nil:
+		return o, fmt.Errorf("%w: Channels require PeerKey", ErrInvalid)
 	case len(o.Label) > maxLabelBytes:
 		return o, fmt.Errorf("%w: the cluster label is %d bytes long, at most %d are allowed",
 			ErrInvalid, len(o.Label), maxLabelBytes)

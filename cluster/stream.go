@@ -1,8 +1,9 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
+	"crypto/ed25519"
+	"crypto/tls"
 	"net"
 	"net/netip"
 	"sync"
@@ -37,24 +38,12 @@ func (c *Cluster) Send(channel proto.Channel, payload []byte, at time.Time) {
 // Streaming reports whether any peer is connected. If not, Send does nothing. A call takes a few nanoseconds.
 func (c *Cluster) Streaming() bool { return c.peerStreams.outbox.readers.Load() > 0 }
 
-// SetStreamKey sets the secret from which the keys of the streams are derived. Two nodes connect only if they have the
-// same one, as well as a common gossip key. A change closes all streams. With a nil key, the default, there are none.
-func (c *Cluster) SetStreamKey(key []byte) {
-	s := c.peerStreams
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.closed && !bytes.Equal(key, s.key) {
-		s.key = bytes.Clone(key)
-		s.restartLocked()
-	}
-}
-
 // StreamStats describes the streams. Payloads are counted once per peer.
 type StreamStats struct {
 	Peers         int    // peers to which a stream is open
 	Sent, Dropped uint64 // payloads written to a stream, or dropped because it was congested or broken
 	Received      uint64
-	// BytesSent and BytesReceived count the frames that carry payloads.
+	// BytesSent and BytesReceived count the frames that carry payloads, with the overhead of TLS.
 	BytesSent, BytesReceived uint64
 }
 
@@ -66,6 +55,11 @@ type peerStreams struct {
 	guard    func() *guard
 	dial     func(context.Context, netip.AddrPort) (net.Conn, error)
 
+	certificate tls.Certificate
+	storeID     func() string
+	peerKey     func(context.Context, proto.Sender) (ed25519.PublicKey, error)
+	lookingUp   chan struct{} // a lock that serializes the calls of peerKey
+
 	outbox outbox
 	tasks  task.Group
 
@@ -74,15 +68,14 @@ type peerStreams struct {
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
-	key     []byte
 	peers   map[proto.Sender]streamPeer
 	inbound map[proto.Sender]*inboundStream
 }
 
-// streamPeer is a member, for as long as the keys stay the same.
+// streamPeer is a member, until its streams are restarted.
 type streamPeer struct {
 	*peer
-	key    []byte
+	key    *pinnedKey      // survives restarts
 	ctx    context.Context // of the streams in both directions
 	cancel context.CancelFunc
 }
@@ -90,6 +83,8 @@ type streamPeer struct {
 func (c *Cluster) newPeerStreams() *peerStreams {
 	s := &peerStreams{
 		self: c.self, now: c.now, handlers: c.opts.Channels, guard: c.newGuard,
+		storeID: func() string { return c.meta.Load().StoreID },
+		peerKey: c.opts.PeerKey, lookingUp: make(chan struct{}, 1),
 		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
 	}
 	s.outbox.filled.L = &s.outbox.mu
@@ -111,19 +106,22 @@ func (c *Cluster) newPeerStreams() *peerStreams {
 func (s *peerStreams) track(p *peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.trackLocked(p)
+	if len(s.handlers) > 0 && p.meta.Channels != 0 {
+		s.trackLocked(p, &pinnedKey{known: make(chan struct{})})
+	}
 }
 
-func (s *peerStreams) trackLocked(p *peer) {
+func (s *peerStreams) trackLocked(p *peer, key *pinnedKey) {
 	if old, ok := s.peers[p.sender]; ok {
 		old.cancel()
 	}
-	tracked := streamPeer{peer: p, key: s.key}
+	if s.closed {
+		return
+	}
+	tracked := streamPeer{peer: p, key: key}
 	tracked.ctx, tracked.cancel = context.WithCancel(context.Background())
 	s.peers[p.sender] = tracked
-	if len(s.key) > 0 && p.meta.Channels != 0 {
-		s.tasks.Go(func() { s.keepSending(tracked) })
-	}
+	s.tasks.Go(func() { s.keepSending(tracked) })
 }
 
 // leave closes the streams of a former member.
@@ -136,7 +134,7 @@ func (s *peerStreams) leave(peer proto.Sender) {
 	}
 }
 
-// restart closes all streams, so that the peers have to authenticate again.
+// restart closes all streams, so that the peers have to authenticate again. It needs no lookups.
 func (s *peerStreams) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,14 +143,14 @@ func (s *peerStreams) restart() {
 
 func (s *peerStreams) restartLocked() {
 	for _, p := range s.peers {
-		s.trackLocked(p.peer)
+		s.trackLocked(p.peer, p.key)
 	}
 }
 
 // close closes all streams and waits for their goroutines.
 func (s *peerStreams) close() {
 	s.mu.Lock()
-	s.closed, s.key = true, nil
+	s.closed = true
 	s.restartLocked()
 	s.mu.Unlock()
 	s.tasks.Close()

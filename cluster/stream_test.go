@@ -2,6 +2,10 @@ package cluster
 
 import (
 	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,7 +24,24 @@ import (
 
 const testChannel proto.Channel = 5
 
-var testStreamKey = []byte("the stream key")
+// publishedKeys stands in for the node records in the store. It maps a proto.Sender to an ed25519.PublicKey.
+type publishedKeys struct {
+	sync.Map
+	lookups atomic.Int64
+}
+
+func (k *publishedKeys) lookUp(_ context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
+	k.lookups.Add(1)
+	if key, ok := k.Load(peer); ok {
+		return key.(ed25519.PublicKey), nil
+	}
+	return nil, errors.New("no record")
+}
+
+func (k *publishedKeys) publish(n *testNode) *testNode {
+	k.Store(n.self, n.PublicKey())
+	return n
+}
 
 type delivery struct {
 	payload string
@@ -80,22 +101,24 @@ func (i *inbox) wantAscending(t *testing.T) (numbers []int) {
 func (s *testNetwork) subscriber(t *testing.T, name string, from *testNode, change func(*Options)) (*testNode, *inbox) {
 	t.Helper()
 	box := new(inbox)
-	n := s.start(t, name, func(o *Options) {
+	return s.keys.publish(s.start(t, name, func(o *Options) {
 		seeds(from)(o)
+		o.PeerKey = s.keys.lookUp
 		if box.option(o); change != nil {
 			change(o)
 		}
-	})
-	n.SetStreamKey(testStreamKey)
-	return n, box
+	})), box
 }
 
-// publisher starts a node that has the stream key, and receives nothing.
+// publisher starts the first node. change may be nil.
 func (s *testNetwork) publisher(t *testing.T, change func(*Options)) *testNode {
 	t.Helper()
-	n := s.start(t, "a", change)
-	n.SetStreamKey(testStreamKey)
-	return n
+	return s.keys.publish(s.start(t, "a", func(o *Options) {
+		o.PeerKey = s.keys.lookUp
+		if new(inbox).option(o); change != nil {
+			change(o)
+		}
+	}))
 }
 
 func (n *testNode) awaitStreams(t testing.TB, want int) {
@@ -113,10 +136,10 @@ func (n *testNode) stream(text string) {
 
 func TestStreamDeliversOverSockets(t *testing.T) {
 	var box inbox
-	a := startNode(t, "a", nil)
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); box.option(o) })
-	a.SetStreamKey(testStreamKey)
-	b.SetStreamKey(testStreamKey)
+	var keys publishedKeys
+	options := func(o *Options) { box.option(o); o.PeerKey = keys.lookUp }
+	a := keys.publish(startNode(t, "a", options))
+	keys.publish(startNode(t, "b", func(o *Options) { seeds(a)(o); options(o) }))
 	a.awaitStreams(t, 1)
 	largest := string(bytes.Repeat([]byte("x"), MaxPayloadBytes))
 	for _, payload := range []string{"", largest, largest + "x", "last"} {
@@ -139,15 +162,21 @@ func TestStreamReachesOnlyPeersWithTheChannelAndKey(t *testing.T) {
 			o.Channels = map[proto.Channel]ChannelHandler{testChannel + 1: o.Channels[testChannel]}
 		})
 		d, otherKey := network.subscriber(t, "d", a, nil)
-		d.SetStreamKey([]byte("another key"))
+		network.keys.Store(d.self, b.PublicKey())
 		e, noKey := network.subscriber(t, "e", a, nil)
-		e.SetStreamKey(nil)
+		network.keys.Delete(e.self)
+		_, otherStore := network.subscriber(t, "f", a, func(o *Options) { o.Meta.StoreID = "other" })
 		network.start(t, "older", seeds(a))
 		time.Sleep(5 * time.Second)
 		a.stream("hello")
 		box.want(t, "hello")
-		for _, none := range []*inbox{unasked, otherKey, noKey} {
+		for _, none := range []*inbox{unasked, otherKey, noKey, otherStore} {
 			none.want(t)
+		}
+		for _, untrusted := range []*testNode{d, e} {
+			if got := untrusted.Stats().Streams.Peers; got != 0 {
+				t.Errorf("%s can send to %d peers, want none", untrusted.name, got)
+			}
 		}
 		sent, received := a.Stats().Streams, b.Stats().Streams
 		if sent.Peers != 2 || sent.Sent != 1 || received.Received != 1 || sent.BytesSent != received.BytesReceived {
@@ -276,6 +305,8 @@ func TestStreamFollowsKeysAndFailures(t *testing.T) {
 		a := network.publisher(t, nil)
 		b, box := network.subscriber(t, "b", a, nil)
 		a.awaitStreams(t, 1)
+		b.awaitStreams(t, 1)
+		network.keys.Clear() // a store outage
 		setKeys := func(n *testNode, keys ...[]byte) {
 			if err := n.SetKeys(keys); err != nil {
 				t.Fatal(err)
@@ -289,6 +320,15 @@ func TestStreamFollowsKeysAndFailures(t *testing.T) {
 		}
 		a.stream("rotated")
 
+		a.SetStore("restored", "")
+		time.Sleep(time.Second)
+		a.stream("from another store")
+		b.SetStore("restored", "")
+		a.awaitStreams(t, 1)
+		a.stream("restored")
+
+		network.keys.publish(a)
+		network.keys.publish(b) // they will declare each other dead
 		network.Freeze(netsim.Addr(2))
 		time.Sleep(2 * tickTimeout)
 		a.stream("while frozen")
@@ -298,7 +338,7 @@ func TestStreamFollowsKeysAndFailures(t *testing.T) {
 
 		setKeys(b, testKey)
 		a.stream("without a common gossip key")
-		box.want(t, "rotated", "thawed")
+		box.want(t, "rotated", "restored", "thawed")
 	})
 }
 
@@ -333,20 +373,21 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// stream returns the connection with a greeting, a proof and one frame.
+// stream returns the last connection that began with the greeting of a stream.
 func (t *tappedTransport) stream(g *guard) (conn net.Conn, writes [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.conns {
-		if len(c.writes) == 3 {
+		if len(c.writes) > 0 {
 			if _, plain, _ := g.stream(bytes.NewReader(c.writes[0])); len(plain) > 0 && plain[0] == kindStream {
-				return c.Conn, c.writes
+				conn, writes = c.Conn, c.writes
 			}
 		}
 	}
-	return nil, nil
+	return conn, writes
 }
 
+// The thief has the gossip key, a's certificate with its public key, and a recording of a's stream.
 func TestStreamResistsAStolenGossipKey(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		var tap tappedTransport
@@ -358,85 +399,78 @@ func TestStreamResistsAStolenGossipKey(t *testing.T) {
 		if original == nil {
 			t.Fatal("the tap has recorded no stream")
 		}
-		if frame := recorded[2]; bytes.Contains(frame, []byte("session")) || a.newGuard().open(frame, nil) != nil {
+		frame := recorded[len(recorded)-1]
+		if got := a.Stats().Streams.BytesSent; got != uint64(len(frame)) {
+			t.Errorf("BytesSent = %d, want %d", got, len(frame))
+		}
+		if bytes.Contains(frame, []byte("session")) || a.newGuard().open(frame, nil) != nil {
 			t.Error("the gossip key reveals the payload")
 		}
 		thief, err := network.Transport(netsim.Addr(99))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, attack := range map[string]func(net.Conn){
-			"replay": func(conn net.Conn) { _, _ = conn.Write(bytes.Join(recorded, nil)) },
-			"forgery": func(conn net.Conn) {
-				stream, err := a.peerStreams.greet(streamPeer{peer: a.members.find(b.self), key: testKey}, conn)
-				if err != nil {
+		own, err := newCertificate()
+		if err != nil {
+			t.Fatal(err)
+		}
+		forge := func(payload string, certificates ...tls.Certificate) func(net.Conn) {
+			return func(conn net.Conn) {
+				_, _ = conn.Write(recorded[0])
+				client := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, Certificates: certificates})
+				if err := client.Handshake(); err != nil {
 					t.Fatal(err)
 				}
-				_ = stream.write(appendEntry(stream.newFrame(), testChannel, 1, []byte("forged")))
-			},
-		} {
+				stream := &streamConn{conn: client}
+				_ = stream.write(appendEntry(stream.newFrame(), testChannel, 1, []byte(payload)))
+			}
+		}
+		attack := func(write func(net.Conn)) {
 			conn, err := thief.DialTimeout(b.address(), time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
-			attack(conn)
+			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(time.Second))
-			if reply, _ := io.ReadAll(conn); len(reply) > randomBytes {
-				t.Errorf("%s: got %d bytes, want no tick", name, len(reply))
-			}
-			conn.Close()
+			write(conn)
+			_, _ = io.Copy(io.Discard, conn)
 		}
+		copied := tls.Certificate{Certificate: a.peerStreams.certificate.Certificate, PrivateKey: own.PrivateKey}
+		attack(func(conn net.Conn) { _, _ = conn.Write(bytes.Join(recorded, nil)) })
+		attack(forge("no certificate"))
+		attack(forge("own certificate", own))
+		attack(forge("copied certificate", copied))
 		a.stream("undisturbed")
-		if _, err := original.Write(recorded[2]); err != nil { // a replay within the connection
+		if _, err := original.Write(frame); err != nil { // a replay within the connection
 			t.Errorf("the attacks have closed the sender's stream: %v", err)
 		}
 		time.Sleep(time.Second)
 		a.stream("reconnected")
-		box.want(t, "a session", "undisturbed", "reconnected")
+		attack(forge("with the private key", a.peerStreams.certificate)) // shows that nothing else was missing
+		box.want(t, "a session", "undisturbed", "reconnected", "with the private key")
 	})
 }
 
-// A forged tick would make a payload's time too late.
-func TestStreamRejectsReflectedAndRepeatedTicks(t *testing.T) {
-	end := func(sender bool, incoming ...[]byte) (*streamConn, *bufferConn) {
-		conn := &bufferConn{in: bytes.NewReader(bytes.Join(incoming, nil))}
-		stream, err := newStreamConn(conn, testStreamKey, greeting{}, nil, sender)
-		if err == nil {
-			err = stream.write(stream.newFrame())
+func TestStreamKeyLookupsAreBounded(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.publisher(t, nil)
+		network.subscriber(t, "b", a, nil)
+		time.Sleep(10 * time.Second)
+		if got := network.keys.lookups.Swap(0); got != 2 {
+			t.Errorf("two nodes made %d lookups, want one each", got)
 		}
-		if err != nil {
-			t.Fatal(err)
+		// Members that a holder of the gossip key has invented. Most leave again at once.
+		invented := func(i int) proto.Sender { return proto.Sender{Node: "x", Incarnation: uint64(i + 1)} }
+		for i := range 1000 {
+			a.peerStreams.track(&peer{sender: invented(i), meta: proto.NodeMeta{Channels: 1}})
+			if time.Sleep(time.Millisecond); i%10 > 0 {
+				a.peerStreams.leave(invented(i))
+			}
 		}
-		return stream, conn
-	}
-	_, tick := end(false)
-	_, proof := end(true)
-	for name, tt := range map[string]struct {
-		frames [][]byte
-		want   int
-	}{"reflected": {[][]byte{proof.out}, 0}, "repeated": {[][]byte{tick.out, tick.out}, 1}} {
-		sender, _ := end(true, tt.frames...)
-		got := 0
-		for _, err := sender.read(0); err == nil; _, err = sender.read(0) {
-			got++
+		if got, most := network.keys.lookups.Load(), int64(time.Second/lookupPause); got == 0 || got > most {
+			t.Errorf("%d lookups in a second, want 1 to %d", got, most)
 		}
-		if got != tt.want {
-			t.Errorf("%s: accepted %d ticks, want %d", name, got, tt.want)
-		}
-	}
-}
-
-type bufferConn struct {
-	net.Conn
-	in  io.Reader
-	out []byte
-}
-
-func (c *bufferConn) Read(p []byte) (int, error) { return c.in.Read(p) }
-
-func (c *bufferConn) Write(p []byte) (int, error) {
-	c.out = append(c.out, p...)
-	return len(p), nil
+	})
 }
 
 func FuzzStreamFrame(f *testing.F) {
@@ -455,34 +489,4 @@ func FuzzStreamFrame(f *testing.F) {
 			}
 		}
 	})
-}
-
-// BenchmarkStream sends 1 KiB to each peer over loopback, and waits for every 64 payloads to arrive.
-func BenchmarkStream(b *testing.B) {
-	for _, peers := range []int{2, 7} {
-		b.Run(fmt.Sprint(peers, "peers"), func(b *testing.B) {
-			var arriving sync.WaitGroup
-			a := startNode(b, "a", nil)
-			a.SetStreamKey(testStreamKey)
-			for i := range peers {
-				startNode(b, fmt.Sprint("p", i), func(o *Options) {
-					seeds(a)(o)
-					o.probeInterval = time.Minute
-					o.Channels = map[proto.Channel]ChannelHandler{
-						testChannel: func(proto.Sender, []byte, time.Time) { arriving.Done() },
-					}
-				}).SetStreamKey(testStreamKey)
-			}
-			a.awaitStreams(b, peers)
-			payload := make([]byte, 1<<10)
-			b.ReportAllocs()
-			for i := 1; b.Loop(); i++ {
-				arriving.Add(peers)
-				if a.Send(testChannel, payload, time.Now()); i%64 == 0 {
-					arriving.Wait()
-				}
-			}
-			arriving.Wait()
-		})
-	}
 }

@@ -1,15 +1,10 @@
 package cluster
 
 import (
-	"bufio"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
-	"crypto/sha256"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -18,90 +13,50 @@ import (
 )
 
 const (
-	// maxFrameBytes limits the plaintext of a frame, and with it the buffer at each end of a stream.
+	// maxFrameBytes limits the content of a frame, and with it the buffer at each end of a stream.
 	maxFrameBytes = budget.Small
-	// lengthBytes and tagBytes precede and follow the ciphertext of a frame.
+	// lengthBytes precede the content of a frame.
 	lengthBytes = 4
-	tagBytes    = 16
-	// randomBytes is the size of each side's contribution to the keys of a stream.
-	randomBytes = 32
 )
 
 var errFrame = errors.New("malformed frame")
 
-// streamConn exchanges frames, which are encrypted with AES-GCM under keys that are unique to one direction of one
-// connection. The nonce is the frame's number, as in TLS 1.3, so a frame that is replayed, reordered or moved to
-// another connection fails to decrypt. One goroutine may read while another writes.
+// streamConn exchanges frames over TLS. One goroutine may read while another writes. To end it, close the underlying
+// connection, which unlike [tls.Conn.Close] never blocks.
 type streamConn struct {
-	conn    net.Conn
-	reader  *bufio.Reader
-	in, out direction
+	conn    *tls.Conn
+	in, out []byte
 }
 
-type direction struct {
-	cipher cipher.AEAD
-	nonce  [12]byte
-	buffer []byte
-}
+// newFrame returns an empty frame in the connection's buffer. Append the content, and pass the result to write.
+func (c *streamConn) newFrame() []byte { return append(c.out[:0], 0, 0, 0, 0) }
 
-// nextNonce counts a frame and returns its nonce.
-func (d *direction) nextNonce() []byte {
-	binary.BigEndian.PutUint64(d.nonce[:], binary.BigEndian.Uint64(d.nonce[:])+1)
-	return d.nonce[:]
-}
-
-// newStreamConn derives the keys of a connection from the stream key and the handshake. hello names both incarnations
-// and holds the sender's random bytes, which only holders of a gossip key can read. reply holds the receiver's.
-func newStreamConn(conn net.Conn, key []byte, hello greeting, reply []byte, sender bool) (*streamConn, error) {
-	c := &streamConn{conn: conn, reader: bufio.NewReader(conn)}
-	payloads, ticks := &c.in, &c.out
-	if sender {
-		payloads, ticks = ticks, payloads
-	}
-	for label, d := range map[string]*direction{"payloads": payloads, "ticks": ticks} {
-		derived, err := hkdf.Key(sha256.New, key, slices.Concat(hello.encode(), reply), "klatch stream "+label, 32)
-		if err != nil {
-			return nil, err
-		}
-		block, err := aes.NewCipher(derived)
-		if err != nil {
-			return nil, err
-		}
-		if d.cipher, err = cipher.NewGCM(block); err != nil {
-			return nil, err
-		}
-	}
-	return c, nil
-}
-
-// newFrame returns an empty frame in the connection's buffer. Append the plaintext, and pass the result to write.
-func (c *streamConn) newFrame() []byte { return append(c.out.buffer[:0], 0, 0, 0, 0) }
-
-// write encrypts a frame in place and sends it.
 func (c *streamConn) write(frame []byte) error {
-	frame = slices.Grow(frame, tagBytes)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-lengthBytes))
-	c.out.buffer = c.out.cipher.Seal(frame[:lengthBytes], c.out.nextNonce(), frame[lengthBytes:], nil)
-	_, err := c.conn.Write(c.out.buffer)
+	c.out = frame
+	_, err := c.conn.Write(frame)
 	return err
 }
 
-// read returns the plaintext of the next frame, which is valid until the next call. It fails if that exceeds limit.
+// read returns the content of the next frame, which is valid until the next call. It fails if that exceeds limit.
 func (c *streamConn) read(limit uint32) ([]byte, error) {
-	header := slices.Grow(c.in.buffer[:0], lengthBytes)[:lengthBytes]
-	if _, err := io.ReadFull(c.reader, header); err != nil {
+	c.in = slices.Grow(c.in[:0], lengthBytes)[:lengthBytes]
+	if _, err := io.ReadFull(c.conn, c.in); err != nil {
 		return nil, err
 	}
-	length := binary.BigEndian.Uint32(header)
+	length := binary.BigEndian.Uint32(c.in)
 	if length > limit {
 		return nil, errFrame
 	}
-	sealed := slices.Grow(header[:0], int(length)+tagBytes)[:length+tagBytes]
-	c.in.buffer = sealed
-	if _, err := io.ReadFull(c.reader, sealed); err != nil {
-		return nil, err
-	}
-	return c.in.cipher.Open(sealed[:0], c.in.nextNonce(), sealed, nil)
+	c.in = slices.Grow(c.in[:0], int(length))[:length]
+	_, err := io.ReadFull(c.conn, c.in)
+	return c.in, err
+}
+
+// wireBytes returns the size of a frame, including its length, as TLS records (RFC 8446, section 5).
+func wireBytes(frame int) uint64 {
+	const recordBytes, overhead = 16 << 10, 22
+	return uint64(frame + (frame+recordBytes-1)/recordBytes*overhead)
 }
 
 const (

@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
+	"crypto/tls"
 	"encoding/binary"
 	"net"
 	"sync"
@@ -19,15 +19,15 @@ type inboundStream struct {
 }
 
 // accept takes over a connection whose greeting asks for a stream. It returns false unless the greeting is from a
-// member and for this incarnation, and this node has a stream key.
+// member and for this incarnation.
 func (s *peerStreams) accept(conn net.Conn, hello greeting) bool {
 	p := s.find(hello.from)
-	if len(p.key) == 0 || hello.to != s.self.Incarnation || len(hello.body) != randomBytes {
+	if p.peer == nil || hello.to != s.self.Incarnation {
 		return false
 	}
 	started := s.accepted.Add(1) <= maxHeld && s.tasks.Go(func() {
 		defer s.accepted.Add(-1)
-		s.receive(p, conn, hello)
+		s.receive(p, conn)
 	})
 	if !started {
 		s.accepted.Add(-1)
@@ -48,14 +48,14 @@ func (s *peerStreams) find(incarnation uint64) streamPeer {
 }
 
 // receive runs the receiving end of a stream until it breaks, and closes conn.
-func (s *peerStreams) receive(p streamPeer, conn net.Conn, hello greeting) {
+func (s *peerStreams) receive(p streamPeer, conn net.Conn) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	var ticking sync.WaitGroup
 	defer ticking.Wait()
 	defer conn.Close()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	stream, err := authenticate(conn, p.key, hello)
+	stream, err := s.authenticate(p, conn)
 	if err != nil {
 		return
 	}
@@ -72,31 +72,23 @@ func (s *peerStreams) receive(p streamPeer, conn net.Conn, hello greeting) {
 			return
 		}
 		signal(busy)
-		s.bytesReceived.Add(uint64(lengthBytes + len(frame) + tagBytes))
+		s.bytesReceived.Add(wireBytes(lengthBytes + len(frame)))
 		if s.deliver(p.sender, frame, &sent) != nil {
 			return
 		}
 	}
 }
 
-// authenticate performs the receiver's part of the handshake.
-func authenticate(conn net.Conn, key []byte, hello greeting) (*streamConn, error) {
-	reply := make([]byte, randomBytes)
-	rand.Read(reply)
-	if err := conn.SetDeadline(time.Now().Add(streamTimeout)); err != nil {
-		return nil, err
+// authenticate performs the receiver's part of the handshake. The lookup of a new member's key may still be in flight.
+func (s *peerStreams) authenticate(p streamPeer, conn net.Conn) (*streamConn, error) {
+	ctx, cancel := context.WithTimeout(p.ctx, streamTimeout)
+	defer cancel()
+	select {
+	case <-p.key.known:
+		return s.handshake(conn, tls.Server, p.key.public)
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	if _, err := conn.Write(reply); err != nil {
-		return nil, err
-	}
-	stream, err := newStreamConn(conn, key, hello, reply, false)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := stream.read(0); err != nil {
-		return nil, err
-	}
-	return stream, conn.SetDeadline(time.Time{})
 }
 
 // supersede closes the previous stream from a peer and waits for it, which keeps the payloads in order. The caller must

@@ -2,9 +2,8 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
+	"crypto/tls"
 	"encoding/binary"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -129,11 +128,13 @@ func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
 	return batch, next
 }
 
-// keepSending maintains the stream to p, and redials whenever it breaks.
+// keepSending obtains p's key, and then maintains the stream to p. It redials whenever that breaks.
 func (s *peerStreams) keepSending(p streamPeer) {
 	for pause := reopenAfter; p.ctx.Err() == nil; pause = min(2*pause, maxRedialAfter) {
-		if conn, err := s.dial(p.ctx, p.address()); err == nil && s.send(p, conn) {
-			pause = reopenAfter
+		if s.lookUp(p) {
+			if conn, err := s.dial(p.ctx, p.address()); err == nil && s.send(p, conn) {
+				pause = reopenAfter
+			}
 		}
 		_ = clock.Sleep(p.ctx, pause)
 	}
@@ -162,8 +163,8 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 		received.add(s.now())
 		return true
 	}
-	// The first tick proves that the peer has the key, and has stopped delivering payloads of earlier connections.
-	if !readTick() || conn.SetWriteDeadline(time.Time{}) != nil {
+	// The first tick proves that the peer has accepted this node, and delivers no more from earlier connections.
+	if !readTick() {
 		return false
 	}
 	reading.Go(func() {
@@ -177,9 +178,7 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 
 // greet performs the sender's part of the handshake.
 func (s *peerStreams) greet(p streamPeer, conn net.Conn) (*streamConn, error) {
-	random := make([]byte, randomBytes)
-	rand.Read(random)
-	hello := greeting{kind: kindStream, to: p.sender.Incarnation, from: s.self.Incarnation, body: string(random)}
+	hello := greeting{kind: kindStream, to: p.sender.Incarnation, from: s.self.Incarnation}
 	message, err := s.guard().seal(hello.encode())
 	if err != nil {
 		return nil, err
@@ -190,15 +189,7 @@ func (s *peerStreams) greet(p streamPeer, conn net.Conn) (*streamConn, error) {
 	if _, err := conn.Write(message); err != nil {
 		return nil, err
 	}
-	reply := make([]byte, randomBytes)
-	if _, err := io.ReadFull(conn, reply); err != nil {
-		return nil, err
-	}
-	stream, err := newStreamConn(conn, p.key, hello, reply, true)
-	if err != nil {
-		return nil, err
-	}
-	return stream, stream.write(stream.newFrame()) // proves that this node has the key
+	return s.handshake(conn, tls.Client, p.key.public)
 }
 
 // sendBatch writes the entries of the wanted channels as one frame.
@@ -218,7 +209,7 @@ func (s *peerStreams) sendBatch(stream *streamConn, wanted proto.Channels, batch
 		return err
 	}
 	s.sent.Add(count)
-	s.bytesSent.Add(uint64(len(frame) + tagBytes))
+	s.bytesSent.Add(wireBytes(len(frame)))
 	return nil
 }
 

@@ -4,6 +4,9 @@ package proto
 type NodeRecord struct {
 	Incarnation uint64
 	Address     string // advertised IP:port; encrypted if the store is
+	// PublicKey is the Ed25519 key that authenticates this incarnation's streams; encrypted if the store is. Older
+	// releases do not write it.
+	PublicKey string
 }
 
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
@@ -16,7 +19,7 @@ type NodeIndex struct {
 }
 
 const (
-	nodeRecordFields = 3
+	nodeRecordFields = 3 // without PublicKey
 	nodeIndexFields  = 2 // without Registrations and Recent, which older releases do not write
 	nodeSchema       = 1
 )
@@ -34,9 +37,6 @@ func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 // SecretsKey returns the key of the record that holds the cluster secrets, if the store holds them.
 func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#secrets"} }
 
-// ReplicaSecretKey returns the key of the record that holds the secret under which replicas are encrypted.
-func ReplicaSecretKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#replicas"} }
-
 // Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 
@@ -46,9 +46,12 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 }
 
 func (r *NodeRecord) wire(c *codec) {
-	c.record(nodeSchema, nodeRecordFields, 0)
+	c.record(nodeSchema, nodeRecordFields, 1)
 	c.uint(&r.Incarnation)
 	c.string(&r.Address)
+	if c.appended(1) {
+		c.string(&r.PublicKey)
+	}
 }
 
 // Encode returns the msgpack encoding.

@@ -10,7 +10,7 @@ import (
 // FuzzDecodeRecords tests the record types that have no fuzz test of their own.
 func FuzzDecodeRecords(f *testing.F) {
 	for _, record := range []interface{ Encode() []byte }{
-		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946"},
+		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946", PublicKey: "\xffkey"},
 		&Operation{Content: []byte("hash"), Status: 200, Header: []string{"ETag", `"7"`}, Body: []byte("{}")},
 		&Operation{Content: []byte("hash"), Status: 200, Versions: []Version{7, 8}},
 		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},

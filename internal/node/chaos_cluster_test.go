@@ -145,9 +145,6 @@ func (c *chaosNode) start() {
 	c.rig.startedMu.Lock()
 	c.rig.started = append(c.rig.started, e)
 	c.rig.startedMu.Unlock()
-	if e.replicates() {
-		e.cluster.SetStreamKey(simSecret.StreamKey("rig")) // an engine does not follow the key in the store
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.engine = e

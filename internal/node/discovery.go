@@ -32,7 +32,7 @@ func (n *Node) startDiscovery(ctx context.Context) {
 		close(n.discovery.keyed)
 		return
 	}
-	stored := keyring.ClusterSecret(encryption.Store{Store: n.store, Keys: n.scanStore.Keys})
+	stored := keyring.Stored{Store: encryption.Store{Store: n.store, Keys: n.scanStore.Keys}}
 	n.keeper = stored
 	if n.storeWatch.known.id == "" {
 		return
@@ -68,7 +68,7 @@ func (n *Node) agreeOnSecrets(
 	case err != nil:
 		return nil, err
 	case invalid:
-		n.logger.Error("replaced the "+stored.Name+" in the store with the secret of this node", zap.Error(problem))
+		n.logger.Error("replaced the cluster secret in the store with the secret of this node", zap.Error(problem))
 	}
 	return own, nil
 }

@@ -391,7 +391,7 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 		s.wantWhole(2*time.Second, nodes...)
 		s.wantLogoutSeen(nodes[0], nodes[1])
 		s.wantStreams(nodes...)
-		shared, replicaSecret := nodes[0].keys.Secrets()[0], s.replicaSecret()
+		shared, publicKey := nodes[0].keys.Secrets()[0], string(nodes[0].cluster.PublicKey())
 		var file bytes.Buffer
 		_, err := backup.Write(ctx, s.db, time.Now(), &file)
 		noError(t, err)
@@ -406,7 +406,7 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 		restore(restored, "empty.backup")
 		copied := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
 		noError(t, (&backup.Copier{From: s.db, To: copied.db, Read: func() {}, Say: func(string) {}}).Copy(ctx))
-		for _, text := range []string{shared.Encode(), replicaSecret, netsim.Addr(1).String()} {
+		for _, text := range []string{shared.Encode(), publicKey, netsim.Addr(1).String()} {
 			if !strings.Contains(s.dump(), text) || strings.Contains(restored.dump()+copied.dump(), text) {
 				t.Errorf("%.6s… is missing in the store, or is in its backup or copy", text)
 			}

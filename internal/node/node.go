@@ -194,7 +194,6 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 	for _, task := range []func(context.Context){
 		n.watchFiles,
 		n.followSecrets,
-		n.followReplicaKey,
 		n.tryRegisteredNodes,
 		n.watchDescriptors,
 		n.vitals.Run,

@@ -21,7 +21,7 @@ func (e *engine) claimName(ctx context.Context) error {
 	if e.socket == nil {
 		return nil
 	}
-	other, err := liveness.Find(ctx, e.nodeStore, e.addressKeys(), e.config.Name)
+	other, err := liveness.Find(ctx, e.nodeStore, e.nodeRecordKeys(), e.config.Name)
 	if err != nil || !cluster.Lives(ctx, e.config.Cluster, secret.GossipKeys(e.secrets), other.Address,
 		other.Incarnation) {
 		return nil
@@ -54,8 +54,8 @@ func (e *engine) nameTaken(other proto.NodeRecord) error {
 		health.NameTaken.Name, other.Address, e.config.Name)
 }
 
-// addressKeys returns the keys that encrypt the addresses in node records.
-func (e *engine) addressKeys() liveness.Keys {
+// nodeRecordKeys returns the keys that encrypt the addresses and public keys in node records.
+func (e *engine) nodeRecordKeys() liveness.Keys {
 	if e.scanStore == nil {
 		return nil
 	}

@@ -2,15 +2,12 @@ package node
 
 import (
 	"context"
-	"slices"
+	"crypto/ed25519"
 	"time"
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/membership/keyring"
-	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
+	"klatch/internal/membership/liveness"
 	"klatch/proto"
 )
 
@@ -25,7 +22,8 @@ func (e *engine) replicator() func(proto.Replica, time.Time) {
 		return nil
 	}
 	return func(r proto.Replica, began time.Time) {
-		if c := e.publisher.cluster.Load(); c != nil && c.Streaming() {
+		// A node that has found another store in place of its own still has its streams, until it adopts the new ID.
+		if c := e.publisher.cluster.Load(); c != nil && c.Streaming() && (e.sameStore == nil || e.sameStore(began)) {
 			c.Send(proto.ChannelReplicas, r.Encode(), began)
 		}
 	}
@@ -50,25 +48,7 @@ func (e *engine) receiveReplica(from proto.Sender, payload []byte, began time.Ti
 	}
 }
 
-// followReplicaKey keys the streams with the replica secret in the store, until ctx is done. The first node that has a
-// peer creates it. During a store outage, the key stays as it is.
-func (n *Node) followReplicaKey(ctx context.Context) {
-	stored := keyring.ReplicaSecret(encryption.Store{Store: n.store, Keys: n.scanStore.Keys})
-	for pause := joinWatchInterval; n.replicates() && clock.Sleep(ctx, pause) == nil; {
-		members := n.cluster.Members()
-		self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
-		if pause = joinWatchInterval; len(members) < 2 || self < 0 {
-			continue
-		}
-		id := members[self].Meta.StoreID
-		if id == "" || outOfService(id) || n.storePin.foreign.Load() {
-			n.cluster.SetStreamKey(nil)
-			continue
-		}
-		// The health probes report store failures.
-		if secrets, err := n.agreeOnSecrets(ctx, stored, []secret.Secret{secret.New()}); err == nil {
-			n.cluster.SetStreamKey(secrets[0].StreamKey(id))
-		}
-		pause = storeWatchInterval
-	}
+// peerKey implements cluster.Options.PeerKey. Only a node that can write to this node's store can publish a key there.
+func (e *engine) peerKey(ctx context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
+	return liveness.PublicKey(ctx, e.nodeStore, e.nodeRecordKeys(), peer)
 }

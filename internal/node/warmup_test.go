@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"testing"
@@ -80,31 +81,41 @@ func TestWarmUpTrustsOnlyTheStore(t *testing.T) {
 	})
 }
 
+// The times are virtual, and cover only the warm-up: joining takes a random time.
 func TestWarmUpDelaysReadinessLittle(t *testing.T) {
 	for name, tt := range map[string]struct {
 		sessions int
 		fault    func(*site)
 		most     time.Duration
 	}{
-		"idle cluster": {0, func(*site) {}, 10 * time.Millisecond}, // one call
-		"slow store": {1000, func(s *site) {
-			s.db.Inject(fake.Get, fake.Delay(200*time.Millisecond))
+		"idle cluster": {0, func(*site) {}, warmUpPeerTimeout / 10}, // one call, and no timeout
+		"stalled store": {1, func(s *site) {
+			s.db.Inject(fake.Get, func(op *fake.Op) error {
+				if op.Key.Kind == proto.KindSession || op.Key == (proto.Key{}) { // the latter is a batch
+					<-op.Context.Done()
+					return op.Context.Err()
+				}
+				return op.Apply()
+			})
 		}, warmUpTimeout},
 		"unreachable peer": {1, func(s *site) { s.network.Freeze(netsim.Addr(2)) }, 2 * warmUpPeerTimeout},
 	} {
-		var took []time.Duration
-		for _, change := range []func(*Config){withoutReplication, nil} {
-			onSite(t, func(_ *testing.T, s *site) {
-				s.startInUse(tt.sessions)
-				tt.fault(s)
-				_, d := s.add(change, 3)
-				took = append(took, d)
-			})
-		}
-		// Readiness also waits for a periodic check, which a run may narrowly miss.
-		if len(took) == 2 && took[1]-took[0] > tt.most+joinWatchInterval {
-			t.Errorf("%s: ready after %s, want at most %s more than %s", name, took[1], tt.most, took[0])
-		}
+		onSite(t, func(t *testing.T, s *site) {
+			s.startInUse(tt.sessions)
+			tt.fault(s)
+			n := s.start(nil, 3)[0]
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if !await(ctx, n.cluster.Searched()) || !await(ctx, n.discovery.tried) {
+				t.Fatalf("%s: the node has not joined", name)
+			}
+			began := time.Now()
+			await(ctx, n.warm)
+			if took := time.Since(began); took > tt.most {
+				t.Errorf("%s: the warm-up took %s, want at most %s", name, took, tt.most)
+			}
+			awaitState(t, n, "ready")
+		})
 	}
 }
 

@@ -11,7 +11,7 @@ var (
 	ErrRefused = errors.New("refused")
 
 	// ErrUnreadable is returned by [Stored] for a record that yields no secrets.
-	ErrUnreadable = errors.New("the secret in the store is unreadable")
+	ErrUnreadable = errors.New("the cluster secret in the store is unreadable")
 )
 
 // ErrRemoved means that a secret is back in the store after a rotation removed it.

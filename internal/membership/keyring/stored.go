@@ -16,23 +16,10 @@ import (
 // storeTimeout bounds one read or write of the stored secrets.
 const storeTimeout = 2 * time.Second
 
-// Stored is a [Keeper] that keeps secrets in a record of the store, one per line, where all nodes find them.
-type Stored struct {
-	Store encryption.Store
-	Name  string // for errors and logs
-	key   proto.Key
-}
+var storedKey = proto.SecretsKey(proto.DefaultTenant)
 
-// ClusterSecret returns the keeper of the secrets from which the gossip keys are derived.
-func ClusterSecret(s encryption.Store) Stored {
-	return Stored{s, "cluster secret", proto.SecretsKey(proto.DefaultTenant)}
-}
-
-// ReplicaSecret returns the keeper of the secret under which replicas are encrypted. It is in the store even if the
-// cluster secret is not, so that only those who can read a record there can read its replicas.
-func ReplicaSecret(s encryption.Store) Stored {
-	return Stored{s, "replica secret", proto.ReplicaSecretKey(proto.DefaultTenant)}
-}
+// Stored is a [Keeper] that keeps the secrets in the store, one per line, where all nodes find them.
+type Stored struct{ Store encryption.Store }
 
 // Load implements [Keeper].
 func (s Stored) Load() ([]secret.Secret, error) {
@@ -50,9 +37,9 @@ func (s Stored) Save(secrets []secret.Secret) error {
 func (s Stored) Read(ctx context.Context) (secrets []secret.Secret, cas store.CAS, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	record, err := s.Store.Store.Get(ctx, s.key) // encryption.Store withholds the CAS if a key is unknown
+	record, err := s.Store.Store.Get(ctx, storedKey) // encryption.Store withholds the CAS if a key is unknown
 	if err != nil && !errors.Is(err, store.ErrCorrupt) {
-		return nil, store.Absent, fmt.Errorf("read the %s from the store: %w", s.Name, err)
+		return nil, store.Absent, fmt.Errorf("read the cluster secret from the store: %w", err)
 	}
 	if err == nil {
 		secrets, err = s.decode(record.Value)
@@ -64,7 +51,7 @@ func (s Stored) Read(ctx context.Context) (secrets []secret.Secret, cas store.CA
 }
 
 func (s Stored) decode(stored []byte) ([]secret.Secret, error) {
-	text, err := s.Store.Keys().Decrypt(s.key, stored)
+	text, err := s.Store.Keys().Decrypt(storedKey, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -90,8 +77,8 @@ func (s Stored) Write(ctx context.Context, secrets []secret.Secret, cas store.CA
 		lines[i] = one.Encode()
 	}
 	opts := store.PutOptions{CAS: cas, TTL: store.Forever, Durable: true}
-	if _, err := s.Store.Put(ctx, s.key, []byte(strings.Join(lines, "\n")), opts); err != nil {
-		return fmt.Errorf("write the %s to the store: %w", s.Name, err)
+	if _, err := s.Store.Put(ctx, storedKey, []byte(strings.Join(lines, "\n")), opts); err != nil {
+		return fmt.Errorf("write the cluster secret to the store: %w", err)
 	}
 	return nil
 }

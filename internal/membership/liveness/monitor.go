@@ -11,6 +11,7 @@ package liveness
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,13 +48,15 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except Keys, Listed and Paused are required.
+// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed and Paused are required.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
 	Address string       // this node's cluster address
-	// Keys returns the keys that encrypt the addresses in the records. The rest of a record is plaintext, so that a
-	// node counts as alive whichever keys it has.
+	// PublicKey is published in this node's record, where its peers find it with [PublicKey].
+	PublicKey ed25519.PublicKey
+	// Keys returns the keys that encrypt and authenticate the addresses and public keys in the records. The rest of a
+	// record is plaintext, so that a node counts as alive whichever keys it has.
 	Keys Keys
 	// Incarnation returns the incarnation of a node that gossip can reach. For any other node ok is false, and the
 	// monitor falls back to its liveness record.

@@ -2,7 +2,9 @@ package liveness
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"net/netip"
 	"time"
 
@@ -20,8 +22,12 @@ import (
 func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 	key := nodeKey(m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
-		address := m.opts.Keys.get().Seal(key, []byte(m.opts.Address))
-		record := proto.NodeRecord{Incarnation: m.opts.Self.Incarnation, Address: string(address)}
+		keys := m.opts.Keys.get()
+		record := proto.NodeRecord{
+			Incarnation: m.opts.Self.Incarnation,
+			Address:     string(keys.Seal(key, []byte(m.opts.Address))),
+			PublicKey:   string(keys.Seal(key, m.opts.PublicKey)),
+		}
 		return m.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: recordTTL})
 	}
 	first := m.renewed.IsZero()
@@ -60,6 +66,19 @@ func Find(ctx context.Context, records store.Store, keys Keys, name string) (pro
 	return keys.decode(name, found.Value)
 }
 
+// PublicKey reads the public key of an incarnation. It returns store.ErrNotFound if the node has no record, if the
+// record is that of another incarnation, or if it holds no authentic key.
+func PublicKey(ctx context.Context, records store.Store, keys Keys, of proto.Sender) (ed25519.PublicKey, error) {
+	record, err := Find(ctx, records, keys, of.Node)
+	if err == nil && (record.Incarnation != of.Incarnation || len(record.PublicKey) != ed25519.PublicKeySize) {
+		err = store.ErrNotFound
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the public key of node %s: %w", of.Node, err)
+	}
+	return ed25519.PublicKey(record.PublicKey), nil
+}
+
 // Keys returns the current keys for encryption at rest. A nil Keys means no encryption.
 type Keys func() encryption.Keys
 
@@ -70,11 +89,13 @@ func (k Keys) get() encryption.Keys {
 	return k()
 }
 
-// decode decodes a node's record. It leaves the address empty unless it can be decrypted and is an IP:port.
+// decode decodes a node's record. It leaves the public key empty unless it can be decrypted, and the address unless it
+// can be decrypted and is an IP:port.
 func (k Keys) decode(name string, value []byte) (proto.NodeRecord, error) {
 	record, err := proto.DecodeNodeRecord(value)
 	text, _ := k.get().Open(nodeKey(name), []byte(record.Address))
-	record.Address = ""
+	publicKey, _ := k.get().Open(nodeKey(name), []byte(record.PublicKey))
+	record.Address, record.PublicKey = "", string(publicKey)
 	if address, err := netip.ParseAddrPort(string(text)); err == nil {
 		record.Address = address.String()
 	}

@@ -213,9 +213,7 @@ func TestRestoreRejectsNodeRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range []proto.Key{
-		proto.SecretsKey("default"), proto.ReplicaSecretKey("default"), proto.NodeKey("default", "n1"),
-	} {
+	for _, key := range []proto.Key{proto.SecretsKey("default"), proto.NodeKey("default", "n1")} {
 		for _, value := range [][]byte{[]byte("plain"), keys.Seal(key, nil), keys.Seal(ofUser, nil)} {
 			header, _, _ := bytes.Cut(taken(t, memory.New(memory.Options{})), []byte("\n"))
 			file := fmt.Sprintf("%s\n{\"key\":%q,\"value\":%q}\n",

@@ -170,8 +170,7 @@ func keyID(stored []byte) string {
 }
 
 // exempt reports whether a record is never encrypted. Node records contain no user data, and CLI commands read them
-// without keys. The secrets are the exception.
+// without keys. The cluster secrets are the exception.
 func exempt(record proto.Key) bool {
-	return record.Kind == proto.KindNode && record != proto.SecretsKey(record.Tenant) &&
-		record != proto.ReplicaSecretKey(record.Tenant)
+	return record.Kind == proto.KindNode && record != proto.SecretsKey(record.Tenant)
 }

@@ -43,10 +43,6 @@ func (s Secret) Fingerprint() string { return hex.EncodeToString(s.derive("finge
 // GossipKey returns the AES-256 key for gossip.
 func (s Secret) GossipKey() []byte { return s.derive("gossip", 32) }
 
-// StreamKey returns the 256-bit key for the streams between the nodes of one store. A copy of the store's file has the
-// same secret but another ID, and so another key.
-func (s Secret) StreamKey(storeID string) []byte { return s.derive("stream "+storeID, 32) }
-
 // StoreKey returns the 256-bit key for encryption at rest.
 func (s Secret) StoreKey() []byte { return s.derive("store", 32) }
 
