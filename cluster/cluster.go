@@ -37,6 +37,8 @@ type Cluster struct {
 
 	meta atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
 
+	catchUpUntil atomic.Int64 // see CatchUp; in Unix nanoseconds
+
 	joins       task.Group      // runs keepJoining and the calls of Join
 	joining     context.Context // of keepJoining
 	stopJoining context.CancelFunc

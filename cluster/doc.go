@@ -48,7 +48,7 @@
 // A writer calls [Cluster.Flush] before it responds, so that its invalidation is ahead of the client's next request.
 // The writers of one group commit share a batch. These datagrams are wasted if no peer caches the records, as with
 // sticky load balancing, so Flush has a low rate limit until a peer calls [Cluster.Expedite], which sets a flag in its
-// heartbeats.
+// heartbeats. On that peer, [Cluster.CatchUp] keeps a request from overtaking an invalidation that has arrived.
 //
 // Notifications are idempotent and commutative, so a receiver applies them on arrival. It only has to detect loss. For
 // that, each sender numbers its batches consecutively, and heartbeats carry the last number, which reveals a lost batch

@@ -37,7 +37,9 @@ func (c *Cluster) Flush() {
 // writes supersedes an entry in this node's cache. With sticky load balancing that does not happen, and the peer saves
 // the datagrams. Expedite never blocks.
 func (c *Cluster) Expedite(peer proto.Sender) {
-	if c.health.expedite(peer, c.now()) {
+	now := c.now()
+	c.catchUpUntil.Store(now.Add(expediteFor).UnixNano())
+	if c.health.expedite(peer, now) {
 		c.broadcaster.queueHeartbeat(peer, proto.NoReply)
 	}
 }

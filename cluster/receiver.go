@@ -37,6 +37,7 @@ type receiver struct {
 	calls       *calls
 
 	inbox   chan arrival
+	backlog backlog
 	dropped atomic.Bool // the inbox overflowed; run calls recoverDropped
 	clashes map[proto.Sender]clash
 }
@@ -57,9 +58,11 @@ func (r *receiver) enqueueMessage(p []byte) { r.enqueue(arrival{message: bytes.C
 // enqueue never blocks, because memberlist calls it with its locks held.
 func (r *receiver) enqueue(a arrival) {
 	a.at = r.now()
+	r.backlog.add()
 	select {
 	case r.inbox <- a:
 	default:
+		r.backlog.done()
 		r.stats.add(&r.stats.ReceiveDrops, 1)
 		r.dropped.Store(true)
 	}
@@ -74,6 +77,7 @@ func (r *receiver) run(stop <-chan struct{}) {
 			return
 		case a := <-r.inbox:
 			r.handle(a)
+			r.backlog.done()
 		case <-overdue.C:
 			// Drain the inbox first; it may hold the missing batches.
 			if len(r.inbox) == 0 {

@@ -33,12 +33,13 @@ const (
 // Socket is a node's UDP and TCP port. It is opened before the [Cluster], because other components may accept TLS
 // connections on the same port.
 type Socket struct {
-	tcp     *net.TCPListener
-	udp     *net.UDPConn
-	address netip.AddrPort // advertised address
-	secured *connqueue.Listener
-	streams *connqueue.Listener // for the bus
-	log     *zap.Logger
+	tcp       *net.TCPListener
+	udp       *net.UDPConn
+	udpHandle uintptr        // the descriptor of udp, only for polling
+	address   netip.AddrPort // advertised address
+	secured   *connqueue.Listener
+	streams   *connqueue.Listener // for the bus
+	log       *zap.Logger
 
 	unproven *preauth.Limit
 
@@ -121,6 +122,9 @@ func (s *Socket) openOnce(bind netip.AddrPort) (err error) {
 		return errors.Join(err, s.tcp.Close())
 	}
 	_ = s.udp.SetReadBuffer(socketBuffer) // best effort; the bus repairs packets lost to a small buffer
+	if raw, err := s.udp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { s.udpHandle = fd }) // both fail only if the socket is closed
+	}
 	return nil
 }
 

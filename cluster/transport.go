@@ -33,6 +33,7 @@ type netTransport struct {
 	// deliver receives bus datagrams directly. memberlist would decrypt them again and pass them through two more
 	// goroutines.
 	deliver func(message []byte)
+	backlog *backlog
 	accept  func(net.Conn, greeting) bool // takes over a stream
 
 	packets       chan *memberlist.Packet
@@ -53,6 +54,7 @@ func (c *Cluster) newTransport(logger *log.Logger) *netTransport {
 		accept:      c.peerStreams.accept,
 		incarnation: c.self.Incarnation,
 		deliver:     c.receiver.enqueueMessage,
+		backlog:     &c.receiver.backlog,
 		packets:     make(chan *memberlist.Packet, packetsAhead),
 		streams:     make(chan net.Conn),
 	}
@@ -66,7 +68,6 @@ func (t *netTransport) readPackets() {
 	buffer, guard := make([]byte, maxPacket), t.guard()
 	for t.ctx.Err() == nil {
 		n, from, err := t.socket.udp.ReadFromUDPAddrPort(buffer)
-		at := time.Now()
 		if err != nil {
 			if t.ctx.Err() == nil {
 				t.log.Printf("[ERR] memberlist: reading a UDP packet: %v", err)
@@ -74,19 +75,25 @@ func (t *netTransport) readPackets() {
 			}
 			continue
 		}
-		switch busMessage, err := guard.packet(buffer[:n]); {
-		case n == 0:
-		case err != nil:
-			t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, from)
-		case busMessage != nil:
-			t.deliver(busMessage)
-		default:
-			select {
-			case t.packets <- &memberlist.Packet{
-				Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at,
-			}:
-			case <-t.ctx.Done():
-			}
+		t.backlog.add()
+		t.dispatch(guard, buffer[:n], from)
+		t.backlog.done()
+	}
+}
+
+// dispatch passes a packet to the bus or to memberlist. It does not retain packet.
+func (t *netTransport) dispatch(guard *guard, packet []byte, from netip.AddrPort) {
+	switch busMessage, err := guard.packet(packet); {
+	case len(packet) == 0:
+	case err != nil:
+		t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, from)
+	case busMessage != nil:
+		t.deliver(busMessage)
+	default:
+		p := &memberlist.Packet{Buf: bytes.Clone(packet), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
+		select {
+		case t.packets <- p:
+		case <-t.ctx.Done():
 		}
 	}
 }

@@ -115,7 +115,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
 		Quotas: e.newMeter(), Replicate: e.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,
-		ConfirmWrites: near.ConfirmWrites, Superseded: e.publisher.expedite,
+		ConfirmWrites: near.ConfirmWrites, Superseded: e.publisher.expedite, CatchUp: e.publisher.catchUp,
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{

@@ -55,6 +55,13 @@ func (p *publisher) expedite(peer proto.Sender) {
 	}
 }
 
+// catchUp implements record.Options.CatchUp.
+func (p *publisher) catchUp(now time.Time) {
+	if c := p.cluster.Load(); c != nil {
+		c.CatchUp(now)
+	}
+}
+
 // Confirm implements record.Publisher.
 func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
 	c := p.cluster.Load()

@@ -184,6 +184,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
+	b.records.RaiseBarrier()                                         // b may have a replica of the intact record
 	s.expect(404, b, "app", "GET", "/app", "")                       // the visitor can start a new session
 	s.send(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session lives until the test ends
 	alive, _ := session.ParseToken(s.cookie)

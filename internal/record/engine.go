@@ -62,6 +62,9 @@ type Options struct {
 	// Superseded is called when a peer's write has made a cache entry stale, other than an unused replica. It is
 	// optional, and must not block.
 	Superseded func(by proto.Sender)
+	// CatchUp waits briefly for invalidations that have arrived but are not applied yet. [Table.Get] calls it before it
+	// consults the cache. It is optional.
+	CatchUp func(now time.Time)
 
 	// Quotas is charged for every write of a table, and may refuse it. Default: no limits.
 	Quotas *quota.Meter
@@ -119,6 +122,9 @@ func New(opts Options) *Engine {
 	}
 	if opts.Superseded == nil {
 		opts.Superseded = func(proto.Sender) {}
+	}
+	if opts.CatchUp == nil {
+		opts.CatchUp = func(time.Time) {}
 	}
 	if opts.Now == nil {
 		opts.Now = time.Now

@@ -23,6 +23,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 	}
 	began, since := arrived, time.Time{}
 	if want.Level != Latest {
+		t.engine.CatchUp(arrived)
 		entry, ok := t.Peek(key)
 		if ok && t.usable(entry, want, arrived) {
 			t.engine.stats.hits.Add(1)

@@ -9,6 +9,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // The error numbers that the system returns, for use with errors.Is.
@@ -69,4 +71,11 @@ func Owner(info fs.FileInfo) (uid int, known bool) {
 		return int(stat.Uid), true
 	}
 	return 0, false
+}
+
+// Readable reports whether a socket has data to read. It neither blocks nor consumes anything.
+func Readable(socket uintptr) bool {
+	polled := []unix.PollFd{{Fd: int32(socket), Events: unix.POLLIN}}
+	n, _ := unix.Poll(polled, 0)
+	return n > 0 && polled[0].Revents&unix.POLLIN != 0
 }

@@ -70,3 +70,6 @@ func DescriptorLimit() (int, error) { return 0, errors.ErrUnsupported }
 
 // Owner returns the ID of the user who owns a file. known is false if the system has no such IDs.
 func Owner(fs.FileInfo) (uid int, known bool) { return 0, false }
+
+// Readable always returns false, because it is not implemented on Windows.
+func Readable(uintptr) bool { return false }
