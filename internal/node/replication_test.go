@@ -94,7 +94,7 @@ func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
 
 func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 	t.Parallel()
-	inReplicatingRig(t, 3, func(c *Config) { c.Redis = "127.0.0.1:0" }, func(r *rig) {
+	inReplicatingRig(t, 3, func(c *Config) { c.Redis, c.Near.MaxBytes = "127.0.0.1:0", 16<<20 }, func(r *rig) {
 		const keys = 250 // written once per second
 		writer, reader := r.nodes[0], r.nodes[1].running()
 		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
@@ -152,28 +152,41 @@ func TestVisitorsRarelyCauseStoreReads(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{3, 8} {
 		inReplicatingRig(t, nodes, func(c *Config) { c.Near.MaxAge = 10 * time.Second }, func(r *rig) {
-			if misses, revalidated := r.visit(20, time.Second/6, 25*time.Second); misses+revalidated >= 0.05 {
+			if misses, revalidated := r.visit(20, time.Second/6, 0, 25*time.Second); misses+revalidated >= 0.05 {
 				r.t.Errorf("%d nodes: %.3f misses and %.3f revalidations per request, want under 0.05 in total",
 					nodes, misses, revalidated)
 			}
 		})
-		for _, think := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second, 30 * time.Second} {
-			for _, policy := range []config.Replication{config.ReplicateOff, config.ReplicateAuto} {
-				if !*visitorsTable {
-					continue
-				}
-				inReplicatingRig(t, nodes, func(c *Config) { c.Replication = policy }, func(r *rig) {
-					misses, revalidated := r.visit(100, think, 5*time.Minute)
-					r.t.Logf("%d nodes, think time %s, replication %t: %.3f misses, %.3f revalidations per request",
-						nodes, think, policy != config.ReplicateOff, misses, revalidated)
-				})
-			}
+		if *visitorsTable {
+			logVisitorsTable(t, nodes)
 		}
 	}
 }
 
-// visit simulates visitors with exponentially distributed think times, and returns the store reads per request.
-func (r *rig) visit(visitors int, think, lasts time.Duration) (misses, revalidated float64) {
+// logVisitorsTable logs the steady-state figures for docs/design/scaling.md.
+func logVisitorsTable(t *testing.T, nodes int) {
+	for _, think := range []time.Duration{time.Second, 10 * time.Second, 30 * time.Second} {
+		for _, c := range []struct {
+			policy config.Replication
+			maxAge time.Duration
+		}{
+			{config.ReplicateOff, time.Minute},
+			{config.ReplicateAuto, time.Minute},
+			{config.ReplicateAuto, 5 * time.Minute},
+		} {
+			configure := func(n *Config) { n.Replication, n.Near.MaxAge, n.Near.MaxBytes = c.policy, c.maxAge, 16<<20 }
+			inReplicatingRig(t, nodes, configure, func(r *rig) {
+				misses, revalidated := r.visit(10*int(think.Seconds())+20, think, c.maxAge, c.maxAge+250*time.Second)
+				r.t.Logf("%d nodes, think time %s, replication %t, max age %s: %.3f misses, %.3f revalidations",
+					nodes, think, c.policy != config.ReplicateOff, c.maxAge, misses, revalidated)
+			})
+		}
+	}
+}
+
+// visit simulates visitors with exponentially distributed think times, and returns the store reads per request after
+// the warm-up.
+func (r *rig) visit(visitors int, think, warmUp, lasts time.Duration) (misses, revalidated float64) {
 	var requests atomic.Int64
 	var running sync.WaitGroup
 	ctx, until := r.t.Context(), time.Now().Add(lasts)
@@ -181,6 +194,7 @@ func (r *rig) visit(visitors int, think, lasts time.Duration) (misses, revalidat
 		running.Go(func() {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
 			node := func() *session.Manager { return r.nodes[random.IntN(len(r.nodes))].running().sessions }
+			time.Sleep(1 + time.Duration(random.Float64()*float64(warmUp)))
 			s, err := node().Create(ctx, session.Draft{User: fmt.Sprint("user", i)})
 			for err == nil {
 				pause := time.Duration(random.ExpFloat64() * float64(think))
@@ -198,7 +212,11 @@ func (r *rig) visit(visitors int, think, lasts time.Duration) (misses, revalidat
 			r.t.Error(err)
 		})
 	}
+	time.Sleep(warmUp)
+	early := requests.Load()
+	earlyMisses, earlyRevalidated := r.storeReads()
 	running.Wait()
 	m, v := r.storeReads()
-	return float64(m) / float64(requests.Load()), float64(v) / float64(requests.Load())
+	counted := float64(requests.Load() - early)
+	return float64(m-earlyMisses) / counted, float64(v-earlyRevalidated) / counted
 }

@@ -74,12 +74,19 @@
 // a higher version. In both cases the replica is dropped. If the node sees it only afterwards, it replaces or drops the
 // entry as usual, under the same lock. The replica's own invalidation has the same version, and so does neither.
 //
-// The argument needs a later revision to have a higher version. Each write derives its version from the one that it
-// replaces, however slow the writer's clock. A key is reused only through a tombstone, and when that expires, every
-// older replica has exceeded MaxAge; see [Engine.Retention]. Invalidations make the same assumption.
+// The argument makes two assumptions:
+//   - Later content has a higher version, as invalidations also assume. Each write derives its version from the one
+//     that it replaces, however slow the writer's clock. A key is reused only through a tombstone, and when that
+//     expires, every older replica has exceeded MaxAge; see [Engine.Retention]. A rewrite that keeps the version, as
+//     for read leases or a new encryption key, changes no content, and the outdated CAS costs only a conflict.
+//   - All nodes use one history of the store. After a rollback, [Engine.Reset] rejects what began before it, and
+//     whatever begins later sees the new history. That holds only if a failover fences the old primary.
 //
 // A replica stays encoded until its first use. It counts against the memory budget and its tenant's share, and competes
 // for them like an entry that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
+//
+// A replica grants nothing but a cached read and a CAS to try. A kind whose entries mean more must exclude those
+// records with [Kind.Replicable], as documents do for read leases.
 //
 // Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
 // peers report that they use them; see account.

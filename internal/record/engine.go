@@ -86,6 +86,7 @@ type Engine struct {
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
 	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
+	reset   atomic.Pointer[time.Time] // of the last Reset
 	peers   atomic.Int64              // live peers, as of the last report
 
 	life   context.Context // for store reads, which several callers may share; canceled by Close
@@ -224,6 +225,7 @@ func (e *Engine) afterBarrier(began time.Time) bool {
 // the lower versions in the store.
 func (e *Engine) Reset() {
 	e.rejectReplicasInFlight()
+	advance(&e.reset, e.Now())
 	e.eachTable(anyTable.abandonFills)
 	for p := range e.memory.partitions() {
 		p.InvalidateAll()

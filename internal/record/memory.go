@@ -49,6 +49,9 @@ const (
 	used
 	// ahead is set if a use is expected: the entry is a replica, was prefetched, or has replaced one that was used.
 	ahead
+	// spared is set if the entry was read again after a barrier although it was never used. That is done only twice: a
+	// node that fails raises one barrier, and its replacement another.
+	spared
 )
 
 // has reports whether any of the flags is set.

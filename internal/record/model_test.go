@@ -210,16 +210,15 @@ func (m *model) disturb() {
 }
 
 // whileOpen runs an operation of the node, and calls applied when the store has applied it. Other steps follow before
-// the response arrives.
-func (m *model) whileOpen(applied func(), operation func()) {
+// the response arrives and, for a read, before the request does.
+func (m *model) whileOpen(reads bool, applied func(), operation func()) {
 	m.store.Inject(fake.Get|fake.Put|fake.Delete, func(op *fake.Op) error {
+		if reads {
+			m.interleave(12)
+		}
 		err := op.Apply()
 		applied()
-		m.nested = true
-		for range m.random.IntN(4) {
-			m.step()
-		}
-		m.nested = false
+		m.interleave(4)
 		return err
 	})
 	time.Sleep(time.Microsecond)
@@ -227,10 +226,18 @@ func (m *model) whileOpen(applied func(), operation func()) {
 	synctest.Wait()
 }
 
+func (m *model) interleave(maxSteps int) {
+	m.nested = true
+	for range m.random.IntN(maxSteps) {
+		m.step()
+	}
+	m.nested = false
+}
+
 func (m *model) read(k *modelKey) {
 	commit, want := 0, Want{Level: Level(m.random.IntN(3))}
 	m.logf("read %s at level %s", k.ID, want.Level)
-	m.whileOpen(func() { commit = k.commit }, func() {
+	m.whileOpen(true, func() { commit = k.commit }, func() {
 		if _, err := m.cache.Get(m.t.Context(), k.Key, want); err != nil && !errors.Is(err, store.ErrNotFound) {
 			m.t.Error(err)
 		}
@@ -243,7 +250,7 @@ func (m *model) write(k *modelKey, deletes bool) {
 	n := m.next(k)
 	commit := k.commit
 	m.logf("write %s %d, deletes %t", k.ID, commit, deletes)
-	m.whileOpen(func() {}, func() {
+	m.whileOpen(false, func() {}, func() {
 		var err error
 		if deletes {
 			err = m.cache.Delete(m.t.Context(), k.Key, store.Any, nil)

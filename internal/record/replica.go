@@ -122,7 +122,8 @@ func (t *Table[V]) firstUse(key proto.Key) (*Entry[V], bool) {
 		return entry, ok
 	}
 	entry, ok := t.decodeReplica(replica)
-	if !ok {
+	// Reset removes entries without this lock, so keep could put one back.
+	if reset := t.engine.reset.Load(); !ok || reset != nil && !replica.began.After(*reset) {
 		t.evict(key)
 		return nil, false
 	}

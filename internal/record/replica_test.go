@@ -381,11 +381,14 @@ func TestRevalidationFollowsABarrier(t *testing.T) {
 		if got, _ := f.engine.Served(f.key); got != 2 {
 			t.Errorf("version %d is served after a barrier, want 2", got)
 		}
-		for range 10 { // an entry that stays unused is given up
+		for i := range 10 { // an entry that stays unused survives one more barrier
 			f.engine.RaiseBarrier()
 			time.Sleep(10 * time.Second)
+			if _, ok := f.engine.Served(f.key); ok != (i == 0) {
+				t.Errorf("served after barrier %d: %t, want %t", i+2, ok, !ok)
+			}
 		}
-		f.expectReads(1)
+		f.expectReads(2)
 	})
 }
 
@@ -421,6 +424,48 @@ func TestPrefetchWarmsANewNode(t *testing.T) {
 			t.Errorf("version %d is served after prefetching %v, want 2", got, keys)
 		}
 		f.expectReads(1)
+	})
+}
+
+func TestSweepIntervalFollowsTheCostOfTheSearch(t *testing.T) {
+	runReplicated(t, func(t *testing.T, f *replicaFixture) {
+		interval := f.engine.MaxAge / sweepsPerAge
+		for _, c := range []struct{ search, want time.Duration }{
+			{time.Second, 20 * time.Second},
+			{time.Millisecond, 5 * time.Second},
+			{100 * time.Millisecond, 10 * time.Second},
+		} {
+			f.get(Want{Level: Latest})
+			for range 20 {
+				if _, ok := f.cache.Hit(f.key, time.Now()); !ok {
+					t.Fatalf("searches of %s: an entry in use has reached its maximum age", c.search)
+				}
+				if err := f.engine.revalidate(t.Context(), f.engine.due(time.Now(), interval), false); err != nil {
+					t.Fatal(err)
+				}
+				f.cache.Hit(f.key, time.Now())
+				interval = f.engine.sweepInterval(c.search, interval)
+				time.Sleep(interval + sweepPoll)
+			}
+			if interval != c.want {
+				t.Errorf("searches of %s: interval = %s, want %s", c.search, interval, c.want)
+			}
+		}
+	})
+}
+
+func TestResetDropsAReplicaDuringItsFirstUse(t *testing.T) {
+	runReplicated(t, func(t *testing.T, f *replicaFixture) {
+		f.peerWrite(at(2, "lost"))()
+		f.cache.kind.Decode = func(key proto.Key, data []byte) (*note, error) {
+			f.engine.tables.Clear() // as if Reset had passed the key's lock just before the use took it
+			f.engine.Reset()
+			return decodeNote(key, data)
+		}
+		f.cache.Peek(f.key)
+		if entry, ok := f.cache.Inspect(f.key); ok {
+			t.Errorf("%+v is cached after a reset, want nothing", entry.Value)
+		}
 	})
 }
 

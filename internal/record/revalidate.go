@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -15,12 +16,14 @@ import (
 )
 
 const (
-	// sweepsPerAge is how often per MaxAge the cache is searched for entries to revalidate. An entry is due two sweeps
-	// before it reaches MaxAge, which leaves at least one interval for the reads.
-	sweepsPerAge = 12
+	// sweepsPerAge is how often per MaxAge the cache is searched for entries to revalidate. A large cache is searched
+	// less often, down to minSweepsPerAge, to keep the search near one part in sweepShare of the time.
+	sweepsPerAge    = 12
+	minSweepsPerAge = 3
+	sweepShare      = 100
 	// sweepPoll is the delay of the sweep that follows a staleness barrier.
 	sweepPoll = 250 * time.Millisecond
-	// maxSweepKeys limits the records that one sweep reads.
+	// maxSweepKeys limits the records that are read after a barrier, and per MaxAge/sweepsPerAge.
 	maxSweepKeys = 1 << 16
 	// maxRevalidatedBytes is the size of the largest entry that is read ahead of its use.
 	maxRevalidatedBytes = 64 << 10
@@ -46,7 +49,10 @@ func (e *Engine) sweepUntilClosed() {
 		lastHit, regular, repaired time.Time
 		handled                    *time.Time // the last barrier that a sweep has covered
 	)
-	for clock.Sleep(e.life, min(sweepPoll, interval)) == nil {
+	// Nodes that swept at the same moment would all read the same records, instead of sharing the results.
+	poll := min(sweepPoll, interval)
+	phase := time.Duration(rand.New(rand.NewPCG(e.Writer, 0)).Float64() * float64(poll))
+	for pause := phase; clock.Sleep(e.life, pause) == nil; pause = poll {
 		now := e.Now()
 		if n := e.stats.hits.Load(); n != hits {
 			hits, lastHit = n, now
@@ -54,31 +60,43 @@ func (e *Engine) sweepUntilClosed() {
 		if !e.InSync(now) { // no entry would be served
 			continue
 		}
-		if barrier := e.barrier.Load(); barrier != handled && clock.Elapsed(repaired, now) >= interval {
+		if barrier := e.barrier.Load(); barrier != handled && clock.Elapsed(repaired, now) >= e.MaxAge/sweepsPerAge {
 			handled, repaired = barrier, now
-			_ = e.Prefetch(e.life, e.collect(func(s *slot) bool { // after an error, requests fill the cache
+			_ = e.Prefetch(e.life, e.collect(maxSweepKeys, func(s *slot) bool { // after an error, requests fill in
 				return s.has(used|ahead) && s.entry.Age(now) < e.MaxAge && !s.entry.revision().began.After(*barrier)
 			}))
 		} else if clock.Elapsed(regular, now) >= interval && clock.Elapsed(lastHit, now) < e.MaxAge {
-			regular = now
-			_ = e.revalidate(e.life, e.collect(func(s *slot) bool { return e.due(s, now) }), true)
+			due := e.due(now, interval)
+			regular, interval = now, e.sweepInterval(e.Now().Sub(now), interval)
+			_ = e.revalidate(e.life, due, true)
 		}
 	}
 }
 
-// due reports whether an entry is in use and about to reach MaxAge, or has just reached it.
-func (e *Engine) due(s *slot, now time.Time) bool {
-	return s.has(used) && (s.entry.Age(now)-e.MaxAge).Abs() <= 2*e.MaxAge/sweepsPerAge
+// sweepInterval returns the time until the next sweep, after a search that took the given time. It grows from last by
+// less than the margin in due.
+func (e *Engine) sweepInterval(took, last time.Duration) time.Duration {
+	shortest := e.MaxAge / sweepsPerAge
+	return min(max(sweepShare*took, shortest), last+shortest/2, e.MaxAge/minSweepsPerAge)
 }
 
-// collect returns the keys of up to maxSweepKeys entries. It neither blocks readers nor affects eviction.
-func (e *Engine) collect(wanted func(*slot) bool) (keys []proto.Key) {
+// due returns the keys of the entries in use that reach MaxAge before the next sweep, or have just reached it. A margin
+// of one short interval leaves time for the reads.
+func (e *Engine) due(now time.Time, interval time.Duration) []proto.Key {
+	shortest := e.MaxAge / sweepsPerAge
+	return e.collect(int(maxSweepKeys*interval.Seconds()/shortest.Seconds()), func(s *slot) bool {
+		return s.has(used) && (s.entry.Age(now)-e.MaxAge).Abs() <= interval+shortest
+	})
+}
+
+// collect returns the keys of up to limit entries. It neither blocks readers nor affects eviction.
+func (e *Engine) collect(limit int, wanted func(*slot) bool) (keys []proto.Key) {
 	for p := range e.memory.partitions() {
 		for key, s := range p.All() {
 			if s.size > maxRevalidatedBytes || !wanted(s) {
 				continue
 			}
-			if keys = append(keys, key); len(keys) == maxSweepKeys {
+			if keys = append(keys, key); len(keys) >= limit {
 				return keys
 			}
 		}
@@ -90,7 +108,7 @@ func (e *Engine) collect(wanted func(*slot) bool) (keys []proto.Key) {
 // [Engine.Prefetch]. That node could not use the entries themselves, which predate its staleness barrier.
 func (e *Engine) Hottest() []proto.Key {
 	now := e.Now()
-	return e.collect(func(s *slot) bool { return s.entry.Age(now) < e.MaxAge && s.has(used|ahead) })
+	return e.collect(maxSweepKeys, func(s *slot) bool { return s.entry.Age(now) < e.MaxAge && s.has(used|ahead) })
 }
 
 // Prefetch reads records into the cache, in batches and at a pace that leaves the store to requests. It skips keys with
@@ -156,7 +174,7 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool)
 		key, f := keys[i], fills[i]
 		switch {
 		case record.CAS == store.Absent && t.kind.Missing == nil:
-			t.dropOlder(key, f.Began())
+			t.drop(key)
 		case record.CAS == store.Absent:
 			f.entry = &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: f.Began()}
 		case record.Value != nil:
@@ -182,6 +200,8 @@ func (t *Table[V]) renewed(key proto.Key, record store.Record, began time.Time) 
 	}
 	if !ok {
 		entry.set(ahead)
+	} else if old.has(ahead) && !old.has(used|spared) {
+		entry.set(ahead | spared)
 	}
 	return entry
 }

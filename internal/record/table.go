@@ -166,7 +166,7 @@ func (t *Table[V]) read(
 		defer cancel()
 		var err error
 		if f.entry, err = t.load(ctx, key, arrived); errors.Is(err, store.ErrNotFound) {
-			t.dropOlder(key, arrived)
+			t.drop(key) // even an entry from after the start of this read may predate the deletion
 		}
 		t.finish(key, f)
 		f.Finish(err)
@@ -253,17 +253,5 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 	default:
 		t.evict(key) // the entry is older than this result, which may not be cached
 		t.engine.stats.discarded.Add(1)
-	}
-}
-
-// dropOlder drops the entry of a record that the store no longer has, unless the entry is at least as recent as the
-// read that found none. Otherwise the deleted record could be served again, for example during an outage.
-func (t *Table[V]) dropOlder(key proto.Key, began time.Time) {
-	shard := t.fills.shard(key)
-	shard.mu.Lock()
-	defer shard.mu.Unlock()
-	t.saw(key, unordered)
-	if old, ok := t.engine.memory.inspect(key); ok && began.After(old.entry.revision().began) {
-		t.evict(key)
 	}
 }

@@ -89,6 +89,7 @@ func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, e
 	t.finish(key, f)
 }
 
+// drop removes an entry that the store has contradicted without naming a version, and rejects the replicas in flight.
 func (t *Table[V]) drop(key proto.Key) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
