@@ -79,6 +79,7 @@ type chaosClient struct {
 	keys     *keys
 	tokens   map[string]proto.Version
 	count    int
+	stall    time.Duration // see stallKey
 }
 
 // run issues random operations until the deadline.
@@ -136,7 +137,7 @@ func (c *chaosClient) performOn(
 	if c.rand.IntN(5) == 0 {
 		timeout = time.Duration(c.rand.Int64N(int64(100 * time.Millisecond)))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), stallKey{}, c.stall), timeout)
 	defer cancel()
 	response, err := do(ctx, engine.sessions)
 	if engine.store.dead.Load() {
@@ -178,10 +179,12 @@ func found(s *session.Session, err error) (history.Response, error) {
 }
 
 func (c *chaosClient) read(at *chaosNode, level string) {
-	key, id, ok := c.keys.pick(c.rand, true)
-	if !ok {
-		return
+	if key, id, ok := c.keys.pick(c.rand, true); ok {
+		c.readSession(at, key, id, level)
 	}
+}
+
+func (c *chaosClient) readSession(at *chaosNode, key, id, level string) {
 	o := history.Operation{Key: key, Kind: history.Read, Level: level}
 	if level == history.Session {
 		o.Token = c.tokens[key]
@@ -196,10 +199,12 @@ func (c *chaosClient) read(at *chaosNode, level string) {
 }
 
 func (c *chaosClient) write(at *chaosNode, conditional bool) {
-	key, id, ok := c.keys.pick(c.rand, true)
-	if !ok {
-		return
+	if key, id, ok := c.keys.pick(c.rand, true); ok {
+		c.writeSession(at, key, id, conditional)
 	}
+}
+
+func (c *chaosClient) writeSession(at *chaosNode, key, id string, conditional bool) {
 	o := history.Operation{Key: key, Kind: history.Write, Value: c.next(), Element: c.next()}
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
@@ -240,8 +245,30 @@ func (c *chaosClient) create(at *chaosNode) {
 
 func (c *chaosClient) delete(at *chaosNode) {
 	key, id, ok := c.keys.pick(c.rand, false)
-	if ok {
+	switch {
+	case !ok:
+	case c.rand.IntN(4) == 0:
+		c.endDuringWrite(at, key, id)
+	default:
 		c.end(at, key, id)
+	}
+}
+
+// endDuringWrite deletes a session while another client's write of it is delayed between its commit and its
+// publication, and then looks for the session on every node.
+func (c *chaosClient) endDuringWrite(at *chaosNode, key, id string) {
+	writer := &chaosClient{
+		rig: c.rig, name: c.next(), rand: rand.New(rand.NewPCG(c.rand.Uint64(), 0)), recorder: c.recorder,
+		tokens: map[string]proto.Version{}, stall: time.Duration(c.rand.Int64N(int64(time.Second))),
+	}
+	var writing sync.WaitGroup
+	writing.Go(func() { writer.writeSession(c.rig.nodes[writer.rand.IntN(len(c.rig.nodes))], key, id, false) })
+	time.Sleep(10 * time.Millisecond)
+	c.end(at, key, id)
+	writing.Wait()
+	time.Sleep(100 * time.Millisecond)
+	for _, n := range c.rig.nodes {
+		c.readSession(n, key, id, history.Local)
 	}
 }
 

@@ -37,6 +37,8 @@ type rig struct {
 	voters    func() []string // see engine
 	// onReplica receives the replicas in place of the record engine; may be nil.
 	onReplica func(*chaosEngine, proto.Sender, proto.Replica, time.Time)
+	// onPut is called after the store has accepted a single write; may be nil.
+	onPut func(proto.Key, []byte)
 
 	startedMu sync.Mutex     // guards started while nodes are starting
 	started   []*chaosEngine // all incarnations

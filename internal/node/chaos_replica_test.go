@@ -48,13 +48,19 @@ func (r *rig) disturbReplicas(seed uint64) {
 	}
 }
 
-// wantReplicasUsed fails the test if a run with replication has served no request from a replica.
-func (r *rig) wantReplicasUsed() {
-	var used uint64
+// wantReplicasUsed adds a run's replicas to total. It fails the test unless, with replication, some have served
+// requests and some were rejected, and without it, none has arrived.
+func (r *rig) wantReplicasUsed(total *chaosTotals) {
+	before := *total
 	for _, e := range r.started {
-		used += e.records.Stats().ReplicasUsed
+		stats := e.records.Stats()
+		total.accepted += stats.ReplicasAccepted
+		total.used += stats.ReplicasUsed
+		total.dropped += stats.ReplicasDropped
+		total.revalidated += stats.Revalidated
 	}
-	if on := r.started[0].replicates(); (used > 0) != on {
-		r.t.Errorf("%d replicas were used with replication on = %t", used, on)
+	used, dropped := total.used-before.used, total.dropped-before.dropped
+	if on := r.started[0].replicates(); (used > 0) != on || (dropped > 0) != on {
+		r.t.Errorf("%d replicas were used and %d dropped, with replication on = %t", used, dropped, on)
 	}
 }

@@ -127,7 +127,11 @@ func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Re
 // Put implements store.Store.
 func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	return change(ctx, s, key, func(ctx context.Context) (store.CAS, error) {
-		return s.store.Put(ctx, key, value, opts)
+		cas, err := s.store.Put(ctx, key, value, opts)
+		if on := s.node.rig.onPut; on != nil && err == nil {
+			on(key, value)
+		}
+		return cas, err
 	})
 }
 
@@ -146,6 +150,9 @@ func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]s
 	})
 }
 
+// stallKey is the context key for a time.Duration by which a writer is delayed after the store has applied its write.
+type stallKey struct{}
+
 // change sends a write to the store. The write is applied even if the caller has stopped waiting, and may be reordered
 // after later writes.
 func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(context.Context) (T, error)) (T, error) {
@@ -163,7 +170,8 @@ func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(c
 		return none, fmt.Errorf("%w: timed out", store.ErrAmbiguous)
 	}
 	cas, err := do(context.WithoutCancel(ctx))
-	if late := clock.Sleep(ctx, is.back); late != nil {
+	stall, _ := ctx.Value(stallKey{}).(time.Duration)
+	if late := clock.Sleep(ctx, is.back+stall); late != nil {
 		return none, fmt.Errorf("%w: %w", store.ErrAmbiguous, late)
 	}
 	if is.lost {

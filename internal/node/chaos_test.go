@@ -41,19 +41,27 @@ const (
 func TestChaos(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	operations := 0
+	var total chaosTotals
 	for seed := *chaosSeed; seed < *chaosSeed+uint64(*chaosRuns); seed++ {
 		if !t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { operations += chaos(t, seed) })
+			synctest.Test(t, func(t *testing.T) { chaos(t, seed, &total) })
 		}) {
 			t.Fatalf("seed %d broke a promise, the first of %d", seed, seed-*chaosSeed+1)
 		}
 	}
-	t.Logf("%d runs, %d operations checked", *chaosRuns, operations)
+	t.Logf("%d runs, %d operations checked; %d replicas accepted, %d used, %d dropped; %d records revalidated",
+		*chaosRuns, total.operations, total.accepted, total.used, total.dropped, total.revalidated)
 }
 
-// chaos runs one seed and returns the number of operations checked.
-func chaos(t *testing.T, seed uint64) int {
+// chaosTotals counts what the runs have exercised.
+type chaosTotals struct {
+	operations              int
+	accepted, used, dropped uint64 // replicas
+	revalidated             uint64
+}
+
+// chaos runs one seed and adds its counts to total.
+func chaos(t *testing.T, seed uint64, total *chaosTotals) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	conditions := someConditions(random)
 	r := makeRig(t, 3+random.IntN(3), netsim.Options{
@@ -61,6 +69,8 @@ func chaos(t *testing.T, seed uint64) int {
 	})
 	r.sticky = random.IntN(2) == 0
 	r.disturbReplicas(seed)
+	redis := &redisWrites{}
+	r.onPut = redis.noteStored
 	r.start()
 	r.network.SetConditions(conditions)
 	var log strings.Builder
@@ -89,6 +99,10 @@ func chaos(t *testing.T, seed uint64) int {
 		}
 		clients.Go(func() { c.run(until) })
 	}
+	for i := range 2 {
+		c := &redisClient{client("r", 9+i), redis}
+		clients.Go(func() { c.run(until) })
+	}
 	for time.Now().Before(until) {
 		fmt.Fprintf(&log, "%8.3fs ", time.Since(begin).Seconds())
 		r.fault(random, &log)
@@ -99,12 +113,21 @@ func chaos(t *testing.T, seed uint64) int {
 	r.awaitWhole(time.Minute)
 	time.Sleep(2 * time.Second)
 
-	r.wantReplicasUsed()
 	h := recorder.History()
-	givenUp := writesGivenUp(h)
+	total.operations += len(h)
+	r.wantReplicasUsed(total)
+	r.check(h, keys)
+	if t.Failed() {
+		t.Log(log.String())
+	}
+}
+
+// check compares the caches with the store, and the history with the guarantees.
+func (r *rig) check(h history.History, keys *keys) {
+	t, givenUp := r.t, writesGivenUp(h)
 	r.agree(keys, givenUp)
 	final, err := keys.final(r.nodes[0])
-	if err := errors.Join(err, r.finalDocuments(final, givenUp)); err != nil {
+	if err := errors.Join(err, r.finalDocuments(final, givenUp), r.finalRedisKeys(final, givenUp)); err != nil {
 		t.Fatal(err)
 	}
 	var broken history.Violations
@@ -114,10 +137,6 @@ func chaos(t *testing.T, seed uint64) int {
 		}
 		dump(t, h)
 	}
-	if t.Failed() {
-		t.Log(log.String())
-	}
-	return len(h)
 }
 
 func chaosCheckers(final map[string]history.Final) []history.Checker {
