@@ -92,11 +92,12 @@ func TestReadLeasesResumeAfterWriterCrash(t *testing.T) {
 var chaosRuns = flag.Int("chaos.runs", 10, "how many seeds TestChaos tries")
 
 // TestChaos checks that reads at level Latest are linearizable. Processes are killed, paused for longer than a lease,
-// replaced while still running, and partitioned asymmetrically. Clocks drift, store responses are lost, and no
-// invalidations are delivered.
+// replaced while still running, and partitioned asymmetrically. Clocks drift, store responses are lost, replicas
+// arrive late and repeatedly, and no invalidations are delivered.
 func TestChaos(t *testing.T) {
 	testkit.Integration(t)
 	var operations, fromMemory int
+	var replicas uint64
 	for seed := range *chaosRuns {
 		s := &simulation{random: rand.New(rand.NewPCG(uint64(seed), 0))}
 		synctest.Test(t, s.run)
@@ -105,8 +106,12 @@ func TestChaos(t *testing.T) {
 			t.Fatalf("seed %d broke a promise, found by porcupine: the history is not linearizable", seed)
 		}
 		operations, fromMemory = operations+len(s.history), fromMemory+s.fromMemory
+		replicas += s.replicasUsed.Load()
 	}
-	t.Logf("%d operations, %d of them reads from memory", operations, fromMemory)
+	t.Logf("%d operations, %d of them reads from memory; %d replicas used", operations, fromMemory, replicas)
+	if replicas == 0 {
+		t.Error("no replica was used")
+	}
 	if fromMemory < operations/10 {
 		t.Error("too few reads were served under a lease for the test to be meaningful")
 	}
@@ -129,6 +134,8 @@ type simulation struct {
 	processes [3]atomic.Pointer[process]
 	numbers   atomic.Int64 // source of incarnations, bodies and logical timestamps
 	running   sync.WaitGroup
+
+	replicasUsed atomic.Uint64
 
 	mu         sync.Mutex // guards the fields below
 	random     *rand.Rand
@@ -174,19 +181,21 @@ type process struct {
 	store.Store
 	sim                *simulation
 	manager            *Manager
+	started            time.Time
+	percent            time.Duration // the speed of its clock
 	killed             atomic.Bool
 	frozen, deaf, mute atomic.Int64 // end of each fault, in Unix nanoseconds
 }
 
 func (s *simulation) start(node int) {
-	p := &process{Store: s.store, sim: s}
 	// Timers cannot drift in virtual time, so the reader's clock includes the writer's drift: 2 × 1%.
-	began, percent := time.Now(), time.Duration(98+2*s.draw(3))
+	p := &process{Store: s.store, sim: s, started: time.Now(), percent: time.Duration(98 + 2*s.draw(3))}
 	var err error
 	engine := record.New(record.Options{
 		Store: p, Publisher: fake.Publisher{}, Node: strconv.Itoa(node), Writer: uint64(s.numbers.Add(1)),
-		Now: func() time.Time { return began.Add(time.Since(began) * percent / 100) },
+		Now: func() time.Time { return p.clockAt(time.Now()) }, Replicate: p.replicate,
 	})
+	engine.RaiseBarrier() // as on first contact with a peer
 	p.manager, err = New(Options{Records: engine, Peers: p, Tenant: "t"})
 	if err != nil {
 		panic(err)
@@ -199,7 +208,28 @@ func (s *simulation) start(node int) {
 		writing.Go(func() { p.repeat(8*time.Second, p.write) })
 		p.repeat(8*time.Millisecond, p.read)
 		writing.Wait()
+		s.replicasUsed.Add(engine.Stats().ReplicasUsed)
 	})
+}
+
+// clockAt returns what the process's clock shows at a real time.
+func (p *process) clockAt(t time.Time) time.Time {
+	return p.started.Add(t.Sub(p.started) * p.percent / 100)
+}
+
+// replicate delivers a replica to each peer twice: at once, and after up to two leases.
+func (p *process) replicate(r proto.Replica, began time.Time) {
+	s, realBegan := p.sim, p.started.Add(began.Sub(p.started)*100/p.percent)
+	for node := range s.processes {
+		for _, most := range []time.Duration{time.Millisecond, 2 * leaseTime} {
+			s.running.Go(func() {
+				s.sleepUpTo(most)
+				if to := s.processes[node].Load(); to != p {
+					to.manager.records.ApplyReplica(p.manager.self(), r, to.clockAt(realBegan))
+				}
+			})
+		}
+	}
 }
 
 // repeat records operations with pauses between them.
