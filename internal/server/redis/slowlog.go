@@ -43,7 +43,7 @@ func (l *slowlog) add(began time.Time, c *connection, r request) {
 	defer l.mu.Unlock()
 	l.lastID++
 	entry := slowCommand{l.lastID, began, took, r.words(), c.net.RemoteAddr().String(), c.values.Space()}
-	l.entries = append([]slowCommand{entry}, l.entries[:min(len(l.entries), maxSlow-1)]...)
+	l.entries = slices.Insert(l.entries[:min(len(l.entries), maxSlow-1)], 0, entry)
 }
 
 // words returns the command name and its first argument, which is almost always a key. Keys may contain session

@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
@@ -50,6 +52,26 @@ func TestSlowlogShowsNoSecrets(t *testing.T) {
 			c.expect("slowlog reset; slowlog len", "+OK | :0")
 		}
 	})
+}
+
+// With a slow store, every write is added to the log.
+func TestSlowlogReusesItsList(t *testing.T) {
+	var log slowlog
+	conn, other := net.Pipe()
+	defer conn.Close()
+	defer other.Close()
+	add := func() { log.add(time.Now().Add(-slow), &connection{net: conn}, request{command: commands["ping"]}) }
+	for range maxSlow {
+		add()
+	}
+	list := &log.entries[0]
+	add()
+	if n, newest := len(log.entries), log.entries[0].id; n != maxSlow || newest != maxSlow+1 {
+		t.Errorf("got %d entries, newest %d, want %d, newest %d", n, newest, maxSlow, maxSlow+1)
+	}
+	if &log.entries[0] != list {
+		t.Error("add allocated a new list for a full log")
+	}
 }
 
 func TestMonitorShowsNoSecrets(t *testing.T) {
