@@ -19,7 +19,9 @@ const (
 	checkpointPages = 4000
 
 	writerCacheKiB = 16 << 10
-	readerCacheKiB = 8 << 10
+	// readerCacheKiB is per reader, of which there is one per CPU. SQLite empties a reader's cache after every commit,
+	// and the near cache holds the records in use, so this one needs room only for the inner pages of the B-trees.
+	readerCacheKiB = 2 << 10
 )
 
 // dialer opens connections to the database file.
