@@ -29,7 +29,7 @@ type Document struct {
 	Readers []Sender  // nodes that may hold a read lease on this version
 	Revoked time.Time // when a writer blocked new read leases; zero if none has
 
-	newer newerElements
+	newer *newerElements
 }
 
 // Clone returns a copy of d. Body is shared and must not be modified.
@@ -55,7 +55,7 @@ func DecodeDocument(p []byte) (*Document, error) {
 }
 
 func (d *Document) wire(c *codec) {
-	c.record(documentSchema, documentFields, readLeaseFields+d.newer.count)
+	c.record(documentSchema, documentFields, readLeaseFields+d.newer.len())
 	c.version(&d.Version)
 	c.uint(&d.Writer)
 	c.writes(&d.Writes)

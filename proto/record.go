@@ -13,13 +13,22 @@ func encodeRecord(wire func(*codec), payload int) []byte {
 
 // decodeRecord decodes the record whose format is wire. Errors are prefixed with name.
 func decodeRecord[T any](p []byte, name string, wire func(*T, *codec)) (*T, error) {
-	c, record := newDecoder(p), new(T)
+	record := new(T)
+	if err := decodeInto(record, p, name, wire); err != nil {
+		return nil, err
+	}
+	return record, nil
+}
+
+// decodeInto is like decodeRecord, for a zero record that the caller has allocated.
+func decodeInto[T any](record *T, p []byte, name string, wire func(*T, *codec)) error {
+	c := newDecoder(p)
 	wire(record, c)
 	c.trailing(c.extra)
 	if err := c.expectEnd(); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	return record, nil
+	return nil
 }
 
 // byValue dereferences the result of decodeRecord.
@@ -54,17 +63,25 @@ func (c *codec) appended(n int) bool {
 	return true
 }
 
-// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim.
+// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim. Few
+// records have any, so records hold a pointer, which is usually nil.
 type newerElements struct {
 	count   int
 	encoded []byte
 }
 
+func (n *newerElements) len() int {
+	if n == nil {
+		return 0
+	}
+	return n.count
+}
+
 // newer codes the end of a record that preserves the elements of newer releases.
-func (c *codec) newer(n *newerElements) {
-	if c.decoding {
-		*n, c.extra = newerElements{c.extra, c.trailing(c.extra)}, 0
-	} else {
-		c.buf.Write(n.encoded)
+func (c *codec) newer(n **newerElements) {
+	if c.decoding && c.extra > 0 {
+		*n, c.extra = &newerElements{c.extra, c.trailing(c.extra)}, 0
+	} else if !c.decoding && *n != nil {
+		c.buf.Write((*n).encoded)
 	}
 }

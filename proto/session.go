@@ -54,7 +54,7 @@ type Session struct {
 
 	Successor *Successor // set once the ID has been rotated
 
-	newer newerElements
+	newer *newerElements
 }
 
 // Clone returns a shallow copy, on which the caller may set fields and call Stamp.
@@ -78,7 +78,7 @@ func DecodeSession(p []byte) (*Session, error) {
 }
 
 func (s *Session) wire(c *codec) {
-	c.record(sessionSchema, sessionFields, s.newer.count)
+	c.record(sessionSchema, sessionFields, s.newer.len())
 	c.version(&s.Version)
 	c.uint(&s.Writer)
 	c.version(&s.Changed)

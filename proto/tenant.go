@@ -28,7 +28,7 @@ type Tenant struct {
 	// Settings override the node's settings of the same name. They may include keys from a newer release.
 	Settings map[string]string
 
-	newer newerElements
+	newer *newerElements
 }
 
 // Space returns the key prefix of the tenant's records. It is unique even if a name is reused, so a new tenant never
@@ -45,7 +45,7 @@ type TenantLog struct {
 	Compacted Version // the shards have all changes up to this version
 	Recent    []*Tenant
 
-	newer newerElements
+	newer *newerElements
 }
 
 // TenantShard is a record holding a subset of the tenants, partitioned by name.
@@ -53,7 +53,7 @@ type TenantShard struct {
 	Through Version // the shard has all changes up to this version
 	Tenants []*Tenant
 
-	newer newerElements
+	newer *newerElements
 }
 
 // TenantShards is the number of shards.
@@ -112,7 +112,7 @@ func DecodeTenantLog(p []byte) (*TenantLog, error) {
 }
 
 func (l *TenantLog) wire(c *codec) {
-	c.record(tenantSchema, tenantLogFields, l.newer.count)
+	c.record(tenantSchema, tenantLogFields, l.newer.len())
 	c.version(&l.Version)
 	c.uint(&l.Writer)
 	c.writes(&l.Writes)
@@ -130,7 +130,7 @@ func DecodeTenantShard(p []byte) (*TenantShard, error) {
 }
 
 func (s *TenantShard) wire(c *codec) {
-	c.record(tenantSchema, tenantShardFields, s.newer.count)
+	c.record(tenantSchema, tenantShardFields, s.newer.len())
 	c.version(&s.Through)
 	list(c, &s.Tenants, 1, (*codec).tenant)
 	c.newer(&s.newer)
@@ -144,7 +144,7 @@ func decodeTenant(p []byte) (*Tenant, error) {
 }
 
 func (t *Tenant) wire(c *codec) {
-	c.record(tenantSchema, tenantFields, t.newer.count)
+	c.record(tenantSchema, tenantFields, t.newer.len())
 	c.string(&t.Name)
 	c.version(&t.Made)
 	c.version(&t.Version)

@@ -20,7 +20,7 @@ type User struct {
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
 
-	newer newerElements
+	newer *newerElements
 }
 
 // UserSession is one session of a user.
@@ -46,7 +46,7 @@ func DecodeUser(p []byte) (*User, error) {
 }
 
 func (u *User) wire(c *codec) {
-	c.record(userSchema, userFields, u.newer.count)
+	c.record(userSchema, userFields, u.newer.len())
 	c.version(&u.Version)
 	c.uint(&u.Epoch)
 	tuples(c, &u.Sessions, memberFields, func(c *codec, s *UserSession) {

@@ -19,11 +19,11 @@ type Value struct {
 
 	Name    string    // the Redis key; the record's key holds only its hash. Empty in a tombstone
 	Type    ValueType // zero for a tombstone
+	Lock    bool      // created by SET NX, so possibly a lock
 	Expires time.Time // millisecond precision; zero means never. In a tombstone, when the value expired
 	// Slack is how long the value may outlive Expires, because clients can extend the deadline by that much without a
 	// write.
 	Slack time.Duration
-	Lock  bool // created by SET NX, so possibly a lock
 
 	// Members holds a string's bytes, or a hash's alternating field names and values in insertion order. It is shared
 	// by all readers and must not be modified.
@@ -36,7 +36,7 @@ type Value struct {
 	// MultiKey is the version of the last multi-key write, such as MSET, which readers must observe atomically.
 	MultiKey Version
 
-	newer newerElements
+	newer *newerElements
 }
 
 // MemberChange records a change to one member of a JSON object.
@@ -83,8 +83,11 @@ func DecodeValue(p []byte) (*Value, error) {
 	return decodeRecord(p, "value record", (*Value).wire)
 }
 
+// Decode is like [DecodeValue], but decodes into v, which must be zero. After an error, v is undefined.
+func (v *Value) Decode(p []byte) error { return decodeInto(v, p, "value record", (*Value).wire) }
+
 func (v *Value) wire(c *codec) {
-	c.record(valueSchema, valueFields, v.newer.count)
+	c.record(valueSchema, valueFields, v.newer.len())
 	c.version(&v.Version)
 	c.uint(&v.Writer)
 	c.writes(&v.Writes)

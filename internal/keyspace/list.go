@@ -328,5 +328,5 @@ func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (pro
 			return 0, err
 		}
 	}
-	return flushVersion(entry.Value.record), nil
+	return flushVersion(&entry.Value.record), nil
 }

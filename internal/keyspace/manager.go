@@ -115,11 +115,14 @@ func (m *Manager) Close() {
 }
 
 func decode(_ proto.Key, data []byte) (*revision, error) {
-	value, err := proto.DecodeValue(data)
-	return &revision{record: value, size: len(data)}, err
+	r := &revision{}
+	if err := r.record.Decode(data); err != nil {
+		return nil, err
+	}
+	return r.seal(data), nil
 }
 
-func absent() *revision { return &revision{record: &Value{}} }
+func absent() *revision { return &revision{} }
 
 // Get returns the value of a key, or nil if it does not exist. A cache hit does not allocate. Locks are always read
 // from the store.
@@ -129,7 +132,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	if err != nil {
 		return nil, err
 	}
-	var buffer [64]byte
+	var buffer [maxIDBytes]byte
 	id, want := recordID(buffer[:0], database, name), record.Want{Arrived: now}
 	// The key aliases buffer, so the cache must not retain it.
 	if m.mode(name) == Latest {
@@ -144,6 +147,43 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	entry, err := m.read(m.inLane(ctx, database, name), string(id), want)
 	noteRead(entry, now)
 	return valueOf(entry, now, flushed), err
+}
+
+// GetCached is like a Get of each name in turn, but never reads the store. It stops at the first name that needs the
+// store, and after [record.MaxHits] names. It appends the values to dst, and does not allocate otherwise.
+//
+// For many names it is faster than Get; see [record.Table.Hits].
+func (m *Manager) GetCached(dst []*Value, database int, names [][]byte) []*Value {
+	var (
+		buffers [record.MaxHits][maxIDBytes]byte // the keys alias these, as in Get
+		keys    [record.MaxHits]proto.Key
+		entries [record.MaxHits]*cacheEntry
+		n       int
+	)
+	for ; n < min(len(names), len(keys)) && m.mode(names[n]) != Latest; n++ {
+		id := recordID(buffers[n][:0], database, names[n])
+		keys[n] = m.key(unsafe.String(&id[0], len(id)))
+	}
+	now, flushKey := m.records.Now(), m.key(flushIDs[database])
+	flush, ok := m.table.Hit(flushKey, now)
+	if !ok {
+		return dst
+	}
+	hits := m.table.Hits(entries[:0], keys[:n], now)
+	// Otherwise one name could have a value from after a flush, and the next a value from before it.
+	if again, _ := m.table.Peek(flushKey); again != flush {
+		return dst
+	}
+	flushed := flushVersion(&flush.Value.record)
+	for _, entry := range hits {
+		v := valueOf(entry, now, flushed)
+		if v != nil && v.Lock {
+			break
+		}
+		noteRead(entry, now)
+		dst = append(dst, v)
+	}
+	return dst
 }
 
 func (m *Manager) key(id string) proto.Key {

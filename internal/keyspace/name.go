@@ -12,6 +12,8 @@ const (
 	maxPrefix = 32
 	// hashBytes is the length of the truncated SHA-256 hash in a record key. 128 bits make collisions negligible.
 	hashBytes = 16
+	// maxIDBytes is an upper bound on the length of a record ID.
+	maxIDBytes = 64
 )
 
 // recordID appends the record ID for a key to dst: the database number, the name's prefix and a hash of the full name.

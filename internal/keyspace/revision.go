@@ -10,13 +10,25 @@ import (
 )
 
 // revision is a decoded record in the near cache. It is immutable except for touched and read.
+//
+// A hit in a large cache spends most of its time on CPU cache misses, one for each pointer that it follows. So the
+// record, and the list of members of a string, are part of the revision.
 type revision struct {
-	record *proto.Value
-	size   int
+	record proto.Value
+	member [1][]byte // backs record.Members if there is only one
+	size   int       // of the encoded record
 	// touched is the value with an extended deadline that has not been written. See movesDeadline.
 	touched atomic.Pointer[Value]
 	// read is when a client last used the value, in Unix milliseconds. Eviction ranks by it.
 	read atomic.Int64
+}
+
+// seal completes a revision whose record is set and has the given encoding, and returns it.
+func (r *revision) seal(encoded []byte) *revision {
+	if r.size = len(encoded); len(r.record.Members) == 1 {
+		r.member[0], r.record.Members = r.record.Members[0], r.member[:]
+	}
+	return r
 }
 
 // cacheEntry is a revision with its CAS value. A nil pointer stands for a missing record.
@@ -45,7 +57,7 @@ func (r *revision) value(now time.Time, flushed proto.Version) *Value {
 	if r.record.Type == 0 || r.record.Version <= flushed || r.Expired(now) {
 		return nil
 	}
-	v := cmp.Or(r.touched.Load(), r.record)
+	v := cmp.Or(r.touched.Load(), &r.record)
 	if r.record.Slack > 0 && !now.Before(v.Expires) {
 		// Another node may have extended the deadline, by at most Slack. A live value must not have one in the past.
 		v = v.Clone()

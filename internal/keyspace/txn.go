@@ -78,7 +78,7 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 		return fmt.Errorf("%w: at most %d bytes are allowed", ErrTooLarge, u.manager.opts.MaxBytes)
 	case value != nil && v.now != nil && v.base != nil && movesDeadline(v.now, value, u.Now):
 		v.touched = true
-		record := v.base.Value.record
+		record := &v.base.Value.record
 		v.now, v.written = value, v.written || value.Expires.After(record.Expires.Add(record.Slack))
 	default:
 		v.now, v.written, v.touched = value, true, false
@@ -321,7 +321,7 @@ func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	if v.now != nil || v.written || v.base == nil {
 		return v.now == nil, nil
 	}
-	old := v.base.Value.record // the tombstone of an expired value keeps its deadline
+	old := &v.base.Value.record // the tombstone of an expired value keeps its deadline
 	return old.Type == 0 && old.Expires.IsZero() || old.Version <= v.flushed, nil
 }
 
@@ -354,9 +354,10 @@ func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
 
 // write returns the write that replaces the old record with the new value or a tombstone.
 func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write[*revision] {
-	next := &Value{}
+	made := &revision{}
+	next := &made.record
 	if v.base != nil {
-		next = v.base.Value.record.Clone()
+		*next = v.base.Value.record // its slices are replaced below, never modified
 	}
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
 	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
@@ -388,7 +389,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	volatile := v.release && v.now == nil && v.base != nil &&
 		v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
 	return record.Write[*revision]{
-		Key: v.key, Base: v.base, Value: &revision{record: next, size: len(encoded)}, Encoded: encoded, TTL: ttl,
+		Key: v.key, Base: v.base, Value: made.seal(encoded), Encoded: encoded, TTL: ttl,
 		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,
 		Notifications: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
 		Charge:        v.charge(m, now),

@@ -60,7 +60,7 @@ func (u *Txn) reread(v *usedValue) error {
 // rereadFlush returns store.ErrConflict if the value's database was flushed after the transaction read it.
 func (u *Txn) rereadFlush(v *usedValue) error {
 	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
-	if latest != nil && flushVersion(latest.Value.record) > v.flushed {
+	if latest != nil && flushVersion(&latest.Value.record) > v.flushed {
 		return store.ErrConflict
 	}
 	return err

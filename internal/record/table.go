@@ -81,6 +81,47 @@ func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) 
 	return entry, true
 }
 
+// MaxHits is the number of keys that one call to [Table.Hits] looks up at most.
+const MaxHits = 16
+
+// Hits is like a Hit of each key in turn, and appends the entries to dst. It stops at the first miss, and at a replica
+// that has not been used yet.
+//
+// A hit in a large cache mostly waits for main memory. Hits takes each step for all keys before the next step, in short
+// loops without atomic writes, so that the CPU overlaps these waits.
+func (t *Table[V]) Hits(dst []*Entry[V], keys []proto.Key, now time.Time) []*Entry[V] {
+	slots, first := make([]*slot, 0, MaxHits), len(dst)
+	for _, key := range keys[:min(len(keys), MaxHits)] {
+		found, ok := t.engine.memory.of(key).GetIfPresent(key)
+		if !ok {
+			break
+		}
+		slots = append(slots, found)
+	}
+	for _, found := range slots {
+		entry, ok := found.entry.(*Entry[V])
+		if !ok {
+			break
+		}
+		dst = append(dst, entry)
+	}
+	for i, entry := range dst[first:] {
+		if entry.Value.Expired(now) { // usable checks it again, but by then the value has been loaded
+			dst = dst[:first+i]
+			break
+		}
+	}
+	for i, entry := range dst[first:] {
+		if !t.usable(entry, Want{}, now) {
+			dst = dst[:first+i]
+			break
+		}
+		entry.set(used)
+	}
+	t.engine.stats.hits.Add(uint64(len(dst) - first))
+	return dst
+}
+
 // Usable reports whether Hit would succeed. It does not count as a read.
 func (t *Table[V]) Usable(key proto.Key, now time.Time) bool {
 	entry, ok := t.Peek(key)

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -59,6 +60,32 @@ func (r *reply) textOrNull(text []byte) {
 }
 
 func get(c *call) { c.show(c.args[0], c.typed(c.args[0], proto.StringValue)) }
+
+// getCached executes a batch of the GETs at the start of a pipeline, as far as it can without waiting for the store,
+// the client or memory. It returns how many it has executed, and how many it has tried.
+func (c *call) getCached(pipeline []request) (done, tried int) {
+	if len(pipeline) < 2 || c.ctx.Err() != nil {
+		return 0, 0
+	}
+	keys := make([][]byte, 0, record.MaxHits)
+	for _, r := range pipeline[:min(len(pipeline), cap(keys))] {
+		if r.name != "get" {
+			break
+		}
+		keys = append(keys, r.args[0])
+	}
+	if len(keys) < 2 {
+		return 0, 0
+	}
+	for _, v := range c.values.GetCached(make([]*keyspace.Value, 0, record.MaxHits), c.database, keys) {
+		if c.out.full() || v != nil && (v.Type != proto.StringValue || len(v.Members[0]) > flushBytes/2) {
+			break
+		}
+		c.show(keys[done], v)
+		done++
+	}
+	return done, len(keys)
+}
 
 // show replies with a string value, or with null if v is nil or of another type.
 func (c *call) show(key []byte, v *keyspace.Value) {

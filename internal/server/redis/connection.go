@@ -277,6 +277,7 @@ func (c *connection) run() {
 // write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock
 // that the last command failed to acquire, if any.
 func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Value) {
+	singly := 0 // commands to run before the next batch, so that a miss does not repeat the lookups of the other keys
 	for first := true; len(rest) > 0; first = false {
 		if !first && c.out.full() {
 			c.flush()
@@ -289,6 +290,13 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 			continue
 		}
 		c.reading = call{connection: c, request: rest[0], now: now}
+		if singly == 0 {
+			done, tried := c.reading.getCached(rest)
+			if rest, singly = rest[done:], tried-done; done > 0 {
+				continue
+			}
+		}
+		singly = max(singly-1, 0)
 		if err := c.reading.execute(); c.out.awaitRoom(c.ctx, err) {
 			now = time.Now()
 			continue

@@ -192,7 +192,10 @@ func TestCachedGetDoesNotAllocate(t *testing.T) {
 	}
 	roundTrip("set key value\r\n", "+OK\r\n")
 	get := "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n*2\r\n$3\r\nGET\r\n$4\r\nnone\r\n"
-	if n := testing.AllocsPerRun(1000, func() { roundTrip(get, "$5\r\nvalue\r\n$-1\r\n") }); n != 0 {
+	if n := testing.AllocsPerRun(1000, func() {
+		roundTrip(get, "$5\r\nvalue\r\n$-1\r\n")
+		roundTrip("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n", "$5\r\nvalue\r\n")
+	}); n != 0 {
 		t.Errorf("GET made %v allocations, want 0", n)
 	}
 }
