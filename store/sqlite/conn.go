@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,7 +17,11 @@ const (
 	logBytes = 64 << 20
 	// checkpointPages is the log length, in 4 KiB pages, that triggers a checkpoint. A page that changed several times
 	// is copied only once. With SQLite's default of 1000, nearly every large commit causes a checkpoint.
-	checkpointPages = 4000
+	// A checkpoint stalls all writes, so it must be rare enough to delay fewer than one in a hundred.
+	checkpointPages = 15_000
+	// tightCheckpointPages applies instead while the disk has less than tightDiskBytes free, so that the log does not
+	// fill it.
+	tightCheckpointPages, tightDiskBytes = 4000, 1 << 30
 
 	writerCacheKiB = 16 << 10
 	// readerCacheKiB is per reader, of which there is one per CPU. SQLite empties a reader's cache after every commit,
@@ -85,7 +90,8 @@ func (p busyWait) retry(ctx context.Context, attempt func() error) error {
 
 // dial opens a connection. The file must exist.
 func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
-	c, err := sqlite3.OpenFlags(d.path, sqlite3.OPEN_READWRITE|sqlite3.OPEN_NOMUTEX)
+	uri := url.URL{Scheme: "file", Opaque: url.PathEscape(d.path), RawQuery: "vfs=" + vfsName}
+	c, err := sqlite3.OpenFlags(uri.String(), sqlite3.OPEN_READWRITE|sqlite3.OPEN_NOMUTEX|sqlite3.OPEN_URI)
 	if err != nil {
 		return nil, err
 	}

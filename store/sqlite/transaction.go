@@ -15,6 +15,7 @@ import (
 // transaction is the writer's connection and the state of its open transaction.
 type transaction struct {
 	conn *sqlite3.Conn
+	log  *logFile
 
 	begin, commit, rollback *sqlite3.Stmt
 	readLast, writeLast     *sqlite3.Stmt
@@ -78,6 +79,9 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 		&tx.replaceRow: sqlReplaceRow, &tx.remove: sqlRemove, &tx.sweep: sqlSweep,
 		&tx.current: sqlCurrent, &tx.matches: sqlMatches,
 	})
+	if err == nil {
+		tx.log, err = logOf(conn)
+	}
 	if err != nil {
 		return nil, errors.Join(err, closeConn(conn))
 	}
@@ -129,7 +133,7 @@ func (tx *transaction) finish(epoch uint64) (committing bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("write the sequence: %w", err)
 	}
-	return true, tx.commit.Exec()
+	return true, tx.log.commit(tx.commit.Exec)
 }
 
 // apply executes one write. A failed precondition is recorded in w.err and does not affect the transaction. A returned

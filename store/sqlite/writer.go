@@ -11,6 +11,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 
 	"klatch/internal/sys/batch"
+	"klatch/internal/sys/disk"
 	"klatch/store"
 	"klatch/store/internal/driver"
 )
@@ -161,13 +162,21 @@ func (w *writer) committed() error {
 		// Checkpoint now, so that a copy made while the store was closed predates the log. If an operator restores that
 		// copy to go back in time, the log will not match it.
 		w.resetLog()
-	case w.tx.logPages >= checkpointPages:
+	case w.checkpointDue():
 		_, _, _ = w.tx.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_PASSIVE) // retried after the next commit
 	default:
 		return nil
 	}
 	_ = w.file.check() // records the new state of the database file
 	return nil
+}
+
+func (w *writer) checkpointDue() bool {
+	if pages := w.tx.logPages; pages < tightCheckpointPages || pages >= checkpointPages {
+		return pages >= checkpointPages
+	}
+	space, err := disk.SpaceAt(w.dialer.path)
+	return err != nil || space.Free < tightDiskBytes
 }
 
 // resetLog checkpoints and truncates the log, as far as other connections allow.
