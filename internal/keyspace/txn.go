@@ -239,6 +239,9 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		invalidations []proto.Notification
 	)
 	err := m.records.Txn(ctx, func(tx *record.Txn) error {
+		if u != nil && keys == nil {
+			keys = u.retryKeys()
+		}
 		u = &Txn{Now: now, ctx: ctx, manager: m, level: tx.Level, used: map[txnKey]*usedValue{}}
 		barrier := store.NewBarrier(m.records.Store)
 		if err := u.readSnapshot(keys); err != nil {
@@ -285,6 +288,20 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		m.records.Propagate(u.confirms())
 	}
 	return nil
+}
+
+// retryKeys returns the keys that the next attempt should read in one batch rather than one by one, or nil. They are
+// those whose records this attempt has seen, because the others may be of any size.
+func (u *Txn) retryKeys() (keys []proto.Key) {
+	for _, v := range u.order {
+		if v.base != nil {
+			keys = append(keys, v.key)
+		}
+	}
+	if len(keys) < 2 || len(keys) > store.PortableChanges {
+		return nil
+	}
+	return keys
 }
 
 // writes reports whether the transaction has anything to commit.

@@ -499,3 +499,31 @@ func TestCacheHitDoesNotAllocate(t *testing.T) {
 		t.Errorf("Get() made %v allocations, want 0", allocated)
 	}
 }
+
+// One stale key of a pipeline makes the whole transaction conflict.
+func TestRetryReadsKeysInOneBatch(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		m, names := n.all[0], []string{"a", "b", "c", "d"}
+		for _, name := range names {
+			n.set(0, name, text("old"))
+		}
+		unseen, opts := text("unseen"), store.PutOptions{CAS: store.Any, TTL: store.Forever}
+		unseen.Stamp(m.records.Clock.Next(0), 9)
+		if _, err := n.store.Put(t.Context(), m.keyOf(0, []byte("c")), unseen.Encode(), opts); err != nil {
+			t.Fatal(err)
+		}
+		before := n.store.Calls(fake.Get)
+		err := m.Do(t.Context(), func(u *Txn) (err error) {
+			for _, name := range names {
+				err = errors.Join(err, u.Put(0, []byte(name), text("new")))
+			}
+			return err
+		})
+		if reads := n.store.Calls(fake.Get) - before; err != nil || reads != 1 {
+			t.Errorf("Do() = %v after %d store reads, want nil after 1", err, reads)
+		}
+		for _, name := range names {
+			n.expect(name, "new")
+		}
+	})
+}
