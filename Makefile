@@ -211,7 +211,7 @@ bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
 		$$(grep -rl --include='*_test.go' --exclude-dir=test --exclude-dir=bin '^func Benchmark' . | xargs -n1 dirname | sort -u)
 
 .PHONY: speed
-speed: build ## benchmark cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15)
+speed: build ## benchmark cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15, NODES=3)
 	$(call need,nginx wrk curl)
 	@timeout 20m test/speed.sh $(BEFORE) bin/klatch
 

@@ -5,9 +5,10 @@
 #
 # A shared machine's speed fluctuates, so all servers run throughout and take the load in alternating one-second slices.
 # Ratios are medians over the rounds. For cache hits, the server is pinned to CPU 0 and wrk to CPU 1; for sessions they
-# share all CPUs. With SENDFILE=off, nginx copies each body, as it does by default.
+# share all CPUs. With SENDFILE=off, nginx copies each body, as it does by default. With NODES=3, each build runs as
+# three nodes on cluster:, of which the first takes the load; CPU time is that of all three.
 set -euo pipefail
-rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-19600}
+rounds=${ROUNDS:-15} loads=${LOADS:-hit-1k hit-16k hit-64k read save} port=${PORT:-19600} nodes=${NODES:-1}
 dir=$(mktemp -d) && chmod 755 "$dir"
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
 declare -A pids ports
@@ -34,13 +35,23 @@ start_nginx() {
 
 # start_klatch BUILD LOAD
 start_klatch() {
-	local command=("$1") at=127.0.0.1
-	port=$((port + 4)) ports[$1]=$port
+	local command=("$1") at=127.0.0.1 store i
+	port=$((port + 20)) ports[$1]=$port store=(--store "sqlite:$dir/$port/klatch.db") pids[$1]=
 	[[ $2 != hit-* ]] || command=(taskset -c 0 "$1") ports[$1]=$((port + 1))
-	"${command[@]}" serve --http $at:$port --proxy $at:$((port + 1)) --admin $at:$((port + 2)) --gossip $at:$((port + 3)) \
-		--origin "$origin" --store "sqlite:$dir/$port/klatch.db" --drain-grace 0s --log-level error &
-	pids[$1]=$!
+	((nodes == 1)) || "$1" init "$dir/$port" >/dev/null
+	for ((i = port; i < port + 4 * nodes; i += 4)); do
+		((nodes == 1)) ||
+			store=(--store "cluster:$dir/$i" --name "n$i" --secret-file "$dir/$port/secret" --join "$at:$((port + 3))")
+		"${command[@]}" serve --http $at:$i --proxy $at:$((i + 1)) --admin $at:$((i + 2)) --gossip $at:$((i + 3)) \
+			--origin "$origin" "${store[@]}" --drain-grace 0s --log-level error &
+		pids[$1]+=" $!"
+	done
 	await "http://$at:$port/readyz"
+	for ((i = 0; nodes > 1; i++)); do # until three nodes vote
+		[[ $("$1" status --admin $at:$((port + 2)) 2>&1) != *'any one of them may fail'* ]] || break
+		((i < 300))
+		sleep 0.2
+	done
 	curl -sf -d "{\"attributes\": {\"cart\": \"$(printf %01000d 0)\"}}" "http://$at:$port/v1/sessions#[1-1000]" |
 		grep -o '"id": *"[^"]*' | cut -d'"' -f4 >"$dir/ids-$port"
 	if [[ -n ${PROFILES:-} ]]; then # output directory for CPU profiles
@@ -62,7 +73,7 @@ cat >"$dir/sessions.lua" <<-'END'
 	end
 END
 
-ticks() { awk '{ print $14 + $15 }' "/proc/${pids[$1]}/stat"; }
+ticks() { for pid in ${pids[$1]}; do cat "/proc/$pid/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
 
 # turn SERVER LOAD prints requests per second and the server's CPU time per request in µs.
 turn() {
@@ -91,5 +102,5 @@ for load in $loads; do
 		printf '%-8s %-20s %10.0f %13.2f %10.1f\n' "$load" "${servers[i]}" "$(median <"$dir/$load.$i")" \
 			"$(paste "$dir/$load.$i" "$dir/$load.0" | awk '{ print $1 / $3 }' | median)" "$(cut -d' ' -f2 "$dir/$load.$i" | median)"
 	done
-	for build; do kill "${pids[$build]}" && wait "${pids[$build]}"; done
+	for build; do kill ${pids[$build]} && wait ${pids[$build]}; done
 done

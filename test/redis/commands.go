@@ -44,14 +44,15 @@ type deployment struct {
 // sample is the result of one round.
 type sample struct{ perSecond, p99Ms float64 }
 
-// compareCommands benchmarks GET and SET on Redis and on each klatch binary: first on one node, then on three.
+// compareCommands benchmarks GET and SET on Redis and on each klatch binary: first on one node, then on three, with
+// a fifth of the keys.
 func compareCommands(rounds, keys int, binaries []string) error {
 	fmt.Println("One node on SQLite, and Redis with appendfsync always (redis-benchmark)")
 	if err := compareDeployments(1, rounds, keys, binaries, (*deployment).redisBenchmark); err != nil {
 		return err
 	}
 	fmt.Println("\nThree nodes on cluster:, and Redis with two replicas, appendfsync always and WAIT 2")
-	return compareDeployments(3, rounds, keys, binaries, (*deployment).benchmarkWithWait)
+	return compareDeployments(3, rounds, keys/5, binaries, (*deployment).benchmarkWithWait)
 }
 
 // compareDeployments runs the deployments side by side. They take each load in turn, and ratios are per round.

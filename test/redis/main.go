@@ -56,7 +56,7 @@ func main() {
 	case len(args) > 1 && args[0] == "commands" && *short:
 		err = compareCommands(1, 1000, args[1:])
 	case len(args) > 1 && args[0] == "commands":
-		err = compareCommands(5, 100_000, args[1:])
+		err = compareCommands(3, 100_000, args[1:])
 	default:
 		err = errors.New("usage: go run . [-short] [stores | commands BINARY...]")
 	}
