@@ -21,7 +21,7 @@ linters:
       # unused does not see that these methods implement the generic interface Records.
       - linters: [unused]
         path: internal/record/
-        text: '\[V\]\)?\.(durability|pending|publish) is unused'
+        text: '\[V\]\)?\.(durability|pending|propagate|publish) is unused'
 
 formatters:
   enable: [gofmt]

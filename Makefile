@@ -13,7 +13,8 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # Everything except the race-enabled tests uses the same build settings, so the dependencies are compiled once.
-GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false"
+# make lint runs go vet.
+GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false -vet=off"
 GO := $(GOENV) go
 
 # $(call need,…) fails the target unless the programs are in PATH. An argument with a slash is a path that must exist.
@@ -110,6 +111,13 @@ e2e-build: build
 	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/...
 	mkdir -p bin/redis-apps && cp test/redis/apps/express.mjs bin/redis-apps
 	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps
+
+# Fills the build cache without writing to bin, so that it can run beside other targets.
+.PHONY: precompile
+precompile:
+	for tag in clockoffset smalllimits; do $(GO) list -export -tags $$tag ./cmd/klatch >/dev/null || exit 1; done
+	for module in couchbase redis; do $(GO) list -C test/$$module -export ./... >/dev/null || exit 1; done
+	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... >/dev/null
 
 .PHONY: e2e
 e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, extended run)
