@@ -129,10 +129,12 @@ func (c *chaosClient) performOn(
 ) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
-	if engine == nil {
+	if engine == nil || engine.drained.Load() {
 		pending.End(history.Response{Outcome: history.Failed, Note: "the node is down"})
 		return
 	}
+	engine.requests.Add(1)
+	defer engine.requests.Add(-1)
 	timeout := 30 * time.Second
 	if c.rand.IntN(5) == 0 {
 		timeout = time.Duration(c.rand.Int64N(int64(100 * time.Millisecond)))

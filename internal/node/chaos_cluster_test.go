@@ -64,7 +64,9 @@ var simSecret = aSecret(0)
 // chaosEngine is one incarnation of a node, from a start to the next crash or shutdown.
 type chaosEngine struct {
 	engine
-	store *faultyStore
+	store    *faultyStore
+	requests atomic.Int32 // of chaos clients, in flight
+	drained  atomic.Bool  // the node accepts no more of them
 }
 
 // newRig starts n nodes and waits for the cluster to converge.
@@ -178,6 +180,10 @@ func (c *chaosNode) crash() {
 // leave shuts the node down gracefully.
 func (c *chaosNode) leave() {
 	e := c.take()
+	// A node drains its listeners first. A write after the leave announcement would invalidate nothing.
+	for e.drained.Store(true); e.requests.Load() > 0; {
+		time.Sleep(10 * time.Millisecond)
+	}
 	_ = e.leave(zap.NewNop()) // may fail under network faults
 	_ = e.close()
 }

@@ -119,6 +119,7 @@ func chaos(t *testing.T, seed uint64, total *chaosTotals) {
 	r.check(h, keys)
 	if t.Failed() {
 		t.Log(log.String())
+		dump(t, h)
 	}
 }
 
@@ -135,7 +136,6 @@ func (r *rig) check(h history.History, keys *keys) {
 		for _, v := range broken {
 			t.Errorf("found by %s", v)
 		}
-		dump(t, h)
 	}
 }
 
