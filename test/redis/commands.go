@@ -44,15 +44,14 @@ type deployment struct {
 // sample is the result of one round.
 type sample struct{ perSecond, p99Ms float64 }
 
-// compareCommands benchmarks GET and SET on Redis and on each klatch binary: first on one node, then on three, with
-// a fifth of the keys.
+// compareCommands benchmarks GET and SET on Redis and on each klatch binary: first on one node, then on three.
 func compareCommands(rounds, keys int, binaries []string) error {
 	fmt.Println("One node on SQLite, and Redis with appendfsync always (redis-benchmark)")
 	if err := compareDeployments(1, rounds, keys, binaries, (*deployment).redisBenchmark); err != nil {
 		return err
 	}
 	fmt.Println("\nThree nodes on cluster:, and Redis with two replicas, appendfsync always and WAIT 2")
-	return compareDeployments(3, rounds, keys/5, binaries, (*deployment).benchmarkWithWait)
+	return compareDeployments(3, rounds, keys, binaries, (*deployment).benchmarkWithWait)
 }
 
 // compareDeployments runs the deployments side by side. They take each load in turn, and ratios are per round.
@@ -227,7 +226,9 @@ func (d *deployment) redisBenchmark(load commandLoad, keys int) (sample, error) 
 
 // benchmarkWithWait is like redisBenchmark, which cannot send WAIT after each pipeline.
 func (d *deployment) benchmarkWithWait(load commandLoad, keys int) (sample, error) {
-	pipelines := max(int(load.perKey*float64(keys))/2/commandClients/load.pipeline, 1) // per client
+	const fewer = 5 // three nodes are that much slower
+
+	pipelines := max(int(load.perKey*float64(keys))/fewer/commandClients/load.pipeline, 1) // per client
 	latencies, errs := make([]time.Duration, commandClients*pipelines), make([]error, commandClients)
 	var clients sync.WaitGroup
 	began := time.Now()
