@@ -17,7 +17,7 @@ func (e *Engine) Sample(n int) []proto.Key {
 	sample := make([]proto.Key, 0, min(n, entries))
 	seen := 0
 	for p := range e.memory.partitions() {
-		for key := range p.Keys() {
+		for key := range p.All() {
 			seen++
 			if len(sample) < n {
 				sample = append(sample, key)

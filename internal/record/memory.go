@@ -16,7 +16,7 @@ import (
 // tenants use the two common ones.
 type entryCache struct {
 	// Redis values are kept apart from the other kinds, so that neither can evict all entries of the other.
-	common, values *partition
+	common, values partition
 	maxBytes       uint64        // of all partitions together
 	reserved       atomic.Uint64 // the part of maxBytes that is for shares
 	added          atomic.Uint64 // bytes ever cached; see balance
@@ -27,10 +27,23 @@ type entryCache struct {
 	shift  int               // how often the shares are halved; see resize
 
 	seed maphash.Seed
-	own  [256]atomic.Pointer[map[string]*partition] // by tenant; copy-on-write, sharded to keep the copies small
+	own  [256]atomic.Pointer[map[string]partition] // by tenant; copy-on-write, sharded to keep the copies small
 }
 
-type partition = otter.Cache[proto.Key, *slot]
+// A partition is an [otterCache]. The interface saves build time: the compiler instantiates all methods of a generic
+// type again in every package that can reach it through fields, and that takes seconds for each of them.
+type partition interface {
+	Set(proto.Key, *slot) (*slot, bool)
+	Invalidate(proto.Key) (*slot, bool)
+	InvalidateAll()
+	All() iter.Seq2[proto.Key, *slot]
+	EstimatedSize() int
+	WeightedSize() uint64
+	SetMaximum(uint64)
+	StopAllGoroutines() bool
+}
+
+type otterCache = otter.Cache[proto.Key, *slot]
 
 // slot is the part of an [Entry] that does not depend on its value type. Partitions hold a pointer to it, because they
 // would have to box an interface value, at the cost of an allocation for every write.
@@ -64,7 +77,8 @@ func (s *slot) set(flag uint32) {
 	}
 }
 
-func newPartition(maxBytes uint64) *partition {
+//go:noinline
+func newPartition(maxBytes uint64) partition {
 	return otter.Must(&otter.Options[proto.Key, *slot]{
 		MaximumWeight: maxBytes,
 		Weigher:       func(_ proto.Key, s *slot) uint32 { return s.size },
@@ -84,7 +98,7 @@ func (m *entryCache) balance(bytes uint64) {
 		return
 	}
 	total := m.maxBytes - m.reserved.Load()
-	leftBy := func(p *partition) uint64 { return total - min((p.WeightedSize()+step-1)/step*step, total/2) }
+	leftBy := func(p partition) uint64 { return total - min((p.WeightedSize()+step-1)/step*step, total/2) }
 	m.common.SetMaximum(leftBy(m.values))
 	m.values.SetMaximum(leftBy(m.common))
 }
@@ -113,12 +127,12 @@ func (m *entryCache) resize(tenant string, bytes uint64) {
 	m.reserved.Store(m.sum >> shift)
 }
 
-func (m *entryCache) shares(tenant string) *atomic.Pointer[map[string]*partition] {
+func (m *entryCache) shares(tenant string) *atomic.Pointer[map[string]partition] {
 	return &m.own[maphash.String(m.seed, tenant)%uint64(len(m.own))]
 }
 
 // share returns a tenant's own partition, or nil.
-func (m *entryCache) share(tenant string) *partition {
+func (m *entryCache) share(tenant string) partition {
 	if shares := m.shares(tenant).Load(); shares != nil {
 		return (*shares)[tenant]
 	}
@@ -126,7 +140,7 @@ func (m *entryCache) share(tenant string) *partition {
 }
 
 // of returns the partition that holds a key.
-func (m *entryCache) of(key proto.Key) *partition {
+func (m *entryCache) of(key proto.Key) partition {
 	if own := m.share(key.Tenant); own != nil {
 		return own
 	}
@@ -137,9 +151,9 @@ func (m *entryCache) of(key proto.Key) *partition {
 }
 
 // assign sets the partition of a tenant. If own is nil, the tenant returns to the common ones.
-func (m *entryCache) assign(tenant string, own *partition) {
+func (m *entryCache) assign(tenant string, own partition) {
 	shard := m.shares(tenant)
-	next := map[string]*partition{}
+	next := map[string]partition{}
 	if shares := shard.Load(); shares != nil {
 		maps.Copy(next, *shares)
 	}
@@ -150,8 +164,8 @@ func (m *entryCache) assign(tenant string, own *partition) {
 	shard.Store(&next)
 }
 
-func (m *entryCache) partitions() iter.Seq[*partition] {
-	return func(yield func(*partition) bool) {
+func (m *entryCache) partitions() iter.Seq[partition] {
+	return func(yield func(partition) bool) {
 		if !yield(m.common) || !yield(m.values) {
 			return
 		}
@@ -178,15 +192,25 @@ func (m *entryCache) size() (bytes uint64, entries int) {
 	return bytes, entries
 }
 
-// inspect returns the slot of a key without protecting it from eviction.
+// get returns the slot of a key. A call through the interface would make key escape, and inlining would expose the
+// type.
+//
+//go:noinline
+func (m *entryCache) get(key proto.Key) (*slot, bool) {
+	return m.of(key).(*otterCache).GetIfPresent(key)
+}
+
+// inspect is like get, but does not protect the entry from eviction.
+//
+//go:noinline
 func (m *entryCache) inspect(key proto.Key) (*slot, bool) {
-	found, ok := m.of(key).GetEntryQuietly(key)
+	found, ok := m.of(key).(*otterCache).GetEntryQuietly(key)
 	return found.Value, ok
 }
 
 // Peek returns the cache entry for a key, even if it may not be served. It counts as a use of a replica.
 func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
-	found, ok := t.engine.memory.of(key).GetIfPresent(key)
+	found, ok := t.engine.memory.get(key)
 	if !ok {
 		return nil, false
 	}
@@ -227,8 +251,8 @@ func (e *Engine) SetShare(tenant string, maxBytes uint64) {
 		// Entries left in a common partition from before the share have missed every invalidation since. A fill that
 		// chose the partition back then may still be adding one.
 		e.eachTable(anyTable.awaitFills)
-		for _, p := range []*partition{m.common, m.values} {
-			for key := range p.Keys() {
+		for _, p := range []partition{m.common, m.values} {
+			for key := range p.All() {
 				if key.Tenant == tenant {
 					p.Invalidate(key)
 				}

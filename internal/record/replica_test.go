@@ -223,7 +223,7 @@ func TestReplicasDoNotEvictHotEntries(t *testing.T) {
 				time.Sleep(time.Microsecond)
 				r := proto.Replica{Key: key(hot + 3*hot*round + i), CAS: 7, Version: 1, Value: encoded}
 				f.engine.ApplyReplica(peer, r, time.Now())
-				f.engine.memory.common.CleanUp()
+				f.engine.memory.common.(*otterCache).CleanUp()
 			}
 		}
 		stats := f.engine.Stats()

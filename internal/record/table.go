@@ -92,7 +92,7 @@ const MaxHits = 16
 func (t *Table[V]) Hits(dst []*Entry[V], keys []proto.Key, now time.Time) []*Entry[V] {
 	slots, first := make([]*slot, 0, MaxHits), len(dst)
 	for _, key := range keys[:min(len(keys), MaxHits)] {
-		found, ok := t.engine.memory.of(key).GetIfPresent(key)
+		found, ok := t.engine.memory.get(key)
 		if !ok {
 			break
 		}

@@ -444,7 +444,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	fill("quiet", 10)
 	fill("noisy", 10_000)
 	for p := range cache.engine.memory.partitions() {
-		p.CleanUp()
+		p.(*otterCache).CleanUp()
 	}
 	if bytes := cache.engine.memory.share("noisy").WeightedSize(); bytes > share {
 		t.Errorf("%d bytes of a tenant are kept, its share is %d", bytes, share)
@@ -455,7 +455,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		}
 	}
 	fill("quiet", 10_000)
-	cache.engine.memory.common.CleanUp()
+	cache.engine.memory.common.(*otterCache).CleanUp()
 	if bytes := cache.engine.memory.common.WeightedSize(); bytes > limit {
 		t.Errorf("%d bytes are kept, the limit is %d", bytes, limit)
 	}
@@ -484,7 +484,7 @@ func TestSharesArePartOfTheMemoryLimit(t *testing.T) {
 		}
 	}
 	for p := range cache.engine.memory.partitions() {
-		p.CleanUp()
+		p.(*otterCache).CleanUp()
 	}
 	if bytes, _ := cache.engine.memory.size(); bytes > limit {
 		t.Errorf("%d bytes are kept, want at most %d", bytes, limit)
@@ -492,7 +492,7 @@ func TestSharesArePartOfTheMemoryLimit(t *testing.T) {
 	for i := 1; i < tenants; i++ {
 		cache.engine.SetShare(fmt.Sprint(i), 0)
 	}
-	if got := cache.engine.memory.share("0").GetMaximum(); got != limit/4 {
+	if got := cache.engine.memory.share("0").(*otterCache).GetMaximum(); got != limit/4 {
 		t.Errorf("the last share has %d bytes, want %d", got, limit/4)
 	}
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"iter"
 	"net/http"
 	"net/url"
 	"slices"
@@ -80,9 +81,23 @@ const (
 	entryOverhead = 512
 )
 
+// entryCache is an otter.Cache. The interface keeps the compiler from instantiating it in every importing package.
+type entryCache interface {
+	GetIfPresent(cacheKey) (*entry, bool)
+	GetEntryQuietly(cacheKey) (otter.Entry[cacheKey, *entry], bool)
+	Compute(cacheKey, func(old *entry, found bool) (*entry, otter.ComputeOp)) (*entry, bool)
+	ComputeIfPresent(cacheKey, func(old *entry) (*entry, otter.ComputeOp)) (*entry, bool)
+	Invalidate(cacheKey) (*entry, bool)
+	InvalidateAll()
+	All() iter.Seq2[cacheKey, *entry]
+	EstimatedSize() int
+	WeightedSize() uint64
+	StopAllGoroutines() bool
+}
+
 // memory is a node's size-bounded in-memory object cache.
 type memory struct {
-	entries   *otter.Cache[cacheKey, *entry]
+	entries   entryCache
 	evictions atomic.Uint64
 	maxURL    int // byte limit for all variants of one URL
 }
