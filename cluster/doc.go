@@ -122,8 +122,8 @@
 // [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps one TCP
 // connection, a stream, to every peer, if both have [Options.Channels]. Streams share nothing with the bus, so they
 // cannot delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each
-// writes whatever has queued up as one frame. A peer that falls behind loses the oldest payloads. Nothing is sent
-// twice.
+// writes whatever has queued up as one frame, and then pauses for 10 ms unless more is waiting. A peer that falls
+// behind loses the oldest payloads. Nothing is sent twice.
 //
 // A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
 // never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:

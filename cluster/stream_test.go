@@ -131,7 +131,7 @@ func (n *testNode) awaitStreams(t testing.TB, want int) {
 // stream sends text, and lets it arrive.
 func (n *testNode) stream(text string) {
 	n.Send(testChannel, []byte(text), n.now())
-	time.Sleep(10 * time.Millisecond)
+	time.Sleep(framePause + 5*time.Millisecond)
 }
 
 func TestStreamDeliversOverSockets(t *testing.T) {
@@ -181,6 +181,31 @@ func TestStreamReachesOnlyPeersWithTheChannelAndKey(t *testing.T) {
 		sent, received := a.Stats().Streams, b.Stats().Streams
 		if sent.Peers != 2 || sent.Sent != 1 || received.Received != 1 || sent.BytesSent != received.BytesReceived {
 			t.Errorf("sender: %+v, receiver: %+v, want 2 peers, 1 payload and equal bytes", sent, received)
+		}
+	})
+}
+
+func TestStreamPausesOnlyBetweenPartialFrames(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.publisher(t, nil)
+		_, box := network.subscriber(t, "b", a, nil)
+		a.awaitStreams(t, 1)
+		for _, step := range []struct {
+			payloads, bytes int
+			wait            time.Duration
+			want            int
+		}{
+			{1, 1, framePause / 2, 1},               // at once
+			{2, 1, framePause / 4, 1},               // during the pause
+			{0, 0, framePause / 2, 3},               // after it
+			{3, MaxPayloadBytes, 2 * framePause, 6}, // after one more pause, not three
+		} {
+			for range step.payloads {
+				a.Send(testChannel, make([]byte, step.bytes), time.Time{})
+			}
+			if time.Sleep(step.wait); len(box.deliveries()) != step.want {
+				t.Errorf("%+v: %d payloads have arrived", step, len(box.deliveries()))
+			}
 		}
 	})
 }

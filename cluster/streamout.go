@@ -19,6 +19,9 @@ const (
 	maxOutboxEntries = 4096
 	// maxEntryHeader is the most that precedes a payload in a frame: the channel, the tick and the length.
 	maxEntryHeader = 1 + binary.MaxVarintLen64 + binary.MaxVarintLen32
+	// framePause follows each frame that has emptied the queue. A frame costs both nodes a system call and a wake-up,
+	// which is far more than a small payload adds to it.
+	framePause = 10 * time.Millisecond
 	// maxRedialAfter limits the backoff of a stream, which begins at reopenAfter.
 	maxRedialAfter = 2 * time.Second
 )
@@ -79,7 +82,7 @@ func (o *outbox) trim() {
 }
 
 // drain passes the entries that are put from now on to send, until it fails or ctx is done. Each batch is whatever has
-// queued up, as far as it fits in a frame.
+// queued up, as far as it fits in a frame. The first after a quiet period leaves at once.
 func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 	defer context.AfterFunc(ctx, func() {
 		o.mu.Lock()
@@ -100,9 +103,12 @@ func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 			continue
 		}
 		batch, next = o.take(batch[:0], next)
+		emptied := next == o.end
 		o.mu.Unlock()
 		err = send(batch)
-		clear(batch)
+		if clear(batch); err == nil && emptied {
+			time.Sleep(framePause)
+		}
 		o.mu.Lock()
 	}
 	for next = max(next, o.first); next < o.end; next++ {
