@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 const slowMachine = "&timeout=20s"
 
 // database returns the URL of an empty database, and its user.
-func database(t *testing.T) (url, user string) {
+func database(t testing.TB) (url, user string) {
 	t.Helper()
 	pgtest.Require(t)
 	if err := startServer(); err != nil {
@@ -52,7 +52,7 @@ func database(t *testing.T) (url, user string) {
 	return url, user
 }
 
-func connect(t *testing.T, url, user string) *Store {
+func connect(t testing.TB, url, user string) *Store {
 	t.Helper()
 	connector, err := store.Parse(url)
 	if err != nil {

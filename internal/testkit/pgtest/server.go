@@ -177,6 +177,18 @@ func (s *Server) Signal(signal syscall.Signal) error {
 	return err
 }
 
+// CPUTime returns the CPU time of the server's current child processes, which serve the connections. It is 0 except on
+// Linux.
+func (s *Server) CPUTime() (total time.Duration) {
+	for _, child := range strings.Fields(string(childrenOf(s.process.Process.Pid))) {
+		var used time.Duration
+		stats, _ := os.ReadFile("/proc/" + child + "/schedstat") // it may have exited
+		_, _ = fmt.Sscan(string(stats), &used)
+		total += used
+	}
+	return total
+}
+
 // Stop kills the server, simulating a crash. It is a no-op if the server is not running.
 func (s *Server) Stop() {
 	if s.process == nil {
