@@ -189,7 +189,7 @@ chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bu
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
 	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
 
-# Output directory for the charts from make soak and make scaling.
+# Output directory for the charts from make soak, make scaling and make replication-cost.
 CHARTS ?= docs/images
 
 .PHONY: soak
@@ -269,6 +269,16 @@ scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes)
 	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/testkit/netsim -scaling.table $(CURDIR)/bin/scaling.md \
 		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000 $(ARGS)
 	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/testkit/netsim/scaling.gnuplot
+
+.PHONY: replication-cost
+replication-cost: ## measure the CPU time and traffic per write at 3 to 64 nodes (3 minutes; Linux): docs/design/scaling.md
+	$(call need,gnuplot)
+	@mkdir -p bin
+	$(GO) test -run '^$$' -bench '^BenchmarkGet$$' ./store/postgres > bin/replication.txt
+	$(GO) test -run '^$$' -bench '^BenchmarkReplication$$' -benchtime 2s ./internal/record \
+		-replication.nodes 3,8,20,64 -replication.idle 3s >> bin/replication.txt
+	cat bin/replication.txt
+	gnuplot -e 'chart = "$(CHARTS)/replication.svg"' internal/record/replication.gnuplot
 
 .PHONY: sizes
 sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/reference/sizing.md

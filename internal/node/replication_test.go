@@ -96,7 +96,7 @@ func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 	t.Parallel()
 	inReplicatingRig(t, 3, func(c *Config) { c.Redis, c.Near.MaxBytes = "127.0.0.1:0", 16<<20 }, func(r *rig) {
 		const keys = 250 // written once per second
-		writer, reader := r.nodes[0], r.nodes[1].running()
+		writer, readers := r.nodes[0], r.nodes[1:]
 		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
 		// withheld returns the writes of the last second that were not replicated.
 		withheld := func(seconds int, read bool) (n uint64) {
@@ -104,8 +104,10 @@ func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 				n = writer.near().ReplicasWithheld
 				for i := range keys {
 					key := []byte(fmt.Sprint(i))
-					if read {
-						noError(r.t, second(reader.values.Get(r.t.Context(), 0, key)))
+					for _, reader := range readers {
+						if read {
+							noError(r.t, second(reader.running().values.Get(r.t.Context(), 0, key)))
+						}
 					}
 					noError(r.t, writer.running().values.Do(r.t.Context(), func(u *keyspace.Txn) error {
 						return u.Set(0, key, value)
@@ -119,7 +121,7 @@ func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 			r.t.Errorf("%d of %d writes that no peer reads were withheld, want nearly all", got, keys)
 		}
 		if got := withheld(15, true); got != 0 {
-			r.t.Errorf("%d of %d writes that a peer reads were withheld, want none", got, keys)
+			r.t.Errorf("%d of %d writes that the peers read were withheld, want none", got, keys)
 		}
 	})
 }

@@ -18,8 +18,9 @@ const (
 	// maxReplicaBytes is the size of the largest record that is replicated.
 	maxReplicaBytes = 16 << 10
 
-	// useValue is what a replica earns when a peer uses it, which saves a store read.
-	useValue = 16
+	// useValue is what a replica earns when a peer uses it, which saves a store read. That read takes the CPU time of
+	// about five deliveries, and also delays a request; see docs/design/scaling.md.
+	useValue = 8
 	// allowance is what a kind may spend per reportInterval without earning it. Light traffic is therefore always
 	// replicated, and a node notices when its peers begin to use replicas again.
 	allowance = 100
