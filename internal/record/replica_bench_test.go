@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
 	"klatch/cluster"
@@ -117,6 +118,9 @@ func (p benchPeer) receive(from proto.Sender, payload []byte, began time.Time) {
 }
 
 func startBenchCluster(b *testing.B, nodes int) *benchCluster {
+	// memberlist does not wait for its goroutines, and a probe in flight runs until its timeout.
+	earlier := goleak.IgnoreCurrent()
+	b.Cleanup(func() { testkit.Eventually(b, time.Minute, func() error { return goleak.Find(earlier) }) })
 	c := &benchCluster{applied: make(chan struct{}, 1<<16)}
 	for i := range 256 {
 		c.keys = append(c.keys, proto.NewKey(proto.DefaultTenant, proto.KindDocument, fmt.Sprintf("%032d", i)))
@@ -154,13 +158,16 @@ func startBenchCluster(b *testing.B, nodes int) *benchCluster {
 		publicKeys.Store(fmt.Sprint("n", i), node.PublicKey())
 		node.Start()
 		c.nodes = append(c.nodes, node)
-		seeds = []string{c.nodes[0].Address()}
+		seeds = append(seeds, node.Address())
+		// One at a time, because dozens of nodes that join at once would overload the process.
+		testkit.WaitFor(b, time.Minute, "all nodes in sync, with streams from the writer", c.whole)
 	}
-	testkit.WaitFor(b, time.Minute, "all nodes in sync, with streams from the writer", func() bool {
-		behind := func(n *cluster.Cluster) bool { return len(n.Members()) < nodes || !n.InSync(time.Now()) }
-		return c.nodes[0].Stats().Streams.Peers == nodes-1 && !slices.ContainsFunc(c.nodes, behind)
-	})
 	return c
+}
+
+func (c *benchCluster) whole() bool {
+	behind := func(n *cluster.Cluster) bool { return len(n.Members()) < len(c.nodes) || !n.InSync(time.Now()) }
+	return c.nodes[0].Stats().Streams.Peers == len(c.nodes)-1 && !slices.ContainsFunc(c.nodes, behind)
 }
 
 // write announces a group of writes, and returns the number of messages that each peer will apply.

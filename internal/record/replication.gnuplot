@@ -30,7 +30,7 @@ set xlabel "nodes"
 set xrange [2:66]
 set xtics (3, 8, 20, 40, 64)
 set key top right noreverse Right
-plot for [w in "5 20 50"] used(x, w / 100.0) with lines linetype 5 + (w > 5) + (w > 20) linewidth 2 \
+plot for [w in "5 20 50"] used(x, w / 100.0) with lines linetype 4 + 2 * (w > 5) + (w > 20) linewidth 2 \
 		title w . " % of requests write (model)", \
 	rows("bytes == 1024") using 1:3 linecolor "gray40" pointtype 7 pointsize 0.6 linewidth 2 title "break-even", \
 	threshold(1) with lines linecolor "black" dashtype 2 linewidth 2 title "threshold of replication=auto"
