@@ -7,8 +7,12 @@ import (
 	"klatch/internal/sys/platform"
 )
 
-// catchUpWithin is the timeout of CatchUp.
-const catchUpWithin = 5 * time.Millisecond
+const (
+	// catchUpWithin is the timeout of CatchUp.
+	catchUpWithin = 5 * time.Millisecond
+	// catchUpPause suspends CatchUp after a timeout, so that a flood of packets cannot slow down every read.
+	catchUpPause = 100 * time.Millisecond
+)
 
 // CatchUp waits until the datagrams that have reached this host are applied, for at most 5 ms. Call it before reading a
 // cache. On a busy node, an invalidation and the request that follows it are often found by the same network poll, and
@@ -17,7 +21,7 @@ const catchUpWithin = 5 * time.Millisecond
 // CatchUp costs a system call, so it does nothing unless [Cluster.Expedite] was called in the minute before now.
 func (c *Cluster) CatchUp(now time.Time) {
 	if c.transport != nil && now.UnixNano() < c.catchUpUntil.Load() {
-		c.receiver.backlog.await(c.transport.hasDatagram, catchUpWithin)
+		c.receiver.backlog.await(c.transport.hasDatagram)
 	}
 }
 
@@ -28,6 +32,7 @@ func (t *netTransport) hasDatagram() bool { return platform.Readable(t.socket.ud
 type backlog struct {
 	messages atomic.Int32
 	drained  atomic.Pointer[chan struct{}] // closed when messages next reaches zero; nil unless somebody waits
+	paused   atomic.Bool
 }
 
 func (b *backlog) add() { b.messages.Add(1) }
@@ -40,18 +45,21 @@ func (b *backlog) done() {
 	}
 }
 
-// await waits until there are no messages in the socket or the backlog, or until the timeout.
-func (b *backlog) await(inSocket func() bool, timeout time.Duration) {
+// await waits until there are no messages in the socket or the backlog, or for catchUpWithin.
+func (b *backlog) await(inSocket func() bool) {
 	empty := func() bool { return !inSocket() && b.messages.Load() == 0 } // in the order in which messages move
-	if empty() {
+	if b.paused.Load() || empty() {
 		return
 	}
-	timer := time.NewTimer(timeout)
+	timer := time.NewTimer(catchUpWithin)
 	defer timer.Stop()
 	for drained := b.next(); !empty(); drained = b.next() {
 		select {
 		case <-drained:
 		case <-timer.C:
+			if !b.paused.Swap(true) {
+				time.AfterFunc(catchUpPause, func() { b.paused.Store(false) })
+			}
 			return
 		}
 	}

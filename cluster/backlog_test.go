@@ -19,7 +19,7 @@ func TestBacklogAwaitsEveryStageOfAMessage(t *testing.T) {
 		expect := func(state string, want time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if b.await(inSocket.Load, catchUpWithin); time.Since(began) != want {
+			if b.await(inSocket.Load); time.Since(began) != want {
 				t.Errorf("%s: waited for %v, want %v", state, time.Since(began), want)
 			}
 		}
@@ -39,7 +39,10 @@ func TestBacklogAwaitsEveryStageOfAMessage(t *testing.T) {
 		expect("a message in the socket", 3*step)
 
 		b.add()
-		expect("a blocked handler", catchUpWithin)
+		expect("a flood", catchUpWithin)
+		expect("after a timeout", 0)
+		time.Sleep(catchUpPause + step)
+		expect("after the pause", catchUpWithin)
 	})
 }
 

@@ -2,6 +2,7 @@ package record
 
 import (
 	"testing"
+	"time"
 
 	"klatch/proto"
 )
@@ -31,4 +32,14 @@ func TestSupersededReportsOnlyEntriesInUse(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestGetCatchesUpBeforeItReadsTheCache(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.storeWrite(at(1, "one"))
+		f.expect("first read", f.get(Want{}), "one")
+		f.storeWrite(at(2, "two"))
+		f.engine.CatchUp = func(time.Time) { f.engine.Apply(peer, proto.Invalidate{Key: f.key, Version: 2}) }
+		f.expect("read with an invalidation in the backlog", f.get(Want{}), "two")
+	})
 }
