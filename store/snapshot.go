@@ -40,3 +40,14 @@ type Gauged interface {
 	// have not been compacted. It must be cheap.
 	Fullness(ctx context.Context) (float64, error)
 }
+
+type noSnapshotKey struct{}
+
+// WithoutSnapshot returns a context with which GetMany may read each record at a different instant, as if by Get. That
+// is cheaper on a database without multi-record reads.
+func WithoutSnapshot(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noSnapshotKey{}, true)
+}
+
+// NeedsSnapshot reports whether ctx does not derive from [WithoutSnapshot].
+func NeedsSnapshot(ctx context.Context) bool { return ctx.Value(noSnapshotKey{}) == nil }

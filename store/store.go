@@ -69,7 +69,7 @@ type Store interface {
 
 	// GetMany reads a snapshot of the records of keys, which must be distinct: it sees all changes of a transaction or
 	// none. Each record is at the index of its key. A missing record has the CAS Absent. A corrupt record has its CAS
-	// and a nil Value; Get returns the details.
+	// and a nil Value; Get returns the details. See also [WithoutSnapshot].
 	//
 	// On a database without multi-record reads, GetMany may miss a record that is created and deleted again during
 	// the call.

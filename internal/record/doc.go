@@ -48,10 +48,11 @@
 //
 // # Replicas
 //
-// After the store has acknowledged a write, the writer sends the record and its CAS to its peers. An ambiguous write is
-// never sent, not even once it is resolved. Tombstones, touches and lease writes are, because a peer with an old CAS
-// would pay for a conflict and a read. Replicas may be lost, repeated and reordered, and arrive before or after the
-// invalidation of the same write. Correctness rests on the invalidations alone.
+// After the store has acknowledged a write, the writer sends the record and its CAS to its peers. A write that the
+// store has not acknowledged is never sent, even if it is then found in the store. Touches, lease writes and the
+// tombstones of reused keys are, because a peer with an old CAS would pay for a conflict and a read. Replicas may be
+// lost, repeated and reordered, and arrive before or after the invalidation of the same write. Correctness rests on the
+// invalidations alone.
 //
 // A replica is a fill that another node has performed. It comes with a time, began, on the receiver's clock, and the
 // engine assumes only that the revision was the current one in the store at some moment after began. Its entry counts

@@ -408,6 +408,24 @@ func TestPrefetchYieldsToAFailingOrSlowStore(t *testing.T) {
 	}
 }
 
+func TestCollectGivesEachPartitionItsTurn(t *testing.T) {
+	runReplicated(t, func(t *testing.T, f *replicaFixture) {
+		f.engine.SetShare("small", 1<<20)
+		for tenant, entries := range map[string]int{"large": 100, "small": 3} {
+			for i := range entries {
+				keep(f.engine, proto.NewKey(tenant, proto.KindDocument, fmt.Sprint(i)), &Entry[*note]{Value: at(1, "")})
+			}
+		}
+		got := map[string]int{}
+		for _, key := range f.engine.collect(10, func(*slot) bool { return true }) {
+			got[key.Tenant]++
+		}
+		if got["large"] != 7 || got["small"] != 3 {
+			t.Errorf("collected %v keys by tenant, want 7 and 3", got)
+		}
+	})
+}
+
 func TestPrefetchWarmsANewNode(t *testing.T) {
 	runReplicated(t, func(t *testing.T, f *replicaFixture) {
 		f.peerWrite(at(2, "two"))()

@@ -89,19 +89,29 @@ func (e *Engine) due(now time.Time, interval time.Duration) []proto.Key {
 	})
 }
 
-// collect returns the keys of up to limit entries. It neither blocks readers nor affects eviction.
+// collect returns the keys of up to limit entries. The partitions take turns, so that a large one cannot crowd out the
+// others. It neither blocks readers nor affects eviction.
 func (e *Engine) collect(limit int, wanted func(*slot) bool) (keys []proto.Key) {
+	var queues [][]proto.Key
 	for p := range e.memory.partitions() {
+		var queue []proto.Key
 		for key, s := range p.All() {
 			if s.size > maxRevalidatedBytes || !wanted(s) {
 				continue
 			}
-			if keys = append(keys, key); len(keys) >= limit {
-				return keys
+			if queue = append(queue, key); len(queue) >= limit {
+				break
 			}
 		}
+		queues = append(queues, queue)
 	}
-	return keys
+	for i := 0; len(queues) > 0 && len(keys) < limit; i++ {
+		queues = slices.DeleteFunc(queues, func(queue []proto.Key) bool { return len(queue) <= i })
+		for _, queue := range queues {
+			keys = append(keys, queue[i])
+		}
+	}
+	return keys[:min(len(keys), limit)]
 }
 
 // Hottest returns up to 65,536 keys that are in use here or were replicated recently, for a new node to
@@ -119,7 +129,7 @@ func (e *Engine) Prefetch(ctx context.Context, keys []proto.Key) error {
 
 // revalidate is like Prefetch. If share is set, it also sends the results to the peers, which then need not read them.
 func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
-	ctx = monitor.WithLane(ctx, monitor.BackgroundLane)
+	ctx = store.WithoutSnapshot(monitor.WithLane(ctx, monitor.BackgroundLane))
 	byKind := map[proto.Kind][]proto.Key{}
 	for _, key := range keys {
 		byKind[key.Kind] = append(byKind[key.Kind], key)

@@ -35,7 +35,7 @@ func TestSupersededReportsOnlyEntriesInUse(t *testing.T) {
 }
 
 func TestGetCatchesUpBeforeItReadsTheCache(t *testing.T) {
-	run(t, func(f *fixture) {
+	runReplicated(t, func(_ *testing.T, f *replicaFixture) {
 		f.storeWrite(at(1, "one"))
 		f.expect("first read", f.get(Want{}), "one")
 		f.storeWrite(at(2, "two"))

@@ -58,7 +58,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 		if err != nil {
 			return nil, fmt.Errorf("get %d records: %w", len(keys), err)
 		}
-		if slices.Equal(revisions, before) {
+		if slices.Equal(revisions, before) || !store.NeedsSnapshot(ctx) {
 			return records, nil
 		}
 	}

@@ -59,6 +59,21 @@ func TestGetManyIsNotStarvedByWriters(t *testing.T) {
 	})
 }
 
+func TestGetManyWithoutSnapshotReadsEachRecordOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := &slowReader{Base: newBase()}
+		reader, writer := intent.New(slow), intent.New(slow.Base)
+		defer reader.Close()
+		defer writer.Close()
+		setAll(t, writer, 1, key("a"), key("b"))
+		time.Sleep(time.Minute) // the transaction cleans up in the background
+		got, err := reader.GetMany(store.WithoutSnapshot(t.Context()), []proto.Key{key("a"), key("b")})
+		if err != nil || string(got[0].Value) != "1" || string(got[1].Value) != "1" || slow.reads.Load() != 2 {
+			t.Errorf("GetMany = %v, %v after %d reads, want both values after 2", got, err, slow.reads.Load())
+		}
+	})
+}
+
 // busyBase is a base store in which another node writes before each read.
 type busyBase struct {
 	intent.Base
