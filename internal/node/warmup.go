@@ -54,9 +54,10 @@ func (n *Node) warmUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, warmUpTimeout)
 	defer cancel()
 	keys := n.hotKeysOfPeers(ctx)
-	if len(keys) == 0 || !n.awaitSync(ctx) {
+	if len(keys) == 0 {
 		return
 	}
+	n.awaitSync(ctx)
 	err := n.records.Prefetch(ctx, keys)
 	n.logger.Info("warmed up the near cache", zap.Int("keys", len(keys)), zap.Bool("complete", err == nil),
 		zap.Stringer("took", time.Since(began).Round(time.Millisecond)))
@@ -83,15 +84,15 @@ func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
 	return keys
 }
 
-// awaitSync reports whether the node soon has its tenants and is in sync. Earlier entries would be wasted: a tenant's
-// memory share discards them, and so does the staleness barrier that each peer's first message raises.
-func (n *Node) awaitSync(ctx context.Context) bool {
+// awaitSync waits briefly until the node has its tenants and is in sync. Earlier entries would be wasted: a tenant's
+// memory share discards them, and so does the staleness barrier that each peer's first message raises. If a peer is
+// unresponsive, prefetching is still worthwhile, because the engine reads the entries again when that is over.
+func (n *Node) awaitSync(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
 	defer cancel()
 	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
 		if closed(n.tenants.Loaded()) && n.publisher.InSync(n.now()) {
-			return true
+			return
 		}
 	}
-	return false
 }

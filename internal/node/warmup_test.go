@@ -67,6 +67,21 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 	}
 }
 
+func TestWarmUpToleratesAFrozenPeer(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		_, ids := s.startInUse(10)
+		s.network.Freeze(netsim.Addr(2))
+		n, _ := s.add(nil, 3)
+		s.network.Thaw(netsim.Addr(2))
+		time.Sleep(20 * time.Second)
+		for i, id := range ids {
+			if _, ok := n.records.Served(proto.NewKey(proto.DefaultTenant, proto.KindSession, id)); !ok {
+				t.Errorf("session %d is not served from memory", i)
+			}
+		}
+	})
+}
+
 // The peers still cache a session that was removed without an invalidation.
 func TestWarmUpTrustsOnlyTheStore(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
