@@ -74,12 +74,18 @@ func (h *handover) awaitStart(ctx context.Context) error {
 			h.logger.Warn("this node stops before it has reached a quorum: "+
 				"the restart of the cluster may need its disk", zap.String("dir", h.dir))
 			return nil
-		case late:
+		case late && (ctx.Err() != nil || !completesQuorum(h.peers, h.peering.Address)):
 			return h.atRisk("the store has had no quorum since the start of this node")
 		}
 		_ = clock.Sleep(ctx, handoverInterval)
 	}
 	return nil
+}
+
+// completesQuorum reports whether the active voters have a quorum together with the member at address. That member is
+// then about to serve, and the others may be relying on it already.
+func completesQuorum(peers []peer, address string) bool {
+	return hasQuorum(peers, func(p peer) bool { return isActive(p) || p.Address == address })
 }
 
 func (h *handover) run(ctx context.Context) error {

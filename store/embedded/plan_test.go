@@ -168,3 +168,21 @@ func TestDescribe(t *testing.T) {
 		t.Errorf("describe() = %q, want %q", got, want)
 	}
 }
+
+func TestStartingMemberIsAwaitedOnlyIfItCompletesAQuorum(t *testing.T) {
+	own, up, away := peer{Address: "own", Away: 1}, peer{}, peer{Away: 1}
+	for name, c := range map[string]struct {
+		peers []peer
+		want  bool
+	}{
+		"one other voter of three":  {[]peer{own, up, away}, true},
+		"no other voter":            {[]peer{own, away, away}, false},
+		"the other one is stopping": {[]peer{own, {Leaving: true}, away}, false},
+		"one other voter of five":   {[]peer{own, up, away, away, away}, false},
+		"a learner":                 {[]peer{{Address: "own", Away: 1, Learner: true}, up, away, away}, false},
+	} {
+		if got := completesQuorum(c.peers, "own"); got != c.want {
+			t.Errorf("%s: completesQuorum() = %t, want %t", name, got, c.want)
+		}
+	}
+}
