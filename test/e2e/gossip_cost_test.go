@@ -38,6 +38,9 @@ func TestGossipCost(t *testing.T) {
 			gossiping, silent := startGossip(t, "klatch"), startGossip(t, "klatch-nogossip")
 			defer gossiping.stop()
 			defer silent.stop()
+			for _, c := range []nodes{gossiping, silent} { // until the nodes conclude that their replicas are not used
+				runGossip(t, c, []string{"-t", "8", "-i", "42", "-ci", "50", "-ur", "100"})
+			}
 			for i := range *pairs {
 				if i%2 == 0 {
 					without, with = runGossip(t, silent, load.args), runGossip(t, gossiping, load.args)

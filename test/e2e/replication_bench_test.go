@@ -68,7 +68,7 @@ func startVisitedCluster(t *testing.T, kind string, size int, flags []string) vi
 	}
 	t.Cleanup(c.stop)
 	c.waitWhole()
-	if kind == "cluster" {
+	if kind == "cluster" && size == 3 { // a larger cluster has promoted its voters when its warm-up ends
 		c.waitThreeVoters()
 	}
 	return c
@@ -103,9 +103,11 @@ func compareRouting(t *testing.T, kind string, size int) {
 		{name: "replication off, sticky", cluster: off, sticky: true},
 		{name: "replication off, non-sticky", cluster: off},
 	}
-	for _, s := range all[:3] { // a node takes some 16,000 writes to conclude that its replicas are not used
-		s.load(t, "-ci", "12", "-ur", "100")
+	// Three nodes take some 50,000 writes to conclude that their replicas are not used. A load adds half as a warm-up.
+	for _, s := range []*visitorSeries{all[0], all[2]} {
+		s.load(t, "-ci", strconv.Itoa(40_000 / *visitorCount + 1), "-ur", "100")
 	}
+	all[1].load(t, "-ci", "4")
 	order := slices.Clone(all)
 	for range *visitorRounds {
 		for _, s := range order {
