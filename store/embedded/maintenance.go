@@ -93,19 +93,17 @@ func (s *Store) maintain(ctx context.Context, m *member) {
 
 // work runs once per interval. Only the leader requests compaction; etcd replicates it to all members.
 func (u *maintenance) work(ctx context.Context) error {
-	status, err := u.member.status(ctx)
-	if err != nil {
-		return err
-	}
-	leads, timeout := status.Leader == status.Header.MemberId, defragIntervals
+	server := u.member.etcd.Server // not its Status RPC, which panics once the member has applied its own removal
+	size, inUse := server.Backend().Size(), server.Backend().SizeInUse()
+	leads, timeout := server.Leader() == server.MemberID(), defragIntervals
 	if leads {
 		timeout = leaderDefragIntervals
 	}
 	if alarms := u.member.alarms(); len(alarms) > 0 {
-		return u.reclaimSpace(ctx, alarms, status, leads)
+		return u.reclaimSpace(ctx, alarms, leads)
 	}
-	u.revisions = append(u.revisions, status.Header.Revision)
-	if unused := status.DbSize - status.DbSizeInUse; unused < defragThreshold || unused < status.DbSize/2 {
+	u.revisions = append(u.revisions, server.KV().Rev())
+	if unused := size - inUse; unused < defragThreshold || unused < size/2 {
 		u.fragmented = 0
 	} else {
 		u.fragmented++
@@ -120,11 +118,12 @@ func (u *maintenance) work(ctx context.Context) error {
 		return nil
 	}
 	u.pause = max(0, u.pause-1)
-	if !u.isDue(status.DbSizeInUse) {
+	if !u.isDue(inUse) {
 		return nil
 	}
 	revision, began := u.revisions[0], time.Now()
-	if status.DbSizeInUse < quota/2 {
+	if inUse < quota/2 {
+		var err error
 		if revision, err = etcd.Removable(ctx, u.member.client, "", revision); err != nil {
 			return err
 		}
@@ -135,11 +134,8 @@ func (u *maintenance) work(ctx context.Context) error {
 	if revision < u.revisions[0] {
 		return nil // revisions retained for a backup must not count toward capacity
 	}
-	if status, err = u.member.status(ctx); err != nil {
-		return err
-	}
 	u.pause = min(maxPause, int(pauseShare*time.Since(began)/maintenanceInterval))
-	u.store.storage.compacted.Store(status.DbSizeInUse)
+	u.store.storage.compacted.Store(server.Backend().SizeInUse())
 	return nil
 }
 
@@ -184,11 +180,9 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 // First the leader compacts all old revisions. Then each member defragments, without waiting for the others, because no
 // write succeeds until all have finished. Finally the leader disarms the alarms. If the live records alone are too
 // large, that happens once enough of them have expired.
-func (u *maintenance) reclaimSpace(
-	ctx context.Context, alarms []*etcdserverpb.AlarmMember, status *clientv3.StatusResponse, leads bool,
-) error {
+func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, leads bool) error {
 	if leads {
-		if err := u.store.compact(ctx, u.member, status.Header.Revision, maintenanceInterval); err != nil {
+		if err := u.store.compact(ctx, u.member, u.member.etcd.Server.KV().Rev(), maintenanceInterval); err != nil {
 			return err
 		}
 	}
@@ -209,11 +203,6 @@ func (u *maintenance) reclaimSpace(
 		}
 	}
 	return nil
-}
-
-// status returns the member's etcd status.
-func (m *member) status(ctx context.Context) (*clientv3.StatusResponse, error) {
-	return m.client.Status(ctx, "")
 }
 
 // Measure implements store.Peered.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.uber.org/zap"
 
 	"klatch/internal/sys/secret"
@@ -53,11 +54,7 @@ func TestMaintenanceBoundsFileSize(t *testing.T) {
 		if err := u.work(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		status, err := u.member.status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		sizes = append(sizes, status.DbSize>>10)
+		sizes = append(sizes, u.member.etcd.Server.Backend().Size()>>10)
 	}
 	if now, here := s.Measure(); !here || !now.Leads || now.Voters != 1 || now.UsedBytes == 0 ||
 		now.FileBytes < now.UsedBytes {
@@ -131,5 +128,20 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	}
 	if used := s.storage.compacted.Load(); used > 3*before {
 		t.Errorf("used bytes = %d, want at most three times %d", used, before)
+	}
+}
+
+// A member keeps running for a moment after it has applied its own removal, and maintenance may run in that time.
+func TestMaintenanceSurvivesRemoval(t *testing.T) {
+	testkit.Integration(t)
+	s := openAlone(t, t.TempDir(), zap.NewNop())
+	defer s.Close()
+	m := s.member.Load()
+	members := m.etcd.Server.Cluster().(*membership.RaftCluster)
+	self := members.Member(m.etcd.Server.MemberID())
+	members.RemoveMember(self.ID, membership.ApplyBoth)
+	u := maintenance{store: s, member: m, minGrowth: minGrowth}
+	if err := m.do(func() error { return u.work(t.Context()) }); err != nil {
+		t.Errorf("maintenance of a removed member = %v, want no error", err)
 	}
 }
