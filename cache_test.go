@@ -22,7 +22,6 @@ import (
 	"klatch/internal/testkit/netsim"
 	"klatch/session"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 type price struct {
@@ -56,44 +55,8 @@ func simulatedNodes(t *testing.T, count int) []*klatch.Node {
 
 func simulatedNodesOn(t *testing.T, store string, count int) []*klatch.Node {
 	t.Helper()
-	_, all := simulatedCluster(t, store, count)
+	_, all := klatch.SimulatedCluster(t, store, count)
 	return all
-}
-
-// simulatedCluster is like simulatedNodesOn, and also returns the network. Node i has the address netsim.Addr(i+1).
-func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Network, all []*klatch.Node) {
-	t.Helper()
-	network = netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
-	t.Cleanup(func() {
-		for _, node := range all {
-			if err := node.Close(); err != nil {
-				t.Error(err)
-			}
-		}
-		network.Close()
-		time.Sleep(time.Minute) // memberlist does not wait for its goroutines
-	})
-	for i := 1; i <= count; i++ {
-		transport, err := network.Transport(netsim.Addr(i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		config := klatch.Config{Store: store, Name: fmt.Sprint("n", i), Gossip: transport.Addr().String()}
-		if i > 1 {
-			config.Join = []string{netsim.Addr(1).String()}
-		}
-		node, err := klatch.OpenOn(transport, config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, node)
-	}
-	for _, node := range all {
-		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
-			return node.Ready() && len(klatch.Members(node)) == count
-		})
-	}
-	return network, all
 }
 
 // source is a fake database behind the caches.
@@ -456,36 +419,10 @@ func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
 	})
 }
 
-// sharedStore is the driver for "shared:" URLs. All nodes use one store, each through its own fault-injecting link.
-type sharedStore struct {
-	records *memory.Store
-	dir     string
-	links   []storeLink // in the order of Open
-}
-
-var shared sharedStore
-
-func init() { store.Register("shared", func(string) (store.Connector, error) { return &shared, nil }) }
-
-func (s *sharedStore) String() string { return "shared:" }
-func (s *sharedStore) Dir() string    { return s.dir }
-
-func (s *sharedStore) Open(context.Context, store.OpenOptions) (store.Conn, error) {
-	link := storeLink{fake.NewStore(s.records)}
-	s.links = append(s.links, link)
-	return link, nil
-}
-
-// storeLink is one node's connection to the shared store, which outlives it.
-type storeLink struct{ *fake.Store }
-
-func (storeLink) Close() error { return nil }
-
 func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
 		var s source
-		cache := caches(simulatedNodesOn(t, "shared:", 2), &s, klatch.CacheOptions[string, price]{})[1]
+		cache := caches(simulatedNodesOn(t, klatch.SharedStore(t), 2), &s, klatch.CacheOptions[string, price]{})[1]
 		wantLoads := func(when string, want int64) {
 			s.loads.Store(0)
 			for range 3 {
@@ -498,7 +435,7 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 			}
 		}
 		wantLoads("with the store", 1)
-		link := shared.links[len(shared.links)-1]
+		link := klatch.LastStoreLink()
 		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		time.Sleep(cluster.MaxLag + time.Millisecond)
 		wantLoads("while only the other node can write", 3)
@@ -569,8 +506,7 @@ func TestRemovalWaitsOutAnUnreachableNode(t *testing.T) {
 		for name, prepare := range removals {
 			t.Run(fault+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
-					network, all := simulatedCluster(t, "shared:", 2)
+					network, all := klatch.SimulatedCluster(t, klatch.SharedStore(t), 2)
 					remove, served := prepare(t, all[0], all[1])
 					if !served() {
 						t.Fatal("not served before the removal")
@@ -589,8 +525,7 @@ func TestRemovalWaitsOutAnUnreachableNode(t *testing.T) {
 
 func TestInvalidateReturnsWhenItsContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
-		network, all := simulatedCluster(t, "shared:", 2)
+		network, all := klatch.SimulatedCluster(t, klatch.SharedStore(t), 2)
 		remove, _ := removals["InvalidateAll"](t, all[0], all[1])
 		network.Freeze(netsim.Addr(2))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -604,13 +539,13 @@ func TestInvalidateReturnsWhenItsContextEnds(t *testing.T) {
 // The reader starts while the writer's record has expired, so neither knows the other.
 func TestRemovalWaitsAfterTheWriterWasCountedAsDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
-		writer := open(t, klatch.Config{Store: "shared:", Name: "writer"})
-		link := shared.links[len(shared.links)-1]
+		shared := klatch.SharedStore(t)
+		writer := open(t, klatch.Config{Store: shared, Name: "writer"})
+		link := klatch.LastStoreLink()
 		time.Sleep(time.Second)
 		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		time.Sleep(20 * time.Second)
-		reader := open(t, klatch.Config{Store: "shared:", Name: "reader"})
+		reader := open(t, klatch.Config{Store: shared, Name: "reader"})
 		time.Sleep(1100 * time.Millisecond)
 		remove, served := removals["InvalidateAll"](t, writer, reader)
 		if !served() {
@@ -626,10 +561,9 @@ func TestRemovalWaitsAfterTheWriterWasCountedAsDead(t *testing.T) {
 
 func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shared = sharedStore{records: memory.New(memory.Options{}), dir: t.TempDir()}
 		var hang atomic.Bool
 		var all []*klatch.Cache[int, string]
-		for _, node := range simulatedNodesOn(t, "shared:", 3) {
+		for _, node := range simulatedNodesOn(t, klatch.SharedStore(t), 3) {
 			all = append(all, klatch.NewCache(node, "texts", func(ctx context.Context, _ int) (string, error) {
 				if hang.Swap(false) {
 					<-ctx.Done()

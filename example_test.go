@@ -6,11 +6,31 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 
 	"klatch"
 	"klatch/session"
 )
+
+// This example embeds a node and counts visits in the session, which handlers access with session.From.
+func ExampleOpen() {
+	node, err := klatch.Open(klatch.Config{Store: "memory:"})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer node.Close()
+
+	site := node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, "visit %d\n", session.From(r).Add("visits", 1))
+	})) // pass site to http.ListenAndServe
+
+	answer := httptest.NewRecorder()
+	site.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
+	fmt.Print(answer.Body)
+	// Output: visit 1
+}
 
 // This example streams server-sent events to a page whenever another of the user's devices makes a change.
 func ExampleNode_Events() {

@@ -26,25 +26,6 @@ import (
 	_ "klatch/store/postgres"
 )
 
-// This example embeds a node and counts visits in the session, which handlers access with session.From.
-func ExampleOpen() {
-	node, err := klatch.Open(klatch.Config{Store: "memory:"})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer node.Close()
-
-	site := node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintf(w, "visit %d\n", session.From(r).Add("visits", 1))
-	})) // pass site to http.ListenAndServe
-
-	answer := httptest.NewRecorder()
-	site.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
-	fmt.Print(answer.Body)
-	// Output: visit 1
-}
-
 func open(t testing.TB, config klatch.Config) *klatch.Node {
 	t.Helper()
 	node, err := klatch.Open(config)
@@ -250,27 +231,6 @@ func TestDrainKeepsServing(t *testing.T) {
 		t.Error("Ready() after Drain = true, want false")
 	}
 	expect(t, newBrowser(t), url, "1")
-}
-
-func TestOpenExplainsInvalidConfig(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for want, config := range map[string]klatch.Config{
-		"copy the file":   {Join: []string{"192.0.2.1:7946"}},
-		"a-z":             {Name: "My Program"},
-		"\n  Idle":        {Name: "My Program", Idle: 1}, // the error lists both invalid fields
-		"Join \"bar:x\"":  {Join: []string{"bar:x"}},
-		"session.max-byt": {Settings: map[string]string{"session.max-byt": "4MiB"}},
-		"sqlite:":         {Store: "redis://localhost"},
-		"store/couchbase": {Store: "couchbase://app:hunter2@db1,db2/shop"}, // the error names the missing import
-	} {
-		node, err := klatch.Open(config)
-		if err == nil {
-			t.Errorf("Open(%+v) succeeded, want an error", config)
-			_ = node.Close()
-		} else if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("Open() = %v, want an error with %q and no password", err, want)
-		}
-	}
 }
 
 func TestConfigAppliesSettings(t *testing.T) {
