@@ -144,8 +144,20 @@ func (res visitorsResult) Report() *report.Report {
 		res.PerSecond, res.Seconds, res.Errors)
 	times := r.Table("Response times", 1, "mean ms", "p50 ms", "p99 ms")
 	times.Add("operation", "all").WithTimes(res.All)
+	total := 0.0
+	for _, kind := range slices.Sorted(maps.Keys(res.StoreReads)) {
+		total += res.StoreReads[kind]
+	}
+	// -o csv prints only this table. The nodes do not count reads by operation.
+	withReads := func(perRequest any) {
+		if res.StoreReads != nil {
+			times.With("store reads per request", perRequest)
+		}
+	}
+	withReads(total)
 	for _, op := range []string{refresh, update} {
 		times.Add("operation", op).WithTimes(res.Operations[op])
+		withReads("")
 		r.Lines("Response times, ms").Percentiles(op, res.Operations[op])
 	}
 	for _, sample := range res.Samples {
@@ -154,12 +166,12 @@ func (res visitorsResult) Report() *report.Report {
 	if res.StoreReads == nil {
 		return r
 	}
-	reads, total := r.Table("Store reads", 1, "per request"), 0.0
+	reads := r.Table("Store reads", 1, "per request")
 	add := func(kind string, perRequest float64) {
 		reads.Add("record kind", kind, "per request", perRequest, "per second", perRequest*res.PerSecond)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(res.StoreReads)) {
-		if total += res.StoreReads[kind]; res.StoreReads[kind] > 0 {
+		if res.StoreReads[kind] > 0 {
 			add(kind, res.StoreReads[kind])
 		}
 	}

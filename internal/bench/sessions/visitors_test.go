@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"bytes"
+	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -103,11 +104,27 @@ func TestVisitorsCountStoreReadsAfterWarmUp(t *testing.T) {
 	}
 }
 
+func TestVisitorsCSVIncludesStoreReads(t *testing.T) {
+	f := startFakeNodes(t)
+	var stdout bytes.Buffer
+	args := strings.Fields("--visitors 6 -t 4 -ci 10 -ts 0 -ur 0 -o csv -b " + f.urls + " --metrics " + f.urls)
+	if failed, err := Main(t.Context(), "test", args, &stdout, io.Discard); err != nil || failed {
+		t.Fatalf("Main() = %t, %v, want success", failed, err)
+	}
+	rows, err := csv.NewReader(&stdout).ReadAll()
+	if err != nil || len(rows) != 4 {
+		t.Fatalf("CSV = %q, %v, want four rows", rows, err)
+	}
+	if last := len(rows[0]) - 1; rows[0][last] != "store reads per request" || rows[1][last] != "2" {
+		t.Errorf("CSV = %q, want 2 store reads per request in the last column", rows)
+	}
+}
+
 func TestVisitorsRejectMetricsWithoutStoreReads(t *testing.T) {
 	_, base := startFake(t, nil)
 	args := []string{"--visitors", "1", "-ci", "1", "-b", base, "--metrics", base}
 	failed, err := Main(t.Context(), "test", args, io.Discard, io.Discard)
 	if !failed || !strings.Contains(fmt.Sprint(err), "admin address") {
-		t.Errorf("Main() = %t, %v, want a failure that asks for the admin address", failed, err)
+		t.Errorf("Main() = %t, %v, want a failure that mentions the admin address", failed, err)
 	}
 }
