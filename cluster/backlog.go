@@ -31,7 +31,7 @@ func (t *netTransport) hasDatagram() bool { return platform.Readable(t.socket.ud
 // backlog counts the messages between the socket and the Handler.
 type backlog struct {
 	messages atomic.Int32
-	drained  atomic.Pointer[chan struct{}] // closed when messages next reaches zero; nil unless somebody waits
+	drained  atomic.Pointer[chan struct{}] // closed when messages next reaches zero; nil if there is no waiter
 	paused   atomic.Bool
 }
 

@@ -14,7 +14,7 @@ const (
 	// datagramEvery limits expedited batches to 4000 datagrams per second, about an eighth of a core. At that rate,
 	// the ring retains the batches of at least a second, which is twice repairWithin.
 	datagramEvery = 250 * time.Microsecond
-	// expediteFor is how long a node asks a peer to expedite its batches after the last call of Expedite.
+	// expediteFor is how long a request to expedite batches lasts after the last call of Expedite.
 	expediteFor = time.Minute
 	// flushWithin is the timeout of Flush. Sending blocks if the socket buffer is full.
 	flushWithin = 100 * time.Millisecond
@@ -25,7 +25,7 @@ const (
 // Flush waits until everything published so far has been handed to the network, for at most 100 ms. It does not wait
 // for the peers. Concurrent calls share a batch.
 //
-// Flush is rate limited, to 4000 datagrams per second while a peer asks for it (see [Cluster.Expedite]), and to 50
+// Flush is rate limited, to 4000 datagrams per second while a peer requests it (see [Cluster.Expedite]), and to 50
 // batches per second otherwise. Over the limit it returns at once, and the batch follows within 20 ms.
 func (c *Cluster) Flush() {
 	if sent := c.broadcaster.flush(); sent != nil {
@@ -33,7 +33,7 @@ func (c *Cluster) Flush() {
 	}
 }
 
-// Expedite asks a peer to raise its rate limit for [Cluster.Flush] for a minute. Call it whenever one of the peer's
+// Expedite raises a peer's rate limit for [Cluster.Flush] for a minute. Call it whenever one of the peer's
 // writes supersedes an entry in this node's cache. With sticky load balancing that does not happen, and the peer saves
 // the datagrams. Expedite never blocks.
 func (c *Cluster) Expedite(peer proto.Sender) {

@@ -75,7 +75,7 @@ func (s *peerStreams) lookUp(p streamPeer) bool {
 }
 
 // handshake authenticates both ends of conn, and leaves it without a deadline. end is [tls.Client] or [tls.Server]. The
-// client cannot tell yet whether the server has accepted it.
+// client does not know yet whether the server has accepted it.
 func (s *peerStreams) handshake(
 	conn net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, peer ed25519.PublicKey,
 ) (*streamConn, error) {

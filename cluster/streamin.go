@@ -18,7 +18,7 @@ type inboundStream struct {
 	done   chan struct{} // closed once it delivers no more
 }
 
-// accept takes over a connection whose greeting asks for a stream. It returns false unless the greeting is from a
+// accept takes over a connection whose greeting requests a stream. It returns false unless the greeting is from a
 // member and for this incarnation.
 func (s *peerStreams) accept(conn net.Conn, hello greeting) bool {
 	p := s.find(hello.from)

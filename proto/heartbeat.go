@@ -22,7 +22,7 @@ type Heartbeat struct {
 	// StoreDownFor is zero while the sender can read the store. Otherwise it is the time since its last successful read
 	// began. It is encoded in microseconds.
 	StoreDownFor time.Duration
-	// Expedite asks the peer not to delay its invalidations, because its recent writes have superseded entries in the
+	// Expedite requests invalidations without delay, because the peer's recent writes have superseded entries in the
 	// sender's cache.
 	Expedite bool
 }

@@ -97,7 +97,7 @@ func inVisibilityRig(t *testing.T, confirm bool, test func(r *rig)) {
 }
 
 // The response takes as long as the invalidation, so a client that has it cannot read the old value anywhere. There are
-// more writes than a burst allows, so the peers must have asked the writer to expedite them.
+// more writes than a burst allows, so the peers must have called Expedite on the writer.
 func TestInvalidationLeavesBeforeTheResponse(t *testing.T) {
 	t.Parallel()
 	inVisibilityRig(t, false, func(r *rig) {

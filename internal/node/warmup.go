@@ -15,14 +15,14 @@ import (
 )
 
 // A new node cannot use its peers' cache entries: they predate its staleness barrier, and it has missed the
-// invalidations since. So it asks only for their keys, and reads the records from the store in batches.
+// invalidations since. So it fetches only their keys, and reads the records from the store in batches.
 
 const (
 	// warmUpTimeout is the most by which warming up delays readiness.
 	warmUpTimeout = 2 * time.Second
 	// warmUpPeerTimeout limits the wait for the peers' keys, and then the wait for the node to be in sync.
 	warmUpPeerTimeout = 500 * time.Millisecond
-	// warmUpPeers is how many peers are asked. With replication, most of their keys are the same.
+	// warmUpPeers is how many peers are queried. With replication, most of their keys are the same.
 	warmUpPeers = 3
 	// maxHotKeyBytes keeps a reply within the size of a message. It holds the keys of about 15,000 sessions.
 	maxHotKeyBytes = 900 << 10

@@ -8,7 +8,7 @@ import (
 	"github.com/ncruces/go-sqlite3/vfs"
 )
 
-// vfsName is the name under which logVFS is registered. Only connections that ask for it use it.
+// vfsName is the name under which logVFS is registered. Only connections that name it use it.
 const vfsName = "klatch"
 
 func init() { vfs.Register(vfsName, logVFS{vfs.Find("os").(vfs.VFSFilename)}) }

@@ -78,7 +78,7 @@ func TestLogCombinesFrames(t *testing.T) {
 	}
 }
 
-// A commit whose frames are not all written is not applied, and does not damage the commits of other processes.
+// A commit whose frames are not all written is not applied, and does not corrupt the commits of other processes.
 func TestLogWriteFails(t *testing.T) {
 	for failAt := 1; failAt <= 3; failAt++ {
 		t.Run(strconv.Itoa(failAt), func(t *testing.T) {

@@ -23,7 +23,7 @@ var (
 	scalingRates = flag.String("scaling.rates", "0,10,100,1000", "comma-separated cluster-wide writes per second")
 	scalingTable = flag.String("scaling.table", "", "file to which TestScaling writes its table")
 	scalingShare = flag.Bool("scaling.shared", false,
-		"simulate non-sticky traffic: writers flush each invalidation, and their peers ask them to expedite it")
+		"simulate non-sticky traffic: writers flush each invalidation, and their peers call Expedite")
 )
 
 // measureFor is how long the test measures each write rate, in virtual time.
