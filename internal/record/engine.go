@@ -101,7 +101,7 @@ type anyTable interface {
 	notifyBarrier()
 	applyReplica(proto.Sender, proto.Replica, time.Time) bool
 	replicaAccount() *account
-	revalidate(ctx context.Context, keys []proto.Key, share bool) error
+	revalidate(ctx context.Context, keys []proto.Key, share bool, read *volume) error
 	drop(proto.Key)
 	dead(proto.Key, []byte) bool
 	abandonFills()

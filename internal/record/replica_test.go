@@ -408,6 +408,35 @@ func TestPrefetchYieldsToAFailingOrSlowStore(t *testing.T) {
 	}
 }
 
+func TestPrefetchBoundsTheBytesRead(t *testing.T) {
+	for _, tt := range []struct {
+		size     int
+		maxBytes uint64
+		batches  int
+	}{
+		{maxRevalidatedBytes / 2, 1 << 20, 1},
+		{maxRevalidatedBytes, 1 << 30, 2}, // oversized, once encoded
+	} {
+		run(t, func(f *fixture) {
+			notes := newNotes(Options{Store: f.store, Publisher: fake.Publisher{}, MaxBytes: tt.maxBytes})
+			defer notes.engine.Close()
+			keys := make([]proto.Key, 3*store.PortableChanges)
+			for i := range keys {
+				keys[i] = proto.NewKey("t", proto.KindDocument, fmt.Sprint(i))
+				f.key = keys[i]
+				f.storeWrite(at(1, strings.Repeat("x", tt.size)))
+			}
+			if err := notes.engine.Prefetch(f.t.Context(), keys); !errors.Is(err, errTooMuch) {
+				f.t.Errorf("Prefetch of records of %d bytes = %v, want %v", tt.size, err, errTooMuch)
+			}
+			f.expectReads(tt.batches)
+			if _, ok := notes.engine.Served(keys[0]); ok && tt.size >= maxRevalidatedBytes {
+				f.t.Error("an oversized record was cached")
+			}
+		})
+	}
+}
+
 func TestCollectGivesEachPartitionItsTurn(t *testing.T) {
 	runReplicated(t, func(t *testing.T, f *replicaFixture) {
 		f.engine.SetShare("small", 1<<20)

@@ -27,11 +27,19 @@ const (
 	maxSweepKeys = 1 << 16
 	// maxRevalidatedBytes is the size of the largest entry that is read ahead of its use.
 	maxRevalidatedBytes = 64 << 10
+	// maxOversizedBytes is how much of larger records one pass reads before it stops. Sizes are unknown until the read.
+	maxOversizedBytes = 4 << 20
 	// slowBatch is the latency at which the store counts as overloaded.
 	slowBatch = 250 * time.Millisecond
 )
 
-var errSlowBatch = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)
+var (
+	errSlowBatch = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)
+	errTooMuch   = errors.New("records too large to prefetch")
+)
+
+// volume counts the bytes that one pass of revalidation has read.
+type volume struct{ total, oversized uint64 }
 
 // Start starts the background revalidation and, if Replicate is set, the reports to peers. Close stops them.
 func (e *Engine) Start(peers cluster.Peers) {
@@ -123,6 +131,9 @@ func (e *Engine) Hottest() []proto.Key {
 
 // Prefetch reads records into the cache, in batches and at a pace that leaves the store to requests. It skips keys with
 // a fresh entry or of an unknown kind, and stops with an error if the store fails or is slow.
+//
+// The keys need not be trusted. Prefetch discards records over 64 KiB, and stops with an error after the batch in which
+// those exceed 4 MiB, or all records exceed [Options.MaxBytes].
 func (e *Engine) Prefetch(ctx context.Context, keys []proto.Key) error {
 	return e.revalidate(ctx, keys, false)
 }
@@ -130,6 +141,7 @@ func (e *Engine) Prefetch(ctx context.Context, keys []proto.Key) error {
 // revalidate is like Prefetch. If share is set, it also sends the results to the peers, which then need not read them.
 func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
 	ctx = store.WithoutSnapshot(monitor.WithLane(ctx, monitor.BackgroundLane))
+	var read volume
 	byKind := map[proto.Kind][]proto.Key{}
 	for _, key := range keys {
 		byKind[key.Kind] = append(byKind[key.Kind], key)
@@ -141,10 +153,12 @@ func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) e
 		}
 		for batch := range slices.Chunk(keys, store.PortableChanges) {
 			began := e.Now()
-			err := t.revalidate(ctx, e.withoutFresh(batch, began), share)
+			err := t.revalidate(ctx, e.withoutFresh(batch, began), share, &read)
 			took := e.Now().Sub(began)
 			if err == nil && took > slowBatch {
 				err = errSlowBatch
+			} else if err == nil && (read.total > e.MaxBytes || read.oversized > maxOversizedBytes) {
+				err = errTooMuch
 			}
 			if err != nil || clock.Sleep(ctx, took) != nil {
 				return errors.Join(err, context.Cause(ctx))
@@ -166,8 +180,9 @@ func (e *Engine) withoutFresh(keys []proto.Key, now time.Time) (stale []proto.Ke
 	return stale
 }
 
-// revalidate fills the cache with one batch of records. It leaves corrupt ones to the next request, which reports them.
-func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
+// revalidate fills the cache with one batch of records, and adds their sizes to read. It leaves oversized and corrupt
+// ones to the next request.
+func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool, read *volume) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -182,7 +197,10 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool)
 	t.engine.stats.revalidated.Add(uint64(len(keys)))
 	for i, record := range records {
 		key, f := keys[i], fills[i]
+		read.total += uint64(len(record.Value))
 		switch {
+		case len(record.Value) > maxRevalidatedBytes:
+			read.oversized += uint64(len(record.Value))
 		case record.CAS == store.Absent && t.kind.Missing == nil:
 			t.drop(key)
 		case record.CAS == store.Absent:
