@@ -50,6 +50,9 @@ type NodeMeta struct {
 	Application bool
 	// Channels are those that the node receives. Peers open a stream to it only if there are any.
 	Channels Channels
+	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces. It is
+	// empty for older releases.
+	Settings string
 }
 
 // nodeMetaFields is the number of elements that every release sends. Older ones end with Started.
@@ -77,7 +80,7 @@ func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 }
 
 func (m *NodeMeta) wire(c *codec) {
-	c.record(WireVersion, nodeMetaFields, 4)
+	c.record(WireVersion, nodeMetaFields, 5)
 	c.string(&m.Release)
 	c.string(&m.HTTP)
 	c.string(&m.Admin)
@@ -95,5 +98,8 @@ func (m *NodeMeta) wire(c *codec) {
 	}
 	if c.appended(1) {
 		c.uint((*uint64)(&m.Channels))
+	}
+	if c.appended(1) {
+		c.string(&m.Settings)
 	}
 }

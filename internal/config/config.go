@@ -165,6 +165,19 @@ const (
 	ReplicateOff                       // none; the node also receives none
 )
 
+var replicationNames = map[string]Replication{"auto": ReplicateAuto, "always": ReplicateAlways, "off": ReplicateOff}
+
+// ClusterWide returns the settings that should be the same on all nodes, as key=value pairs separated by spaces.
+func (c *Config) ClusterWide() string {
+	var replication string
+	for name, policy := range replicationNames {
+		if policy == c.Replication {
+			replication = name
+		}
+	}
+	return fmt.Sprintf("replication=%s near.confirm-writes=%t", replication, c.Near.ConfirmWrites)
+}
+
 // problemList collects the errors of a validation.
 type problemList []error
 

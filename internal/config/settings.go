@@ -317,8 +317,7 @@ func (c *Config) groups() []Group {
 				"consistency": false, "availability": true}),
 				Help: "`priority` when this node cannot reach the store but its peers may: consistency (fail with " +
 					"503) or availability (serve from memory, possibly including revoked sessions)"},
-			{Key: "replication", Default: "auto", Value: choice(&c.Replication, map[string]Replication{
-				"auto": ReplicateAuto, "always": ReplicateAlways, "off": ReplicateOff}),
+			{Key: "replication", Default: "auto", Value: choice(&c.Replication, replicationNames),
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
 			{Key: "near.confirm-writes", Default: "false", Value: yesNo(&c.Near.ConfirmWrites),

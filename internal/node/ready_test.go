@@ -79,3 +79,23 @@ func awaitState(t *testing.T, n *Node, want string) {
 		}
 	}
 }
+
+func TestDifferingSettingsAreReported(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		nodes := s.start(nil, 1, 2)
+		s.wantWhole(2*time.Second, nodes...)
+		odd, _ := s.add(func(c *Config) { withoutReplication(c); c.Near.ConfirmWrites = true }, 3)
+		time.Sleep(5 * time.Second)
+		for n, want := range map[*Node]string{
+			nodes[0]: "replication is auto here and off on n3; near.confirm-writes is false here and true on n3.",
+			odd:      "replication is off here and auto on n1; near.confirm-writes is true here and false on n1.",
+		} {
+			got := n.problems.Now()
+			if ready, _ := n.Ready(); !ready || len(got) != 1 || !strings.Contains(got[0].Text, want) {
+				t.Errorf("%s: ready = %t with problems %v, want true and %q", n.Name(), ready, got, want)
+			}
+		}
+		noError(t, odd.stop(t.Context()))
+		s.wantWhole(time.Minute, nodes...)
+	})
+}

@@ -28,6 +28,7 @@ var (
 	OtherStore      = Kind{"other-store", true}       // the other nodes use another store
 	StoreReplaced   = Kind{"store-replaced", true}    // the store is no longer the one the node started with
 	ClocksDiffer    = Kind{"clocks-differ", false}    // two clocks disagree, and either may be wrong
+	SettingsDiffer  = Kind{"settings-differ", false}  // a peer has another value for a cluster-wide setting
 	PeerUnreachable = Kind{"peer-unreachable", false} // a node uses the store but does not respond to this one
 	Unreachable     = Kind{"unreachable", true}       // peers cannot connect to this node's advertised address
 	Isolated        = Kind{"isolated", true}          // the store is unavailable here, but peers may still write
@@ -65,7 +66,7 @@ var Kinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile,
+	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile, SettingsDiffer,
 }
 
 // Problem is an active problem on a node.
