@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
 
@@ -106,11 +107,56 @@ func TestFirstContactWithoutPushPull(t *testing.T) {
 		b := network.start(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
 		introduced(t, a, b)
 		c := network.start(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
+		c.say("before c has peers")
 		introduced(t, a, b, c)
 		if got := a.barrierCount(BarrierFirstContact); got != 2 {
 			t.Errorf("a raised %d barriers for first contacts, want one for each peer", got)
 		}
 	})
+}
+
+func TestJoinRaisesBarrierOnlyIfNotificationsMayBeMissing(t *testing.T) {
+	unknown := proto.Sender{Node: "c", Incarnation: 1}
+	for name, tt := range map[string]struct {
+		before, after func(a, c *testNode) // c joins in between
+		barrier       bool
+	}{
+		"nothing published":    {},
+		"published afterwards": {after: func(_, c *testNode) { c.say("x") }},
+		"published before":     {before: func(_, c *testNode) { c.say("x") }, barrier: true},
+		"first batch dropped":  {after: func(_, c *testNode) { c.ring.skip() }, barrier: true},
+		"predecessor failed": {barrier: true, before: func(a, _ *testNode) {
+			a.receiver.enqueueMessage(proto.EncodeMessage(proto.Heartbeat{Sender: unknown}))
+		}},
+		"predecessor was a member, but sent nothing": {barrier: true, before: func(a, _ *testNode) {
+			a.members.put(&peer{node: &memberlist.Node{Addr: netsim.Addr(9).Addr().AsSlice()}, sender: unknown})
+		}},
+		"predecessor only had a record": {barrier: true, after: func(a, _ *testNode) {
+			a.Present(time.Now(), []proto.Sender{unknown}) // read before c replaced the record
+			a.Present(time.Now().Add(time.Millisecond), nil)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, network *testNetwork) {
+				a := network.start(t, "a", nil)
+				introduced(t, a, network.start(t, "b", seeds(a)))
+				c := network.create(t, "c", seeds(a))
+				if tt.before != nil {
+					tt.before(a, c)
+				}
+				c.Start()
+				time.Sleep(500 * time.Millisecond)
+				if tt.after != nil {
+					tt.after(a, c)
+				}
+				time.Sleep(2 * time.Second)
+				if got := a.allBarriers()[1:]; len(got) > 0 != tt.barrier || len(c.allBarriers()) == 0 {
+					t.Errorf("a raised barriers %v, want any: %t; c raised %v, want its first",
+						got, tt.barrier, c.allBarriers())
+				}
+			})
+		})
+	}
 }
 
 func TestSetStatePropagates(t *testing.T) {

@@ -78,7 +78,9 @@ func (r *receiver) compareRecords(seen records) {
 	r.health.present(seen, func(o proto.Sender) bool {
 		// Ignore the record of a node that left after the read began: a node deletes its record before sending
 		// proto.Leave. If a read that began after proto.Leave still finds the record, the node is alive.
-		return o.Node == r.self.Node || r.senders.leftSince(o, seen.at) || r.members.named(o.Node) != nil
+		// Also ignore that of a replaced incarnation, unless it has sent no message: then no barrier has covered it.
+		return o.Node == r.self.Node || r.senders.leftSince(o, seen.at) ||
+			r.members.named(o.Node) != nil && r.senders.knows(o)
 	})
 }
 

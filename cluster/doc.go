@@ -21,7 +21,7 @@
 //
 // The caller has three duties:
 //
-//  1. Call [Cluster.Publish] only after the store has committed the write.
+//  1. Call [Cluster.Publish] only after the store has committed the write, also for writes that preceded [New].
 //  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
 //     older cache entries before their next use.
 //  3. Check [Cluster.InSync] before serving from the cache.
@@ -67,7 +67,8 @@
 // # The staleness barrier
 //
 // A receiver that may have missed notifications for good raises the staleness barrier. This happens on first contact
-// with a sender, when a gap is not repaired within 500 ms, when the inbox overflows, and when a member fails.
+// with a sender, when a gap is not repaired within 500 ms, when the inbox overflows, and when a member fails. A new
+// node that has published nothing yet raises none on the established ones, so their caches stay warm.
 //
 // One barrier covers everything that is missing at that moment, from all senders. A notification is published only
 // after its write has committed, so any store read that begins after the barrier sees the write.

@@ -250,6 +250,21 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	return first
 }
 
+// replacedBy returns the incarnations that onHeartbeat will mark as replaced at the next heartbeat from peer.
+func (h *peerHealth) replacedBy(peer proto.Sender) (others []proto.Sender) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if link := h.known[peer]; link == nil || link.lastSent != 0 {
+		return nil
+	}
+	for other := range h.known {
+		if other.Node == peer.Node && other != peer {
+			others = append(others, other)
+		}
+	}
+	return others
+}
+
 // replaceOthers handles a peer's first heartbeat by marking the node's other incarnations as replaced. If one is still
 // alive, its next reply clears the mark. The caller holds the lock.
 func (h *peerHealth) replaceOthers(peer proto.Sender, at time.Time) {

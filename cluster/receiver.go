@@ -40,6 +40,7 @@ type receiver struct {
 	backlog backlog
 	dropped atomic.Bool // the inbox overflowed; run calls recoverDropped
 	clashes map[proto.Sender]clash
+	raised  bool // the staleness barrier has been raised at least once
 }
 
 // arrival is an entry of the inbox. Exactly one of message, gone, silent, records and missed is set.
@@ -183,6 +184,7 @@ func (r *receiver) repairGaps(now time.Time) {
 // raiseBarrier raises the staleness barrier, which covers all batches currently missing.
 func (r *receiver) raiseBarrier(reason string) {
 	r.handler.RaiseBarrier(reason)
+	r.raised = true
 	gaps := 0
 	// On first contact, keep repairing gaps: the missing batches may hold events that clients are waiting for.
 	if reason != BarrierFirstContact {
@@ -202,11 +204,18 @@ func (r *receiver) barrierIfNew(first bool) {
 	}
 }
 
-// setHighWater records a sender's last batch number. During a store outage, a staleness barrier disables the cache
-// until the outage ends, so none is raised for a new node that has published nothing and replaces no failed
-// incarnation.
+// setHighWater records a sender's last batch number.
+//
+// A new sender that has used no number needs no staleness barrier. Every notification takes a number, even a dropped
+// one, and all of them are tracked from here on, so a loss shows as a gap. There are two exceptions:
+//   - The sender replaces an incarnation that failed, whose last notifications nothing else accounts for.
+//   - This node has raised no barrier yet, from which the Handler learns that it has peers. That does not apply during
+//     a store outage, when a barrier disables the cache until the outage ends.
 func (r *receiver) setHighWater(from proto.Sender, last uint64, at time.Time) {
-	if r.senders.setHighWater(from, last, at) && (last > 0 || !r.health.inOutage() || r.senders.replacesFailed(from)) {
+	if !r.senders.setHighWater(from, last, at) {
+		return
+	}
+	if last > 0 || r.senders.replacesFailed(from) || !r.raised && !r.health.inOutage() {
 		r.raiseBarrier(BarrierFirstContact)
 	}
 }
@@ -223,6 +232,9 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	r.setHighWater(m.Sender, m.Last, at)
 	if m.To != r.self.Incarnation {
 		return
+	}
+	for _, predecessor := range r.health.replacedBy(m.Sender) {
+		r.barrierIfNew(!r.senders.knows(predecessor)) // setHighWater covers those that have sent a message
 	}
 	if first := r.health.onHeartbeat(m, at); first {
 		r.members.claimName(m.Sender)

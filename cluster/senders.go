@@ -60,13 +60,18 @@ func (o *senders) is(of proto.Sender, condition func(*sender) bool) bool {
 	return ok && condition(state)
 }
 
+// knows reports whether any message has arrived from a sender.
+func (o *senders) knows(from proto.Sender) bool {
+	return o.is(from, func(*sender) bool { return true })
+}
+
 // has reports whether a batch has already been received.
 func (o *senders) has(from proto.Sender, seq uint64) bool {
 	return o.is(from, func(state *sender) bool { return state.numbers.has(seq) })
 }
 
 // batch records a received batch. If first is true, this is the sender's first message, and the caller must raise the
-// staleness barrier.
+// staleness barrier unless no notification can have been missed.
 func (o *senders) batch(from proto.Sender, seq uint64, at time.Time) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

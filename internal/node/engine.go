@@ -205,7 +205,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.registerHandlers()
 	e.joined.Store(true)
 	if gossip {
-		e.publisher.cluster.Store(e.cluster)
+		e.publisher.attach(e.cluster)
 	}
 	e.cluster.Start()
 	e.records.Start(e.publisher)

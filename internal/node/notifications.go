@@ -21,6 +21,9 @@ type publisher struct {
 	cluster atomic.Pointer[cluster.Cluster]
 	ended   sync.Map // incarnations for which Gone has returned true
 
+	mu    sync.Mutex           // guards early
+	early []proto.Notification // published during startup, before attach
+
 	sameStore func(time.Time) bool // see engine
 }
 
@@ -36,9 +39,33 @@ func (p *publisher) Publish(items ...proto.Notification) {
 }
 
 func (p *publisher) send(item proto.Notification) {
-	if c := p.cluster.Load(); c != nil {
+	if c := p.clusterOrHold(item); c != nil {
 		c.Publish(item)
 	}
+}
+
+// clusterOrHold returns the cluster. If there is none yet, it keeps items for attach and returns nil. They must not be
+// dropped, because peers raise no staleness barrier for a node that has published nothing.
+func (p *publisher) clusterOrHold(items ...proto.Notification) *cluster.Cluster {
+	if c := p.cluster.Load(); c != nil || !gossip {
+		return c
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.cluster.Load()
+	if c == nil {
+		p.early = append(p.early, items...)
+	}
+	return c
+}
+
+// attach connects the publisher to the cluster, and publishes what was held back.
+func (p *publisher) attach(c *cluster.Cluster) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.Publish(p.early...)
+	p.early = nil
+	p.cluster.Store(c)
 }
 
 // Flush implements record.Publisher.
@@ -64,7 +91,6 @@ func (p *publisher) catchUp(now time.Time) {
 
 // Confirm implements record.Publisher.
 func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
-	c := p.cluster.Load()
 	confirmed := make([]proto.Notification, 0, len(items))
 	for _, item := range items {
 		if event, ok := item.(proto.Event); ok {
@@ -73,10 +99,10 @@ func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (u
 		}
 		confirmed = append(confirmed, item)
 	}
-	if c == nil {
-		return nil
+	if c := p.clusterOrHold(confirmed...); c != nil {
+		return c.Confirm(ctx, confirmed...)
 	}
-	return c.Confirm(ctx, confirmed...)
+	return nil
 }
 
 // InSync reports whether cache entries may be served without revalidation.

@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/document"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
@@ -62,6 +63,46 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 			t.Logf("ready after %s with %d records prefetched, then %d misses", took, before.Revalidated, misses)
 			if misses != tt.misses {
 				t.Errorf("%d of %d requests read the store, want %d", misses, len(ids), tt.misses)
+			}
+		})
+	}
+}
+
+func TestJoinLeavesThePeersWarm(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		nodes, ids := s.startInUse(*warmSessions)
+		before := []record.Stats{nodes[0].records.Stats(), nodes[1].records.Stats()}
+		s.add(nil, 3)
+		time.Sleep(2 * time.Second)
+		for i, n := range nodes {
+			for _, id := range ids {
+				noError(t, second(n.sessions.Load(t.Context(), id, session.LoadOptions{Passive: true})))
+			}
+			got := n.records.Stats()
+			barriers, reread := got.Barriers-before[i].Barriers, got.Revalidated-before[i].Revalidated
+			if barriers > 0 || reread > 0 {
+				t.Errorf("n%d raised %d barriers and reread %d records, want none", i+1, barriers, reread)
+			}
+		}
+	})
+}
+
+// A write during startup precedes the node's cluster. Its peers must still learn that they have missed something.
+func TestPublisherAccountsForWritesBeforeTheCluster(t *testing.T) {
+	item := proto.Invalidate{Key: proto.NewKey("t", proto.KindDocument, "k"), Version: 1}
+	for name, publish := range map[string]func(*publisher){
+		"Publish": func(p *publisher) { p.Publish(item) },
+		"Confirm": func(p *publisher) { p.Confirm(t.Context(), item) },
+	} {
+		onSite(t, func(t *testing.T, s *site) {
+			nodes, _ := s.startInUse(1)
+			var p publisher
+			publish(&p)
+			received := nodes[1].cluster.Stats().ItemsReceived
+			p.attach(nodes[0].cluster)
+			time.Sleep(time.Second)
+			if got := nodes[1].cluster.Stats().ItemsReceived - received; got != 1 {
+				t.Errorf("%s: the peer received %d notifications, want 1", name, got)
 			}
 		})
 	}

@@ -66,8 +66,8 @@
 //   - advances a horizon to the present, if it has no version to compare: a deletion, a missing record, a failed write.
 //
 // A key that displaces another's mark advances the horizon of that place to when the other was last seen. A barrier,
-// which includes the first contact with a peer, a reset and the creation or removal of a tenant's share advance a
-// horizon for all keys. There are no marks, and no replica is accepted, before the first barrier.
+// which includes the node's first contact with a peer, a reset and the creation or removal of a tenant's share
+// advance a horizon for all keys. There are no marks, and no replica is accepted, before the first barrier.
 //
 // A replica is accepted only if began is after both horizons, and its version is not below its key's mark. Suppose that
 // this node has seen a later revision or a deletion, at time s. It was committed before s, and after the moment when

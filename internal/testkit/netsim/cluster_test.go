@@ -253,8 +253,8 @@ func TestRepairContinuesDuringJoin(t *testing.T) {
 			}
 		}
 		barriers := b.Stats().Barriers
-		if barriers[cluster.BarrierFirstContact] != 2 || barriers[cluster.BarrierGap] != 0 {
-			t.Errorf("barriers = %v, want two for first contact and none for a gap", barriers)
+		if barriers[cluster.BarrierFirstContact] != 1 || barriers[cluster.BarrierGap] != 0 {
+			t.Errorf("barriers = %v, want one for the first contact, and none for the join or a gap", barriers)
 		}
 	})
 }
