@@ -73,5 +73,8 @@ func (s *Store) collect(now time.Time) {
 // remove deletes e from the map and the heap. The caller holds mu.
 func (s *Store) remove(e *entry) {
 	s.expiries.drop(e)
-	delete(s.records, e.key)
+	entries := s.records[groupOf(e.key)]
+	if delete(entries, e.key.ID); len(entries) == 0 {
+		delete(s.records, groupOf(e.key))
+	}
 }

@@ -31,12 +31,20 @@ type Options struct {
 type Store struct {
 	now func() time.Time
 
-	mu       sync.RWMutex // guards the rest
-	records  map[proto.Key]*entry
+	mu       sync.RWMutex                // guards the rest
+	records  map[group]map[string]*entry // by ID; has no empty groups
 	expiries expiries
 	last     store.CAS // last CAS issued; shared by all keys so that none is reused
 	closed   bool
 }
+
+// group identifies one tenant's records of one kind. Listing or counting them does not visit any others.
+type group struct {
+	tenant string
+	kind   proto.Kind
+}
+
+func groupOf(key proto.Key) group { return group{key.Tenant, key.Kind} }
 
 // entry is one record. Writes replace the value slice and never mutate it, so readers can use it without the lock.
 type entry struct {
@@ -54,7 +62,7 @@ func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	return &Store{now: opts.Now, records: map[proto.Key]*entry{}}
+	return &Store{now: opts.Now, records: map[group]map[string]*entry{}}
 }
 
 // Close drops all records. Later operations fail with store.ErrUnavailable.
@@ -130,12 +138,17 @@ func (s *Store) cas(key proto.Key) store.CAS {
 
 // write replaces the record of key, or creates it. The caller holds mu.
 func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.Time) store.CAS {
-	e := s.records[key] // it may have expired
+	e := s.stored(key)
 	if e == nil {
 		// Clone the key's strings, which might otherwise pin a much larger buffer.
 		key := proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}
 		e = &entry{key: key, index: notQueued}
-		s.records[e.key] = e
+		entries := s.records[groupOf(key)]
+		if entries == nil {
+			entries = map[string]*entry{}
+			s.records[groupOf(key)] = entries
+		}
+		entries[key.ID] = e
 	}
 	s.last++
 	e.value, e.cas, e.expires = slices.Clone(value), s.last, time.Time{}
@@ -218,11 +231,15 @@ func (s *Store) each(ctx context.Context, prefix proto.Key, visit func(*entry)) 
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
-	now := s.now()
-	for key, e := range s.records {
-		matches := key.Tenant == prefix.Tenant && key.Kind == prefix.Kind && strings.HasPrefix(key.ID, prefix.ID)
-		if (matches || prefix == proto.Key{}) && e.live(now) {
-			visit(e)
+	now, groups := s.now(), s.records
+	if prefix != (proto.Key{}) {
+		groups = map[group]map[string]*entry{groupOf(prefix): s.records[groupOf(prefix)]}
+	}
+	for _, entries := range groups {
+		for id, e := range entries {
+			if strings.HasPrefix(id, prefix.ID) && e.live(now) {
+				visit(e)
+			}
 		}
 	}
 	return nil
@@ -252,9 +269,12 @@ func (s *Store) writable(ctx context.Context) error {
 	return nil
 }
 
+// stored returns the entry of key, which may have expired, or nil. The caller holds mu.
+func (s *Store) stored(key proto.Key) *entry { return s.records[groupOf(key)][key.ID] }
+
 // find returns the live entry of key or nil. The caller holds mu.
 func (s *Store) find(key proto.Key) *entry {
-	if e := s.records[key]; e != nil && e.live(s.now()) {
+	if e := s.stored(key); e != nil && e.live(s.now()) {
 		return e
 	}
 	return nil

@@ -2,6 +2,7 @@ package memory_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync/atomic"
@@ -10,6 +11,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -86,6 +89,30 @@ func TestExpiredRecordsAreCollectedByWrites(t *testing.T) {
 		t.Errorf("the heap grew from %d to %d bytes although all large records have expired", before, after)
 	}
 	runtime.KeepAlive(s)
+}
+
+// A node counts and lists the records of each tenant in turn, which must not take quadratic time.
+func TestListingSkipsOtherTenants(t *testing.T) {
+	prepare := func(t *testing.T, s *fake.Store, n int) func() {
+		for i := range n {
+			key := proto.NewKey(fmt.Sprint("t", i), proto.KindSession, "id")
+			if _, err := s.Put(t.Context(), key, nil, store.PutOptions{TTL: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return func() {
+			prefix := proto.Key{Tenant: "t0", Kind: proto.KindSession}
+			for range 100 {
+				listed := 0
+				err := s.List(t.Context(), prefix, func(proto.Key, store.Record) error { listed++; return nil })
+				counted, countErr := s.Count(t.Context(), prefix)
+				if err := errors.Join(err, countErr); err != nil || listed != 1 || counted != 1 {
+					t.Fatalf("listed %d and counted %d records, %v; want 1 and 1", listed, counted, err)
+				}
+			}
+		}
+	}
+	growth.Check(t, growth.Case{Name: "tenants", N: 500, Want: growth.Constant, Prepare: prepare})
 }
 
 func ExampleNew() {

@@ -30,7 +30,7 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 		case store.Put:
 			written[i] = s.write(c.Key, c.Value, c.TTL, now)
 		case store.Delete:
-			if e := s.records[c.Key]; e != nil {
+			if e := s.stored(c.Key); e != nil {
 				s.remove(e)
 			}
 		}
