@@ -3,42 +3,83 @@ package tenant
 import (
 	"hash/maphash"
 	"iter"
-	"maps"
 )
 
-// index is a copy-on-write map split into 256 parts. Copies share their parts, and a write clones only the part it
+// index is a copy-on-write map split into 256 parts. Copies share their parts, and a write rebuilds only the part it
 // touches, so it stays cheap with many thousands of entries and is invisible to readers of other copies.
+//
+// Each part is a hash table with linear probing, at most half full. With many tenants, a lookup finds nothing in the
+// CPU cache. It then waits for one slot, where a Go map takes five dependent loads to reach it.
 type index[V any] struct {
 	seed  maphash.Seed
-	parts [256]map[string]V
+	parts [indexParts][]slot[V]
+}
+
+const indexParts = 256
+
+// slot is an entry of an index, or empty if its hash is 0.
+type slot[V any] struct {
+	hash  uint64
+	key   string
+	value V
 }
 
 func newIndex[V any]() index[V] { return index[V]{seed: maphash.MakeSeed()} }
 
-func (x *index[V]) get(key string) V { return x.parts[x.part(key)][key] }
+// hash returns the hash of key, which is never 0.
+func (x *index[V]) hash(key string) uint64 { return maphash.String(x.seed, key) | 1<<63 }
+
+// probe returns the slot of part that holds key, or else the empty slot where it belongs.
+func probe[V any](part []slot[V], hash uint64, key string) *slot[V] {
+	for i := hash / indexParts; ; i++ {
+		if s := &part[i%uint64(len(part))]; s.hash == 0 || s.hash == hash && s.key == key {
+			return s
+		}
+	}
+}
+
+// get returns the value of key, or the zero value.
+func (x *index[V]) get(key string) (value V) {
+	hash := x.hash(key)
+	if part := x.parts[hash%indexParts]; part != nil {
+		return probe(part, hash, key).value
+	}
+	return value
+}
 
 func (x *index[V]) set(key string, value V) {
-	i := x.part(key)
-	part := maps.Clone(x.parts[i])
-	if part == nil {
-		part = map[string]V{}
+	hash := x.hash(key)
+	*probe(x.rebuild(hash, key), hash, key) = slot[V]{hash, key, value}
+}
+
+func (x *index[V]) remove(key string) { x.rebuild(x.hash(key), key) }
+
+// rebuild replaces the part of key with a copy that lacks key but has room for it, and returns the copy.
+func (x *index[V]) rebuild(hash uint64, key string) []slot[V] {
+	old := x.parts[hash%indexParts]
+	part := make([]slot[V], 2*(used(old)+1))
+	for _, s := range old {
+		if s.hash != 0 && (s.hash != hash || s.key != key) {
+			*probe(part, s.hash, s.key) = s
+		}
 	}
-	part[key] = value
-	x.parts[i] = part
+	x.parts[hash%indexParts] = part
+	return part
 }
 
-func (x *index[V]) remove(key string) {
-	i := x.part(key)
-	part := maps.Clone(x.parts[i])
-	delete(part, key)
-	x.parts[i] = part
+// used returns the number of entries in part.
+func used[V any](part []slot[V]) (n int) {
+	for _, s := range part {
+		if s.hash != 0 {
+			n++
+		}
+	}
+	return n
 }
-
-func (x *index[V]) part(key string) uint8 { return uint8(maphash.String(x.seed, key)) }
 
 func (x *index[V]) len() (n int) {
-	for _, part := range x.parts {
-		n += len(part)
+	for _, part := range &x.parts {
+		n += used(part)
 	}
 	return n
 }
@@ -47,8 +88,8 @@ func (x *index[V]) len() (n int) {
 func (x *index[V]) all() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, part := range x.parts {
-			for key, value := range part {
-				if !yield(key, value) {
+			for _, s := range part {
+				if s.hash != 0 && !yield(s.key, s.value) {
 					return
 				}
 			}

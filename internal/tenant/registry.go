@@ -187,7 +187,12 @@ func (r *Registry[T]) Apply(notification proto.Notification) {
 
 // Removal returns nil if the tenant may be served. If a peer has announced its removal, it returns a channel that is
 // closed once the log has been reread; wait on it, then look up the tenant again.
-func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} { return r.removals.wait(site.Name) }
+func (r *Registry[T]) Removal(site *Site[T]) <-chan struct{} {
+	if !r.removals.pending.Load() { // checked first, because site.Name is rarely in the CPU cache
+		return nil
+	}
+	return r.removals.wait(site.Name)
+}
 
 // RaiseBarrier schedules a refresh. Call it when notifications may have been missed.
 func (r *Registry[T]) RaiseBarrier() { r.refreshSoon() }

@@ -42,9 +42,6 @@ func (d *removals) add(name string, known bool) {
 // wait returns nil if the tenant has no pending removal, or else a channel that is closed once a read of the log has
 // settled it.
 func (d *removals) wait(name string) <-chan struct{} {
-	if !d.pending.Load() {
-		return nil
-	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if read, ok := d.names[name]; ok {
