@@ -41,5 +41,5 @@ func medians(phases []Spread) Spread {
 	for _, p := range phases {
 		p50, p99, longest = append(p50, p.P50), append(p99, p.P99), append(longest, p.Max)
 	}
-	return Spread{decile(5, p50), decile(5, p99), decile(5, longest)}
+	return Spread{median(p50), median(p99), median(longest)}
 }

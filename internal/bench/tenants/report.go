@@ -32,6 +32,11 @@ type Cell struct {
 	Baseline     float64 `json:"baseline_rps"` // without tenants
 	Cost         float64 `json:"cpu_us"`       // CPU time per request
 	BaselineCost float64 `json:"baseline_cpu_us"`
+
+	// Ratio is the throughput relative to the baseline in the same round, with its 95 % confidence interval.
+	Ratio     float64 `json:"ratio"`
+	RatioLow  float64 `json:"ratio_low"`
+	RatioHigh float64 `json:"ratio_high"`
 }
 
 // Spread summarizes latencies, in ms.
@@ -52,10 +57,11 @@ func (res Result) Report() *report.Report {
 	grid := r.Table("Requests", 3, "requests/s", "p99 ms")
 	loss := 0.0
 	for _, c := range res.Cells {
-		difference := 100 * (c.Rate/c.Baseline - 1)
+		difference := 100 * (c.Ratio - 1)
 		loss = max(loss, -difference)
 		grid.Add("threads", c.Threads, "handlers", c.Handlers, "tenants", c.Tenants,
 			"requests/s", c.Rate, "without tenants", c.Baseline, "difference %", difference,
+			"± %", 100*max(c.RatioHigh-c.Ratio, c.Ratio-c.RatioLow),
 			"p50 ms", c.P50, "p99 ms", c.P99, "CPU µs", c.Cost, "without tenants", c.BaselineCost)
 		label := fmt.Sprintf("%d threads, %d handlers", c.Threads, c.Handlers)
 		series := fmt.Sprint(c.Tenants, " tenants")

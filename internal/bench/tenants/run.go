@@ -42,8 +42,8 @@ func (o *Options) Measure(runner *bench.Runner, result *Result) {
 	r.Scope(r.neighbor)
 }
 
-// decile returns the nth decile of values, which it sorts.
-func decile(n int, values []float64) float64 {
-	slices.Sort(values)
-	return values[len(values)*n/10]
+// median returns the median of values, which must not be empty.
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }

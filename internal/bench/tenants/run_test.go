@@ -2,6 +2,8 @@ package tenants
 
 import (
 	"encoding/json"
+	"math"
+	"math/rand/v2"
 	"testing"
 
 	"klatch/internal/bench"
@@ -30,6 +32,7 @@ func TestRunJSONFields(t *testing.T) {
 	}
 	for _, field := range []string{
 		"tenants", "handlers", "threads", "rps", "p50_ms", "p99_ms", "baseline_rps", "cpu_us",
+		"ratio", "ratio_low", "ratio_high",
 	} {
 		if _, ok := got.Cells[3][field]; !ok {
 			t.Errorf("field %s is missing from %v", field, got.Cells[3])
@@ -37,5 +40,28 @@ func TestRunJSONFields(t *testing.T) {
 	}
 	if described := result.Report(); len(described.Tables[0].Rows) != 4 {
 		t.Errorf("got %d rows, want 4", len(described.Tables[0].Rows))
+	}
+}
+
+func TestPairedRatioCoversTruthDespiteDrift(t *testing.T) {
+	const truth, trials, pairs = 0.95, 200, 500
+	random, covered := rand.New(rand.NewPCG(1, 2)), 0
+	noise := func(deviation float64) float64 { return math.Exp(deviation * random.NormFloat64()) }
+	for range trials {
+		var a, b []float64
+		for range pairs {
+			speed := noise(0.5)
+			a, b = append(a, truth*speed*noise(0.05)), append(b, speed*noise(0.05))
+		}
+		ratio, low, high := pairedRatio(a, b)
+		if low > ratio || ratio > high || high-low > 0.03 {
+			t.Fatalf("pairedRatio = %.3f in [%.3f, %.3f], want an interval of at most 0.03 around it", ratio, low, high)
+		}
+		if low <= truth && truth <= high {
+			covered++
+		}
+	}
+	if covered < trials*90/100 {
+		t.Errorf("%d of %d intervals contain the true ratio, want about 95 %%", covered, trials)
 	}
 }

@@ -85,6 +85,7 @@ func (s *site) populate(tenants, sessions int) {
 		all = append(all, tenant{Name: fmt.Sprint("t", i), Hosts: []string{hostOf(i)}})
 	}
 	s.put(all...)
+	greet := s.Middleware(pages(0))
 	for i := range sessions {
 		host, response := hostOf(i%max(tenants, 1)), httptest.NewRecorder()
 		s.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -93,6 +94,11 @@ func (s *site) populate(tenants, sessions int) {
 		cookie, err := http.ParseSetCookie(response.Header().Get("Set-Cookie"))
 		s.runner.Check(err)
 		header := http.Header{"Cookie": {"klatch=" + cookie.Value}}
+
+		// A visitor's first return writes the session. Later requests only read it.
+		again := httptest.NewRequest(http.MethodGet, "http://"+host+"/", nil)
+		again.Header = header.Clone()
+		greet.ServeHTTP(httptest.NewRecorder(), again)
 		s.visits = append(s.visits, bench.Request{Host: host, Header: header})
 	}
 }
