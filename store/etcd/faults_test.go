@@ -124,6 +124,78 @@ func TestProposerAppliesWritesOnce(t *testing.T) {
 	}
 }
 
+// TestProposerChecksEachPin sends writes with a matching pin, another pin and none at the same time, while proposals
+// and responses are dropped or delayed. Only those with the other pin must be refused.
+func TestProposerChecksEachPin(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	server := start(t)
+	s := server.openFaulty(t, 0)
+	pins := []store.Pin{{Tenant: "t", ID: "current"}, {Tenant: "t", ID: "former"}, {}}
+	_, err := s.Put(t.Context(), pins[0].Key(), []byte("current"), store.PutOptions{TTL: store.Forever})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const workers, each = 12, 15
+	var running sync.WaitGroup
+	for w := range workers {
+		running.Go(func() {
+			pin := pins[w%len(pins)]
+			var want error
+			if pin.ID == "former" {
+				want = store.ErrReplaced
+			}
+			for n := range each {
+				_, err := s.Put(store.WithPin(t.Context(), pin), key(fmt.Sprint("pinned ", w, " ", n)), nil,
+					store.PutOptions{CAS: store.Absent, TTL: time.Hour})
+				if !errors.Is(err, want) {
+					t.Errorf("Put with pin %q = %v, want %v", pin.ID, err, want)
+				}
+			}
+		})
+	}
+	running.Wait()
+	if got, want := server.count(t, "r/t/d/pinned"), workers*each*2/3; int(got) != want {
+		t.Errorf("records written = %d, want %d", got, want)
+	}
+}
+
+// TestWriterFillsBatchesWithinLimits checks that full batches of pinned writes stay within etcd's default limit on
+// operations, and that the writer survives a batch whose writes were all withdrawn.
+func TestWriterFillsBatchesWithinLimits(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	s := start(t).openFaulty(t, 20*time.Millisecond)
+	pin, forever := store.Pin{Tenant: "t", ID: "current"}, store.PutOptions{TTL: store.Forever}
+	if _, err := s.Put(t.Context(), pin.Key(), []byte(pin.ID), forever); err != nil {
+		t.Fatal(err)
+	}
+	ctx := store.WithPin(t.Context(), pin)
+	for range 3 {
+		brief, cancel := context.WithTimeout(ctx, 2*time.Millisecond)
+		_, _ = s.Put(brief, key("abandoned"), nil, forever) // the first is in flight; the others are withdrawn
+		cancel()
+	}
+	time.Sleep(100 * time.Millisecond) // let the writer find them
+	var running sync.WaitGroup
+	for i := range 400 {
+		running.Go(func() {
+			if _, err := s.Put(ctx, key(strconv.Itoa(i)), nil, store.PutOptions{TTL: time.Hour}); err != nil {
+				t.Errorf("Put = %v, want nil", err)
+			}
+		})
+	}
+	running.Wait()
+	largest := make([]store.Change, store.PortableChanges)
+	for i := range largest {
+		largest[i] = store.Change{Verb: store.Put, Key: key(fmt.Sprint("part ", i))}
+		largest[i].TTL = time.Hour
+	}
+	if _, err := s.Transact(ctx, largest); err != nil {
+		t.Errorf("Transact of %d changes = %v, want nil", len(largest), err)
+	}
+}
+
 // TestProposerToleratesSlowServer checks writes that take longer than the resend timeout.
 func TestProposerToleratesSlowServer(t *testing.T) {
 	testkit.Integration(t)

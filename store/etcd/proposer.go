@@ -80,11 +80,7 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		}
 		p.ambiguous = false
 	}
-	ops := make([]clientv3.Op, 0, len(batch)+1)
-	for _, w := range batch {
-		ops = append(ops, w.op)
-	}
-	ops = append(ops, clientv3.OpPut(p.receipt, p.value()))
+	ops := append(p.store.pinned(batch...), clientv3.OpPut(p.receipt, p.value()))
 	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout+extra)
 	defer cancel()
 	replies := make(chan reply)
@@ -200,7 +196,15 @@ func (p *proposer) outcome(w *write, i int, done result) error {
 	if done.replies == nil {
 		return p.reconstruct(w, done.revision)
 	}
-	reply := done.replies[i].GetResponseTxn()
+	replies := done.replies
+	if w.pin != (store.Pin{}) {
+		pinned := replies[0].GetResponseTxn()
+		if !pinned.Succeeded {
+			return store.ErrReplaced
+		}
+		replies = pinned.Responses
+	}
+	reply := replies[i].GetResponseTxn()
 	if reply.Succeeded {
 		return nil
 	}
@@ -213,14 +217,18 @@ func (p *proposer) outcome(w *write, i int, done result) error {
 // just before the batch.
 func (p *proposer) reconstruct(w *write, revision int64) error {
 	var lost error
-	err := w.check(func(_ int, key string) *mvccpb.KeyValue {
+	found := func(_ int, key string) *mvccpb.KeyValue {
 		before, err := p.store.get(p.store.closing, key, clientv3.WithRev(revision-1))
 		if err != nil {
 			lost = err
 			return nil
 		}
 		return first(before.Kvs)
-	})
+	}
+	err := store.ErrReplaced
+	if w.pin == (store.Pin{}) || string(found(0, p.store.recordKey(w.pin.Key())).GetValue()) == pinValue(w.pin) {
+		err = w.check(found)
+	}
 	if lost != nil {
 		return fmt.Errorf("%w: %v", store.ErrAmbiguous, lost)
 	}
@@ -247,7 +255,7 @@ func (p *proposer) deleteOnly(batch []*write, full error) {
 		err := p.store.attempt(p.store.closing, attemptTimeout, func(
 			ctx context.Context, client *clientv3.Client,
 		) (err error) {
-			done, err = client.Txn(ctx).Then(w.op).Commit()
+			done, err = client.Txn(ctx).Then(p.store.pinned(w)...).Commit()
 			return err
 		})
 		if err != nil {

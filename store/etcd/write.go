@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"slices"
@@ -19,10 +18,9 @@ type write struct {
 	batch.Request
 
 	changes []change
-	now     int64  // reference time for expiry checks
-	bytes   int    // total size of the values
-	pinKey  string // key of the store's ID; empty if the write has no pin
-	pinned  []byte // encoded store ID that the write requires
+	now     int64     // reference time for expiry checks
+	bytes   int       // total size of the values
+	pin     store.Pin // checked once per batch, not by op; see Store.pinned
 	op      clientv3.Op
 	ops     int // number of operations in op, as etcd counts them
 
@@ -48,7 +46,7 @@ type change struct {
 // newWrite builds a write from changes. If must is set, an unconditional Delete fails if the record does not exist.
 func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change) *write {
 	now := s.opts.Now()
-	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli()}
+	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli(), pin: store.PinOf(ctx)}
 	for i, c := range changes {
 		to := &w.changes[i]
 		*to = change{verb: c.Verb, cas: c.CAS, must: must && c.Verb == store.Delete}
@@ -65,22 +63,15 @@ func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change
 			w.bytes += len(to.value)
 		}
 	}
-	if pin := store.PinOf(ctx); pin != (store.Pin{}) {
-		w.pinKey, w.pinned = s.recordKey(pin.Key()), encode([]byte(pin.ID), never)
-	}
 	w.prepare()
 	return w
 }
 
 // prepare builds the etcd operation for w.
 func (w *write) prepare() {
-	conditions := make([]clientv3.Cmp, 0, 2*len(w.changes)+1)
-	changes := make([]clientv3.Op, 0, 2*len(w.changes))
-	var reads []clientv3.Op // fetch the current records if a condition fails
-	if w.pinKey != "" {
-		conditions = append(conditions, clientv3.Compare(clientv3.Value(w.pinKey), "=", string(w.pinned)))
-		reads = append(reads, clientv3.OpGet(w.pinKey))
-	}
+	conditions := make([]clientv3.Cmp, 0, 2*len(w.changes))
+	changes := make([]clientv3.Op, 0, len(w.changes)) // an Op is large, and most changes need no index entry
+	var reads []clientv3.Op                           // fetch the current records if a condition fails
 	for i := range w.changes {
 		c := &w.changes[i]
 		if c.conditional() {
@@ -101,6 +92,24 @@ func (w *write) prepare() {
 	}
 	w.op, w.ops = clientv3.OpTxn(conditions, changes, reads), max(len(conditions), len(changes))
 }
+
+// pinned returns the operations that apply a batch of writes with the same pin. It checks the pin once for all of
+// them, which is equivalent, because etcd evaluates every condition of a proposal before it applies any change.
+func (s *Store) pinned(batch ...*write) []clientv3.Op {
+	ops := make([]clientv3.Op, len(batch), len(batch)+1) // with room for the receipt
+	for i, w := range batch {
+		ops[i] = w.op
+	}
+	if len(batch) == 0 || batch[0].pin == (store.Pin{}) { // a batch is empty if all its writes were withdrawn
+		return ops
+	}
+	pin := batch[0].pin
+	holds := clientv3.Compare(clientv3.Value(s.recordKey(pin.Key())), "=", pinValue(pin))
+	return []clientv3.Op{clientv3.OpTxn([]clientv3.Cmp{holds}, ops, nil)}
+}
+
+// pinValue returns the stored form of the ID that pin requires.
+func pinValue(pin store.Pin) string { return string(encode([]byte(pin.ID), never)) }
 
 func (c *change) conditional() bool { return c.cas != store.Any || c.must }
 
@@ -153,12 +162,6 @@ func (c *change) check(found *mvccpb.KeyValue, now int64) error {
 func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 	var result error
 	n := 0
-	if w.pinKey != "" {
-		if id := found(n, w.pinKey); id == nil || !bytes.Equal(id.Value, w.pinned) {
-			return store.ErrReplaced
-		}
-		n++
-	}
 	for i := range w.changes {
 		c := &w.changes[i]
 		if !c.conditional() {

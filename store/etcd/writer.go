@@ -78,10 +78,12 @@ func (w *writer) gather() bool {
 	return w.store.closing.Err() == nil
 }
 
-// add adds a write to the batch, unless it was withdrawn. If it does not fit, it is held for the next batch.
+// add adds a write to the batch, unless it was withdrawn. If it does not fit or has another pin, it is held for the
+// next batch.
 func (w *writer) add(next *write) {
 	most := max(w.most, next.ops)
-	wait := len(w.batch) > 0 && (w.bytes+next.bytes > maxBytes || len(w.batch)+2+most > maxOps)
+	ops := len(w.batch) + 1 + most + 2 // the last two are the receipt and the transaction that checks the pin
+	wait := len(w.batch) > 0 && (w.bytes+next.bytes > maxBytes || ops > maxOps || next.pin != w.batch[0].pin)
 	if wait || slices.ContainsFunc(next.changes, func(c change) bool { return w.keys[c.key] != nil }) {
 		w.held = append(w.held, next)
 		return
