@@ -377,6 +377,10 @@ func (s *Session) All() iter.Seq2[string, Value] {
 	}
 }
 
+// AttributesOf is like [Session.All] for encoders: it does not copy the values, which must not be modified. It is not a
+// method, because those are public.
+func AttributesOf(s *Session) proto.Attributes { return s.attributes() }
+
 // attributes returns all attributes with the unsaved changes applied.
 func (s *Session) attributes() proto.Attributes {
 	s.mu.Lock()

@@ -108,6 +108,10 @@ func decodeJSON(text []byte, v any) error {
 	if !utf8.Valid(text) {
 		return errors.New("the text is not UTF-8")
 	}
+	// A Decoder would copy and scan the body of every session write twice more. It is needed only to describe an error.
+	if a, ok := v.(*attributes); ok && a.UnmarshalJSON(text) == nil {
+		return nil
+	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(v); err != nil {

@@ -17,18 +17,22 @@ import (
 // It is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
 // request time, mostly in validating the attributes.
 func sessionJSON(s *session.Session, secret session.Secret) []byte {
-	text := append(make([]byte, 0, 512), '{')
+	attributes := session.AttributesOf(s)
+	text := append(make([]byte, 0, attributes.Size()+320), '{') // usually enough for the other fields
 	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
+	date := func(name string, t time.Time) {
+		text = append(t.UTC().AppendFormat(append(appendName(text, name), '"'), time.RFC3339Nano), '"')
+	}
 	field("id", s.ID())
 	field("version", s.Version().String())
-	field("created", s.Created().UTC().Format(time.RFC3339Nano))
-	field("lastAccess", s.LastAccess().UTC().Format(time.RFC3339Nano))
+	date("created", s.Created())
+	date("lastAccess", s.LastAccess())
 	field("idle", duration(s.Idle()).String())
 	field("absolute", duration(s.Absolute()).String())
 	field("principal", s.User())
 	field("route", s.Route())
 	text = append(appendName(text, "attributes"), '{')
-	for name, v := range s.All() {
+	for name, v := range attributes.All() {
 		text = appendAttribute(appendName(text, name), v)
 	}
 	text = append(text, '}')
@@ -55,6 +59,9 @@ func appendAttribute(text []byte, v session.Value) []byte {
 	}
 	start := len(text)
 	text = append(text, v.Data...)
+	if v.Data[0] == '"' && text[len(text)-1] == '"' { // a string is already compact
+		return text
+	}
 	return text[:start+len(pretty.UglyInPlace(text[start:]))]
 }
 

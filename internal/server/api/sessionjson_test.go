@@ -12,6 +12,7 @@ import (
 func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
 	for _, text := range []string{
 		"", " 1.0e+3\n", `{"a b": [1, "\\", "\" <&> "]}`, `1,"admin":true`, `1}`, "\"\n\"", "\"\xff\"", "01", "NaN",
+		`"a b"`, `"a b" `, ` "a b"`,
 		strings.Repeat("[", maxJSONDepth+1) + strings.Repeat("]", maxJSONDepth+1),
 	} {
 		f.Add("a\"\n<{", []byte(text))
@@ -31,4 +32,21 @@ func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
 			t.Errorf("got %.200q (%v), want the value %.200q", text, err, want.Bytes())
 		}
 	})
+}
+
+func TestSessionJSONAllocatesItsBufferOnce(t *testing.T) {
+	r := newRig(t)
+	allocations := func(size int) float64 {
+		value := session.JSON([]byte(`"` + strings.Repeat("x", size) + `"`))
+		s, err := r.manager.Create(t.Context(), session.Draft{
+			Attributes: map[string]session.Value{"first": value, "second": value, "third": value},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return testing.AllocsPerRun(100, func() { sessionJSON(s, "") })
+	}
+	if got, want := allocations(4<<10), allocations(1); got > want {
+		t.Errorf("allocations with large attributes = %v, want %v as with small ones", got, want)
+	}
 }
