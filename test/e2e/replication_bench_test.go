@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/testkit"
 )
 
@@ -190,9 +192,19 @@ func disrupt(t *testing.T, c visitedCluster) {
 	report("steady state", func() {})
 
 	live = live[:2]
-	report("after a crash", func() {
+	crowd[:min(100, len(crowd))].reportWhile(t, live, "from a crash until the others are in sync", func() {
 		c.nodes[2].kill()
+		for _, n := range live { // they stay in sync for two seconds, so waitWhole alone would return at once
+			testkit.Eventually(t, maxWait, func() error {
+				if n.counter("klatch_bus_barriers_total", `reason="vanished"`) == 0 {
+					return fmt.Errorf("%s has not seen the record of the crashed node expire", n.name)
+				}
+				return nil
+			})
+		}
 		live.waitWhole()
+	})
+	report("after that", func() {
 		for _, n := range live { // the embedded store may have to elect a leader
 			testkit.Eventually(t, maxWait, func() error {
 				_, err := n.call(http.MethodPost, "/v1/sessions", `{}`)
@@ -253,6 +265,27 @@ func (c crowd) send(t *testing.T, choose func() (n *node, method string)) int {
 	}
 	running.Wait()
 	return int(served.Load())
+}
+
+// reportWhile reads the sessions on the given nodes five times a second while do runs, and logs the store reads.
+func (c crowd) reportWhile(t *testing.T, live nodes, event string, do func()) {
+	single, batched := live.sessionReads()
+	began, served := time.Now(), 0
+	func() {
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		reading.Go(func() {
+			for clock.Sleep(ctx, 200*time.Millisecond) == nil {
+				served += c.send(t, func() (*node, string) { return live[rand.N(len(live))], http.MethodGet })
+			}
+		})
+		do()
+	}()
+	singleNow, batchedNow := live.sessionReads()
+	t.Logf("%s (%.0f s): %d single and %d batched store reads for %d requests",
+		event, time.Since(began).Seconds(), singleNow-single, batchedNow-batched, served)
 }
 
 // sessionReads returns the number of sessions that the nodes have read from the store, one by one and in batches.
