@@ -19,14 +19,15 @@ type Value struct {
 
 	Name    string    // the Redis key; the record's key holds only its hash. Empty in a tombstone
 	Type    ValueType // zero for a tombstone
+	Paged   bool      // Members is the root of a tree of pages
 	Lock    bool      // created by SET NX, so possibly a lock
 	Expires time.Time // millisecond precision; zero means never. In a tombstone, when the value expired
 	// Slack is how long the value may outlive Expires, because clients can extend the deadline by that much without a
 	// write.
 	Slack time.Duration
 
-	// Members holds a string's bytes, or a hash's alternating field names and values in insertion order. It is shared
-	// by all readers and must not be modified.
+	// Members holds a string's bytes, or the alternating keys and data of a collection's items, such as a hash's field
+	// names and values. It is shared by all readers and must not be modified.
 	Members [][]byte
 
 	// Changes lists all changes to a JSON session after version ChangesAfter, oldest first.
@@ -52,9 +53,17 @@ type ValueType byte
 
 // The types of values.
 const (
-	StringValue ValueType = 's'
-	HashValue   ValueType = 'h'
+	StringValue    ValueType = 's'
+	HashValue      ValueType = 'h'
+	SetValue       ValueType = 'e'
+	SortedSetValue ValueType = 'z'
+	ListValue      ValueType = 'l'
+	// PageValue is a part of a large collection. It is not a Redis key.
+	PageValue ValueType = 'p'
 )
+
+// pagedBit encodes [Value.Paged] in the type, so that a node that does not know pages sees an unknown type.
+const pagedBit ValueType = 0x80
 
 // Clone returns a copy of v. Members is shared and must not be modified.
 func (v *Value) Clone() *Value {
@@ -92,7 +101,7 @@ func (v *Value) wire(c *codec) {
 	c.uint(&v.Writer)
 	c.writes(&v.Writes)
 	c.string(&v.Name)
-	clamped(c, &v.Type, math.MaxUint8)
+	v.wireType(c)
 	c.deadline(&v.Expires)
 	c.duration(&v.Slack)
 	c.bool(&v.Lock)
@@ -106,4 +115,15 @@ func (v *Value) wire(c *codec) {
 	c.version(&v.ChangesAfter)
 	c.version(&v.MultiKey)
 	c.newer(&v.newer)
+}
+
+func (v *Value) wireType(c *codec) {
+	t := v.Type
+	if v.Paged {
+		t |= pagedBit
+	}
+	clamped(c, &t, math.MaxUint8)
+	if base, paged := t&^pagedBit, t&pagedBit != 0; base != v.Type || paged != v.Paged { // only when decoding
+		v.Type, v.Paged = base, paged
+	}
 }
