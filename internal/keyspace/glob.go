@@ -68,3 +68,17 @@ func globSet(pattern []byte, at int, c byte) (matched bool, next int) {
 	}
 	return matched != not, at + 1
 }
+
+// literalPrefix returns what all texts that match pattern start with, and whether the pattern matches nothing else.
+func literalPrefix(pattern []byte) (prefix []byte, whole bool) {
+	for at := 0; at < len(pattern); at++ {
+		switch pattern[at] {
+		case '*', '?', '[':
+			return prefix, false
+		case '\\':
+			at = min(at+1, len(pattern)-1)
+		}
+		prefix = append(prefix, pattern[at])
+	}
+	return prefix, true
+}

@@ -44,7 +44,7 @@ type Manager struct {
 	records  *record.Engine
 	table    *record.Table[*revision]
 	watchers *watchers
-	lists    *lists
+	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
 	sweeps   *sweeps
 
@@ -67,8 +67,8 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims,
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
-		lists:    &lists{all: map[listKey]*list{}, slot: make(chan struct{}, 1)},
-		sweeps:   &sweeps{next: map[listKey]store.Store{}},
+		listings: make(chan struct{}, maxListings),
+		sweeps:   &sweeps{next: map[sweepKey]store.Store{}},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())

@@ -26,6 +26,9 @@ func recordID(dst []byte, database int, name []byte) []byte {
 	return base64.RawURLEncoding.AppendEncode(dst, sum[:hashBytes])
 }
 
+// databasePrefix returns what the record IDs of a database start with.
+func databasePrefix(database int) string { return strconv.Itoa(database) + "/" }
+
 // Prefix returns the part of a name that is safe to show in logs and listings: everything through the first colon that
 // follows another character. It is empty if there is no such colon, or the prefix is too long or unprintable.
 func Prefix(name []byte) []byte {

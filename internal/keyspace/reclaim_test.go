@@ -101,11 +101,15 @@ type countedList struct {
 	listed int
 }
 
-func (c *countedList) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return store.List(ctx, c.Store, prefix, func(key proto.Key, r store.Record) error {
+func (c *countedList) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return store.ListRange(ctx, c.Store, r, func(key proto.Key, r store.Record) error {
 		c.listed++
 		return visit(key, r)
 	})
+}
+
+func (c *countedList) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	return store.Count(ctx, c.Store, prefix)
 }
 
 // One pass must free all that is needed, however few of the keys it can hold in memory.

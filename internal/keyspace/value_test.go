@@ -334,26 +334,11 @@ func TestSmallTTLExtensionsAreCoalesced(t *testing.T) {
 
 func TestFlushEmptiesDatabaseOnAllNodes(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		names := func(node int) (all []string) {
-			t.Helper()
-			for after := uint64(0); ; {
-				listing, err := n.all[node].List(t.Context(), 0, after)
-				if err != nil {
-					t.Fatal(err)
-				}
-				page := slices.Collect(listing.All)
-				if len(page) == 0 {
-					slices.Sort(all)
-					return all
-				}
-				all, after = append(all, page[0].Name), page[0].Position // continue the scan on another node
-				node = (node + 1) % 3
-			}
-		}
+		names := func(node int) []string { return n.scan(node, Query{Count: 1}, nil) }
 		n.set(0, "a", text("1"))
 		n.set(1, "b", text("2"))
 		if got := names(2); !slices.Equal(got, []string{"a", "b"}) {
-			t.Errorf("List() = %v, want [a b]", got)
+			t.Errorf("Scan() = %v, want [a b]", got)
 		}
 		if err := n.all[2].Flush(t.Context(), 0); err != nil {
 			t.Fatal(err)
@@ -363,12 +348,11 @@ func TestFlushEmptiesDatabaseOnAllNodes(t *testing.T) {
 		n.expect("a", "3")
 		n.expect("b", "none")
 		synctest.Wait()
-		time.Sleep(2 * listAge)
 		if got := names(0); !slices.Equal(got, []string{"a"}) {
-			t.Errorf("List() after Flush = %v, want [a]", got)
+			t.Errorf("Scan() after Flush = %v, want [a]", got)
 		}
 		records := 0
-		err := n.store.List(t.Context(), n.all[0].key("0/"), func(proto.Key, store.Record) error {
+		err := store.List(t.Context(), n.store, n.all[0].key("0/"), func(proto.Key, store.Record) error {
 			records++
 			return nil
 		})

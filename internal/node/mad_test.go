@@ -166,7 +166,8 @@ func lieToNodes(r *rig, seed uint64) {
 			if name == "" {
 				continue
 			}
-			check(r.store.List(ctx, proto.Key{Tenant: name, Kind: kind}, func(key proto.Key, rec store.Record) error {
+			prefix := proto.Key{Tenant: name, Kind: kind}
+			check(store.List(ctx, r.store, prefix, func(key proto.Key, rec store.Record) error {
 				if strings.Contains(key.Wire(), forged) || strings.Contains(string(rec.Value), forged) {
 					t.Errorf("the store contains forged data: %s", key.Wire())
 				}

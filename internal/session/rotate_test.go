@@ -85,7 +85,7 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 			}
 		}
 		records := 0
-		if err := n.store.List(t.Context(), n.all[0].key(""), func(proto.Key, store.Record) error {
+		if err := store.List(t.Context(), n.store, n.all[0].key(""), func(proto.Key, store.Record) error {
 			records++
 			return nil
 		}); err != nil {

@@ -117,7 +117,7 @@ var errBatchFull = errors.New("batch is full")
 
 // listBatch returns up to sweepBatchSize keys with the tenant and kind of prefix.
 func (r *Registry[T]) listBatch(ctx context.Context, prefix proto.Key) (keys []proto.Key, err error) {
-	err = r.opts.Lister.List(ctx, prefix, func(key proto.Key, _ store.Record) error {
+	err = r.opts.Lister.List(ctx, store.Range{Prefix: prefix}, func(key proto.Key, _ store.Record) error {
 		keys = append(keys, key)
 		if len(keys) == sweepBatchSize {
 			return errBatchFull

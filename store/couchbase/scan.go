@@ -41,7 +41,10 @@ func (s scans) Count(ctx context.Context, prefix proto.Key) (count int, err erro
 
 // List implements store.Lister. It scans only the IDs and then reads each record, because a batch could hold a thousand
 // values of any size, and because they may be stale or part of a transaction.
-func (s scans) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+func (s scans) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	if r.From != "" {
+		return fmt.Errorf("%w: a range scan is not ordered", errors.ErrUnsupported)
+	}
 	var keys []proto.Key
 	var stopped error
 	flush := func() {
@@ -51,7 +54,7 @@ func (s scans) List(ctx context.Context, prefix proto.Key, visit func(proto.Key,
 		keys = keys[:0]
 	}
 	// The scan runs to its end even after an error, because canceling it can fail other requests. See execute.
-	err := s.eachKey(ctx, prefix, func(key proto.Key) {
+	err := s.eachKey(ctx, r.Prefix, func(key proto.Key) {
 		if keys = append(keys, key); len(keys) == scanReads {
 			flush()
 		}

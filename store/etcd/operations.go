@@ -144,14 +144,19 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
 	return int(found.Count), nil
 }
 
-// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
-// writes.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+// List implements store.Lister.
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	prefix := r.Prefix
 	if err := store.CheckPrefix(prefix); err != nil {
 		return err
 	}
 	stopped := false
-	err := s.pages(ctx, prefix.Wire(), 0, func(key proto.Key, kv *mvccpb.KeyValue) error {
+	start := s.opts.Prefix + records
+	w := newWindow(start + prefix.Wire())
+	if !w.seek(start + string(prefix.AppendPrefix(nil)) + r.From) {
+		return nil
+	}
+	err := s.pages(ctx, w, r.Expect, 0, func(key proto.Key, kv *mvccpb.KeyValue) error {
 		rec, err := decode(kv)
 		if err != nil {
 			rec.Value = nil
@@ -175,7 +180,7 @@ func (s *Store) Snapshot(ctx context.Context, visit func(key proto.Key, value []
 	}
 	defer release()
 	var corrupt error
-	err = s.pages(ctx, "", revision, func(key proto.Key, kv *mvccpb.KeyValue) error {
+	err = s.pages(ctx, newWindow(s.opts.Prefix+records), 0, revision, func(key proto.Key, kv *mvccpb.KeyValue) error {
 		rec, err := decode(kv)
 		if err != nil {
 			corrupt = errors.Join(corrupt, fmt.Errorf("%s: %w", key, err))
@@ -197,18 +202,17 @@ const (
 	maxPage = 1000
 )
 
-// pages visits the live records under prefix as of revision. If revision is 0, each page is read at the latest
-// revision.
+// pages visits the live records of a listing as of revision. If revision is 0, each page is read at the latest
+// revision. expect is store.Range.Expect.
 func (s *Store) pages(
-	ctx context.Context, prefix string, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error,
+	ctx context.Context, w *window, expect int, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error,
 ) error {
 	start := s.opts.Prefix + records
-	w := newWindow(start + prefix)
 	now := s.opts.Now().UnixMilli()
-	limit := int64(64)
+	limit, listed := 64, 0
 	for more := true; more; {
-		page, err := s.get(ctx, w.from,
-			clientv3.WithRange(w.end()), clientv3.WithLimit(limit), clientv3.WithRev(revision))
+		page, err := s.get(ctx, w.from, clientv3.WithRange(w.end()),
+			clientv3.WithLimit(int64(driver.PageLimit(expect, listed, limit))), clientv3.WithRev(revision))
 		if err != nil {
 			return err
 		}
@@ -224,7 +228,8 @@ func (s *Store) pages(
 			}
 		}
 		if more = w.advance(page); len(page.Kvs) > 0 {
-			limit = min(2*limit, maxPage, 1+int64(len(page.Kvs))*pageBytes/int64(bytes))
+			limit = min(2*limit, maxPage, 1+len(page.Kvs)*pageBytes/bytes)
+			listed += len(page.Kvs)
 		}
 	}
 	return nil

@@ -1,6 +1,10 @@
 package etcd
 
-import clientv3 "go.etcd.io/etcd/client/v3"
+import (
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
 
 // window is the key range of the next page of a listing. For every page, etcd counts all keys in the range, whatever
 // the limit. If each range reached to the end of the listing, the total cost would be quadratic.
@@ -16,6 +20,19 @@ const maxPagesAhead = 32
 
 func newWindow(prefix string) *window {
 	return &window{from: prefix, prefix: prefix, whole: len(prefix)}
+}
+
+// seek skips the keys before from, and reports whether any can remain. The range then starts narrow, so that a listing
+// that is resumed for every page is not quadratic either.
+func (w *window) seek(from string) bool {
+	if from <= w.from {
+		return true
+	}
+	if !strings.HasPrefix(from, w.prefix) {
+		return false
+	}
+	w.from, w.prefix, w.step = from, from[:max(len(from)-2, w.whole)], 1
+	return true
 }
 
 func (w *window) end() string { return clientv3.GetPrefixRangeEnd(w.prefix) }

@@ -70,11 +70,9 @@ func (s *Store) collect(now time.Time) {
 	}
 }
 
-// remove deletes e from the map and the heap. The caller holds mu.
+// remove deletes e from the map, the tree and the heap. The caller holds mu.
 func (s *Store) remove(e *entry) {
 	s.expiries.drop(e)
-	entries := s.records[groupOf(e.key)]
-	if delete(entries, e.key.ID); len(entries) == 0 {
-		delete(s.records, groupOf(e.key))
-	}
+	s.ordered.Delete(e)
+	delete(s.records, e.key)
 }

@@ -3,12 +3,15 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/google/btree"
 
 	"klatch/proto"
 	"klatch/store"
@@ -31,20 +34,13 @@ type Options struct {
 type Store struct {
 	now func() time.Time
 
-	mu       sync.RWMutex                // guards the rest
-	records  map[group]map[string]*entry // by ID; has no empty groups
+	mu       sync.RWMutex // guards the rest
+	records  map[proto.Key]*entry
+	ordered  *btree.BTreeG[*entry] // the same entries, for listing
 	expiries expiries
 	last     store.CAS // last CAS issued; shared by all keys so that none is reused
 	closed   bool
 }
-
-// group identifies one tenant's records of one kind. Listing or counting them does not visit any others.
-type group struct {
-	tenant string
-	kind   proto.Kind
-}
-
-func groupOf(key proto.Key) group { return group{key.Tenant, key.Kind} }
 
 // entry is one record. Writes replace the value slice and never mutate it, so readers can use it without the lock.
 type entry struct {
@@ -57,19 +53,24 @@ type entry struct {
 
 func (e *entry) live(now time.Time) bool { return e.expires.IsZero() || e.expires.After(now) }
 
+func (e *entry) before(other *entry) bool {
+	a, b := e.key, other.key
+	return cmp.Or(strings.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.ID, b.ID)) < 0
+}
+
 // New returns an empty store.
 func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	return &Store{now: opts.Now, records: map[group]map[string]*entry{}}
+	return &Store{now: opts.Now, records: map[proto.Key]*entry{}, ordered: btree.NewG(32, (*entry).before)}
 }
 
 // Close drops all records. Later operations fail with store.ErrUnavailable.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closed, s.records, s.expiries = true, nil, nil
+	s.closed, s.records, s.ordered, s.expiries = true, nil, nil, nil
 	return nil
 }
 
@@ -143,12 +144,8 @@ func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.T
 		// Clone the key's strings, which might otherwise pin a much larger buffer.
 		key := proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}
 		e = &entry{key: key, index: notQueued}
-		entries := s.records[groupOf(key)]
-		if entries == nil {
-			entries = map[string]*entry{}
-			s.records[groupOf(key)] = entries
-		}
-		entries[key.ID] = e
+		s.records[key] = e
+		s.ordered.ReplaceOrInsert(e)
 	}
 	s.last++
 	e.value, e.cas, e.expires = slices.Clone(value), s.last, time.Time{}
@@ -181,30 +178,29 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return nil
 }
 
-// List implements store.Lister. It visits a snapshot taken at the time of the call.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	if err := store.CheckPrefix(prefix); err != nil {
-		return err
-	}
-	var found []entry
-	err := s.each(ctx, prefix, func(e *entry) { found = append(found, *e) })
-	if err != nil {
-		return fmt.Errorf("list %s: %w", prefix, err)
-	}
-	for _, e := range found {
+// List implements store.Lister.
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	idAt := len(r.Prefix.AppendPrefix(nil))
+	return driver.List(r, func(key proto.Key, found store.Record) error {
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("list %s: %w: %w", prefix, store.ErrUnavailable, err)
+			return fmt.Errorf("list %s: %w: %w", r.Prefix, store.ErrUnavailable, err)
 		}
-		if err := visit(e.key, e.record()); err != nil {
-			return err
-		}
-	}
-	return nil
+		return visit(key, store.Record{Value: append([]byte{}, found.Value...), CAS: found.CAS})
+	}, func(from, _ string, limit int) (page driver.Page, err error) {
+		err = s.each(ctx, r.Prefix, from[idAt:], func(e *entry) bool {
+			row := driver.Row{Key: e.key.Wire(), Record: store.Record{Value: e.value, CAS: e.cas}}
+			if page.Rows = append(page.Rows, row); len(page.Rows) == limit {
+				page.Last = row.Key
+			}
+			return page.Last == ""
+		})
+		return page, err
+	})
 }
 
 // Count implements store.Counter.
 func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err error) {
-	if err := s.each(ctx, prefix, func(*entry) { count++ }); err != nil {
+	if err := s.each(ctx, prefix, "", func(*entry) bool { count++; return true }); err != nil {
 		return 0, fmt.Errorf("count %s: %w", prefix, err)
 	}
 	return count, nil
@@ -213,7 +209,8 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err err
 // Snapshot implements store.Snapshotter.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
 	var found []entry
-	if err := s.each(ctx, proto.Key{}, func(e *entry) { found = append(found, *e) }); err != nil {
+	err := s.each(ctx, proto.Key{}, "", func(e *entry) bool { found = append(found, *e); return true })
+	if err != nil {
 		return err
 	}
 	for _, e := range found {
@@ -224,24 +221,20 @@ func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time
 	return nil
 }
 
-// each calls visit, with mu held, for the live entries under prefix. The zero prefix matches all entries.
-func (s *Store) each(ctx context.Context, prefix proto.Key, visit func(*entry)) error {
+// each calls visit in key order, with mu held and until it returns false, for the live entries under prefix whose IDs
+// are not before from. The zero prefix matches all entries.
+func (s *Store) each(ctx context.Context, prefix proto.Key, from string, visit func(*entry) bool) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
-	now, groups := s.now(), s.records
-	if prefix != (proto.Key{}) {
-		groups = map[group]map[string]*entry{groupOf(prefix): s.records[groupOf(prefix)]}
-	}
-	for _, entries := range groups {
-		for id, e := range entries {
-			if strings.HasPrefix(id, prefix.ID) && e.live(now) {
-				visit(e)
-			}
-		}
-	}
+	now, first := s.now(), &entry{key: prefix}
+	first.key.ID = max(prefix.ID, from)
+	s.ordered.AscendGreaterOrEqual(first, func(e *entry) bool {
+		under := e.key.Tenant == prefix.Tenant && e.key.Kind == prefix.Kind && strings.HasPrefix(e.key.ID, prefix.ID)
+		return (under || prefix == proto.Key{}) && (!e.live(now) || visit(e))
+	})
 	return nil
 }
 
@@ -270,7 +263,7 @@ func (s *Store) writable(ctx context.Context) error {
 }
 
 // stored returns the entry of key, which may have expired, or nil. The caller holds mu.
-func (s *Store) stored(key proto.Key) *entry { return s.records[groupOf(key)][key.ID] }
+func (s *Store) stored(key proto.Key) *entry { return s.records[key] }
 
 // find returns the live entry of key or nil. The caller holds mu.
 func (s *Store) find(key proto.Key) *entry {

@@ -104,7 +104,7 @@ func TestListingSkipsOtherTenants(t *testing.T) {
 			prefix := proto.Key{Tenant: "t0", Kind: proto.KindSession}
 			for range 100 {
 				listed := 0
-				err := s.List(t.Context(), prefix, func(proto.Key, store.Record) error { listed++; return nil })
+				err := store.List(t.Context(), s, prefix, func(proto.Key, store.Record) error { listed++; return nil })
 				counted, countErr := s.Count(t.Context(), prefix)
 				if err := errors.Join(err, countErr); err != nil || listed != 1 || counted != 1 {
 					t.Fatalf("listed %d and counted %d records, %v; want 1 and 1", listed, counted, err)

@@ -26,16 +26,15 @@ const (
 	selectPage = `SELECT key, cas, value FROM (
 		SELECT key, cas, value, sum(octet_length(value)) OVER (ORDER BY key) - octet_length(value) AS before FROM (
 			SELECT key, cas, value FROM klatch.records WHERE key >= $1 AND key < $2 AND ` + live + `
-			ORDER BY key LIMIT 256) page
+			ORDER BY key LIMIT $4) page
 		) sized WHERE before < $3 ORDER BY key`
 
 	selectAll = `SELECT key, expires, value FROM klatch.records WHERE ` + live
 )
 
-// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
-// writes.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return driver.List(prefix, visit, func(from, to string) (page driver.Page, err error) {
+// List implements store.Lister.
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return driver.List(r, visit, func(from, to string, limit int) (page driver.Page, err error) {
 		err = s.query(ctx, pageBytes+store.MaxValueBytes, func(rows pgx.Rows) error {
 			var wire []byte
 			var record store.Record
@@ -43,7 +42,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 			page.Last = string(wire)
 			page.Rows = append(page.Rows, driver.Row{Key: page.Last, Record: record})
 			return err
-		}, selectPage, []byte(from), []byte(to), pageBytes)
+		}, selectPage, []byte(from), []byte(to), pageBytes, limit)
 		return page, err
 	})
 }

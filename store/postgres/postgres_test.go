@@ -122,7 +122,7 @@ func TestBehindPgBouncer(t *testing.T) {
 			t.Error(err)
 		}
 		listed, copied := 0, 0
-		err := s.List(t.Context(), key(""), func(proto.Key, store.Record) error { listed++; return nil })
+		err := store.List(t.Context(), s, key(""), func(proto.Key, store.Record) error { listed++; return nil })
 		if err != nil {
 			t.Error(err)
 		}

@@ -164,7 +164,7 @@ func TestListSkipsCorruptPage(t *testing.T) {
 	ruin(t, path, values["session-100"])
 	s := open(t, sqlite.Options{Path: path})
 	found := 0
-	err := s.List(t.Context(), key(""), func(key proto.Key, record store.Record) error {
+	err := store.List(t.Context(), s, key(""), func(key proto.Key, record store.Record) error {
 		if string(record.Value) == values[key.ID] {
 			found++
 		} else if len(record.Value) > 0 {

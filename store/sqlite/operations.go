@@ -65,23 +65,22 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return driver.Wrap(err, "delete", key)
 }
 
-// List implements store.Lister. It visits records in key order. It reads page by page, so it may miss concurrent
-// writes.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return driver.List(prefix, visit, func(from, to string) (page driver.Page, err error) {
+// List implements store.Lister.
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return driver.List(r, visit, func(from, to string, limit int) (page driver.Page, err error) {
 		err = s.read(ctx, func(r *reader) (err error) {
-			page, err = r.recordsFrom(from, to, s.opts.Now().UnixMilli())
+			page, err = r.recordsFrom(from, to, limit, s.opts.Now().UnixMilli())
 			return err
 		})
 		if errors.Is(err, store.ErrCorrupt) {
-			return s.pageByKeys(ctx, from, to)
+			return s.pageByKeys(ctx, from, to, limit)
 		}
 		return page, err
 	})
 }
 
 // pageByKeys is like recordsFrom, for a corrupt part of the file.
-func (s *Store) pageByKeys(ctx context.Context, from, to string) (page driver.Page, err error) {
+func (s *Store) pageByKeys(ctx context.Context, from, to string, limit int) (page driver.Page, err error) {
 	const sql = "SELECT key FROM records WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3"
 	page.Last, err = s.getEach(ctx, func(key proto.Key, record store.Record, corruption error) {
 		if corruption != nil {
@@ -90,7 +89,7 @@ func (s *Store) pageByKeys(ctx context.Context, from, to string) (page driver.Pa
 		if key != (proto.Key{}) {
 			page.Rows = append(page.Rows, driver.Row{Key: key.Wire(), Record: record})
 		}
-	}, sql, from, to, int64(pageRecords))
+	}, sql, from, to, int64(limit))
 	return page, err
 }
 

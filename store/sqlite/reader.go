@@ -94,13 +94,11 @@ func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 	return record, nil
 }
 
-const (
-	pageRecords = 256
-	pageSize    = 1 << 20
-)
+// pageSize is the number of value bytes at which a page ends.
+const pageSize = 1 << 20
 
-// recordsFrom reads the first page of the key range [from, to).
-func (r *reader) recordsFrom(from, to string, now int64) (page driver.Page, err error) {
+// recordsFrom reads the first page, of at most limit records, of the key range [from, to).
+func (r *reader) recordsFrom(from, to string, limit int, now int64) (page driver.Page, err error) {
 	err = errors.Join(r.page.BindText(1, from), r.page.BindInt64(2, now), r.page.BindText(3, to))
 	if err != nil {
 		return page, err
@@ -113,7 +111,7 @@ func (r *reader) recordsFrom(from, to string, now int64) (page driver.Page, err 
 			record.Value = nil
 		}
 		page.Rows = append(page.Rows, driver.Row{Key: wire, Record: record})
-		if len(page.Rows) >= pageRecords || size >= pageSize {
+		if len(page.Rows) >= limit || size >= pageSize {
 			page.Last = wire
 			break
 		}

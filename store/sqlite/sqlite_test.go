@@ -231,7 +231,7 @@ func TestSweeperDeletesExpiredRecords(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "all expired records are swept", func() bool { return s.Stats().Swept == expiring*3/4 })
 	left := 0
 	prefix := proto.Key{Tenant: "t", Kind: proto.KindSession}
-	err := s.List(context.Background(), prefix, func(proto.Key, store.Record) error {
+	err := store.List(context.Background(), s, prefix, func(proto.Key, store.Record) error {
 		left++
 		return nil
 	})

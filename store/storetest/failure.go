@@ -32,9 +32,9 @@ func (s *suite) cancelledContext() {
 		_, err = s.store.Put(ctx, key, []byte("w"), hourly(store.Any))
 		check("put", err)
 		check("delete", s.store.Delete(ctx, key, store.Any))
-		if lister, ok := s.store.(store.Lister); ok {
+		if _, ok := s.store.(store.Lister); ok {
 			prefix := proto.Key{Tenant: s.tenant, Kind: key.Kind}
-			check("list", lister.List(ctx, prefix, func(proto.Key, store.Record) error { return nil }))
+			check("list", store.List(ctx, s.store, prefix, func(proto.Key, store.Record) error { return nil }))
 		}
 	}
 	s.wants(key, "v", cas)
@@ -119,9 +119,9 @@ func (s *suite) closed() {
 	_, err = s.store.Put(s.ctx, key, []byte("w"), hourly(store.Any))
 	s.wantsError(err, store.ErrUnavailable)
 	s.wantsError(s.store.Delete(s.ctx, key, store.Any), store.ErrUnavailable)
-	if lister, ok := s.store.(store.Lister); ok {
+	if _, ok := s.store.(store.Lister); ok {
 		prefix := proto.Key{Tenant: s.tenant, Kind: key.Kind}
-		err := lister.List(s.ctx, prefix, func(proto.Key, store.Record) error { return nil })
+		err := store.List(s.ctx, s.store, prefix, func(proto.Key, store.Record) error { return nil })
 		s.wantsError(err, store.ErrUnavailable)
 	}
 	if err := closer.Close(); err != nil {

@@ -79,7 +79,8 @@ func Run(t *testing.T, h Harness) {
 		parts = append(parts, part{"CASNeverRepeats", (*suite).casNeverRepeats})
 	}
 	if _, lists := h.Open(t).(store.Lister); lists {
-		parts = append(parts, part{"List", (*suite).list}, part{"ListWhileWriting", (*suite).listWhileWriting})
+		parts = append(parts, part{"List", (*suite).list}, part{"ListPages", (*suite).listPages},
+			part{"ListWhileWriting", (*suite).listWhileWriting})
 	}
 	if _, shows := h.Open(t).(store.Snapshotter); shows {
 		parts = append(parts, part{"Snapshot", (*suite).snapshot},

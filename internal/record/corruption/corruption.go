@@ -93,8 +93,13 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 }
 
 // List implements store.Lister.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return store.List(ctx, s.Store, prefix, visit)
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return store.ListRange(ctx, s.Store, r, visit)
+}
+
+// Count implements store.Counter.
+func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	return store.Count(ctx, s.Store, prefix)
 }
 
 // Barrier implements store.Confirmer.

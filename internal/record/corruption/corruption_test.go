@@ -28,7 +28,7 @@ func TestCorruptBytesAreKeptForAWeek(t *testing.T) {
 		for _, want := range []int{1, 0} {
 			got := 0
 			count := func(proto.Key, store.Record) error { got++; return nil }
-			err := s.List(t.Context(), proto.Key{Tenant: "t", Kind: proto.KindQuarantine}, count)
+			err := store.List(t.Context(), s, proto.Key{Tenant: "t", Kind: proto.KindQuarantine}, count)
 			if err != nil || got != want {
 				t.Errorf("List() found %d records, %v; want %d", got, err, want)
 			}

@@ -186,7 +186,7 @@ var errSampled = errors.New("the sample is complete")
 // size returns the bytes of the keys and values under prefix. Unless exact is set, it extrapolates from the first ones.
 func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage Usage, err error) {
 	s, records := m.opts.Store.(measurable), int64(0)
-	err = s.List(ctx, prefix, func(key proto.Key, r store.Record) error {
+	err = s.List(ctx, store.Range{Prefix: prefix}, func(key proto.Key, r store.Record) error {
 		class := ClassOf(key.Kind)
 		if class != Internal && m.opts.Dead(key, r.Value) {
 			class = Internal

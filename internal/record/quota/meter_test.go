@@ -30,8 +30,8 @@ func (g *gauged) Fullness(context.Context) (float64, error) {
 	return float64(g.percent.Load()) / 100, nil
 }
 
-func (g *gauged) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return g.Store.List(ctx, prefix, func(key proto.Key, r store.Record) error {
+func (g *gauged) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return g.Store.List(ctx, r, func(key proto.Key, r store.Record) error {
 		g.listed.Add(1)
 		return visit(key, r)
 	})

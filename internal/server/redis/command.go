@@ -18,7 +18,7 @@ type command struct {
 }
 
 // flags is a set of command properties.
-type flags uint8
+type flags uint16
 
 const (
 	writes     flags = 1 << iota // modifies values
@@ -28,6 +28,7 @@ const (
 	public                       // allowed before authentication
 	immediate                    // executed rather than queued inside MULTI
 	container                    // has an entry in subcommands
+	lists                        // lists keys, which is slow, so it shares no unit of work with its pipeline
 
 	reads   flags = 0                      // a plain read-only command
 	control       = standalone | unlimited // concerns the connection or the server, not keys

@@ -3,22 +3,27 @@ package redis
 import (
 	"errors"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 
 	"klatch/internal/keyspace"
+	"klatch/proto"
 )
 
-// list returns the selected database's keys after the given cursor position.
-func (c *call) list(after uint64) (all keyspace.Listing) {
-	if c.err == nil {
-		all, c.err = c.values.List(c.ctx, c.database, after)
+// listing returns the keys of the selected database, which include the writes of the unit of work.
+func (c *call) listing() keyspace.Listing {
+	if c.unit != nil {
+		return c.unit.List(c.database)
 	}
-	if errors.Is(c.err, errors.ErrUnsupported) {
-		c.err = errorReply("ERR this store cannot list its keys, so SCAN, KEYS, DBSIZE and RANDOMKEY do not work")
+	return c.values.List(c.ctx, c.database)
+}
+
+// failListing is like fail, for the error of a listing.
+func (c *call) failListing(err error) {
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = errorReply("ERR this store cannot list its keys, so SCAN, KEYS, DBSIZE and RANDOMKEY do not work")
 	}
-	return all
+	c.fail(err)
 }
 
 // cursor parses the cursor of SCAN or HSCAN.
@@ -65,21 +70,23 @@ func (c *call) matches(pattern, name []byte) bool {
 	return !c.stopped() && matched
 }
 
-// page examines o.count keys after a cursor position. It returns the names that o selects and the next position, which
-// is zero at the end.
-func (c *call) page(after uint64, o scanOptions) (found []string, next uint64) {
-	const nameBytes = 16 // in found
-	for e := range c.list(after).All {
-		if o.count--; o.count < 0 || c.err != nil {
-			return found, after
-		}
-		if c.matches(o.match, []byte(e.Name)) && (o.typeName == "" || o.typeName == typeNames[e.Type]) {
-			found = append(found, e.Name)
-			c.fail(c.out.hold(nameBytes * len(found)))
-		}
-		after = e.Position
+// page examines about o.count keys from a cursor on. It returns the names that o selects and the next cursor, which is
+// zero at the end.
+func (c *call) page(cursor uint64, o scanOptions) (found []string, next uint64) {
+	if c.stopped() {
+		return nil, 0
 	}
-	return found, 0
+	const nameBytes = 16 // in found
+	held, query := 0, keyspace.Query{Cursor: cursor, Count: int(min(o.count, math.MaxInt32)), Pattern: o.match}
+	next, err := c.listing().Scan(query, func(name string, t proto.ValueType) error {
+		if c.matches(o.match, []byte(name)) && (o.typeName == "" || o.typeName == typeNames[t]) {
+			found, held = append(found, name), held+nameBytes+len(name)
+			c.fail(c.out.hold(held))
+		}
+		return c.err
+	})
+	c.failListing(err)
+	return found, next
 }
 
 func scan(c *call) {
@@ -92,20 +99,18 @@ func keys(c *call) {
 	c.out.texts(found)
 }
 
-func dbsize(c *call) { c.out.count(c.list(0).Len()) }
+func dbsize(c *call) {
+	count, err := c.listing().Count()
+	c.failListing(err)
+	c.out.count(count)
+}
 
 func randomkey(c *call) {
-	var name string
-	var seen int
-	for e := range c.list(0).All { // reservoir sampling
-		if seen++; rand.IntN(seen) == 0 {
-			name = e.Name
-		}
-	}
-	if seen == 0 {
-		c.out.null()
-	} else {
+	name, found, err := c.listing().Random()
+	if c.failListing(err); found {
 		c.out.text(name)
+	} else {
+		c.out.null()
 	}
 }
 

@@ -120,6 +120,10 @@ func (r *reply) describe(c *command) {
 	r.values(c.name, c.arity)
 	r.set(1)
 	r.status(access)
+	if c.has(lists) {
+		r.values(0, 0, 0)
+		return
+	}
 	r.values(1, cmp.Or(last[0], 1), cmp.Or(last[1], 1))
 }
 

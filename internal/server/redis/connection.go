@@ -197,7 +197,7 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 		c.refuse(err)
 	case c.multi != nil && !r.has(immediate):
 		c.queue(r)
-	case r.has(standalone):
+	case r.has(standalone | lists):
 		if c.run(); c.out.full() {
 			c.flush()
 		}

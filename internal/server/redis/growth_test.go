@@ -65,7 +65,6 @@ var (
 	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals hscan")
 
-	knownLinearInKeys  = strings.Fields("scan")
 	knownLinearInValue = strings.Fields("hget hmget hexists hstrlen hset hmset hsetnx hdel hincrby hincrbyfloat")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
@@ -151,7 +150,7 @@ func TestCommandGrowth(t *testing.T) {
 				},
 			})
 		}
-		want, known := s.declared(linearInKeys, knownLinearInKeys, "the command lists all keys")
+		want, known := s.declared(linearInKeys, nil, "")
 		check("stored keys", 30, want, known, func(n int) (data, string) { return data{n, 1}, once })
 		if words := strings.Fields(text); slices.Contains(words, "str") || slices.Contains(words, "hash") {
 			want, known := s.declared(linearInValue, knownLinearInValue, "a hash is one unindexed record")

@@ -286,7 +286,7 @@ func TestKeyListingCommands(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.expect("mset a:1 x a:2 x b x; hset h f 1 g 2; dbsize", "+OK | :2 | :4")
 		c.expect("keys a:?; select 1; keys *; select 0; scan 0 match b count 100; scan 0 type hash",
-			"*2 | $3 | a:1 | $3 | a:2 | +OK | *0 | +OK | *2 | $1 | 0 | *1 | $1 | b | *2 | $1 | 0 | *1 | $1 | h")
+			"*2 | $3 | a:2 | $3 | a:1 | +OK | *0 | +OK | *2 | $1 | 0 | *1 | $1 | b | *2 | $1 | 0 | *1 | $1 | h")
 		c.expect("hscan h 0 match g; copy h h2; object encoding b",
 			"*2 | $1 | 0 | *2 | $1 | g | $1 | 2 | :1 | $3 | raw")
 		c.expect("flushdb; dbsize; exists a:1 h; set a:1 y; get a:1; randomkey",

@@ -76,7 +76,7 @@ func TestStoreEncryptsTransactAndList(t *testing.T) {
 		}
 	}
 	var listed []byte
-	err := s.List(t.Context(), cart, func(_ proto.Key, r store.Record) error { listed = r.Value; return nil })
+	err := store.List(t.Context(), s, cart, func(_ proto.Key, r store.Record) error { listed = r.Value; return nil })
 	if err != nil || !bytes.Equal(listed, tea) {
 		t.Errorf("List = %q, %v, want the plaintext", listed, err)
 	}

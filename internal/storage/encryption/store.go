@@ -77,14 +77,19 @@ func (s Store) Transact(ctx context.Context, changes []store.Change) ([]store.CA
 }
 
 // List implements store.Lister.
-func (s Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return store.List(ctx, s.Store, prefix, func(key proto.Key, record store.Record) error {
+func (s Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return store.ListRange(ctx, s.Store, r, func(key proto.Key, record store.Record) error {
 		value, err := s.Keys().Decrypt(key, record.Value)
 		if errors.Is(err, ErrNoKey) && len(record.Value) > 0 { // corrupt records are listed without a value
 			return err
 		}
 		return visit(key, store.Record{Value: value, CAS: record.CAS})
 	})
+}
+
+// Count implements store.Counter.
+func (s Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	return store.Count(ctx, s.Store, prefix)
 }
 
 // Barrier implements store.Confirmer.

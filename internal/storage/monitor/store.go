@@ -224,19 +224,31 @@ func (s *Store) Barrier() store.Barrier {
 }
 
 // List implements store.Lister. It returns errors.ErrUnsupported if the wrapped store cannot list.
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
 	if refusal := s.reads.refusal.Load(); refusal != nil {
 		return refusal
 	}
 	var refused error // from visit, so not a store failure
-	err := store.List(ctx, s.opts.Store, prefix, func(key proto.Key, record store.Record) error {
+	err := store.ListRange(ctx, s.opts.Store, r, func(key proto.Key, record store.Record) error {
 		refused = visit(key, record)
 		return refused
 	})
 	if refused == nil && !errors.Is(err, errors.ErrUnsupported) {
-		s.count(operation{prefix.Kind, verbList, outcomeOf(err)}, false)
+		s.count(operation{r.Prefix.Kind, verbList, outcomeOf(err)}, false)
 	}
 	return err
+}
+
+// Count implements store.Counter. It returns errors.ErrUnsupported if the wrapped store cannot count.
+func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	if refusal := s.reads.refusal.Load(); refusal != nil {
+		return 0, refusal
+	}
+	count, err := store.Count(ctx, s.opts.Store, prefix)
+	if !errors.Is(err, errors.ErrUnsupported) {
+		s.count(operation{prefix.Kind, verbList, outcomeOf(err)}, false)
+	}
+	return count, err
 }
 
 // probe returns a function that probes several keys concurrently. That function returns nil as soon as one probe

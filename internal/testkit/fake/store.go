@@ -5,7 +5,6 @@ package fake
 
 import (
 	"context"
-	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -191,8 +190,8 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 }
 
 // List implements [store.Lister].
-func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key, store.Record) error) error {
-	return store.List(ctx, s.Store, prefix, func(key proto.Key, found store.Record) error {
+func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return store.ListRange(ctx, s.Store, r, func(key proto.Key, found store.Record) error {
 		s.bytes.Add(int64(len(found.Value)))
 		return visit(key, found)
 	})
@@ -200,10 +199,7 @@ func (s *Store) List(ctx context.Context, prefix proto.Key, visit func(proto.Key
 
 // Count implements [store.Counter].
 func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
-	if counter, ok := s.Store.(store.Counter); ok {
-		return counter.Count(ctx, prefix)
-	}
-	return 0, errors.ErrUnsupported
+	return store.Count(ctx, s.Store, prefix)
 }
 
 // Snapshot implements [store.Snapshotter].

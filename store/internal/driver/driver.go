@@ -89,23 +89,29 @@ type Page struct {
 	Last string // the key after which the next page starts, or "" if there is none
 }
 
-// List implements store.Lister for a database with ordered keys. readPage returns the first page of the key range
-// [from, to). It is not running while visit is, so visit may use the store.
+// maxPage is the maximum number of records in a Page.
+const maxPage = 256
+
+// List implements store.Lister for a database with ordered keys. readPage returns the first page, of at most limit
+// records, of the key range [from, to). It is not running while visit is, so visit may use the store.
 func List(
-	prefix proto.Key, visit func(proto.Key, store.Record) error, readPage func(from, to string) (Page, error),
+	r store.Range, visit func(proto.Key, store.Record) error, readPage func(from, to string, limit int) (Page, error),
 ) error {
+	prefix := r.Prefix
 	if err := store.CheckPrefix(prefix); err != nil {
 		return err
 	}
-	idAt := len(prefix.AppendPrefix(nil))
+	group := string(prefix.AppendPrefix(nil))
 	from, to := Range(prefix)
-	for {
-		page, err := readPage(from, to)
+	from = max(from, group+r.From)
+	for listed := 0; from < to; {
+		page, err := readPage(from, to, PageLimit(r.Expect, listed, maxPage))
 		if err != nil {
 			return fmt.Errorf("list %s: %w", prefix, err)
 		}
+		listed += len(page.Rows)
 		for _, row := range page.Rows {
-			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: row.Key[idAt:]}
+			key := proto.Key{Tenant: prefix.Tenant, Kind: prefix.Kind, ID: row.Key[len(group):]}
 			if err := visit(key, row.Record); err != nil {
 				return err
 			}
@@ -115,6 +121,19 @@ func List(
 		}
 		from = page.Last + "\x00" // the next possible key
 	}
+	return nil
+}
+
+// PageLimit returns how many records to read next, between 1 and most, when some have been listed. expect is
+// store.Range.Expect. Once it has been exceeded, the pages grow exponentially.
+func PageLimit(expect, listed, most int) int {
+	switch {
+	case expect <= 0:
+		return most
+	case listed < expect:
+		return min(expect-listed, most)
+	}
+	return min(listed-expect+8, most)
 }
 
 // Range returns the range [from, to) of the keys, in wire form, that have this prefix.

@@ -1,0 +1,141 @@
+package keyspace
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Flush deletes all keys in a database in constant time, by writing a version below which all values count as deleted.
+// If the store supports listing, the records are then removed in the background.
+func (m *Manager) Flush(ctx context.Context, database int) error {
+	name, version := fmt.Append(nil, database), m.records.Clock.Next(0)
+	err := m.Do(ctx, func(u *Txn) error {
+		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
+			return err
+		}
+		encoded := binary.BigEndian.AppendUint64(nil, uint64(version))
+		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
+	})
+	if err == nil {
+		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
+		m.startSweep(m.records.Store, database)
+	}
+	return err
+}
+
+// sweepTimeout bounds the cleanup after a Flush.
+const sweepTimeout = 10 * time.Minute
+
+type sweepKey struct {
+	tenant   string
+	database int
+}
+
+// sweeps allows one sweep at a time for each database.
+type sweeps struct {
+	mu sync.Mutex // guards next
+	// next has an entry for each database that is being swept: the store that its next pass will list, or nil.
+	next map[sweepKey]store.Store
+}
+
+// request asks for a pass that begins after the call. It reports whether the caller must run the passes.
+func (w *sweeps) request(key sweepKey, s store.Store) (first bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, running := w.next[key]
+	w.next[key] = s
+	return !running
+}
+
+// take returns the store for the next pass. If none has been requested, it ends the sweep and returns nil.
+func (w *sweeps) take(key sweepKey) store.Store {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.next[key]
+	if w.next[key] = nil; s == nil {
+		delete(w.next, key)
+	}
+	return s
+}
+
+// idle reports whether no database is being swept.
+func (w *sweeps) idle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.next) == 0
+}
+
+// startSweep removes the flushed records that s lists, in the background. All calls during a pass share the next one.
+// [Manager.Reclaim] finds any leftovers.
+func (m *Manager) startSweep(s store.Store, database int) {
+	if key := (sweepKey{m.opts.Tenant, database}); m.sweeps.request(key, s) {
+		m.tasks.Go(func() {
+			for s := m.sweeps.take(key); s != nil; s = m.sweeps.take(key) {
+				m.sweep(s, database)
+			}
+		})
+	}
+}
+
+// sweep runs one pass. It deletes the records as they are listed, so its memory does not grow with their number.
+func (m *Manager) sweep(s store.Store, database int) {
+	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
+	defer cancel()
+	flushed, err := m.flushed(ctx, m.records.Now(), database)
+	if err != nil {
+		return
+	}
+	_ = store.List(ctx, s, m.key(databasePrefix(database)), func(key proto.Key, stored store.Record) error {
+		if r, err := decode(key, stored.Value); err == nil && r.record.Version <= flushed {
+			if err := m.records.Store.Delete(ctx, key, stored.CAS); errors.Is(err, store.ErrUnavailable) {
+				return err
+			}
+		}
+		return ctx.Err() // a driver may check it only between pages
+	})
+}
+
+// flushDatabase is an internal database that holds each database's flush version. Clients cannot select it.
+const flushDatabase = -2
+
+// flushVersion decodes a record of flushDatabase.
+func flushVersion(v *Value) proto.Version {
+	if v.Type == 0 {
+		return 0
+	}
+	return proto.Version(binary.BigEndian.Uint64(v.Members[0]))
+}
+
+// MaxDatabases is the number of selectable databases, as in Redis.
+const MaxDatabases = 16
+
+// flushIDs are the record IDs of the flush versions, precomputed because every read needs one.
+var flushIDs = func() (ids [MaxDatabases]string) {
+	for i := range ids {
+		ids[i] = string(recordID(nil, flushDatabase, fmt.Append(nil, i)))
+	}
+	return ids
+}()
+
+// flushed returns the version written by the last Flush, or zero.
+func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (proto.Version, error) {
+	if database < 0 {
+		return 0, nil
+	}
+	entry, ok := m.table.Hit(m.key(flushIDs[database]), now)
+	if !ok {
+		var err error
+		if entry, err = m.read(ctx, flushIDs[database], record.Want{Arrived: now}); entry == nil || err != nil {
+			return 0, err
+		}
+	}
+	return flushVersion(&entry.Value.record), nil
+}
