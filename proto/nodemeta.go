@@ -53,7 +53,12 @@ type NodeMeta struct {
 	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces. It is
 	// empty for older releases.
 	Settings string
+	// Redis is the advertised or bound address of the Redis port, or empty. It has at most MaxRedisAddress bytes.
+	Redis string
 }
+
+// MaxRedisAddress limits NodeMeta.Redis, so that the encoded form stays below MaxNodeMetaBytes.
+const MaxRedisAddress = 80
 
 // nodeMetaFields is the number of elements that every release sends. Older ones end with Started.
 const nodeMetaFields = 6
@@ -80,7 +85,7 @@ func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 }
 
 func (m *NodeMeta) wire(c *codec) {
-	c.record(WireVersion, nodeMetaFields, 5)
+	c.record(WireVersion, nodeMetaFields, 6)
 	c.string(&m.Release)
 	c.string(&m.HTTP)
 	c.string(&m.Admin)
@@ -101,5 +106,8 @@ func (m *NodeMeta) wire(c *codec) {
 	}
 	if c.appended(1) {
 		c.string(&m.Settings)
+	}
+	if c.appended(1) {
+		c.string(&m.Redis)
 	}
 }

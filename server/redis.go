@@ -17,7 +17,8 @@ func (h *host) serveRedis(socket net.Listener) {
 	options := redis.Options{
 		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions,
 		Logger:  h.requestLogger(),
-		Buffers: h.buffers,
+		Buffers: h.buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
+		Topology: h.redisTopology, MasterNames: h.config.RedisMasterNames,
 	}
 	if h.config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values

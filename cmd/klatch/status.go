@@ -59,5 +59,8 @@ func statusLines(summary console.Summary, result clusterResponse) []terminal.Lin
 	if summary.Usage != "" {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}
+	if commands := summary.UnsupportedCommands(); commands != "" {
+		lines = append(lines, terminal.Line{Text: "Clients have sent unsupported Redis commands: " + commands})
+	}
 	return lines
 }

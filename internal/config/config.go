@@ -42,6 +42,8 @@ type Config struct {
 	HTTP             string
 	Admin            string
 	Redis            string
+	RedisAdvertise   string
+	RedisMasterNames []string
 	RedisSessions    []string // patterns of keys that hold JSON sessions
 	RedisConsistency []keyspace.Rule
 	RedisProtected   []string // patterns of keys that hold sessions or locks

@@ -126,6 +126,13 @@ func (c *Config) groups() []Group {
 		{"Redis protocol", []Setting{
 			{Key: "redis", Value: address(&c.Redis),
 				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
+			{Key: "redis-advertise", Needs: []string{"redis"}, Value: dialable(&c.RedisAdvertise),
+				Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
+					"NAT or need a host name for TLS (default: the address that the client connected to)"},
+			{Key: "redis-master-names", Default: "mymaster",
+				Value: words(&c.RedisMasterNames, "names without spaces, such as mymaster", isWord),
+				Help: "master `names` that SENTINEL MASTERS lists. Only redis-py needs this; other queries accept " +
+					"any name"},
 			{Key: "redis-sessions", Needs: []string{"redis"},
 				Value: listOf(&c.RedisSessions,
 					"patterns of keys with their form, such as sess:*=json", sessionPattern),

@@ -18,6 +18,7 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/session"
+	"klatch/proto"
 )
 
 // valueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
@@ -72,6 +73,17 @@ func advertised(field *string) Value {
 	})
 }
 
+// dialable accepts a host and port that clients can connect to, or an empty value.
+func dialable(field *string) Value {
+	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxRedisAddress)
+	return valueOf(field, accepts, asIs, func(text string) bool {
+		host, port, _ := net.SplitHostPort(text)
+		ip, _ := netip.ParseAddr(host)
+		return text == "" || len(text) <= proto.MaxRedisAddress && isListenAddress(text) &&
+			isWord(host) && !ip.IsUnspecified() && port != "0"
+	})
+}
+
 // list accepts a comma-separated list and passes all its elements to parse.
 func list[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
 	v := valueOf(field, accepts, func(text string) (L, error) {
@@ -112,6 +124,8 @@ func words(field *[]string, accepts string, valid func(text string) bool) Value 
 }
 
 func isText(text string) bool { return text != "" }
+
+func isWord(text string) bool { return text != "" && !strings.ContainsAny(text, " \t\r\n") }
 
 // isCookiePattern reports whether text is a valid cookie name pattern. A bare * is rejected because it matches every
 // cookie.

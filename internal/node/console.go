@@ -34,6 +34,7 @@ func (n *Node) report(after int64) inspect.Report {
 	r := inspect.Report{
 		Ready: ready, State: state, Store: n.DescribeStore(ctx), Ahead: ahead, Delays: n.cluster.Delays(),
 		Samples: n.vitals.After(after), Usage: describeUsage(n.records.Quotas.Tenants()),
+		Unsupported: n.tenants.traffic.Unsupported.Counts(),
 	}
 	if n.config.LogLevels != nil {
 		r.LogLevel = n.config.LogLevels.String()

@@ -29,6 +29,9 @@ func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 			c.Received, labels...)
 		out.Counter("klatch_http_sent_bytes_total", "Response body bytes.", c.Sent, labels...)
 	}
+	out.Counters("klatch_redis_unsupported_commands_total",
+		"Calls of Redis commands that klatch does not support. Commands after the first 64 are labeled other.",
+		"command", meter.Unsupported.Counts())
 	for _, t := range meter.Tenants() {
 		out.Counter("klatch_http_limited_total",
 			"Requests rejected with 429 for exceeding a tenant limit.",

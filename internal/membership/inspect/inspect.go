@@ -35,6 +35,8 @@ type Report struct {
 	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
 	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
 	Samples  []vitals.Sample          `json:"samples"`
+
+	Unsupported map[string]uint64 `json:"unsupported"` // calls of unsupported Redis commands, by name
 }
 
 // Problem is an active health problem on a node.

@@ -14,6 +14,8 @@ type Summary struct {
 	Charts []chart       `json:"charts"`
 	Nodes  []nodeSummary `json:"nodes"`
 	Usage  string        `json:"usage,omitempty"` // see inspect.Report
+
+	Unsupported map[string]uint64 `json:"unsupported,omitempty"` // likewise, summed over the nodes
 }
 
 type nodeSummary struct {
@@ -37,7 +39,7 @@ type nodeLoad struct {
 func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.nodes(ctx)) }
 
 func summarize(nodes []node) Summary {
-	s := Summary{verdict: judge(nodes), Charts: charts(totals(nodes, time.Now()))}
+	s := Summary{verdict: judge(nodes), Charts: charts(totals(nodes, time.Now())), Unsupported: map[string]uint64{}}
 	for _, n := range nodes {
 		one := nodeSummary{Name: n.Name, State: n.StateName(), Look: n.Look()}
 		switch {
@@ -52,6 +54,9 @@ func summarize(nodes []node) Summary {
 		}
 		if n.Alive && n.Usage != "" {
 			s.Usage = n.Usage
+		}
+		for name, calls := range n.Unsupported {
+			s.Unsupported[name] += calls
 		}
 		s.Nodes = append(s.Nodes, one)
 	}

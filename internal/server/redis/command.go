@@ -58,6 +58,9 @@ var subcommands = map[string]map[string]int{
 	"memory":  {"usage": -3},
 	"object":  {"encoding": 3, "refcount": 3, "idletime": 3},
 	"script":  {"load": 3, "exists": -3, "flush": -2, "kill": 2},
+	"sentinel": {
+		"get-master-addr-by-name": 3, "master": 3, "masters": 2, "replicas": 3, "slaves": 3, "sentinels": 3, "myid": 2,
+	},
 	"slowlog": {"get": -2, "len": 2, "reset": 2},
 }
 

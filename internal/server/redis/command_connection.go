@@ -31,6 +31,7 @@ var connectionCommands = []command{
 	{"monitor", 1, monitor, control},
 	{"wait", 3, wait, control},
 	{"role", 1, role, control},
+	{"sentinel", -2, sentinel, control | public | container},
 	{"readonly", 1, noCluster, control},
 	{"readwrite", 1, noCluster, control},
 	{"cluster", -2, noCluster, control},

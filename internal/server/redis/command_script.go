@@ -301,6 +301,7 @@ func fromScript(l *lua.LState) lua.LValue {
 	r := request{commands[string(lower(args[0]))], args[1:]}
 	inner := &call{connection: c.connection, request: r, unit: c.unit, now: c.now, script: true}
 	c.out.buf = c.out.buf[:0]
+	c.noteUnknown(args[0], r)
 	switch {
 	case r.command == nil:
 		inner.failf("ERR Unknown Redis command called from script: '%.128s'", args[0])
@@ -310,6 +311,7 @@ func fromScript(l *lua.LState) lua.LValue {
 			c.out.ok()
 		}
 	case r.has(standalone), r.runsScript():
+		c.unsupported(r.name + " in a script")
 		inner.failf("ERR This Redis command is not allowed from script")
 	case !r.fits(r.arity):
 		inner.failf("ERR Wrong number of args calling Redis command from script")

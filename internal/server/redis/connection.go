@@ -211,8 +211,11 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 
 // admit returns the reason to refuse a request, or nil. r.command is nil if name is unknown.
 func (c *connection) admit(name []byte, r request) error {
-	if c.values == nil && (r.command == nil || !r.has(public)) {
+	if c.values == nil && !r.isPublic() {
 		return errNoAuth
+	}
+	if c.values != nil && (r.command == nil || r.has(container)) {
+		c.noteUnknown(name, r)
 	}
 	if r.command == nil {
 		return errUnknown(name, r.args)

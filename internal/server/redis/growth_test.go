@@ -48,6 +48,9 @@ var samples = []string{
 	"script load return; evalsha " + hashOf([]byte("return")) + " 0 [v]", "script kill",
 	"script load return; evalsha_ro " + hashOf([]byte("return")) + " 0 [v]",
 
+	"sentinel get-master-addr-by-name v", "sentinel master v", "sentinel masters", "sentinel replicas v",
+	"sentinel slaves v", "sentinel sentinels v", "sentinel myid",
+
 	"hello 3 [setname v]", "auth app v", "quit", "reset", "select 1", "multi", "multi; discard", "watch [key:#]",
 	"unwatch", "multi; [set new:# v;] exec", "scan 0 [match *x]", "keys *x", "dbsize", "randomkey", "flushdb",
 	"flushall", "info [server]", "config get [*x]", "config set [timeout 0]", "config resetstat", "command count",

@@ -34,7 +34,13 @@ type Options struct {
 	Sessions []string
 	// Buffers bounds the memory for large commands, replies and scripts. If it is nil, there is no bound.
 	Buffers *budget.Budget
-	Logger  *zap.Logger
+	// Topology is the cluster that the server describes as a Sentinel. Default: only this node, which is ready.
+	Topology Topology
+	// MasterNames are listed by SENTINEL MASTERS. The other queries accept any name.
+	MasterNames []string
+	// Unsupported counts the commands that klatch lacks. Default: a private counter.
+	Unsupported *traffic.Unsupported
+	Logger      *zap.Logger
 }
 
 // Grant returns the keyspace that a client may currently access. It returns nil once the token or tenant has been
@@ -69,6 +75,10 @@ type Server struct {
 
 // New returns a server. Call Serve with a listener.
 func New(opts Options) *Server {
+	opts.Unsupported = cmp.Or(opts.Unsupported, &traffic.Unsupported{})
+	if opts.Topology == nil {
+		opts.Topology = func() (Node, []Node) { return Node{Ready: true}, nil }
+	}
 	return &Server{
 		Options:     opts,
 		scripts:     newScripts(opts.Buffers),

@@ -64,6 +64,8 @@ type Counts struct {
 
 // Meter holds a node's per-tenant request metrics.
 type Meter struct {
+	Unsupported Unsupported
+
 	none, others *Tenant
 	tracer       trace.Tracer // nil if disabled; see TraceWith
 	log          *AccessLog   // nil if disabled; see LogTo

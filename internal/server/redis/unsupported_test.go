@@ -1,0 +1,57 @@
+package redis
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/internal/web/traffic"
+)
+
+// sendIgnoringReplies sends a command that has a reply of one line.
+func (c *testClient) sendIgnoringReplies(command string) {
+	c.t.Helper()
+	if _, err := io.WriteString(c.net, command+"\r\n"); err != nil {
+		c.t.Fatal(err)
+	}
+	if _, err := c.replies.ReadString('\n'); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func TestUnsupportedCommandsAreCountedAndLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var counter traffic.Unsupported
+		core, logs := observer.New(zap.WarnLevel)
+		c := connect(t, start(t, "pw", func(o *Options) { o.Unsupported, o.Logger = &counter, zap.New(core) }))
+		for _, command := range []string{
+			"geoadd unauthenticated", "sentinel unauthenticated", "auth pw",
+			"XADD secret", "xadd secret", "multi", "xadd secret", "discard", "CLIENT Kill secret", "sess:secret",
+			`eval "return redis.pcall('XADD','secret')" 0`, `eval "return redis.pcall('object','freq','secret')" 0`,
+			`eval "return redis.pcall('config','get','secret')" 0`,
+			"get", "client setname", "command docs", "client maint_notifications on", "cluster nodes",
+		} {
+			c.sendIgnoringReplies(command)
+		}
+		want := map[string]uint64{"xadd": 4, "client|kill": 1, "other": 1, "object|freq": 1, "config in a script": 1}
+		if got := counter.Counts(); !maps.Equal(got, want) {
+			t.Errorf("Counts() = %v, want %v", got, want)
+		}
+		if got := fmt.Sprint(logs.All()); logs.Len() != len(want) || strings.Contains(got, "secret") {
+			t.Errorf("log = %s, want %d lines without arguments", got, len(want))
+		}
+
+		for i := range 26 * 26 {
+			c.sendIgnoringReplies(fmt.Sprintf("x%c%c", 'a'+i/26, 'a'+i%26))
+		}
+		if names := len(counter.Counts()); names > 65 || logs.Len() != names {
+			t.Errorf("got %d names and %d log lines, want the same number, at most 65", names, logs.Len())
+		}
+	})
+}

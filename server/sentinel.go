@@ -1,0 +1,57 @@
+package server
+
+import (
+	"cmp"
+	"crypto/sha1"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"klatch/cluster"
+	"klatch/internal/server/redis"
+	"klatch/proto"
+)
+
+// redisTopology returns the view of the cluster that the node has as a Sentinel.
+func (h *host) redisTopology() (self redis.Node, peers []redis.Node) {
+	self = redis.Node{ID: runID(h.Self), Address: h.config.RedisAdvertise, Draining: h.node.Draining()}
+	self.Ready, _ = h.node.Ready()
+	return self, redisPeers(h.Bus.Members())
+}
+
+// redisPeers returns the other live members that have a Redis port which this node's clients can reach.
+func redisPeers(members []cluster.Member) (peers []redis.Node) {
+	var here netip.Addr
+	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self }); i >= 0 {
+		here = gossipIP(members[i])
+	}
+	for _, m := range members {
+		host, port, err := net.SplitHostPort(m.Meta.Redis)
+		if m.Self || !m.Alive || err != nil {
+			continue
+		}
+		switch ip, _ := netip.ParseAddr(host); {
+		case ip.IsUnspecified():
+			host = gossipIP(m).String()
+		case ip.IsLoopback() && gossipIP(m) != here && !gossipIP(m).IsLoopback():
+			continue // the loopback interface of another host
+		}
+		peers = append(peers, redis.Node{
+			ID: runID(proto.Sender{Node: m.Name, Incarnation: m.Incarnation}), Address: net.JoinHostPort(host, port),
+			Ready: m.Meta.State == proto.Ready, Draining: m.Meta.State == proto.Draining,
+		})
+	}
+	slices.SortFunc(peers, func(a, b redis.Node) int { return cmp.Compare(a.ID, b.ID) })
+	return peers
+}
+
+func gossipIP(m cluster.Member) netip.Addr {
+	address, _ := netip.ParseAddrPort(m.Address)
+	return address.Addr()
+}
+
+// runID identifies an incarnation in the format of Redis's run_id.
+func runID(s proto.Sender) string {
+	return fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "%s %d", s.Node, s.Incarnation)))
+}
