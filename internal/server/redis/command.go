@@ -42,6 +42,7 @@ var commands = map[string]*command{}
 func init() { // init avoids an initialization cycle: scripts can call any command
 	for _, c := range slices.Concat(
 		stringCommands, bitCommands, keyCommands, hashCommands, scriptCommands, connectionCommands,
+		setCommands, sortedSetCommands, listCommands,
 	) {
 		commands[c.name] = &c
 	}
@@ -103,7 +104,8 @@ func (r request) severalKeys() bool {
 		return false
 	}
 	_, several := lastKeys[r.name]
-	return several || r.runsScript()
+	_, movable := movableKeys[r.name]
+	return several || movable || r.runsScript()
 }
 
 // runsScript reports whether c is EVAL or one of its variants.

@@ -233,7 +233,14 @@ func objectInfo(c *call) {
 }
 
 func encoding(v *keyspace.Value) string {
-	if v.Type != proto.StringValue {
+	switch {
+	case v.Type == proto.ListValue:
+		return "quicklist"
+	case v.Type == proto.SortedSetValue && v.Paged:
+		return "skiplist"
+	case v.Type == proto.SetValue, v.Paged:
+		return "hashtable"
+	case v.Type != proto.StringValue:
 		return "listpack"
 	}
 	if _, ok := integer(v.Members[0]); ok {

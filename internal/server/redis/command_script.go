@@ -159,7 +159,7 @@ func evalsha(c *call) {
 func (c *call) keyCount() int64 {
 	keys := c.integer(c.args[1])
 	if keys > int64(len(c.args)-2) {
-		c.failf("ERR Number of keys can't be greater than number of args")
+		c.fail(errKeyCount)
 	} else if keys < 0 {
 		c.failf("ERR Number of keys can't be negative")
 	}

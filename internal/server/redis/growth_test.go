@@ -24,7 +24,7 @@ import (
 )
 
 // samples has a valid invocation of every command and subcommand, from which TestCommandGrowth derives its cases.
-// A group in brackets can repeat, with # standing for its number. The keys str, hash, num and key:# exist.
+// A group in brackets can repeat, with # standing for its number. The keys str, hash, num, key:# and fixtures exist.
 // Commands before a semicolon are needed to make the last one valid.
 var samples = []string{
 	"get str", "strlen str", "getrange str 0 1", "substr str 0 1", "mget [key:#]", "lcs str num [len]",
@@ -43,6 +43,26 @@ var samples = []string{
 	"hget hash f", "hmget hash [f#]", "hgetall hash", "hkeys hash", "hvals hash", "hscan hash 0 [match f*]",
 	"hlen hash", "hexists hash f", "hstrlen hash f", "hrandfield hash 2", "hset hash [g# v]", "hmset hash [f# w]",
 	"hsetnx hash f v", "hdel hash [f#]", "hincrby hash f 1", "hincrbyfloat hash f 1",
+
+	"scard tags", "sismember tags m", "smismember tags [m#]", "smembers tags", "srandmember tags 2",
+	"sscan tags 0 [match m*]", "sadd tags n", "srem tags [m#]", "spop tags 1", "smove tags new m000001",
+	"sunion tags [new:#]", "sinter tags [new:#]", "sdiff tags [new:#]", "sintercard 2 tags tags [limit 1]",
+	"sunionstore new tags [new:#]", "sinterstore new tags [new:#]", "sdiffstore new tags [new:#]",
+
+	"zcard zset", "zscore zset m000001", "zmscore zset [m#]", "zrank zset m000001", "zrevrank zset m000001",
+	"zcount zset 0 inf", "zlexcount zset - (n", "zrange zset 0 1 [withscores]", "zrevrange zset 0 1",
+	"zrangebyscore zset 0 inf [limit 1 2]", "zrevrangebyscore zset inf 0 limit 1 2", "zrangebylex zset - + limit 1 2",
+	"zrevrangebylex zset + - limit 1 2", "zrandmember zset 2", "zscan zset 0 [match m*]", "zadd zset 1 n",
+	"zincrby zset 1 m000001", "zrem zset [m#]", "zremrangebyrank zset 0 0", "zremrangebyscore zset 0 0",
+	"zremrangebylex zset - (m000001", "zpopmin zset", "zpopmax zset 1", "zmpop 2 new zset min",
+	"zrangestore new zset 0 1", "zunion 2 zset tags [weights 1 2]", "zinter 2 zset tags", "zdiff 2 zset tags",
+	"zintercard 2 zset tags limit 1", "zunionstore new 2 zset tags", "zinterstore new 2 zset tags",
+	"zdiffstore new 2 zset new",
+
+	"llen list", "lindex list 1", "lrange list 0 1", "lpos list none [rank 1]", "lpush list [n#]", "rpush list [n#]",
+	"lpushx list [n#]", "rpushx list [n#]", "lpop list", "rpop list 1", "linsert list after m000001 n", "lset list 1 n",
+	"lrem list 0 m000001", "ltrim list 1 -1", "lmove list new left right", "rpoplpush list list",
+	"lmpop 2 new list left", "sort list [alpha] store new", "sort_ro list by key:* [alpha]",
 
 	"eval return 0 [v]", "eval_ro return 0 [v]", "script load return", "script exists [#]", "script flush",
 	"script load return; evalsha " + hashOf([]byte("return")) + " 0 [v]", "script kill",
@@ -95,6 +115,9 @@ func (s sample) name() string {
 	return words[0]
 }
 
+// fixtures maps the keys of collections to the commands that fill them.
+var fixtures = map[string]sample{"tags": "sadd tags [m#]", "zset": "zadd zset [# m#]", "list": "rpush list [m#]"}
+
 // data is the size of the stored data.
 type data struct{ keys, value int }
 
@@ -104,6 +127,11 @@ func (s sample) prepare(t *testing.T, st *fake.Store, d data, commands string) f
 	setup := "mset num 1 " + growth.Repeat("key:# v", " ", d.keys)
 	if slices.Contains(strings.Fields(string(s)), "str") {
 		setup += "; set str " + strings.Repeat("0123456789", 10*d.value)
+	}
+	for key, fill := range fixtures {
+		if slices.Contains(strings.Fields(string(s)), key) {
+			setup += "; " + fill.expand(2)
+		}
 	}
 	if slices.Contains(strings.Fields(string(s)), "hash") {
 		setup += "; hset hash " + growth.Repeat("f# v", " ", d.value+1)

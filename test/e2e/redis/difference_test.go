@@ -38,8 +38,16 @@ var onPurpose = []struct {
 			redis.sorted().equal(klatch.sorted())
 	}},
 	{reason: "the reply is random", is: func(command []string, redis, klatch reply) bool {
-		return slices.Contains([]string{"randomkey", "hrandfield"}, command[0]) && redis.kind == klatch.kind &&
-			len(redis.parts) == len(klatch.parts)
+		return slices.Contains([]string{"randomkey", "hrandfield", "srandmember", "zrandmember"}, command[0]) &&
+			redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
+	}},
+	{ends: true, reason: "SPOP removes random members", is: func(command []string, redis, klatch reply) bool {
+		return command[0] == "spop" && !redis.sorted().equal(klatch.sorted()) && redis.kind == klatch.kind &&
+			redis.kind != '-' && len(redis.parts) == len(klatch.parts)
+	}},
+	{reason: "sets and scans have no order", is: func(command []string, redis, klatch reply) bool {
+		return slices.Contains(strings.Fields("smembers sunion sinter sdiff spop sscan zscan"), command[0]) &&
+			redis.sorted().equal(klatch.sorted())
 	}},
 	{reason: "klatch says that it is another release, and numbers its connections itself",
 		is: func(command []string, redis, klatch reply) bool {

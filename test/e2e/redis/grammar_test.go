@@ -57,6 +57,79 @@ var grammar = map[string][]string{
 		"object nosuchcommand <key>",
 		"config nosuchcommand",
 	},
+	"set-command": {
+		"sadd <set> <member>+", "sadd <set> <member>+", "sadd <set> <member>+ <member>+", "srem <set> <member>+",
+		"scard <set>", "smembers <set>", "sismember <set> <member>", "smismember <set> <member>+",
+		"srandmember <set>", "srandmember <set> <count>", "spop <set> <all-or-none>", "smove <set> <set> <member>",
+		"sscan <set> 0 <scan-option>*", "sunion <set>+", "sinter <set>+", "sdiff <set>+", "sunionstore <set> <set>+",
+		"sinterstore <set> <set>+", "sdiffstore <set> <set>+", "sintercard 2 <set> <set> <limit-option>*",
+		"sintercard <count> <set>+", "sort <set> alpha <sort-option>*", "expire <set> 10000", "ttl <set>", "type <set>",
+	},
+	"zset-command": {
+		"zadd <zset> <score-member>+", "zadd <zset> <score-member>+", "zadd <zset> <score-member>+ <score-member>+",
+		"zadd <zset> <add-option>* <score-member>", "zadd <zset> <add-option>+ <score-member>+",
+		"zincrby <zset> <score-member>", "zrem <zset> <member>+", "zcard <zset>", "zscore <zset> <member>",
+		"zmscore <zset> <member>+", "zrank <zset> <member>", "zrevrank <zset> <member>", "zcount <zset> <score-range>",
+		"zrange <zset> 0 -1 withscores", "zrange <zset> <index> <index> <range-option>*",
+		"zrevrange <zset> <index> <index> <range-option>*", "zrange <zset> <score-range> byscore <range-option>*",
+		"zrangebyscore <zset> <score-range> <range-option>*", "zrevrangebyscore <zset> <score-range> <range-option>*",
+		"zrangestore <zset> <zset> <index> <index> <range-option>*",
+		"zrangestore <zset> <zset> <score-range> byscore <range-option>*",
+		"zremrangebyrank <zset> <index> <index>", "zremrangebyscore <zset> <score-range>",
+		"zpopmin <zset> <count>*", "zpopmax <zset> <count>*", "zmpop 2 <zset> <zset> <zset-end> <pop-option>*",
+		"zmpop <count> <zset>+ <zset-end>", "zrandmember <zset>", "zrandmember <zset> <count> <range-option>*",
+		"zscan <zset> 0 <scan-option>*", "zunion <inputs> <combine-option>*", "zinter <inputs> <combine-option>*",
+		"zdiff <inputs> <combine-option>*", "zintercard <inputs> <limit-option>*",
+		"zunionstore <zset> <inputs> <combine-option>*", "zinterstore <zset> <inputs> <combine-option>*",
+		"zdiffstore <zset> <inputs> <combine-option>*", "expire <zset> 10000", "ttl <zset>", "rename <zset> <key>",
+
+		// Ranges of members are defined only if all scores are equal.
+		"zadd lex 0 <member> 0 <member>", "zlexcount lex <lex-range>", "zremrangebylex lex <lex-range>",
+		"zrangebylex lex <lex-range> <range-option>*", "zrevrangebylex lex <lex-range> <range-option>*",
+		"zrange lex <lex-range> bylex <range-option>*", "zrangestore <zset> lex <lex-range> bylex <range-option>*",
+		"sort lex by nosort <sort-option>*",
+	},
+	"list-command": {
+		"lpush <list> <member>+", "rpush <list> <member>+", "rpush <list> <member>+ <member>+", "llen <list>",
+		"lpushx <list> <member>+", "rpushx <list> <member>+", "lpop <list> <count>*", "rpop <list> <count>*",
+		"lindex <list> <index>", "lrange <list> 0 -1", "lrange <list> <index> <index>", "ltrim <list> <index> <index>",
+		"lset <list> <index> <member>", "linsert <list> <side> <member> <member>", "lrem <list> <count> <member>",
+		"lpos <list> <member> <position-option>*", "lmove <list> <list> <list-end> <list-end>",
+		"rpoplpush <list> <list>", "lmpop 2 <list> <list> <list-end> <pop-option>*", "lmpop <count> <list>+ <list-end>",
+		"sort <list> <sort-option>*", "sort_ro <list> alpha <sort-option>*", "sort <list> by * <sort-option>*",
+		"sort <list> by nosort <sort-option>*", "expire <list> 10000", "ttl <list>", "copy <list> <key> replace",
+	},
+	"set":    {"s", "s", "s", "t", "t", "<key>"},
+	"zset":   {"y", "y", "y", "z", "z", "<key>"},
+	"list":   {"k", "k", "k", "l", "l", "<key>"},
+	"member": {"a", "a", "b", "c", "h", "ab", "1", "2", "10", "-1.5", "", "\xff\r\n"},
+	"score": {
+		"0", "1", "1", "2", "3", "-1", "0.1", "2.5", "-2.5", "1e300", "1e-7", "inf", "-inf", "+inf", "<bad-score>",
+	},
+	"bad-score":    {"nan", "x", "", " 1", "1 ", "0x10", "1e400", "1e-400", "1_0", "Infinity", ".5", "1.", "1e"},
+	"score-member": {"<score> <member>"},
+	"score-range":  {"<score-bound> <score-bound>", "-inf <score-bound>", "<score-bound> +inf", "inf <score-bound>"},
+	"score-bound":  {"<score>", "<score>", "(1", "(2", "(0", "(-inf", "(inf", "(", "(x"},
+	"lex-range":    {"<lex-bound> <lex-bound>"},
+	"lex-bound":    {"-", "-", "+", "+", "[a", "(a", "[b", "(b", "[c", "(1", "[", "(", "a", "", "+a"},
+	"inputs":       {"2 <zset> <zset>", "2 <zset> <set>", "1 <zset>", "3 <zset> <zset> <set>", "<count> <zset>+"},
+	"all-or-none":  {"0", "100", "-1", "x"},
+	"zset-end":     {"min", "max", "MAX", "x"},
+	"list-end":     {"left", "right", "left", "RIGHT", "x"},
+	"side":         {"before", "after", "before", "AFTER", "x"},
+	"add-option":   {"nx", "xx", "gt", "lt", "ch", "ch", "incr"},
+	"range-option": {"withscores", "withscores", "rev", "limit <count> <count>", "limit <count> <count>", "byscore"},
+	"combine-option": {
+		"withscores", "withscores", "weights <score> <score>", "aggregate min", "aggregate max", "aggregate sum",
+		"aggregate x",
+	},
+	"limit-option":    {"limit <count>", "limit <count>", "limit", "x"},
+	"pop-option":      {"count <count>", "count <count>", "count", "x"},
+	"position-option": {"rank <count>", "count <count>", "maxlen <count>", "count 0", "x"},
+	"sort-option": {
+		"asc", "desc", "alpha", "limit <count> <count>", "get #", "get *", "get *->f", "get x", "store <list>", "x",
+	},
+
 	"key": {"a", "a", "b", "b", "c", "h", "h", "sess:1", "", "\x00\xff\r\n"},
 	"field": {
 		"f", "f", "g", "1", "", "\x00\xff\r\n",
@@ -156,8 +229,8 @@ func words(r *rand.Rand, name string) []string {
 	}
 	texts := grammar[name]
 	text := texts[r.IntN(len(texts))]
-	if !strings.Contains(text, "<") && name != "command" && name != "keys" && name != "range" &&
-		!strings.HasSuffix(name, "-option") {
+	if !strings.Contains(text, "<") && name != "keys" && name != "range" &&
+		!strings.HasSuffix(name, "command") && !strings.HasSuffix(name, "-option") {
 		return []string{text} // a single argument, which may contain spaces
 	}
 	var all []string
@@ -190,12 +263,22 @@ type step struct {
 // clients is the number of clients per stream. The second one speaks RESP3.
 const clients = 2
 
+// mixes lists the symbols from which a stream may draw its commands. Each concentrates on one type, so that the keys of
+// that type fill up.
+var mixes = [][]string{
+	{"command"}, {"command"}, {"command"},
+	{"command", "set-command", "set-command"},
+	{"command", "list-command", "list-command"},
+	{"command", "set-command", "zset-command", "zset-command", "zset-command", "zset-command"},
+}
+
 // stream returns n random commands.
 func stream(r *rand.Rand, n int) []step {
 	steps := make([]step, n)
 	client, open := 0, [clients]bool{} // whether each client is inside MULTI
+	symbols := mixes[r.IntN(len(mixes))]
 	for i := range steps {
-		s := step{client: client, args: words(r, "command"), last: r.IntN(4) == 0}
+		s := step{client: client, args: words(r, symbols[r.IntN(len(symbols))]), last: r.IntN(4) == 0}
 		for open[client] && slices.Contains(wholeDatabase, s.args[0]) {
 			s.args = words(r, "command")
 		}
