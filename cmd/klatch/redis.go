@@ -42,8 +42,8 @@ func newRedisImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import HOST:PORT",
 		Short: "Copy the keys of a running Redis to klatch",
-		Long: `Copy the strings and hashes of a running Redis server to klatch, with their TTLs. The source is not
-modified. Lists, sets and other unsupported types are skipped and reported.
+		Long: `Copy the strings, hashes, sets, sorted sets and lists of a running Redis server to klatch, with their
+TTLs. The source is not modified. Streams and the types of modules are skipped and reported.
 
 Both addresses may be URLs, such as redis://user@host:6379/2 for database 2, or rediss://host for TLS. The Redis
 password comes from the URL, --password-file or ` + redisPasswordEnv + `. A node with --api-tokens requires a token.

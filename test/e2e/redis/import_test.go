@@ -94,17 +94,16 @@ func TestImportFromRedis(t *testing.T) {
 	if _, err := source.Do("EVAL", fill, 0, keys); err != nil {
 		t.Fatal(err)
 	}
-	do(t, source, "RPUSH list1 a")
-	do(t, source, "RPUSH list2 a")
-	do(t, source, "SADD set a")
+	do(t, source, "XADD stream1 * a b")
+	do(t, source, "XADD stream2 * a b")
 	do(t, source, "SETRANGE large %d x", 16<<20)
 	do(t, source, "HSET taken a redis b redis")
 	do(t, target, "HSET taken a klatch")
 
 	printed := runImport(t, from+"/2", "--to", to)
 	for _, want := range []string{
-		"5000 keys copied", "1 keys were in klatch already", "2 left out: klatch has no type list",
-		"1 left out: klatch has no type set", "1 left out: larger",
+		"5000 keys copied", "1 keys were in klatch already", "2 left out: klatch has no type stream",
+		"1 left out: larger",
 	} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("%q is missing in %s", want, printed)
@@ -133,6 +132,38 @@ func TestImportFromRedis(t *testing.T) {
 	if got := fmt.Sprintf("%s %s",
 		do(t, target, "GET key:0"), do(t, target, "HGETALL taken")); got != "text0 [a redis b redis]" {
 		t.Errorf("after --replace: %s", got)
+	}
+}
+
+// klatch redis import copies small and large sets, sorted sets and lists.
+func TestImportCollections(t *testing.T) {
+	from, to := startRedis(t), startKlatch(t)
+	source, target := dial(t, from), dial(t, to)
+	const fill = `for i = 1, ARGV[1] do
+		redis.call('sadd', 'set'..ARGV[1], 'm'..i)
+		redis.call('zadd', 'zset'..ARGV[1], i == 2 and '-inf' or i % 100 / 7, 'm'..i)
+		redis.call('lpush', 'list'..ARGV[1], i % 100)
+	end
+	redis.call('expire', 'zset'..ARGV[1], 1000)`
+	sizes := []int{3, 3000}
+	for _, n := range sizes {
+		if _, err := source.Do("EVAL", fill, 0, n); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if printed := runImport(t, from, "--to", to); printed != "6 keys copied\n" {
+		t.Errorf("import output = %q, want 6 keys copied", printed)
+	}
+	for _, n := range sizes {
+		for _, read := range []string{"SORT set%d ALPHA", "ZRANGE zset%d 0 -1 WITHSCORES", "LRANGE list%d 0 -1"} {
+			got, want := fmt.Sprintf("%s", do(t, target, read, n)), fmt.Sprintf("%s", do(t, source, read, n))
+			if got != want {
+				t.Errorf("%s = %.300s, want %.300s", fmt.Sprintf(read, n), got, want)
+			}
+		}
+		if ttl := do(t, target, "TTL zset%d", n).(int64); ttl <= 0 || ttl > 1000 {
+			t.Errorf("TTL zset%d = %d, want up to 1000", n, ttl)
+		}
 	}
 }
 

@@ -30,9 +30,9 @@ type Result struct {
 	LeftOut  map[string]int // skipped, by unsupported type
 }
 
-// Copy copies all strings and hashes in the selected Redis database, preserving their TTLs. Existing keys are
-// overwritten only if replace is set. Copy reports progress by calling read with the number of keys read since the
-// previous call.
+// Copy copies all strings, hashes, sets, sorted sets and lists in the selected Redis database, preserving their TTLs.
+// Existing keys are overwritten only if replace is set. Copy reports progress by calling read with the number of keys
+// read since the previous call.
 func Copy(from, to redis.Conn, replace bool, read func(keys int)) (Result, error) {
 	c := copier{from: from, to: to, replace: replace, result: Result{LeftOut: map[string]int{}}}
 	for cursor := "0"; ; {
@@ -65,8 +65,8 @@ type copier struct {
 // entry is a key with its value.
 type entry struct {
 	name  string
-	kind  string   // "string" or "hash"
-	parts [][]byte // the string, or alternating field names and values
+	kind  string   // a key of types
+	parts [][]byte // the arguments of the type's write command
 	ttl   int64    // milliseconds; negative means no expiry
 }
 
@@ -92,6 +92,9 @@ func (c *copier) copy(names []string) error {
 		case []any:
 			e.parts, err = redis.ByteSlices(found, err)
 		}
+		if e.kind == "zset" {
+			slices.Reverse(e.parts) // ZADD takes each score before its member
+		}
 		switch {
 		case err != nil:
 			return fmt.Errorf("reading a %s from Redis: %w", e.kind, err)
@@ -111,11 +114,20 @@ func (c *copier) copy(names []string) error {
 	return c.write(group)
 }
 
-// readCommands maps each supported type to the command that reads a value.
-var readCommands = map[string]string{"string": "GET", "hash": "HGETALL"}
+// types holds the commands that read and write a whole value of each supported type.
+var types = map[string]struct {
+	read, write string
+	readArgs    []any // after the key
+}{
+	"string": {read: "GET", write: "SET"},
+	"hash":   {read: "HGETALL", write: "HSET"},
+	"set":    {read: "SMEMBERS", write: "SADD"},
+	"zset":   {read: "ZRANGE", write: "ZADD", readArgs: []any{0, -1, "WITHSCORES"}},
+	"list":   {read: "LRANGE", write: "RPUSH", readArgs: []any{0, -1}},
+}
 
-// request returns the type and TTL of the strings and hashes among names, and counts the other keys as skipped. It also
-// requests the entries' values, which the caller must receive.
+// request returns the type and TTL of the keys of supported types among names, and counts the others as skipped. It
+// also requests the entries' values, which the caller must receive.
 func (c *copier) request(names []string) (entries []entry, err error) {
 	for _, name := range names {
 		if err := errors.Join(c.from.Send("TYPE", name), c.from.Send("PTTL", name)); err != nil {
@@ -134,14 +146,14 @@ func (c *copier) request(names []string) (entries []entry, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if readCommands[kind] != "" {
+		if _, supported := types[kind]; supported {
 			entries = append(entries, entry{name: name, kind: kind, ttl: ttl})
 		} else if kind != "none" { // none: expired or deleted since the scan
 			c.result.LeftOut[kind]++
 		}
 	}
 	for _, e := range entries {
-		if err := c.from.Send(readCommands[e.kind], e.name); err != nil {
+		if err := c.from.Send(types[e.kind].read, redis.Args{e.name}.Add(types[e.kind].readArgs...)...); err != nil {
 			return nil, err
 		}
 	}
@@ -218,9 +230,9 @@ func (c *copier) send(entries []entry) (any, error) {
 	send := func(command string, args ...any) { errs = append(errs, c.to.Send(command, args...)) }
 	for _, e := range entries {
 		switch {
-		case e.kind == "hash":
+		case e.kind != "string":
 			send("DEL", e.name)
-			send("HSET", redis.Args{e.name}.AddFlat(e.parts)...)
+			send(types[e.kind].write, redis.Args{e.name}.AddFlat(e.parts)...)
 			if e.ttl >= 0 {
 				send("PEXPIRE", e.name, e.ttl)
 			}
