@@ -126,6 +126,9 @@
 // writes whatever has queued up as one frame, and then pauses for 10 ms unless more is waiting. A peer that falls
 // behind loses the oldest payloads. Nothing is sent twice.
 //
+// [Cluster.Broadcast] shares the connections, but has a second queue of the same size, which takes turns with the
+// first. It does not pause between frames, and it slows down the caller before it drops anything.
+//
 // A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
 // never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:
 //

@@ -32,19 +32,22 @@ type ChannelHandler func(from proto.Sender, payload []byte, before time.Time)
 //
 // at is optional. It must be a reading of [Options.Now], and may be long past; see [ChannelHandler].
 func (c *Cluster) Send(channel proto.Channel, payload []byte, at time.Time) {
-	c.peerStreams.outbox.put(entry{channel: channel, payload: payload, at: at})
+	c.peerStreams.outbox.put(entry{channel: channel, payload: payload, at: at}, false)
 }
 
 // Streaming reports whether any peer is connected. If not, Send does nothing. A call takes a few nanoseconds.
 func (c *Cluster) Streaming() bool { return c.peerStreams.outbox.readers.Load() > 0 }
 
-// StreamStats describes the streams. Payloads are counted once per peer.
+// StreamStats describes the streams. Payloads are counted once per peer. Except where noted, the counts exclude
+// [proto.ChannelMessages].
 type StreamStats struct {
 	Peers         int    // peers to which a stream is open
 	Sent, Dropped uint64 // payloads written to a stream, or dropped because it was congested or broken
 	Received      uint64
 	// BytesSent and BytesReceived count the frames that carry payloads, with the overhead of TLS.
 	BytesSent, BytesReceived uint64
+	// MessagesDropped is Dropped for [proto.ChannelMessages].
+	MessagesDropped uint64
 }
 
 // peerStreams maintains a stream to and from each peer. See the package documentation for the protocol.
@@ -60,8 +63,9 @@ type peerStreams struct {
 	peerKey     func(context.Context, proto.Sender) (ed25519.PublicKey, error)
 	lookingUp   chan struct{} // a lock that serializes the calls of peerKey
 
-	outbox outbox
-	tasks  task.Group
+	outbox   outbox // for Send
+	messages outbox // for Broadcast and SendTo
+	tasks    task.Group
 
 	accepted                                 atomic.Int32 // inbound connections
 	sent, received, bytesSent, bytesReceived atomic.Uint64
@@ -78,6 +82,9 @@ type streamPeer struct {
 	key    *pinnedKey      // survives restarts
 	ctx    context.Context // of the streams in both directions
 	cancel context.CancelFunc
+
+	opening context.Context // done once the first frame has arrived, or after openWithin
+	opened  context.CancelFunc
 }
 
 func (c *Cluster) newPeerStreams() *peerStreams {
@@ -87,7 +94,8 @@ func (c *Cluster) newPeerStreams() *peerStreams {
 		peerKey: c.opts.PeerKey, lookingUp: make(chan struct{}, 1),
 		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
 	}
-	s.outbox.filled.L = &s.outbox.mu
+	s.outbox.init(framePause, MaxPayloadBytes)
+	s.messages.init(0, MaxMessageBytes)
 	s.dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 		if c.opts.Transport != nil {
 			return c.opts.Transport.DialTimeout(to.String(), streamTimeout)
@@ -120,6 +128,7 @@ func (s *peerStreams) trackLocked(p *peer, key *pinnedKey) {
 	}
 	tracked := streamPeer{peer: p, key: key}
 	tracked.ctx, tracked.cancel = context.WithCancel(context.Background())
+	tracked.opening, tracked.opened = context.WithTimeout(tracked.ctx, openWithin)
 	s.peers[p.sender] = tracked
 	s.tasks.Go(func() { s.keepSending(tracked) })
 }
@@ -160,5 +169,6 @@ func (s *peerStreams) stats() StreamStats {
 	return StreamStats{
 		Peers: int(s.outbox.readers.Load()), Sent: s.sent.Load(), Dropped: s.outbox.dropped.Load(),
 		Received: s.received.Load(), BytesSent: s.bytesSent.Load(), BytesReceived: s.bytesReceived.Load(),
+		MessagesDropped: s.messages.dropped.Load(),
 	}
 }

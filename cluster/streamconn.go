@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// maxFrameBytes limits the content of a frame, and with it the buffer at each end of a stream.
+	// maxFrameBytes limits the content of a frame, and with it the buffer that each end of a stream keeps.
+	// Only a frame with a single message can be larger.
 	maxFrameBytes = budget.Small
 	// lengthBytes precede the content of a frame.
 	lengthBytes = 4
@@ -33,7 +34,9 @@ func (c *streamConn) newFrame() []byte { return append(c.out[:0], 0, 0, 0, 0) }
 
 func (c *streamConn) write(frame []byte) error {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-lengthBytes))
-	c.out = frame
+	if len(frame) <= lengthBytes+maxFrameBytes {
+		c.out = frame
+	}
 	_, err := c.conn.Write(frame)
 	return err
 }
@@ -48,9 +51,12 @@ func (c *streamConn) read(limit uint32) ([]byte, error) {
 	if length > limit {
 		return nil, errFrame
 	}
-	c.in = slices.Grow(c.in[:0], int(length))[:length]
-	_, err := io.ReadFull(c.conn, c.in)
-	return c.in, err
+	frame := slices.Grow(c.in[:0], int(length))[:length]
+	if length <= maxFrameBytes {
+		c.in = frame
+	}
+	_, err := io.ReadFull(c.conn, frame)
+	return frame, err
 }
 
 // wireBytes returns the size of a frame, including its length, as TLS records (RFC 8446, section 5).

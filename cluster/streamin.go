@@ -67,12 +67,16 @@ func (s *peerStreams) receive(p streamPeer, conn net.Conn) {
 		s.tick(ctx, stream, &sent, busy)
 	})
 	for {
-		frame, err := stream.read(maxFrameBytes)
+		frame, err := stream.read(maxEntryHeader + MaxMessageBytes)
 		if err != nil || ctx.Err() != nil {
 			return
 		}
-		signal(busy)
-		s.bytesReceived.Add(wireBytes(lengthBytes + len(frame)))
+		if len(frame) == 0 {
+			p.opened()
+		} else if proto.Channel(frame[0]) != proto.ChannelMessages { // which have frames of their own, and no times
+			signal(busy)
+			s.bytesReceived.Add(wireBytes(lengthBytes + len(frame)))
+		}
 		if s.deliver(p.sender, frame, &sent) != nil {
 			return
 		}
@@ -147,7 +151,9 @@ func (s *peerStreams) deliver(from proto.Sender, frame []byte, sent *ticks) erro
 		}
 		frame = frame[n:]
 		if handle := s.handlers[channel]; handle != nil {
-			s.received.Add(1)
+			if channel != proto.ChannelMessages {
+				s.received.Add(1)
+			}
 			handle(from, frame[:length:length], sent.time(tick))
 		}
 		frame = frame[length:]

@@ -26,35 +26,48 @@ const (
 	maxRedialAfter = 2 * time.Second
 )
 
-// entry holds the arguments of one call of Send.
+// entry holds the arguments of one call of Send, Broadcast or SendTo.
 type entry struct {
 	channel proto.Channel
 	payload []byte
 	at      time.Time
-	unread  int32 // streams that have yet to take it
+	to      uint64 // the incarnation of the only recipient, or zero
+	unread  int32  // streams that have yet to take it
 }
 
 // outbox is a queue that all outbound streams share, each with a position of its own. So its size does not depend on
 // the number of peers, and a slow peer loses entries without holding up the others.
 type outbox struct {
+	pause      time.Duration // after each frame that has emptied the queue
+	maxPayload int
+
 	readers atomic.Int32 // open streams; changes under mu
 	dropped atomic.Uint64
 
-	mu         sync.Mutex // guards the fields below
-	filled     sync.Cond
-	ring       []entry // allocated for the first stream
-	first, end uint64  // the positions of the queued entries
-	bytes      int
+	mu              sync.Mutex // guards the fields below
+	filled, trimmed sync.Cond
+	congested       bool    // a peer has outlasted maxBackpressure, and has not caught up
+	ring            []entry // allocated for the first stream
+	first, end      uint64  // the positions of the queued entries
+	bytes           int
+}
+
+func (o *outbox) init(pause time.Duration, maxPayload int) {
+	o.pause, o.maxPayload, o.filled.L, o.trimmed.L = pause, maxPayload, &o.mu, &o.mu
 }
 
 func (o *outbox) at(position uint64) *entry { return &o.ring[position%maxOutboxEntries] }
 
-func (o *outbox) put(e entry) {
+// put queues an entry, and returns the number of streams that will take it.
+func (o *outbox) put(e entry, backpressure bool) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if e.unread = o.readers.Load(); e.unread == 0 || len(e.payload) > MaxPayloadBytes {
+	if backpressure && len(e.payload) <= o.maxPayload {
+		o.awaitRoom(len(e.payload))
+	}
+	if e.unread = o.readers.Load(); e.unread == 0 || len(e.payload) > o.maxPayload {
 		o.dropped.Add(uint64(e.unread))
-		return
+		return 0
 	}
 	for o.end-o.first == maxOutboxEntries || o.bytes+len(e.payload) > maxOutboxBytes {
 		o.pop()
@@ -63,6 +76,7 @@ func (o *outbox) put(e entry) {
 	o.end++
 	o.bytes += len(e.payload)
 	o.filled.Broadcast()
+	return int(e.unread)
 }
 
 // pop removes the oldest entry. The caller holds the lock.
@@ -79,10 +93,13 @@ func (o *outbox) trim() {
 	for o.first < o.end && o.at(o.first).unread == 0 {
 		o.pop()
 	}
+	o.congested = o.congested && o.first < o.end
+	o.trimmed.Broadcast()
 }
 
 // drain passes the entries that are put from now on to send, until it fails or ctx is done. Each batch is whatever has
-// queued up, as far as it fits in a frame. The first after a quiet period leaves at once.
+// queued up, as far as it fits in a frame. The first after a quiet period leaves at once. The very first is
+// empty, and marks the start.
 func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 	defer context.AfterFunc(ctx, func() {
 		o.mu.Lock()
@@ -97,7 +114,10 @@ func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 	o.readers.Add(1)
 	next := o.end
 	var batch []entry
-	for err := error(nil); err == nil && ctx.Err() == nil; {
+	o.mu.Unlock()
+	err := send(nil)
+	o.mu.Lock()
+	for err == nil && ctx.Err() == nil {
 		if next == o.end {
 			o.filled.Wait()
 			continue
@@ -107,7 +127,7 @@ func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 		o.mu.Unlock()
 		err = send(batch)
 		if clear(batch); err == nil && emptied {
-			time.Sleep(framePause)
+			time.Sleep(o.pause)
 		}
 		o.mu.Lock()
 	}
@@ -124,7 +144,7 @@ func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
 	room := maxFrameBytes
 	for next = max(next, o.first); next < o.end; next++ {
 		e := o.at(next)
-		if room -= maxEntryHeader + len(e.payload); room < 0 {
+		if room -= maxEntryHeader + len(e.payload); room < 0 && len(batch) > 0 { // a large message has its own frame
 			break
 		}
 		e.unread--
@@ -178,7 +198,22 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 		for readTick() {
 		}
 	})
-	s.outbox.drain(ctx, func(batch []entry) error { return s.sendBatch(stream, p.meta.Channels, batch, &received) })
+	var writing sync.Mutex // the outboxes take turns, a frame at a time
+	if p.meta.Channels.Has(proto.ChannelMessages) {
+		reading.Go(func() {
+			defer cancel()
+			s.messages.drain(ctx, func(batch []entry) error {
+				writing.Lock()
+				defer writing.Unlock()
+				return s.sendMessages(stream, p.sender, batch)
+			})
+		})
+	}
+	s.outbox.drain(ctx, func(batch []entry) error {
+		writing.Lock()
+		defer writing.Unlock()
+		return s.sendBatch(stream, p.meta.Channels, batch, &received)
+	})
 	return true
 }
 
@@ -217,6 +252,25 @@ func (s *peerStreams) sendBatch(stream *streamConn, wanted proto.Channels, batch
 	s.sent.Add(count)
 	s.bytesSent.Add(wireBytes(len(frame)))
 	return nil
+}
+
+// sendMessages writes the entries for a peer as one frame. An empty batch becomes an empty frame; see AwaitStreams.
+func (s *peerStreams) sendMessages(stream *streamConn, to proto.Sender, batch []entry) error {
+	frame, count := stream.newFrame(), uint64(0)
+	for _, e := range batch {
+		if e.to == 0 || e.to == to.Incarnation {
+			frame = appendEntry(frame, e.channel, 0, e.payload)
+			count++
+		}
+	}
+	if count == 0 && len(batch) > 0 {
+		return nil
+	}
+	err := stream.write(frame)
+	if err != nil {
+		s.messages.dropped.Add(count)
+	}
+	return err
 }
 
 func appendEntry(frame []byte, channel proto.Channel, tick uint64, payload []byte) []byte {

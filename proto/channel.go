@@ -3,8 +3,12 @@ package proto
 // Channel identifies the kind of a payload on the stream between two nodes. It must be below 64.
 type Channel uint8
 
-// ChannelReplicas carries one [Replica] per payload.
-const ChannelReplicas Channel = 0
+const (
+	// ChannelReplicas carries one [Replica] per payload.
+	ChannelReplicas Channel = 0
+	// ChannelMessages carries the pub/sub traffic of Redis clients.
+	ChannelMessages Channel = 1
+)
 
 // Channels is a set of channels.
 type Channels uint64

@@ -19,6 +19,7 @@ func (h *host) serveRedis(socket net.Listener) {
 		Logger:  h.requestLogger(),
 		Buffers: h.buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
 		Topology: h.redisTopology, MasterNames: h.config.RedisMasterNames,
+		Hub: h.Messages,
 	}
 	if h.config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values

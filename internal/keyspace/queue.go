@@ -91,9 +91,10 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 	}()
 	err = m.run(ctx, key, func(u *Txn) error {
 		for _, each := range works {
-			before := u.save()
+			before, effects := u.save(), len(u.effects)
 			if each.err = each.work(u); each.err != nil {
 				u.restore(before)
+				u.effects = u.effects[:effects]
 			}
 			u.Writing(false)
 		}

@@ -31,6 +31,7 @@ type Txn struct {
 	largest  int          // size of the largest record read
 	multiKey bool         // see MultiKey
 	writing  bool         // see Writing
+	effects  []func()     // see AfterCommit
 	writer   bool         // Writing was called with true
 }
 
@@ -286,6 +287,9 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 	}
 	if len(invalidations) > 0 {
 		m.records.Propagate(u.confirms())
+	}
+	for _, effect := range u.effects {
+		effect()
 	}
 	return nil
 }

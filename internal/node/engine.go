@@ -16,6 +16,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/keyspace"
+	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/record"
@@ -62,6 +63,7 @@ type engine struct {
 	sessions  *session.Manager
 	documents *document.Manager
 	values    *keyspace.Manager
+	messages  pubsub.Hub
 	purges    *purge.Register
 	tenants   *Tenants
 	proxy     ResponseCache // nil if the node has none
@@ -86,6 +88,7 @@ func (e *engine) start(ctx context.Context) error {
 	e.events = events.New(e.self(), e.now)
 	e.services.pushFunc(e.events.Close)
 	e.publisher = &publisher{events: e.events, records: e.nodeStore, sameStore: e.sameStore}
+	e.messages.Peers = e.messagePeers
 	for _, start := range []func(context.Context) error{
 		e.startRecords,
 		e.startPurging,

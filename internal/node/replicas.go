@@ -31,10 +31,14 @@ func (e *engine) replicator() func(proto.Replica, time.Time) {
 
 // channels returns the value of cluster.Options.Channels.
 func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
-	if !e.replicates() {
-		return nil
+	channels := map[proto.Channel]cluster.ChannelHandler{}
+	if e.replicates() {
+		channels[proto.ChannelReplicas] = e.receiveReplica
 	}
-	return map[proto.Channel]cluster.ChannelHandler{proto.ChannelReplicas: e.receiveReplica}
+	if gossip && e.config.Redis != "" {
+		channels[proto.ChannelMessages] = e.messages.Receive
+	}
+	return channels
 }
 
 func (e *engine) receiveReplica(from proto.Sender, payload []byte, began time.Time) {

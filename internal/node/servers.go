@@ -12,6 +12,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/config"
 	"klatch/internal/events"
+	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -44,6 +45,7 @@ type Services struct {
 	StoreID  func(context.Context) (string, error)
 	Tenants  *Tenants
 	Events   *events.Log
+	Messages *pubsub.Hub
 	Purges   *purge.Register
 	Versions *proto.Clock
 	Bus      Bus
@@ -77,8 +79,8 @@ func (e *engine) startServers(context.Context) (err error) {
 	}
 	e.proxy, err = e.servers.Start(Services{
 		Self: e.self(), Store: e.dataStore, Tenants: e.tenants, Events: e.events, Purges: e.purges,
-		Versions: e.versions,
-		Bus:      e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
+		Versions: e.versions, Messages: &e.messages,
+		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
 	})
 	return err

@@ -43,6 +43,7 @@ func init() { // init avoids an initialization cycle: scripts can call any comma
 	for _, c := range slices.Concat(
 		stringCommands, bitCommands, keyCommands, hashCommands, scriptCommands, connectionCommands,
 		setCommands, sortedSetCommands, listCommands,
+		pubsubCommands,
 	) {
 		commands[c.name] = &c
 	}
@@ -58,6 +59,7 @@ var subcommands = map[string]map[string]int{
 	"config":  {"get": -3, "set": -4, "resetstat": 2},
 	"memory":  {"usage": -3},
 	"object":  {"encoding": 3, "refcount": 3, "idletime": 3},
+	"pubsub":  {"channels": -2, "numsub": -2, "numpat": 2, "shardchannels": -2, "shardnumsub": -2},
 	"script":  {"load": 3, "exists": -3, "flush": -2, "kill": 2},
 	"sentinel": {
 		"get-master-addr-by-name": 3, "master": 3, "masters": 2, "replicas": 3, "slaves": 3, "sentinels": 3, "myid": 2,

@@ -1,9 +1,12 @@
 package redis
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
+
+	"klatch/internal/keyspace/pubsub"
 )
 
 // clientInfo holds the connection attributes shown by CLIENT LIST. It is updated copy-on-write.
@@ -13,18 +16,30 @@ type clientInfo struct {
 	database               int
 	protocol               int64 // RESP version
 	tracking               bool
+	subscriptions          [pubsub.Kinds]int
+}
+
+// withoutPushes returns i as it is after endPushes.
+func (i clientInfo) withoutPushes() clientInfo {
+	i.tracking, i.subscriptions = false, [pubsub.Kinds]int{}
+	return i
 }
 
 // describe returns the connection's line in CLIENT LIST.
 func (c *connection) describe() string {
-	i, flags := c.info.Load(), "N"
+	i, flags := c.info.Load(), ""
+	if i.subscriptions != [pubsub.Kinds]int{} {
+		flags = "P"
+	}
 	if i.tracking {
-		flags = "t"
+		flags += "t"
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=0 flags=%s db=%d "+
-		"sub=0 psub=0 ssub=0 multi=-1 qbuf=0 user=default resp=%d lib-name=%s lib-ver=%s\n",
+		"sub=%d psub=%d ssub=%d multi=-1 qbuf=0 user=default resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), i.name, int(time.Since(c.began).Seconds()),
-		flags, i.database, i.protocol, i.library, i.release)
+		cmp.Or(flags, "N"), i.database,
+		i.subscriptions[pubsub.Channel], i.subscriptions[pubsub.Pattern], i.subscriptions[pubsub.Shard],
+		i.protocol, i.library, i.release)
 }
 
 // change applies set to a copy of the connection's clientInfo and publishes the result.

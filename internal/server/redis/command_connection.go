@@ -88,6 +88,10 @@ func auth(c *call) {
 func (c *call) login(name string, password []byte) {
 	if grant := c.server.Login(c.ctx, c.net.RemoteAddr().String(), name, string(password)); grant != nil {
 		if values := grant(); values != nil {
+			if values.Space() != c.values.Space() {
+				c.endPushes()
+				c.change(func(i *clientInfo) { *i = i.withoutPushes() })
+			}
 			c.values, c.grant, c.reader.known = values, grant, true
 			c.change(func(i *clientInfo) { i.space = values.Space() })
 			c.server.unauthenticated.Remove(c.net)
@@ -109,7 +113,7 @@ func reset(c *call) {
 
 // initialize puts the connection into the state of a new client.
 func (c *connection) initialize() {
-	c.endTracking()
+	c.endPushes()
 	c.multi, c.watched, c.database, c.out.resp3 = nil, nil, 0, false
 	c.values, c.grant, c.reader.known = c.server.Values, nil, c.server.Values != nil
 	c.info.Store(&clientInfo{space: c.values.Space(), protocol: 2})

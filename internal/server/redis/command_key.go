@@ -198,10 +198,12 @@ func moveToDatabase(c *call) {
 }
 
 func ping(c *call) {
-	switch len(c.args) {
-	case 0:
+	switch n := len(c.args); {
+	case n <= 1 && c.subscriberMode():
+		c.out.list("pong", string(bytes.Join(c.args, nil)))
+	case n == 0:
 		c.out.status("PONG")
-	case 1:
+	case n == 1:
 		echo(c)
 	default:
 		c.fail(errArguments(c.name))

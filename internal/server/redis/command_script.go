@@ -315,7 +315,7 @@ func fromScript(l *lua.LState) lua.LValue {
 		inner.failf("ERR This Redis command is not allowed from script")
 	case !r.fits(r.arity):
 		inner.failf("ERR Wrong number of args calling Redis command from script")
-	case r.has(writes) && c.readOnly:
+	case (r.has(writes) || r.publishes()) && c.readOnly:
 		inner.fail(errReadOnly)
 	default:
 		before := c.unit.KeyBytes()

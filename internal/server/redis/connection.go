@@ -67,6 +67,9 @@ type connection struct {
 	began   time.Time
 	tracker tracker
 	usage   usage
+
+	subscribed subscriptions
+	mailbox    mailbox
 }
 
 func newConnection(s *Server, accepted net.Conn) *connection {
@@ -86,7 +89,8 @@ func (c *connection) wake() { _ = c.net.SetReadDeadline(time.Now()) }
 // serve processes commands until the connection closes.
 func (c *connection) serve() {
 	defer c.net.Close()
-	defer c.endTracking()
+	defer c.mailbox.discard(true)
+	defer c.endPushes()
 	defer c.releaseMemory()
 	defer func() {
 		if p := recover(); p != nil { // a panic in one command must not crash the node
@@ -105,9 +109,11 @@ func (c *connection) serve() {
 	}
 	for c.allowed() {
 		c.limitTime(time.Now())
+		c.writePushes()
 		err := c.process()
 		c.watchdog.idle()
 		c.invalidate()
+		c.writePushes()
 		c.flush()
 		switch {
 		case c.closing, c.server.closed.Load(), c.watchdog.ctx.Err() != nil:
@@ -117,8 +123,9 @@ func (c *connection) serve() {
 		case err != errIncomplete:
 			return
 		}
+		c.park()
 		if err := c.receive(); errors.Is(err, os.ErrDeadlineExceeded) {
-			// Other goroutines set closed or changed and then call wake.
+			// Other goroutines set closed or queue a push, and then call wake.
 			_ = c.net.SetReadDeadline(time.Time{})
 		} else if err != nil {
 			return
@@ -225,6 +232,9 @@ func (c *connection) admit(name []byte, r request) error {
 	}
 	if c.multi != nil && (r.name == "monitor" || r.name == "auth") { // other clients may be waiting on the transaction
 		return errorReply("ERR Command not allowed inside a transaction")
+	}
+	if err := c.admitSubscriber(r); err != nil {
+		return err
 	}
 	if !r.has(unlimited) && !c.usage.admit() {
 		return errRate

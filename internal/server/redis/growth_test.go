@@ -70,6 +70,9 @@ var samples = []string{
 
 	"sentinel get-master-addr-by-name v", "sentinel master v", "sentinel masters", "sentinel replicas v",
 	"sentinel slaves v", "sentinel sentinels v", "sentinel myid",
+	"subscribe [c#]", "psubscribe [c#*]", "ssubscribe [c#]", "unsubscribe [c#]", "punsubscribe [c#*]",
+	"sunsubscribe [c#]", "publish c v", "spublish c v", "pubsub channels *x", "pubsub numsub [c#]", "pubsub numpat",
+	"pubsub shardchannels", "pubsub shardnumsub [c#]",
 
 	"hello 3 [setname v]", "auth app v", "quit", "reset", "select 1", "multi", "multi; discard", "watch [key:#]",
 	"unwatch", "multi; [set new:# v;] exec", "scan 0 [match *x]", "keys *x", "dbsize", "randomkey", "flushdb",

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/sys/budget"
 	"klatch/internal/sys/preauth"
 	"klatch/internal/tenant"
@@ -32,6 +33,8 @@ type Options struct {
 	Tenant func(space string) (*traffic.Commands, *tenant.Limiter)
 	// Sessions lists the patterns of keys that hold JSON sessions; see session.go.
 	Sessions []string
+	// Hub carries pub/sub messages. Default: a hub without peers.
+	Hub *pubsub.Hub
 	// Buffers bounds the memory for large commands, replies and scripts. If it is nil, there is no bound.
 	Buffers *budget.Budget
 	// Topology is the cluster that the server describes as a Sentinel. Default: only this node, which is ready.
@@ -79,6 +82,7 @@ func New(opts Options) *Server {
 	if opts.Topology == nil {
 		opts.Topology = func() (Node, []Node) { return Node{Ready: true}, nil }
 	}
+	opts.Hub = cmp.Or(opts.Hub, new(pubsub.Hub))
 	return &Server{
 		Options:     opts,
 		scripts:     newScripts(opts.Buffers),

@@ -1,0 +1,11 @@
+package node
+
+import "klatch/internal/keyspace/pubsub"
+
+// messagePeers implements pubsub.Hub.Peers.
+func (e *engine) messagePeers() pubsub.Peers {
+	if c := e.publisher.cluster.Load(); c != nil {
+		return c
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/keyspace"
+	"klatch/internal/keyspace/pubsub"
+	"klatch/internal/sys/budget"
+	"klatch/internal/testkit/netsim"
+	"klatch/proto"
+	"klatch/store/memory"
+)
+
+// hubLink connects a hub to its only peer.
+type hubLink struct{ peer *pubsub.Hub }
+
+func (l hubLink) Broadcast(p []byte) int          { l.SendTo(proto.Sender{}, p); return 1 }
+func (l hubLink) SendTo(_ proto.Sender, p []byte) { l.peer.Receive(proto.Sender{}, p, time.Time{}) }
+func (l hubLink) AwaitStreams(context.Context)    {}
+
+func linkedHubs() *[2]pubsub.Hub {
+	hubs := new([2]pubsub.Hub)
+	for i := range hubs {
+		hubs[i].Peers = func() pubsub.Peers { return hubLink{&hubs[1-i]} }
+	}
+	return hubs
+}
+
+// startLinked starts two nodes that exchange messages, but no invalidations. AUTH with a tenant's name selects it.
+func startLinked(t *testing.T) (a, b *netsim.Listener) {
+	s, hubs := memory.New(memory.Options{}), linkedHubs()
+	t.Cleanup(func() { s.Close() })
+	node := func(i int) *netsim.Listener {
+		return startOn(t, s, uint64(i+1), "", func(o *Options) {
+			o.Hub = &hubs[i]
+			o.Login = func(_ context.Context, _, _, space string) Grant {
+				values := o.Values.Tenant(space, 0)
+				return func() *keyspace.Manager { return values }
+			}
+		})
+	}
+	return node(0), node(1)
+}
+
+// frame formats an array or push for expect. Words that begin with a colon are integers.
+func frame(kind, words string) string {
+	fields := strings.Fields(words)
+	text := fmt.Sprint(kind, len(fields))
+	for _, word := range fields {
+		if word[0] != ':' {
+			text += fmt.Sprintf(" | $%d", len(word))
+		}
+		text += " | " + word
+	}
+	return text
+}
+
+func frames(kind string, all ...string) string {
+	for i, words := range all {
+		all[i] = frame(kind, words)
+	}
+	return strings.Join(all, " | ")
+}
+
+func TestPubSubAcrossNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := startLinked(t)
+		near, far, publisher := connect(t, a), connect(t, b), connect(t, a)
+		near.expect("subscribe x", frame("*", "subscribe x :1"))
+		far.expect("subscribe x x; psubscribe x*; ssubscribe x",
+			frames("*", "subscribe x :1", "subscribe x :1", "psubscribe x* :2", "ssubscribe x :1"))
+		publisher.expect("pubsub numsub x y; pubsub channels; pubsub channels y*; pubsub numpat; pubsub shardnumsub x",
+			frames("*", "x :2 y :0", "x", "")+" | :1 | "+frame("*", "x :1"))
+		publisher.expect("publish x 1; publish xy 2; spublish x 3", ":1 | :0 | :0")
+		near.expect("", frame("*", "message x 1"))
+		far.expect("", frames("*", "message x 1", "pmessage x* x 1", "pmessage x* xy 2", "smessage x 3"))
+
+		near.expect("ping v; get k", frame("*", "pong v")+" | -ERR Can't execute 'get': only (P|S)SUBSCRIBE / "+
+			"(P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+		near.expect("unsubscribe; unsubscribe; ping",
+			frame("*", "unsubscribe x :0")+" | *3 | $11 | unsubscribe | $-1 | :0 | +PONG")
+		far.expect("reset", "+RESET")
+		publisher.expect("publish x 4; pubsub channels; pubsub shardchannels; pubsub numpat", ":0 | *0 | *0 | :0")
+		far.expect("ping", "+PONG")
+	})
+}
+
+// hello3 switches to RESP3.
+func (c *testClient) hello3() *testClient {
+	c.t.Helper()
+	c.expect("hello 3", "%7")
+	for line := ""; line != "*0\r\n"; {
+		var err error
+		if line, err = c.replies.ReadString('\n'); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	return c
+}
+
+func TestPubSubKeepsTenantsApart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := startLinked(t)
+		subscriber, other := connect(t, a).hello3(), connect(t, b)
+		subscriber.expect("psubscribe *", frame(">", "psubscribe * :1"))
+		other.expect("auth other; publish x 1; pubsub numpat; reset; publish x 2", "+OK | :0 | :0 | +RESET | :0")
+		subscriber.expect("get k", frame(">", "pmessage * x 2")+" | _")
+		subscriber.expect("auth other", "+OK")
+		other.expect("publish x 3; pubsub numpat", ":0 | :0")
+		subscriber.expect("ping", "+PONG")
+	})
+}
+
+// The nodes' caches are stale, so most transactions run twice, and those of one node share a batch.
+func TestPublishIsSentOnceAfterTheCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := startLinked(t)
+		subscriber, c := connect(t, a), connect(t, b)
+		subscriber.expect("subscribe x", frame("*", "subscribe x :1"))
+		const clients, rounds = 4, 5
+		var writers sync.WaitGroup
+		for i := range clients {
+			writer := connect(t, []*netsim.Listener{a, b}[i%2])
+			writers.Go(func() {
+				for range rounds {
+					writer.expect(`eval "redis.call('publish','x',100+redis.call('incr','n'))" 0`, "$-1")
+				}
+			})
+		}
+		writers.Wait()
+		seen := map[string]bool{}
+		for range clients * rounds {
+			message := make([]byte, len("*3\r\n$7\r\nmessage\r\n$1\r\nx\r\n$3\r\n101\r\n"))
+			if _, err := io.ReadFull(subscriber.replies, message); err != nil || seen[string(message)] {
+				t.Fatalf("got %q, %v, want a new message", message, err)
+			}
+			seen[string(message)] = true
+		}
+		c.expect("watch k; set k 1; multi; publish x watched; exec", "+OK | +OK | +OK | +QUEUED | *-1")
+		c.expect("multi; publish x 1; subscribe y; exec", "+OK | +QUEUED | "+
+			"-ERR Command not allowed inside a transaction | -"+string(errAborted))
+		c.expect(`eval "redis.call('publish','x','aborted') local t={} t[1]=t return t" 0`,
+			"-ERR reached lua stack limit")
+		c.expect("multi; publish x last; exec", "+OK | +QUEUED | *1 | :0")
+		subscriber.expect("", frame("*", "message x last"))
+	})
+}
+
+func TestSlowSubscriberIsDisconnected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		buffers, hub := budget.New(1<<20), new(pubsub.Hub)
+		server := start(t, "", func(o *Options) { o.Buffers, o.Hub = buffers, hub })
+		slow, fast := connect(t, server), connect(t, server)
+		slow.expect("subscribe x", frame("*", "subscribe x :1"))
+		fast.expect("subscribe x", frame("*", "subscribe x :1"))
+		payload := strings.Repeat("v", 30<<10)
+		for range 100 {
+			hub.Announce("x", payload)
+			fast.expect("", frame("*", "message x "+payload))
+		}
+		synctest.Wait()
+		used, _ := buffers.Stats()
+		if got := hub.Receivers("t", pubsub.Message{Channel: "x"}); got != 1 || used != 0 {
+			t.Errorf("%d subscribers hold %d bytes, want 1 and 0", got, used)
+		}
+	})
+}
