@@ -183,6 +183,18 @@ func (b *builder) write(part string) {
 	b.WriteString(part)
 }
 
+// Write implements io.Writer.
+func (b *builder) Write(part []byte) (int, error) {
+	Reserve(b.l, len(part))
+	return b.Builder.Write(part)
+}
+
+// WriteByte implements io.ByteWriter.
+func (b *builder) WriteByte(c byte) error {
+	Reserve(b.l, 1)
+	return b.Builder.WriteByte(c)
+}
+
 // quote writes text between double quotes. escaper must replace single bytes.
 func (b *builder) quote(text string, escaper *strings.Replacer) {
 	b.write(`"`)

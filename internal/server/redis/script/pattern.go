@@ -7,10 +7,10 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// substring returns a copy of a part of the subject. Unlike a slice, it does not retain the rest.
-func (m *matcher) substring(s span) lua.LValue {
-	Reserve(m.l, s.end-s.start)
-	return lua.LString(strings.Clone(m.subject[s.start:s.end]))
+// substring returns a copy of a part of a string. Unlike a slice, it does not retain the rest.
+func substring(l *lua.LState, part string) lua.LValue {
+	Reserve(l, len(part))
+	return lua.LString(strings.Clone(part))
 }
 
 // capture returns the capture with index i. If the pattern has none, the whole match is the first.
@@ -33,7 +33,7 @@ func (m *matcher) pushCaptures() int {
 		if c := m.capture(i); c.end == position {
 			m.l.Push(lua.LNumber(c.start + 1))
 		} else {
-			m.l.Push(m.substring(c))
+			m.l.Push(substring(m.l, m.subject[c.start:c.end]))
 		}
 		m.budget.reserved = reserved // the capture is reachable now
 	}

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"iter"
 	"math"
 	"sort"
 
@@ -14,6 +15,28 @@ func NewTable(elements int) *lua.LTable {
 	layout := layoutOf(table)
 	layout.array, layout.strdict = make([]lua.LValue, 0, elements), map[string]lua.LValue{}
 	return table
+}
+
+// Pairs iterates over a table in the order of Lua's pairs. Unlike that of ForEach, the order is deterministic.
+func Pairs(table *lua.LTable) iter.Seq2[lua.LValue, lua.LValue] {
+	return func(yield func(key, value lua.LValue) bool) {
+		for key, value := table.Next(lua.LNil); key != lua.LNil && yield(key, value); {
+			key, value = table.Next(key)
+		}
+	}
+}
+
+// shapeOf returns the number of keys in a table, and the last key if all are positive integers, or else -1.
+func shapeOf(table *lua.LTable) (keys, last int) {
+	for key := range Pairs(table) {
+		keys++
+		if n, _ := key.(lua.LNumber); last >= 0 && n >= 1 && float64(n) == math.Trunc(float64(n)) {
+			last = max(last, int(min(n, math.MaxInt32)))
+		} else {
+			last = -1
+		}
+	}
+	return keys, last
 }
 
 // checkWritable raises an error if table belongs to a library.
