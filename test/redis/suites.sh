@@ -26,12 +26,14 @@ run_redis() { # SUITE
 	sed -i 's/^    \(\[srv \$level "client"\] {\*}\$args\)$/    if {[string match -nocase "config set *" $args]} {catch {\1}} else {\1}/' redis/tests/test_helper.tcl
 	# These tests run both as scripts and as functions. klatch does not support functions.
 	sed -i 's/^foreach is_eval {0 1} {/foreach is_eval {1} {/' redis/tests/unit/scripting.tcl
-	local unit=unit/$1
+	local unit=unit/$1 skip=()
+	# klatch has no blocking commands, and their tests would wait for clients to block.
+	case $1 in list | zset) skip=(--skiptest '/B(L|R|Z)M?(POP|MOVE)|[Bb]lock|BLOCK') ;; esac
 	[ -e "redis/tests/$unit.tcl" ] || unit=unit/type/$1
 	(cd redis && timeout 300 tclsh tests/test_helper.tcl --host 127.0.0.1 --port "$port" --ignore-encoding --ignore-digest --durable --single "$unit" \
-		--tags '-needs:repl -needs:debug -needs:config-maxmemory -needs:config-resetstat -needs:save -needs:reset -needs:pfdebug -slow') 2>&1 |
+		"${skip[@]}" --tags '-needs:repl -needs:debug -needs:config-maxmemory -needs:config-resetstat -needs:save -needs:reset -needs:pfdebug -slow') 2>&1 |
 		sed 's/\x1b\[[0-9;]*m//g' >"$1.log"
-	sed -n 's/^\[ok\]: \(.*\) ([0-9]* ms)$/ok \1/p; s/^\[err\]: \(.*\) in tests\/unit.*/err \1/p; t; s/^\[err\]/err/p; s/^\[ignore\]: /skip /p' "$1.log"
+	sed -n 's/^\[ok\]: \(.*\) ([0-9]* ms)$/ok \1/p; s/^\[err\]: \(.*\) in tests\/unit.*/err \1/p; t; s/^\[err\]/err/p; s/^\[\(ignore\|skip\)\]: /skip /p' "$1.log"
 	grep -q 'The End' "$1.log" || echo 'err (all tests run)'
 }
 

@@ -36,10 +36,10 @@ func decodeScore(encoded []byte) float64 {
 // spaces are the characters that C's strtod skips.
 const spaces = " \t\n\v\f\r"
 
-// parseDouble parses all of text as C's strtod does, for which the empty string is zero. NaN is a syntax error. On
-// overflow and underflow, it returns the nearest value with strconv.ErrRange.
+// parseDouble parses text, up to the first NUL, as C's strtod does. The empty string is zero, and NaN is a syntax
+// error. On overflow and underflow, it returns the nearest value with strconv.ErrRange.
 func parseDouble(text []byte) (float64, error) {
-	if len(text) == 0 {
+	if text, _, _ = bytes.Cut(text, []byte{0}); len(text) == 0 {
 		return 0, nil
 	}
 	s, exponent := strings.ToLower(string(bytes.TrimLeft(text, spaces))), "e"
@@ -61,7 +61,7 @@ func parseDouble(text []byte) (float64, error) {
 // double parses a score, an increment or a weight. If it is not valid, the call fails with invalid.
 func (c *call) double(text []byte, invalid error) float64 {
 	f, err := parseDouble(text)
-	if err != nil || len(text) == 0 || strings.IndexByte(spaces, text[0]) >= 0 {
+	if err != nil || len(text) == 0 || strings.IndexByte(spaces, text[0]) >= 0 || bytes.IndexByte(text, 0) >= 0 {
 		c.fail(invalid)
 	}
 	return f

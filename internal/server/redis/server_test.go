@@ -258,7 +258,7 @@ func TestScripts(t *testing.T) {
 			{"return redis.error_reply('MY error')", "-MY error"},
 			{"return redis.error_reply('wrong')", "-ERR wrong"},
 			{"redis.call('select',1) return redis.call('exists','a')", ":0"},
-			{"return redis.pcall('sadd','a',1).err", "$52 | ERR Unknown Redis command called from script: 'sadd'"},
+			{"return redis.pcall('xadd','a',1).err", "$52 | ERR Unknown Redis command called from script: 'xadd'"},
 			{"return redis.call('type','a').ok..redis.sha1hex('')",
 				"$46 | stringda39a3ee5e6b4b0d3255bfef95601890afd80709"},
 			{"return redis.pcall('incr','a','b').err",

@@ -45,6 +45,11 @@ var onPurpose = []struct {
 		return command[0] == "spop" && !redis.sorted().equal(klatch.sorted()) && redis.kind == klatch.kind &&
 			redis.kind != '-' && len(redis.parts) == len(klatch.parts)
 	}},
+	{ends: true, reason: "SORT BY with ALPHA leaves the order of equal values undefined",
+		is: func(command []string, redis, klatch reply) bool {
+			return command[0] == "sort" && len(command) > 3 && command[3] == "*" &&
+				slices.Contains(command, "alpha") && redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
+		}},
 	{reason: "sets and scans have no order", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains(strings.Fields("smembers sunion sinter sdiff spop sscan zscan"), command[0]) &&
 			redis.sorted().equal(klatch.sorted())

@@ -137,8 +137,8 @@ func TestImportFromRedis(t *testing.T) {
 
 // klatch redis import copies small and large sets, sorted sets and lists.
 func TestImportCollections(t *testing.T) {
-	from, to := startRedis(t), startKlatch(t)
-	source, target := dial(t, from), dial(t, to)
+	from, to := startRedis(t, "--requirepass", "secret word"), startKlatch(t)
+	source, target := dial(t, from, redis.DialPassword("secret word")), dial(t, to)
 	const fill = `for i = 1, ARGV[1] do
 		redis.call('sadd', 'set'..ARGV[1], 'm'..i)
 		redis.call('zadd', 'zset'..ARGV[1], i == 2 and '-inf' or i % 100 / 7, 'm'..i)
