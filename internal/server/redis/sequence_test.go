@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"klatch/internal/testkit/fake"
 	"klatch/store/memory"
@@ -69,6 +70,34 @@ func TestSequenceReplies(t *testing.T) {
 	got := do("hello 3; zrange x 0 0 withscores; zpopmin x; smembers none")
 	if want := "*1 *2 a ,1 *2 a ,1 ~0"; !strings.HasSuffix(got, want) {
 		t.Errorf("RESP3 replies = %q, want the suffix %q", got, want)
+	}
+}
+
+// Wherever a command is stopped, it must report that and change nothing.
+func TestStoppedSequenceCommandsChangeNothing(t *testing.T) {
+	const read = "sort_ro k alpha; sort_ro other alpha; sort_ro new alpha; zrange k 0 -1 withscores"
+	for _, w := range sequenceWrites {
+		for _, command := range w.examples {
+			synctest.Test(t, func(t *testing.T) {
+				st := fake.NewStore(memory.New(memory.Options{}))
+				t.Cleanup(func() { st.Close() })
+				server := newGrowthServer(t, st)
+				converse(server, encode(w.states[1]))
+				before := converse(server, encode(read))
+				for checks := 0; ; checks++ {
+					c := newConnection(server, &scriptedConn{})
+					c.ctx, c.reader.buf = &stopAfter{t.Context(), checks}, encode(command)
+					_ = c.process()
+					c.watchdog.stop()
+					if c.out.buf[0] != '-' {
+						return
+					}
+					if after := converse(server, encode(read)); after != before || checks > 1000 {
+						t.Fatalf("%s, check %d: %q left %q, want %q", command, checks, c.out.buf, after, before)
+					}
+				}
+			})
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ var keyStates = []string{
 
 const existsScript = "return redis.call('exists',KEYS[1])"
 
-// writeCommands holds examples of every write command, keyed by name.
+// writeCommands holds examples of every write command that is not in sequenceWrites, keyed by name.
 var writeCommands = map[string][]string{
 	"set": {"set k 1", "set k 2 nx", "set k 2 xx", "set k 2 nx px 5000", "set k 2 get", "set k 2 keepttl",
 		"set k 2 pxat 1"},
@@ -45,6 +45,24 @@ var writeCommands = map[string][]string{
 	"eval":    {`eval "if redis.call('get',KEYS[1]) == '1' then return redis.call('del',KEYS[1]) end return 0" 1 k`},
 	"evalsha": {`script load "` + existsScript + `"; evalsha ` + hashOf([]byte(existsScript)) + " 1 k"},
 	"script":  {"script flush"},
+}
+
+// sequenceWrites holds, for each type of sequence, states of the key k and examples of the type's write commands.
+var sequenceWrites = []struct{ states, examples []string }{
+	{[]string{"sadd k a", "sadd k b; sadd other a b"}, []string{
+		"sadd k a", "srem k a", "spop k", "smove k other a", "sunionstore new k other", "sinterstore new k other",
+		"sdiffstore new other k",
+	}},
+	{[]string{"zadd k 1 a", "zadd k 2 a 3 b; zadd other 1 a"}, []string{
+		"zadd k 1 a", "zadd k gt 2 a", "zincrby k 0 a", "zrem k b", "zremrangebyrank k 1 1", "zremrangebyscore k 2 2",
+		"zremrangebylex k (a +", "zpopmin k", "zpopmax k", "zmpop 2 other k min", "zrangestore new k 1 1",
+		"zunionstore new 2 k other", "zinterstore new 2 k other", "zdiffstore new 2 k other",
+	}},
+	{[]string{"rpush k a", "rpush k b c; rpush other a"}, []string{
+		"lpush k a", "rpush k a", "lpushx k a", "rpushx k a", "lpop k", "rpop k 2", "linsert k after b a", "lset k 1 a",
+		"lrem k 0 b", "ltrim k 0 0", "lmove k new left left", "rpoplpush k k", "lmpop 2 other k left",
+		"sort k alpha store new", "sort k alpha",
+	}},
 }
 
 // pipeline sends commands in one batch and returns all their replies.
@@ -96,7 +114,8 @@ func outcomes(
 		}
 		time.Sleep(time.Second)
 		for i, example := range examples {
-			all = append(all, send(client, i, example)+send(reader, i, "get k; hgetall k; ttl k; get other; get new"))
+			all = append(all, send(client, i, example)+
+				send(reader, i, "get k; hgetall k; ttl k; get other; get new; sort_ro k alpha; sort_ro new alpha"))
 		}
 	})
 	return all
@@ -121,8 +140,18 @@ func asIs(s store.Store) store.Store { return s }
 
 func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 	var examples []string
+	covered := map[string]bool{}
+	for _, w := range sequenceWrites {
+		states := append([]string{"ping"}, w.states...)
+		for _, current := range states {
+			wantNoEffectOfCache(t, states, current, w.examples, asIs)
+		}
+		for _, example := range w.examples {
+			covered[strings.Fields(example)[0]] = true
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
-		if commands[name].has(writes) && writeCommands[name] == nil {
+		if commands[name].has(writes) && writeCommands[name] == nil && !covered[name] {
 			t.Errorf("writeCommands has no example for %s", name)
 		}
 		examples = append(examples, writeCommands[name]...)
