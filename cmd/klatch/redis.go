@@ -14,6 +14,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"klatch/cmd/klatch/internal/redisimport"
 	"klatch/internal/sys/secret"
@@ -26,15 +27,44 @@ func newRedis() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:     "redis",
 		Short:   "Migrate from Redis",
-		Example: "  klatch redis import 127.0.0.1:6379",
-	}, newRedisImport())
+		Example: "  klatch redis check 127.0.0.1:6379\n  klatch redis import 127.0.0.1:6379",
+	}, newRedisCheck(), newRedisImport())
+}
+
+// redisClient holds the flags for connecting to a Redis server.
+type redisClient struct {
+	passwordFile string
+	tls          tlsFiles
+}
+
+func (c *redisClient) addFlags(flags *pflag.FlagSet) {
+	flags.StringVar(&c.passwordFile, "password-file", "",
+		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
+	c.tls.addFlags(flags)
+}
+
+// source returns the URL of the Redis server at address, with its password.
+func (c *redisClient) source(address string) (*url.URL, error) {
+	password := os.Getenv(redisPasswordEnv)
+	if c.passwordFile != "" {
+		text, err := secret.ReadFile(c.passwordFile)
+		if err != nil {
+			return nil, fmt.Errorf("--password-file: %w", err)
+		}
+		password = strings.TrimRight(string(text), "\r\n")
+	}
+	source, err := parseRedis(address, password)
+	if err != nil {
+		return nil, usageError{err}
+	}
+	return source, nil
 }
 
 // redisImport holds the flags of klatch redis import.
 type redisImport struct {
-	to, passwordFile, tokenFile string
-	tls                         tlsFiles
-	replace                     bool
+	redisClient
+	to, tokenFile string
+	replace       bool
 }
 
 func newRedisImport() *cobra.Command {
@@ -59,30 +89,20 @@ Existing keys are kept, so an interrupted import can be run again. With --replac
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "Redis `address` of a node (klatch serve --redis)")
-	flags.StringVar(&i.passwordFile, "password-file", "",
-		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
 	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: $"+tokenFileEnv+")")
 	flags.BoolVar(&i.replace, "replace", false, "overwrite existing keys")
-	i.tls.addFlags(flags)
+	i.addFlags(flags)
 	return cmd
 }
 
 func (i *redisImport) run(ctx context.Context, address string, out, report io.Writer) error {
-	password := os.Getenv(redisPasswordEnv)
-	if i.passwordFile != "" {
-		text, err := secret.ReadFile(i.passwordFile)
-		if err != nil {
-			return fmt.Errorf("--password-file: %w", err)
-		}
-		password = strings.TrimRight(string(text), "\r\n")
+	source, err := i.source(address)
+	if err != nil {
+		return err
 	}
 	token, err := readToken(i.tokenFile)
 	if err != nil {
 		return err
-	}
-	source, err := parseRedis(address, password)
-	if err != nil {
-		return usageError{err}
 	}
 	target, err := parseRedis(i.to, token)
 	if err != nil {
@@ -137,8 +157,8 @@ func parseRedis(address, password string) (*url.URL, error) {
 	return u, nil
 }
 
-func (i *redisImport) connect(ctx context.Context, server *url.URL) (redis.Conn, error) {
-	config, err := i.tls.config()
+func (c *redisClient) connect(ctx context.Context, server *url.URL) (redis.Conn, error) {
+	config, err := c.tls.config()
 	if err != nil {
 		return nil, err
 	}

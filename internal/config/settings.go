@@ -18,6 +18,9 @@ import (
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
 
+// MaxRedisBytes is the highest value of redis-max-bytes.
+const MaxRedisBytes = 16 << 20
+
 // protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
 // sessions, and common names of locks.
 const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
@@ -143,8 +146,9 @@ func (c *Config) groups() []Group {
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
-			{Key: "redis-max-bytes", Default: "16MiB", PerTenant: true, Value: size(&c.RedisMaxBytes, 1<<10, 16<<20),
-				Help: "maximum size of a Redis value, and of a key, in `bytes`"},
+			{Key: "redis-max-bytes", Default: "16MiB", PerTenant: true,
+				Value: size(&c.RedisMaxBytes, 1<<10, MaxRedisBytes),
+				Help:  "maximum size of a Redis value, and of a key, in `bytes`"},
 			{Key: "redis-maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
 				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 					"unlimited"},

@@ -47,6 +47,7 @@ type Manager struct {
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
 	sweeps   *sweeps
+	stats    *tenantStats
 
 	maxVictims int // tests lower it
 
@@ -69,6 +70,7 @@ func New(opts Options) (*Manager, error) {
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		listings: make(chan struct{}, maxListings),
 		sweeps:   &sweeps{next: map[sweepKey]store.Store{}},
+		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
 	m.life, m.end = context.WithCancel(context.Background())

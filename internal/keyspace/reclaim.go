@@ -98,7 +98,8 @@ type victim struct {
 	key       proto.Key
 	base      *cacheEntry // without the payload
 	class     quota.Class
-	bytes     int64 // what it counts against its class
+	stats     *DatabaseStats // nil unless the record is a client's key
+	bytes     int64          // what it counts against its class
 	evictable bool
 	expired   bool    // and worth shrinking
 	rank      int64   // the lowest is evicted first: the time of the last use or of expiry, in Unix milliseconds
@@ -114,6 +115,7 @@ type reclaimer struct {
 	flushes map[int]proto.Version // by database
 	unswept map[int]bool          // the databases that still hold records from before a Flush
 	usage   quota.Usage
+	found   Stats
 }
 
 // Reclaim measures a tenant's values in s, replaces expired ones with tombstones, and evicts keys as r requires. It
@@ -127,6 +129,9 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 	candidates := sample{size: m.maxVictims}
 	err := p.scan(ctx, func(v victim) error {
 		p.usage[v.class] += v.bytes
+		if v.stats != nil {
+			v.stats.count(&v.base.Value.record, p.now, 1)
+		}
 		if v.evictable {
 			candidates.add(v)
 		} else if v.expired && len(expired) < m.maxVictims {
@@ -141,6 +146,7 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 		return quota.Usage{}, err
 	}
 	p.replace(ctx, expired)
+	m.stats.publish(r.Tenant, p.found)
 	if m.sweeps.idle() {
 		for database := range p.unswept {
 			p.startSweep(s, database)
@@ -180,6 +186,9 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 	switch value := r.value(p.now, flushed); {
 	case value != nil:
 		v.class, v.bytes = p.class(database, value.Name), weight(value.Name, value)
+		if database >= 0 {
+			v.stats = &p.found.Databases[database]
+		}
 		if v.evictable = v.class == quota.Redis && p.mayEvict(value); v.evictable {
 			v.rank = p.rank(key, value)
 		}
@@ -195,7 +204,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 
 // replace writes tombstones for the victims, and moves their bytes out of their class.
 func (p *reclaimer) replace(ctx context.Context, victims []victim) {
-	var mu sync.Mutex // guards p.usage
+	var mu sync.Mutex // guards p.usage and p.found
 	var writers sync.WaitGroup
 	for part := range slices.Chunk(victims, max(1, (len(victims)+reclaimWriters-1)/reclaimWriters)) {
 		writers.Go(func() {
@@ -206,7 +215,8 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 				}
 				w := used.write(p.Manager, p.records.Now(), false)
 				w.Charge = quota.Charge{Tenant: v.key.Tenant, Class: quota.Internal} // the result accounts for it
-				switch _, _, err := p.table.Commit(ctx, w); {
+				_, _, err := p.table.Commit(ctx, w)
+				switch {
 				case err == nil:
 					p.watchers.notify(v.key)
 				case !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotFound):
@@ -217,6 +227,12 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 				mu.Lock()
 				p.usage[v.class] -= v.bytes
 				p.usage[quota.Internal] += int64(len(v.key.ID) + len(w.Encoded))
+				if v.evictable {
+					v.stats.count(&v.base.Value.record, p.now, -1)
+					if err == nil {
+						p.found.Evicted++
+					}
+				}
 				mu.Unlock()
 			}
 		})

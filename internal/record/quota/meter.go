@@ -154,6 +154,13 @@ func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
 	return *a.limits.Load(), used
 }
 
+// Refresh starts to measure a tenant's records of one kind, if that is due. It does not wait.
+func (m *Meter) Refresh(tenant string, kind proto.Kind) {
+	if a := m.account(tenant); a != nil && !m.unsupported.Load() && a.gauges[kind].isDue(time.Now()) {
+		m.measure(a, a.gauges[kind], 0)
+	}
+}
+
 // Scarce reports whether a class is running out of space: the store or the tenant's quota for the class is at least
 // 70 % full. Callers can then give dispensable records a shorter life. It never waits for a measurement.
 func (m *Meter) Scarce(tenant string, c Class) bool {

@@ -80,6 +80,9 @@ func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 			return nil
 		}
 	}
+	if c.err == nil && c.command != nil && !c.has(writes|standalone) {
+		c.usage.lookedUp(v)
+	}
 	return v
 }
 

@@ -50,6 +50,7 @@ func (c *connection) change(set func(*clientInfo)) {
 }
 
 func client(c *call) {
+	c.use(asServer)
 	info, tracking, redirect := c.info.Load(), "off", -1
 	if info.tracking {
 		tracking, redirect = "on", 0

@@ -4,42 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
-	"strings"
-	"time"
 
 	"klatch/internal/keyspace"
 )
-
-// info implements INFO with the fields that clients inspect. Symfony, for one, will not write to a cache that may evict
-// keys.
-func info(c *call) {
-	_, port, _ := net.SplitHostPort(c.net.LocalAddr().String())
-	limits, used := c.values.Quota()
-	sections := []struct{ name, text string }{
-		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nserver_name:klatch\r\n"+
-			"tcp_port:%s\r\nuptime_in_seconds:%d\r\n",
-			redisVersion, port, int(time.Since(c.server.started).Seconds()))},
-		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", c.server.count(), maxConnections)},
-		{"Memory", fmt.Sprintf("used_memory:%d\r\nmaxmemory:%d\r\nmaxmemory_policy:%s\r\n",
-			used, limits.Redis, limits.Policy)},
-		{"Persistence", "loading:0\r\nasync_loading:0\r\n"},
-		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},
-		{"Cluster", "cluster_enabled:0\r\n"},
-		{"Keyspace", ""},
-	}
-	var shown []string
-	for _, s := range sections {
-		wanted := func(name []byte) bool {
-			return is(name, s.name) || is(name, "all") || is(name, "everything") || is(name, "default")
-		}
-		if len(c.args) == 0 || slices.ContainsFunc(c.args, wanted) {
-			shown = append(shown, "# "+s.name+"\r\n"+s.text)
-		}
-	}
-	c.out.verbatim(strings.Join(shown, "\r\n"))
-}
 
 // fixedSettings holds the Redis configuration parameters that clients query, with values that describe klatch.
 var fixedSettings = map[string]string{
@@ -49,6 +17,7 @@ var fixedSettings = map[string]string{
 }
 
 func config(c *call) {
+	c.use(asServer)
 	limits, _ := c.values.Quota()
 	settings := maps.Clone(fixedSettings)
 	settings["maxmemory"], settings["maxmemory-policy"] = fmt.Sprint(limits.Redis), string(limits.Policy)

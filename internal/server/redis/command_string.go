@@ -82,6 +82,7 @@ func (c *call) getCached(pipeline []request) (done, tried int) {
 			break
 		}
 		c.show(keys[done], v)
+		c.usage.lookedUp(v)
 		done++
 	}
 	return done, len(keys)

@@ -45,6 +45,7 @@ type connection struct {
 	values   *keyspace.Manager // nil until the client authenticates
 	grant    Grant             // nil if the client has not sent a password
 	database int
+	purpose  purpose
 	closing  bool // the client sent QUIT or stopped reading replies
 
 	pipeline  []request

@@ -123,7 +123,8 @@ func TestConfigAndInfoReportMaxmemory(t *testing.T) {
 			"*4 | $9 | maxmemory | $5 | 10000 | $16 | maxmemory-policy | $11 | allkeys-lru")
 		time.Sleep(10 * time.Second) // a write during the first measurement may count twice
 		c.fill(1, "")
-		const memory = "# Memory\r\nused_memory:1000\r\nmaxmemory:10000\r\nmaxmemory_policy:allkeys-lru\r\n"
+		const memory = "# Memory\r\nused_memory:1000\r\nused_memory_human:1000B\r\n" +
+			"maxmemory:10000\r\nmaxmemory_human:9.77K\r\nmaxmemory_policy:allkeys-lru\r\n"
 		c.expect("info memory", fmt.Sprintf("$%d | %s", len(memory), memory))
 	})
 }

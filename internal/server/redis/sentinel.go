@@ -49,6 +49,7 @@ func master(self Node, peers []Node) (_ Node, ok bool) {
 // sentinel implements SENTINEL for any master name. It needs no authentication, because clients send a Sentinel no
 // password by default, but only authenticated clients get the list of nodes.
 func sentinel(c *call) {
+	c.use(asSentinel)
 	self, peers := c.topology()
 	chosen, ok := master(self, peers)
 	describe := func(name string) {
@@ -85,6 +86,26 @@ func sentinel(c *call) {
 	case "myid":
 		c.out.text(self.ID)
 	}
+}
+
+// purpose is what a client takes the node for.
+type purpose uint8
+
+const (
+	asServer purpose = iota + 1
+	asSentinel
+)
+
+// use records the purpose of the connection, unless an earlier command has shown it.
+func (c *connection) use(p purpose) { c.purpose = cmp.Or(c.purpose, p) }
+
+// mode returns redis_mode. StackExchange.Redis sends SENTINEL MASTERS and INFO to every server, and uses it only as
+// what this field says. Its handshakes differ in that it first sends CLIENT or CONFIG, unless it expects a Sentinel.
+func (c *connection) mode() string {
+	if c.purpose == asSentinel {
+		return "sentinel"
+	}
+	return "standalone"
 }
 
 // instance writes the description of a master or a Sentinel.

@@ -66,6 +66,7 @@ type Server struct {
 	slowlog  slowlog
 	monitors monitors
 	started  time.Time
+	runID    string
 
 	maxConnections  int
 	unauthenticated *preauth.Limit
@@ -83,8 +84,10 @@ func New(opts Options) *Server {
 		opts.Topology = func() (Node, []Node) { return Node{Ready: true}, nil }
 	}
 	opts.Hub = cmp.Or(opts.Hub, new(pubsub.Hub))
+	self, _ := opts.Topology()
 	return &Server{
 		Options:     opts,
+		runID:       self.ID,
 		scripts:     newScripts(opts.Buffers),
 		monitors:    monitors{all: map[chan string]string{}},
 		started:     time.Now(),

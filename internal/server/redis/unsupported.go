@@ -1,7 +1,10 @@
 package redis
 
 import (
+	"maps"
 	"regexp"
+	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -13,13 +16,28 @@ var probes = map[string]bool{
 	"client|maint_notifications": true, "client|capa": true, "command|docs": true, "latency": true,
 }
 
+// Serves reports whether a client that sends a command works with klatch. name is in lowercase, and has the form
+// "client|kill" for a subcommand, as in Redis's commandstats.
+func Serves(name string) bool {
+	parent, sub, hasSub := strings.Cut(name, "|")
+	if probes[name] || probes[parent] {
+		return true
+	}
+	c := commands[parent]
+	return c != nil && (!hasSub || !c.has(container) || subcommands[parent][sub] != 0)
+}
+
+// StoresType reports whether klatch has the type for which TYPE replies with name.
+func StoresType(name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(typeNames)), name)
+}
+
 // commandName matches the names that are safe to log. A client that has lost its place in the protocol can send a key
 // or a password as a command, and secrets rarely consist of a few letters.
 var commandName = regexp.MustCompile(`^[a-z][a-z._-]{0,23}(\|[a-z._-]{1,24})?( in a script)?$`)
 
 // unsupported counts a command that klatch cannot execute, and logs the first call. Many client libraries turn the
-// error reply into false, so this may be the only trace of the failure. name is in lowercase, and has the form
-// "client|kill" for a subcommand, as in Redis's commandstats.
+// error reply into false, so this may be the only trace of the failure. name is as for Serves.
 func (c *connection) unsupported(name string) {
 	if probes[name] {
 		return

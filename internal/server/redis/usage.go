@@ -20,6 +20,16 @@ type usage struct {
 
 	admitted                  bool
 	commands, failed, limited uint64
+	hits, misses              uint64
+}
+
+// lookedUp counts a key that a read command has looked up.
+func (u *usage) lookedUp(v *keyspace.Value) {
+	if v != nil {
+		u.hits++
+	} else {
+		u.misses++
+	}
 }
 
 // countCommand counts the command that is about to be handled.
@@ -57,6 +67,12 @@ func (u *usage) flush() {
 		failed := min(u.failed, u.commands-u.limited) // one EXEC can produce several errors
 		u.counts.Latency.ObserveN(time.Since(u.began), u.commands)
 		u.counts.OK.Add(u.commands - u.limited - failed)
+		if u.hits > 0 {
+			u.counts.Hits.Add(u.hits)
+		}
+		if u.misses > 0 {
+			u.counts.Misses.Add(u.misses)
+		}
 		if failed+u.limited > 0 {
 			u.counts.Failed.Add(failed)
 			u.counts.Limited.Add(u.limited)

@@ -77,7 +77,8 @@ type Meter struct {
 
 // New returns a meter.
 func New() *Meter {
-	return &Meter{none: &Tenant{Name: NoTenant}, others: &Tenant{Name: Others}, named: map[string]*Tenant{}}
+	others := &Tenant{Name: Others, Redis: Commands{Shared: true}}
+	return &Meter{none: &Tenant{Name: NoTenant}, others: others, named: map[string]*Tenant{}}
 }
 
 // Tenant returns the counters for the tenant whose key prefix is space.
