@@ -19,6 +19,7 @@ shellcheck deploy/*.sh deploy/*/*.sh test/tools.sh .ci/run
 
 echo "== haproxy.cfg with fixed nodes"
 STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127.0.0.1:8031 \
+	REDIS_BIND=:6379 REDIS1=127.0.0.1:6380 REDIS2=127.0.0.2:6380 REDIS3=127.0.0.3:6380 \
 	haproxy -c -f deploy/haproxy/haproxy.cfg
 
 echo "== Prometheus alerts"

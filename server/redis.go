@@ -28,7 +28,12 @@ func (h *host) serveRedis(socket net.Listener) {
 		socket = tls.NewListener(socket, secure)
 	}
 	h.redis = redis.New(options)
-	h.serving.Go(func() { h.redis.Serve(socket) })
+	open, closed := context.WithCancel(context.Background())
+	h.serving.Go(func() { h.redis.WatchNodes(open) })
+	h.serving.Go(func() {
+		defer closed()
+		h.redis.Serve(socket)
+	})
 }
 
 // loginRedis authenticates a Redis client, whose user name and password are a token's name and secret. A single-tenant

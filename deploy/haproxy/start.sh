@@ -9,7 +9,7 @@ else
 	NODES=klatch:7072 site="A page with your session, and the node that served it:"
 fi
 DNS=$(sed -n 's/^nameserver  *\([0-9.][0-9.]*\) *$/\1:53/p' /etc/resolv.conf | head -n 1)
-export NODES DNS NONSTICKY=:8080 STICKY=:8081
+export NODES DNS NONSTICKY=:8080 STICKY=:8081 REDIS_BIND=:6380 REDIS_NODES=klatch:6380
 
 announce() {
 	until wget -q -O /dev/null http://127.0.0.1:8080/readyz 2>/dev/null; do sleep 1; done

@@ -7,8 +7,6 @@ package pubsub
 import (
 	"bytes"
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -138,16 +136,6 @@ func (h *Hub) Publish(space string, m Message) int {
 // Receivers returns what Publish would return.
 func (h *Hub) Receivers(space string, m Message) int {
 	return h.tenant(space).match(m, func(Subscriber, Message) {})
-}
-
-// Announce delivers a message from the server to the subscribers of all tenants, on this node only.
-func (h *Hub) Announce(channel, payload string) {
-	h.mu.RLock()
-	tenants := slices.Collect(maps.Values(h.tenants))
-	h.mu.RUnlock()
-	for _, t := range tenants {
-		t.match(Message{Channel: channel, Payload: []byte(payload)}, Subscriber.Deliver)
-	}
 }
 
 // match calls visit for each subscription that m matches, and returns their number. t may be nil.

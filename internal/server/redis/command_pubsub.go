@@ -176,22 +176,24 @@ func (c *connection) showSubscriptions() {
 
 // Deliver implements pubsub.Subscriber.
 func (c *connection) Deliver(m pubsub.Message) {
-	c.push(len(m.Channel)+len(m.Payload), func() {
-		switch m.Kind {
-		case pubsub.Pattern:
-			c.out.push(4)
-			c.out.text("pmessage")
-			c.out.text(m.Pattern)
-		case pubsub.Shard:
-			c.out.push(3)
-			c.out.text("smessage")
-		default:
-			c.out.push(3)
-			c.out.text("message")
-		}
-		c.out.text(m.Channel)
-		c.out.bulk(m.Payload)
-	})
+	c.push(len(m.Channel)+len(m.Payload), func() { c.writeMessage(m) })
+}
+
+func (c *connection) writeMessage(m pubsub.Message) {
+	switch m.Kind {
+	case pubsub.Pattern:
+		c.out.push(4)
+		c.out.text("pmessage")
+		c.out.text(m.Pattern)
+	case pubsub.Shard:
+		c.out.push(3)
+		c.out.text("smessage")
+	default:
+		c.out.push(3)
+		c.out.text("message")
+	}
+	c.out.text(m.Channel)
+	c.out.bulk(m.Payload)
 }
 
 // publish implements PUBLISH and SPUBLISH. As in Redis Cluster, the reply counts only this node's subscribers.

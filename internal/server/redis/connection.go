@@ -114,10 +114,11 @@ func (c *connection) serve() {
 		err := c.process()
 		c.watchdog.idle()
 		c.invalidate()
+		stopping := c.server.closed.Load() // read first, so that the pushes from before Close are sent
 		c.writePushes()
 		c.flush()
 		switch {
-		case c.closing, c.server.closed.Load(), c.watchdog.ctx.Err() != nil:
+		case c.closing, stopping, c.watchdog.ctx.Err() != nil:
 			return
 		case err == nil:
 			continue

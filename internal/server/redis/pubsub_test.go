@@ -162,7 +162,7 @@ func TestSlowSubscriberIsDisconnected(t *testing.T) {
 		fast.expect("subscribe x", frame("*", "subscribe x :1"))
 		payload := strings.Repeat("v", 30<<10)
 		for range 100 {
-			hub.Announce("x", payload)
+			hub.Publish("t", pubsub.Message{Channel: "x", Payload: []byte(payload)})
 			fast.expect("", frame("*", "message x "+payload))
 		}
 		synctest.Wait()

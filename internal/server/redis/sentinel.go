@@ -25,11 +25,10 @@ type Topology func() (self Node, peers []Node)
 // errNoMaster makes clients try their next Sentinel.
 const errNoMaster errorReply = "IDONTKNOW this node is not ready and knows no ready node"
 
-// topology returns the nodes as the client sees them.
-func (c *connection) topology() (self Node, peers []Node) {
-	self, peers = c.server.Topology()
-	self.Address = cmp.Or(self.Address, c.net.LocalAddr().String())
-	return self, peers
+// resolve fills in this node's address as the client sees it.
+func (c *connection) resolve(n Node) Node {
+	n.Address = cmp.Or(n.Address, c.net.LocalAddr().String())
+	return n
 }
 
 // master chooses the node for a client. If no node can serve it, master returns self and false.
@@ -50,8 +49,11 @@ func master(self Node, peers []Node) (_ Node, ok bool) {
 // password by default, but only authenticated clients get the list of nodes.
 func sentinel(c *call) {
 	c.use(asSentinel)
-	self, peers := c.topology()
-	chosen, ok := master(self, peers)
+	if len(c.args) > 1 {
+		c.server.failover.remember(c.values.Space(), c.args[1])
+	}
+	self, peers := c.server.Topology()
+	chosen, ok := master(c.resolve(self), peers)
 	describe := func(name string) {
 		flags := "master"
 		if !ok {

@@ -65,6 +65,7 @@ type Server struct {
 	scripts  *scripts
 	slowlog  slowlog
 	monitors monitors
+	failover failover
 	started  time.Time
 	runID    string
 
@@ -90,6 +91,7 @@ func New(opts Options) *Server {
 		runID:       self.ID,
 		scripts:     newScripts(opts.Buffers),
 		monitors:    monitors{all: map[chan string]string{}},
+		failover:    failover{names: map[string][]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},
 
@@ -166,6 +168,7 @@ func (s *Server) clients() []*connection {
 // Close closes each connection after its current command, or immediately once ctx is done. The caller must close the
 // listener first.
 func (s *Server) Close(ctx context.Context) {
+	s.announceFailovers() // the node may have had no grace period
 	s.closed.Store(true)
 	for _, c := range s.clients() {
 		c.wake()
