@@ -1,8 +1,14 @@
 package server
 
 import (
+	"io"
+	"net"
+	"net/http/httptest"
+	"strings"
 	"testing"
+	"time"
 
+	"klatch"
 	"klatch/cluster"
 	"klatch/proto"
 )
@@ -33,5 +39,39 @@ func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 		if got != c.want {
 			t.Errorf("redisPeers(gossip %q, redis %q) = %q, want %q", c.gossip, c.redis, got, c.want)
 		}
+	}
+}
+
+func TestRedisPortAdvertisesItselfAndCountsUnsupportedCommands(t *testing.T) {
+	servers := New(Options{})
+	node, err := klatch.Open(klatch.Config{Store: "memory:", Servers: servers, Settings: map[string]string{
+		"redis": "127.0.0.1:0", "redis-advertise": "web1.example:16380",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	c, err := net.Dial("tcp", servers.host.Address("redis"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := io.WriteString(c, "sentinel masters\r\nxadd\r\nquit\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	replies, _ := io.ReadAll(c)
+	want := "mymaster $2 ip $12 web1.example $4 port $5 16380"
+	if got := strings.ReplaceAll(string(replies), "\r\n", " "); !strings.Contains(got, want) {
+		t.Errorf("replies = %q, want %q in them", got, want)
+	}
+	if got, want := servers.host.Bus.Members()[0].Meta.Redis, "web1.example:16380"; got != want {
+		t.Errorf("gossiped address = %q, want %q", got, want)
+	}
+	metrics := httptest.NewRecorder()
+	servers.Metrics().ServeHTTP(metrics, httptest.NewRequest("GET", "/", nil))
+	want = `klatch_redis_unsupported_commands_total{command="xadd"} 1`
+	if !strings.Contains(metrics.Body.String(), want) {
+		t.Errorf("the metrics lack %s", want)
 	}
 }

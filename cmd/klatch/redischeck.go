@@ -23,8 +23,9 @@ func newRedisCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check HOST:PORT",
 		Short: "Check whether klatch can replace a running Redis",
-		Long: `Check whether klatch supports the commands that a Redis server has executed since it started, and the types
-and sizes of a sample of its keys. The check only reads, needs no node, and exits with 1 if it finds an obstacle.
+		Long: `Check whether klatch supports the commands that a Redis server has executed since it started, and the
+types and sizes of a sample of its keys. The check only reads, and needs no node. It exits with 1 if it finds an
+obstacle.
 
 The address may be a URL, such as redis://user@host:6379, or rediss://host for TLS. The password comes from the URL,
 --password-file or ` + redisPasswordEnv + `.`,

@@ -13,7 +13,8 @@ import (
 
 // probes are the unsupported commands that clients and exporters send routinely, and whose failure they expect.
 var probes = map[string]bool{
-	"client|maint_notifications": true, "client|capa": true, "command|docs": true, "latency": true,
+	"client|maint_notifications": true, "client|capa": true, "command|docs": true,
+	"latency": true, "commandlog": true,
 }
 
 // Serves reports whether a client that sends a command works with klatch. name is in lowercase, and has the form

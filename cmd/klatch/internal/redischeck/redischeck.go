@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gomodule/redigo/redis"
 
@@ -96,8 +97,9 @@ func (r *Report) checkCommands(c redis.Conn, info map[string]string) {
 		r.obstaclef("INFO has no command statistics, so the commands could not be checked")
 		return
 	}
-	r.notef("Redis has executed %d different commands since its start %s days ago, or since CONFIG RESETSTAT",
-		used, info["uptime_in_days"])
+	uptime, _ := time.ParseDuration(info["uptime_in_seconds"] + "s")
+	r.notef("Redis has executed %d different commands since its start %s ago, or since CONFIG RESETSTAT",
+		used, uptime)
 	if administrative != nil {
 		r.notef("These unsupported commands are for replication and administration, and were ignored: %s",
 			strings.Join(administrative, ", "))
@@ -145,11 +147,11 @@ func (r *Report) checkKeys(c redis.Conn, info map[string]string, sample int) err
 		case !server.StoresType(name):
 			r.obstaclef("unsupported type %s (sampled keys: %d)", name, t.keys)
 		case t.largest == 0:
-			r.notef("Type %s: %d sampled keys, whose sizes Redis does not report", name, t.keys)
+			r.notef("Sampled keys of type %s: %d, whose sizes Redis does not report", name, t.keys)
 		case name == "string" && t.largest > config.MaxRedisBytes:
 			r.obstaclef("a string takes %d bytes, but klatch allows at most %d", t.largest, config.MaxRedisBytes)
 		default:
-			r.notef("Type %s: %d sampled keys, of which the largest takes %d bytes", name, t.keys, t.largest)
+			r.notef("Sampled keys of type %s: %d, of up to %d bytes", name, t.keys, t.largest)
 		}
 	}
 	r.notef("%d of %d keys were sampled", sampled, total)
