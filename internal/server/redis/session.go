@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"klatch/internal/keyspace"
 	"klatch/internal/sys/budget"
@@ -42,21 +43,22 @@ func (s *Server) isSession(key []byte) bool {
 	return slices.ContainsFunc(s.Sessions, func(pattern string) bool { return keyspace.Match([]byte(pattern), key) })
 }
 
+// isObject reports whether text is exactly one JSON object. Any other value is opaque, even in a session's key.
+func isObject(text []byte) bool {
+	return len(text) > 0 && text[0] == '{' && utf8.Valid(text) && json.Valid(text)
+}
+
 // shown returns a string value as GET serves it, with a version token added to sessions.
 func (c *call) shown(key []byte, v *keyspace.Value) []byte {
 	text := v.Members[0]
-	if !c.server.isSession(key) {
-		return text
-	}
-	end := bytes.TrimRight(text, " \r\n\t")
-	if len(end) < 2 || end[0] != '{' || end[len(end)-1] != '}' {
+	if !c.server.isSession(key) || !isObject(text) {
 		return text
 	}
 	if v.Version == 0 {
 		c.unsaved = true
 		return text
 	}
-	request := rand.Uint32()
+	request, end := rand.Uint32(), bytes.TrimRight(text, " \r\n\t")
 	shown := append(make([]byte, 0, len(text)+tokenBytes), end[:len(end)-1]...)
 	if len(bytes.TrimSpace(shown)) > 1 {
 		shown = append(shown, ',')
@@ -114,8 +116,11 @@ func (o *object) remove(name string) json.RawMessage {
 
 // parseObject returns false if text is not a JSON object, or if the call has stopped.
 func (c *call) parseObject(text []byte) (o object, ok bool) {
+	if !isObject(text) {
+		return o, false
+	}
 	d := json.NewDecoder(bytes.NewReader(text))
-	if begin, err := d.Token(); err != nil || begin != json.Delim('{') {
+	if _, err := d.Token(); err != nil {
 		return o, false
 	}
 	for d.More() {
@@ -127,8 +132,7 @@ func (c *call) parseObject(text []byte) (o object, ok bool) {
 		o.set(name.(string), text)
 		c.fail(c.out.hold(budget.Excess(len(o.names) * memberBytes)))
 	}
-	_, err := d.Token()
-	return o, err == nil
+	return o, true
 }
 
 func (o *object) encode() []byte {

@@ -188,3 +188,22 @@ func TestSessionStaysDeletedAfterLogout(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionKeyKeepsOtherValuesExactly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		values := []string{`{"a":1}.signature`, `{hello}`, `{"a":1}{"b":2}`, `{"a":1,}`, "{\"\xff\":1}", `[{}]`, ""}
+		const object = `{"a": [1, {"b":"c"}], "d":null}`
+		for i := range len(object) { // most objects that lack one byte are invalid
+			if text := object[:i] + object[i+1:]; !json.Valid([]byte(text)) {
+				values = append(values, text)
+			}
+		}
+		for _, want := range values {
+			c.roundTrip("set", "sess:a", want)
+			if got := *c.roundTrip("get", "sess:a"); got != want {
+				t.Errorf("GET = %q, want %q", got, want)
+			}
+		}
+	})
+}
