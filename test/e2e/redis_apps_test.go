@@ -68,11 +68,15 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 		cluster[1].restart()
 	})
 	for i, app := range redisApps {
-		r := onKlatch[i]
-		// Django starts an empty session if a read fails, so a node failure may look like a lost update. PHP releases
-		// its lock before deleting a session, so a waiting request may resurrect it.
+		r, excused := onKlatch[i], 0
+		for _, logout := range r.undone { // a PHP request that has to reconnect is not protected
+			if app.program == "php" && logout[1].After(began) && logout[0].Before(began.Add(failOver)) {
+				excused++
+			}
+		}
+		// Django starts an empty session if a read fails, so a node failure may look like a lost update.
 		if r.lostAlone > 0 && app.path != "/django" ||
-			app.keeps && (r.lost > 0 || r.returned > 0 && app.program != "php" || r.kept < atOnce) {
+			app.keeps && (r.lost > 0 || r.returned > excused || r.kept < atOnce) {
 			t.Errorf("%s: got %+v, want no lost updates or resurrected sessions", app.name, r.tally)
 		}
 		for _, failure := range r.failures {
@@ -108,6 +112,7 @@ type appRun struct {
 	mu sync.Mutex // guards the fields below
 	tally
 	failures []appFailure
+	undone   [][2]time.Time // the start and end of each logout whose session was resurrected
 }
 
 type tally struct {
@@ -221,6 +226,7 @@ func (r *appRun) visit(tabs int, until time.Time, lost *int) {
 		}
 		open.Wait()
 		var late sync.WaitGroup
+		began := time.Now()
 		if tabs > 1 {
 			// Some libraries rightly reject this request.
 			late.Go(func() { _, _, _ = r.get(cookie, "/count?work=60&name=late") })
@@ -231,6 +237,7 @@ func (r *appRun) visit(tabs int, until time.Time, lost *int) {
 		if _, loggedIn := r.look(cookie, "late"); loggedIn {
 			r.mu.Lock()
 			r.returned++
+			r.undone = append(r.undone, [2]time.Time{began, time.Now()})
 			r.mu.Unlock()
 		}
 	}

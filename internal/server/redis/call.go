@@ -25,7 +25,7 @@ type call struct {
 	script   bool // invoked from a script
 
 	unsaved bool            // read a session modified in the same unit of work, which has no version yet
-	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail
+	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail; see contendsFor
 }
 
 // fail records err, unless it is nil or the call has already failed.

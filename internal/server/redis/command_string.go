@@ -90,6 +90,9 @@ func (c *call) getCached(pipeline []request) (done, tried int) {
 
 // show replies with a string value, or with null if v is nil or of another type.
 func (c *call) show(key []byte, v *keyspace.Value) {
+	if c.php.guards(key) {
+		c.php.read = v != nil
+	}
 	if v == nil || v.Type != proto.StringValue {
 		c.out.null()
 	} else {
@@ -160,7 +163,7 @@ func set(c *call) {
 		c.out.textOrNull(c.text(key))
 	case skipped:
 		c.out.null()
-		if ttl.text != nil {
+		if ttl.text != nil && (isPHPLock(key, c.args[1]) || contendsFor(old, c.args[1], c.now)) {
 			c.refused = old
 		}
 	default:
@@ -174,6 +177,9 @@ func set(c *call) {
 	}
 	next := newString(c.args[1])
 	next.Expires, next.Lock = expires, onlyNew
+	if onlyNew && !c.script {
+		c.php.acquired(key, c.args[1])
+	}
 	c.setText(key, next)
 }
 
@@ -189,8 +195,9 @@ func setWithExpiry(format timeFormat) func(*call) {
 	return func(c *call) {
 		next := newString(c.args[2])
 		next.Expires = c.deadline(expiry{format, c.args[1]})
-		c.out.ok()
-		c.setText(c.args[0], next)
+		if c.out.ok(); !c.resurrects(c.args[0]) {
+			c.setText(c.args[0], next)
+		}
 	}
 }
 

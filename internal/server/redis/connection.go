@@ -68,6 +68,7 @@ type connection struct {
 	began   time.Time
 	tracker tracker
 	usage   usage
+	php     phpLock
 
 	subscribed subscriptions
 	mailbox    mailbox
@@ -255,6 +256,7 @@ func (c *connection) refuseHTTP() {
 // runStandalone runs a command outside any unit of work.
 func (c *connection) runStandalone(r request) {
 	made, begin := &call{connection: c, request: r}, len(c.out.buf)
+	c.php.observe(r)
 	if c.watchdog.ctx.Err() != nil {
 		made.err = errStopped
 	} else {
@@ -411,6 +413,7 @@ func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
 // A returned error may leave the command half-applied, so the caller must not commit the unit of work.
 func (c *call) execute() error {
 	begin := len(c.out.buf)
+	c.php.observe(c.request)
 	c.handler(c)
 	if err := c.out.reserve(0); err != nil {
 		c.err = err

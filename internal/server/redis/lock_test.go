@@ -1,0 +1,92 @@
+package redis
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRefusedSetWaitsOnlyForLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for _, each := range []struct {
+			name, held, option, offered string
+			age, want                   time.Duration
+		}{
+			{"phpredis_LOCK", "web1|17", "nx", "web2|4", 2 * time.Second, lockRetryWindow},
+			{"redsync lock", "q3/Zk+1w==", "nx", "7Hh0aa/b==", 0, lockRetryWindow},
+			{"old lock", "c0ffee", "nx", "facade", 2 * time.Second, 0},
+			{"pickle", "\x80\x05K\x01.", "nx", "\x80\x05K\x02.", 0, 0},
+			{"integer", "1", "nx", "2", 0, 0},
+			{"JSON", `{"a":1}`, "nx", `{"a":2}`, 0, 0},
+			{"flag", "true", "nx", "true", 0, 0},
+			{"large value", strings.Repeat("a", 300), "nx", strings.Repeat("b", 300), 0, 0},
+			{"cached value", "a", "get", "b", 0, 0},
+		} {
+			c.roundTrip("set", each.name, each.held, each.option, "ex", "300")
+			time.Sleep(each.age)
+			began := time.Now()
+			got := c.roundTrip("set", each.name, each.offered, "nx", "ex", "300")
+			if took := time.Since(began); got != nil || took != each.want {
+				t.Errorf("%s: SET NX = %v after %v, want null after %v", each.name, got, took, each.want)
+			}
+		}
+	})
+}
+
+// session_destroy unlocks, and then deletes. Wherever the delete falls in the next request, the user stays logged out.
+func TestPHPLogoutIsNotUndone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		logout, next := connect(t, server), connect(t, server)
+		for deleteAt := range 5 {
+			logout.expect("setex php 100 anna", "+OK")
+			session := "new"
+			for i, step := range []func(){
+				func() { next.expect("set php_LOCK web|2 nx px 5000", "+OK") },
+				func() {
+					if read := next.roundTrip("get", "php"); read != nil {
+						session = *read
+					}
+				},
+				func() { next.expect("get php_LOCK", "$5 | web|2") },
+				func() { next.expect("setex php 100 "+session, "+OK") },
+				func() { next.expect("del php_LOCK", ":1") },
+			} {
+				if i == deleteAt {
+					logout.expect("del php", ":1")
+				}
+				step()
+			}
+			if session == "new" {
+				logout.expect("get php", "$3 | new")
+			} else {
+				logout.expect("exists php", ":0")
+			}
+		}
+	})
+}
+
+func TestPHPLockKeepsOtherSaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, other := connect(t, server), connect(t, server)
+		for name, between := range map[string]func(){
+			"expiry":     func() { time.Sleep(2 * time.Second) },
+			"own delete": func() { c.expect("del php", ":1") },
+			"unlock":     func() { c.expect("del php_LOCK", ":1"); other.expect("del php", ":1") },
+			"reread":     func() { other.expect("del php", ":1"); c.expect("get php", "$-1") },
+		} {
+			other.roundTrip("del", "php_LOCK")
+			other.expect("setex php 1 old", "+OK")
+			c.expect("set php_LOCK web|2 nx px 5000", "+OK")
+			c.expect("get php", "$3 | old")
+			between()
+			c.expect("setex php 100 new", "+OK")
+			if got := other.roundTrip("get", "php"); got == nil || *got != "new" {
+				t.Errorf("after %s: the save was dropped", name)
+			}
+		}
+	})
+}
