@@ -159,9 +159,9 @@ redis-suites: build ## run the test suites of Redis and its client libraries aga
 	@test/redis/suites.sh $(SUITES)
 
 .PHONY: redis-diff
-redis-diff: build ## send random commands to klatch and to Redis, and compare the replies (COMMANDS=1000000, SEED)
+redis-diff: build ## send random commands and Lua programs to klatch and to Redis, and compare the replies (COMMANDS=1000000, PROGRAMS=20000, SEED)
 	$(call need,redis-server)
-	$(E2E) -timeout 120m -run '^TestRepliesMatchRedis$$' -v ./e2e/redis -args -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
+	$(E2E) -timeout 120m -run '^Test(Replies|Scripts)MatchRedis$$' -v ./e2e/redis -args -programs $(or $(PROGRAMS),20000) -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
 # The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
 .PHONY: lifecycle

@@ -3,7 +3,10 @@ package redis
 import "klatch/internal/keyspace"
 
 // redisVersion is the Redis version that the server reports. Clients use it to decide which commands to send.
-const redisVersion = "7.2.4"
+const (
+	redisVersion       = "7.2.4"
+	redisVersionNumber = 0x07_02_04
+)
 
 // connectionCommands are the commands that run outside any unit of work.
 var connectionCommands = []command{

@@ -1,13 +1,11 @@
 package redis
 
 import (
-	"bytes"
 	"crypto/sha1"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 
 	lua "github.com/yuin/gopher-lua"
@@ -180,13 +178,14 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c, &c.scripting)
 	out.held, out.wanted = c.out.held, c.out.wanted
+	resp3 := c.out.resp3
 	if c.out, c.database = out, database; c.stopped() {
 		return
 	}
 	if err != nil {
 		c.fail(scriptError(err, hash))
 	} else {
-		c.fail(c.out.lua(result, maxDepth, len(c.out.buf)+maxResult))
+		scriptResult{c, len(c.out.buf) + maxResult, resp3}.write(result, maxDepth)
 	}
 }
 
@@ -207,9 +206,15 @@ func scriptError(err error, hash string) error {
 	if !ok {
 		return err
 	}
-	text := "ERR " + raised.Object.String()
-	if table, ok := raised.Object.(*lua.LTable); ok {
-		text = lua.LVAsString(table.RawGetString("err"))
+	text, ok := script.ToString(raised.Object)
+	if table, isTable := raised.Object.(*lua.LTable); isTable {
+		if text, ok = script.ToString(table.RawGetString("err")); !ok {
+			text = "ERR unknown error"
+		}
+	} else if ok {
+		text = "ERR " + text
+	} else {
+		text = "ERR " + raised.Object.String()
 	}
 	line := scriptLine.FindString(raised.StackTrace)
 	return errorf("%.4096s script: %s, on @%s.", text, hash, line)
@@ -245,53 +250,15 @@ func scriptCommand(c *call) {
 	}
 }
 
-// openRedis adds the redis library, which scripts use to call commands.
-func openRedis(l *lua.LState) {
-	library := l.NewTable()
-	nothing := func(*lua.LState) int { return 0 }
-	l.SetFuncs(library, map[string]lua.LGFunction{"log": nothing, "setresp": nothing})
-	for name, function := range map[string]func(*lua.LState) lua.LValue{
-		"pcall": fromScript,
-		"call": func(l *lua.LState) lua.LValue {
-			resp := fromScript(l)
-			if table, ok := resp.(*lua.LTable); ok && table.RawGetString("err") != lua.LNil {
-				l.Error(table, 1)
-			}
-			return resp
-		},
-		"error_reply": func(l *lua.LState) lua.LValue {
-			text := strings.TrimPrefix(l.CheckString(1), "-")
-			if code, _, found := strings.Cut(text, " "); !found || strings.ContainsAny(code, "\r\n") {
-				text = "ERR " + text // an error reply starts with an error code
-			}
-			return luaStatus("err", text)
-		},
-		"status_reply":       func(l *lua.LState) lua.LValue { return luaStatus("ok", l.CheckString(1)) },
-		"sha1hex":            func(l *lua.LState) lua.LValue { return lua.LString(hashOf([]byte(l.CheckString(1)))) },
-		"replicate_commands": func(*lua.LState) lua.LValue { return lua.LTrue },
-	} {
-		library.RawSetString(name, l.NewFunction(func(l *lua.LState) int {
-			l.Push(function(l))
-			return 1
-		}))
-	}
-	library.RawSetString("REDIS_VERSION", lua.LString(redisVersion))
-	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
-		library.RawSetString(name, lua.LNumber(level))
-	}
-	l.SetGlobal("redis", library)
-}
-
 // fromScript runs a command on behalf of a script and returns the reply as a Lua value.
 func fromScript(l *lua.LState) lua.LValue {
 	c := script.Host(l).(*call)
 	args := make([][]byte, l.GetTop())
 	for i := range args {
-		value := l.Get(i + 1)
-		if !lua.LVCanConvToString(value) {
+		text, ok := commandArgument(l.Get(i + 1))
+		if !ok {
 			return luaStatus("err", "ERR Lua redis lib command arguments must be strings or integers")
 		}
-		text := lua.LVAsString(value)
 		script.Reserve(l, len(text))
 		args[i] = []byte(text)
 	}
@@ -332,86 +299,4 @@ func fromScript(l *lua.LState) lua.LValue {
 	script.Reserve(l, len(c.out.buf))
 	resp, _ := toLua(c.out.buf)
 	return resp
-}
-
-// luaStatus returns a table with a single field, "ok" or "err".
-func luaStatus(field, text string) lua.LValue {
-	table := script.NewTable(0)
-	table.RawSetString(field, lua.LString(text))
-	return table
-}
-
-// toLua converts the first RESP2 reply in its argument to a Lua value and returns the remaining bytes.
-func toLua(resp []byte) (value lua.LValue, rest []byte) {
-	line, rest, _ := bytes.Cut(resp[1:], []byte("\r\n"))
-	switch resp[0] {
-	case '+':
-		return luaStatus("ok", string(line)), rest
-	case '-':
-		return luaStatus("err", string(line)), rest
-	}
-	n, _ := integer(line)
-	switch {
-	case resp[0] == ':':
-		return lua.LNumber(n), rest
-	case n < 0:
-		return lua.LFalse, rest
-	case resp[0] == '$':
-		return lua.LString(rest[:n]), rest[n+2:]
-	}
-	table := script.NewTable(int(n))
-	for range n {
-		value, rest = toLua(rest)
-		table.Append(value)
-	}
-	return table, rest
-}
-
-// Limits on a script's result, needed because a table can contain itself.
-const (
-	maxDepth  = 1000    // levels of nested tables
-	maxResult = 8 << 20 // bytes
-)
-
-// lua writes a script's result. It fails if tables are nested more than depth levels or the reply buffer exceeds most
-// bytes.
-func (r *reply) lua(value lua.LValue, depth, most int) error {
-	if depth == 0 || len(r.buf) > most {
-		return script.LimitError("reached lua stack limit")
-	}
-	if err := r.reserve(0); err != nil {
-		return err
-	}
-	switch v := value.(type) {
-	case lua.LString:
-		r.text(string(v))
-	case lua.LNumber:
-		r.integer(int64(v))
-	case *lua.LTable:
-		if err, ok := v.RawGetString("err").(lua.LString); ok {
-			r.failure(errorReply(printable(string(err))))
-			return nil
-		}
-		if status, ok := v.RawGetString("ok").(lua.LString); ok {
-			r.status(printable(string(status)))
-			return nil
-		}
-		length := 0
-		for v.RawGetInt(length+1) != lua.LNil {
-			length++
-		}
-		r.array(length)
-		for i := range length {
-			if err := r.lua(v.RawGetInt(i+1), depth-1, most); err != nil {
-				return err
-			}
-		}
-	default:
-		if value == lua.LTrue {
-			r.integer(1)
-		} else {
-			r.null()
-		}
-	}
-	return nil
 }

@@ -13,7 +13,7 @@ var abortedScripts = map[string]string{
 	"local s=('x'):rep(1e9)":                      "script needs too much memory; write not applied",
 	"pcall(string.rep,'x',1e9)":                   "script needs too much memory; write not applied",
 	"local function f() f() end f()":              "script overflowed its stack; write not applied",
-	"unpack({},1,1e6)":                            "script overflowed its stack; write not applied",
+	"unpack({},1,2e4)":                            "script overflowed its stack; write not applied",
 	"local t={} t[1]=t if t then return t end":    "reached lua stack limit",
 	"for i=1,2e4 do redis.call('get',i..key) end": "script needs too much memory; write not applied",
 }
@@ -63,5 +63,23 @@ func TestCompiledScriptsAreBounded(t *testing.T) {
 		// EVAL_RO does not store its script, so EVALSHA finds it only in the cache.
 		c.expect("evalsha "+hashOf([]byte(functions(1000)+"3"))+" 0", ":3")
 		c.refused("evalsha "+hashOf([]byte(functions(1000)+"0"))+" 0", "NOSCRIPT")
+	})
+}
+
+func TestRedisLibrary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for _, step := range [][2]string{
+			{"redis.set_repl(redis.REPL_ALL) return redis.acl_check_cmd('get','k')", ":1"},
+			{"local n=redis.REDIS_VERSION_NUM " +
+				"return string.format('%d.%d.%d',n/65536,n/256%256,n%256)==redis.REDIS_VERSION", ":1"},
+			{"return redis.call('echo',0.1)", "$19 | 0.10000000000000001"},
+			{"redis.call('hset','h','f',1) redis.setresp(3) return redis.call('hgetall','h').map.f", "$1 | 1"},
+			{"redis.setresp(3) return {redis.call('get','none')==nil,false}", "*2 | :1 | :0"},
+			{"return {redis.call('get','none'),{map={a={double=1.5}}}}", "*2 | $-1 | *2 | $1 | a | $3 | 1.5"},
+			{"local t={} t.map={[t]=t} return t", "-ERR reached lua stack limit"},
+		} {
+			c.expect(`eval "`+step[0]+`" 0`, step[1])
+		}
 	})
 }

@@ -105,9 +105,6 @@ var onPurpose = []struct {
 	{reason: "a script cannot list keys", is: func(_ []string, _, klatch reply) bool {
 		return strings.HasPrefix(klatch.text, "ERR This Redis command is not allowed from script")
 	}},
-	{reason: "cjson.decode reads what JSON allows, not +1 and 0x10", is: func(_ []string, _, klatch reply) bool {
-		return strings.HasPrefix(klatch.text, "ERR user_script:1: Expected value")
-	}},
 	{reason: "Redis counts a key that has ended until it removes the key",
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "dbsize" && redis.kind == ':' && klatch.kind == ':' && redis.text > klatch.text

@@ -19,6 +19,7 @@ var endless = []string{
 	"while true do pcall(function() while true do end end) end",
 	"while true do xpcall(function() while true do end end, function() while true do end end) end",
 	"local function f() return f() end return f()",
+	"return loadstring('while true do end')()",
 	"local s=('a'):rep(30000) return s:find('.-.-.-.-.-.-.-b')",
 	"local s=('a'):rep(30000) return s:gsub('a*a*a*a*b','')",
 	"local s=('a'):rep(30000) for _ in s:gmatch('(a*)(a*)(a*)%1b') do end",
@@ -91,7 +92,7 @@ func TestLargeAllocationIsRefused(t *testing.T) {
 		"local function f(...) for i=1,1e5 do t[i]={...} end end f(unpack(t,1,8000))",
 		"local t={} t[s]=t return cjson.encode(t)",
 		"while true do t[#t+1]={1} end", "while true do t[#t+1]=s:upper() end",
-		"pcall(string.rep,s,1e4) return 1",
+		"pcall(string.rep,s,1e4) return 1", "for i=1,1e5 do t[i]=loadstring('return 1') end",
 		"return struct.pack(('s'):rep(1000),unpack(t))", "return cmsgpack.pack(t)",
 		`return cmsgpack.unpack('\221\0\16\0\0'..('\144'):rep(2^20))`,
 		`return cmsgpack.unpack('\129\206\3\0\0\0\1')`,
@@ -108,7 +109,7 @@ func TestLibraryRejectsExcessiveArguments(t *testing.T) {
 	for text, want := range map[string]string{
 		"return string.format('%999999999d',1)":        "width or precision too long",
 		"return cjson.decode(('['):rep(1e6))":          "too many nested",
-		"local t={} t.t=t return cjson.encode(t)":      "excessive depth",
+		"local t={} t.t=t return cjson.encode(t)":      "excessive nesting",
 		"return ('a'):rep(1e4):match(('a?'):rep(1e4))": "pattern too complex",
 		"return ('a'):match(('()'):rep(33))":           "too many captures",
 	} {

@@ -17,8 +17,7 @@ const spaces = " \t\n\v\f\r"
 
 // parseNumber converts a decimal or hexadecimal number, which may be surrounded by spaces.
 func parseNumber(text string) (float64, bool) {
-	text, _, _ = strings.Cut(text, "\x00")
-	text = strings.Trim(text, spaces)
+	text = strings.Trim(untilZero(text), spaces)
 	digits, sign := cutSign(text)
 	switch {
 	case strings.Contains(digits, "_"):
@@ -30,6 +29,12 @@ func parseNumber(text string) (float64, bool) {
 	}
 	n, err := strconv.ParseFloat(text, 64)
 	return n, err == nil || errors.Is(err, strconv.ErrRange)
+}
+
+// untilZero returns the part of text that a C function sees.
+func untilZero(text string) string {
+	text, _, _ = strings.Cut(text, "\x00")
+	return text
 }
 
 func cutSign(text string) (digits string, sign float64) {
@@ -105,6 +110,30 @@ func optInt(l *lua.LState, argument, otherwise int) int {
 		return otherwise
 	}
 	return int(checkNumber(l, argument))
+}
+
+// signatures lists, by library, the functions that leave the conversion of their arguments to convertArguments. Each
+// letter describes an argument: s is a string, n a number, and a hyphen anything else. The last one repeats. The empty
+// name stands for all functions of the library.
+var signatures = map[string]map[string]string{
+	"math":  {"": "n"},
+	"table": {"concat": "-snn-", "remove": "-n-"},
+	"string": {
+		"byte": "snn-", "find": "ssn-", "format": "s-", "gfind": "ss-", "gmatch": "ss-", "gsub": "ss-n-", "len": "s-",
+		"lower": "s-", "match": "ssn-", "rep": "sn-", "reverse": "s-", "sub": "snn-", "upper": "s-",
+	},
+}
+
+// convertArguments converts the arguments that are not nil, according to a signature.
+func convertArguments(l *lua.LState, signature string) {
+	for i := 1; i <= l.GetTop(); i++ {
+		switch want, got := signature[min(i, len(signature))-1], l.Get(i).Type(); {
+		case want == 'n' && got == lua.LTString:
+			l.Replace(i, lua.LNumber(checkNumber(l, i)))
+		case want == 's' && got == lua.LTNumber:
+			l.Replace(i, lua.LString(checkString(l, i)))
+		}
+	}
 }
 
 // toUnsigned converts a number to an integer in two's complement.

@@ -14,6 +14,12 @@
 // [Reserve] first. [Compile] turns the two such operators, concatenation and table assignment, into function calls
 // (rewrite.go).
 //
+// # Compatibility
+//
+// Scripts must give the results of Redis's Lua 5.1. Where gopher-lua's libraries differ, their functions are replaced.
+// Where its compiler does, the syntax tree is rewritten to a form that it compiles correctly (workaround.go).
+// TestScriptsMatchRedis, in test/e2e/redis, compares generated programs on both.
+//
 // # Isolation
 //
 // Interpreters are reused, and their libraries are read-only. Isolation does not depend on that check: an interpreter

@@ -1,11 +1,8 @@
 package script
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"math"
-	"strconv"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -16,42 +13,30 @@ func openJSON(l *lua.LState) *lua.LTable {
 	null := l.NewUserData() // represents JSON null, since a table cannot hold nil; there is no other userdata
 	library := l.SetFuncs(l.NewTable(), map[string]lua.LGFunction{
 		"encode": func(l *lua.LState) int {
+			if l.GetTop() != 1 {
+				l.ArgError(1, "expected 1 argument")
+			}
 			out := &builder{l: l}
-			encode(out, l.CheckAny(1), 0)
+			encode(out, l.Get(1), 1)
 			return push(l, lua.LString(out.String()))
 		},
-		"decode": func(l *lua.LState) int {
-			d := decoder{json.NewDecoder(strings.NewReader(l.CheckString(1))), l, null}
-			value := d.value(0)
-			if _, err := d.Token(); err != io.EOF {
-				l.RaiseError(invalidJSON)
-			}
-			return push(l, value)
-		},
+		"decode": func(l *lua.LState) int { return decode(l, null) },
 	})
 	library.RawSetString("null", null)
-	return library
+	return l.SetFuncs(library, jsonSetters)
 }
-
-const invalidJSON = "Expected value but found invalid token"
-
-// maxNesting is the maximum nesting depth of arrays and objects.
-const maxNesting = 1000
 
 func encode(out *builder, value lua.LValue, depth int) {
 	switch v := value.(type) {
 	case lua.LBool:
 		out.write(v.String())
 	case lua.LNumber:
-		if math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) {
-			out.l.RaiseError("Cannot serialise number: must not be NaN or Inf")
-		}
-		out.write(strconv.FormatFloat(float64(v), 'g', 14, 64))
+		out.write(encodeNumber(out.l, float64(v)))
 	case lua.LString:
 		out.quote(string(v), jsonEscaper)
 	case *lua.LTable:
-		if depth > maxNesting {
-			out.l.RaiseError("Cannot serialise, excessive depth (%d)", depth)
+		if depth > settingsOf(out.l).encodeDepth {
+			out.l.RaiseError("Cannot serialise, excessive nesting (%d)", depth)
 		}
 		encodeTable(out, v, depth)
 	case *lua.LNilType, *lua.LUserData:
@@ -59,6 +44,20 @@ func encode(out *builder, value lua.LValue, depth int) {
 	default:
 		out.l.RaiseError("Cannot serialise %s: type not supported", value.Type())
 	}
+}
+
+func encodeNumber(l *lua.LState, n float64) string {
+	settings := settingsOf(l)
+	switch {
+	case !math.IsNaN(n) && !math.IsInf(n, 0):
+	case settings.encodeInvalid == off:
+		l.RaiseError("Cannot serialise number: must not be NaN or Inf")
+	case settings.encodeInvalid == asNull:
+		return "null"
+	case math.IsNaN(n):
+		return "nan"
+	}
+	return FormatNumber(n, settings.digits)
 }
 
 // jsonEscaper escapes as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
@@ -72,12 +71,24 @@ var jsonEscaper = func() *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }()
 
+// arrayLength returns the length of the array that represents a table, or at most 0 if an object does.
+func arrayLength(l *lua.LState, table *lua.LTable) int {
+	settings := settingsOf(l)
+	keys, last := shapeOf(table)
+	if settings.sparseRatio == 0 || last <= keys*settings.sparseRatio || last <= settings.sparseSafe {
+		return last
+	}
+	if settings.sparseAsObject == off {
+		l.RaiseError("Cannot serialise table: excessively sparse array")
+	}
+	return 0
+}
+
 func encodeTable(out *builder, table *lua.LTable, depth int) {
-	keys, separator := 0, ""
-	table.ForEach(func(_, _ lua.LValue) { keys++ })
-	if keys > 0 && keys == table.Len() {
+	separator := ""
+	if length := arrayLength(out.l, table); length > 0 {
 		out.write("[")
-		for i := range keys {
+		for i := range length {
 			out.write(separator)
 			encode(out, table.RawGetInt(i+1), depth+1)
 			separator = ","
@@ -86,64 +97,19 @@ func encodeTable(out *builder, table *lua.LTable, depth int) {
 		return
 	}
 	out.write("{")
-	table.ForEach(func(key, value lua.LValue) {
-		if !lua.LVCanConvToString(key) {
-			out.l.RaiseError("Cannot serialise table: table key must be a number or string")
-		}
+	for key, value := range Pairs(table) {
 		out.write(separator)
-		out.quote(key.String(), jsonEscaper)
+		switch k := key.(type) {
+		case lua.LString:
+			out.quote(string(k), jsonEscaper)
+		case lua.LNumber:
+			out.quote(encodeNumber(out.l, float64(k)), jsonEscaper)
+		default:
+			out.l.RaiseError("Cannot serialise %s: table key must be a number or string", key.Type())
+		}
 		out.write(":")
 		encode(out, value, depth+1)
 		separator = ","
-	})
+	}
 	out.write("}")
-}
-
-// decoder converts JSON to Lua values. It reserves their memory, as they are unreachable until it returns.
-type decoder struct {
-	*json.Decoder
-	l    *lua.LState
-	null lua.LValue
-}
-
-func (d decoder) next() json.Token {
-	token, err := d.Token()
-	if err != nil {
-		d.l.RaiseError(invalidJSON)
-	}
-	text, _ := token.(string)
-	Reserve(d.l, 2*slotBytes+len(text))
-	return token
-}
-
-func (d decoder) value(depth int) lua.LValue {
-	token := d.next()
-	switch t := token.(type) {
-	case bool:
-		return lua.LBool(t)
-	case float64:
-		return lua.LNumber(t)
-	case string:
-		return lua.LString(t)
-	case nil:
-		return d.null
-	}
-	if depth > maxNesting {
-		d.l.RaiseError("Found too many nested data structures (%d)", depth)
-	}
-	Reserve(d.l, tableBytes)
-	table := NewTable(1)
-	for first := true; d.More(); first = false {
-		if token == json.Delim('[') {
-			table.Append(d.value(depth + 1))
-			continue
-		}
-		if first {
-			Reserve(d.l, hashBytes)
-		}
-		Reserve(d.l, keyBytes)
-		table.RawSetString(d.next().(string), d.value(depth+1))
-	}
-	d.next() // the closing bracket
-	return table
 }

@@ -54,6 +54,10 @@ func stacksOf(l *lua.LState) (*registers, *frames) {
 		(*frames)(state.FieldByName("stack").Elem().UnsafePointer())
 }
 
+func openUpvaluesOf(l *lua.LState) **lua.Upvalue {
+	return (**lua.Upvalue)(reflect.ValueOf(l).Elem().FieldByName("uvcache").Addr().UnsafePointer())
+}
+
 // dropPopped releases the functions of calls that have returned.
 func (f *frames) dropPopped() {
 	for i := f.sp; i < len(f.array) && f.array[i].Fn != nil; i++ {

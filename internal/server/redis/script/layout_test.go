@@ -10,6 +10,9 @@ import (
 func TestLayoutMatchesInterpreter(t *testing.T) {
 	l := reflect.ValueOf(newPool().newState("").LState).Elem()
 	stack := l.FieldByName("stack").Elem().Elem()
+	if got, want := l.FieldByName("uvcache").Type(), reflect.TypeFor[*lua.Upvalue](); got != want {
+		t.Errorf("the open upvalues have the type %v, want %v", got, want)
+	}
 	for _, c := range []struct {
 		mirror, original reflect.Type
 		whole            bool

@@ -5,63 +5,75 @@ import (
 	"math"
 	"math/bits"
 	"math/rand/v2"
-	"strconv"
-	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
 
-// numeric lists the argument positions where Lua coerces a string, such as ARGV[1], to a number but gopher-lua does
-// not.
-var numeric = map[string]map[string][]int{
-	"":       {"unpack": {2, 3}, "select": {1}, "tonumber": {2}},
-	"string": {"byte": {2, 3}, "char": {1, 2, 3, 4}, "find": {3}, "gsub": {4}, "rep": {2}, "sub": {2, 3}},
-	"table":  {"concat": {3, 4}, "remove": {2}},
-	"math":   {"ldexp": {2}, "random": {1, 2}, "randomseed": {1}},
+// generator is POSIX's rand48, which Redis uses, so that a seed gives the same sequence.
+type generator struct {
+	state  uint64 // only the low 48 bits matter
+	seeded bool
 }
 
-// toNumbers coerces numeric strings at the given argument positions to numbers.
-func toNumbers(l *lua.LState, arguments ...int) {
-	for _, i := range arguments {
-		if text, ok := l.Get(i).(lua.LString); ok {
-			if n, err := strconv.ParseFloat(strings.TrimSpace(string(text)), 64); err == nil {
-				l.Replace(i, lua.LNumber(n))
-			}
-		}
+func (g *generator) seed(seed uint32) { g.state, g.seeded = uint64(seed)<<16|0x330e, true }
+
+// next returns a number in [0, 1).
+func (g *generator) next() float64 {
+	if !g.seeded {
+		g.seed(rand.Uint32())
 	}
+	g.state = g.state*0x5deece66d + 0xb
+	return float64(g.state>>17&math.MaxInt32%math.MaxInt32) / math.MaxInt32
 }
 
-// random implements math.random. The sequence is deterministic for a given seed.
 func random(l *lua.LState) int {
-	s := budgetOf(l).state
-	if s.random == nil {
-		s.random = rand.New(rand.NewPCG(rand.Uint64(), 0))
-	}
-	from, to := 1, 0
+	fraction, from, to := budgetOf(l).state.random.next(), 1.0, 0.0
 	switch l.GetTop() {
 	case 0:
-		return push(l, lua.LNumber(s.random.Float64()))
+		return push(l, lua.LNumber(fraction))
 	case 1:
-		to = l.CheckInt(1)
+		to = float64(l.CheckInt(1))
+	case 2:
+		from, to = float64(l.CheckInt(1)), float64(l.CheckInt(2))
 	default:
-		from, to = l.CheckInt(1), l.CheckInt(2)
+		l.RaiseError("wrong number of arguments")
 	}
-	if from > to || to-from == math.MaxInt || to-from < 0 {
+	if from > to {
 		l.ArgError(l.GetTop(), "interval is empty")
 	}
-	return push(l, lua.LNumber(from+s.random.IntN(to-from+1)))
+	return push(l, lua.LNumber(math.Floor(fraction*(to-from+1))+from))
 }
 
 func randomSeed(l *lua.LState) int {
-	budgetOf(l).state.random = rand.New(rand.NewPCG(uint64(l.CheckInt64(1)), 0))
+	budgetOf(l).state.random.seed(uint32(l.CheckInt64(1)))
 	return 0
+}
+
+// log10 is exact for powers of ten, unlike math.Log10. Scripts use it to count digits.
+func log10(l *lua.LState) int {
+	n := checkNumber(l, 1)
+	exponent := math.Log10(n)
+	if rounded := math.Round(exponent); n > 0 && math.Pow10(int(rounded)) == n {
+		exponent = rounded
+	}
+	return push(l, lua.LNumber(exponent))
+}
+
+// modf differs from math.Modf for infinity, whose fraction is zero in C.
+func modf(l *lua.LState) int {
+	whole, fraction := math.Modf(checkNumber(l, 1))
+	if math.IsInf(whole, 0) {
+		fraction = math.Copysign(0, whole)
+	}
+	return push(l, lua.LNumber(whole), lua.LNumber(fraction))
 }
 
 // openBit returns the bit library, whose functions operate on the low 32 bits of a number.
 func openBit(l *lua.LState) *lua.LTable {
-	argument := func(l *lua.LState, i int) uint32 { return uint32(int64(math.RoundToEven(float64(l.CheckNumber(i))))) }
+	// The sum has the rounded argument in the low bits of its mantissa.
+	argument := func(l *lua.LState, i int) uint32 { return uint32(math.Float64bits(checkNumber(l, i) + 3<<51)) }
 	library := map[string]lua.LGFunction{"tohex": func(l *lua.LState) int {
-		digits, form := int(int32(l.OptNumber(2, 8))), "%0*x"
+		digits, form := int(int32(optInt(l, 2, 8))), "%0*x"
 		if digits < 0 {
 			digits, form = -digits, "%0*X"
 		}
@@ -91,8 +103,11 @@ func openBit(l *lua.LState) *lua.LTable {
 		"ror":     func(a, b uint32) uint32 { return bits.RotateLeft32(a, -int(b&31)) },
 	} {
 		library[name] = func(l *lua.LState) int {
-			result := argument(l, 1)
-			for i := 2; i <= l.GetTop(); i++ {
+			result, last := argument(l, 1), 2
+			if name[0] == 'b' { // the logical operations take any number of arguments
+				last = l.GetTop()
+			}
+			for i := 2; i <= last; i++ {
 				result = combine(result, argument(l, i))
 			}
 			return push(l, lua.LNumber(int32(result)))

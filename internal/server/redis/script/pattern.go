@@ -128,7 +128,7 @@ func (m *matcher) replace(out *builder) {
 	l, top := m.l, m.l.GetTop()
 	switch by := l.Get(3).(type) {
 	case lua.LString, lua.LNumber:
-		m.expand(out, lua.LVAsString(by))
+		m.expand(out, checkString(l, 3))
 		return
 	case *lua.LTable:
 		m.pushCaptures()
@@ -140,10 +140,12 @@ func (m *matcher) replace(out *builder) {
 	default:
 		l.ArgError(3, "string/function/table expected")
 	}
-	if lua.LVIsFalse(made) {
+	if text, ok := ToString(made); ok {
+		out.write(text)
+	} else if lua.LVIsFalse(made) {
 		out.write(m.subject[m.whole.start:m.whole.end])
 	} else {
-		out.write(lua.LVAsString(made))
+		l.RaiseError("invalid replacement value (a %s)", made.Type())
 	}
 	l.SetTop(top)
 }

@@ -28,6 +28,9 @@ const (
 	assignName = "assign to a table"
 	keyName    = "key of a table"
 	tableName  = "construct a table"
+	moduloName = "modulo of numbers"
+	loopName   = "number of a loop"
+	listName   = "list of values"
 )
 
 // Compile compiles a script. name identifies it in error messages.
@@ -56,7 +59,8 @@ func CompileBytes(text string) int {
 	if len(text) > maxText {
 		return 0
 	}
-	return perByte*len(text) + protoBytes*min(strings.Count(text, "function"), maxFunctions)
+	functions := strings.Count(text, "function") + strings.Count(text, "break") // see closeAfter
+	return perByte*len(text) + protoBytes*min(functions, maxFunctions)
 }
 
 // dropSizeHints makes table constructors start with the smallest map, as NewTable does.
@@ -87,13 +91,15 @@ func Size(script *lua.FunctionProto) int {
 
 type rewriter struct {
 	functions int // definitions seen so far
+	breaks    int // break statements seen in the unfinished loops
 }
 
-// rewrite replaces the concatenations and table assignments under node with function calls.
+// rewrite replaces the nodes under node that could exceed the budget, or that gopher-lua compiles incorrectly.
 func (r *rewriter) rewrite(node reflect.Value, depth int) error {
 	if depth > maxDepth {
 		return errors.New("chunk has too many syntax levels")
 	}
+	before := *r
 	switch node.Kind() {
 	case reflect.Interface, reflect.Pointer:
 		if node.IsNil() {
@@ -110,8 +116,8 @@ func (r *rewriter) rewrite(node reflect.Value, depth int) error {
 		}
 	case reflect.Struct:
 		if node.Type() == reflect.TypeFor[ast.FunctionExpr]() {
-			if r.functions++; r.functions > maxFunctions {
-				return fmt.Errorf("the script defines more than %d functions", maxFunctions)
+			if err := r.countFunction(); err != nil {
+				return err
 			}
 		}
 		for i := range node.NumField() {
@@ -125,66 +131,125 @@ func (r *rewriter) rewrite(node reflect.Value, depth int) error {
 	if !node.CanSet() || node.Kind() != reflect.Interface {
 		return nil
 	}
-	var replacement any
-	switch old := node.Interface().(type) {
-	case *ast.StringConcatOpExpr:
-		replacement = call(old, concatName, old.Lhs, old.Rhs)
-	case *ast.AssignStmt:
-		replacement = assign(old)
-	case *ast.FuncDefStmt:
-		replacement = assign(definition(old))
-	case *ast.TableExpr:
-		for _, field := range old.Fields {
-			if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
-				field.Key, replacement = call(old, keyName, field.Key), call(old, tableName, old)
-			}
-		}
-	}
+	replacement, err := r.replace(node.Interface(), before)
 	if replacement != nil {
 		node.Set(reflect.ValueOf(replacement))
+	}
+	return err
+}
+
+// replace returns the replacement of a node whose children have been rewritten, or nil. before is the state of the
+// rewriter before it saw them.
+func (r *rewriter) replace(node any, before rewriter) (any, error) {
+	switch old := node.(type) {
+	case *ast.StringConcatOpExpr:
+		return call(old, concatName, old.Lhs, old.Rhs), nil
+	case *ast.ArithmeticOpExpr:
+		if old.Operator == "%" {
+			return call(old, moduloName, old.Lhs, old.Rhs), nil
+		}
+	case *ast.NumberExpr:
+		return nil, normalizeNumber(old)
+	case *ast.AssignStmt:
+		return assign(old), nil
+	case *ast.FuncDefStmt:
+		return assign(definition(old)), nil
+	case *ast.LocalAssignStmt:
+		hideFromInitializer(old)
+	case *ast.TableExpr:
+		return constructor(old)
+	case *ast.BreakStmt:
+		r.breaks++
+	case *ast.NumberForStmt, *ast.GenericForStmt, *ast.WhileStmt, *ast.RepeatStmt:
+		loop := node.(ast.Stmt)
+		convertLoopValues(loop)
+		breaks := r.breaks > before.breaks
+		if r.breaks = before.breaks; breaks && r.functions > before.functions {
+			return closeAfter(loop), r.countFunction()
+		}
+	}
+	return nil, nil
+}
+
+func (r *rewriter) countFunction() error {
+	if r.functions++; r.functions > maxFunctions {
+		return fmt.Errorf("the script defines more than %d functions", maxFunctions)
 	}
 	return nil
 }
 
-// call builds a function call node with the source position of at.
+// call builds a function call node with the source position of at. It and each argument yield one value.
 func call(at ast.PositionHolder, function string, args ...ast.Expr) *ast.FuncCallExpr {
-	switch last := args[len(args)-1].(type) { // truncate multiple results to the first
-	case *ast.FuncCallExpr:
-		last.AdjustRet = true
-	case *ast.Comma3Expr:
-		last.AdjustRet = true
-	}
-	return placed(&ast.FuncCallExpr{Func: placed(&ast.IdentExpr{Value: function}, at), Args: args, AdjustRet: true}, at)
+	truncate(args[len(args)-1])
+	return placed(&ast.FuncCallExpr{Func: variable(function, at), Args: args, AdjustRet: true}, at)
 }
 
-// assign rewrites an assignment to table elements. It returns nil if old assigns to none.
-func assign(old *ast.AssignStmt) ast.Stmt {
-	if !slices.ContainsFunc(old.Lhs, isElement) {
-		return nil
+func variable(name string, at ast.PositionHolder) ast.Expr {
+	return placed(&ast.IdentExpr{Value: name}, at)
+}
+
+// truncate limits an expression to its first value.
+func truncate(expression ast.Expr) {
+	switch e := expression.(type) {
+	case *ast.FuncCallExpr:
+		e.AdjustRet = true
+	case *ast.Comma3Expr:
+		e.AdjustRet = true
 	}
+}
+
+// assign rewrites an assignment so that it evaluates all expressions before it assigns, from right to left. gopher-lua
+// would evaluate directly into the local variables, which the remaining expressions may still read.
+func assign(old *ast.AssignStmt) ast.Stmt {
 	set := func(to, value ast.Expr) ast.Stmt {
-		element := to.(*ast.AttrGetExpr)
-		return placed(&ast.FuncCallStmt{Expr: call(old, assignName, element.Object, element.Key, value)}, old)
+		if element, is := to.(*ast.AttrGetExpr); is {
+			return placed(&ast.FuncCallStmt{Expr: call(old, assignName, element.Object, element.Key, value)}, old)
+		}
+		return placed(&ast.AssignStmt{Lhs: []ast.Expr{to}, Rhs: []ast.Expr{value}}, old)
 	}
 	if len(old.Lhs) == 1 && len(old.Rhs) == 1 {
-		return set(old.Lhs[0], old.Rhs[0])
-	}
-	// Evaluate all values, then assign the elements, and assign the variables last: a variable may be an element's key.
-	values, variables := placed(&ast.LocalAssignStmt{Exprs: old.Rhs}, old), placed(&ast.AssignStmt{}, old)
-	block := placed(&ast.DoBlockStmt{Stmts: []ast.Stmt{values}}, old)
-	for i, to := range old.Lhs {
-		value := placed(&ast.IdentExpr{Value: fmt.Sprint("value ", i)}, old)
-		values.Names = append(values.Names, value.Value)
-		if isElement(to) {
-			block.Stmts = append(block.Stmts, set(to, value))
-		} else {
-			variables.Lhs, variables.Rhs = append(variables.Lhs, to), append(variables.Rhs, value)
+		_, toElement := old.Lhs[0].(*ast.AttrGetExpr)
+		if _, writesOnce := old.Rhs[0].(*ast.ArithmeticOpExpr); toElement || writesOnce {
+			return set(old.Lhs[0], old.Rhs[0])
 		}
 	}
-	if len(variables.Lhs) > 0 {
-		block.Stmts = append(block.Stmts, variables)
+	temporaries := placed(&ast.LocalAssignStmt{}, old)
+	temporary := func() ast.Expr {
+		name := fmt.Sprint("value ", len(temporaries.Names))
+		temporaries.Names = append(temporaries.Names, name)
+		return variable(name, old)
 	}
-	return block
+	for _, to := range old.Lhs {
+		if element, is := to.(*ast.AttrGetExpr); is {
+			temporaries.Exprs = append(temporaries.Exprs, element.Object, element.Key)
+			element.Object, element.Key = temporary(), temporary()
+		}
+	}
+	temporaries.Exprs = append(temporaries.Exprs, old.Rhs...)
+	var statements []ast.Stmt
+	for _, to := range old.Lhs {
+		statements = append(statements, set(to, temporary()))
+	}
+	statements = append(statements, temporaries)
+	slices.Reverse(statements)
+	return placed(&ast.DoBlockStmt{Stmts: statements}, old)
+}
+
+// constructor rewrites a table constructor so that computed keys reserve their memory.
+func constructor(old *ast.TableExpr) (ast.Expr, error) {
+	computed := false
+	for _, field := range old.Fields {
+		if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
+			field.Key, computed = call(old, keyName, field.Key), true
+		}
+	}
+	rest, err := arrangeFields(old)
+	if err != nil || !computed && rest == nil {
+		return old, err
+	}
+	made := call(old, tableName, old)
+	made.Args = append(made.Args, rest...)
+	return made, nil
 }
 
 // definition desugars a function definition into an assignment.
@@ -195,11 +260,6 @@ func definition(old *ast.FuncDefStmt) *ast.AssignStmt {
 		old.Func.ParList.Names = append([]string{"self"}, old.Func.ParList.Names...)
 	}
 	return placed(&ast.AssignStmt{Lhs: []ast.Expr{to}, Rhs: []ast.Expr{old.Func}}, old)
-}
-
-func isElement(to ast.Expr) bool {
-	_, is := to.(*ast.AttrGetExpr)
-	return is
 }
 
 // placed gives a new node the source position of the one that it replaces.

@@ -115,7 +115,7 @@ func TestScriptsCannotModifySharedState(t *testing.T) {
 		"getmetatable('').__index=nil":  "readonly table",
 		"setmetatable(string,{})":       "readonly table",
 		"function string.rep() end":     "readonly table",
-		"loadstring('x=1')()":           "nonexistent global variable 'loadstring'",
+		"loadstring('x=1')()":           "create global variable 'x'",
 		"os.exit()":                     "nonexistent global variable 'os'",
 		"_G.string=nil":                 "readonly table",
 		"rawset(_G,'x',1)":              "readonly table",

@@ -1,7 +1,8 @@
 package script
 
 import (
-	"math/rand/v2"
+	"cmp"
+	"math"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -15,6 +16,8 @@ type state struct {
 	frames    *frames
 	snapshot  *snapshot
 
+	openUpvalues **lua.Upvalue // the head of their list
+
 	execution
 }
 
@@ -22,13 +25,14 @@ type state struct {
 type execution struct {
 	host   any // see Host
 	budget budget
-	random *rand.Rand // created on first use
+	random generator
+	json   jsonSettings
 }
 
-// removed lists the Lua functions that read files, compile source, or would let a script affect the next one.
+// removed lists the Lua functions that read files, bypass Compile, or would let a script affect the next one.
 var removed = []string{
-	"dofile", "loadfile", "load", "loadstring", "require", "module",
-	"print", "_printregs", "collectgarbage", "newproxy", "setfenv", "getfenv",
+	"dofile", "loadfile", "load", "require", "module",
+	"print", "_printregs", "newproxy", "setfenv", "getfenv", "_GOPHER_LUA_VERSION",
 }
 
 const (
@@ -46,6 +50,7 @@ func (p *Pool) newState(tenant string) *state {
 		RegistrySize: initialValues, RegistryGrowStep: 2 * initialValues, RegistryMaxSize: maxValues,
 	})}
 	s.registers, s.frames = stacksOf(s.LState)
+	s.openUpvalues = openUpvaluesOf(s.LState)
 	for _, library := range []lua.LGFunction{lua.OpenBase, lua.OpenTable, lua.OpenString, lua.OpenMath} {
 		s.Push(s.NewFunction(library))
 		s.Call(0, 0)
@@ -98,37 +103,41 @@ func (s *state) replaceFunctions() {
 			return old.GFunction(l)
 		}))
 	}
-	modifies := func(l *lua.LState) { checkWritable(l, l.CheckTable(1)) }
-
-	all := s.SetFuncs(s.G.Global, map[string]lua.LGFunction{
-		concatName: concat, assignName: setElement, keyName: constructorKey, tableName: constructed,
+	all := s.SetFuncs(s.SetFuncs(s.G.Global, baseFunctions), map[string]lua.LGFunction{
+		concatName: concat, moduloName: modulo, assignName: setElement, keyName: constructorKey, tableName: constructed,
+		loopName: loopNumber, listName: identity,
 	})
-	wrap(all, "tonumber", func(l *lua.LState) {
-		if l.GetTop() == 1 {
-			toNumbers(l, 1) // gopher-lua's version rejects 1e2
+	// gopher-lua would also set the metatable of all strings or numbers.
+	wrap(all, "setmetatable", func(l *lua.LState) { checkWritable(l, l.CheckTable(1)) })
+	wrap(all, "select", func(l *lua.LState) {
+		if text, ok := l.Get(1).(lua.LString); ok && text != "#" {
+			convertArguments(l, "n-")
 		}
 	})
-	wrap(all, "rawset", func(l *lua.LState) { prepareWrite(l, l.CheckTable(1), l.Get(2)) })
-	wrap(all, "setmetatable", modifies) // gopher-lua would also set the metatable of all strings or numbers
 
-	table := s.SetFuncs(library("table"), map[string]lua.LGFunction{"concat": tableConcat, "sort": tableSort})
-	wrap(table, "insert", func(l *lua.LState) {
-		if modifies(l); l.GetTop() > 2 {
-			prepareWrite(l, l.CheckTable(1), lua.LNumber(l.CheckInt(2)))
-		}
-	})
-	wrap(table, "remove", modifies)
+	s.SetFuncs(library("table"), tableFunctions)
 
 	text := s.SetFuncs(library("string"), map[string]lua.LGFunction{
 		"rep": repeat, "sub": sub, "upper": mapBytes(toUpper), "lower": mapBytes(toLower), "format": format,
 		"find": find, "match": match, "gmatch": gmatch, "gfind": gmatch, "gsub": gsub,
+		"byte": stringByte, "char": stringChar,
 	})
 	text.RawSetString("dump", lua.LNil)
+	text.RawSetString("__index", lua.LNil)
+	s.SetMetatable(lua.LString(""), stringMetatable(s.LState, text))
 
-	numbers := s.SetFuncs(library("math"), map[string]lua.LGFunction{"random": random, "randomseed": randomSeed})
-	for name, library := range map[string]*lua.LTable{"": all, "string": text, "table": table, "math": numbers} {
-		for function, arguments := range numeric[name] {
-			wrap(library, function, func(l *lua.LState) { toNumbers(l, arguments...) })
+	numbers := s.SetFuncs(library("math"), map[string]lua.LGFunction{
+		"random": random, "randomseed": randomSeed, "log10": log10, "modf": modf,
+	})
+	numbers.RawSetString("huge", lua.LNumber(math.Inf(1)))
+	numbers.RawSetString("mod", numbers.RawGetString("fmod"))
+
+	for name, functions := range signatures {
+		for key, value := range Pairs(library(name)) {
+			signature := cmp.Or(functions[key.String()], functions[""])
+			if signature != "" && value.Type() == lua.LTFunction {
+				wrap(library(name), key.String(), func(l *lua.LState) { convertArguments(l, signature) })
+			}
 		}
 	}
 }

@@ -3,21 +3,11 @@ package script
 import (
 	"fmt"
 	"math"
+	"strconv"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 )
-
-func concat(l *lua.LState) int {
-	for i := 1; i <= 2; i++ {
-		if !lua.LVCanConvToString(l.Get(i)) {
-			l.RaiseError("attempt to concatenate a %s value", l.Get(i).Type())
-		}
-	}
-	a, b := lua.LVAsString(l.Get(1)), lua.LVAsString(l.Get(2))
-	Reserve(l, len(a)+len(b))
-	return push(l, lua.LString(a+b))
-}
 
 func repeat(l *lua.LState) int {
 	text := l.CheckString(1)
@@ -28,18 +18,43 @@ func repeat(l *lua.LState) int {
 
 // sub implements string.sub. It returns a copy, because a slice would retain the whole string.
 func sub(l *lua.LState) int {
-	text := l.CheckString(1)
+	return push(l, lua.LString(strings.Clone(slice(l.CheckString(1), l.CheckInt(2), l.OptInt(3, -1)))))
+}
+
+// slice returns the bytes from first to last. Positions count from 1, or from the end if they are negative.
+func slice(text string, first, last int) string {
 	absolute := func(i int) int {
 		if i < 0 {
 			return i + len(text) + 1
 		}
 		return i
 	}
-	first, last := max(absolute(l.CheckInt(2)), 1), min(absolute(l.OptInt(3, -1)), len(text))
-	if first > last {
-		return push(l, lua.LString(""))
+	if first, last = max(absolute(first), 1), min(absolute(last), len(text)); first > last {
+		return ""
 	}
-	return push(l, lua.LString(strings.Clone(text[first-1:last])))
+	return text[first-1 : last]
+}
+
+// stringByte implements string.byte.
+func stringByte(l *lua.LState) int {
+	first := l.OptInt(2, 1)
+	text := slice(l.CheckString(1), first, l.OptInt(3, first))
+	for i := range len(text) {
+		l.Push(lua.LNumber(text[i]))
+	}
+	return len(text)
+}
+
+// stringChar implements string.char.
+func stringChar(l *lua.LState) int {
+	text := make([]byte, l.GetTop())
+	for i := range text {
+		code := int(checkNumber(l, i+1))
+		if text[i] = byte(code); int(text[i]) != code {
+			l.ArgError(i+1, "invalid value")
+		}
+	}
+	return push(l, lua.LString(text))
 }
 
 // mapBytes returns a function that converts each byte of a string.
@@ -76,7 +91,7 @@ func format(l *lua.LState) int {
 			continue
 		}
 		if verb == 'q' {
-			text.quote(l.CheckString(next), luaEscaper)
+			text.quote(checkString(l, next), luaEscaper)
 		} else {
 			text.write(formatted(l, next, flags, verb))
 		}
@@ -85,27 +100,65 @@ func format(l *lua.LState) int {
 	return push(l, lua.LString(text.String()))
 }
 
-// formatted formats one argument according to flags and verb.
+// formatted formats one argument according to flags and verb, as C's printf does.
 func formatted(l *lua.LState, argument int, flags string, verb byte) string {
-	width, precision, _ := strings.Cut(strings.TrimLeft(flags, "-+ #0"), ".")
-	if len(width) > 2 || len(precision) > 2 {
+	sizes := strings.TrimLeft(flags, "-+ #0")
+	options := flags[:len(flags)-len(sizes)]
+	width, precision, precise := strings.Cut(sizes, ".")
+	if len(options) > 5 || len(width) > 2 || len(precision) > 2 || strings.Trim(width+precision, "0123456789") != "" {
 		l.RaiseError("invalid format (width or precision too long)")
+	}
+	pad := func(text string) string { // fmt would count runes
+		n, _ := strconv.Atoi(width)
+		padding := strings.Repeat(" ", max(n-len(text), 0))
+		if strings.Contains(options, "-") {
+			return text + padding
+		}
+		return padding + text
 	}
 	switch verb {
 	case 'd', 'i':
-		return fmt.Sprintf("%"+flags+"d", int64(l.CheckNumber(argument)))
+		return fmt.Sprintf("%"+flags+"d", int64(checkNumber(l, argument)))
 	case 'u', 'o', 'x', 'X':
-		return fmt.Sprintf("%"+flags+strings.Replace(string(verb), "u", "d", 1), uint64(int64(l.CheckNumber(argument))))
+		flags = strings.NewReplacer("+", "", " ", "").Replace(flags)
+		return fmt.Sprintf("%"+flags+strings.Replace(string(verb), "u", "d", 1), toUnsigned(checkNumber(l, argument)))
 	case 'c':
-		return string([]byte{byte(l.CheckInt(argument))})
+		return untilZero(pad(string([]byte{byte(int(checkNumber(l, argument)))})))
 	case 'e', 'E', 'f', 'g', 'G':
-		if !strings.Contains(flags, ".") {
+		n := checkNumber(l, argument)
+		if math.IsNaN(n) || math.IsInf(n, 0) {
+			return pad(formatInvalid(n, options, verb))
+		}
+		if !precise {
 			flags += ".6"
 		}
-		return fmt.Sprintf("%"+flags+string(verb), float64(l.CheckNumber(argument)))
+		return fmt.Sprintf("%"+flags+string(verb), n)
 	case 's':
-		return fmt.Sprintf("%"+flags+"s", l.ToStringMeta(l.CheckAny(argument)).String())
+		text := checkString(l, argument)
+		if !precise && len(text) >= 100 { // Lua bypasses printf
+			return text
+		}
+		if n, _ := strconv.Atoi(precision); precise {
+			text = text[:min(n, len(text))]
+		}
+		return pad(untilZero(text))
 	}
 	l.RaiseError("invalid option '%%%c' to 'format'", verb)
 	return ""
+}
+
+// formatInvalid formats infinity or NaN.
+func formatInvalid(n float64, options string, verb byte) string {
+	text := FormatNumber(n, 0)
+	switch {
+	case math.Signbit(n):
+	case strings.Contains(options, "+"):
+		text = "+" + text
+	case strings.Contains(options, " "):
+		text = " " + text
+	}
+	if verb == 'E' || verb == 'G' {
+		return strings.ToUpper(text)
+	}
+	return text
 }

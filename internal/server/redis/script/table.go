@@ -3,7 +3,6 @@ package script
 import (
 	"iter"
 	"math"
-	"sort"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -87,18 +86,41 @@ func constructorKey(l *lua.LState) int {
 	return 1
 }
 
-// constructed returns its argument, a table with computed keys. Like any function's result, the table is then charged.
-func constructed(*lua.LState) int { return 1 }
+// constructed returns its first argument, a new table. Like any function's result, the table is then charged. If the
+// second argument is an index, the remaining ones are stored after it.
+func constructed(l *lua.LState) int {
+	table := l.CheckTable(1)
+	for i := 3; i <= l.GetTop(); i++ {
+		key := lua.LNumber(l.CheckInt(2) + i - 2)
+		prepareWrite(l, table, key)
+		table.RawSet(key, l.Get(i))
+	}
+	return push(l, table)
+}
+
+// tableFunctions replace or complete gopher-lua's table library.
+var tableFunctions = map[string]lua.LGFunction{
+	"concat": tableConcat, "sort": tableSort, "insert": tableInsert, "remove": tableRemove, "maxn": tableMaxN,
+	"foreach": func(l *lua.LState) int { return forEach(l, Pairs(l.CheckTable(1))) },
+	"foreachi": func(l *lua.LState) int {
+		table := l.CheckTable(1)
+		return forEach(l, func(yield func(key, value lua.LValue) bool) {
+			for i, last := 1, table.Len(); i <= last && yield(lua.LNumber(i), table.RawGetInt(i)); i++ {
+			}
+		})
+	},
+}
 
 func tableConcat(l *lua.LState) int {
 	table, separator := l.CheckTable(1), l.OptString(2, "")
 	text := builder{l: l}
-	for i, last := l.OptInt(3, 1), min(l.OptInt(4, table.Len()), table.Len()); i <= last; i++ {
-		value := table.RawGetInt(i)
-		if !lua.LVCanConvToString(value) {
+	for i, last := l.OptInt(3, 1), l.OptInt(4, table.Len()); i <= last; i++ {
+		value := table.RawGet(lua.LNumber(i))
+		element, ok := ToString(value)
+		if !ok {
 			l.RaiseError("invalid value (%s) at index %d in table for 'concat'", value.Type(), i)
 		}
-		text.write(value.String())
+		text.write(element)
 		if i < last {
 			text.write(separator)
 		}
@@ -106,37 +128,49 @@ func tableConcat(l *lua.LState) int {
 	return push(l, lua.LString(text.String()))
 }
 
-// tableSort implements table.sort. Unlike gopher-lua's version, it can be interrupted.
-func tableSort(l *lua.LState) int {
+func tableInsert(l *lua.LState) int {
 	table := l.CheckTable(1)
-	checkWritable(l, table)
-	sort.Sort(sorter{l, table, l.OptFunction(2, nil)})
+	switch checkWritable(l, table); l.GetTop() {
+	case 2:
+		table.Append(l.Get(2))
+	case 3:
+		position := int(checkNumber(l, 2))
+		prepareWrite(l, table, lua.LNumber(position))
+		table.Insert(position, l.Get(3))
+	default:
+		l.RaiseError("wrong number of arguments to 'insert'")
+	}
 	return 0
 }
 
-type sorter struct {
-	l     *lua.LState
-	table *lua.LTable
-	less  *lua.LFunction // nil for the < operator
-}
-
-func (s sorter) Len() int { return s.table.Len() }
-
-func (s sorter) Swap(i, j int) {
-	a, b := s.table.RawGetInt(i+1), s.table.RawGetInt(j+1)
-	s.table.RawSetInt(i+1, b)
-	s.table.RawSetInt(j+1, a)
-}
-
-func (s sorter) Less(i, j int) bool {
-	budgetOf(s.l).check()
-	a, b := s.table.RawGetInt(i+1), s.table.RawGetInt(j+1)
-	if s.less == nil {
-		return s.l.LessThan(a, b)
+func tableRemove(l *lua.LState) int {
+	table := l.CheckTable(1)
+	checkWritable(l, table)
+	length := table.Len()
+	position := l.OptInt(2, length)
+	if position < 1 || position > length {
+		return 0
 	}
-	push(s.l, s.less, a, b)
-	s.l.Call(2, 1)
-	less := s.l.ToBool(-1)
-	s.l.Pop(1)
-	return less
+	return push(l, table.Remove(position))
+}
+
+func tableMaxN(l *lua.LState) int {
+	var largest lua.LNumber
+	for key := range Pairs(l.CheckTable(1)) {
+		n, _ := key.(lua.LNumber)
+		largest = max(largest, n)
+	}
+	return push(l, largest)
+}
+
+// forEach calls its second argument with each key and value, and returns the first result that is not nil.
+func forEach(l *lua.LState, entries iter.Seq2[lua.LValue, lua.LValue]) int {
+	function := l.CheckFunction(2)
+	for key, value := range entries {
+		budgetOf(l).check()
+		if result := callWith(l, function, key, value); result != lua.LNil {
+			return push(l, result)
+		}
+	}
+	return 0
 }
