@@ -14,6 +14,9 @@ import (
 const (
 	// failoverInterval is how often a server looks for nodes that are no longer ready.
 	failoverInterval = 250 * time.Millisecond
+	// peerDelay postpones announcing a peer until the clients that noticed its failure themselves have reconnected.
+	// ioredis 5 closes for good if +switch-master arrives while it is looking for a master.
+	peerDelay = time.Second
 	// A server remembers maxMasterNames names for each tenant, of at most maxMasterName bytes.
 	maxMasterNames = 16
 	maxMasterName  = 128
@@ -22,8 +25,14 @@ const (
 // failover is the state behind a Sentinel's announcements.
 type failover struct {
 	mu    sync.Mutex          // guards the fields below
-	ready map[string]Node     // by ID: the nodes that clients may be using
+	inUse map[string]seenNode // by ID: the nodes that have been ready, and have not been announced since
 	names map[string][]string // by tenant space: the master names in queries, least recent first
+}
+
+// seenNode is a node, and when it was last ready.
+type seenNode struct {
+	Node
+	at time.Time
 }
 
 // remember records a master name, because clients ignore the announcements for other names.
@@ -55,12 +64,16 @@ func (s *Server) announceFailovers() {
 	if !next.Ready {
 		return
 	}
-	lost := f.ready
-	f.ready = map[string]Node{}
 	for _, n := range append(peers, self) {
 		if n.Ready {
-			f.ready[n.ID] = n
-			delete(lost, n.ID)
+			f.inUse[n.ID] = seenNode{n, time.Now()}
+		}
+	}
+	var lost []Node
+	for id, n := range f.inUse {
+		if id == self.ID && !self.Ready || time.Since(n.at) > peerDelay {
+			lost = append(lost, n.Node)
+			delete(f.inUse, id)
 		}
 	}
 	if len(lost) == 0 {

@@ -57,20 +57,22 @@ func TestFailoverIsAnnouncedOncePerLostNode(t *testing.T) {
 		c.expect("sentinel replicas app; sentinel replicas mymaster; subscribe +switch-master",
 			"*0 | *0 | "+frame("*", "subscribe +switch-master :1"))
 		other.expect("auth shop; psubscribe [-+]sdown", "+OK | "+frame("*", "psubscribe [-+]sdown :1"))
+		const pong = " | *2 | $4 | pong | $0 | "
 		expect := func(old, next string) {
 			t.Helper()
-			time.Sleep(3 * failoverInterval)
-			const pong = " | *2 | $4 | pong | $0 | "
+			time.Sleep(2 * peerDelay)
 			c.expect("ping", switched("app "+old+" "+next)+" | "+switched("mymaster "+old+" "+next)+pong)
 			other.expect("ping", bulkArray("pmessage", "[-+]sdown", "+sdown", "master mymaster "+old)+pong)
 		}
 		nodes.set(1, false, false)
+		time.Sleep(peerDelay - failoverInterval)
+		c.expect("ping", pong[3:])
 		expect("a 1", "b 2")
 		nodes.set(0, false, true)
 		expect("b 2", "fd00::3 3")
 
 		nodes.set(2, false, false) // there is nowhere to go until a node is ready again
-		time.Sleep(3 * failoverInterval)
+		time.Sleep(2 * peerDelay)
 		nodes.set(1, true, false)
 		expect("fd00::3 3", "a 1")
 	})

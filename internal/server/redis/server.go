@@ -91,7 +91,7 @@ func New(opts Options) *Server {
 		runID:       self.ID,
 		scripts:     newScripts(opts.Buffers),
 		monitors:    monitors{all: map[chan string]string{}},
-		failover:    failover{names: map[string][]string{}},
+		failover:    failover{inUse: map[string]seenNode{}, names: map[string][]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},
 
