@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"math/rand/v2"
 	"net"
 
 	"klatch/internal/keyspace"
@@ -19,7 +20,7 @@ func (h *host) serveRedis(socket net.Listener) {
 		Logger:  h.requestLogger(),
 		Buffers: h.buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
 		Topology: h.redisTopology, MasterNames: h.config.RedisMasterNames,
-		Hub: h.Messages,
+		Hub: h.Messages, IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
 	}
 	if h.config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values

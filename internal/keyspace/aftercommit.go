@@ -1,9 +1,42 @@
 package keyspace
 
+import (
+	"errors"
+
+	"klatch/internal/record/quota"
+	"klatch/proto"
+	"klatch/store"
+)
+
 // AfterCommit runs f once, after the transaction has committed and the peers have confirmed its invalidations. It does
 // not run if the transaction fails. The functions run in order before Do returns, possibly on another goroutine.
 // bytes is the memory that f retains, and counts towards KeyBytes.
 func (u *Txn) AfterCommit(bytes int, f func()) {
 	u.effects = append(u.effects, f)
 	u.keyBytes += usedValueBytes + bytes
+}
+
+// committed tells the local clients and the peers about a transaction that has committed.
+func (u *Txn) committed(invalidations []proto.Notification) {
+	for _, n := range invalidations {
+		u.manager.watchers.notify(n.(proto.Invalidate).Key)
+	}
+	if len(invalidations) > 0 {
+		u.reportWrites()
+		u.manager.records.Propagate(u.confirms())
+		u.publishExpiries()
+	}
+	for _, effect := range u.effects {
+		effect()
+	}
+}
+
+// failed tells the local clients about the writes of a failed transaction, unless they were certainly not applied.
+func (m *Manager) failed(err error, invalidations []proto.Notification) {
+	if quota.Refused(err) || errors.Is(err, store.ErrConflict) {
+		return
+	}
+	for _, n := range invalidations {
+		m.changed(n.(proto.Invalidate).Key)
+	}
 }

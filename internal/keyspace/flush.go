@@ -16,13 +16,9 @@ import (
 // Flush deletes all keys in a database in constant time, by writing a version below which all values count as deleted.
 // If the store supports listing, the records are then removed in the background.
 func (m *Manager) Flush(ctx context.Context, database int) error {
-	name, version := fmt.Append(nil, database), m.records.Clock.Next(0)
+	version := m.records.Clock.Next(0)
 	err := m.Do(ctx, func(u *Txn) error {
-		if old, err := u.Get(flushDatabase, name); err != nil || old != nil && flushVersion(old) >= version {
-			return err
-		}
-		encoded := binary.BigEndian.AppendUint64(nil, uint64(version))
-		return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
+		return u.changeHeader(database, func(h *header) { h.flushed = max(h.flushed, version) })
 	})
 	if err == nil {
 		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
@@ -103,7 +99,7 @@ func (m *Manager) sweep(s store.Store, database int) {
 	})
 }
 
-// flushDatabase is an internal database that holds each database's flush version. Clients cannot select it.
+// flushDatabase is an internal database that holds each database's header. Clients cannot select it.
 const flushDatabase = -2
 
 // flushVersion decodes a record of flushDatabase.
@@ -127,15 +123,21 @@ var flushIDs = func() (ids [MaxDatabases]string) {
 
 // flushed returns the version written by the last Flush, or zero.
 func (m *Manager) flushed(ctx context.Context, now time.Time, database int) (proto.Version, error) {
+	h, err := m.header(ctx, now, database)
+	return h.flushed, err
+}
+
+// header returns the header of a database. An internal database has the zero value.
+func (m *Manager) header(ctx context.Context, now time.Time, database int) (header, error) {
 	if database < 0 {
-		return 0, nil
+		return header{}, nil
 	}
 	entry, ok := m.table.Hit(m.key(flushIDs[database]), now)
 	if !ok {
 		var err error
 		if entry, err = m.read(ctx, flushIDs[database], record.Want{Arrived: now}); entry == nil || err != nil {
-			return 0, err
+			return header{}, err
 		}
 	}
-	return flushVersion(&entry.Value.record), nil
+	return headerOf(&entry.Value.record), nil
 }

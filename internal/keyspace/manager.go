@@ -36,6 +36,8 @@ type Options struct {
 	Peers cluster.Peers
 	// ClockTrusted reports whether the clock is good enough to drop expired values. Default: always.
 	ClockTrusted func() bool
+	// Publish sends a keyspace event to the subscribers of a tenant's channel. Default: events are dropped.
+	Publish func(tenant, channel, message string)
 }
 
 // Manager manages one tenant's values on one node. It is safe for concurrent use.
@@ -44,6 +46,8 @@ type Manager struct {
 	records  *record.Engine
 	table    *record.Table[*revision]
 	watchers *watchers
+	trackers *trackers
+	expiries *expiries
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
 	sweeps   *sweeps
@@ -65,14 +69,20 @@ func New(opts Options) (*Manager, error) {
 	if opts.ClockTrusted == nil {
 		opts.ClockTrusted = func() bool { return true }
 	}
+	if opts.Publish == nil {
+		opts.Publish = func(_, _, _ string) {}
+	}
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims,
+		trackers: newTrackers(int64(opts.Records.MaxBytes)),
+		expiries: &expiries{writers: make(chan struct{}, reclaimWriters)},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		listings: make(chan struct{}, maxListings),
 		sweeps:   &sweeps{next: map[sweepKey]store.Store{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}
+	m.expiries.deadlines.Limit = m.records.MaxTimers
 	m.life, m.end = context.WithCancel(context.Background())
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindValue, Decode: decode, Missing: absent, Tombstones: true,
@@ -80,10 +90,10 @@ func New(opts Options) (*Manager, error) {
 		Corrupt: func(error) (*revision, error) { return absent(), nil },
 		OnNotification: func(_ proto.Sender, n proto.Notification) {
 			if inv, ok := n.(proto.Invalidate); ok {
-				m.watchers.notify(inv.Key)
+				m.changed(inv.Key)
 			}
 		},
-		OnBarrier: m.watchers.notifyAll,
+		OnBarrier: m.missedChanges,
 		// Locks are always read from the store.
 		Replicable: func(_ proto.Key, r *revision) bool { return !r.record.Lock },
 	})
@@ -113,6 +123,7 @@ func (m *Manager) MaxBytes() int { return m.opts.MaxBytes }
 // Close stops the background tasks of all tenants' managers.
 func (m *Manager) Close() {
 	m.end()
+	m.expiries.deadlines.Close()
 	m.tasks.Close()
 }
 
@@ -130,7 +141,7 @@ func absent() *revision { return &revision{} }
 // from the store.
 func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, error) {
 	now := m.records.Now()
-	flushed, err := m.flushed(ctx, now, database)
+	h, err := m.header(ctx, now, database)
 	if err != nil {
 		return nil, err
 	}
@@ -140,15 +151,17 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	if m.mode(name) == Latest {
 		want.Level = record.Latest
 	} else if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
-		if v := valueOf(entry, now, flushed); v == nil || !v.Lock {
+		if v := valueOf(entry, now, h.flushed); v == nil || !v.Lock {
 			noteRead(entry, now)
 			return v, nil
 		}
 		want.Level = record.Latest
 	}
-	entry, err := m.read(m.inLane(ctx, database, name), string(id), want)
+	own := string(id)
+	entry, err := m.read(m.inLane(ctx, database, name), own, want)
+	m.noteExpired(own, entry, now, h)
 	noteRead(entry, now)
-	return valueOf(entry, now, flushed), err
+	return valueOf(entry, now, h.flushed), err
 }
 
 // GetCached is like a Get of each name in turn, but never reads the store. It stops at the first name that needs the

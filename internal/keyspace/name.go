@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"strconv"
+	"strings"
 )
 
 const (
@@ -28,6 +29,17 @@ func recordID(dst []byte, database int, name []byte) []byte {
 
 // databasePrefix returns what the record IDs of a database start with.
 func databasePrefix(database int) string { return strconv.Itoa(database) + "/" }
+
+// splitID returns the database and the [Prefix] in a record ID. ok is false unless the ID is that of a client's key.
+func splitID(id string) (database int, prefix string, ok bool) {
+	number, rest, _ := strings.Cut(id, "/")
+	database, err := strconv.Atoi(number)
+	end := len(rest) - base64.RawURLEncoding.EncodedLen(hashBytes)
+	if err != nil || database < 0 || database >= MaxDatabases || end < 0 {
+		return 0, "", false
+	}
+	return database, rest[:end], true
+}
 
 // Prefix returns the part of a name that is safe to show in logs and listings: everything through the first colon that
 // follows another character. It is empty if there is no such colon, or the prefix is too long or unprintable.

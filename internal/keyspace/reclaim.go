@@ -102,6 +102,8 @@ type victim struct {
 	bytes     int64          // what it counts against its class
 	evictable bool
 	expired   bool    // and worth shrinking
+	events    Events  // of its database
+	named     txnKey  // set if its expiry is an event
 	rank      int64   // the lowest is evicted first: the time of the last use or of expiry, in Unix milliseconds
 	priority  float64 // see sample
 }
@@ -112,8 +114,8 @@ type reclaimer struct {
 	source  store.Store
 	request quota.Reclaim
 	now     time.Time
-	flushes map[int]proto.Version // by database
-	unswept map[int]bool          // the databases that still hold records from before a Flush
+	headers map[int]header // by database
+	unswept map[int]bool   // the databases that still hold records from before a Flush
 	usage   quota.Usage
 	found   Stats
 }
@@ -123,7 +125,7 @@ type reclaimer struct {
 func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (quota.Usage, error) {
 	p := reclaimer{
 		Manager: m.Tenant(r.Tenant, 0), source: s, request: r, now: m.records.Now(),
-		flushes: map[int]proto.Version{}, unswept: map[int]bool{},
+		headers: map[int]header{}, unswept: map[int]bool{},
 	}
 	var expired []victim
 	candidates := sample{size: m.maxVictims}
@@ -175,13 +177,14 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 	if malformed != nil || corrupt != nil || database >= MaxDatabases { // klatch store check reports these
 		return v, nil
 	}
-	flushed, known := p.flushes[database]
+	h, known := p.headers[database]
 	if !known {
-		if flushed, err = p.flushed(ctx, p.now, database); err != nil {
+		if h, err = p.header(ctx, p.now, database); err != nil {
 			return v, err
 		}
-		p.flushes[database] = flushed
+		p.headers[database] = h
 	}
+	flushed, notifies := h.flushed, h.events.has(expiredEvents)
 	v.base = &cacheEntry{Value: r, CAS: stored.CAS}
 	switch value := r.value(p.now, flushed); {
 	case value != nil:
@@ -193,8 +196,11 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 			v.rank = p.rank(key, value)
 		}
 	case r.record.Version > flushed:
-		v.expired = r.record.Type != 0 && r.size >= minReclaimBytes && r.Expired(p.now.Add(-expiryGrace)) &&
-			p.opts.ClockTrusted()
+		v.expired = r.record.Type != 0 && (notifies || r.size >= minReclaimBytes) &&
+			r.Expired(p.now.Add(-expiryGrace)) && p.opts.ClockTrusted()
+		if v.expired && notifies {
+			v.events, v.named = h.events, txnKey{database, strings.Clone(r.record.Name)}
+		}
 	case flushed > 0 && p.now.Sub(flushed.Time()) > sweepGrace:
 		p.unswept[database] = true
 	}
@@ -218,7 +224,7 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 				_, _, err := p.table.Commit(ctx, w)
 				switch {
 				case err == nil:
-					p.watchers.notify(v.key)
+					p.replaced(v)
 				case !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotFound):
 					return // the next pass continues
 				case !p.isGone(ctx, v.key):
@@ -238,6 +244,14 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 		})
 	}
 	writers.Wait()
+}
+
+// replaced reports that this node has replaced a victim.
+func (p *reclaimer) replaced(v victim) {
+	p.changed(v.key)
+	if v.events.has(expiredEvents) {
+		p.publish(v.events, "expired", v.named)
+	}
 }
 
 // isGone reports whether a key has no value any more, typically because another node has evicted it first.

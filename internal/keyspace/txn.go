@@ -33,6 +33,11 @@ type Txn struct {
 	writing  bool         // see Writing
 	effects  []func()     // see AfterCommit
 	writer   bool         // Writing was called with true
+
+	events   Events       // of all the values used
+	deleted  []*usedValue // see EndCommand
+	author   *Tracker     // see By
+	authored bool
 }
 
 // txnKey identifies a value within a transaction.
@@ -51,11 +56,12 @@ type usedValue struct {
 	bytes   int  // its contribution to Txn.bytes
 	touched bool // a client extended the deadline
 	flushed proto.Version
-	checked bool // the commit requires this value to be unchanged
-	assumed bool // base is a guess that only the commit checks; see Put
-	release bool // see Release
-	decides bool // used by a write command; see Writing
-	fresh   bool // base was read from the store by this attempt
+	events  Events // the setting when the value was read
+	checked bool   // the commit requires this value to be unchanged
+	assumed bool   // base is a guess that only the commit checks; see Put
+	release bool   // see Release
+	decides bool   // used by a write command; see Writing
+	fresh   bool   // base was read from the store by this attempt
 }
 
 // Get returns the value of a key, including the transaction's own writes, or nil if it does not exist.
@@ -77,7 +83,10 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 	case value == nil && v.now == nil:
 	case value != nil && u.manager.tooLarge(name, value):
 		return fmt.Errorf("%w: at most %d bytes are allowed", ErrTooLarge, u.manager.opts.MaxBytes)
-	case value != nil && v.now != nil && v.base != nil && movesDeadline(v.now, value, u.Now):
+	case value == nil:
+		u.noteDelete(v)
+		v.now, v.written, v.touched = nil, true, false
+	case v.now != nil && v.base != nil && !v.events.has(expiredEvents) && movesDeadline(v.now, value, u.Now):
 		v.touched = true
 		record := &v.base.Value.record
 		v.now, v.written = value, v.written || value.Expires.After(record.Expires.Add(record.Slack))
@@ -118,12 +127,13 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	if u.used[key] != nil || u.level != record.Session || u.manager.tooLarge(name, value) {
 		return u.Set(database, name, value)
 	}
-	flushed, err := u.manager.flushed(u.ctx, u.Now, database)
+	h, err := u.manager.header(u.ctx, u.Now, database)
 	if err != nil {
 		return err
 	}
 	v := &usedValue{
-		txnKey: key, key: u.manager.keyOf(database, name), flushed: flushed, now: value, written: true, assumed: true,
+		txnKey: key, key: u.manager.keyOf(database, name), flushed: h.flushed, events: h.events,
+		now: value, written: true, assumed: true,
 	}
 	if entry, ok := u.manager.table.Peek(v.key); ok && entry.CAS != store.Absent {
 		v.base = entry
@@ -137,6 +147,7 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 func (u *Txn) Release(database int, name []byte) error {
 	v, err := u.use(database, name)
 	if err == nil && v.now != nil {
+		u.noteDelete(v)
 		v.now, v.written, v.touched, v.release = nil, true, false, true
 	}
 	return err
@@ -156,7 +167,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		return v, nil
 	}
 	m := u.manager
-	flushed, err := m.flushed(u.ctx, u.Now, database)
+	h, err := m.header(u.ctx, u.Now, database)
 	if err != nil {
 		return nil, err
 	}
@@ -171,9 +182,10 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		}
 	}
 	noteRead(base, u.Now)
+	m.noteExpired(key.ID, base, u.Now, h)
 	v := &usedValue{
-		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, flushed),
-		flushed: flushed, decides: u.writing, fresh: want.Level == record.Latest,
+		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, h.flushed),
+		flushed: h.flushed, events: h.events, decides: u.writing, fresh: want.Level == record.Latest,
 	}
 	u.add(v)
 	return v, nil
@@ -184,6 +196,7 @@ func (u *Txn) add(v *usedValue) {
 		u.read, u.largest = u.read+v.base.Value.size, max(u.largest, v.base.Value.size)
 	}
 	u.used[v.txnKey] = v
+	u.events |= v.events
 	u.order = append(u.order, v)
 	u.keyBytes += usedValueBytes + len(v.name) + len(v.key.ID)
 }
@@ -275,6 +288,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		return nil
 	})
 	if err != nil {
+		m.failed(err, invalidations)
 		return err
 	}
 	if wait != nil {
@@ -282,15 +296,7 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 	}
 	u.keepTouches()
 	leave()
-	for _, n := range invalidations {
-		m.watchers.notify(n.(proto.Invalidate).Key)
-	}
-	if len(invalidations) > 0 {
-		m.records.Propagate(u.confirms())
-	}
-	for _, effect := range u.effects {
-		effect()
-	}
+	u.committed(invalidations)
 	return nil
 }
 
@@ -387,7 +393,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		next.Name = ""
 	}
 	next.Expires, next.Slack = value.Expires, 0
-	if ttl := next.Expires.Sub(now); touched && !next.Lock && ttl >= minSlackTTL {
+	if ttl := next.Expires.Sub(now); touched && !next.Lock && !v.events.has(expiredEvents) && ttl >= minSlackTTL {
 		next.Slack = (ttl / slackPart).Truncate(time.Millisecond)
 	}
 	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)

@@ -11,10 +11,10 @@ import (
 
 // watchers holds the callbacks registered for key changes.
 type watchers struct {
-	start func()                         // starts notifyWhileOutOfSync for the first watcher
-	count atomic.Int64                   // lets notify skip the lock when there are no watchers
-	mu    sync.Mutex                     // guards all
-	all   map[proto.Key]map[*func()]bool // tenant-wide watchers use a key with only Tenant set
+	start func()       // starts notifyWhileOutOfSync for the first watcher or tracker
+	count atomic.Int64 // lets notify skip the lock when there are no watchers
+	mu    sync.Mutex   // guards all
+	all   map[proto.Key]map[*func()]bool
 }
 
 // Watch calls changed whenever the key is modified on any node, until stop is called. changed must not block.
@@ -22,20 +22,15 @@ func (m *Manager) Watch(database int, name []byte, changed func()) (stop func())
 	return m.watchers.add(m.keyOf(database, name), changed)
 }
 
-// WatchAll is like Watch for all keys of the tenant. It also calls changed if this node may have missed a change.
-func (m *Manager) WatchAll(changed func()) (stop func()) {
-	return m.watchers.add(proto.Key{Tenant: m.opts.Tenant}, changed)
-}
-
 // syncCheckEvery is how often notifyWhileOutOfSync checks whether invalidations may be missing.
 const syncCheckEvery = 250 * time.Millisecond
 
-// notifyWhileOutOfSync periodically calls all watchers while invalidations may be missing. Otherwise client-side caches
-// would stay stale for the duration of a network partition. It returns when the manager is closed.
+// notifyWhileOutOfSync periodically calls missedChanges while invalidations may be missing. Otherwise client-side
+// caches would stay stale for the duration of a network partition. It returns when the manager is closed.
 func (m *Manager) notifyWhileOutOfSync() {
 	for clock.Sleep(m.life, syncCheckEvery) == nil {
 		if !m.records.InSync(m.records.Now().Add(syncCheckEvery)) {
-			m.watchers.notifyAll()
+			m.missedChanges()
 		}
 	}
 }
@@ -66,10 +61,8 @@ func (w *watchers) notify(key proto.Key) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, key := range []proto.Key{key, {Tenant: key.Tenant}} {
-		for changed := range w.all[key] {
-			(*changed)()
-		}
+	for changed := range w.all[key] {
+		(*changed)()
 	}
 }
 

@@ -124,7 +124,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 	e.values, err = keyspace.New(keyspace.Options{
 		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.RedisMaxBytes, Rules: cfg.RedisConsistency,
 		Protected: slices.Concat(cfg.RedisSessions, cfg.RedisProtected), Peers: e.publisher,
-		ClockTrusted: e.clockTrusted,
+		ClockTrusted: e.clockTrusted, Publish: e.publishEvent,
 	})
 	if err != nil {
 		return err

@@ -9,3 +9,8 @@ func (e *engine) messagePeers() pubsub.Peers {
 	}
 	return nil
 }
+
+// publishEvent implements keyspace.Options.Publish.
+func (e *engine) publishEvent(space, channel, message string) {
+	e.messages.Publish(space, pubsub.Message{Channel: channel, Payload: []byte(message)})
+}

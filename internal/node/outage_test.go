@@ -294,7 +294,9 @@ func TestRedisTrackingInvalidatesDuringAPartition(t *testing.T) {
 	t.Parallel()
 	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
 		var notified atomic.Bool
-		defer r.n3.running().values.WatchAll(func() { notified.Store(true) })()
+		tracker := r.n3.running().values.NewTracker(func([]string) { notified.Store(true) })
+		defer tracker.Close()
+		tracker.Track(0, []byte("cached"))
 		time.Sleep(10 * time.Second)
 		if notified.Load() {
 			r.t.Error("got an invalidation in a healthy cluster, want none")

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 klatch=$PWD/bin/klatch dir=$PWD/bin/redis-suites list=$PWD/test/redis/suites.txt port=${PORT:-27380}
 mkdir -p "$dir" && cd "$dir" || exit 1
 
-redis='string incr hash set zset list sort bitops expire keyspace multi scan protocol scripting quit other'
+redis='string incr hash set zset list sort bitops expire keyspace multi scan protocol scripting pubsub tracking quit other'
 modules='github.com/alexedwards/scs/redisstore@v0.0.0-20251002162104-209de6e426de github.com/boj/redistore@v1.4.1 github.com/bsm/redislock@v0.9.4'
 [ $# -gt 0 ] || set -- $redis phpredis django redisstore redistore redislock
 
@@ -29,6 +29,12 @@ run_redis() { # SUITE
 	local unit=unit/$1 skip=()
 	# klatch has no blocking commands, and their tests would wait for clients to block.
 	case $1 in list | zset) skip=(--skiptest '/B(L|R|Z)M?(POP|MOVE)|[Bb]lock|BLOCK') ;; esac
+	# These would wait forever: for CLIENT REPLY, for events other than del, expired and set, for Redis's settings that
+	# force evictions, and for invalidations of the keys that a script declares but does not read.
+	case $1 in
+	pubsub) skip=(--skiptest '/Keyspace notifications: (we receive|we can|we are|general|.* events test|new key)|CLIENT REPLY') ;;
+	tracking) skip=(--skiptest '/client reply off|BLMOVE|eviction|evacuate|only occurs for scripts') ;;
+	esac
 	[ -e "redis/tests/$unit.tcl" ] || unit=unit/type/$1
 	(cd redis && timeout 300 tclsh tests/test_helper.tcl --host 127.0.0.1 --port "$port" --ignore-encoding --ignore-digest --durable --single "$unit" \
 		"${skip[@]}" --tags '-needs:repl -needs:debug -needs:config-maxmemory -needs:config-resetstat -needs:save -needs:reset -needs:pfdebug -slow') 2>&1 |

@@ -51,10 +51,7 @@ func (c *connection) change(set func(*clientInfo)) {
 
 func client(c *call) {
 	c.use(asServer)
-	info, tracking, redirect := c.info.Load(), "off", -1
-	if info.tracking {
-		tracking, redirect = "on", 0
-	}
+	info := c.info.Load()
 	switch c.subcommand() {
 	case "id":
 		c.out.integer(c.id)
@@ -79,14 +76,16 @@ func client(c *call) {
 			}
 		}
 		c.out.verbatim(text.String())
-	case "no-evict", "no-touch", "caching":
+	case "no-evict", "no-touch":
 		c.out.ok()
+	case "caching":
+		c.setCaching(c.args[1])
 	case "tracking":
 		c.setTracking(c.args[1], c.args[2:])
 	case "getredir":
-		c.out.count(redirect)
+		c.out.integer(c.tracking.redirectID())
 	case "trackinginfo":
-		c.out.dictionary("flags", []any{tracking}, "redirect", redirect, "prefixes", []any{})
+		c.trackingInfo()
 	}
 }
 

@@ -106,6 +106,7 @@ func (c *call) login(name string, password []byte) {
 
 func quit(c *call) {
 	c.closing = true
+	c.mailbox.discard(true)
 	c.out.ok()
 }
 

@@ -286,7 +286,7 @@ func fromScript(l *lua.LState) lua.LValue {
 		inner.fail(errReadOnly)
 	default:
 		before := c.unit.KeyBytes()
-		inner.handler(inner)
+		inner.handle()
 		script.Retain(l, c.unit.KeyBytes()-before)
 		inner.fail(c.out.err)
 	}

@@ -12,7 +12,7 @@ import (
 // fixedSettings holds the Redis configuration parameters that clients query, with values that describe klatch.
 var fixedSettings = map[string]string{
 	"appendonly": "yes", "databases": "16", "maxclients": fmt.Sprint(maxConnections),
-	"notify-keyspace-events": "", "proto-max-bulk-len": fmt.Sprint(maxArgument),
+	eventsSetting: "", "proto-max-bulk-len": fmt.Sprint(maxArgument),
 	"replica-read-only": "yes", "save": "", "slave-read-only": "yes", "timeout": "0",
 }
 
@@ -26,6 +26,9 @@ func config(c *call) {
 		var found []any
 		for _, name := range slices.Sorted(maps.Keys(settings)) {
 			if slices.ContainsFunc(args, func(p []byte) bool { return keyspace.Match(lower(p), []byte(name)) }) {
+				if name == eventsSetting {
+					settings[name] = c.events()
+				}
 				found = append(found, name, settings[name])
 			}
 		}
@@ -34,11 +37,17 @@ func config(c *call) {
 		if len(args)%2 != 0 {
 			c.fail(c.errSubcommand())
 		}
+		var events []byte
 		for name, value := range fields(args).all {
-			if c.err == nil && settings[string(lower(name))] != string(value) {
+			if is(name, eventsSetting) {
+				events = append([]byte{}, value...)
+			} else if c.err == nil && settings[string(lower(name))] != string(value) {
 				c.failf("ERR CONFIG SET failed (possibly related to argument '%.100s') - "+
 					"klatch has settings of its own, see klatch serve --help", name)
 			}
+		}
+		if events != nil {
+			c.setEvents(events)
 		}
 		c.out.ok()
 	case "resetstat":

@@ -64,18 +64,19 @@ type connection struct {
 	watchdog watchdog
 	reading  call // reused by read-only commands to avoid allocation
 
-	info    atomic.Pointer[clientInfo]
-	began   time.Time
-	tracker tracker
-	usage   usage
-	php     phpLock
+	info     atomic.Pointer[clientInfo]
+	began    time.Time
+	tracking tracking
+	usage    usage
+	php      phpLock
 
 	subscribed subscriptions
 	mailbox    mailbox
 }
 
 func newConnection(s *Server, accepted net.Conn) *connection {
-	c := &connection{server: s, net: accepted, id: s.lastID.Add(1), began: time.Now(), cancel: func() {}}
+	c := &connection{server: s, net: accepted, began: time.Now(), cancel: func() {}}
+	c.id = s.IDBase + s.lastID.Add(1)
 	c.reader.source, c.out.streams = accepted, true
 	for _, held := range c.reservations() {
 		held.Budget = s.Buffers
@@ -114,7 +115,6 @@ func (c *connection) serve() {
 		c.writePushes()
 		err := c.process()
 		c.watchdog.idle()
-		c.invalidate()
 		stopping := c.server.closed.Load() // read first, so that the pushes from before Close are sent
 		c.writePushes()
 		c.flush()
@@ -190,6 +190,7 @@ func (c *connection) process() error {
 		c.stopStall()
 		c.countCommand()
 		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
+		c.endCaching(args[begin])
 	}
 	c.run()
 	return nil
@@ -406,6 +407,7 @@ func (c *connection) deleteInParts(r request) {
 // newCall starts a command in unit.
 func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
 	unit.Writing(r.has(writes))
+	unit.By(c.tracking.author())
 	return &call{connection: c, request: r, unit: unit, now: unit.Now}
 }
 
@@ -414,7 +416,7 @@ func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
 func (c *call) execute() error {
 	begin := len(c.out.buf)
 	c.php.observe(c.request)
-	c.handler(c)
+	c.handle()
 	if err := c.out.reserve(0); err != nil {
 		c.err = err
 	}

@@ -79,8 +79,9 @@ var samples = []string{
 	"flushall", "info [server]", "config get [*x]", "config set [timeout 0]", "config resetstat", "command count",
 	"command info [get]", "slowlog get 1", "slowlog len", "slowlog reset", "monitor", "wait 0 0", "role", "readonly",
 	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
-	"client info", "client list", "client no-evict on", "client no-touch on", "client caching yes",
-	"hello 3; client tracking on [prefix v]", "client getredir", "client trackinginfo",
+	"client info", "client list", "client no-evict on", "client no-touch on",
+	"client tracking on optin; client caching yes",
+	"client tracking on bcast [noloop]", "client getredir", "client trackinginfo",
 }
 
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.

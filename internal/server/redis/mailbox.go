@@ -31,13 +31,13 @@ type mailbox struct {
 }
 
 // push queues write, which retains the given number of bytes. If the client has fallen too far behind, push disconnects
-// it. It may be called from any goroutine, and does not block.
-func (c *connection) push(bytes int, write func()) {
+// it. It returns false if the connection is closed. It may be called from any goroutine, and does not block.
+func (c *connection) push(bytes int, write func()) bool {
 	m := &c.mailbox
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
-		return
+		return false
 	}
 	m.held.Budget, m.held.Account = c.server.Buffers, c.info.Load().space
 	if m.bytes += pushOverhead + bytes; m.bytes > maxMailbox || !m.held.Grow(m.bytes) {
@@ -45,13 +45,14 @@ func (c *connection) push(bytes int, write func()) {
 		m.held.Release()
 		c.logSlow()
 		c.abort()
-		return
+		return false
 	}
 	m.pushes = append(m.pushes, write)
 	if m.parked {
 		m.parked = false
 		c.wake()
 	}
+	return true
 }
 
 func (c *connection) logSlow() {

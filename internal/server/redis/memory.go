@@ -95,6 +95,9 @@ func (c *connection) streamValues(r request, cause error) {
 	c.flush()
 	made, sent := &call{connection: c, request: r}, false
 	c.out.array(len(r.args))
+	if c.tracking.tracksReads() {
+		c.invalidate(nil) // it follows the reply, which is too large to be worth caching
+	}
 	err := c.values.Stream(c.ctx, c.database, r.args, func(key []byte, v *keyspace.Value) error {
 		if made.show(key, v); made.stopped() || c.out.err != nil || !c.out.full() {
 			return cmp.Or(made.err, c.out.err)

@@ -12,7 +12,9 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/keyspace/pubsub"
+	"klatch/internal/record"
 	"klatch/internal/sys/budget"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store/memory"
@@ -33,20 +35,49 @@ func linkedHubs() *[2]pubsub.Hub {
 	return hubs
 }
 
-// startLinked starts two nodes that exchange messages, but no invalidations. AUTH with a tenant's name selects it.
-func startLinked(t *testing.T) (a, b *netsim.Listener) {
+// linkedNode is a node that exchanges messages and invalidations with another. AUTH with a tenant's name selects it.
+type linkedNode struct {
+	listener *netsim.Listener
+	values   *keyspace.Manager
+	store    *fake.Store
+}
+
+// startNodes starts two linked nodes. nearCache is record.Options.MaxBytes.
+func startNodes(t *testing.T, nearCache uint64) (nodes [2]linkedNode) {
 	s, hubs := memory.New(memory.Options{}), linkedHubs()
 	t.Cleanup(func() { s.Close() })
-	node := func(i int) *netsim.Listener {
-		return startOn(t, s, uint64(i+1), "", func(o *Options) {
-			o.Hub = &hubs[i]
+	var engines [2]*record.Engine
+	for i := range nodes {
+		n := &nodes[i]
+		n.store = fake.NewStore(s)
+		engines[i] = record.New(record.Options{
+			Store: n.store, Writer: uint64(i + 1), MaxBytes: nearCache,
+			Publisher: fake.Publisher{Deliver: func(n proto.Notification) { engines[1-i].Apply(proto.Sender{}, n) }},
+		})
+		var err error
+		n.values, err = keyspace.New(keyspace.Options{
+			Records: engines[i], Tenant: "t", Publish: func(space, channel, message string) {
+				hubs[i].Publish(space, pubsub.Message{Channel: channel, Payload: []byte(message)})
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(n.values.Close)
+		n.listener = startOn(t, s, 0, "", func(o *Options) {
+			o.Values, o.Hub = n.values, &hubs[i]
 			o.Login = func(_ context.Context, _, _, space string) Grant {
-				values := o.Values.Tenant(space, 0)
+				values := n.values.Tenant(space, 0)
 				return func() *keyspace.Manager { return values }
 			}
 		})
 	}
-	return node(0), node(1)
+	return nodes
+}
+
+func startLinked(t *testing.T) (a, b *netsim.Listener) {
+	nodes := startNodes(t, 0)
+	return nodes[0].listener, nodes[1].listener
 }
 
 // frame formats an array or push for expect. Words that begin with a colon are integers.
@@ -118,7 +149,7 @@ func TestPubSubKeepsTenantsApart(t *testing.T) {
 	})
 }
 
-// The nodes' caches are stale, so most transactions run twice, and those of one node share a batch.
+// The writers contend for one key, so transactions are retried, and those of one node share a batch.
 func TestPublishIsSentOnceAfterTheCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := startLinked(t)

@@ -35,6 +35,9 @@ type Options struct {
 	Sessions []string
 	// Hub carries pub/sub messages. Default: a hub without peers.
 	Hub *pubsub.Hub
+	// IDBase is added to the client IDs. It should differ between nodes, so that CLIENT TRACKING cannot redirect to the
+	// wrong client when a load balancer has sent the right one elsewhere.
+	IDBase int64
 	// Buffers bounds the memory for large commands, replies and scripts. If it is nil, there is no bound.
 	Buffers *budget.Budget
 	// Topology is the cluster that the server describes as a Sentinel. Default: only this node, which is ready.

@@ -296,29 +296,6 @@ func TestKeyListingCommands(t *testing.T) {
 	})
 }
 
-// A tracking client gets one invalidation per change, including changes by other clients.
-func TestClientSideCaching(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := start(t, "")
-		c, other := connect(t, server), connect(t, server)
-		other.expect("get a; client tracking on",
-			"$-1 | -ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
-		if _, err := io.WriteString(c.net, "hello 3\r\n"); err != nil {
-			t.Fatal(err)
-		}
-		for line := ""; line != "*0\r\n"; {
-			var err error
-			if line, err = c.replies.ReadString('\n'); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c.expect("client tracking on optin; get a", "+OK | _")
-		other.expect("set a 2", "+OK")
-		c.expect("", ">2 | $10 | invalidate | _")
-		c.expect("get a", "$1 | 2")
-	})
-}
-
 func TestKeyPatterns(t *testing.T) {
 	for _, c := range []struct {
 		pattern, text string

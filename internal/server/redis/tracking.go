@@ -1,57 +1,281 @@
 package redis
 
-import "sync/atomic"
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
 
-// tracker implements invalidation for client-side caching. It does not track which keys the client has read: any change
-// in the tenant sends a single invalidate-all message.
-type tracker struct {
-	changed atomic.Bool
-	stop    func() // nil while tracking is off
+	"klatch/internal/keyspace"
+)
+
+// maxPrefixes limits the prefixes of one client, which every write is compared with, and maxPrefixBytes their length.
+const maxPrefixes, maxPrefixBytes = 256, 256
+
+// trackingOptions are those of CLIENT TRACKING.
+type trackingOptions struct {
+	broadcast, optIn, optOut, noLoop bool
+	prefixes                         []string
+	redirect                         *connection // receives the invalidations, if not nil
 }
 
-func (c *call) setTracking(mode []byte, options [][]byte) {
-	on := is(mode, "on")
-	switch {
-	case !on && !is(mode, "off"):
+// tracking is a connection's state for client-side caching.
+type tracking struct {
+	trackingOptions
+	tracker *keyspace.Tracker // nil while tracking is off
+	caching bool              // CLIENT CACHING applies to the next command or transaction
+
+	target atomic.Pointer[connection] // redirect, for other goroutines
+	broken atomic.Bool                // the target has disconnected
+}
+
+// setTracking implements CLIENT TRACKING.
+func (c *call) setTracking(mode []byte, args [][]byte) {
+	next, t := c.parseTracking(args), &c.tracking
+	switch on := t.tracker != nil; {
+	case c.err != nil:
+	case is(mode, "off"):
+		c.endTracking()
+	case !is(mode, "on"):
 		c.fail(errSyntax)
-	case on && !c.out.resp3:
-		c.failf("ERR klatch supports CLIENT TRACKING with RESP3 only. Send HELLO 3 first.")
+	case !next.broadcast && next.prefixes != nil:
+		c.failf("ERR PREFIX option requires BCAST mode to be enabled")
+	case on && next.broadcast != t.broadcast:
+		c.failf("ERR You can't switch BCAST mode on/off before disabling tracking for this client, " +
+			"and then re-enabling it with a different mode.")
+	case next.broadcast && (next.optIn || next.optOut):
+		c.failf("ERR OPTIN and OPTOUT are not compatible with BCAST")
+	case next.optIn && next.optOut:
+		c.failf("ERR You can't use both OPTIN and OPTOUT")
+	case next.optIn && t.optOut || next.optOut && t.optIn:
+		c.failf("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, " +
+			"and then re-enabling it with a different mode.")
+	default:
+		c.startTracking(next)
 	}
-	for _, option := range options {
-		if is(option, "redirect") {
-			c.failf("ERR klatch does not support CLIENT TRACKING with REDIRECT")
+	if c.err == nil {
+		c.change(func(i *clientInfo) { i.tracking = t.tracker != nil })
+		c.out.ok()
+	}
+}
+
+func (c *call) parseTracking(args [][]byte) (o trackingOptions) {
+	for ; len(args) > 0 && c.err == nil; args = args[1:] {
+		switch option := args[0]; {
+		case is(option, "bcast"):
+			o.broadcast = true
+		case is(option, "optin"):
+			o.optIn = true
+		case is(option, "optout"):
+			o.optOut = true
+		case is(option, "noloop"):
+			o.noLoop = true
+		case is(option, "prefix") && len(args) > 1:
+			args = args[1:]
+			o.prefixes = append(o.prefixes, string(args[0]))
+		case is(option, "redirect") && len(args) > 1:
+			if args = args[1:]; o.redirect != nil {
+				c.failf("ERR A client can only redirect to a single other client")
+			}
+			if o.redirect = c.server.client(c.values.Space(), c.integer(args[0])); o.redirect == nil {
+				c.failf("ERR The client ID you want redirect to does not exist")
+			}
+		default:
+			c.fail(errSyntax)
 		}
 	}
-	if c.err != nil {
-		return
-	}
-	c.endTracking()
-	if on {
-		c.tracker.stop = c.values.WatchAll(c.keysChanged)
-	}
-	c.change(func(i *clientInfo) { i.tracking = on })
-	c.out.ok()
+	return o
 }
 
-// keysChanged wakes the connection to send an invalidation. It is called from other goroutines.
-func (c *connection) keysChanged() {
-	if !c.tracker.changed.Swap(true) {
-		c.wake()
+// client returns a tenant's connection by its ID, or nil.
+func (s *Server) client(space string, id int64) *connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.connections {
+		if c.id == id && c.info.Load().space == space {
+			return c
+		}
 	}
+	return nil
+}
+
+func (c *call) startTracking(o trackingOptions) {
+	t := &c.tracking
+	if o.broadcast {
+		if o.prefixes = c.addPrefixes(t.prefixes, o.prefixes); c.err != nil {
+			return
+		}
+	}
+	t.trackingOptions = o
+	t.target.Store(o.redirect)
+	t.broken.Store(false)
+	if t.tracker == nil {
+		t.tracker = c.values.NewTracker(c.invalidate)
+	}
+	if o.broadcast {
+		t.tracker.TrackPrefixes(o.prefixes)
+	}
+}
+
+// addPrefixes returns the sorted union of the prefixes. It fails the call if they overlap.
+func (c *call) addPrefixes(old, added []string) []string {
+	if added == nil {
+		return []string{""} // which covers the old ones
+	}
+	if len(old)+len(added) > maxPrefixes {
+		c.failf("ERR a client can track at most %d prefixes", maxPrefixes)
+		return nil
+	}
+	const overlap = "ERR Prefix '%s' overlaps with %s prefix '%s'. Prefixes for a single client must not overlap."
+	for i, p := range added {
+		overlaps := func(other string) bool { return strings.HasPrefix(p, other) || strings.HasPrefix(other, p) }
+		if len(p) > maxPrefixBytes {
+			c.failf("ERR a prefix cannot be longer than %d bytes", maxPrefixBytes)
+		} else if j := slices.IndexFunc(old, overlaps); j >= 0 {
+			c.failf(overlap, p, "an existing", old[j])
+		} else if j := slices.IndexFunc(added[i+1:], overlaps); j >= 0 {
+			c.failf(overlap, p, "another provided", added[i+1+j])
+		}
+	}
+	return slices.Sorted(slices.Values(slices.Concat(old, added)))
 }
 
 func (c *connection) endTracking() {
-	if c.tracker.stop != nil {
-		c.tracker.stop()
-		c.tracker.stop = nil
+	if t := &c.tracking; t.tracker != nil {
+		t.tracker.Close()
+		t.tracker, t.trackingOptions, t.caching = nil, trackingOptions{}, false
+		t.target.Store(nil)
+		t.broken.Store(false)
 	}
 }
 
-// invalidate writes the pending invalidation message, if any.
-func (c *connection) invalidate() {
-	if c.tracker.changed.Swap(false) && c.tracker.stop != nil {
-		c.out.length('>', 2)
-		c.out.buf = append(c.out.buf, "$10\r\ninvalidate\r\n"...) // unlike text, this cannot be refused
+// setCaching implements CLIENT CACHING.
+func (c *call) setCaching(answer []byte) {
+	switch t := &c.tracking; {
+	case t.tracker == nil:
+		c.failf("ERR CLIENT CACHING can be called only when the client is in tracking mode " +
+			"with OPTIN or OPTOUT mode enabled")
+	case is(answer, "yes") && !t.optIn:
+		c.failf("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+	case is(answer, "no") && !t.optOut:
+		c.failf("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+	case !is(answer, "yes") && !is(answer, "no"):
+		c.fail(errSyntax)
+	default:
+		t.caching = true
+		c.out.ok()
+	}
+}
+
+// endCaching ends the effect of CLIENT CACHING once the named command has run.
+func (c *connection) endCaching(name []byte) {
+	if c.tracking.caching && c.multi == nil && string(name) != "client" {
+		c.run()
+		c.tracking.caching = false
+	}
+}
+
+// redirectID returns the reply to CLIENT GETREDIR.
+func (t *tracking) redirectID() int64 {
+	switch {
+	case t.tracker == nil:
+		return -1
+	case t.redirect == nil:
+		return 0
+	}
+	return t.redirect.id
+}
+
+// trackingInfo implements CLIENT TRACKINGINFO.
+func (c *call) trackingInfo() {
+	t := &c.tracking
+	var flags []string
+	add := func(flag string, set bool) {
+		if set {
+			flags = append(flags, flag)
+		}
+	}
+	add("off", t.tracker == nil)
+	add("on", t.tracker != nil)
+	add("bcast", t.broadcast)
+	add("optin", t.optIn)
+	add("caching-yes", t.optIn && t.caching)
+	add("optout", t.optOut)
+	add("caching-no", t.optOut && t.caching)
+	add("noloop", t.noLoop)
+	add("broken_redirect", t.broken.Load())
+	c.out.mapping(3)
+	c.out.text("flags")
+	c.out.set(len(flags))
+	for _, flag := range flags {
+		c.out.text(flag)
+	}
+	c.out.values("redirect", t.redirectID(), "prefixes", t.prefixes)
+}
+
+// author returns the tracker that must not report the connection's own writes, or nil.
+func (t *tracking) author() *keyspace.Tracker {
+	if t.noLoop {
+		return t.tracker
+	}
+	return nil
+}
+
+// tracksReads reports whether the client may cache what its current command reads.
+func (t *tracking) tracksReads() bool {
+	return t.tracker != nil && (!t.optIn || t.caching) && (!t.optOut || !t.caching)
+}
+
+// track is called before a key is read. It returns nil unless the client may cache the key.
+func (c *call) track(database int, key []byte) *keyspace.TrackedKey {
+	if !c.tracking.tracksReads() || database < 0 || c.command == nil || c.has(writes|standalone) {
+		return nil
+	}
+	k, added := c.tracking.tracker.Track(database, key)
+	if added && c.unit != nil && c.unit.HasRead(database, key) { // it may have changed since
+		c.invalidate([]string{string(key)})
+	}
+	return k
+}
+
+// invalidate sends an invalidation for the names, or for all keys if names is nil. It may be called from any goroutine.
+func (c *connection) invalidate(names []string) {
+	to, space, bytes := c.tracking.target.Load(), c.info.Load().space, 0
+	if to == nil {
+		to = c
+	}
+	for _, name := range names {
+		bytes += pushOverhead + len(name)
+	}
+	if to.push(bytes, func() { to.writeInvalidation(space, names) }) || to == c {
+		return
+	}
+	c.tracking.broken.Store(true)
+	id := to.id
+	c.push(0, func() {
+		if c.out.resp3 {
+			c.out.push(2)
+			c.out.values("tracking-redir-broken", id)
+		}
+	})
+}
+
+// writeInvalidation writes an invalidation for a tenant's keys, if the connection can receive it.
+func (c *connection) writeInvalidation(space string, names []string) {
+	switch {
+	case space != c.values.Space():
+		return
+	case c.out.resp3:
+		c.out.push(2)
+		c.out.text("invalidate")
+	case c.subscriberMode():
+		c.out.push(3)
+		c.out.values("message", "__redis__:invalidate")
+	default:
+		return
+	}
+	if names == nil {
 		c.out.null()
+	} else {
+		c.out.texts(names)
 	}
 }

@@ -56,6 +56,12 @@ var grammar = map[string][]string{
 		"reset", "flushdb", "flushall", "nosuchcommand <value>*", "client nosuchcommand", "script nosuchcommand",
 		"object nosuchcommand <key>",
 		"config nosuchcommand",
+
+		"publish <key> <value>", "spublish <key> <value>", "pubsub numsub <key>*", "pubsub channels <pattern>*",
+		"pubsub numpat", "pubsub shardnumsub <key>*", "pubsub nosuchcommand", "client caching <field>",
+		"client getredir", "client trackinginfo", "client tracking on prefix <field>",
+		"client tracking on optin optout", "client tracking on bcast prefix a prefix ab",
+		"config set notify-keyspace-events ?",
 	},
 	"set-command": {
 		"sadd <set> <member>+", "sadd <set> <member>+", "sadd <set> <member>+ <member>+", "srem <set> <member>+",
