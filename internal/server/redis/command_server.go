@@ -44,6 +44,7 @@ func config(c *call) {
 			} else if c.err == nil && settings[string(lower(name))] != string(value) {
 				c.failf("ERR CONFIG SET failed (possibly related to argument '%.100s') - "+
 					"klatch has settings of its own, see klatch serve --help", name)
+				c.unsupported("config|set")
 			}
 		}
 		if events != nil {

@@ -35,11 +35,14 @@ func TestUnsupportedCommandsAreCountedAndLoggedOnce(t *testing.T) {
 			"XADD secret", "xadd secret", "multi", "xadd secret", "discard", "CLIENT Kill secret", "sess:secret",
 			`eval "return redis.pcall('XADD','secret')" 0`, `eval "return redis.pcall('object','freq','secret')" 0`,
 			`eval "return redis.pcall('config','get','secret')" 0`,
+			"config set timeout 0", "config set timeout 1",
 			"get", "client setname", "command docs", "client maint_notifications on", "cluster nodes",
 		} {
 			c.sendIgnoringReplies(command)
 		}
-		want := map[string]uint64{"xadd": 4, "client|kill": 1, "other": 1, "object|freq": 1, "config in a script": 1}
+		want := map[string]uint64{
+			"xadd": 4, "client|kill": 1, "other": 1, "object|freq": 1, "config in a script": 1, "config|set": 1,
+		}
 		if got := counter.Counts(); !maps.Equal(got, want) {
 			t.Errorf("Counts() = %v, want %v", got, want)
 		}
