@@ -64,10 +64,15 @@ func must(err error) {
 }
 
 func newDecoder(p []byte) *codec {
-	c := &codec{decoding: true, input: p}
+	c := &codec{}
+	c.startDecoding(p)
+	return c
+}
+
+func (c *codec) startDecoding(p []byte) {
+	c.decoding, c.input, c.err = true, p, nil
 	c.src.Reset(p)
 	c.dec.Reset(&c.src)
-	return c
 }
 
 // fail records err, unless it is nil or another error came first.

@@ -95,7 +95,19 @@ func DecodeValue(p []byte) (*Value, error) {
 // Decode is like [DecodeValue], but decodes into v, which must be zero. After an error, v is undefined.
 func (v *Value) Decode(p []byte) error { return decodeInto(v, p, "value record", (*Value).wire) }
 
-func (v *Value) wire(c *codec) {
+// HeaderDecoder decodes many values cheaply, for listings. The zero value is ready to use. It must not be copied or
+// used concurrently.
+type HeaderDecoder struct{ c codec }
+
+// Decode sets the fields of v up to Slack, and zeroes the rest. It neither copies nor validates the payload.
+func (d *HeaderDecoder) Decode(v *Value, p []byte) error {
+	*v = Value{}
+	d.c.startDecoding(p)
+	v.wireHeader(&d.c)
+	return d.c.err
+}
+
+func (v *Value) wireHeader(c *codec) {
 	c.record(valueSchema, valueFields, v.newer.len())
 	c.version(&v.Version)
 	c.uint(&v.Writer)
@@ -105,6 +117,10 @@ func (v *Value) wire(c *codec) {
 	c.deadline(&v.Expires)
 	c.duration(&v.Slack)
 	c.bool(&v.Lock)
+}
+
+func (v *Value) wire(c *codec) {
+	v.wireHeader(c)
 	list(c, &v.Members, 1, (*codec).bytes)
 	list(c, &v.Changes, 4, func(c *codec, change *MemberChange) {
 		c.version(&change.Version)

@@ -166,8 +166,8 @@ func (l Listing) first(prefix, from string, n int) (ids, names []string, err err
 	return ids, names, err
 }
 
-// walk visits records in the order of their IDs, with their values, or nil for those that have none. The arguments are
-// those of a store.Range. All IDs exclude the database.
+// walk visits records in the order of their IDs, with their values, or nil for those that have none. A value may lack
+// its payload, and is valid only during the visit. The arguments are those of a store.Range. IDs exclude the database.
 func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *Value) error) error {
 	m, database := l.manager, databasePrefix(l.database)
 	flushed, err := m.flushed(l.ctx, l.now, l.database)
@@ -190,6 +190,10 @@ func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *
 		}
 		return replaced, err
 	}
+	var (
+		headers proto.HeaderDecoder
+		found   revision
+	)
 	r := store.Range{Prefix: m.key(database + prefix), From: database + from, Expect: expect}
 	err = store.ListRange(l.ctx, m.records.Store, r, func(key proto.Key, stored store.Record) error {
 		if l.ctx.Err() != nil { // a driver may check it only between pages
@@ -199,8 +203,8 @@ func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *
 			return err
 		}
 		var v *Value
-		if r, err := decode(key, stored.Value); err == nil { // klatch store check reports corrupt records
-			v = r.value(l.now, flushed)
+		if headers.Decode(&found.record, stored.Value) == nil { // klatch store check reports corrupt records
+			v = found.value(l.now, flushed)
 		}
 		if v != nil && l.unit != nil && l.unit.Changed(l.database, []byte(v.Name)) {
 			v = nil

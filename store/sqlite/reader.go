@@ -103,9 +103,11 @@ func (r *reader) recordsFrom(from, to string, limit int, now int64) (page driver
 	if err != nil {
 		return page, err
 	}
+	page.Rows = make([]driver.Row, 0, limit)
 	for size := 0; r.page.Step(); {
-		wire := r.page.ColumnText(0)
-		record, corruption := recordAt(r.page, 1, []byte(wire))
+		r.key = append(r.key[:0], r.page.ColumnRawText(0)...)
+		wire := string(r.key)
+		record, corruption := recordAt(r.page, 1, r.key)
 		size += len(record.Value)
 		if corruption != nil {
 			record.Value = nil

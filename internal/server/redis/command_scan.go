@@ -21,6 +21,7 @@ func (c *call) listing() keyspace.Listing {
 // failListing is like fail, for the error of a listing.
 func (c *call) failListing(err error) {
 	if errors.Is(err, errors.ErrUnsupported) {
+		c.unsupported(c.name)
 		err = errorReply("ERR this store cannot list its keys, so SCAN, KEYS, DBSIZE and RANDOMKEY do not work")
 	}
 	c.fail(err)

@@ -1,11 +1,13 @@
 package redis
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
+	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -46,5 +48,19 @@ func TestListingInScriptsAndTransactions(t *testing.T) {
 		if got := strings.Join(strings.Fields(converse(server, step.input)), " "); got != step.want {
 			t.Errorf("%.60q = %q, want %q", step.input, got, step.want)
 		}
+	}
+}
+
+func TestListingIsCountedAsUnsupportedIfTheStoreCannotList(t *testing.T) {
+	inner := memory.New(memory.Options{})
+	t.Cleanup(func() { inner.Close() })
+	server := newGrowthServer(t, fake.NewStore(struct{ store.Store }{inner}))
+	got := converse(server, encode("scan 0; keys *; dbsize; randomkey; multi; scan 7; exec"))
+	if strings.Count(got, "-ERR this store cannot list its keys") != 5 {
+		t.Errorf("replies = %q, want 5 errors", got)
+	}
+	want := map[string]uint64{"scan": 2, "keys": 1, "dbsize": 1, "randomkey": 1}
+	if got := server.Unsupported.Counts(); !maps.Equal(got, want) {
+		t.Errorf("Counts() = %v, want %v", got, want)
 	}
 }

@@ -87,7 +87,7 @@ var samples = []string{
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.
 var (
 	// Nodes share no index or count of the keys, because every write would contend for it.
-	linearInKeys = strings.Fields("keys dbsize randomkey flushdb flushall")
+	linearInKeys = strings.Fields("keys dbsize flushdb flushall")
 	// A value is one record, so a command that changes any part of it rewrites all of it.
 	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals hscan")

@@ -58,7 +58,7 @@ var onPurpose = []struct {
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "hello" && len(redis.parts) == len(klatch.parts) && len(redis.parts) > 0
 		}},
-	{reason: "klatch refuses cursors that no SCAN returned", is: func(command []string, _, klatch reply) bool {
+	{reason: "klatch refuses empty and negative cursors", is: func(command []string, _, klatch reply) bool {
 		return slices.Contains([]string{"scan", "hscan"}, command[0]) && klatch.text == "ERR invalid cursor"
 	}},
 	{reason: "the interpreter for Lua has other words for its errors", is: func(_ []string, redis, klatch reply) bool {
@@ -102,9 +102,6 @@ var onPurpose = []struct {
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "exec" && klatch.kind == '*' && (redis.kind == '_' || redis.text == "-1")
 		}},
-	{reason: "a script cannot list keys", is: func(_ []string, _, klatch reply) bool {
-		return strings.HasPrefix(klatch.text, "ERR This Redis command is not allowed from script")
-	}},
 	{reason: "Redis counts a key that has ended until it removes the key",
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "dbsize" && redis.kind == ':' && klatch.kind == ':' && redis.text > klatch.text
@@ -114,7 +111,7 @@ var onPurpose = []struct {
 			return command[0] == "exec" && len(command) > 1
 		}},
 	{ends: true,
-		reason: "in a transaction, these commands do not see the other changes, and FLUSHDB and FLUSHALL come first",
+		reason: "in a transaction, FLUSHDB and FLUSHALL come first",
 		is: func(command []string, redis, _ reply) bool {
 			return redis.text == "QUEUED" && slices.Contains(wholeDatabase, command[0])
 		}},
@@ -127,8 +124,8 @@ var onPurpose = []struct {
 	}},
 }
 
-// wholeDatabase lists the commands that read or delete all keys.
-var wholeDatabase = []string{"scan", "keys", "dbsize", "randomkey", "flushdb", "flushall"}
+// wholeDatabase lists the commands that delete all keys.
+var wholeDatabase = []string{"flushdb", "flushall"}
 
 // judge reports whether two replies are equal or differ intentionally. ends reports that the stream cannot continue.
 func judge(command []string, redis, klatch reply) (same, ends bool) {

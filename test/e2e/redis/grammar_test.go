@@ -221,6 +221,8 @@ var scripts = []string{
 	"x = 1", "return", "return (", "return string.format('%d %s %5.2f',3,'x',1.5)", "return cjson.encode({1,'x',true})",
 	"return cjson.decode(ARGV[1])", "return tonumber(ARGV[1])",
 	"return redis.call('eval','return 1',0)", "return redis.call('multi')", "return redis.call('mget',KEYS[1],'nokey')",
+	"redis.call('del',KEYS[1]) return #redis.call('scan',0,'count',1000)[2]",
+	"redis.call('set',KEYS[1],1) return #redis.call('keys','*')",
 	"return #redis.call('keys','*')", "return redis.call('getex',KEYS[1])",
 	"return redis.call('expire',KEYS[1],10000)", "return redis.call('GET',KEYS[1])", "return redis.call('exists')",
 	"return redis.call('append',KEYS[1],1)",
