@@ -137,16 +137,38 @@ func (l Listing) Random() (name string, found bool, err error) {
 		if err != nil || len(ids) == 0 { // below the root, they have just been deleted
 			return name, found, err
 		}
-		if name, found = names[rand.IntN(len(names))], true; len(ids) < randomSample {
+		if name, found = names[rand.IntN(len(names))], true; len(ids) < randomSample || ids[0] == prefix {
 			return name, true, nil
 		}
-		later, _, err := l.first(prefix, prefix+string(rune('!'+rand.IntN('~'-'!'+1))), 1)
-		id := append(later, ids[0])[0] // wraps around
-		if err != nil || len(id) == len(prefix) {
-			return name, true, err
+		next, err := l.randomBranch(prefix, ids[0][len(prefix)])
+		if err != nil {
+			return "", false, err
 		}
-		prefix = id[:len(prefix)+1]
+		prefix += string(next)
 	}
+}
+
+// randomBranch returns one of the characters that follow prefix in an ID, each with the same probability. lowest is the
+// first of them. A draw that misses rules out all characters up to the next branch.
+func (l Listing) randomBranch(prefix string, lowest byte) (byte, error) {
+	const end = '~' + 1 // IDs are printable
+	choices := []byte{lowest}
+	for c := int(lowest) + 1; c < end; c++ {
+		choices = append(choices, byte(c))
+	}
+	// The first probe is not a draw. It settles the common case of a single branch.
+	for c, drawn := lowest+1, false; c != lowest; c, drawn = choices[rand.IntN(len(choices))], true {
+		ids, _, err := l.first(prefix, prefix+string(c), 1)
+		next := byte(end)
+		if len(ids) > 0 {
+			next = ids[0][len(prefix)]
+		}
+		if err != nil || drawn && next == c {
+			return c, err
+		}
+		choices = slices.DeleteFunc(choices, func(choice byte) bool { return choice >= c && choice < next })
+	}
+	return lowest, nil
 }
 
 // first returns the IDs and names of the first n keys of a walk.

@@ -180,7 +180,7 @@ func TestListingCostIsBounded(t *testing.T) {
 		if _, found, err := n.all[0].List(t.Context(), 0).Random(); !found || err != nil {
 			t.Errorf("Random() = %v, %v, want a key", found, err)
 		}
-		check("Random", 2*300+6*(randomSample+1))
+		check("Random", 2*300+6*(randomSample+64))
 		if count, err := n.all[0].List(t.Context(), 0).Count(); count != 2*exactCount+3 || err != nil {
 			t.Errorf("Count() = %d, %v, want %d", count, err, 2*exactCount+3)
 		}
@@ -215,10 +215,10 @@ func TestCountIsExactForFewKeysAmongManyRecords(t *testing.T) {
 func TestRandomReachesEveryKey(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		v := text("v")
-		unseen := slices.Concat(n.fill("!:%d", 1, v), n.fill("a:%d", 20, v), n.fill("~:%d", 2, v))
+		unseen := slices.Concat(n.fill("!:%d", 1, v), n.fill("a:%d", 20, v), n.fill("~%d:x", 30, v))
 		for i := 0; len(unseen) > 0; i++ {
 			name, found, err := n.all[0].List(t.Context(), 0).Random()
-			if !found || err != nil || i == 1_000_000 { // the rarest key has a probability above 1 in 10,000
+			if !found || err != nil || i == 20_000 { // the rarest key has a probability of about 1 in 300
 				t.Fatalf("Random() = %v, %v; has never returned %q", found, err, unseen)
 			}
 			unseen = slices.DeleteFunc(unseen, func(s string) bool { return s == name })
