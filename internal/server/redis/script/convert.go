@@ -60,6 +60,8 @@ func FormatNumber(n float64, digits int) string {
 		return sign + "nan"
 	case math.IsInf(n, 0):
 		return sign + "inf"
+	case n >= 1 && n < math.Pow10(digits) && n == math.Trunc(n): // the usual case, and much faster
+		return strconv.FormatInt(int64(n), 10)
 	}
 	return strconv.FormatFloat(n, 'g', digits, 64)
 }
