@@ -42,12 +42,14 @@ const apiServer, consoleServer = "internal/server/api", "internal/server/console
 // owners lists, for some libraries, the only directories that may import them.
 var owners = map[string][]string{
 	"github.com/hashicorp/memberlist": {"cluster", "internal/testkit/netsim"},
-	"github.com/vmihailenco/msgpack":  {"proto", "cluster", "internal/cache"}, // records, RPC bodies, cached values
-	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"},      // cmd sets the global logger
+	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"}, // cmd sets the global logger
 	"github.com/jackc/pgx":            {"store/postgres", "internal/testkit/pgtest"},
 	"github.com/ncruces/go-sqlite3":   {"store/sqlite"},
 	"github.com/yuin/gopher-lua":      {"internal/server/redis"},
 	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},
+
+	// Records, RPC bodies, cached values, and Lua's cmsgpack.
+	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache", "internal/server/redis/script"},
 }
 
 // edge is an import. Packages of the main module are named by their directory, and others by their import path.
