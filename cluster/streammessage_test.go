@@ -23,8 +23,10 @@ func TestBroadcastReachesANewMemberAfterAwaitStreams(t *testing.T) {
 		b, _ := network.subscriber(t, "b", a, first.messages)
 		a.awaitStreams(t, 1)
 		c, _ := network.subscriber(t, "c", a, second.messages)
-		for c.peerStreams.find(a.self.Incarnation).peer == nil {
-			time.Sleep(100 * time.Microsecond)
+		for began := time.Now(); c.peerStreams.find(a.self.Incarnation).peer == nil; time.Sleep(time.Millisecond) {
+			if time.Since(began) > maxWait {
+				t.Fatal("c has not met a")
+			}
 		}
 		c.AwaitStreams(t.Context())
 		large := string(bytes.Repeat([]byte("x"), 3*maxFrameBytes))

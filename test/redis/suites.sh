@@ -41,6 +41,7 @@ run_redis() { # SUITE
 		sed 's/\x1b\[[0-9;]*m//g' >"$1.log"
 	sed -n 's/^\[ok\]: \(.*\) ([0-9]* ms)$/ok \1/p; s/^\[err\]: \(.*\) in tests\/unit.*/err \1/p; t; s/^\[err\]/err/p; s/^\[\(ignore\|skip\)\]: /skip /p' "$1.log"
 	grep -q 'The End' "$1.log" || echo 'err (all tests run)'
+	[ "$1" != pubsub ] || echo 'config set notify-keyspace-events ""' >"/dev/tcp/127.0.0.1/$port"
 }
 
 run_phpredis() {

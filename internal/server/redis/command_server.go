@@ -116,7 +116,7 @@ func (r *reply) describe(c *command) {
 	}
 	r.set(1)
 	r.status(access)
-	if c.has(lists) {
+	if c.has(lists) || c.name == "publish" {
 		r.values(0, 0, 0)
 		return
 	}
