@@ -1,8 +1,11 @@
-// Package keyspace implements the Redis data model: strings and hashes under client-chosen keys.
+// Package keyspace implements the Redis data model: strings and collections under client-chosen keys.
 //
 // All writes go through a [Txn], an optimistic transaction. It buffers its changes and commits them atomically, and is
 // retried if another client has modified one of its values. To the store, a single command, a pipeline, MULTI and a
 // script all look the same.
+//
+// Hashes, sets, sorted sets and lists are all a [Collection]. A large one is a tree of pages whose root is the key's
+// record, so that every write to it still writes that record.
 //
 // As with documents, a delete writes a tombstone, because keys are reused and a key's versions must increase
 // monotonically.

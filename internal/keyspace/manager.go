@@ -52,6 +52,7 @@ type Manager struct {
 	queues   *queues
 	sweeps   *sweeps
 	stats    *tenantStats
+	pending  *pendingTrees
 
 	maxVictims int // tests lower it
 
@@ -73,7 +74,7 @@ func New(opts Options) (*Manager, error) {
 		opts.Publish = func(_, _, _ string) {}
 	}
 	m := &Manager{
-		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims,
+		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
 		trackers: newTrackers(int64(opts.Records.MaxBytes)),
 		expiries: &expiries{writers: make(chan struct{}, reclaimWriters)},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
@@ -89,7 +90,7 @@ func New(opts Options) (*Manager, error) {
 		// A client cannot repair a corrupt value, but it can set the key again.
 		Corrupt: func(error) (*revision, error) { return absent(), nil },
 		OnNotification: func(_ proto.Sender, n proto.Notification) {
-			if inv, ok := n.(proto.Invalidate); ok {
+			if inv, ok := n.(proto.Invalidate); ok && !isPage(inv.Key) {
 				m.changed(inv.Key)
 			}
 		},

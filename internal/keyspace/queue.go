@@ -111,6 +111,7 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 
 // save returns a savepoint for restore.
 func (u *Txn) save() []usedValue {
+	u.epochs++ // see tree
 	saved := make([]usedValue, len(u.order))
 	for i, v := range u.order {
 		saved[i] = *v

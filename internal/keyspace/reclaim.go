@@ -97,6 +97,7 @@ func (m *Manager) Quota() (limits quota.Limits, used int64) {
 type victim struct {
 	key       proto.Key
 	base      *cacheEntry // without the payload
+	tree      uint64      // of a paged value
 	class     quota.Class
 	stats     *DatabaseStats // nil unless the record is a client's key
 	bytes     int64          // what it counts against its class
@@ -170,6 +171,9 @@ func (p *reclaimer) scan(ctx context.Context, visit func(victim) error) error {
 
 // inspect classifies one record.
 func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Record) (v victim, err error) {
+	if isPage(key) { // its root accounts for it
+		return victim{key: key, class: quota.Internal}, nil
+	}
 	v = victim{key: key, class: quota.Internal, bytes: int64(len(key.ID) + len(stored.Value))}
 	number, _, _ := strings.Cut(key.ID, "/")
 	database, malformed := strconv.Atoi(number)
@@ -185,7 +189,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 		p.headers[database] = h
 	}
 	flushed, notifies := h.flushed, h.events.has(expiredEvents)
-	v.base = &cacheEntry{Value: r, CAS: stored.CAS}
+	v.base, v.tree = &cacheEntry{Value: r, CAS: stored.CAS}, treeHeaderOf(&r.record).tree
 	switch value := r.value(p.now, flushed); {
 	case value != nil:
 		v.class, v.bytes = p.class(database, value.Name), weight(value.Name, value)
@@ -196,7 +200,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 			v.rank = p.rank(key, value)
 		}
 	case r.record.Version > flushed:
-		v.expired = r.record.Type != 0 && (notifies || r.size >= minReclaimBytes) &&
+		v.expired = r.record.Type != 0 && (notifies || r.record.Paged || r.size >= minReclaimBytes) &&
 			r.Expired(p.now.Add(-expiryGrace)) && p.opts.ClockTrusted()
 		if v.expired && notifies {
 			v.events, v.named = h.events, txnKey{database, strings.Clone(r.record.Name)}
@@ -249,6 +253,9 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 // replaced reports that this node has replaced a victim.
 func (p *reclaimer) replaced(v victim) {
 	p.changed(v.key)
+	if v.tree != 0 {
+		p.collectSoon(v.tree)
+	}
 	if v.events.has(expiredEvents) {
 		p.publish(v.events, "expired", v.named)
 	}

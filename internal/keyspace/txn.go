@@ -3,7 +3,6 @@ package keyspace
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -38,6 +37,8 @@ type Txn struct {
 	deleted  []*usedValue // see EndCommand
 	author   *Tracker     // see By
 	authored bool
+
+	paging
 }
 
 // txnKey identifies a value within a transaction.
@@ -76,6 +77,15 @@ func (u *Txn) Get(database int, name []byte) (*Value, error) {
 // Set sets the value of a key, or deletes the key if value is nil. It retains the slices in value, which must not be
 // modified afterwards.
 func (u *Txn) Set(database int, name []byte, value *Value) error {
+	if draft := treeHeaderOf(value).draft; draft != 0 {
+		if v := u.used[txnKey{database, string(name)}]; v == nil || treeHeaderOf(v.now).draft != draft {
+			u.epochs++ // two keys may now share the draft
+		}
+	}
+	return u.set(database, name, value)
+}
+
+func (u *Txn) set(database int, name []byte, value *Value) error {
 	v, err := u.use(database, name)
 	switch {
 	case err != nil:
@@ -105,7 +115,7 @@ func (m *Manager) tooLarge(name []byte, value *Value) bool {
 func (u *Txn) weigh(v *usedValue) error {
 	u.bytes, v.bytes = u.bytes-v.bytes, 0
 	if v.written && v.now != nil {
-		v.bytes = len(v.name) + Size(v.now)
+		v.bytes = len(v.name) + u.addedBytes(v)
 	}
 	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
 		return fmt.Errorf("%w: one step may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
@@ -153,12 +163,12 @@ func (u *Txn) Release(database int, name []byte) error {
 	return err
 }
 
-// Size returns the combined size of the members of v, in bytes.
-func Size(v *Value) (bytes int) {
-	for _, part := range v.Members {
-		bytes += len(part)
+// Size returns the combined size of the members of v in bytes, including those in pages.
+func Size(v *Value) int {
+	if v.Paged {
+		return int(treeHeaderOf(v).size)
 	}
-	return bytes
+	return totalBytes(v.Members)
 }
 
 func (u *Txn) use(database int, name []byte) (*usedValue, error) {
@@ -212,7 +222,7 @@ func (u *Txn) KeyBytes() int { return u.keyBytes }
 func (u *Txn) Retained() int { return u.read - u.largest }
 
 // Full reports whether the transaction is so large that the next command should start a new one.
-func (u *Txn) Full() bool { return len(u.order) > store.PortableChanges/2 }
+func (u *Txn) Full() bool { return len(u.order)+u.draftNodes > store.PortableChanges/2 }
 
 // Isolate makes the commit conditional on every value read so far; by default only written values are checked. Call it
 // after a command that reads one key to write another, and after MULTI and scripts. It implies MultiKey.
@@ -221,97 +231,6 @@ func (u *Txn) Isolate() {
 	for _, v := range u.order {
 		v.checked = true
 	}
-}
-
-// Do runs work in a transaction and commits it atomically, retrying if another client has modified one of its values.
-// work must therefore have no other side effects, or reset them when it starts. If work returns an error, Do returns it
-// without writing.
-//
-// Before returning, Do waits for peers to invalidate their cache entries, which gives the client read-your-writes on
-// any node. It waits at most one second; a peer that has not confirmed by then may serve stale values for up to two
-// more seconds.
-func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
-	ctx, cancel := record.Detach(ctx)
-	defer cancel()
-	return m.run(ctx, proto.Key{}, work)
-}
-
-// run is like Do. If the caller has entered a key's queue, held is that key, and run leaves the queue after the write.
-func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error) error {
-	leave := func() {
-		if held != (proto.Key{}) {
-			m.queues.leave(held)
-			held = proto.Key{}
-		}
-	}
-	defer leave()
-	var (
-		now           = m.records.Now()
-		u             *Txn
-		keys          []proto.Key  // to read from a snapshot
-		wait          func() error // set if the work has been queued behind another write of its key
-		invalidations []proto.Notification
-	)
-	err := m.records.Txn(ctx, func(tx *record.Txn) error {
-		if u != nil && keys == nil {
-			keys = u.retryKeys()
-		}
-		u = &Txn{Now: now, ctx: ctx, manager: m, level: tx.Level, used: map[txnKey]*usedValue{}}
-		barrier := store.NewBarrier(m.records.Store)
-		if err := u.readSnapshot(keys); err != nil {
-			return err
-		}
-		if err := work(u); err != nil {
-			if errors.Is(err, ErrTooLarge) && tx.Level != record.Latest {
-				return record.ErrStale // the stored value may be smaller
-			}
-			return err
-		}
-		if u.needsSnapshot() {
-			keys = u.snapshotKeys()
-			return record.ErrStale
-		}
-		if key, only := u.onlyWrite(); only && held == (proto.Key{}) {
-			waiting, first := m.queues.enter(key, work)
-			if waiting != nil {
-				wait = func() error { return waiting.wait(ctx, m, key) }
-				return nil
-			}
-			if first {
-				held = key
-			}
-		}
-		if err := u.validate(barrier); err != nil {
-			return err
-		}
-		invalidations, tx.CallerPropagates = u.stage(tx), true // the key's next write need not wait for the peers
-		return nil
-	})
-	if err != nil {
-		m.failed(err, invalidations)
-		return err
-	}
-	if wait != nil {
-		return wait()
-	}
-	u.keepTouches()
-	leave()
-	u.committed(invalidations)
-	return nil
-}
-
-// retryKeys returns the keys that the next attempt should read in one batch rather than one by one, or nil. They are
-// those whose records this attempt has seen, because the others may be of any size.
-func (u *Txn) retryKeys() (keys []proto.Key) {
-	for _, v := range u.order {
-		if v.base != nil {
-			keys = append(keys, v.key)
-		}
-	}
-	if len(keys) < 2 || len(keys) > store.PortableChanges {
-		return nil
-	}
-	return keys
 }
 
 // writes reports whether the transaction has anything to commit.
@@ -389,7 +308,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
 	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
 	next.Name, next.Type, next.Members, next.Lock = v.name, value.Type, value.Members, value.Lock
-	if next.Type == 0 {
+	if next.Paged = value.Paged; next.Type == 0 {
 		next.Name = ""
 	}
 	next.Expires, next.Slack = value.Expires, 0

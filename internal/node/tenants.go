@@ -182,7 +182,25 @@ func (e *engine) startTenants(context.Context) (err error) {
 	})
 	e.services.pushFunc(e.tenants.Close)
 	e.services.pushFunc(e.caches.Close)
+	if config.Redis != "" {
+		e.values.StartCollector(e.tenants.spaces, func(err error) {
+			logger.Warn("failed to delete unused pages of Redis collections", zap.Error(err))
+		})
+	}
 	return nil
+}
+
+// spaces yields the storage space of each tenant, as long as the store may be accessed.
+func (s *Tenants) spaces(yield func(string) bool) {
+	next := func(space string) bool { return (s.paused == nil || !s.paused()) && yield(space) }
+	if !next(proto.DefaultTenant) {
+		return
+	}
+	for _, site := range s.All() {
+		if !next(site.Space()) {
+			return
+		}
+	}
 }
 
 func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"slices"
 
 	"klatch/internal/keyspace"
@@ -13,9 +12,9 @@ var hashCommands = []command{
 	{"hget", 3, hget, reads},
 	{"hmget", -3, hmget, reads},
 	{"hgetall", 2, hgetall, reads},
-	{"hkeys", 2, hashParts(0), reads},
-	{"hvals", 2, hashParts(1), reads},
-	{"hscan", -3, hscan, reads},
+	{"hkeys", 2, hkeys, reads},
+	{"hvals", 2, hvals, reads},
+	{"hscan", -3, scanMembers(proto.HashValue), reads},
 	{"hlen", 2, hlen, reads},
 	{"hexists", 3, hexists, reads},
 	{"hstrlen", 3, hstrlen, reads},
@@ -28,7 +27,7 @@ var hashCommands = []command{
 	{"hincrbyfloat", 4, hincrbyfloat, writes},
 }
 
-// fields holds a hash as alternating names and values.
+// fields holds alternating names and values, such as arguments or the stored scripts.
 type fields [][]byte
 
 // index returns the position of name in f, or -1.
@@ -37,35 +36,6 @@ func (f fields) index(name []byte) int {
 		if bytes.Equal(f[i], name) {
 			return i
 		}
-	}
-	return -1
-}
-
-// maxLinearSearches is the number of searches up to which scanning the fields is cheaper than indexing them.
-const maxLinearSearches = 16
-
-// fieldIndex speeds up repeated searches in one hash. It maps names to positions, or is nil if the searches are few.
-type fieldIndex map[string]int
-
-// indexFor returns an index of f for the given number of searches.
-func (f fields) indexFor(searches int) fieldIndex {
-	if searches <= maxLinearSearches {
-		return nil
-	}
-	index := make(fieldIndex, len(f)/2)
-	for i := 0; i < len(f); i += 2 {
-		index[string(f[i])] = i
-	}
-	return index
-}
-
-// find is like f.index.
-func (index fieldIndex) find(f fields, name []byte) int {
-	if index == nil {
-		return f.index(name)
-	}
-	if i, ok := index[string(name)]; ok {
-		return i
 	}
 	return -1
 }
@@ -95,7 +65,7 @@ func (f fields) with(name, text []byte) fields {
 	return append(f, append([]byte{}, name...), text)
 }
 
-// fieldsOf returns the fields of a hash, which may be nil. The result is shared and must not be modified.
+// fieldsOf returns the fields of an internal hash, which may be nil. The result is shared and must not be modified.
 func fieldsOf(v *keyspace.Value) fields {
 	if v == nil {
 		return nil
@@ -105,57 +75,55 @@ func fieldsOf(v *keyspace.Value) fields {
 
 func newHash(f fields) *keyspace.Value { return &keyspace.Value{Type: proto.HashValue, Members: f} }
 
-// fields returns the hash at the command's key.
-func (c *call) fields() fields { return fieldsOf(c.typed(c.args[0], proto.HashValue)) }
+// hash returns the hash at the command's key.
+func (c *call) hash() *collection { return c.collection(c.args[0], proto.HashValue) }
 
-// setField sets the field named by the command's second argument.
-func (c *call) setField(text []byte) {
-	c.update(newHash(slices.Clone(c.fields()).with(c.args[1], text)))
-}
-
-func hget(c *call)    { c.out.textOrNull(c.fields().get(c.args[1])) }
-func hlen(c *call)    { c.out.count(len(c.fields()) / 2) }
-func hexists(c *call) { c.out.truth(c.fields().index(c.args[1]) >= 0) }
-func hstrlen(c *call) { c.out.count(len(c.fields().get(c.args[1]))) }
+func hget(c *call)    { c.out.textOrNull(c.hash().Field(c.args[1])) }
+func hlen(c *call)    { c.out.count(c.hash().Len()) }
+func hexists(c *call) { c.out.truth(c.hash().Field(c.args[1]) != nil) }
+func hstrlen(c *call) { c.out.count(len(c.hash().Field(c.args[1]))) }
 
 func hmget(c *call) {
-	f := c.fields()
+	h := c.hash()
 	c.out.array(len(c.args) - 1)
-	index := f.indexFor(len(c.args) - 1)
 	for _, name := range c.args[1:] {
-		if i := index.find(f, name); i >= 0 {
-			c.out.textOrNull(f[i+1])
-		} else {
-			c.out.null()
-		}
+		c.out.textOrNull(h.Field(name))
 	}
 }
 
 func hgetall(c *call) {
-	f := c.fields()
-	c.out.mapping(len(f) / 2)
-	c.out.bulks(f)
+	h := c.hash()
+	c.out.mapping(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Key)
+		c.out.bulk(field.Data)
+	}
 }
 
-// hashParts returns the handler for HKEYS or HVALS.
-func hashParts(first int) func(*call) {
-	return func(c *call) {
-		f := c.fields()
-		c.out.array(len(f) / 2)
-		for i := first; i < len(f); i += 2 {
-			c.out.bulk(f[i])
-		}
+func hkeys(c *call) {
+	h := c.hash()
+	c.out.array(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Key)
+	}
+}
+
+func hvals(c *call) {
+	h := c.hash()
+	c.out.array(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Data)
 	}
 }
 
 // hrandfield replies with one field name, or with an array if a count is given. A negative count allows duplicates.
 func hrandfield(c *call) {
-	f := c.fields()
+	h := c.hash()
 	if len(c.args) == 1 {
-		if len(f) == 0 {
+		if chosen := c.randomFields(h, 1); len(chosen) == 0 {
 			c.out.null()
 		} else {
-			c.out.bulk(f[2*rand.IntN(len(f)/2)])
+			c.out.bulk(chosen[0])
 		}
 		return
 	}
@@ -163,35 +131,20 @@ func hrandfield(c *call) {
 	if len(c.args) > 2 && !values {
 		c.fail(errSyntax)
 	}
-	chosen, err := f.random(count)
-	c.fail(err)
-	c.out.fields(chosen, values)
+	c.out.fields(c.randomFields(h, count), values)
 }
 
-// maxRandom caps the number of fields that HRANDFIELD returns when duplicates are allowed.
-const maxRandom = 100_000
-
-// random samples count fields without replacement or, if count is negative, -count fields with replacement.
-func (f fields) random(count int64) (chosen fields, err error) {
-	if len(f) == 0 {
-		return nil, nil
-	}
-	for bytes := 0; count < 0; count++ {
-		i := 2 * rand.IntN(len(f)/2)
-		chosen = append(chosen, f[i], f[i+1])
-		if bytes += len(f[i]) + len(f[i+1]); bytes > maxResult || count < -maxRandom {
-			return nil, errorReply("ERR value is out of range")
+func (c *call) randomFields(h *collection, count int64) (chosen fields) {
+	bytes := 0
+	for rank := range c.randomRanks(h.Len(), count) {
+		for field := range h.Fields(rank, rank+1) {
+			chosen, bytes = append(chosen, field.Key, field.Data), bytes+len(field.Key)+len(field.Data)
+		}
+		if count < 0 && bytes > maxResult {
+			c.fail(errRange)
 		}
 	}
-	// This is a partial Fisher-Yates shuffle. It records only the displaced fields, so its cost follows count.
-	displaced := map[int]int{} // from a position to the distance of the field that now occupies it
-	for left := len(f) / 2; left > 0 && count > 0; left, count = left-1, count-1 {
-		at, last := rand.IntN(left), left-1
-		i := at + displaced[at]
-		displaced[at] = last + displaced[last] - at
-		chosen = append(chosen, f[2*i], f[2*i+1])
-	}
-	return chosen, nil
+	return chosen
 }
 
 // fields writes an array of fields, with or without their values.
@@ -214,62 +167,38 @@ func (r *reply) fields(f fields, values bool) {
 
 // hset implements HSET and HMSET.
 func hset(c *call) {
-	pairs, old := c.pairs(c.args[1:]), c.fields()
-	if c.err != nil {
-		return
-	}
-	changed, index := slices.Clone(old), old.indexFor(len(c.args)/2)
+	pairs, h, added := c.pairs(c.args[1:]), c.hash(), 0
 	for name, text := range pairs {
-		i := index.find(changed, name)
-		if i < 0 {
-			i, changed = len(changed), append(changed, append([]byte{}, name...), nil)
-			if index != nil {
-				index[string(name)] = i
-			}
+		if h.SetField(name, text) {
+			added++
 		}
-		changed[i+1] = append([]byte{}, text...)
 	}
 	if c.name == "hset" {
-		c.out.count((len(changed) - len(old)) / 2)
+		c.out.count(added)
 	} else {
 		c.out.ok()
 	}
-	c.update(newHash(changed))
 }
 
 func hsetnx(c *call) {
-	if c.proceedIf(c.fields().index(c.args[1]) < 0) {
-		c.setField(c.args[2])
+	if h := c.hash(); c.proceedIf(h.Field(c.args[1]) == nil) {
+		h.SetField(c.args[1], c.args[2])
 	}
 }
 
 func hdel(c *call) {
-	old, deleted := c.fields(), map[int]bool{}
-	index := old.indexFor(len(c.args) - 1)
+	h, deleted := c.hash(), 0
 	for _, name := range c.args[1:] {
-		if i := index.find(old, name); i >= 0 {
-			deleted[i] = true
+		if h.DeleteField(name) {
+			deleted++
 		}
 	}
-	changed := make(fields, 0, len(old)-2*len(deleted))
-	for i := 0; i < len(old); i += 2 {
-		if !deleted[i] {
-			changed = append(changed, old[i], old[i+1])
-		}
-	}
-	c.out.count(len(deleted))
-	switch {
-	case len(deleted) == 0:
-	case len(changed) == 0:
-		c.set(c.args[0], nil)
-	default:
-		c.update(newHash(changed))
-	}
+	c.out.count(deleted)
 }
 
 func hincrby(c *call) {
-	by := c.integer(c.args[2])
-	c.setField(c.addInteger(c.fields().get(c.args[1]), by, errorReply("ERR hash value is not an integer")))
+	by, h := c.integer(c.args[2]), c.hash()
+	h.SetField(c.args[1], c.addInteger(h.Field(c.args[1]), by, errorReply("ERR hash value is not an integer")))
 }
 
 func hincrbyfloat(c *call) {
@@ -277,6 +206,7 @@ func hincrbyfloat(c *call) {
 	if by.IsInf() {
 		c.failf("ERR value is NaN or Infinity")
 	}
-	old := c.float(c.fields().get(c.args[1]), errorReply("ERR hash value is not a float"))
-	c.setField(c.addFloats(old, by))
+	h := c.hash()
+	old := c.float(h.Field(c.args[1]), errorReply("ERR hash value is not a float"))
+	h.SetField(c.args[1], c.addFloats(old, by))
 }

@@ -132,21 +132,3 @@ func flush(c *call) {
 func isFlushMode(args [][]byte) bool {
 	return len(args) == 0 || len(args) == 1 && (is(args[0], "sync") || is(args[0], "async"))
 }
-
-// hscan returns all fields in one page, since a hash is a single record.
-func hscan(c *call) {
-	c.cursor(c.args[1])
-	var found fields
-	if f := c.fields(); f != nil { // Redis ignores the options if the key does not exist
-		o := c.scanOptions(c.args[2:])
-		for name, text := range f.all {
-			if c.matches(o.match, name) {
-				found = append(found, name, text)
-			}
-		}
-	}
-	c.out.array(2)
-	c.out.text("0")
-	c.out.array(len(found))
-	c.out.bulks(found)
-}

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
 	"klatch/internal/sys/budget"
+	"klatch/proto"
 )
 
 var scriptCommands = []command{
@@ -233,11 +234,10 @@ func scriptCommand(c *call) {
 		c.out.text(hash)
 		c.storeScript(hash, args[0])
 	case what == "exists" && len(args) > 0:
-		known := fieldsOf(c.getIn(scriptDatabase, scriptKey))
-		index := known.indexFor(len(args))
+		known := keyspace.Open(nil, scriptDatabase, scriptKey, proto.HashValue, c.getIn(scriptDatabase, scriptKey))
 		c.out.array(len(args))
 		for _, hash := range args {
-			c.out.truth(index.find(known, lower(hash)) >= 0)
+			c.out.truth(known.Field(lower(hash)) != nil)
 		}
 	case what == "flush" && isFlushMode(args):
 		c.out.ok()

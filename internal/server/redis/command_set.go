@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"iter"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -106,26 +107,40 @@ func smove(c *call) {
 	}
 }
 
-// random samples count elements without replacement or, if count is negative, -count elements with replacement.
+// random samples elements as randomRanks does. If count covers them all, they are in order.
 func (s sequence) random(count int64) (chosen []element) {
-	n := s.len()
-	switch {
-	case count >= int64(n), n == 0:
+	if count >= int64(s.len()) {
 		return s.collect(s.whole(false))
-	case count < -maxRandom:
-		s.call.fail(errRange)
 	}
-	for ; count < 0 && s.call.holds(len(chosen)*elementBytes); count++ {
-		chosen = append(chosen, s.at(rand.IntN(n)))
-	}
-	// This is a partial Fisher-Yates shuffle. It records only the displaced ranks, so its cost follows count.
-	displaced := map[int]int{} // from a position to the distance of the rank that now occupies it
-	for ; count > 0 && s.call.holds(len(chosen)*elementBytes); n, count = n-1, count-1 {
-		at, last := rand.IntN(n), n-1
-		chosen = append(chosen, s.at(at+displaced[at]))
-		displaced[at] = last + displaced[last] - at
+	for rank := range s.call.randomRanks(s.len(), count) {
+		chosen = append(chosen, s.at(rank))
 	}
 	return chosen
+}
+
+// maxRandom caps the size of a sample in which duplicates are allowed.
+const maxRandom = 100_000
+
+// randomRanks samples count of n ranks without replacement or, if count is negative, -count with replacement. It
+// reserves the memory for as many elements.
+func (c *call) randomRanks(n int, count int64) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		if n > 0 && count < -maxRandom {
+			c.fail(errRange)
+		}
+		// This is a partial Fisher-Yates shuffle. It records only the displaced ranks, so its cost follows count.
+		displaced := map[int]int{} // from a position to the distance of the rank that now occupies it
+		for i, left := 0, n; left > 0 && int64(i) < max(count, -count) && c.holds(i*elementBytes); i++ {
+			at := rand.IntN(left)
+			if !yield(at + displaced[at]) {
+				return
+			}
+			if count > 0 {
+				left--
+				displaced[at] = left + displaced[left] - at
+			}
+		}
+	}
 }
 
 // single writes the first element, or null if there is none.
@@ -190,7 +205,7 @@ func spop(c *call) {
 	}
 }
 
-// scanMembers returns the handler for SSCAN or ZSCAN.
+// scanMembers returns the handler for HSCAN, SSCAN or ZSCAN.
 func scanMembers(kind proto.ValueType) func(*call) {
 	return func(c *call) {
 		cursor := c.cursor(c.args[1])
@@ -208,6 +223,8 @@ func scanMembers(kind proto.ValueType) func(*call) {
 			}
 			if found = append(found, item.Key); kind == proto.SortedSetValue {
 				found = append(found, []byte(formatDouble(decodeScore(item.Data))))
+			} else if kind == proto.HashValue {
+				found = append(found, item.Data)
 			}
 		}
 		c.out.array(2)

@@ -142,7 +142,7 @@ func (c *call) lookup(pattern, text []byte) (value []byte, found bool) {
 	case v.Type == proto.StringValue && len(field) == 0:
 		return v.Members[0], true
 	case v.Type == proto.HashValue && len(field) > 0:
-		value = fieldsOf(v).get(field)
+		value = c.collection(key, proto.HashValue).Field(field)
 	}
 	return value, value != nil
 }

@@ -318,6 +318,9 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 		if err := c.reading.execute(); c.out.awaitRoom(c.ctx, err) {
 			now = time.Now()
 			continue
+		} else if errors.Is(err, errNeedsUnit) {
+			c.writeTogether(rest[:1])
+			now = time.Now()
 		} else if err != nil {
 			c.writeError(err)
 		}

@@ -88,11 +88,9 @@ var samples = []string{
 var (
 	// Nodes share no index or count of the keys, because every write would contend for it.
 	linearInKeys = strings.Fields("keys dbsize flushdb flushall")
-	// A value is one record, so a command that changes any part of it rewrites all of it.
+	// A string is one record, so a command that changes any part of it rewrites all of it.
 	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
-		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals hscan")
-
-	knownLinearInValue = strings.Fields("hget hmget hexists hstrlen hset hmset hsetnx hdel hincrby hincrbyfloat")
+		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
 )
@@ -176,23 +174,23 @@ func TestCommandGrowth(t *testing.T) {
 	for _, text := range samples {
 		s := sample(text)
 		once := s.expand(1)
-		check := func(what string, n int, want growth.Order, known string, at func(n int) (data, string)) {
+		check := func(what string, n int, want growth.Order, at func(n int) (data, string)) {
 			growth.Check(t, growth.Case{
-				Name: s.name() + "/" + what, N: n, Want: want, Known: known,
+				Name: s.name() + "/" + what, N: n, Want: want,
 				Prepare: func(t *testing.T, st *fake.Store, n int) func() {
 					d, commands := at(n)
 					return s.prepare(t, st, d, commands)
 				},
 			})
 		}
-		want, known := s.declared(linearInKeys, nil, "")
-		check("stored keys", 30, want, known, func(n int) (data, string) { return data{n, 1}, once })
+		check("stored keys", 30, s.declared(linearInKeys), func(n int) (data, string) { return data{n, 1}, once })
 		if words := strings.Fields(text); slices.Contains(words, "str") || slices.Contains(words, "hash") {
-			want, known := s.declared(linearInValue, knownLinearInValue, "a hash is one unindexed record")
-			check("stored value", 500, want, known, func(n int) (data, string) { return data{1, n}, once })
+			check("stored value", 500, s.declared(linearInValue), func(n int) (data, string) {
+				return data{1, n}, once
+			})
 		}
 		if group.MatchString(text) { // the data grows too, which exposes a cost of arguments × data
-			check("arguments", 300, growth.Linear, "", func(n int) (data, string) {
+			check("arguments", 300, growth.Linear, func(n int) (data, string) {
 				if strings.Contains(text, "key:#") {
 					return data{n, 1}, s.expand(n)
 				}
@@ -200,7 +198,7 @@ func TestCommandGrowth(t *testing.T) {
 			})
 		}
 		for i := 1; i < len(strings.Fields(once)); i++ {
-			check(fmt.Sprint("length of argument ", i), 5000, growth.Linear, "", func(n int) (data, string) {
+			check(fmt.Sprint("length of argument ", i), 5000, growth.Linear, func(n int) (data, string) {
 				words := strings.Fields(once)
 				words[i] = strings.Repeat(words[i][:1], n) + words[i]
 				return data{1, 1}, strings.Join(words, " ")
@@ -209,15 +207,12 @@ func TestCommandGrowth(t *testing.T) {
 	}
 }
 
-// declared returns the command's complexity in one dimension of the stored data, and why it is known to miss it.
-func (s sample) declared(linear, known []string, why string) (growth.Order, string) {
-	switch {
-	case slices.Contains(linear, s.name()):
-		return growth.Linear, ""
-	case slices.Contains(known, s.name()):
-		return growth.Constant, why
+// declared returns the command's complexity in one dimension of the stored data.
+func (s sample) declared(linear []string) growth.Order {
+	if slices.Contains(linear, s.name()) {
+		return growth.Linear
 	}
-	return growth.Constant, ""
+	return growth.Constant
 }
 
 // These cases need the reply to one command in order to send the next.
@@ -257,7 +252,7 @@ func TestConversationGrowth(t *testing.T) {
 func TestHashCommandsWithManyFields(t *testing.T) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
-	const n = 2 * maxLinearSearches
+	const n = 32
 	server, names := newGrowthServer(t, st), growth.Repeat("f#", " ", n)
 	for _, step := range [][2]string{
 		{"hset h z 1 f000001 1", ":2"},
@@ -269,10 +264,9 @@ func TestHashCommandsWithManyFields(t *testing.T) {
 			t.Errorf("%.40s = %q, want %q", step[0], got, step[1])
 		}
 	}
-	all := fields(bytes.Fields([]byte(growth.Repeat("# #", " ", n))))
-	chosen, _ := all.random(n + 1)
-	if slices.SortFunc(chosen, bytes.Compare); !slices.EqualFunc(chosen, all, bytes.Equal) {
-		t.Errorf("random(all fields) = %s, want each field once", chosen)
+	c := &call{connection: &connection{ctx: t.Context()}}
+	if got := slices.Sorted(c.randomRanks(n, n+1)); len(got) != n || len(slices.Compact(got)) != n || got[n-1] != n-1 {
+		t.Errorf("randomRanks(all) = %v, want each rank once", got)
 	}
 }
 
