@@ -47,9 +47,9 @@ func (s sequence) replace(from, to int, texts ...[]byte) {
 }
 
 // push adds texts to one end of a list, one after the other.
-func (s sequence) push(end bool, texts ...[]byte) {
+func (s sequence) push(toRight bool, texts ...[]byte) {
 	at := s.len()
-	if end == left {
+	if !toRight {
 		at, texts = 0, slices.Clone(texts) // the command may be retried
 		slices.Reverse(texts)
 	}
