@@ -90,8 +90,8 @@ func (c *call) getCached(pipeline []request) (done, tried int) {
 
 // show replies with a string value, or with null if v is nil or of another type.
 func (c *call) show(key []byte, v *keyspace.Value) {
-	if c.php.guards(key) {
-		c.php.read = v != nil
+	if c.php.guards(c.database, key) {
+		c.php.saw(v)
 	}
 	if v == nil || v.Type != proto.StringValue {
 		c.out.null()
@@ -178,7 +178,7 @@ func set(c *call) {
 	next := newString(c.args[1])
 	next.Expires, next.Lock = expires, onlyNew
 	if onlyNew && !c.script {
-		c.php.acquired(key, c.args[1])
+		c.php.acquired(c.database, key, c.args[1])
 	}
 	c.setText(key, next)
 }
