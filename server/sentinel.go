@@ -17,15 +17,18 @@ import (
 func (h *host) redisTopology() (self redis.Node, peers []redis.Node) {
 	self = redis.Node{ID: runID(h.Self), Address: h.config.RedisAdvertise, Draining: h.node.Draining()}
 	self.Ready, _ = h.node.Ready()
-	return self, redisPeers(h.Bus.Members())
+	return self, redisPeers(self, h.Bus.Members())
 }
 
 // redisPeers returns the other live members that have a Redis port which this node's clients can reach.
-func redisPeers(members []cluster.Member) (peers []redis.Node) {
-	var here netip.Addr
+func redisPeers(self redis.Node, members []cluster.Member) (peers []redis.Node) {
+	var own cluster.Member
 	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self }); i >= 0 {
-		here = gossipIP(members[i])
+		own = members[i]
 	}
+	// A node that advertises a loopback address has its port published on the clients' host, and so have its peers.
+	advertised, _ := netip.ParseAddrPort(self.Address)
+	published := advertised.Addr().IsLoopback()
 	for _, m := range members {
 		host, port, err := net.SplitHostPort(m.Meta.Redis)
 		if m.Self || !m.Alive || err != nil {
@@ -34,12 +37,14 @@ func redisPeers(members []cluster.Member) (peers []redis.Node) {
 		switch ip, _ := netip.ParseAddr(host); {
 		case ip.IsUnspecified():
 			host = gossipIP(m).String()
-		case ip.IsLoopback() && gossipIP(m) != here && !gossipIP(m).IsLoopback():
+		case ip.IsLoopback() && !published && gossipIP(m) != gossipIP(own) && !gossipIP(m).IsLoopback():
 			continue // the loopback interface of another host
 		}
+		// A peer that has lost its store still gossips that it is ready. If this node is unready, it may be the one.
+		wrongStore := m.Meta.StoreID != own.Meta.StoreID && (self.Ready || self.Draining)
 		peers = append(peers, redis.Node{
 			ID: runID(proto.Sender{Node: m.Name, Incarnation: m.Incarnation}), Address: net.JoinHostPort(host, port),
-			Ready: m.Meta.State == proto.Ready, Draining: m.Meta.State == proto.Draining,
+			Ready: m.Meta.State == proto.Ready && !wrongStore, Draining: m.Meta.State == proto.Draining,
 		})
 	}
 	slices.SortFunc(peers, func(a, b redis.Node) int { return cmp.Compare(a.ID, b.ID) })

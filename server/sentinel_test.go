@@ -10,6 +10,7 @@ import (
 
 	"klatch"
 	"klatch/cluster"
+	"klatch/internal/server/redis"
 	"klatch/proto"
 )
 
@@ -27,7 +28,7 @@ func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 		{"10.0.0.2:7946", "", ""},
 	} {
 		meta := proto.NodeMeta{Redis: c.redis, State: proto.Ready}
-		peers := redisPeers([]cluster.Member{
+		peers := redisPeers(redis.Node{}, []cluster.Member{
 			self,
 			{Name: "b", Address: c.gossip, Meta: meta, Alive: true},
 			{Name: "failed", Address: c.gossip, Meta: meta},
@@ -38,6 +39,28 @@ func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("redisPeers(gossip %q, redis %q) = %q, want %q", c.gossip, c.redis, got, c.want)
+		}
+	}
+}
+
+func TestRedisPeersIncludePublishedContainerPorts(t *testing.T) {
+	peers := redisPeers(redis.Node{Address: "127.0.0.1:6381"}, []cluster.Member{
+		{Address: "172.17.0.2:7946", Self: true, Alive: true},
+		{Address: "172.17.0.3:7946", Meta: proto.NodeMeta{Redis: "127.0.0.1:6382"}, Alive: true},
+	})
+	if len(peers) != 1 || peers[0].Address != "127.0.0.1:6382" {
+		t.Errorf("redisPeers() = %v, want 127.0.0.1:6382", peers)
+	}
+}
+
+func TestRedisPeerWithAnotherStoreIsNotReady(t *testing.T) {
+	for self, want := range map[redis.Node]bool{{Ready: true}: false, {Draining: true}: false, {}: true} {
+		peers := redisPeers(self, []cluster.Member{
+			{Meta: proto.NodeMeta{StoreID: "a"}, Self: true, Alive: true},
+			{Meta: proto.NodeMeta{StoreID: "b", Redis: "b:6380", State: proto.Ready}, Alive: true},
+		})
+		if len(peers) != 1 || peers[0].Ready != want {
+			t.Errorf("redisPeers(%+v) = %+v, want one peer with Ready = %v", self, peers, want)
 		}
 	}
 }
