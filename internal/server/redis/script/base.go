@@ -134,9 +134,16 @@ func rawset(l *lua.LState) int {
 	return push(l, table)
 }
 
+// maxLoadedText is the longest argument of loadstring, in bytes. Compiling cannot be interrupted, and its time is
+// quadratic in the number of constants: seconds at maxText.
+const maxLoadedText = 32 << 10
+
 // loadstring compiles a function. Its code counts against the budget until the script ends.
 func loadstring(l *lua.LState) int {
 	text := checkString(l, 1)
+	if len(text) > maxLoadedText {
+		l.RaiseError("the argument of loadstring is longer than %d bytes", maxLoadedText)
+	}
 	Reserve(l, CompileBytes(text))
 	compiled, err := Compile("[string]", text)
 	if err != nil {

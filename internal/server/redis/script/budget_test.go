@@ -111,11 +111,40 @@ func TestLibraryRejectsExcessiveArguments(t *testing.T) {
 		"return cjson.decode(('['):rep(1e6))":          "too many nested",
 		"local t={} t.t=t return cjson.encode(t)":      "excessive nesting",
 		"return ('a'):rep(1e4):match(('a?'):rep(1e4))": "pattern too complex",
+		"return loadstring(('f()'):rep(2e4))":          "longer than",
 		"return ('a'):match(('()'):rep(33))":           "too many captures",
 	} {
 		if _, err := run(t, newPool(), text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", text, err, want)
 		}
+	}
+}
+
+// allocatedBy returns the bytes that f allocates, including garbage.
+func allocatedBy(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+func TestCompileBytesCoversRewrites(t *testing.T) {
+	for _, part := range []string{"a=a ", "a,a=a ", "a.a=a ", "a{[a]=a}", "a(a%a)", "a{}", "a()", "("} {
+		text := "local a a=a " + strings.Repeat(part, 1000)
+		if got := allocatedBy(func() { _, _ = Compile("", text) }); got > 3*CompileBytes(text) {
+			t.Errorf("%s: Compile allocated %d bytes, want about %d", part, got, CompileBytes(text))
+		}
+	}
+}
+
+func TestTracebackIgnoresLengthOfNames(t *testing.T) {
+	text := "local t={} setmetatable(t,{__index=function() return t[1] end}) " +
+		"t[1]=function(n) return n>0 and 1+t." + strings.Repeat("f", 200_000) + "(n-1) or error('end') end t[1](500)"
+	var err error
+	got := allocatedBy(func() { _, err = run(t, newPool(), text) })
+	if err == nil || !strings.Contains(err.Error(), ": end") || got > 20<<20 {
+		t.Errorf("got %.80v after allocating %d MiB, want the script's error within 20", err, got>>20)
 	}
 }
 
@@ -131,6 +160,7 @@ func liveBytes() int {
 // before and after it allocates.
 func checkMeasurement(t *testing.T, text string) (live, measured int) {
 	t.Helper()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // on a busy machine, runtime.GC spins waiting for other threads
 	_, err := runWith(t.Context(), newPool(), text, func(l *lua.LState) int {
 		measured = budgetOf(l).state.reachableBytes() - measured
 		live = liveBytes() - live

@@ -20,6 +20,8 @@ const (
 	// maxFunctions limits the function definitions in a script, for each of which the compiler allocates protoBytes.
 	maxFunctions = 1000
 	protoBytes   = 7 << 10
+	// maxCallName is the length in bytes at which error messages cut the name of a function.
+	maxCallName = 64
 )
 
 // Names of the functions that rewrite inserts. They contain spaces, so scripts cannot refer to them.
@@ -49,30 +51,39 @@ func Compile(name, text string) (script *lua.FunctionProto, err error) {
 		return nil, err
 	}
 	script.IsVarArg &^= lua.VarArgNeedsArg // the main chunk cannot refer to its arg table
-	dropSizeHints(script)
+	trim(script)
 	return script, nil
 }
 
 // CompileBytes estimates the memory that Compile needs for a script, in bytes.
 func CompileBytes(text string) int {
-	const perByte = 64 // mostly the syntax tree
+	// Both are mostly the syntax tree. An operator adds a level to the parser's stack, or the nodes of a rewrite.
+	const perByte, perOperator = 64, 512
 	if len(text) > maxText {
 		return 0
 	}
 	functions := strings.Count(text, "function") + strings.Count(text, "break") // see closeAfter
-	return perByte*len(text) + protoBytes*min(functions, maxFunctions)
+	operators := 0
+	for _, operator := range "=({,.%" {
+		operators += strings.Count(text, string(operator))
+	}
+	return perByte*len(text) + perOperator*operators + protoBytes*min(functions, maxFunctions)
 }
 
-// dropSizeHints makes table constructors start with the smallest map, as NewTable does.
-func dropSizeHints(function *lua.FunctionProto) {
+// trim makes table constructors start with the smallest map, as NewTable does. It also shortens the names of called
+// functions, which every error copies once for each frame of its traceback.
+func trim(function *lua.FunctionProto) {
 	const opcodeShift, hintShift, hintMask = 26, 9, 0x1ff
 	for i, instruction := range function.Code {
 		if int(instruction>>opcodeShift) == lua.OP_NEWTABLE {
 			function.Code[i] = instruction&^(hintMask<<hintShift) | 1<<hintShift
 		}
 	}
+	for i, call := range function.DbgCalls {
+		function.DbgCalls[i].Name = call.Name[:min(len(call.Name), maxCallName)]
+	}
 	for _, inner := range function.FunctionPrototypes {
-		dropSizeHints(inner)
+		trim(inner)
 	}
 }
 

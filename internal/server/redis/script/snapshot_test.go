@@ -59,15 +59,16 @@ end
 return table.concat(lines, '\n')`
 
 // Every reachable value is assigned to, and passed to every reachable function, both directly and through __newindex.
+// Functions have no fields and share one metatable, so one of them stands for all as a value.
 func TestScriptsCannotModifyAnyReachableValue(t *testing.T) {
 	all, functions := reachable(t)
 	values := fmt.Sprintf("local n, values = %d, {%s}\n", len(all), strings.Join(all, ","))
 	script := values + "local function describe() " + describe + " end local before = describe() " +
 		"local functions = {" + strings.Join(functions, ",") + `,
 			function(t, k, v) t[k] = v end, function(t, k, v) t[k], t.y = v, v end, function(t) function t.f() end end}
-		for _, f in ipairs(functions) do
-			for i = 1, n do
-				local value = values[i]
+		for i = 1, n do
+			local value = values[i]
+			for _, f in ipairs((type(value) ~= 'function' or value == functions[1]) and functions or {}) do
 				for _, target in pairs{value, setmetatable({}, {__index = value, __newindex = value})} do
 					pcall(f, target, {}) pcall(f, target, 1, 1) pcall(f, target, 'rep', nil)
 				end
