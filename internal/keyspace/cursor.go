@@ -19,16 +19,17 @@ import (
 // A cursor encodes a position in 53 bits, because JavaScript and Lua clients keep it in a float64. The four characters
 // take 24 bits. A prefix of up to 32 bytes does not fit into the other 29, and cannot be recovered from the keys, which
 // may be gone by the next page. So these bits are the number of a bookmark: a small record that holds the prefix. All
-// scans of a tenant share the bookmarks, and each is written about once per cursorLife.
+// scans of a tenant share the bookmarks, and each is written about once per cursorLife. No record is needed if the
+// prefix is empty, or is that of the pattern, which the client sends with every page.
 const (
 	cursorBits = 53
 	cellChars  = 4 // of the hash in a position
 	cellBits   = 6 * cellChars
 
-	// noPrefix is the bookmark of the keys without a prefix, which needs no record. Zero is unused, since cursor zero
-	// ends a scan.
+	// The first numbers stand for the prefixes that need no record. Zero is unused, since cursor zero ends a scan.
 	noPrefix      = 1
-	firstBookmark = 2
+	patternPrefix = 2
+	firstBookmark = 3
 	bookmarks     = 1<<(cursorBits-cellBits) - firstBookmark
 
 	// bookmarkDatabase is an internal database that maps the numbers of bookmarks to their prefixes.
@@ -43,26 +44,28 @@ var hashChars = base64.RawURLEncoding.EncodedLen(hashBytes)
 // position returns the last position that is not after id. id excludes the database.
 func position(id string) string { return id[:max(len(id)-hashChars+cellChars, 0)] }
 
-// cursorAt returns the cursor for a position.
-func (m *Manager) cursorAt(ctx context.Context, position string) (uint64, error) {
+// cursorAt returns the cursor for a position. implied is the prefix of the scan's pattern, if it has one.
+func (m *Manager) cursorAt(ctx context.Context, position, implied string) (uint64, error) {
 	split := max(len(position)-cellChars, 0)
 	cell, err := base64.RawURLEncoding.DecodeString(position[split:])
 	if err != nil || len(cell) != cellBits/8 {
 		return 0, fmt.Errorf("the store has a value with the malformed ID %q", position)
 	}
-	number, err := m.bookmark(ctx, position[:split])
+	number, err := m.bookmark(ctx, position[:split], implied)
 	return number<<cellBits | uint64(cell[0])<<16 | uint64(cell[1])<<8 | uint64(cell[2]), err
 }
 
 // positionOf returns the position of a cursor. An unknown or expired cursor stands for the beginning: Redis accepts any
 // cursor, and allows a scan to repeat keys but not to miss any.
-func (m *Manager) positionOf(ctx context.Context, cursor uint64) (string, error) {
+func (m *Manager) positionOf(ctx context.Context, cursor uint64, implied string) (string, error) {
 	number := cursor >> cellBits
 	cell := base64.RawURLEncoding.EncodeToString([]byte{byte(cursor >> 16), byte(cursor >> 8), byte(cursor)})
 	switch {
 	case number == noPrefix:
 		return cell, nil
-	case number == 0 || cursor>>cursorBits != 0:
+	case number == patternPrefix && implied != "":
+		return implied + cell, nil
+	case number < firstBookmark || cursor>>cursorBits != 0:
 		return "", nil
 	}
 	name := strconv.AppendUint(nil, number, 10)
@@ -80,9 +83,12 @@ func (m *Manager) positionOf(ctx context.Context, cursor uint64) (string, error)
 
 // bookmark returns the number of a bookmark that holds prefix for at least cursorLife. The bookmarks are a hash table
 // with linear probing. A prefix may come to have several, so an expired one needs no marker.
-func (m *Manager) bookmark(ctx context.Context, prefix string) (uint64, error) {
-	if prefix == "" {
+func (m *Manager) bookmark(ctx context.Context, prefix, implied string) (uint64, error) {
+	switch prefix {
+	case "":
 		return noPrefix, nil
+	case implied:
+		return patternPrefix, nil
 	}
 	for slot := uint64(crc32.ChecksumIEEE([]byte(prefix))); ctx.Err() == nil; slot++ {
 		number := firstBookmark + slot%bookmarks

@@ -63,19 +63,42 @@ func errListing(ctx context.Context) error {
 // Scan visits a page of keys, and returns the cursor of the next page, or zero after the last. A cursor is less than
 // 2^53, and valid for at least an hour. A whole scan visits each key at most once, and every key that exists
 // throughout. If visit returns an error, Scan stops and returns it.
+//
+// If the store refuses to write a bookmark, the page goes on to the next position that needs none, or to the end.
 func (l Listing) Scan(q Query, visit func(name string, t proto.ValueType) error) (next uint64, err error) {
-	from, err := l.manager.positionOf(l.ctx, q.Cursor)
+	literal, _ := literalPrefix(q.Pattern)
+	implied := string(Prefix(literal))
+	from, err := l.manager.positionOf(l.ctx, q.Cursor, implied)
 	if err != nil {
 		return 0, err
 	}
+	pause, err := l.page(q, from, func(string) bool { return true }, visit)
+	if pause == "" {
+		return 0, err
+	}
+	next, err = l.manager.cursorAt(l.ctx, pause, implied)
+	if err == nil || errors.Is(err, store.ErrOverloaded) { // a longer page would add to the load
+		return next, err
+	}
+	if pause, err = l.page(q, pause, func(at string) bool { return len(at) == cellChars }, visit); pause == "" {
+		return 0, err
+	}
+	return l.manager.cursorAt(l.ctx, pause, implied)
+}
+
+// page visits about q.Count keys from a position on, and more until mayPause accepts a position. It returns that
+// position, or "" at the end and after an error.
+func (l Listing) page(
+	q Query, from string, mayPause func(position string) bool, visit func(string, proto.ValueType) error,
+) (pause string, err error) {
 	var (
 		keys, records int
-		last, pause   string
+		last          string
 	)
 	err = l.walk(l.prefixFor(q.Pattern), from, q.Count+1, func(id string, v *Value) error {
 		// The next page starts at a position, which must be after all IDs of this one.
-		if (keys >= q.Count || records/recordsPerKey >= q.Count) && position(id) > last {
-			pause = position(id)
+		if at := position(id); (keys >= q.Count || records/recordsPerKey >= q.Count) && at > last && mayPause(at) {
+			pause = at
 			return errEnough
 		}
 		if records, last = records+1, id; v == nil {
@@ -85,9 +108,9 @@ func (l Listing) Scan(q Query, visit func(name string, t proto.ValueType) error)
 		return visit(v.Name, v.Type)
 	})
 	if !errors.Is(err, errEnough) {
-		return 0, err
+		return "", err
 	}
-	return l.manager.cursorAt(l.ctx, pause)
+	return pause, nil
 }
 
 // prefixFor returns what the IDs of all keys that match pattern start with.

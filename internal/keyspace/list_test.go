@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -10,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/store"
 )
 
 // page returns one page of a scan of database 0.
@@ -131,7 +134,7 @@ func TestScanRestartsAtUnknownCursor(t *testing.T) {
 		n.fill("a:%d", 5, text("v"))
 		_, expired := n.page(0, Query{Count: 2})
 		time.Sleep(2 * cursorLife)
-		for _, cursor := range []uint64{expired, 7, 1 << 40, 1 << 53, 1<<64 - 1} {
+		for _, cursor := range []uint64{expired, 7, patternPrefix<<cellBits | 1<<23, 1 << 40, 1 << 53, 1<<64 - 1} {
 			if names, next := n.page(1, Query{Cursor: cursor, Count: 10}); len(names) != 5 || next != 0 {
 				t.Errorf("page at %d = %q, %d; want all 5 keys", cursor, names, next)
 			}
@@ -148,6 +151,48 @@ func TestScanWritesOneBookmarkPerPrefix(t *testing.T) {
 		n.scan(1, Query{Count: 3}, nil)
 		if writes := n.store.Calls(writeMethods) - before; writes != 1 {
 			t.Errorf("two scans wrote %d records, want 1", writes)
+		}
+	})
+}
+
+func TestScanForPrefixNeedsNoBookmark(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.fill("a:%d", 20, text("v"))
+		n.fill("c:%d", 20, text("v"))
+		want, before := n.fill("b:%d", 50, text("v")), n.store.Calls(writeMethods)
+		got := n.scan(0, Query{Count: 2, Pattern: []byte("b:*")}, func([]string) { time.Sleep(3 * cursorLife) })
+		if writes := n.store.Calls(writeMethods) - before; writes != 0 || !slices.Equal(got, want) {
+			t.Errorf("scan = %q with %d writes, want %q with none", got, writes, want)
+		}
+	})
+}
+
+func TestScanCompletesIfTheStoreRefusesWrites(t *testing.T) {
+	for seed, refusal := range []error{store.ErrNoSpace, store.ErrUnavailable, store.ErrNoStandby} {
+		onVirtualTime(t, func(t *testing.T, n *nodes) {
+			r, want := rand.New(rand.NewPCG(uint64(seed), 0)), n.fill("~~:%d", 10, text("v"))
+			for range 120 {
+				want = append(want, randomName(r))
+				n.set(0, want[len(want)-1], text("v"))
+			}
+			slices.Sort(want)
+			n.store.Inject(writeMethods, fake.Fail(refusal))
+			pages := 1
+			got := n.scan(0, Query{Count: 2}, func([]string) { pages++ })
+			if want = slices.Compact(want); !slices.Equal(got, want) || pages < 3 {
+				t.Errorf("%v: scan = %q in %d pages, want %q in several", refusal, got, pages, want)
+			}
+		})
+	}
+}
+
+func TestScanDoesNotLengthenPagesUnderOverload(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.fill("a:%d", 20, text("v"))
+		n.store.Inject(writeMethods, fake.Fail(fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)))
+		ignore := func(string, proto.ValueType) error { return nil }
+		if _, err := n.all[0].List(t.Context(), 0).Scan(Query{Count: 2}, ignore); !errors.Is(err, store.ErrOverloaded) {
+			t.Errorf("Scan() = %v, want %v", err, store.ErrOverloaded)
 		}
 	})
 }

@@ -27,11 +27,22 @@ func (c *call) failListing(err error) {
 	c.fail(err)
 }
 
-// cursor parses the cursor of SCAN or HSCAN.
+// cursor parses the cursor of a scan as Redis does, with C's strtoul: it may have a sign, or be empty. Predis sends an
+// empty one for PHP's null, with which scan loops often start.
 func (c *call) cursor(text []byte) uint64 {
+	if len(text) == 0 {
+		return 0
+	}
+	sign := text[0]
+	if sign == '+' || sign == '-' {
+		text = text[1:]
+	}
 	position, err := strconv.ParseUint(string(text), 10, 64)
 	if err != nil {
 		c.failf("ERR invalid cursor")
+	}
+	if sign == '-' {
+		return -position
 	}
 	return position
 }
@@ -40,7 +51,7 @@ func (c *call) cursor(text []byte) uint64 {
 type scanOptions struct {
 	count    int64
 	match    []byte // nil matches all
-	typeName string // empty matches all
+	typeName []byte // nil matches all
 }
 
 // scanOptions parses the options that follow the cursor. Only SCAN accepts TYPE.
@@ -57,7 +68,7 @@ func (c *call) scanOptions(args [][]byte) scanOptions {
 		case is(option[0], "match"):
 			o.match = option[1]
 		case is(option[0], "type") && c.name == "scan":
-			o.typeName = string(lower(option[1]))
+			o.typeName = append([]byte{}, lower(option[1])...)
 		default:
 			c.fail(errSyntax)
 		}
@@ -80,7 +91,7 @@ func (c *call) page(cursor uint64, o scanOptions) (found []string, next uint64) 
 	const nameBytes = 16 // in found
 	held, query := 0, keyspace.Query{Cursor: cursor, Count: int(min(o.count, math.MaxInt32)), Pattern: o.match}
 	next, err := c.listing().Scan(query, func(name string, t proto.ValueType) error {
-		if c.matches(o.match, []byte(name)) && (o.typeName == "" || o.typeName == typeNames[t]) {
+		if c.matches(o.match, []byte(name)) && (o.typeName == nil || string(o.typeName) == typeNames[t]) {
 			found, held = append(found, name), held+nameBytes+len(name)
 			c.fail(c.out.hold(held))
 		}

@@ -64,3 +64,22 @@ func TestListingIsCountedAsUnsupportedIfTheStoreCannotList(t *testing.T) {
 		t.Errorf("Counts() = %v, want %v", got, want)
 	}
 }
+
+func TestScanParsesArgumentsAsRedisDoes(t *testing.T) {
+	st := fake.NewStore(memory.New(memory.Options{}))
+	t.Cleanup(func() { st.Close() })
+	server := newGrowthServer(t, st)
+	converse(server, encode("sadd s m"))
+	const all, invalid = "*2 $1 0 *1 $1 s", "-ERR invalid cursor"
+	for command, want := range map[string]string{
+		"scan,": all, "scan,+0": all, "scan,-0": all, "scan,-1": all, "sscan,s,": "*2 $1 0 *1 $1 m",
+		"scan,+": invalid, "scan,+-1": invalid, "scan, 0": invalid, "scan,18446744073709551616": invalid,
+		"scan,0,type,SET": all, "scan,0,type,": "*2 $1 0 *0",
+	} {
+		var in reply
+		in.texts(strings.Split(command, ","))
+		if got := strings.Join(strings.Fields(converse(server, in.buf)), " "); got != want {
+			t.Errorf("%q = %q, want %q", command, got, want)
+		}
+	}
+}

@@ -58,8 +58,8 @@ var onPurpose = []struct {
 		is: func(command []string, redis, klatch reply) bool {
 			return command[0] == "hello" && len(redis.parts) == len(klatch.parts) && len(redis.parts) > 0
 		}},
-	{reason: "klatch refuses empty and negative cursors", is: func(command []string, _, klatch reply) bool {
-		return slices.Contains([]string{"scan", "hscan"}, command[0]) && klatch.text == "ERR invalid cursor"
+	{reason: "a made-up cursor has no defined position", is: func(command []string, redis, klatch reply) bool {
+		return command[0] == "scan" && len(command) > 1 && command[1] == "-1" && redis.kind == '*' && klatch.kind == '*'
 	}},
 	{reason: "the interpreter for Lua has other words for its errors", is: func(_ []string, redis, klatch reply) bool {
 		both := func(begin string) bool {
