@@ -45,7 +45,7 @@ func (c *call) setTracking(mode []byte, args [][]byte) {
 	case next.broadcast && (next.optIn || next.optOut):
 		c.failf("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	case next.optIn && next.optOut:
-		c.failf("ERR You can't use both OPTIN and OPTOUT")
+		c.failf("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	case next.optIn && t.optOut || next.optOut && t.optIn:
 		c.failf("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, " +
 			"and then re-enabling it with a different mode.")
