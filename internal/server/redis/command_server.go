@@ -35,7 +35,7 @@ func config(c *call) {
 		c.out.dictionary(found...)
 	case "set":
 		if len(args)%2 != 0 {
-			c.fail(c.errSubcommand())
+			c.fail(errSyntax)
 		}
 		var events []byte
 		for name, value := range fields(args).all {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
 	"klatch/store"
 )
 
@@ -144,6 +145,24 @@ func TestTrackingOptions(t *testing.T) {
 		c.expect("", invalidation("p:1"))
 		other.expect("del p:1", ":1")
 		c.expect("", invalidation("p:1"))
+	})
+}
+
+func TestTrackingAndEventsCoverPagedCollections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startNodes(t, 0)
+		c, writer := connect(t, nodes[0].listener).hello3(), connect(t, nodes[1].listener)
+		writer.expect("config set notify-keyspace-events Egx; hset h f 0 "+growth.Repeat("field# 012345678", " ", 1999),
+			"+OK | :2000")
+		c.expect("client tracking on; hexists h f", "+OK | :1")
+		writer.expect("hset h f 1", ":0")
+		c.expect("", invalidation("h"))
+
+		subscriber := connect(t, nodes[0].listener)
+		subscriber.expect("psubscribe *", frame("*", "psubscribe * :1"))
+		writer.expect("pexpire h 100", ":1")
+		time.Sleep(time.Second)
+		subscriber.expectEvents("expired h")
 	})
 }
 
