@@ -198,7 +198,7 @@ func (m *Manager) missedChanges() {
 	m.trackers.mu.Lock()
 	defer m.trackers.mu.Unlock()
 	for t := range m.trackers.all {
-		t.reportAll()
+		t.reportTracked()
 	}
 }
 
@@ -229,6 +229,21 @@ func (k *TrackedKey) report(author *Tracker) {
 			t.forget(k)
 		}
 	}
+}
+
+// reportTracked is like reportAll, but names the keys if it knows them all. Clients expect an invalidation without
+// names only after a flush: rueidisaside gives up its locks on one, and can deadlock. The caller holds the lock.
+func (t *Tracker) reportTracked() {
+	if t.prefixes != nil || len(t.keys) == 0 {
+		t.reportAll()
+		return
+	}
+	names := make([]string, 0, len(t.keys))
+	for k := range t.keys {
+		names = append(names, k.name)
+	}
+	t.invalidate(names)
+	t.forgetAll()
 }
 
 // reportAll invalidates the client's whole cache. The caller holds the lock.
