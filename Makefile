@@ -163,6 +163,13 @@ redis-diff: build ## send random commands and Lua programs to klatch and to Redi
 	$(call need,redis-server)
 	$(E2E) -timeout 120m -run '^Test(Replies|Scripts)MatchRedis$$' -v ./e2e/redis -args -programs $(or $(PROGRAMS),20000) -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
 
+.PHONY: redis-compat
+redis-compat: build ## run Laravel, Symfony, socket.io and others against Redis, and against three nodes with one killed (ARGS=-test.short)
+	$(call need,haproxy redis-server php node /usr/share/php/Illuminate/Cache bin/redis-apps/node_modules/socket.io)
+	cp test/redis/apps/scenarios/*.{mjs,php,py,rb} bin/redis-apps
+	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps/scenarios
+	$(GO) test -C test -tags e2e,apps -count=1 -timeout 15m -run '^TestApplications$$' -v ./e2e/redis -args $(ARGS)
+
 # The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
 .PHONY: lifecycle
 lifecycle: build ## run random operator actions against aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)

@@ -13,11 +13,12 @@ packages=(
 	e2fsprogs mount util-linux                                            # make lifecycle
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
+	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites
 	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )
-[ -z "$all" ] || packages+=(debootstrap)
+[ -z "$all" ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {

@@ -6,6 +6,7 @@ package redis
 import (
 	"bytes"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -47,7 +48,7 @@ func klatch(t *testing.T) string {
 }
 
 // startServer runs a program until the test ends, and waits for it to listen on address.
-func startServer(t *testing.T, address string, command ...string) {
+func startServer(t *testing.T, address string, command ...string) *os.Process {
 	t.Helper()
 	process, log := exec.Command(command[0], command[1:]...), &bytes.Buffer{}
 	process.Dir, process.Stdout, process.Stderr = t.TempDir(), log, log
@@ -63,7 +64,7 @@ func startServer(t *testing.T, address string, command ...string) {
 	for end := time.Now().Add(maxStart); ; time.Sleep(20 * time.Millisecond) {
 		if c, err := net.Dial("tcp", address); err == nil {
 			c.Close()
-			return
+			return process.Process
 		}
 		select {
 		case err := <-ended:
