@@ -180,7 +180,9 @@ func (c *connection) process() error {
 		begin := len(c.arguments)
 		args, err := c.reader.next(c.arguments)
 		if err != nil {
-			c.run()
+			if c.runPipeline(err == errIncomplete) {
+				return nil // the wait may have read more commands
+			}
 			if err != errIncomplete {
 				c.out.failure(errorReply("ERR " + err.Error()))
 			}
@@ -279,17 +281,23 @@ func (c *connection) refuse(err error) {
 }
 
 // run executes the queued pipeline.
-func (c *connection) run() {
+func (c *connection) run() { c.runPipeline(false) }
+
+// runPipeline is like run, and reports whether it has waited for a lock. That reads from the connection, so it happens
+// only if last is set, which means that no parsed command follows.
+func (c *connection) runPipeline(last bool) (waited bool) {
 	if len(c.pipeline) == 0 {
-		return
+		return false
 	}
 	began, rest := time.Now(), c.pipeline
 	defer c.server.slowlog.add(began, c, rest[0])
 	c.pipeline = c.pipeline[:0]
-	alone, begin := len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
+	alone, begin := last && len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
 	if refused := c.write(began, rest); refused != nil && alone {
 		c.awaitLock(rest[0], refused, begin)
+		return true
 	}
+	return false
 }
 
 // write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock

@@ -36,6 +36,26 @@ func TestRefusedSetWaitsOnlyForLocks(t *testing.T) {
 	})
 }
 
+// Node.js clients share one connection, so a command can arrive while the reply to a lock attempt is delayed.
+func TestLockWaitServesCommandsThatFollow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("set lock first nx px 5000", "+OK")
+		for _, each := range []struct{ before, during, want string }{
+			{"", "echo one", "$-1 | $3 | one"},
+			{"echo one\r\n", "echo " + strings.Repeat("x", 40), "$-1 | $3 | one | $40 | " + strings.Repeat("x", 40)},
+		} {
+			for _, input := range []string{"set lock second nx px 5000\r\n" + each.before, each.during + "\r\n"} {
+				if _, err := c.net.Write([]byte(input)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(lockRetryWindow / 3)
+			}
+			c.expect("", each.want)
+		}
+	})
+}
+
 // session_destroy unlocks, and then deletes. Wherever the delete falls in the next request, the user stays logged out.
 func TestPHPLogoutIsNotUndone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
