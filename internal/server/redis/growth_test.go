@@ -24,7 +24,7 @@ import (
 )
 
 // samples has a valid invocation of every command and subcommand, from which TestCommandGrowth derives its cases.
-// A group in brackets can repeat, with # standing for its number. The keys str, hash, num, key:# and fixtures exist.
+// A group in brackets can repeat, with # standing for its number. The keys str, num, key:# and fixtures exist.
 // Commands before a semicolon are needed to make the last one valid.
 var samples = []string{
 	"get str", "strlen str", "getrange str 0 1", "substr str 0 1", "mget [key:#]", "lcs str num [len]",
@@ -45,14 +45,14 @@ var samples = []string{
 	"hsetnx hash f v", "hdel hash [f#]", "hincrby hash f 1", "hincrbyfloat hash f 1",
 
 	"scard tags", "sismember tags m", "smismember tags [m#]", "smembers tags", "srandmember tags 2",
-	"sscan tags 0 [match m*]", "sadd tags n", "srem tags [m#]", "spop tags 1", "smove tags new m000001",
+	"sscan tags 0 [match m*]", "sadd tags [n#]", "srem tags [m#]", "spop tags 1", "smove tags new m000001",
 	"sunion tags [new:#]", "sinter tags [new:#]", "sdiff tags [new:#]", "sintercard 2 tags tags [limit 1]",
-	"sunionstore new tags [new:#]", "sinterstore new tags [new:#]", "sdiffstore new tags [new:#]",
+	"sunionstore new tags [new:#]", "sinterstore new tags tags", "sdiffstore new tags [new:#]",
 
 	"zcard zset", "zscore zset m000001", "zmscore zset [m#]", "zrank zset m000001", "zrevrank zset m000001",
 	"zcount zset 0 inf", "zlexcount zset - (n", "zrange zset 0 1 [withscores]", "zrevrange zset 0 1",
 	"zrangebyscore zset 0 inf [limit 1 2]", "zrevrangebyscore zset inf 0 limit 1 2", "zrangebylex zset - + limit 1 2",
-	"zrevrangebylex zset + - limit 1 2", "zrandmember zset 2", "zscan zset 0 [match m*]", "zadd zset 1 n",
+	"zrevrangebylex zset + - limit 1 2", "zrandmember zset 2", "zscan zset 0 [match m*]", "zadd zset [1 n#]",
 	"zincrby zset 1 m000001", "zrem zset [m#]", "zremrangebyrank zset 0 0", "zremrangebyscore zset 0 0",
 	"zremrangebylex zset - (m000001", "zpopmin zset", "zpopmax zset 1", "zmpop 2 new zset min",
 	"zrangestore new zset 0 1", "zunion 2 zset tags [weights 1 2]", "zinter 2 zset tags", "zdiff 2 zset tags",
@@ -90,7 +90,10 @@ var (
 	linearInKeys = strings.Fields("keys dbsize flushdb flushall")
 	// A string is one record, so a command that changes any part of it rewrites all of it.
 	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
-		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals")
+		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals " +
+		// These commands read or search a whole collection.
+		"smembers sunion sdiff sunionstore sinterstore sdiffstore zunion zinter zdiff " +
+		"zunionstore zinterstore zdiffstore lpos lrem sort sort_ro")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
 )
@@ -118,7 +121,9 @@ func (s sample) name() string {
 }
 
 // fixtures maps the keys of collections to the commands that fill them.
-var fixtures = map[string]sample{"tags": "sadd tags [m#]", "zset": "zadd zset [# m#]", "list": "rpush list [m#]"}
+var fixtures = map[string]sample{
+	"hash": "hset hash [f# v]", "tags": "sadd tags [m#]", "zset": "zadd zset [# m#]", "list": "rpush list [m#]",
+}
 
 // data is the size of the stored data.
 type data struct{ keys, value int }
@@ -132,11 +137,8 @@ func (s sample) prepare(t *testing.T, st *fake.Store, d data, commands string) f
 	}
 	for key, fill := range fixtures {
 		if slices.Contains(strings.Fields(string(s)), key) {
-			setup += "; " + fill.expand(2)
+			setup += "; " + fill.expand(d.value+1)
 		}
-	}
-	if slices.Contains(strings.Fields(string(s)), "hash") {
-		setup += "; hset hash " + growth.Repeat("f# v", " ", d.value+1)
 	}
 	if got := converse(server, encode(setup)); strings.Contains(got, "-") {
 		t.Fatalf("setup = %.200q, want no error", got)
@@ -184,10 +186,8 @@ func TestCommandGrowth(t *testing.T) {
 			})
 		}
 		check("stored keys", 30, s.declared(linearInKeys), func(n int) (data, string) { return data{n, 1}, once })
-		if words := strings.Fields(text); slices.Contains(words, "str") || slices.Contains(words, "hash") {
-			check("stored value", 500, s.declared(linearInValue), func(n int) (data, string) {
-				return data{1, n}, once
-			})
+		if n := s.valueSize(); n > 0 {
+			check("stored value", n, s.declared(linearInValue), func(n int) (data, string) { return data{1, n}, once })
 		}
 		if group.MatchString(text) { // the data grows too, which exposes a cost of arguments × data
 			check("arguments", 300, growth.Linear, func(n int) (data, string) {
@@ -205,6 +205,19 @@ func TestCommandGrowth(t *testing.T) {
 			})
 		}
 	}
+}
+
+// valueSize returns the smaller size at which to measure the value that s uses, or zero if it uses none. Collections of
+// that size already have several pages.
+func (s sample) valueSize() int {
+	for word := range strings.FieldsSeq(string(s)) {
+		if word == "str" || word == "hash" {
+			return 500
+		} else if fixtures[word] != "" {
+			return 200 // these have many commands, and filling them takes most of the time
+		}
+	}
+	return 0
 }
 
 // declared returns the command's complexity in one dimension of the stored data.
