@@ -5,8 +5,8 @@ package redisimport
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/gomodule/redigo/redis"
 
@@ -18,6 +18,9 @@ const (
 	maxKeys = 50
 	// maxBytes is the amount of buffered value data that triggers a write.
 	maxBytes = 4 << 20
+	// maxParts limits the arguments of one command, since a node closes a connection that sends over a million. It is
+	// even, so that pairs stay together.
+	maxParts = 4096
 	// scanKeys is the COUNT argument of SCAN.
 	scanKeys = 1000
 )
@@ -160,6 +163,10 @@ func (c *copier) request(names []string) (entries []entry, err error) {
 	return entries, c.from.Flush()
 }
 
+// tooLarge matches the node's errors for a value or a transaction that exceeds a limit. A collection of short members
+// takes several times their size.
+var tooLarge = regexp.MustCompile("maximum allowed size|too large")
+
 // write writes a batch in one transaction. Unless replacing, it uses WATCH so as not to overwrite a concurrently
 // created key.
 func (c *copier) write(group []entry) error {
@@ -179,7 +186,7 @@ func (c *copier) write(group []entry) error {
 			continue
 		}
 		c.result.Kept += len(group) - len(missing)
-		if err != nil && strings.Contains(err.Error(), "maximum allowed size") {
+		if err != nil && tooLarge.MatchString(err.Error()) {
 			return c.writeEach(missing)
 		}
 		for _, reply := range replies {
@@ -232,7 +239,9 @@ func (c *copier) send(entries []entry) (any, error) {
 		switch {
 		case e.kind != "string":
 			send("DEL", e.name)
-			send(types[e.kind].write, redis.Args{e.name}.AddFlat(e.parts)...)
+			for parts := range slices.Chunk(e.parts, maxParts) {
+				send(types[e.kind].write, redis.Args{e.name}.AddFlat(parts)...)
+			}
 			if e.ttl >= 0 {
 				send("PEXPIRE", e.name, e.ttl)
 			}
