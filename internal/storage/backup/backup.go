@@ -27,7 +27,8 @@ import (
 var ErrMalformed = errors.New("the file is not a valid backup")
 
 // format is the file format version. Increment it for any change that older releases cannot read.
-const format = 1
+// A release that reads only format 1 would change the versions of the pages of large collections.
+const format = 2
 
 // header is the first line.
 type header struct {

@@ -129,7 +129,7 @@ func TestRestoreMalformedBackupChangesNothing(t *testing.T) {
 		"no end":      whole[:bytes.LastIndexByte(whole[:len(whole)-1], '\n')+1],
 		"one changed": bytes.Replace(whole, []byte("default/d/7"), []byte("default/d/8"), 1),
 		"two backups": bytes.Repeat(whole, 2),
-		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":1`), []byte(`"klatchBackup":2`), 1),
+		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":2`), []byte(`"klatchBackup":3`), 1),
 	} {
 		to := memory.New(memory.Options{})
 		if _, err := restore(t.Context(), to, file); err == nil {

@@ -87,7 +87,7 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	if err != nil {
 		return err
 	}
-	versions := newVersions(r.Keys)
+	versions := newVersions(r.Keys, content.values)
 	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
@@ -42,6 +43,7 @@ type contents struct {
 	keys    map[proto.Key]bool
 	bytes   int64 // total size of keys and values
 	largest int   // size of the largest record
+	values  keyspace.Restore
 }
 
 // growth is the most that a new version and encryption can add to a record, in bytes.
@@ -54,7 +56,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	var plain int     // unencrypted records that the keys do not allow
 	var invalid error // reported only if the checksum matches
 	summary, err := read(in, func(one record) error {
-		_, err := r.Keys.Decrypt(one.key, one.value)
+		value, err := r.Keys.Decrypt(one.key, one.value)
 		switch {
 		case one.key.Kind == proto.KindNode:
 			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.key)
@@ -72,6 +74,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		}
 		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
 		content.keys[one.key] = true
+		content.values.Observe(one.key, value)
 		content.bytes, content.largest = content.bytes+int64(size), max(content.largest, size)
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/storage/encryption"
 	"klatch/proto"
 )
@@ -14,6 +15,7 @@ import (
 // last call to observe.
 type versions struct {
 	keys   encryption.Keys
+	values keyspace.Restore
 	clock  *proto.Clock
 	writer uint64
 	// replaced holds the version, epoch or term of each replaced record. The clock alone is not enough, because a
@@ -23,8 +25,8 @@ type versions struct {
 	tenants func() proto.Version
 }
 
-func newVersions(keys encryption.Keys) *versions {
-	v := &versions{keys: keys, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
+func newVersions(keys encryption.Keys, values keyspace.Restore) *versions {
+	v := &versions{keys: keys, values: values, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
 	v.replaced = map[proto.Key]uint64{}
 	v.tenants = sync.OnceValue(func() proto.Version { return v.next(proto.TenantLogKey(idKey.Tenant), 0) })
 	return v
@@ -95,6 +97,9 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 		r.Stamp(v.next(key, r.Version), v.writer)
 		return r.Encode()
 	case *proto.Value:
+		if v.values.KeepsVersion(key, r) {
+			return value
+		}
 		r.Stamp(v.next(key, r.Version), v.writer)
 		r.Changes, r.ChangesAfter = nil, r.Version
 		return r.Encode()
