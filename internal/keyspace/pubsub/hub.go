@@ -63,8 +63,11 @@ type Hub struct {
 
 // tenant holds the subscriptions in one storage space. It has its own lock, because matching patterns can be slow.
 type tenant struct {
-	mu          sync.RWMutex // guards subscribers
-	subscribers [Kinds]map[string]map[Subscriber]bool
+	messages, queries backlog // from peers
+
+	mu           sync.RWMutex // guards the fields below
+	subscribers  [Kinds]map[string]map[Subscriber]bool
+	patternBytes int // the combined length of the patterns
 }
 
 func (h *Hub) peers() Peers {
@@ -100,6 +103,9 @@ func (h *Hub) Subscribe(space string, kind Kind, name string, s Subscriber) {
 	}
 	if t.subscribers[kind][name] == nil {
 		t.subscribers[kind][name] = map[Subscriber]bool{}
+		if kind == Pattern {
+			t.patternBytes += len(name)
+		}
 	}
 	t.subscribers[kind][name][s] = true
 }
@@ -118,6 +124,9 @@ func (h *Hub) Unsubscribe(space string, kind Kind, name string, s Subscriber) {
 	defer t.mu.Unlock()
 	if delete(t.subscribers[kind][name], s); len(t.subscribers[kind][name]) == 0 {
 		delete(t.subscribers[kind], name)
+		if kind == Pattern {
+			t.patternBytes -= len(name)
+		}
 	}
 	if len(t.subscribers[kind]) == 0 {
 		t.subscribers[kind] = nil // a map never shrinks
@@ -145,6 +154,11 @@ func (t *tenant) match(m Message, visit func(Subscriber, Message)) (count int) {
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	return t.matchLocked(m, visit)
+}
+
+// matchLocked is like match. The caller holds the lock.
+func (t *tenant) matchLocked(m Message, visit func(Subscriber, Message)) (count int) {
 	all := func(subscribers map[Subscriber]bool) {
 		for s := range subscribers {
 			visit(s, m)
@@ -172,11 +186,15 @@ func (h *Hub) Receive(from proto.Sender, payload []byte, _ time.Time) {
 	switch op, kind, fields := decode(payload); {
 	case op == opMessage && len(fields) == 3:
 		if t := h.tenant(string(fields[0])); t != nil {
-			m := Message{Kind: kind, Channel: string(fields[1]), Payload: bytes.Clone(fields[2])}
-			t.match(m, Subscriber.Deliver)
+			t.receive(Message{Kind: kind, Channel: string(fields[1]), Payload: bytes.Clone(fields[2])})
 		}
 	case (op == opCount || op == opList) && len(fields) >= 2:
-		h.serve(from, op, kind, fields)
+		if t := h.tenant(string(fields[1])); t != nil {
+			_, _, kept := decode(bytes.Clone(payload))
+			t.queries.add(len(payload), func() { h.serve(t, from, op, kind, kept) })
+		} else {
+			h.serve(nil, from, op, kind, fields)
+		}
 	case (op == opReply || op == opOverflow) && len(fields) >= 1:
 		h.collect(op, fields)
 	}

@@ -105,10 +105,10 @@ func (t *tenant) count(op op, kind Kind, args [][]byte) map[string]int {
 	return counts
 }
 
-// serve replies to a peer's query.
-func (h *Hub) serve(from proto.Sender, op op, kind Kind, fields [][]byte) {
+// serve replies to a peer's query about t, which may be nil.
+func (h *Hub) serve(t *tenant, from proto.Sender, op op, kind Kind, fields [][]byte) {
 	found := [][]byte{fields[0]}
-	for name, n := range h.tenant(string(fields[1])).count(op, kind, fields[2:]) {
+	for name, n := range t.count(op, kind, fields[2:]) {
 		found = append(found, []byte(name), binary.AppendUvarint(nil, uint64(n)))
 	}
 	reply := encode(opReply, kind, found...)

@@ -1,0 +1,42 @@
+package pubsub
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+)
+
+type subscriberFunc func(Message)
+
+func (f *subscriberFunc) Deliver(m Message) { (*f)(m) }
+
+func TestReceiveDoesNotWaitForCostlyPatterns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h Hub
+		var got []byte
+		slow := subscriberFunc(func(m Message) { // the sleep stands for slow matching
+			time.Sleep(time.Second)
+			got = append(got, m.Payload[0])
+		})
+		h.Subscribe("t", Pattern, strings.Repeat("*", 2000), &slow)
+		began := time.Now()
+		for i := range byte(10) {
+			channel, payload := []byte("cheap"), make([]byte, maxBacklogBytes/8)
+			if payload[0] = i; i == 0 {
+				channel = make([]byte, 2000)
+			}
+			h.Receive(proto.Sender{}, encode(opMessage, Channel, []byte("t"), channel, payload), began)
+		}
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("Receive waited for %v", waited)
+		}
+		time.Sleep(time.Minute)
+		if want := []byte{0, 1, 2, 3, 4, 5, 6}; !h.tenant("t").messages.idle() || !slices.Equal(got, want) {
+			t.Errorf("delivered %v, want those that fit in order: %v", got, want)
+		}
+	})
+}
