@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"klatch/internal/record"
@@ -186,8 +187,21 @@ func hasExpired(e *cacheEntry, now time.Time, flushed proto.Version) bool {
 // timer. If it has failed or has too many, a read of the key or the next [Manager.Reclaim] takes over.
 type expiries struct {
 	deadlines clock.Deadlines[proto.Key]
-	writers   chan struct{} // a semaphore
+
+	mu      sync.Mutex // guards the fields below
+	queue   []dueKey
+	pending map[proto.Key]bool // the keys in queue
+	writers int
 }
+
+// dueKey is a key whose deadline has passed, with its tenant's manager.
+type dueKey struct {
+	manager *Manager
+	key     proto.Key
+}
+
+// maxPendingExpiries limits the keys that wait for a writer.
+const maxPendingExpiries = 1 << 16
 
 // expireTimeout bounds the replacement of one expired value.
 const expireTimeout = 10 * time.Second
@@ -200,17 +214,37 @@ func (m *Manager) noteExpired(id string, e *cacheEntry, now time.Time, h header)
 }
 
 func (m *Manager) expireAt(key proto.Key, at time.Time) {
-	m.expiries.deadlines.Set(key, m.records.Now(), at, func(key proto.Key) {
-		select {
-		case m.expiries.writers <- struct{}{}:
-		case <-m.life.Done():
-			return
-		}
-		m.tasks.Go(func() {
-			defer func() { <-m.expiries.writers }()
-			m.expire(key)
-		})
-	})
+	m.expiries.deadlines.Set(key, m.records.Now(), at, m.queueExpiry)
+}
+
+// queueExpiry hands a key to a writer, unless it is waiting already or too many are.
+func (m *Manager) queueExpiry(key proto.Key) {
+	e := m.expiries
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.pending[key] || len(e.queue) >= maxPendingExpiries {
+		return
+	}
+	e.pending[key], e.queue = true, append(e.queue, dueKey{m, key})
+	if e.writers < reclaimWriters && m.tasks.Go(e.write) {
+		e.writers++
+	}
+}
+
+// write replaces the queued values until there are none.
+func (e *expiries) write() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for len(e.queue) > 0 && e.queue[0].manager.life.Err() == nil {
+		next := e.queue[0]
+		e.queue = e.queue[1:]
+		delete(e.pending, next.key)
+		e.mu.Unlock()
+		next.manager.expire(next.key)
+		e.mu.Lock()
+	}
+	e.queue, e.pending = nil, map[proto.Key]bool{} // a map never shrinks
+	e.writers--
 }
 
 // expire replaces a value if it has expired, and otherwise waits for its deadline again.

@@ -76,7 +76,7 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
 		trackers: newTrackers(int64(opts.Records.MaxBytes)),
-		expiries: &expiries{writers: make(chan struct{}, reclaimWriters)},
+		expiries: &expiries{pending: map[proto.Key]bool{}},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		listings: make(chan struct{}, maxListings),
 		sweeps:   &sweeps{next: map[sweepKey]store.Store{}},
