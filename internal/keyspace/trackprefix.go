@@ -24,13 +24,28 @@ const (
 	resolveTimeout = 2 * time.Second
 )
 
+// MaxTenantPrefixes limits the prefixes of all of a tenant's trackers. Each of its writes is compared with them, under
+// a lock that the tenants share.
+const MaxTenantPrefixes = 8192
+
 // TrackPrefixes reports every change of a key that has one of the prefixes, and no others. It must precede the first
-// call of Track. The tracker retains prefixes, none of which may begin with another.
-func (t *Tracker) TrackPrefixes(prefixes []string) {
+// call of Track. The tracker retains prefixes, none of which may begin with another. It returns false,
+// and changes nothing, if the tenant would exceed MaxTenantPrefixes.
+func (t *Tracker) TrackPrefixes(prefixes []string) bool {
 	s := t.manager.trackers
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	total := len(prefixes)
+	for other := range s.broadcasts {
+		if other != t && other.manager.opts.Tenant == t.manager.opts.Tenant {
+			total += len(other.prefixes)
+		}
+	}
+	if total > MaxTenantPrefixes {
+		return false
+	}
 	t.prefixes, s.broadcasts[t] = prefixes, true
+	return true
 }
 
 func (t *Tracker) covers(name string) bool {

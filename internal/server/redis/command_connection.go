@@ -76,6 +76,16 @@ func hello(c *call) {
 		"mode", "standalone", "role", "master", "modules", []any{})
 }
 
+// logsIn reports whether r is AUTH, or HELLO with that option.
+func (r request) logsIn() bool {
+	for i := 1; r.name == "hello" && i < len(r.args); i += 2 { // the other option, SETNAME, has one argument
+		if is(r.args[i], "auth") {
+			return true
+		}
+	}
+	return r.name == "auth"
+}
+
 func auth(c *call) {
 	switch len(c.args) {
 	case 1:

@@ -236,7 +236,7 @@ func (c *connection) admit(name []byte, r request) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	if c.multi != nil && (r.name == "monitor" || r.name == "auth") { // other clients may be waiting on the transaction
+	if c.multi != nil && (r.name == "monitor" || r.logsIn()) { // other clients may be waiting on the transaction
 		return errorReply("ERR Command not allowed inside a transaction")
 	}
 	if err := c.admitSubscriber(r); err != nil {
@@ -399,6 +399,7 @@ func (c *connection) deleteInParts(r request) {
 		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 			made := c.newCall(u, r)
 			deleted = made.delete(part)
+			u.EndCommand(false)
 			return made.err
 		})
 		if errors.Is(err, budget.ErrExhausted) && len(part) > 1 {

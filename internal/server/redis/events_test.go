@@ -2,11 +2,13 @@ package redis
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch/internal/record/quota"
+	"klatch/internal/testkit/growth"
 )
 
 // expectEvents requires exactly these events, each an event and a key, on a connection that has subscribed to "*".
@@ -82,5 +84,20 @@ func TestExpiredEventIsSentOnce(t *testing.T) {
 			}
 			subscriber.expectEvents(want...)
 		}
+	})
+}
+
+func TestDeleteInPartsPublishesEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := startNodes(t, 0)[0].listener
+		subscriber, c := connect(t, server), connect(t, server)
+		subscriber.expect("config set notify-keyspace-events Eg; psubscribe *", "+OK | "+frame("*", "psubscribe * :1"))
+		c.expect("mset a 1 z 1", "+OK")
+		keys := frame("*", "del a "+growth.Repeat("k#", " ", 10_001)+" z")
+		if _, err := fmt.Fprint(c.net, strings.ReplaceAll(keys, " | ", "\r\n"), "\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		c.expect("", ":2")
+		subscriber.expectEvents("del a", "del z")
 	})
 }

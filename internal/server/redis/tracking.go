@@ -105,15 +105,21 @@ func (c *call) startTracking(o trackingOptions) {
 			return
 		}
 	}
+	first := t.tracker == nil
+	if first {
+		t.target.Store(o.redirect)
+		t.tracker = c.values.NewTracker(c.invalidate)
+	}
+	if o.broadcast && !t.tracker.TrackPrefixes(o.prefixes) {
+		if first {
+			c.endTracking()
+		}
+		c.failf("ERR a tenant's clients can track at most %d prefixes on one node", keyspace.MaxTenantPrefixes)
+		return
+	}
 	t.trackingOptions = o
 	t.target.Store(o.redirect)
 	t.broken.Store(false)
-	if t.tracker == nil {
-		t.tracker = c.values.NewTracker(c.invalidate)
-	}
-	if o.broadcast {
-		t.tracker.TrackPrefixes(o.prefixes)
-	}
 }
 
 // addPrefixes returns the sorted union of the prefixes. It fails the call if they overlap.

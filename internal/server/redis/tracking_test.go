@@ -216,3 +216,31 @@ func TestTrackingReportsAFailedWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestTransactionCannotChangeTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, startNodes(t, 0)[0].listener)
+		for _, login := range []string{"auth other", "hello 2 AUTH u other", "hello 2 setname n auth u other"} {
+			c.expect("multi; "+login+"; exec",
+				"+OK | -ERR Command not allowed inside a transaction | -"+string(errAborted))
+		}
+		c.expect("multi; hello 2 setname auth; discard", "+OK | +QUEUED | +OK")
+	})
+}
+
+func TestTrackingLimitsATenantsPrefixes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const refused = "-ERR a tenant's clients can track at most 8192 prefixes on one node"
+		node := startNodes(t, 0)[0]
+		others := node.values.NewTracker(func([]string) {})
+		defer others.Close()
+		others.TrackPrefixes(strings.Fields(growth.Repeat("p#:", " ", 8191)))
+		c, late := connect(t, node.listener), connect(t, node.listener)
+		c.expect("client tracking on bcast prefix a; client tracking on bcast prefix b; client getredir",
+			"+OK | "+refused+" | :0")
+		late.expect("client tracking on bcast; client getredir; auth other; client tracking on bcast; reset",
+			refused+" | :-1 | +OK | +OK | +RESET")
+		c.expect("client tracking off", "+OK")
+		late.expect("client tracking on bcast", "+OK")
+	})
+}
