@@ -50,6 +50,15 @@ func (l *ledger) redeem(first uint64) bool {
 	return len(l.spans) < n
 }
 
+// cancel turns the reservation that begins at first into garbage, and reports whether there was one.
+func (l *ledger) cancel(first uint64) bool {
+	i := slices.IndexFunc(l.spans, func(s span) bool { return s.from == first && s.reserved != 0 })
+	if i >= 0 {
+		l.spans[i].reserved = 0
+	}
+	return i >= 0
+}
+
 func ledgerName(tree uint64) []byte { return strconv.AppendUint([]byte("tree:"), tree, 36) }
 
 func (m *Manager) ledgerKey(tree uint64) proto.Key { return m.keyOf(treeDatabase, ledgerName(tree)) }
@@ -70,7 +79,7 @@ func (u *Txn) ledger(tree uint64) (*ledger, error) {
 		rest, ok = readVarints(rest, &s.from, &s.to, &s.reserved)
 		l.spans = append(l.spans, s)
 	}
-	if !ok {
+	if !ok || l.database >= MaxDatabases {
 		return nil, errBrokenTree
 	}
 	return l, nil

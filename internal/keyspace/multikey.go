@@ -99,6 +99,8 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 	for i, key := range keys {
 		if entries[i].CAS == store.Absent {
 			entries[i] = nil // a write that creates a record must have no base, or it is not resent when ambiguous
+		} else if isPage(key) {
+			u.notePage(key, entries[i]) // it is retained even if it is never used
 		}
 		u.snapshot[key] = entries[i]
 	}

@@ -105,6 +105,7 @@ var errBrokenTree = fmt.Errorf("%w: a part of this collection is missing; delete
 type paging struct {
 	pages      map[proto.Key]*cacheEntry // those read. One that did not match its parent maps to nil
 	torn       *tree                     // set if such a page was found
+	reserved   []reservation             // for pages written ahead
 	drafts     []*tree
 	draftNodes int
 	epochs     int      // that have ended

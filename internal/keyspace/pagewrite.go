@@ -20,7 +20,14 @@ const (
 	maxInPlaceBytes = 4 << 20
 	// maxAheadBytes keeps a batch of pages below etcd's default limit of 1.5 MiB.
 	maxAheadBytes = 1 << 20
+	// maxAheadAttempts limits how often one transaction writes ahead, since no quota covers the pages of a failure.
+	maxAheadAttempts = 8
 )
+
+var errAheadAttempts = fmt.Errorf("%w: other clients keep changing the keys of this large write", store.ErrUnavailable)
+
+// reservation identifies the page numbers that one attempt has reserved in a tree.
+type reservation struct{ tree, first uint64 }
 
 // treeWrite is the commit of one key's tree.
 type treeWrite struct {
@@ -178,6 +185,7 @@ func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first
 		}
 		if first != 0 {
 			delete(u.snapshot, u.manager.ledgerKey(w.tree.id)) // it predates the reservation
+			u.reserved = append(u.reserved, reservation{w.tree.id, first})
 		}
 	}
 	switch l, err = u.openLedger(w); {
@@ -209,6 +217,30 @@ func (m *Manager) reserve(ctx context.Context, w *treeWrite, count uint64) (firs
 		err = notApplied(err)
 	}
 	return first, err
+}
+
+// abandon turns reservations into garbage in the background, instead of waiting for them to expire. It ignores those
+// that a commit has redeemed.
+func (m *Manager) abandon(reserved []reservation) {
+	if len(reserved) == 0 {
+		return
+	}
+	m.tasks.Go(func() {
+		for _, r := range reserved {
+			err := m.Do(m.life, func(u *Txn) error {
+				u.Writing(true)
+				l, err := u.ledger(r.tree)
+				if l == nil || !l.cancel(r.first) {
+					return err
+				}
+				return u.setLedger(r.tree, l)
+			})
+			if err != nil || m.life.Err() != nil {
+				return // the rest expire
+			}
+			m.collectSoon(r.tree)
+		}
+	})
 }
 
 // notApplied returns the error for an ambiguous write that no client can observe.
@@ -276,6 +308,7 @@ func (u *Txn) writeAhead(root *usedValue, pages pageWrites) error {
 			})
 		}
 		if _, err := u.manager.records.Store.Transact(u.ctx, changes); errors.Is(err, store.ErrAmbiguous) {
+			u.reserved = nil // the batch may still arrive, so the reservation must run its time
 			return notApplied(err)
 		} else if err != nil {
 			return fmt.Errorf("writing pages: %w", err)
@@ -288,12 +321,19 @@ func (u *Txn) writeAhead(root *usedValue, pages pageWrites) error {
 func (u *Txn) addedBytes(v *usedValue) int {
 	h := treeHeaderOf(v.now)
 	switch {
-	case h.tree == 0 || h.tree != v.storedTree():
+	case h.tree == 0 || v.copied:
 		return Size(v.now)
 	case h.draft == 0:
 		return 0
 	}
 	return min(int(h.size), u.drafts[h.draft-1].added)
+}
+
+// holdsOriginal reports whether some key has the tree itself rather than a copy of it.
+func (u *Txn) holdsOriginal(tree uint64) bool {
+	return slices.ContainsFunc(u.order, func(v *usedValue) bool {
+		return !v.copied && treeHeaderOf(v.now).tree == tree
+	})
 }
 
 // collectLater tells the collector about the pages that the committed transaction has left behind.

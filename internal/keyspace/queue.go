@@ -133,6 +133,7 @@ func (u *Txn) restore(saved []usedValue) {
 			delete(u.used, v.txnKey)
 		default:
 			v.now, v.written, v.touched, v.bytes = valueOf(v.base, u.Now, v.flushed), false, false, 0
+			v.copied = false
 		}
 	}
 	u.order = slices.DeleteFunc(u.order, func(v *usedValue) bool { return u.used[v.txnKey] != v })

@@ -33,6 +33,10 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		err = m.records.Txn(ctx, r.attempt)
 	}
 	if err != nil {
+		r.abandonLast()
+	}
+	m.abandon(r.abandoned) // not earlier, because it would conflict with the next attempt
+	if err != nil {
 		m.failed(err, r.invalidations)
 		return err
 	}
@@ -54,10 +58,12 @@ type runner struct {
 	now     time.Time
 	work    func(*Txn) error
 
-	last          *Txn        // the latest attempt
-	keys          []proto.Key // to read from a snapshot
-	tears         int         // attempts that have found a changed page
-	ahead         bool        // the store has refused to write the pages together with their roots
+	last          *Txn          // the latest attempt
+	keys          []proto.Key   // to read from a snapshot
+	tears         int           // attempts that have found a changed page
+	ahead         bool          // the store has refused to write the pages together with their roots
+	aheadAttempts int           // that have written ahead in vain
+	abandoned     []reservation // by those attempts
 	invalidations []proto.Notification
 
 	held     proto.Key // whose queue the transaction leads
@@ -67,6 +73,9 @@ type runner struct {
 
 // attempt runs the work once, and stages its writes in tx.
 func (r *runner) attempt(tx *record.Txn) (err error) {
+	if r.abandonLast(); r.aheadAttempts >= maxAheadAttempts {
+		return errAheadAttempts
+	}
 	switch {
 	case r.last == nil:
 	case r.last.torn != nil:
@@ -112,6 +121,14 @@ func (r *runner) attempt(tx *record.Txn) (err error) {
 		record.Stage(tx, r.manager.table, page)
 	}
 	return nil
+}
+
+// abandonLast takes over the reservations of the latest attempt, which has failed.
+func (r *runner) abandonLast() {
+	if r.last != nil && len(r.last.reserved) > 0 {
+		r.aheadAttempts++
+		r.abandoned, r.last.reserved = append(r.abandoned, r.last.reserved...), nil
+	}
 }
 
 // enqueue enters a key's queue, unless the transaction leads one. It reports whether another one will run the work.

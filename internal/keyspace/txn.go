@@ -63,6 +63,7 @@ type usedValue struct {
 	release bool   // see Release
 	decides bool   // used by a write command; see Writing
 	fresh   bool   // base was read from the store by this attempt
+	copied  bool   // now has the tree of another key, so the commit writes all of its pages
 }
 
 // Get returns the value of a key, including the transaction's own writes, or nil if it does not exist.
@@ -75,7 +76,7 @@ func (u *Txn) Get(database int, name []byte) (*Value, error) {
 }
 
 // Set sets the value of a key, or deletes the key if value is nil. It retains the slices in value, which must not be
-// modified afterwards.
+// modified afterwards. To move a value, delete its old key first, or it counts as a copy towards the size limit.
 func (u *Txn) Set(database int, name []byte, value *Value) error {
 	if draft := treeHeaderOf(value).draft; draft != 0 {
 		if v := u.used[txnKey{database, string(name)}]; v == nil || treeHeaderOf(v.now).draft != draft {
@@ -87,12 +88,17 @@ func (u *Txn) Set(database int, name []byte, value *Value) error {
 
 func (u *Txn) set(database int, name []byte, value *Value) error {
 	v, err := u.use(database, name)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case value == nil && v.now == nil:
-	case value != nil && u.manager.tooLarge(name, value):
+	}
+	if value != nil && u.manager.tooLarge(name, value) {
 		return fmt.Errorf("%w: at most %d bytes are allowed", ErrTooLarge, u.manager.opts.MaxBytes)
+	}
+	if tree := treeHeaderOf(value).tree; tree != treeHeaderOf(v.now).tree {
+		v.copied = tree != 0 && u.holdsOriginal(tree)
+	}
+	switch {
+	case value == nil && v.now == nil:
 	case value == nil:
 		u.noteDelete(v)
 		v.now, v.written, v.touched = nil, true, false
@@ -143,7 +149,7 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	}
 	v := &usedValue{
 		txnKey: key, key: u.manager.keyOf(database, name), flushed: h.flushed, events: h.events,
-		now: value, written: true, assumed: true,
+		now: value, written: true, assumed: true, copied: value != nil && value.Paged,
 	}
 	if entry, ok := u.manager.table.Peek(v.key); ok && entry.CAS != store.Absent {
 		v.base = entry
