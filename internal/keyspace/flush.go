@@ -18,6 +18,7 @@ import (
 func (m *Manager) Flush(ctx context.Context, database int) error {
 	version := m.records.Clock.Next(0)
 	err := m.Do(ctx, func(u *Txn) error {
+		u.flushes = true
 		return u.changeHeader(database, func(h *header) { h.flushed = max(h.flushed, version) })
 	})
 	if err == nil {

@@ -206,11 +206,7 @@ func (m *Manager) missedChanges() {
 func (m *Manager) reportKey(key proto.Key) {
 	s := m.trackers
 	if strings.HasPrefix(key.ID, databasePrefix(flushDatabase)) {
-		for t := range s.all {
-			if t.manager.opts.Tenant == key.Tenant {
-				t.reportAll()
-			}
-		}
+		s.reportTenant(key.Tenant, (*Tracker).reportTracked) // a flush, or only a new setting for events
 		return
 	}
 	k := s.keys[key]
@@ -218,6 +214,15 @@ func (m *Manager) reportKey(key proto.Key) {
 		k.report(nil)
 	}
 	m.broadcastKey(key, k)
+}
+
+// reportTenant calls report for each of a tenant's trackers. The caller holds the lock.
+func (s *trackers) reportTenant(tenant string, report func(*Tracker)) {
+	for t := range s.all {
+		if t.manager.opts.Tenant == tenant {
+			report(t)
+		}
+	}
 }
 
 // report invalidates k for those that track it by key. Its author keeps tracking it, because the author may have read
@@ -286,6 +291,8 @@ func (u *Txn) reportWrites() {
 	for _, v := range u.order {
 		switch {
 		case !v.written:
+		case v.database == flushDatabase && u.flushes:
+			s.reportTenant(v.key.Tenant, (*Tracker).reportAll)
 		case v.database < 0:
 			m.reportKey(v.key)
 		default:

@@ -39,6 +39,8 @@ type Txn struct {
 	authored bool
 
 	paging
+
+	flushes bool // it flushes a database
 }
 
 // txnKey identifies a value within a transaction.
