@@ -2,13 +2,13 @@ package redis
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch/internal/record/quota"
-	"klatch/internal/testkit/growth"
+	"klatch/internal/testkit/fake"
+	"klatch/store"
 )
 
 // expectEvents requires exactly these events, each an event and a key, on a connection that has subscribed to "*".
@@ -89,15 +89,15 @@ func TestExpiredEventIsSentOnce(t *testing.T) {
 
 func TestDeleteInPartsPublishesEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := startNodes(t, 0)[0].listener
-		subscriber, c := connect(t, server), connect(t, server)
+		node := startNodes(t, 0)[0]
+		subscriber, c := connect(t, node.listener), connect(t, node.listener)
 		subscriber.expect("config set notify-keyspace-events Eg; psubscribe *", "+OK | "+frame("*", "psubscribe * :1"))
 		c.expect("mset a 1 z 1", "+OK")
-		keys := frame("*", "del a "+growth.Repeat("k#", " ", 10_001)+" z")
-		if _, err := fmt.Fprint(c.net, strings.ReplaceAll(keys, " | ", "\r\n"), "\r\n"); err != nil {
-			t.Fatal(err)
-		}
-		c.expect("", ":2")
+		node.store.Inject(fake.Transact, func(*fake.Op) error {
+			node.store.Inject(fake.Transact, (*fake.Op).Apply)
+			return store.ErrTooLarge
+		})
+		c.expect("del a none z", ":2")
 		subscriber.expectEvents("del a", "del z")
 	})
 }
