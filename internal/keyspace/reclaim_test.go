@@ -95,6 +95,23 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 	}
 }
 
+// A write without effect, such as a coalesced EXPIRE, reads its key again from the store.
+func TestReclaimSparesKeyThatAWriteCommandHasRead(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		for _, key := range []string{"a", "b"} {
+			n.set(0, key, text("v"))
+			time.Sleep(time.Second)
+		}
+		n.mustDo(0, func(u *Txn) error {
+			u.Writing(true)
+			_, err := u.Get(0, []byte("a"))
+			return err
+		})
+		n.reclaim(quota.AllKeysLRU, weight("a", text("v")))
+		n.expect("a", "v")
+	})
+}
+
 // countedList counts the records that it lists.
 type countedList struct {
 	store.Store

@@ -53,6 +53,7 @@ func (u *Txn) reread(v *usedValue) error {
 		return store.ErrConflict
 	}
 	latest.Value.touched.CompareAndSwap(nil, v.base.Value.touched.Load())
+	noteRead(latest, u.Now)
 	v.base = latest // it replaced the cache entry
 	return nil
 }
