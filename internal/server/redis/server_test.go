@@ -281,6 +281,17 @@ func TestScripts(t *testing.T) {
 	})
 }
 
+func TestFlushComesFirstInTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		refused := " | -" + string(errLateFlush) + " | -" + string(errAborted) + " | $1 | 1"
+		c.expect("set w 1; multi; get w; flushdb; exec; get w", "+OK | +OK | +QUEUED"+refused)
+		c.expect("watch w; multi; flushall; exec; get w", "+OK | +OK"+refused)
+		c.expect("multi; select 0; flushdb; set n 1; exec; exists w n",
+			"+OK | +QUEUED | +QUEUED | +QUEUED | *3 | +OK | +OK | +OK | :1")
+	})
+}
+
 func TestKeyListingCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))

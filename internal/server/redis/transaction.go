@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"slices"
 
 	"klatch/internal/keyspace"
 	"klatch/internal/sys/budget"
@@ -22,8 +23,19 @@ type watched struct {
 	version  proto.Version
 }
 
+// errLateFlush refuses a flush that would invalidate what its own transaction has read. A flush takes effect at once,
+// so the transaction would run again on the empty database.
+const errLateFlush errorReply = "ERR in a transaction, a flush must precede all commands on keys, including WATCH"
+
 // queue holds a command until EXEC. It copies the arguments, because the read buffer is reused.
 func (c *connection) queue(r request) {
+	usesKeys := func(r request) bool { return !r.has(standalone) }
+	flushes := r.name == "flushdb" || r.name == "flushall"
+	if flushes && (len(c.watched) > 0 || slices.ContainsFunc(c.multi.requests, usesKeys)) {
+		c.unsupported(r.name + " in a transaction")
+		c.refuse(errLateFlush)
+		return
+	}
 	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
 		c.refuse(errorReply("ERR the transaction is too large, send fewer commands"))
 		return

@@ -35,7 +35,7 @@ func StoresType(name string) bool {
 
 // commandName matches the names that are safe to log. A client that has lost its place in the protocol can send a key
 // or a password as a command, and secrets rarely consist of a few letters.
-var commandName = regexp.MustCompile(`^[a-z][a-z._-]{0,23}(\|[a-z._-]{1,24})?( in a script)?$`)
+var commandName = regexp.MustCompile(`^[a-z][a-z._-]{0,23}(\|[a-z._-]{1,24})?( in a (script|transaction))?$`)
 
 // unsupported counts a command that klatch cannot execute, and logs the first call. Many client libraries turn the
 // error reply into false, so this may be the only trace of the failure. name is as for Serves.
