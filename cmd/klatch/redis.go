@@ -129,11 +129,23 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 		return fmt.Errorf("counting the keys of Redis: %w", err)
 	}
 	progress := newProgress(report, fmt.Sprintf("of %d keys read", all), 1)
+	before := evictedKeys(to)
 	result, err := redisimport.Copy(from, to, i.replace, progress)
 	if ctx.Err() != nil {
 		err = errors.New("interrupted: run the command again to resume")
+	} else if evicted := evictedKeys(to) - before; evicted > 0 && err == nil {
+		err = fmt.Errorf("klatch has evicted at least %d keys meanwhile: "+
+			"to keep them all, raise redis-maxmemory and run the command again", evicted)
 	}
 	return errors.Join(printImport(out, result), err)
+}
+
+// evictedKeys returns the number of keys that a node has evicted, or zero if it does not reply.
+func evictedKeys(node redis.Conn) (n int) {
+	info, _ := redis.String(node.Do("INFO", "stats"))
+	_, value, _ := strings.Cut(info, "evicted_keys:")
+	_, _ = fmt.Sscan(value, &n)
+	return n
 }
 
 // parseRedis parses a server address into a URL. It uses password unless the address includes one.

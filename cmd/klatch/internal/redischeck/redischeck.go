@@ -21,6 +21,8 @@ import (
 // pageKeys is the COUNT argument of SCAN, which keeps each command short on the server.
 const pageKeys = 100
 
+const eventsSetting = "notify-keyspace-events"
+
 // Report is the result of [Check].
 type Report struct {
 	// Obstacles say why klatch cannot replace the server, or what could not be checked.
@@ -61,6 +63,11 @@ func Check(c redis.Conn, sample int) (r Report, err error) {
 	r.checkCommands(c, info)
 	if err := r.checkKeys(c, info, sample); err != nil {
 		return r, fmt.Errorf("sampling keys: %w", err)
+	}
+	// A managed server may refuse CONFIG.
+	if setting, _ := redis.Strings(c.Do("CONFIG", "GET", eventsSetting)); len(setting) == 2 && setting[1] != "" {
+		r.notef("Redis has %s %s, which an import does not copy: send CONFIG SET to klatch. "+
+			"It publishes only the events del, set and expired", eventsSetting, setting[1])
 	}
 	r.notef("Redis uses %s of memory, and its policy is %s: set redis-maxmemory and redis-maxmemory-policy to match",
 		info["used_memory_human"], info["maxmemory_policy"])
@@ -155,6 +162,9 @@ func (r *Report) checkKeys(c redis.Conn, info map[string]string, sample int) err
 		}
 	}
 	r.notef("%d of %d keys were sampled", sampled, total)
+	if slices.ContainsFunc(databases, func(database int) bool { return database != 0 }) {
+		r.notef("The databases %v have keys: import each of them, as in redis://HOST:PORT/1", databases)
+	}
 	return nil
 }
 

@@ -34,6 +34,11 @@ func (f *fakeRedis) Do(command string, args ...any) (reply any, err error) {
 		flag := map[bool]string{true: "admin", false: "write"}[args[1] == "psync"]
 		reply = []any{[]any{args[1], int64(-1), []any{[]byte(flag)}}}
 	case "SELECT":
+	case "CONFIG":
+		if args[0] != "GET" {
+			f.t.Errorf("Check sent CONFIG %s, want only GET", args[0])
+		}
+		reply = []any{args[1], "xE"}
 	case "SCAN":
 		f.scans++
 		var names []any
@@ -71,6 +76,11 @@ func TestCheckFindsObstacles(t *testing.T) {
 		r, err := Check(server, 1000)
 		if err != nil || len(r.Obstacles) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(r.Obstacles), c.want) {
 			t.Errorf("Check() = %q, %v, want %q", r.Obstacles, err, c.want)
+		}
+		for _, want := range []string{"notify-keyspace-events xE", "databases [0 1]"} {
+			if c.info == usual && !strings.Contains(fmt.Sprint(r.Notes), want) {
+				t.Errorf("Check() has the notes %q, want %q", r.Notes, want)
+			}
 		}
 		if server.scans != 1000/pageKeys {
 			t.Errorf("Check() sent %d scans, want %d", server.scans, 1000/pageKeys)
