@@ -38,8 +38,6 @@ type Case struct {
 	Name string
 	N    int // the smaller size
 	Want Order
-	// Known explains why the operation misses Want by one order. The case then fails only if it gets worse.
-	Known string
 	// Prepare sets up size n on an empty store, and returns the operation to measure. Both run in a synctest bubble.
 	Prepare func(t *testing.T, s *fake.Store, n int) (operation func())
 }
@@ -66,10 +64,6 @@ const attempts = 20
 func Check(t *testing.T, c Case) {
 	t.Helper()
 	t.Run(c.Name, func(t *testing.T) {
-		if c.Known != "" {
-			t.Log("known failure:", c.Known)
-			c.Want++
-		}
 		if excess := c.excess(t); excess != "" {
 			t.Error(excess)
 		}
