@@ -50,6 +50,17 @@ var onPurpose = []struct {
 			return command[0] == "sort" && len(command) > 3 && command[3] == "*" &&
 				slices.Contains(command, "alpha") && redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
 		}},
+	{ends: true, reason: "SORT with ALPHA compares all bytes, whereas Redis stops at a zero byte",
+		is: func(command []string, redis, klatch reply) bool {
+			return strings.HasPrefix(command[0], "sort") && slices.Contains(command, "alpha") &&
+				!redis.equal(klatch) && redis.sorted().equal(klatch.sorted()) &&
+				slices.ContainsFunc(redis.parts, func(r reply) bool { return strings.Contains(r.text, "\x00") })
+		}},
+	{ends: true, reason: "a flush is not reported to a client that tracks no key yet",
+		is: func(_ []string, redis, klatch reply) bool {
+			return redis.kind == '>' && klatch.kind != '>' && len(redis.parts) == 2 &&
+				redis.parts[0].text == "invalidate" && redis.parts[1].kind == '_'
+		}},
 	{reason: "sets and scans have no order", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains(strings.Fields("smembers sunion sinter sdiff spop sscan zscan"), command[0]) &&
 			redis.sorted().equal(klatch.sorted())
