@@ -44,8 +44,12 @@ func setbit(c *call) {
 		return
 	}
 	c.out.integer(bitAt(old, offset))
+	changes := bit != bitAt(old, offset)
+	if !changes && offset/8 < int64(len(old)) {
+		return // as in Redis, this does not abort the transactions that watch the key
+	}
 	text := padded(old, int(offset/8)+1)
-	if bit != bitAt(old, offset) {
+	if changes {
 		text[offset/8] ^= 0x80 >> (offset % 8)
 	}
 	c.update(newString(text))

@@ -135,6 +135,7 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 			{"setbit s 7 1; setbit s 17 1; getbit s 7; bitcount s; bitcount s 1 -1; bitpos s 1 1; " +
 				"bitpos s 1 8 -1 bit; strlen s; setbit s 0 2",
 				":0 | :0 | :1 | :2 | :1 | :17 | :17 | :3 | -ERR bit is not an integer or out of range"},
+			{"watch s; setbit s 7 1; multi; exec", "+OK | :1 | +OK | *0"},
 			{"bitop not s s; bitpos s 0; bitpos s 1; bitop and s s none; bitop or s none; exists s",
 				":3 | :7 | :0 | :3 | :0 | :0"},
 			{"set s ohmytext; set s2 mynewtext; lcs s s2; lcs s s2 len; lcs s s2 idx minmatchlen 4 withmatchlen; " +

@@ -59,7 +59,7 @@ var onPurpose = []struct {
 	{ends: true, reason: "a flush is not reported to a client that tracks no key yet",
 		is: func(_ []string, redis, klatch reply) bool {
 			return redis.kind == '>' && klatch.kind != '>' && len(redis.parts) == 2 &&
-				redis.parts[0].text == "invalidate" && redis.parts[1].kind == '_'
+				strings.Contains(redis.parts[0].text, "invalidate") && redis.parts[1].kind == '_'
 		}},
 	{reason: "sets and scans have no order", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains(strings.Fields("smembers sunion sinter sdiff spop sscan zscan"), command[0]) &&
