@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/session"
@@ -107,10 +108,10 @@ func (c *Config) node() (config.Config, error) {
 	}
 	maps.Copy(texts, c.Settings)
 	var problems []error
-	var origin *url.URL
+	var origin *origins.List
 	if c.Origin != "" {
 		var err error
-		if origin, err = url.Parse(c.Origin); err != nil {
+		if origin, err = origins.Parse(c.Origin); err != nil {
 			problems = append(problems, fmt.Errorf("--origin: %w", err))
 		}
 	}

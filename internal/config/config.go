@@ -23,6 +23,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/httpcache"
+	"klatch/internal/cache/origins"
 	"klatch/internal/cache/purge"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
@@ -86,7 +87,7 @@ type Config struct {
 	Quota   quota.Limits
 
 	Proxy             string
-	Origin            *url.URL // nil if there is none
+	Origin            *origins.List // nil if there is none
 	OriginTimeout     time.Duration
 	OriginConnections int
 	TrustedProxies    []netip.Prefix
@@ -316,9 +317,11 @@ func (c *Config) Others() []string {
 
 // conflicts returns an error for each incompatible combination of individually valid settings.
 func (c *Config) conflicts() (all problemList) {
-	if l := c.ownListener(); l != nil {
-		all.addf("--origin %s is the address of --%s of this node: "+
-			"name the server behind the proxy", c.Origin, l.Key)
+	for _, origin := range c.Origin.URLs() {
+		if l := c.ownListener(origin); l != nil {
+			all.addf("--origin %s is the address of --%s of this node: "+
+				"name the server behind the proxy", origin, l.Key)
+		}
 	}
 	if c.Cache.MaxBytes < 1<<20 || c.Cache.MaxBytes > c.Memory/2 {
 		all = append(all, fmt.Errorf("--cache.max-bytes %d: use from 1MiB to half of --memory, which is %dMiB",
@@ -344,15 +347,12 @@ func (c *Config) conflicts() (all problemList) {
 }
 
 // ownListener returns this node's listener that the origin points at, or nil. Such an origin would cause a proxy loop.
-func (c *Config) ownListener() *Listener {
-	if c.Origin == nil {
-		return nil
-	}
+func (c *Config) ownListener(origin *url.URL) *Listener {
 	for _, l := range c.HTTPListeners() {
 		host, port, _ := net.SplitHostPort(l.Address) // invalid addresses are reported separately
 		ip := net.ParseIP(host)
-		here := IsLoopback(c.Origin.Host) && (host == "" || ip.IsUnspecified() || IsLoopback(l.Address))
-		if port == c.Origin.Port() && port != "0" && l.Key != "app" && (here || host == c.Origin.Hostname()) {
+		here := IsLoopback(origin.Host) && (host == "" || ip.IsUnspecified() || IsLoopback(l.Address))
+		if port == origin.Port() && port != "0" && l.Key != "app" && (here || host == origin.Hostname()) {
 			return &l
 		}
 	}

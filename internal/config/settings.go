@@ -229,9 +229,7 @@ func (c *Config) groups() []Group {
 			{Key: "proxy", Needs: []string{"origin", "host"}, Value: address(&c.Proxy),
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
-			{Key: "origin", Needs: proxy, PerTenant: true,
-				Value: httpURL(&c.Origin, "a URL such as http://127.0.0.1:3000, without user, password and query",
-					func(*url.URL) bool { return true }),
+			{Key: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
 				Help: "`URL` of the origin server, such as http://127.0.0.1:3000"},
 			{Key: "origin-timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/cache/origins"
 	"klatch/internal/keyspace"
 	"klatch/internal/session"
 	"klatch/proto"
@@ -191,6 +192,18 @@ func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
 		return nil
 	}
 	return v
+}
+
+// originList accepts a comma-separated list of origins.
+func originList(field **origins.List) Value {
+	return Value{IsList: true, check: func() error { return nil }, set: func(text string) error {
+		list, err := origins.Parse(text)
+		if err != nil {
+			return fmt.Errorf("is wrong: %w", err)
+		}
+		*field = list
+		return nil
+	}}
 }
 
 func yesNo(field *bool) Value {

@@ -29,7 +29,7 @@ func TestCachingProxies(t *testing.T) {
 	for i := range rig.nodes {
 		config := valid()
 		config.Name, config.Store, config.App = fmt.Sprint("n", i+1), "sqlite:"+file, ""
-		config.Proxy, config.Origin, config.Cache.Disk = "127.0.0.1:0", parseURL(t, origin.URL), disk
+		config.Proxy, config.Origin, config.Cache.Disk = "127.0.0.1:0", originAt(t, origin.URL), disk
 		rig.configs = append(rig.configs, config)
 		rig.start(i)
 	}

@@ -63,7 +63,7 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startWithTenants(t, func(c *Config) {
-		c.Proxy, c.Origin, c.Changes.CredentialsFile = "127.0.0.1:0", parseURL(t, database.URL), file
+		c.Proxy, c.Origin, c.Changes.CredentialsFile = "127.0.0.1:0", originAt(t, database.URL), file
 	})
 	change := func(settings map[string]string) {
 		t.Helper()

@@ -48,7 +48,7 @@ func startListeners(t *testing.T) *listenerRig {
 	writeCertificate(t, cert, key)
 	start := func(change func(*Config)) *Node {
 		return startWithTenants(t, func(c *Config) {
-			c.Proxy, c.Origin, c.Hosts = "127.0.0.1:0", parseURL(t, origin.URL), tenant.Hosts{"shop.example": true}
+			c.Proxy, c.Origin, c.Hosts = "127.0.0.1:0", originAt(t, origin.URL), tenant.Hosts{"shop.example": true}
 			change(c)
 		})
 	}

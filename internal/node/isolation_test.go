@@ -206,7 +206,7 @@ func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
 	origin := httptest.NewServer(http.NotFoundHandler())
 	defer origin.Close()
 	n := startWithTenants(t, func(c *Config) {
-		c.Proxy, c.Origin = "127.0.0.1:0", parseURL(t, origin.URL)
+		c.Proxy, c.Origin = "127.0.0.1:0", originAt(t, origin.URL)
 	})
 	fetches := func() int {
 		n.send(t, "proxy", "a.example", http.MethodGet, "/", "")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
+	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/testkit"
 )
@@ -36,10 +36,10 @@ func valid() Config {
 	return cfg
 }
 
-// parseURL parses text or fails the test.
-func parseURL(t *testing.T, text string) *url.URL {
+// originAt parses a list of origins or fails the test.
+func originAt(t *testing.T, text string) *origins.List {
 	t.Helper()
-	parsed, err := url.Parse(text)
+	parsed, err := origins.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}

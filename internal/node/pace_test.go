@@ -30,7 +30,7 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	config := valid()
-	config.Proxy, config.Origin, config.ClientMinRate = "127.0.0.1:0", parseURL(t, origin.URL), 500
+	config.Proxy, config.Origin, config.ClientMinRate = "127.0.0.1:0", originAt(t, origin.URL), 500
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)

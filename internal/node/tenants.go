@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
@@ -43,8 +43,8 @@ type Tenant struct {
 
 // Upstream identifies the origin of a tenant.
 type Upstream struct {
-	Tenant string   // the tenant's space
-	Origin *url.URL // nil if there is none
+	Tenant string        // the tenant's space
+	Origin *origins.List // nil if there is none
 }
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns

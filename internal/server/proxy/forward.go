@@ -48,7 +48,7 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 // the cache key.
 func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
 	query := r.In.URL.RawQuery // SetURL drops unparsable parts, but they are in the cache key
-	r.SetURL(missOf(r.In).site.Origin)
+	r.SetURL(missOf(r.In).site.Origin.Base())
 	r.Out.URL.RawQuery = query
 	p.setForwarded(r)
 	p.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
@@ -81,7 +81,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		failed.Title = "The origin timed out"
 	}
 	p.opts.Logger.Warn("the origin failed",
-		zap.String("tenant", m.site.Tenant), zap.String("origin", m.site.Origin.Redacted()), zap.Error(err))
+		zap.String("tenant", m.site.Tenant), zap.Stringer("origin", m.site.Origin), zap.Error(err))
 	failed.Write(w)
 }
 

@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"net/http/httptrace"
 	"net/textproto"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -329,7 +328,7 @@ func TestProxyCancelsFetchOnDisconnect(t *testing.T) {
 
 func TestProxyHandlesUnreadRequestBody(t *testing.T) {
 	p := newProxy(t, nil)
-	gone := &Site{Tenant: "shop", Origin: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}}
+	gone := &Site{Tenant: "shop", Origin: originsOf(t, "http://127.0.0.1:1")}
 	p.siteOf = func(*http.Request) *Site { return gone }
 	server := listen(t, p)
 	server.Config.ErrorLog = log.New(failing{t}, "", 0)

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -138,7 +137,7 @@ func TestProxyDoesNotShareVaryByAddress(t *testing.T) {
 func TestProxyDetectsLoop(t *testing.T) {
 	p := newProxy(t, nil)
 	server := listen(t, p)
-	itself := &Site{Tenant: "shop", Origin: &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}}
+	itself := &Site{Tenant: "shop", Origin: originsOf(t, "http://"+server.Listener.Addr().String())}
 	p.siteOf = func(*http.Request) *Site { return itself }
 	for _, method := range []string{"POST", "GET"} {
 		status, _ := raw(t, server, method+" / HTTP/1.1", "Host: shop.example", "Content-Length: 0")

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/origins"
 	"klatch/internal/cache/purge"
 	"klatch/internal/testkit/netsim"
 	"klatch/internal/web/traffic"
@@ -124,8 +125,8 @@ func (o localOrigin) RoundTrip(r *http.Request) (*http.Response, error) {
 // newLocalProxy returns a proxy with an in-process origin.
 func newLocalProxy(t testing.TB, origin localOrigin, options ...func(*Options)) *testProxy {
 	t.Helper()
-	p := newProxyFor(t, &url.URL{Scheme: "local", Host: "origin"}, options...)
-	p.origin.RegisterProtocol("local", origin)
+	p := newProxyFor(t, &url.URL{Scheme: "http", Host: "origin"}, options...)
+	p.origin.RegisterProtocol("http", origin)
 	return p
 }
 
@@ -156,8 +157,18 @@ func newProxyFor(t testing.TB, target *url.URL, options ...func(*Options)) *test
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Close)
-	site := &Site{Tenant: "shop", Origin: target}
+	site := &Site{Tenant: "shop", Origin: originsOf(t, target.String())}
 	return &testProxy{p, func(*http.Request) *Site { return site }}
+}
+
+// originsOf parses a list of origins.
+func originsOf(t testing.TB, urls ...string) *origins.List {
+	t.Helper()
+	list, err := origins.Parse(urls...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list
 }
 
 // cacheable returns a handler whose response is cacheable for an hour.

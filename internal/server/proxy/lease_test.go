@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -193,11 +192,7 @@ func TestProxyIsolatesTenants(t *testing.T) {
 			cacheable("of "+tenant)(w, r)
 		}))
 		t.Cleanup(server.Close)
-		origin, err := url.Parse(server.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sites[tenant] = &Site{Tenant: tenant, Origin: origin}
+		sites[tenant] = &Site{Tenant: tenant, Origin: originsOf(t, server.URL)}
 	}
 	p := newProxy(t, nil, func(o *Options) {
 		o.Purges = tenantPurges{"a": {scopes: map[string]uint64{}}, "b": {scopes: map[string]uint64{}}}

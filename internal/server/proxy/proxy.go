@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http/httputil"
 	"net/netip"
-	"net/url"
 	"sync"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/httpcache"
+	"klatch/internal/cache/origins"
 	"klatch/internal/cache/purge"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/budget"
@@ -73,8 +73,8 @@ type Options struct {
 
 // Site identifies a request's tenant and origin.
 type Site struct {
-	Tenant string   // objects, purges and counters are kept per tenant
-	Origin *url.URL // nil if the tenant has none; its path is prepended to request paths
+	Tenant string        // objects, purges and counters are kept per tenant
+	Origin *origins.List // nil if the tenant has none
 }
 
 // Proxy is the caching reverse proxy of one node. It is safe for concurrent use.

@@ -1,0 +1,113 @@
+// Package origins parses the list of servers behind the caching proxy, as given by the origin setting or by a rule.
+package origins
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Max is the maximum number of origins in a list.
+const Max = 64
+
+// Unix is the URL scheme of a Unix socket. The URL's path is that of the socket.
+const Unix = "unix"
+
+// List is an immutable list of interchangeable origins. A nil *List is empty.
+type List struct {
+	urls []*url.URL
+	base *url.URL
+	text string
+}
+
+var errSyntax = errors.New("use URLs such as http://127.0.0.1:3000 or unix:/run/app.sock, " +
+	"without user, password and query")
+
+// Parse returns the list of the given URLs, or nil if there are none. Each text may hold several URLs, separated by
+// commas. All URLs must have the same path, which a Unix socket cannot have. Errors do not echo the input, which may
+// contain a password.
+func Parse(texts ...string) (*List, error) {
+	var l List
+	var canonical []string
+	for _, text := range split(texts) {
+		u, err := url.Parse(text)
+		if err != nil || !valid(u) {
+			return nil, errSyntax
+		}
+		base := u
+		if u.Scheme == Unix {
+			u, base = &url.URL{Scheme: Unix, Path: u.Path, OmitHost: true}, &url.URL{Scheme: "http", Host: "localhost"}
+		}
+		if l.base == nil {
+			l.base = base
+		}
+		switch {
+		case strings.TrimSuffix(base.EscapedPath(), "/") != strings.TrimSuffix(l.base.EscapedPath(), "/"):
+			return nil, errors.New("use the same path in all URLs")
+		case slices.Contains(canonical, u.String()):
+			return nil, errors.New("list each URL once")
+		case len(l.urls) == Max:
+			return nil, fmt.Errorf("use at most %d URLs", Max)
+		}
+		l.urls, canonical = append(l.urls, u), append(canonical, u.String())
+	}
+	if l.urls == nil {
+		return nil, nil
+	}
+	l.text = strings.Join(canonical, ",")
+	return &l, nil
+}
+
+// split separates URLs at commas. A comma that is not followed by a scheme belongs to a path.
+func split(texts []string) (urls []string) {
+	for _, text := range texts {
+		if strings.TrimSpace(text) == "" {
+			continue
+		}
+		for i, part := range strings.Split(text, ",") {
+			part = strings.TrimSpace(part)
+			if i == 0 || strings.Contains(part, "://") || strings.HasPrefix(part, Unix+":") {
+				urls = append(urls, part)
+			} else {
+				urls[len(urls)-1] += "," + part
+			}
+		}
+	}
+	return urls
+}
+
+func valid(u *url.URL) bool {
+	if u.User != nil || u.RawQuery != "" {
+		return false
+	}
+	if u.Scheme == Unix {
+		return u.Host == "" && u.Fragment == "" && path.IsAbs(u.Path) && u.Path != "/"
+	}
+	_, badPort := strconv.ParseUint(u.Port(), 10, 16)
+	return (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && !strings.Contains(u.Host, ",") &&
+		(u.Port() == "" || badPort == nil)
+}
+
+// URLs returns the origins in the order given. The caller must not modify them.
+func (l *List) URLs() []*url.URL {
+	if l == nil {
+		return nil
+	}
+	return l.urls
+}
+
+// Base returns an HTTP URL of the first origin. Its path, which all origins share, is prepended to request paths. The
+// list must not be empty, and the caller must not modify the URL.
+func (l *List) Base() *url.URL { return l.base }
+
+// String returns the URLs, separated by commas, in a form that [Parse] accepts. It does not allocate.
+func (l *List) String() string {
+	if l == nil {
+		return ""
+	}
+	return l.text
+}
