@@ -233,7 +233,7 @@ func (c *Config) groups() []Group {
 				Help: "`URL` of the origin server, such as http://127.0.0.1:3000"},
 			{Key: "origin-timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
-				Help:  "maximum `time` to wait for the origin's response header"},
+				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
 			{Key: "origin-connections", Default: "4096", Needs: proxy,
 				Value: number(&c.OriginConnections, 1, unbounded),
 				Help:  "maximum `number` of connections per origin; further requests wait up to 5 s, then get 503"},

@@ -33,6 +33,7 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 	switch r := result.(type) {
 	case *ownResponse:
 		context.AfterFunc(out.Context(), cancel) // not shareable, so cancel along with the request
+		p.watchUncacheable(m, r.response, cancel)
 		p.closeFlight(f)
 		f.finish(r, nil)
 	case *streamingResponse:
@@ -152,7 +153,7 @@ const maxAwaited = minSpool
 // received decides whether to store and share a new response.
 func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := p.opts.Policy.Store(exchange)
-	tooLong := response.ContentLength > int64(p.opts.MaxObject)
+	tooLong := response.ContentLength > int64(p.opts.MaxObject) || isEventStream(response)
 	reloaded := m.stored != nil && p.isFresh(m.stored, nil)
 	if storage.HitForMiss || tooLong {
 		p.dontShare(m, f)
@@ -163,6 +164,7 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	if storage.Response == nil || tooLong {
 		return &ownResponse{response: response, reason: storage.Reason}, nil
 	}
+	p.watchCacheable(m, f, response, storage.Shared)
 	r := &streamingResponse{
 		stored: storage.Response, shared: storage.Shared, original: response, trailer: response.Trailer.Clone(),
 		body: newSpool(p.opts.MaxObject, f.cancel, p.opts.Buffers),
@@ -176,7 +178,7 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	if o := p.receive(m, f, r); o != nil {
 		return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"]}, nil
 	}
-	return p.useStale(m, nil, errTruncated)
+	return p.useStale(m, nil, fmt.Errorf("%w: %w", errTruncated, r.body.err))
 }
 
 // useStale handles an origin failure. It returns the stored response if the policy allows, and otherwise the origin's

@@ -85,6 +85,11 @@ func (p *Proxy) newFlight(key flightKey, epoch uint64) *flight {
 // reload could rejoin the flight and get the old page.
 func (p *Proxy) closeFlight(f *flight) { p.flights.Remove(f.key, f) }
 
+// isPurged reports whether f's URL has been purged since f began.
+func (p *Proxy) isPurged(f *flight) bool {
+	return !p.aliveSince(f.epoch, f.key.cacheKey, &httpcache.Response{})
+}
+
 // finish delivers the result or error to all waiters.
 func (f *flight) finish(r result, err error) {
 	f.result = r

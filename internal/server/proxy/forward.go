@@ -17,8 +17,10 @@ import (
 // forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	p.countsOf(m.site.Tenant).Miss(m.reason)
-	m.reply = w.Header()
-	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), missKey{}, m)))
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	m.reply, m.cancel = w.Header(), cancel
+	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(ctx, missKey{}, m)))
 }
 
 func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
@@ -63,7 +65,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		clientSlow.Write(w)
 		return
 	}
-	if r.Context().Err() != nil {
+	if m.client.Context().Err() != nil {
 		w.WriteHeader(http.StatusBadGateway) // the client has already disconnected
 		return
 	}

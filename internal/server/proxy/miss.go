@@ -12,6 +12,7 @@ type miss struct {
 	client *http.Request     // the original request
 	reason httpcache.Forward // why it missed
 	reply  http.Header       // the client's response header; set by forward
+	cancel func(cause error) // aborts the request, but not a fetch that it shares; set by forward
 
 	// The remaining fields are set only for cacheable requests.
 	cacheable   bool

@@ -144,7 +144,7 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 		return peerReply{Kind: replyNothing}, nil
 	}
 	stored := p.storedForPeer(e, q)
-	if f == nil || stored.Kind == replyObject || !p.aliveSince(f.epoch, q.cacheKey(), &httpcache.Response{}) {
+	if f == nil || stored.Kind == replyObject || p.isPurged(f) {
 		return stored, nil
 	}
 	if err := cluster.Detach(ctx); err != nil {

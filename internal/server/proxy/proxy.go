@@ -61,7 +61,7 @@ type Options struct {
 	Buffers *budget.Budget
 	// MaxObject is the largest cacheable body, in bytes. Larger bodies are passed through.
 	MaxObject int
-	// Timeout bounds the wait for the origin's response header.
+	// Timeout bounds the wait for the origin's response header, and for each part of the body; see progress.go.
 	Timeout time.Duration
 	// MaxConnections limits connections per origin. At the limit, a request waits a few seconds and then fails.
 	MaxConnections int

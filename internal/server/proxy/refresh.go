@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"time"
 
@@ -12,11 +13,11 @@ import (
 // origin.
 const refreshPause = time.Second
 
-// refresh revalidates a stale object in the background. Concurrent requests for the same object start only one refresh.
+// refresh revalidates a stale object in the background. An object has at most one refresh at a time, so that a few
+// URLs that hang cannot occupy all slots.
 func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
-	now := found.now.UnixNano()
-	next := found.object.nextRefresh.Load()
-	if now < next || !found.object.nextRefresh.CompareAndSwap(next, now+int64(refreshPause)) {
+	now, nextRefresh := found.now.UnixNano(), &found.object.nextRefresh
+	if next := nextRefresh.Load(); now < next || !nextRefresh.CompareAndSwap(next, math.MaxInt64) {
 		return
 	}
 	found.object.counts.Refreshes.Add(1)
@@ -26,10 +27,14 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 		delete(request.Header, name)
 	}
 	found.decision.Action, found.decision.Forward = httpcache.Validate, httpcache.Stale
-	p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
+	started := p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
+		defer nextRefresh.Store(now + int64(refreshPause))
 		request = request.WithContext(ctx)
 		p.forward(&HeadRecorder{Fields: http.Header{}}, request, p.newMiss(request, site, found))
 	})
+	if !started {
+		nextRefresh.Store(now + int64(refreshPause))
+	}
 }
 
 // HeadRecorder is an http.ResponseWriter that records the status and the header, and discards the body.

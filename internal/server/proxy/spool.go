@@ -42,7 +42,7 @@ type spool struct {
 // orphanTime is how long a fetch continues without readers. A body that completes in that time is still cached.
 const orphanTime = 30 * time.Second
 
-// stallTime is how long a stalled reader may block the others.
+// stallTime is how long a reader may block the others while it reads half of a full spool.
 const stallTime = 30 * time.Second
 
 // readTime is how long a complete body is kept alive for its readers when the budget is exhausted. Otherwise it
@@ -180,23 +180,24 @@ func (s *spool) write(part []byte) error {
 		if len(s.readers) == 0 {
 			return errUnread
 		}
-		if s.dropRead() {
+		if s.dropRead() || s.awaitReaders() {
 			break
 		}
-		s.awaitReaders()
 	}
 	s.buf = append(s.buf, part...)
 	s.wake()
 	return nil
 }
 
-// awaitReaders blocks until a reader advances or closes. After stallTime it removes the readers that are blocking the
-// others. The caller must hold s.mu.
-func (s *spool) awaitReaders() {
+// awaitReaders blocks until dropRead has made room, and reports whether it has. After stallTime it removes the readers
+// that are blocking the others, even if they are still advancing. The caller must hold s.mu.
+func (s *spool) awaitReaders() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), stallTime)
 	defer cancel()
-	if s.await(ctx) == nil {
-		return
+	for s.await(ctx) == nil && len(s.readers) > 0 {
+		if s.dropRead() {
+			return true
+		}
 	}
 	var slow []*spoolReader
 	for r := range s.readers {
@@ -205,11 +206,12 @@ func (s *spool) awaitReaders() {
 		}
 	}
 	if len(slow) == len(s.readers) {
-		return // all readers are slow, so none is blocking another
+		return false // all readers are slow, so none is blocking another
 	}
 	for _, r := range slow {
 		delete(s.readers, r)
 	}
+	return false
 }
 
 // dropRead discards the bytes consumed by all readers and reports whether it did. To amortize copying, it does so only

@@ -14,7 +14,6 @@ import (
 
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
-	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -71,10 +70,7 @@ type resumedBody struct {
 func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 	key := flightKey{cacheKey: m.key, variant: m.variant}
 	for round := 0; round < maxRounds && !m.fetchAlone; round++ {
-		if old := p.flights.Get(key); old != nil && !p.aliveSince(old.epoch, m.key, &httpcache.Response{}) {
-			p.closeFlight(old) // already invalidated by a purge
-		}
-		f, first := p.flights.Join(key, singleflight.Cutoff{}, func() *flight { return p.newFlight(key, m.epoch) })
+		f, first := p.joinFlight(key, m.epoch)
 		if first {
 			if key.attempt > 0 {
 				f.separate = httpcache.Anonymous // waiters that miss a second time fetch their own
@@ -109,6 +105,7 @@ func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) 
 	if err != nil {
 		return nil, err
 	}
+	p.watchUncacheable(m, response, func() { m.cancel(errStalled) })
 	detail := p.invalidate(m, response)
 	p.updateFromHead(m, exchange)
 	if response.StatusCode != http.StatusSwitchingProtocols {
