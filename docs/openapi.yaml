@@ -1072,11 +1072,11 @@ paths:
                 urls:
                   type: array
                   items: { type: string }
-                  description: Absolute URLs or paths. The host is ignored.
+                  description: Absolute URLs or paths. The host is ignored. Wildcards are refused; use `prefix`.
                 tags:
                   type: array
                   items: { type: string }
-                  description: Tags from the origin's `Surrogate-Key` or `Cache-Tag` header.
+                  description: Whole tags, from the origin's `Surrogate-Key`, `Cache-Tag` or a similar header.
                 groups:
                   type: array
                   items: { type: string }

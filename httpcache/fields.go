@@ -4,7 +4,6 @@ import (
 	"iter"
 	"net/http"
 	"net/textproto"
-	"slices"
 	"strings"
 
 	"github.com/dunglas/httpsfv"
@@ -44,15 +43,6 @@ func members(lines []string) iter.Seq[string] {
 			}
 		}
 	}
-}
-
-// tags returns a response's purge tags, from Surrogate-Key (space-separated) and Cache-Tag (comma-separated).
-func tags(header http.Header) []string {
-	var found []string
-	for _, line := range header["Surrogate-Key"] {
-		found = append(found, strings.Fields(line)...)
-	}
-	return slices.AppendSeq(found, members(header["Cache-Tag"]))
 }
 
 // groups parses Cache-Groups or Cache-Group-Invalidation, which are structured lists of strings (RFC 9875, sections 2

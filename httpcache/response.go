@@ -28,7 +28,7 @@ type Response struct {
 	Head
 	// Groups lists the response's cache groups (RFC 9875). Group names are scoped to the origin.
 	Groups []string
-	// Tags lists the response's purge tags, from Surrogate-Key and Cache-Tag.
+	// Tags lists the response's purge tags, from the fields in [TagFields].
 	Tags []string
 
 	policy     *Policy

@@ -26,7 +26,7 @@ to the origin. A response that is in flight during the purge is not cached.`,
   klatch purge --prefix /products
   klatch purge --all`,
 	}
-	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` of Surrogate-Key and Cache-Tag")
+	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from Surrogate-Key, Cache-Tag and similar headers")
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
 	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "purge this `path` and everything below it")
 	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")

@@ -241,7 +241,7 @@ func (c *Config) groups() []Group {
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
 			{Key: "purge-from", Needs: proxy, Value: networks(&c.PurgeFrom),
-				Help: "`addresses` or networks that may send PURGE (default: none)"},
+				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "client.min-rate", Default: "500", Value: number(&c.ClientMinRate, 0, unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},

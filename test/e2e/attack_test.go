@@ -301,7 +301,7 @@ func unauthenticatedPurges(t *testing.T, s *site) {
 	for _, method := range []string{"PURGE", "BAN", http.MethodTrace, http.MethodConnect} {
 		status, _ := raw(t, s.pages.nonsticky,
 			method+" /purged HTTP/1.1\r\nHost: "+s.pages.nonsticky+"\r\nConnection: close\r\n\r\n")
-		if method != "BAN" && (status < 400 || status >= 500) { // klatch passes unknown methods to the origin
+		if status < 400 || status >= 500 {
 			t.Errorf("%s = %d, want 4xx", method, status)
 		}
 	}

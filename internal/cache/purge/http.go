@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -90,7 +91,7 @@ func prefixes(path string) []string {
 // Selector selects the cached HTTP responses to purge: those that match at least one of its fields.
 type Selector struct {
 	URLs   []string `json:"urls"`   // absolute URLs, or path and query only
-	Tags   []string `json:"tags"`   // from Surrogate-Key and Cache-Tag
+	Tags   []string `json:"tags"`   // from the fields in httpcache.TagFields
 	Groups []string `json:"groups"` // from Cache-Groups (RFC 9875)
 	Prefix string   `json:"prefix"` // a path; matches it and everything below it
 	All    bool     `json:"all"`
@@ -99,8 +100,13 @@ type Selector struct {
 	Soft bool `json:"soft"`
 }
 
-// ErrSelector is returned for a selector that is empty or has an invalid URL or path.
+// ErrSelector is returned for a selector that is empty or has an invalid URL, path or tag. That includes patterns,
+// which would match nothing.
 var ErrSelector = errors.New("invalid purge")
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrSelector, fmt.Sprintf(format, args...))
+}
 
 // Scopes returns the scopes to pass to [Register.Purge].
 func (s Selector) Scopes() ([]string, error) {
@@ -117,10 +123,19 @@ func (s Selector) Scopes() ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
+		if strings.HasSuffix(target.RawQuery, "*") {
+			return nil, invalid("%.100q looks like a pattern; purge its path as a prefix, which covers any query", text)
+		}
 		scopes = append(scopes, ScopeOfURL(soft, target))
 	}
-	for _, tag := range s.Tags {
-		scopes = append(scopes, scope(soft+tagScope, tag))
+	for _, list := range s.Tags {
+		tags := httpcache.SplitTags(list)
+		if len(tags) == 0 || strings.Contains(list, "*") {
+			return nil, invalid("%.100q is not a tag; tags match as a whole, without wildcards", list)
+		}
+		for _, tag := range tags {
+			scopes = append(scopes, scope(soft+tagScope, tag))
+		}
 	}
 	for _, group := range s.Groups {
 		scopes = append(scopes, scope(soft+groupScope, group))
@@ -133,7 +148,7 @@ func (s Selector) Scopes() ([]string, error) {
 		scopes = append(scopes, scopeOfPrefix(soft, target.Path))
 	}
 	if len(scopes) == 0 {
-		return nil, fmt.Errorf(`%w: give urls, tags, groups or a prefix, or "all": true`, ErrSelector)
+		return nil, invalid(`give urls, tags, groups or a prefix, or "all": true`)
 	}
 	return scopes, nil
 }
@@ -165,12 +180,23 @@ func parseTarget(text string) (*url.URL, error) {
 	}
 	target, err := parse(text)
 	if err != nil || !strings.HasPrefix(target.Path, "/") && (target.Host == "" || target.Path != "") {
-		return nil, fmt.Errorf(
-			"%w: %.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
-			ErrSelector, text)
+		return nil, invalid("%.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
+			text)
+	}
+	if isPattern(rawPath(target)) {
+		return nil, invalid("%.100q looks like a pattern; purge a prefix such as /shop/, or percent-encode %s",
+			text, patternBytes)
 	}
 	if target.Path == "" {
 		target.Path = "/"
 	}
 	return target, nil
 }
+
+// patternBytes are common in wildcards and regular expressions, and rare in paths.
+const patternBytes = `*^|\`
+
+func isPattern(rawPath string) bool { return strings.ContainsAny(rawPath, patternBytes) }
+
+// rawPath returns a path as it was written, so that * differs from %2A.
+func rawPath(target *url.URL) string { return cmp.Or(target.RawPath, target.EscapedPath()) }

@@ -29,6 +29,8 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 		{Selector{Prefix: "/"}, []string{"http://x/", "http://x/a/b"}, nil},
 		{Selector{Prefix: long}, []string{"http://x" + long, "http://x" + long + "a"}, []string{"http://x/long"}},
 		{Selector{URLs: []string{long}}, []string{"http://x" + long}, []string{"http://x" + long + "a"}},
+		{Selector{URLs: []string{"/a%2A"}}, []string{"http://x/a*"}, []string{"http://x/ab"}},
+		{Selector{Tags: []string{"green red"}}, []string{"http://x/tagged"}, []string{"http://x/a"}},
 		{Selector{Tags: []string{"red"}}, []string{"http://x/tagged"}, []string{"http://x/a"}},
 	} {
 		for _, isSoft := range []bool{false, true} {
@@ -74,6 +76,8 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 func TestSelectorRejectsEmptyOrInvalidPurge(t *testing.T) {
 	for _, purge := range []Selector{
 		{}, {Soft: true}, {URLs: []string{""}}, {URLs: []string{"a"}}, {Prefix: "a"}, {URLs: []string{"http://[::1"}},
+		{URLs: []string{"/.*"}}, {URLs: []string{"/a/*"}}, {URLs: []string{"/a?*"}}, {URLs: []string{`/a\.png`}},
+		{Prefix: "/a/*"}, {Tags: []string{""}}, {Tags: []string{"a", " , "}}, {Tags: []string{"product-*"}},
 	} {
 		if scopes, err := purge.Scopes(); !errors.Is(err, ErrSelector) {
 			t.Errorf("%+v.Scopes() = %v, %v, want ErrSelector", purge, scopes, err)

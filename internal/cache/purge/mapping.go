@@ -33,8 +33,9 @@ func NewMapping(match string, urls []string, user string) (*Mapping, error) {
 		return nil, fmt.Errorf("%w: a document has %d URLs: use 1 to %d", ErrMapping, len(urls), maxURLs)
 	}
 	for _, u := range urls {
-		if !strings.HasPrefix(u, "/") {
-			return nil, fmt.Errorf("%w: %q is not a path, such as /shop/$0", ErrMapping, u)
+		path, query, _ := strings.Cut(strings.TrimSuffix(u, "/*"), "?")
+		if !strings.HasPrefix(u, "/") || isPattern(path) || strings.HasSuffix(query, "*") {
+			return nil, fmt.Errorf("%w: %q is not a path, such as /shop/$0 or /shop/$0/*", ErrMapping, u)
 		}
 	}
 	return &Mapping{expression, urls, user}, nil

@@ -45,6 +45,7 @@ func TestNewMappingRejectsInvalidInput(t *testing.T) {
 		"no expression": {"(", []string{"/$0"}},
 		"no URL":        {".*", nil},
 		"no path":       {".*", []string{"shop/$0"}},
+		"wildcard":      {".*", []string{"/shop/$0*"}},
 		"too many":      {".*", slices.Repeat([]string{"/$0"}, maxURLs+1)},
 	} {
 		if _, err := NewMapping(c.match, c.urls, ""); !errors.Is(err, ErrMapping) {

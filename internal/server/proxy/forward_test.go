@@ -292,7 +292,7 @@ func TestProxyTrustsNoAddressByDefault(t *testing.T) {
 	if body != "127.0.0.1http" {
 		t.Errorf("origin got %q from an untrusted loopback client, want 127.0.0.1http", body)
 	}
-	if reply := send(p, methodPurge, server.URL); reply.Code != http.StatusForbidden {
+	if reply := send(p, "PURGE", server.URL); reply.Code != http.StatusForbidden {
 		t.Errorf("PURGE from loopback = %d, want 403", reply.Code)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,26 +17,50 @@ import (
 	"klatch/internal/web/problem"
 )
 
-// methodPurge is the de facto standard method for purging a URL.
-const methodPurge = "PURGE"
-
-// purge handles a PURGE request by removing the URL from all nodes' caches.
+// purge handles PURGE, BAN and their variants by removing the selected responses from all nodes' caches.
 func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 	if !p.mayPurge(r) {
 		problem.New(http.StatusForbidden, "purge-forbidden", "This address may not purge",
-			"The setting purge-from has the addresses that may send PURGE. "+
+			"The setting purge-from has the addresses that may send PURGE and BAN. "+
 				"Add this one, or use POST /v1/purge of the API.").Write(w)
 		return
 	}
-	receipt, err := p.opts.Purges.Purge(r.Context(), site.Tenant, purge.ScopeOfURL("", r.URL))
+	scopes, err := requestedScopes(r)
 	if err != nil {
-		problem.Of(err).Write(w)
+		// Most plugins ignore the response, so this is the only sign that pages stay cached.
+		p.opts.Logger.Warn("purge request refused", zap.String("tenant", site.Tenant), zap.Error(err))
+		problem.BadRequest("%v. Nothing was purged.", err).Write(w)
 		return
+	}
+	ctx := context.WithoutCancel(r.Context()) // some plugins disconnect without waiting for the response
+	var receipt purge.Receipt
+	for some := range slices.Chunk(scopes, purge.MaxScopes) {
+		if receipt, err = p.opts.Purges.Purge(ctx, site.Tenant, some...); err != nil {
+			problem.Of(err).Write(w)
+			return
+		}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	// A write error means the client has disconnected.
 	_, _ = fmt.Fprintf(w, "{\"epoch\":\"%d\"}\n", receipt.Epoch)
+}
+
+// requestedScopes returns the scopes that a purge request selects, without duplicates.
+func requestedScopes(r *http.Request) (scopes []string, err error) {
+	selected, err := purge.ParseRequest(r)
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range selected {
+		more, err := one.Scopes()
+		if err != nil {
+			return nil, err
+		}
+		scopes = append(scopes, more...)
+	}
+	slices.Sort(scopes)
+	return slices.Compact(scopes), nil
 }
 
 // mayPurge reports whether r comes directly from an address allowed to purge. Proxied requests are rejected, since they

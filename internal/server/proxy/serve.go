@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/purge"
 	"klatch/internal/web/problem"
 )
 
@@ -27,7 +28,7 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 		// Marks the request as authorized for the policy; not forwarded to the origin.
 		r.Header[clientCert] = []string{""}
 	}
-	if r.Method == methodPurge {
+	if purge.IsMethod(r.Method) {
 		p.purge(w, r, site)
 		return
 	}
