@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/internal/cache/origins"
+	"klatch/internal/cache/rules"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
@@ -45,6 +46,7 @@ type Tenant struct {
 type Upstream struct {
 	Tenant string        // the tenant's space
 	Origin *origins.List // nil if there is none
+	Rules  *rules.List   // nil if there are none
 }
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns

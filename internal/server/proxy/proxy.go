@@ -13,6 +13,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/origins"
 	"klatch/internal/cache/purge"
+	"klatch/internal/cache/rules"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/budget"
 	"klatch/internal/sys/singleflight"
@@ -75,6 +76,7 @@ type Options struct {
 type Site struct {
 	Tenant string        // objects, purges and counters are kept per tenant
 	Origin *origins.List // nil if the tenant has none
+	Rules  *rules.List   // nil if the tenant has none
 }
 
 // Proxy is the caching reverse proxy of one node. It is safe for concurrent use.

@@ -1,0 +1,233 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"net/textproto"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"go.yaml.in/yaml/v3"
+	"golang.org/x/net/http/httpguts"
+)
+
+// A check validates one value and returns its canonical form.
+type check func(string) (string, error)
+
+func isNull(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.ShortTag() == "!!null" }
+
+// scalar returns the text of a single value.
+func scalar(node *yaml.Node) (string, error) {
+	switch {
+	case node.Kind == yaml.AliasNode:
+		return "", errors.New("YAML aliases are not supported")
+	case node.Kind != yaml.ScalarNode:
+		return "", errors.New("give a single value")
+	case node.Style&yaml.TaggedStyle != 0:
+		return "", errors.New("YAML tags are not supported; to negate a condition, use unless")
+	case isNull(node) || strings.TrimSpace(node.Value) == "":
+		return "", errors.New("give a value")
+	case len(node.Value) > maxValueBytes:
+		return "", fmt.Errorf("use at most %d bytes", maxValueBytes)
+	case strings.ContainsFunc(node.Value, func(c rune) bool { return !unicode.IsPrint(c) }):
+		return "", errors.New("use only printable characters")
+	}
+	return node.Value, nil
+}
+
+func text(into *string, valid check) parser {
+	return func(node *yaml.Node) error {
+		value, err := scalar(node)
+		if err != nil {
+			return err
+		}
+		if *into, err = valid(value); err != nil {
+			return fmt.Errorf("%.100q: %w", value, err)
+		}
+		return nil
+	}
+}
+
+// list returns a parser for a value or a non-empty list of values.
+func list(into *[]string, valid check) parser {
+	return func(node *yaml.Node) error {
+		if node.Kind == yaml.SequenceNode && len(node.Content) == 0 {
+			return errors.New("give at least one value")
+		}
+		return listOrNone(into, valid)(node)
+	}
+}
+
+// listOrNone is like list, but accepts an empty list, which it stores as a non-nil slice.
+func listOrNone(into *[]string, valid check) parser {
+	return func(node *yaml.Node) error {
+		items := []*yaml.Node{node}
+		if node.Kind == yaml.SequenceNode {
+			items = node.Content
+		}
+		if len(items) > maxValues {
+			return fmt.Errorf("use at most %d values", maxValues)
+		}
+		*into = make([]string, len(items))
+		for i, item := range items {
+			if err := text(&(*into)[i], valid)(item); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func boolean(into **bool) parser {
+	return func(node *yaml.Node) error {
+		value, _ := scalar(node)
+		if value != "true" && value != "false" {
+			return errors.New("use true or false")
+		}
+		*into = new(value == "true")
+		return nil
+	}
+}
+
+// seconds returns a parser for a duration in whole seconds. Unlike [time.ParseDuration], it also accepts days.
+func seconds(into **duration) parser {
+	const day = 24 * time.Hour
+	return func(node *yaml.Node) error {
+		written, _ := scalar(node)
+		value, err := time.ParseDuration(written)
+		if number, ok := strings.CutSuffix(written, "d"); ok {
+			var days uint64
+			days, err = strconv.ParseUint(number, 10, 16)
+			value = time.Duration(days) * day
+		}
+		if err != nil || value < 0 || value > 365*day || value%time.Second != 0 {
+			return errors.New("use whole seconds from 0s to 365d, with a unit, such as 30s, 10m, 2h or 7d")
+		}
+		*into = &duration{value, written}
+		return nil
+	}
+}
+
+// headers returns a parser for a mapping of header names to values.
+func headers(into *map[string]string) parser {
+	return func(node *yaml.Node) error {
+		if len(node.Content) > 2*maxValues {
+			return fmt.Errorf("use at most %d headers", maxValues)
+		}
+		*into = map[string]string{}
+		return eachField(node, func(name string, value *yaml.Node) (err error) {
+			if name, err = checkHeader(name); err != nil {
+				return err
+			}
+			(*into)[name], err = scalar(value)
+			return err
+		})
+	}
+}
+
+// require returns value, and an error with the given advice unless ok.
+func require(value string, ok bool, advice string) (string, error) {
+	if !ok {
+		return "", errors.New(advice)
+	}
+	return value, nil
+}
+
+func checkPreset(name string) (string, error) {
+	return require(name, slices.Contains(Presets(), name), "use one of "+strings.Join(Presets(), ", "))
+}
+
+func checkLength(name string) (string, error) {
+	return require(name, len(name) <= maxNameBytes, fmt.Sprintf("use at most %d bytes", maxNameBytes))
+}
+
+func checkHost(host string) (string, error) {
+	host = strings.ToLower(host)
+	name := strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.*") == "" && !strings.HasSuffix(host, ".")
+	address := strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]")
+	return require(host, name || address, "use a host without a port, such as shop.example or *.shop.example")
+}
+
+func checkPath(path string) (string, error) {
+	decoded, err := url.PathUnescape(path)
+	switch {
+	case path[0] != '/' && path[0] != '*' || strings.HasSuffix(path, "$"):
+		return "", errors.New("use a path such as /cart, /admin/* or *.css; regular expressions are not supported")
+	case strings.ContainsAny(path, "?#"):
+		return "", errors.New("a path has no query; match parameters with query")
+	case err != nil || strings.Count(decoded, "*") != strings.Count(path, "*"):
+		return "", errors.New("write % as %25; a literal * cannot be matched")
+	}
+	return require(path, isRegular(decoded), `paths are matched without //, dot segments, \ and ;`)
+}
+
+func checkMethod(method string) (string, error) {
+	return require(strings.ToUpper(method), httpguts.ValidHeaderFieldName(method) && !strings.ContainsAny(method, "*|"),
+		"use a method such as POST, or a list such as [PUT, DELETE]")
+}
+
+// checkName validates a pattern for the name of a cookie or a query parameter.
+func checkName(name string) (string, error) {
+	return require(name, name != "" && !strings.ContainsAny(name, "=&;,|%^ "),
+		"use a name such as gclid or utm_*, or a list such as [a, b]")
+}
+
+// checkPair validates a pattern of the form NAME or NAME=VALUE.
+func checkPair(pair string) (string, error) {
+	name, _, _ := strings.Cut(pair, "=")
+	_, err := checkName(name)
+	return require(pair, err == nil, "use NAME or NAME=VALUE, or a list such as [a, b=1]")
+}
+
+func checkHeaderPair(pair string) (string, error) {
+	name, _, _ := strings.Cut(pair, "=")
+	if strings.EqualFold(name, "Host") {
+		return "", errors.New("use the condition host")
+	}
+	return require(pair, httpguts.ValidHeaderFieldName(name), "use NAME or NAME=VALUE, such as Accept=*json*")
+}
+
+func checkStatus(status string) (string, error) {
+	status = strings.ToLower(status)
+	ok := len(status) == 3 && '2' <= status[0] && status[0] <= '5' &&
+		(status[1:] == "xx" || strings.Trim(status, "0123456789") == "")
+	return require(status, ok, "use a status such as 404 or a class such as 2xx")
+}
+
+func checkType(mediaType string) (string, error) {
+	ok := strings.Contains(mediaType, "/") && !strings.ContainsAny(mediaType, ";, ")
+	return require(strings.ToLower(mediaType), ok, "use a media type without parameters, such as text/html or image/*")
+}
+
+func checkTag(tag string) (string, error) {
+	if strings.ContainsFunc(tag, func(c rune) bool { return c > '~' || strings.ContainsRune(` ,"\*`, c) }) {
+		return "", errors.New(`use ASCII without spaces, commas, quotes, \ and *`)
+	}
+	return checkLength(tag)
+}
+
+// checkHeader validates the name of a header that a rule changes.
+func checkHeader(name string) (string, error) {
+	if !httpguts.ValidHeaderFieldName(name) || strings.Contains(name, "*") {
+		return "", errors.New("use the name of a header, such as X-Frame-Options")
+	}
+	switch name = textproto.CanonicalMIMEHeaderKey(name); name {
+	case "Connection", "Content-Encoding", "Content-Length", "Content-Range", "Keep-Alive", "Range", "Te", "Trailer",
+		"Transfer-Encoding", "Upgrade", "Via":
+		return "", errors.New("the proxy manages this header")
+	}
+	return checkLength(name)
+}
+
+func checkVary(name string) (string, error) {
+	name, err := checkHeader(name)
+	if err != nil {
+		return "", err
+	}
+	return require(name, name != "X-Forwarded-For" && name != "Forwarded",
+		"this header differs for every client; use bypass instead")
+}
