@@ -12,7 +12,11 @@ func (r *Response) unmodified(request http.Header) bool {
 	if lines := request["If-None-Match"]; len(lines) > 0 {
 		return r.etag != "" && hasTag(lines, r.etag) || trim(lines[0]) == "*"
 	}
-	since := parseDate(request["If-Modified-Since"])
+	lines := request["If-Modified-Since"]
+	if len(lines) != 1 { // several dates must be ignored (RFC 9110, section 13.1.3)
+		return false
+	}
+	since := parseDate(lines)
 	changed := r.modified
 	if changed.IsZero() {
 		changed = r.date
@@ -58,6 +62,6 @@ func (r *Response) matchesIfRange(ifRange string) bool {
 	if strings.HasSuffix(ifRange, `"`) {
 		return ifRange == r.etag && !strings.HasPrefix(ifRange, "W/")
 	}
-	at, err := http.ParseTime(ifRange)
-	return err == nil && at.Equal(r.modified) && r.date.Sub(r.modified) >= time.Second
+	at := parseDate([]string{ifRange})
+	return !at.IsZero() && at.Equal(r.modified) && r.date.Sub(r.modified) >= time.Second
 }

@@ -108,11 +108,12 @@ func (c *control) withhold(d directive) bool {
 	return len(named) > 0
 }
 
-// mustValidate reports whether the origin forbids serving the response stale (RFC 9111, section 4.2.4), which s-maxage
-// implies (section 5.2.2.10).
-func (c *control) mustValidate() bool {
-	return c.mustRevalidate || c.proxyRevalidate || c.noCache || c.sharedMaxAge
-}
+// mustValidate reports whether the origin forbids serving the response stale (RFC 9111, section 4.2.4).
+func (c *control) mustValidate() bool { return c.mustRevalidate || c.proxyRevalidate || c.noCache }
+
+// limitsStale reports whether only the origin can permit serving the response stale. s-maxage implies proxy-revalidate
+// (RFC 9111, section 5.2.2.10), but an origin that also sends stale-while-revalidate or stale-if-error means them.
+func (c *control) limitsStale() bool { return c.sharedMaxAge }
 
 // directive is one member of a Cache-Control field.
 type directive struct{ name, value string }
@@ -141,6 +142,15 @@ func parseDirective(member string) directive {
 // cutMember splits list at its first unquoted comma. After an unterminated quote it falls back to the first comma, so
 // that the quote cannot hide a later no-store.
 func cutMember(list string) (member, rest string) {
+	member, rest, closed := cutUnquoted(list, ',')
+	if !closed {
+		member, rest, _ = strings.Cut(list, ",")
+	}
+	return member, rest
+}
+
+// cutUnquoted splits list at its first unquoted separator. Closed is false if it ends inside a quoted string instead.
+func cutUnquoted(list string, separator byte) (before, after string, closed bool) {
 	quoted := false
 	for i := 0; i < len(list); i++ {
 		switch c := list[i]; {
@@ -148,14 +158,11 @@ func cutMember(list string) (member, rest string) {
 			i++
 		case c == '"':
 			quoted = !quoted
-		case c == ',' && !quoted:
-			return list[:i], list[i+1:]
+		case c == separator && !quoted:
+			return list[:i], list[i+1:], true
 		}
 	}
-	if quoted {
-		list, rest, _ = strings.Cut(list, ",")
-	}
-	return list, rest
+	return list, "", !quoted
 }
 
 // longest is the cap on directive durations (RFC 9111, section 1.2.2).

@@ -3,7 +3,6 @@ package httpcache
 import (
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -11,24 +10,16 @@ import (
 // Date's one-second resolution; otherwise a new response could appear up to a second old.
 func initialAge(header http.Header, date, requested, received time.Time) time.Duration {
 	apparent := received.Truncate(time.Second).Sub(date)
-	age, ok := parseAge(header["Age"])
-	if !ok {
-		return longest
-	}
-	return max(0, apparent, age+received.Sub(requested))
+	return max(0, apparent, parseAge(header["Age"])+received.Sub(requested))
 }
 
-// parseAge parses the Age field. It returns false if the field is invalid, in which case the response is treated as
-// stale (RFC 9111, section 4.2.1). Section 5.1 is more lenient (use the first number, ignore anything else), but a
-// cache that sends an invalid Age may have held the response for a long time.
-func parseAge(lines []string) (time.Duration, bool) {
-	switch len(lines) {
-	case 0:
-		return 0, true
-	case 1:
-		return parseSeconds(trim(lines[0]))
+// parseAge returns the first member of the Age field, or 0 if it is missing or invalid (RFC 9111, section 5.1).
+func parseAge(lines []string) time.Duration {
+	for first := range members(lines) {
+		age, _ := parseSeconds(first)
+		return age
 	}
-	return 0, false
+	return 0
 }
 
 // lifetime returns the freshness lifetime (RFC 9111, section 4.2.1).
@@ -37,8 +28,8 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 		return c.maxAge
 	}
 	if expires := header["Expires"]; len(expires) > 0 && !c.targeted {
-		at, err := http.ParseTime(expires[0])
-		if err != nil {
+		at := parseDate(expires)
+		if at.IsZero() {
 			return 0 // an invalid date such as "0" means already expired (RFC 9111, section 5.3)
 		}
 		return max(0, at.Sub(date))
@@ -52,8 +43,8 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 // guess returns a heuristic lifetime: 10% of the time since Last-Modified, or the configured default (RFC 9111, section
 // 4.2.2).
 func (p *Policy) guess(header http.Header, date time.Time) time.Duration {
-	modified, err := http.ParseTime(header.Get("Last-Modified"))
-	if err != nil {
+	modified := parseDate(header["Last-Modified"])
+	if modified.IsZero() {
 		return p.opts.DefaultLifetime
 	}
 	return min(max(0, date.Sub(modified)/10), p.opts.MaxHeuristic)
@@ -68,16 +59,4 @@ func heuristic(status int) bool {
 // That covers every final status in RFC 9110 except 206 and 304, which are never stored.
 func understood(status int) bool {
 	return http.StatusText(status) != "" && status >= 200 && status != 206 && status != 304
-}
-
-// parseDate parses the first line of a date field. It returns the zero time if the field is missing or invalid.
-func parseDate(lines []string) time.Time {
-	if len(lines) == 0 {
-		return time.Time{}
-	}
-	at, err := http.ParseTime(strings.TrimSpace(lines[0]))
-	if err != nil {
-		return time.Time{}
-	}
-	return at
 }

@@ -1,6 +1,8 @@
 package httpcache
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -75,14 +77,38 @@ func TestAgeIncludesResponseDelay(t *testing.T) {
 	}
 }
 
-func TestInvalidAgeIsStale(t *testing.T) {
-	for _, age := range [][]string{
-		{"Age: abc"}, {"Age: -1"}, {"Age: 1.0"}, {"Age: 0, 0"}, {"Age: 0", "Age: 0"}, {"Age: 0;x=1"}, {"Age:"},
+// See RFC 9111, section 5.1.
+func TestAgeUsesFirstMember(t *testing.T) {
+	for lines, want := range map[string]time.Duration{
+		"abc": 0, "-1": 0, "7.0": 0, "7;x=1": 0, "": 0, "abc, 7": 0, "0, 7": 0, "7, 0": 7, "7\n9": 7, ", 7": 7,
 	} {
-		header := append([]string{"Cache-Control: max-age=3600"}, age...)
-		r := New(Options{}).Restore(Head{Status: 200, Header: fields(header...), Requested: noon, Received: noon})
-		if r.TTL(noon) > 0 {
-			t.Errorf("%q is fresh for %s, want stale", age, r.TTL(noon))
+		header := http.Header{"Age": strings.Split(lines, "\n")}
+		r := New(Options{}).Restore(Head{Status: 200, Header: header, Requested: noon, Received: noon})
+		if got := r.Age(noon); got != want*time.Second {
+			t.Errorf("Age %q = %s, want %s", lines, got, want*time.Second)
 		}
+	}
+}
+
+// See RFC 9110, section 5.6.7, and RFC 9111, sections 4.2 and 5.3.
+func TestExpiresIsParsedStrictly(t *testing.T) {
+	for date, valid := range map[string]bool{
+		"Thu, 18 Aug 2050 02:01:18 GMT": true, "THU, 18 AUG 2050 02:01:18 gMT": true,
+		"Mon, 18 Aug 2050 02:01:18 GMT": true, "Thursday, 18-Aug-50 02:01:18 GMT": true,
+		"Mon Aug  8 02:01:18 2050": true, "Mon Aug 08 02:01:18 2050": true,
+
+		"Thu, 18  Aug  2050 02:01:18 GMT": false, "Thu, 18 Aug 2050 2:01:18 GMT": false,
+		"Thu, 18 Aug 2050 02:01:18.5 GMT": false, "Thu, 18 Aug 2050 02:01:18 UTC": false,
+		"Thursday, 18-Aug-50 02:01:18 EST": false, "Thu, 18 Aug 2050 02:01:18": false,
+		"Thu 18 Aug 2050 02:01:18 GMT": false, "Thu, 18 Aug 50 02:01:18 GMT": false,
+		"Thu, 18-Aug-2050 02:01:18 GMT": false, "Mon Aug 8 02:01:18 2050": false, "Mon Aug  8 02:01:18 2050 GMT": false,
+	} {
+		if fresh := New(Options{}).Store(got(200, "Expires: "+date)).Shared; fresh != valid {
+			t.Errorf("Expires %q: fresh = %t, want %t", date, fresh, valid)
+		}
+	}
+	lines := []string{httpDate(noon)}
+	if n := testing.AllocsPerRun(10, func() { parseDate(lines) }); n != 0 {
+		t.Errorf("parseDate allocates %v times, want 0", n)
 	}
 }

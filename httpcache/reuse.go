@@ -69,7 +69,7 @@ func (r *Response) decide(requested demand, now time.Time) Decision {
 		}
 	case r.control.mustValidate():
 		d.Forward = Stale
-	case requested.maxStale != absent && -d.TTL <= requested.maxStale &&
+	case requested.maxStale != absent && -d.TTL <= requested.maxStale && !r.control.limitsStale() &&
 		(requested.maxAge == absent || age <= requested.maxAge):
 	case r.refreshes(now) && requested.maxAge == absent && requested.minFresh == absent:
 		d.Action = UseAndRefresh
@@ -97,20 +97,21 @@ func (p *Policy) OnError(request http.Header, stored *Response, status int, now 
 	if stored == nil || stored.expired(now) || status != 0 && !failed(status) {
 		return Fetch
 	}
-	if stored.control.mustValidate() && (stored.control.noCache || stored.TTL(now) <= 0) {
+	c, staleFor := &stored.control, -stored.TTL(now)
+	window := c.staleIfError
+	if c.noCache || staleFor >= 0 && (c.mustValidate() || c.limitsStale() && (window <= 0 || staleFor > window)) {
 		if status != 0 {
 			return Fetch
 		}
 		return Refuse
 	}
-	window := stored.control.staleIfError
 	if window == absent {
 		window = parseDemand(request).staleIfError
 	}
 	if window == absent && status == 0 {
 		window = p.opts.StaleIfError
 	}
-	if window > 0 && -stored.TTL(now) <= window {
+	if window > 0 && staleFor <= window {
 		return Use
 	}
 	return Fetch

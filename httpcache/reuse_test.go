@@ -88,8 +88,13 @@ func TestReuse(t *testing.T) {
 			Stale,
 		},
 		{
-			"9111 5.2.2.10: s-maxage implies proxy-revalidate",
-			[]string{"Cache-Control: s-maxage=60, stale-while-revalidate=5", etag}, 61, nil, Validate, Stale,
+			"5861 3: an explicit window overrides s-maxage",
+			[]string{"Cache-Control: s-maxage=60, stale-while-revalidate=5", etag}, 61, nil, UseAndRefresh, "",
+		},
+		{
+			"9111 5.2.2.10: s-maxage implies proxy-revalidate outside that window",
+			[]string{"Cache-Control: s-maxage=60, stale-while-revalidate=5", etag}, 66,
+			[]string{"Cache-Control: max-stale"}, Validate, Stale,
 		},
 	} {
 		t.Run(test.section, func(t *testing.T) {
@@ -144,7 +149,11 @@ func TestOnError(t *testing.T) {
 		{"9111 4.2.4: an error, no directive", "max-age=60", 61, nil, 503, Fetch},
 		{"9111 5.2.2.2: must-revalidate", "max-age=60, stale-if-error=30, must-revalidate", 61, nil, 0, Refuse},
 		{"9111 5.2.2.8: proxy-revalidate", "max-age=60, stale-if-error=30, proxy-revalidate", 61, nil, 0, Refuse},
-		{"9111 5.2.2.10: s-maxage", "s-maxage=60, stale-if-error=30", 61, nil, 0, Refuse},
+		{"9111 5.2.2.10: s-maxage", "s-maxage=60", 61, nil, 0, Refuse},
+		{"5861 4: s-maxage, by client", "s-maxage=60", 61, []string{"Cache-Control: stale-if-error=30"}, 0, Refuse},
+		{"5861 4: s-maxage within the window", "s-maxage=60, stale-if-error=30", 61, nil, 0, Use},
+		{"5861 4: s-maxage and an error within the window", "s-maxage=60, stale-if-error=30", 61, nil, 503, Use},
+		{"5861 4: s-maxage past the window", "s-maxage=60, stale-if-error=30", 91, nil, 0, Refuse},
 		{"9111 5.2.2.4: no-cache", "max-age=60, no-cache", 1, nil, 0, Refuse},
 		{"9111 4.3.3: the origin's own error is passed on", "max-age=60, must-revalidate", 61, nil, 503, Fetch},
 		{

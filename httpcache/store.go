@@ -44,6 +44,9 @@ func (p *Policy) Store(x Exchange) Storage {
 		withheld = append(withheld, "Set-Cookie")
 	}
 	r := p.stored(x.Status, storable(x.Header, withheld), x)
+	if p.losesControl(x.Header, r.Header) {
+		return Storage{HitForMiss: true, Reason: "private"}
+	}
 	if r.once {
 		return Storage{HitForMiss: true, Reason: "vary-any"}
 	}
@@ -101,10 +104,18 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 	return ""
 }
 
-// sharesCookies reports whether a response with Set-Cookie may be stored. That requires a directive aimed at shared
-// caches, or one that excludes just the Set-Cookie field.
+// sharesCookies reports whether a response with Set-Cookie may be stored, which requires a directive aimed at shared
+// caches. no-cache="Set-Cookie" and private="Set-Cookie" are not enough: servlet containers add them to every response
+// that starts a session, whatever its body.
 func (p *Policy) sharesCookies(c control) bool {
-	return p.opts.ShareCookies || c.public || c.sharedMaxAge || c.targeted || slices.Contains(c.withheld, "Set-Cookie")
+	return p.opts.ShareCookies || c.public || c.sharedMaxAge || c.targeted
+}
+
+// losesControl reports whether kept lacks a field of header that restricts reuse, as after private="Vary" or
+// Connection: Cache-Control.
+func (p *Policy) losesControl(header, kept http.Header) bool {
+	lost := func(name string) bool { return header[name] != nil && kept[name] == nil }
+	return lost("Vary") || lost("Cache-Control") || lost("Expires") || slices.ContainsFunc(p.opts.Targets, lost)
 }
 
 // stored returns the response to store for an exchange.

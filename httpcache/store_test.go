@@ -78,8 +78,8 @@ func TestStore(t *testing.T) {
 		{"9111 4.1: Vary: *", nil, 200, []string{max, "Vary: Accept, *"}, "vary-any", false},
 		{"9111 7.3: a cookie is for one client", nil, 200, []string{max, "Set-Cookie: a=b"}, "set-cookie", false},
 		{
-			"9111 7.3: the origin forbids to store the cookie alone", nil, 200,
-			[]string{`Cache-Control: max-age=60, no-cache="set-cookie"`, "Set-Cookie: a=b"}, "", true,
+			"9111 7.3: withholding the cookie does not make the page public", nil, 200,
+			[]string{`Cache-Control: max-age=60, no-cache="set-cookie"`, "Set-Cookie: a=b"}, "set-cookie", false,
 		},
 		{
 			"9111 7.3: the origin addresses shared caches", nil, 200,
@@ -218,12 +218,46 @@ func TestStoreQualifiedDirectives(t *testing.T) {
 	for control, stored := range map[string]bool{
 		`private="X-User"`: true, `no-cache="Set-Cookie, X-User"`: true,
 		"private": false, "private=true": false, "private=1": false, `private="`: false, `private=""`: false,
+		`private="Vary"`: true, `no-cache="Cache-Control"`: false,
 		`private="*"`:   false,
 		`private="a b"`: false, "private=X-User": false, "private;": false, `"private"`: false, `no-store;`: false,
 	} {
 		storage := New(Options{}).Store(got(http.StatusOK, "Cache-Control: max-age=60, "+control))
 		if (storage.Response != nil) != stored {
 			t.Errorf("%s: stored %t", control, !stored)
+		}
+	}
+}
+
+// A cookie makes a page private under the same conditions, whether it arrives with a 200, a 304 or a HEAD.
+func TestSetCookieNeedsSharedDirective(t *testing.T) {
+	p := New(Options{})
+	for control, shared := range map[string]bool{"max-age=60": false, "public, max-age=60": true, "s-maxage=60": true} {
+		for _, qualified := range []string{"", `, no-cache="Set-Cookie"`, `, private="set-cookie"`, `, private="X-A"`} {
+			header := []string{"Cache-Control: " + control + qualified, `ETag: "a"`, "Set-Cookie: user=ann"}
+			old := mustStore(t, p, header[:2]...)
+			reply, updated := p.Freshen(old, got(304, header...))
+			if reply.Header["Set-Cookie"] == nil {
+				t.Errorf("%s: the client did not get the cookie of its 304", header[0])
+			}
+			for source, kept := range map[string]*Response{
+				"200": p.Store(got(200, header...)).Response, "304": updated,
+				"HEAD": p.FreshenFromHead(old, got(200, header...)),
+			} {
+				if (kept != nil) != shared || kept != nil && kept.Header["Set-Cookie"] != nil {
+					t.Errorf("%s with %s: kept %v, want kept = %t and no cookie", source, header[0], kept, shared)
+				}
+			}
+		}
+	}
+}
+
+func TestStoreKeepsVaryOrNothing(t *testing.T) {
+	for _, line := range []string{
+		`Cache-Control: private="Vary"`, `Cache-Control: no-cache="vary"`, "Connection: Vary",
+	} {
+		if r := New(Options{}).Store(got(200, "Cache-Control: max-age=60", "Vary: Cookie", line)).Response; r != nil {
+			t.Errorf("%s: stored %v, want nothing", line, r.Header)
 		}
 	}
 }

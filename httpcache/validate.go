@@ -24,8 +24,9 @@ func Conditional(request http.Header, stored *Response) http.Header {
 // Freshen updates a stored response from a 304 (RFC 9111, sections 3.2 and 4.3.4). Serve reply to the client and
 // replace the stored response with keep. The two differ if the 304 has a client-specific field such as Set-Cookie.
 //
-// Keep is nil if the 304 forbids storage. Both are nil if the 304 does not match the stored response; in that case,
-// remove the stored response and retry the request unconditionally.
+// Keep is nil if the updated response could not be stored, for example because the 304 adds a cookie to a page that is
+// not public. Both are nil if the 304 does not match the stored response; in that case, remove the stored response and
+// retry the request unconditionally.
 func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 	if !stored.identified(x.Header) {
 		return nil, nil
@@ -43,10 +44,6 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 // which remains valid for other requests.
 func (p *Policy) permitted(stored, updated *Response, x Exchange) *Response {
 	x.Method, x.Status, x.Header = http.MethodGet, updated.Status, updated.Header
-	if !p.opts.ShareCookies && stored.Header["Set-Cookie"] == nil {
-		x.Header = maps.Clone(x.Header)
-		delete(x.Header, "Set-Cookie") // from the 304; the stored response has none
-	}
 	storage := p.Store(x)
 	if storage.Response == nil && (!storage.HitForMiss || p.Credentials(x.Request) != Anonymous) {
 		return stored

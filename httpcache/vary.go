@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
+	"iter"
 	"net/http"
 	"net/textproto"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // selector is a field listed in Vary, with its value in the original request.
@@ -55,22 +57,57 @@ func (p *Policy) selecting(vary []string, request http.Header) http.Header {
 }
 
 // normalise canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
-// around commas. Content negotiation fields are also lowercased and sorted by weight (RFC 9110, section 12.5); the sort
-// is stable because many servers prefer the first of equal weights. Ignored cookies are dropped from Cookie.
+// around unquoted commas. The members of content negotiation fields are also normalized, and sorted by weight (RFC
+// 9110, section 12.5); the sort is stable because many servers prefer the first of equal weights. Ignored cookies are
+// dropped from Cookie.
 func (p *Policy) normalise(name string, lines []string) (normal string, present bool) {
 	if name == "Cookie" {
 		normal = p.identifyingCookies(lines)
 		return normal, normal != ""
 	}
-	parts := slices.Collect(members(lines))
+	var parts []string
+	for _, line := range lines {
+		parts = slices.AppendSeq(parts, splitUnquoted(line, ','))
+	}
 	switch name {
 	case "Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language":
 		for i, part := range parts {
-			parts[i] = strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(part, " ", ""), "\t", ""))
+			parts[i] = normalisePreference(part)
 		}
 		slices.SortStableFunc(parts, func(a, b string) int { return cmp.Compare(weight(b), weight(a)) })
 	}
 	return strings.Join(parts, ","), len(lines) > 0
+}
+
+// normalisePreference lowercases a member such as Text/HTML; Level=A, and removes the whitespace around its semicolons.
+// Parameter values keep their case, except for charset (RFC 9110, sections 8.3.1 and 8.3.2).
+func normalisePreference(member string) string {
+	notASCII := func(c rune) bool { return c > unicode.MaxASCII }
+	if strings.HasPrefix(member, ";") || strings.ContainsFunc(member, notASCII) {
+		return member // malformed, and ToLower would turn the Kelvin sign into k
+	}
+	parts := slices.Collect(splitUnquoted(member, ';'))
+	for i, part := range parts {
+		if name, value, ok := strings.Cut(part, "="); ok && !strings.EqualFold(name, "charset") {
+			parts[i] = strings.ToLower(name) + "=" + value
+		} else {
+			parts[i] = strings.ToLower(part)
+		}
+	}
+	return strings.Join(parts, ";")
+}
+
+// splitUnquoted returns an iterator over the non-empty, trimmed parts of list between unquoted separators.
+func splitUnquoted(list string, separator byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for list != "" {
+			var part string
+			part, list, _ = cutUnquoted(list, separator)
+			if part = trim(part); part != "" && !yield(part) {
+				return
+			}
+		}
+	}
 }
 
 // weight returns the q-value of a member such as en;q=0.5, or 1 if it is missing or invalid (RFC 9110, section 12.4.2).

@@ -124,3 +124,27 @@ func TestSelectPrefersNewest(t *testing.T) {
 		t.Errorf("Select = %+v, want nil", got)
 	}
 }
+
+func TestVaryPreservesSignificantText(t *testing.T) {
+	for _, test := range []struct {
+		name, a, b string
+		same       bool
+	}{
+		{"Accept", `a/b;profile="X"`, `a/b;profile="x"`, false},
+		{"Accept", `a/b;profile=X`, `a/b;profile=x`, false},
+		{"Accept", `a/b;profile="x y"`, `a/b;profile="xy"`, false},
+		{"Accept", `a/b;profile="x; Y"`, `a/b;profile="x;y"`, false},
+		{"Accept", `a/b;profile="x, y"`, `a/b;profile="x,y"`, false},
+		{"Accept", `A/B ; Profile="X"; Q=0.5`, `a/b;profile="X";q=0.5`, true},
+		{"Accept", `a/b;charset=UTF-8`, `a/b;charset=utf-8`, true},
+		{"Accept-Language", "e n", "en", false},
+		{"Accept-Language", ";en", "en", false},
+		{"Accept-Language", "\u212ao", "ko", false},
+		{"Foo", `"a, b"`, `"a,b"`, false},
+	} {
+		r := varying(t, []string{"Vary: " + test.name}, test.name+": "+test.a)
+		if same := r.Matches(fields(test.name + ": " + test.b)); same != test.same {
+			t.Errorf("%s: %s matches %s = %t, want %t", test.name, test.a, test.b, same, test.same)
+		}
+	}
+}
