@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/httpcache"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/proto"
 )
@@ -31,6 +33,8 @@ type diskTier struct {
 	queued   atomic.Int64 // bytes in the queue
 	maxBytes int64        // limit on queued
 
+	allowance allowance // for large bodies
+
 	written, dropped atomic.Uint64 // object counts
 }
 
@@ -50,6 +54,8 @@ const (
 	trimInterval = 10 * time.Second
 	// identifyTime is the timeout for storeID.
 	identifyTime = 500 * time.Millisecond
+	// refPrefix starts a file in which a reference to the body precedes the record. It is not valid in msgpack.
+	refPrefix = 0xc1
 )
 
 // newDiskTier opens the file cache. The caller must call run, and close the files once it returns.
@@ -60,7 +66,8 @@ func newDiskTier(opts Options) (*diskTier, error) {
 	}
 	return &diskTier{
 		files: files, storeID: opts.StoreID, queue: make(chan queuedObject, maxQueued),
-		maxBytes: int64(opts.MaxBytes / queueShare),
+		maxBytes:  int64(opts.MaxBytes / queueShare),
+		allowance: allowance{capacity: opts.Disk.MaxBytes / allowanceShare},
 	}, nil
 }
 
@@ -95,9 +102,14 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 
 func (q queuedObject) size() int64 { return int64(q.o.size()) }
 
+// belongsOnDisk reports whether r may be written to disk, and is retained for long enough to be worth it.
+func belongsOnDisk(r *httpcache.Response) bool {
+	return !r.VariesByCredentials() && r.KeepFor() >= minKeep
+}
+
 // offer queues an object for writing after a hit, unless it is not worth writing or the queue is full.
 func (d *diskTier) offer(key cacheKey, o *object) {
-	if o.offered.Load() || o.offered.Swap(true) || o.VariesByCredentials() || o.KeepFor() < minKeep {
+	if o.offered.Load() || o.offered.Swap(true) || !belongsOnDisk(o.Response) {
 		return
 	}
 	one := queuedObject{key, o}
@@ -123,7 +135,12 @@ func (d *diskTier) write(ctx context.Context, one queuedObject) error {
 			d.files.Remove(file)
 		}
 	}()
-	err = d.files.Put(file, one.o.record(one.key.url).Encode())
+	value := one.o.record(one.key.url).Encode()
+	if one.o.file != nil {
+		ref := one.o.file.Ref()
+		value = slices.Concat([]byte{refPrefix}, ref[:], value)
+	}
+	err = d.files.Put(file, value)
 	if err != nil || one.o.variant == "" {
 		return err
 	}
@@ -137,13 +154,19 @@ func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
 	}
 }
 
-// fetchFromDisk returns an object from disk that can be served for m, or nil.
+// fetchFromDisk returns an object from disk that can be served for m, or nil. If it finds a large object that is
+// stale, it sets m.stored, so that the body is not downloaded again if it is unchanged.
 func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
 	if m.stored != nil {
 		return nil
 	}
 	o := p.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
 	if !p.servable(o, m.client.Header) {
+		if o != nil && o.file != nil && o.Matches(m.client.Header) {
+			if m.stored = o; p.softPurged(o) {
+				m.stored = p.withBodyOf(o, m.key, o.Expire(p.opts.Now()), o.epoch.Load())
+			}
+		}
 		return nil
 	}
 	o.offered.Store(true) // already on disk
@@ -168,23 +191,34 @@ func (p *Proxy) readFromDisk(
 	if !ok || record.Status == 0 || record.Epoch > epoch {
 		return nil
 	}
-	if o := p.restore(key, record); o != nil && p.alive(o) {
-		return o
+	if o := p.restore(key, record.HTTPObject); o != nil && p.alive(o) {
+		if o.file = record.file; o.hasBody() {
+			return o
+		}
 	}
 	return nil
 }
 
+// diskRecord is a record and, for a large object, the file with its body.
+type diskRecord struct {
+	proto.HTTPObject
+	file *filecache.Blob
+}
+
 // read returns a variant's record and whether it exists.
-func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (proto.HTTPObject, bool) {
+func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (record diskRecord, ok bool) {
 	id, err := d.identify(ctx)
 	if err != nil {
-		return proto.HTTPObject{}, false
+		return record, false
 	}
 	value, ok := d.files.Get(diskKey(id, key, variant))
 	if !ok {
-		return proto.HTTPObject{}, false
+		return record, false
 	}
-	record, err := proto.DecodeHTTPObject(value)
+	if len(value) > filecache.RefBytes && value[0] == refPrefix {
+		record.file, value = d.files.Blob([filecache.RefBytes]byte(value[1:])), value[1+filecache.RefBytes:]
+	}
+	record.HTTPObject, err = proto.DecodeHTTPObject(value)
 	return record, err == nil
 }
 

@@ -18,7 +18,8 @@
 //	   └─ fetchFromOrigin  fetch.go        the origin (origin.go)
 //	   │
 //	   receive             fetch.go      streams the body to all clients through a spool (spool.go)
-//	                                     and caches the response in memory (memory.go)
+//	                                     and caches the response in memory (memory.go); a large body goes
+//	                                     through a file instead (large.go), and ranges are cut from either (ranges.go)
 //
 // Every stored response carries the purge epoch at which its fetch began. A purge records a higher epoch for each of
 // its scopes, which are sets of responses (see package purge). This invalidates all older responses in the scope on

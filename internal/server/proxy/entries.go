@@ -44,7 +44,7 @@ func (p *Proxy) Entries(ctx context.Context, tenant string, target *url.URL) ([]
 
 func (p *Proxy) describe(o *object) inspect.CacheEntry {
 	found := inspect.CacheEntry{
-		Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(len(o.body)), Received: o.Received,
+		Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(o.length()), Received: o.Received,
 	}
 	if !p.softPurged(o) {
 		found.Fresh = max(o.TTL(p.opts.Now()), 0)

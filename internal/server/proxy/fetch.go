@@ -42,7 +42,12 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 		f.finish(r, nil)
 		f.kept = p.receive(m, f, r)
 	default:
-		cancel()
+		defer cancel()
+		if r, ok := r.(*wholeResponse); ok && r.receive != nil {
+			f.finish(r, nil)
+			r.receive()
+			return
+		}
 		p.closeFlight(f)
 		f.finish(result, err)
 	}
@@ -61,7 +66,9 @@ func (p *Proxy) recoverFlight(f *flight) {
 		r.body.finish(err)
 		return
 	}
-	f.finish(nil, err)
+	if f.result == nil {
+		f.finish(nil, err)
+	}
 }
 
 // fetch tries memory, the disk, peers and finally the origin.
@@ -98,9 +105,11 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 	switch {
 	case m.stored != nil:
 		request.Header = httpcache.Conditional(out.Header, m.stored.Response)
-	case !m.fetchAlone: // fetch a full, shareable response; client preconditions are evaluated later
+	case !m.fetchAlone: // fetch a full, shareable response; client preconditions and ranges are evaluated later
 		request.Header.Del("If-None-Match")
 		request.Header.Del("If-Modified-Since")
+		request.Header.Del("If-Range")
+		request.Header.Del("Range")
 	}
 	switch response, exchange, err := p.callOrigin(m, request); {
 	case err != nil:
@@ -118,17 +127,22 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
 		return p.useStale(m, response, nil)
 	default:
-		return p.received(m, f, response, exchange)
+		r, err := p.received(m, f, response, exchange)
+		if own, ok := r.(*ownResponse); ok && m.hasRange() && request.Header["Range"] == nil {
+			return p.ownRange(ctx, m, own, out)
+		}
+		return r, err
 	}
 }
 
-// validated updates the stored response from a 304. It returns nil if the 304 does not match.
+// validated updates the stored response from a 304. It returns nil if the 304 does not match, or if the body
+// has been evicted meanwhile.
 func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
 	reply, keep := p.opts.Policy.Freshen(m.stored.Response, exchange)
-	if reply == nil {
+	if reply == nil || !m.stored.hasBody() {
 		return nil
 	}
-	own := p.newObject(m.key, reply, m.stored.body, f.epoch)
+	own := p.withBodyOf(m.stored, m.key, reply, f.epoch)
 	switch keep {
 	case reply:
 		p.replace(m.key, m.stored, own)
@@ -141,7 +155,7 @@ func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) resul
 		p.dontShare(m, f)
 		return &ownResponse{object: own}
 	}
-	shared := p.newObject(m.key, keep, m.stored.body, f.epoch)
+	shared := p.withBodyOf(m.stored, m.key, keep, f.epoch)
 	p.replace(m.key, m.stored, shared)
 	return &wholeResponse{object: shared, own: own}
 }
@@ -153,6 +167,9 @@ const maxAwaited = minSpool
 // received decides whether to store and share a new response.
 func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := p.opts.Policy.Store(exchange)
+	if r := p.receivedLarge(m, f, response, storage.Response); r != nil {
+		return r, nil
+	}
 	tooLong := response.ContentLength > int64(p.opts.MaxObject) || isEventStream(response)
 	reloaded := m.stored != nil && p.isFresh(m.stored, nil)
 	if storage.HitForMiss || tooLong {

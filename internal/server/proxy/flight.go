@@ -35,10 +35,12 @@ type flight struct {
 // result is the outcome of a fetch: a *wholeResponse, *staleResponse, *streamingResponse or *ownResponse.
 type result interface{ isResult() }
 
-// wholeResponse is a fully received response. It can be served to any matching request.
+// wholeResponse is a response whose body can be read at any offset. It can be served to any matching request.
 type wholeResponse struct {
 	object *object
 	source string // memory, disk or node; empty if just fetched or revalidated
+	// receive is set if the body has yet to be written to the object's file. It does that, and stores the object.
+	receive func()
 
 	// own and cookies apply only to the request that started the flight.
 	own     *object  // overrides object if the 304 had client-specific fields

@@ -18,6 +18,6 @@ func (p *Proxy) updateFromHead(m *miss, exchange httpcache.Exchange) {
 		p.replace(m.key, m.stored, nil)
 	default:
 		// The body is unchanged, so keep its epoch; any purge since then still applies.
-		p.replace(m.key, m.stored, p.newObject(m.key, updated, m.stored.body, m.stored.epoch.Load()))
+		p.replace(m.key, m.stored, p.withBodyOf(m.stored, m.key, updated, m.stored.epoch.Load()))
 	}
 }

@@ -37,6 +37,10 @@ func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 	if found.object != nil && found.object.softEpoch.Load() < found.latest {
 		p.checkPurged(&found)
 	}
+	if found.object != nil && !found.object.hasBody() {
+		p.memory.drop(found.key, found.object)
+		found.object, e = nil, nil
+	}
 	if found.object != nil {
 		stored = found.object.Response
 	}
@@ -68,7 +72,7 @@ func (p *Proxy) checkPurged(found *lookupResult) {
 		p.memory.drop(found.key, o)
 		found.object, found.purged = nil, true
 	case p.softPurged(o):
-		stale := p.newObject(found.key, o.Expire(found.now), o.body, o.epoch.Load())
+		stale := p.withBodyOf(o, found.key, o.Expire(found.now), o.epoch.Load())
 		stale.softEpoch.Store(found.latest)
 		p.keep(found.key, stale)
 		found.object = stale

@@ -11,6 +11,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"klatch/httpcache"
+	"klatch/internal/server/proxy/filecache"
 )
 
 // cacheKey identifies all variants of a URL within a tenant. The url is a result of httpcache.Key.
@@ -27,11 +28,12 @@ func (k cacheKey) parse() *url.URL {
 // object is a stored response with its body. It is immutable, except for the atomic fields and pins.
 type object struct {
 	*httpcache.Response
-	body       []byte
-	variant    string   // cached Response.Variant
-	scopes     []string // a purge of any of these removes the object
-	softScopes []string // a soft purge of any of these makes the object stale
-	counts     *counts  // the tenant's counters
+	body       []byte          // nil if the body is in file
+	file       *filecache.Blob // the body if it is too large for memory; see large.go
+	variant    string          // cached Response.Variant
+	scopes     []string        // a purge of any of these removes the object
+	softScopes []string        // a soft purge of any of these makes the object stale
+	counts     *counts         // the tenant's counters
 
 	// epoch and softEpoch are the purge epochs up to which the object has been checked against hard and soft purges.
 	// Both start at the epoch at which the fetch began.

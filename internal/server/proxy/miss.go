@@ -37,23 +37,23 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 	if found.entry != nil && len(found.entry.objects) > 0 {
 		latest := found.entry.objects[0]
 		m.variant, m.local = p.opts.Policy.VariantFor(r.Header, latest.Header["Vary"])
-		m.local = m.local || isLocalOnly(latest.Response, int64(len(latest.body)))
+		m.local = m.local || isLocalOnly(latest.Response, latest.length())
 	}
 	if p.visits(r.Header) > 0 {
 		m.fetchAlone = true // a looping request could deadlock on its own flight
 	}
 	if found.decision.Action == httpcache.Validate {
 		m.stored = found.object
-	} else if m.isPersonal() {
+	} else if credentials == httpcache.Authorized {
 		m.fetchAlone = true
 	}
 	return m
 }
 
-// isPersonal reports whether the request has Range or Authorization. An unshareable response to such a request says
-// nothing about other requests for the URL.
+// isPersonal reports whether the origin may get the request's Range or Authorization. An unshareable response to such a
+// request says nothing about other requests for the URL.
 func (m *miss) isPersonal() bool {
-	return m.client.Header["Range"] != nil || m.credentials == httpcache.Authorized
+	return m.fetchAlone && m.hasRange() || m.credentials == httpcache.Authorized
 }
 
 // markNotShared disables collapsing for requests like m for notSharedTime.

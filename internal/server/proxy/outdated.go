@@ -17,7 +17,7 @@ import (
 func (p *Proxy) replace(key cacheKey, old, next *object) {
 	if next != nil {
 		p.keep(key, next)
-		if !p.isFresh(old, nil) || p.isFresh(next, nil) && bytes.Equal(old.body, next.body) {
+		if !p.isFresh(old, nil) || p.isFresh(next, nil) && old.file == next.file && bytes.Equal(old.body, next.body) {
 			return
 		}
 	}

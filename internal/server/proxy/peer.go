@@ -228,6 +228,9 @@ func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) 
 
 // replyWith returns a reply containing o, unless refusalFor withholds it.
 func replyWith(o *object, q peerRequest) peerReply {
+	if o.file != nil {
+		return peerReply{Kind: replyNothing}
+	}
 	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
 	}

@@ -18,7 +18,7 @@ import (
 //   - A body that stops arriving fails after Options.Timeout. The exception is a body of unknown length with a single
 //     client, which may be an idle event stream or long poll. It ends when that client disconnects.
 //   - A request does not join a flight that is older than Options.Timeout, whatever that flight is waiting for, or one
-//     whose response is stale, purged or truncated.
+//     whose response is stale, purged or truncated. A large body may take longer if it keeps up downloadRate.
 
 // minOriginRate is the least number of bytes per second, averaged over Options.Timeout, at which a cacheable body of
 // known length must arrive. Clients may be waiting for all of such a body before they are sent anything.
@@ -31,15 +31,22 @@ var errStalled = fmt.Errorf("origin response stalled: %w", os.ErrDeadlineExceede
 // flight that is replaced continues for the requests that have already joined it.
 func (p *Proxy) joinFlight(key flightKey, epoch uint64) (f *flight, leader bool) {
 	now := p.opts.Now()
-	if old := p.flights.Get(key); old != nil && (old.isStale(now) || p.isPurged(old)) {
+	old := p.flights.Get(key)
+	if old != nil && (old.isStale(now) || p.isPurged(old)) {
 		p.closeFlight(old)
 	}
 	cutoff := singleflight.Cutoff{MaxAge: p.opts.Timeout, Now: now}
+	if old.isDownloading(now) {
+		cutoff = singleflight.Cutoff{}
+	}
 	return p.flights.Join(key, cutoff, func() *flight { return p.newFlight(key, epoch) })
 }
 
 // isStale reports whether f's response has expired while its body is still arriving.
 func (f *flight) isStale(now time.Time) bool {
+	if o := f.download(); o != nil {
+		return o.TTL(now) <= 0
+	}
 	select {
 	case <-f.Done():
 		r, ok := f.result.(*streamingResponse)

@@ -47,7 +47,7 @@ func (p *Proxy) newObject(key cacheKey, response *httpcache.Response, body []byt
 
 // servable reports whether o can be served for the request without contacting the origin.
 func (p *Proxy) servable(o *object, request http.Header) bool {
-	return o != nil && o.Matches(request) && p.alive(o) && !p.softPurged(o) && p.isFresh(o, request)
+	return o != nil && o.Matches(request) && p.alive(o) && !p.softPurged(o) && p.isFresh(o, request) && o.hasBody()
 }
 
 // keep caches o in memory unless it was purged during the fetch. If o needs revalidation on every use, request

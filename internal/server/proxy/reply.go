@@ -1,13 +1,16 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"klatch/httpcache"
+	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/sys/budget"
 	"klatch/internal/web/problem"
 )
@@ -20,47 +23,49 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	if p.disk != nil {
 		p.disk.offer(found.key, o)
 	}
-	reply := o.Reply(header, r.Method, r.Header, int64(len(o.body)), found.now)
+	reply := o.Reply(header, r.Method, r.Header, o.length(), found.now)
 	header["Via"], header["Cache-Status"] = o.via, p.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
 	w.WriteHeader(reply.Status)
 	// Write fails only if the client has disconnected.
-	if reply.Whole && len(o.body) <= budget.Small {
+	if reply.Whole && o.file == nil && len(o.body) <= budget.Small {
 		_, _ = w.Write(o.body)
 		return
 	}
-	body := p.bodyOf(o, reply)
+	body := p.bodyOf(r.Context(), o, reply)
 	*found, o = lookupResult{}, nil
 	defer body.Close()
-	if _, err := io.Copy(w, body); errors.Is(err, errEvicted) {
+	_, err := io.Copy(w, body)
+	unreadable := errors.Is(err, filecache.ErrRead)
+	if unreadable {
+		p.opts.Logger.Warn("disk cache read failed; the response is aborted", zap.Error(err))
+	}
+	if unreadable || errors.Is(err, errEvicted) {
 		panic(http.ErrAbortHandler) // abort the connection to signal a truncated body
 	}
 }
 
 // bodyOf returns the parts of o's body selected by reply. The caller must close it.
-func (p *Proxy) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
+func (p *Proxy) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io.ReadCloser {
 	if reply.Whole {
-		reply.Pieces = []httpcache.Piece{{Length: int64(len(o.body))}}
+		reply.Pieces = []httpcache.Piece{{Length: o.length()}}
 	}
 	if len(reply.Pieces) == 0 {
 		return http.NoBody
 	}
-	body, pieces := &pinnedBody{}, make([]io.Reader, len(reply.Pieces))
-	for i, piece := range reply.Pieces {
-		if piece.Text != "" {
-			pieces[i] = strings.NewReader(piece.Text)
-			continue
-		}
-		reader, unpin := o.reader(p.opts.Buffers, piece.Offset, piece.Length)
-		if pieces[i] = reader; unpin != nil {
+	if o.file != nil {
+		return p.bodyFromFile(ctx, o.file, reply.Pieces)
+	}
+	body := &pinnedBody{}
+	body.Reader = joinPieces(reply.Pieces, func(offset, length int64) io.Reader {
+		reader, unpin := o.reader(p.opts.Buffers, offset, length)
+		if unpin != nil {
 			body.unpin = append(body.unpin, unpin)
 		}
-	}
-	if body.Reader = pieces[0]; len(pieces) > 1 { // copying from a MultiReader allocates 32 KiB
-		body.Reader = io.MultiReader(pieces...)
-	}
+		return reader
+	})
 	return body
 }
 
@@ -68,15 +73,14 @@ func (p *Proxy) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
 // values, if any.
 func (p *Proxy) responseFrom(m *miss, o *object, cookies []string) *http.Response {
 	header := http.Header{}
-	reply := o.Reply(header, m.client.Method, m.client.Header, int64(len(o.body)), p.opts.Now())
+	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), p.opts.Now())
 	if cookies != nil {
 		header["Set-Cookie"] = cookies
 	}
-	response := &http.Response{StatusCode: reply.Status, Header: header, Body: p.bodyOf(o, reply)}
-	if reply.Whole {
-		response.ContentLength = int64(len(o.body))
+	return &http.Response{
+		StatusCode: reply.Status, Header: header,
+		ContentLength: lengthOf(reply, o.length()), Body: p.bodyOf(m.client.Context(), o, reply),
 	}
-	return response
 }
 
 // addStatus adds this cache to the Cache-Status and Via fields of a response (RFC 9211; RFC 9110, section 7.6.3).

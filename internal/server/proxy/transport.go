@@ -77,7 +77,7 @@ func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 			}
 			return p.startFlight(m, f, out)
 		}
-		response, err := p.waitForFlight(out.Context(), m, f)
+		response, err := p.waitForFlight(m, f, out)
 		if response != nil || err != nil && (key.attempt > 0 || !worthRetry(err)) {
 			return response, err
 		}
@@ -130,6 +130,12 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 	if f.Err() != nil {
 		return nil, f.Err()
 	}
+	if p.isFarAhead(out.Context(), m, f) {
+		if r, ok := f.result.(*streamingResponse); ok {
+			r.first.Close()
+		}
+		return p.passThrough(m, out)
+	}
 	response, status := p.resultForFirst(out.Context(), m, f)
 	m.stored = nil // do not retain it for a slow client
 	p.addStatus(response.Header, status)
@@ -152,6 +158,7 @@ func (p *Proxy) resultForFirst(
 	}
 	switch r := f.result.(type) {
 	case *wholeResponse:
+		status.Stored = r.receive != nil
 		if r.source != "" {
 			status.Detail = "from " + r.source
 		}
@@ -163,7 +170,7 @@ func (p *Proxy) resultForFirst(
 		if whole := p.awaitWhole(ctx, m, f, r); whole != nil {
 			response = p.responseFrom(m, whole, r.original.Header["Set-Cookie"])
 		} else {
-			response = r.firstResponse()
+			response = p.cut(m, r.stored, r.firstResponse())
 		}
 	case *ownResponse:
 		if r.object != nil {
@@ -177,12 +184,16 @@ func (p *Proxy) resultForFirst(
 }
 
 // waitForFlight waits for another request's flight and returns its response, or nil, nil if m cannot use it.
-func (p *Proxy) waitForFlight(ctx context.Context, m *miss, f *flight) (*http.Response, error) {
+func (p *Proxy) waitForFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
+	ctx := out.Context()
 	if err := awaitResult(ctx, f); err != nil {
 		return nil, err
 	}
 	if f.Err() != nil && !errors.Is(f.Err(), errNotShared) {
 		return nil, f.Err()
+	}
+	if p.isFarAhead(ctx, m, f) {
+		return p.passThrough(m, out)
 	}
 	response := p.resultForWaiting(ctx, m, f)
 	if response == nil {
@@ -250,11 +261,14 @@ func (p *Proxy) aliveSince(epoch uint64, key cacheKey, response *httpcache.Respo
 		p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf(purge.SoftPrefix, target, response)...)
 }
 
-// awaitWhole waits for the complete body if the request is conditional or has a range, which can only be evaluated
-// against a stored response. It returns nil for other requests, and if the body's length is unknown or too large.
+// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams. It returns
+// nil for other requests, and if the body is too large.
 func (p *Proxy) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
-	if r.original.ContentLength < 0 || !isConditional(m.client.Header) ||
-		!r.body.arrives(ctx, p.opts.MaxObject) || wait(ctx, f.done) != nil {
+	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
+	if size := r.original.ContentLength; size >= 0 {
+		needed = isConditional(m.client.Header) && !isSequential(p.replyFor(m, r.stored, size))
+	}
+	if !needed || !r.body.arrives(ctx, p.opts.MaxObject) || wait(ctx, f.done) != nil {
 		return nil
 	}
 	return f.kept
@@ -287,7 +301,7 @@ func (p *Proxy) streamedResponse(ctx context.Context, m *miss, f *flight, r *str
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))
 	}
-	return response
+	return p.cut(m, r.stored, response)
 }
 
 // conditionalFields are the range and precondition request fields.

@@ -1,0 +1,167 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/httpcache"
+	"klatch/internal/server/proxy/filecache"
+)
+
+// A body larger than Options.MaxObject is written to a file of the disk tier as it arrives, and is always served from
+// there. Its object is an ordinary one otherwise: it is kept in memory, purged and revalidated like any other, and the
+// disk tier stores its header in a record that refers to the file. Files that are no longer used are left to eviction.
+const (
+	// largeShare limits a body to 1/largeShare of the disk tier.
+	largeShare = 4
+	// allowanceShare limits the allowance to 1/allowanceShare of the disk tier.
+	allowanceShare = 2
+	// allowanceTime is how long an empty allowance takes to refill by itself.
+	allowanceTime = time.Hour
+	// downloadRate is the average number of bytes per second at which a download stays open to new requests for longer
+	// than Options.Timeout.
+	downloadRate = 64 << 10
+)
+
+// allowance is a token bucket that limits the bytes of large bodies that are downloaded but not sent to any client. A
+// download takes its length in advance, and every byte that a client reads from a file gives one back. Without it,
+// requests for one byte of many URLs would keep the node downloading, and would evict everything else.
+type allowance struct {
+	capacity int64
+
+	mu       sync.Mutex // guards the fields below
+	used     int64
+	refilled time.Time
+}
+
+// take removes n bytes from the allowance, and reports whether it had them.
+func (a *allowance) take(n int64, now time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	elapsed := min(max(now.Sub(a.refilled), 0), allowanceTime)
+	a.used, a.refilled = max(a.used-int64(float64(a.capacity)*float64(elapsed)/float64(allowanceTime)), 0), now
+	if a.used+n > a.capacity {
+		return false
+	}
+	a.used += n
+	return true
+}
+
+// give returns n bytes to the allowance.
+func (a *allowance) give(n int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.used = max(a.used-n, 0)
+}
+
+// length returns the length of o's body in bytes.
+func (o *object) length() int64 {
+	if o.file != nil {
+		return o.file.Size()
+	}
+	return int64(len(o.body))
+}
+
+// hasBody reports whether o's body can be read, which is not the case if its file was evicted or found to be corrupt.
+func (o *object) hasBody() bool { return o.file == nil || o.file.Touch() }
+
+// withBodyOf returns an object with the given response and the body of old.
+func (p *Proxy) withBodyOf(old *object, key cacheKey, response *httpcache.Response, epoch uint64) *object {
+	o := p.newObject(key, response, old.body, epoch)
+	o.file = old.file
+	return o
+}
+
+// receivedLarge returns the result for a response that is too large for memory but can be stored on disk, or else nil.
+func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, stored *httpcache.Response) *wholeResponse {
+	d, size := p.disk, response.ContentLength
+	if d == nil || size <= int64(p.opts.MaxObject) || size > p.opts.Disk.MaxBytes/largeShare ||
+		stored == nil || stored.Status != http.StatusOK || !belongsOnDisk(stored) {
+		return nil
+	}
+	if !d.allowance.take(size, p.opts.Now()) {
+		d.dropped.Add(1)
+		return nil
+	}
+	file, err := d.files.Create(size)
+	if err != nil {
+		d.allowance.give(size)
+		p.largeFailed(err)
+		return nil
+	}
+	p.watchCacheable(m, f, response, true)
+	o := p.newObject(m.key, stored, nil, f.epoch)
+	o.file = file
+	old := m.stored
+	return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"], receive: func() {
+		defer response.Body.Close()
+		received, err := file.Fill(response.Body, func(err error) {
+			switch {
+			case errors.Is(err, filecache.ErrWrite):
+				p.largeFailed(err)
+				p.markNotShared(m) // so that clients can resume from the origin
+			case err == nil && old != nil && p.isFresh(old, nil):
+				p.replace(m.key, old, o)
+			case err == nil:
+				p.keep(m.key, o)
+			}
+			p.closeFlight(f)
+		})
+		if d.allowance.give(size - received); err == nil {
+			d.offer(m.key, o)
+		}
+	}}
+}
+
+// download returns the object whose file f is writing, or nil. f may be nil.
+func (f *flight) download() *object {
+	if f == nil {
+		return nil
+	}
+	select {
+	case <-f.Done():
+		if r, ok := f.result.(*wholeResponse); ok && r.receive != nil {
+			return r.object
+		}
+	default:
+	}
+	return nil
+}
+
+// isDownloading reports whether f is writing a file at downloadRate or more. f may be nil.
+func (f *flight) isDownloading(now time.Time) bool {
+	o := f.download()
+	return o != nil && float64(o.file.Received()) >= downloadRate*now.Sub(f.Began()).Seconds()
+}
+
+// largeFailed records a failure to write a large body.
+func (p *Proxy) largeFailed(err error) {
+	p.disk.dropped.Add(1)
+	p.opts.Logger.Warn("disk cache write failed; a large response is not cached", zap.Error(err))
+}
+
+// fileBody is a response body that is read from a file.
+type fileBody struct {
+	io.Reader
+	io.Closer
+	allowance *allowance
+}
+
+// bodyFromFile returns the given pieces of a file. Reads block while the file is being written, until ctx is done.
+func (p *Proxy) bodyFromFile(ctx context.Context, file *filecache.Blob, pieces []httpcache.Piece) io.ReadCloser {
+	reader := file.NewReader(ctx)
+	return &fileBody{joinPieces(pieces, reader.Section), reader, &p.disk.allowance}
+}
+
+// Read implements io.Reader.
+func (b *fileBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	b.allowance.give(int64(n))
+	return n, err
+}
