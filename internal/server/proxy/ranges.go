@@ -20,6 +20,8 @@ const (
 	nearBytes = 4 << 20
 	// seekTime is how long a request waits for a fetch to come within nearBytes of its range.
 	seekTime = 500 * time.Millisecond
+	// maxSkipped is how many bytes of an uncacheable body may be discarded to save a second origin request.
+	maxSkipped = 64 << 10
 )
 
 // hasRange reports whether the client requested part of the response.
@@ -141,7 +143,7 @@ func (p *Proxy) ownRange(ctx context.Context, m *miss, own *ownResponse, out *ht
 		head := p.opts.Policy.Restore(httpcache.Head{
 			Status: whole.StatusCode, Header: whole.Header.Clone(), Requested: now, Received: now,
 		})
-		if reply := p.replyFor(m, head, whole.ContentLength); isSequential(reply) && lastStart(reply) <= nearBytes {
+		if reply := p.replyFor(m, head, whole.ContentLength); isSequential(reply) && lastStart(reply) <= maxSkipped {
 			p.cut(m, head, whole)
 			return own, nil
 		}

@@ -254,7 +254,7 @@ func TestRangeOfUncacheableResponseSkipsBody(t *testing.T) {
 	for _, control := range []string{"no-store", "max-age=60"} { // the latter is too large
 		for ranges, fetches := range map[string]int64{"0-0": 10, "-1": 11} {
 			synctest.Test(t, func(t *testing.T) {
-				origin := newFileOrigin(nearBytes + 100)
+				origin := newFileOrigin(2 << 20)
 				origin.control = control
 				p := origin.proxy(t, func(o *Options) { o.MaxObject = 1 << 20 })
 				for range 10 {
