@@ -44,6 +44,9 @@ type Response struct {
 	once       bool                     // valid only for the request that fetched it
 	fields     []field                  // the subset of Header sent to clients
 	numbers    *atomic.Pointer[numbers] // cached from the last hit
+
+	transcodable bool
+	coding       Coding // of the body; set only if transcodable
 }
 
 // field is a response header field. The values slice has no spare capacity, so append copies it.
@@ -78,7 +81,14 @@ func (p *Policy) Restore(head Head) *Response {
 	r.lifetime = min(p.lifetime(r.control, head.Status, head.Header, r.date), r.limit)
 	r.shared = r.audience()
 	r.vary, r.once = p.selectors(head.Header["Vary"], head.Selecting)
+	r.initCoding()
+	if vary := r.ClientVary(); vary != nil {
+		r.fields = append(r.fields, field{name: "Vary", values: slices.Clip(vary)})
+	}
 	for name, values := range head.Header {
+		if name == "Vary" {
+			continue
+		}
 		if name != "Age" && name != "Content-Length" && (name != "Surrogate-Control" || p.opts.Surrogate == "") {
 			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}

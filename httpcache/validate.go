@@ -31,7 +31,9 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 	if !stored.identified(x.Header) {
 		return nil, nil
 	}
-	reply = p.merge(stored, x)
+	if reply = p.merge(stored, x); stored.strands(reply) {
+		return nil, nil
+	}
 	keep = p.permitted(stored, reply, x)
 	if keep != nil && keep != stored && len(keep.Header) == len(reply.Header) {
 		reply = keep
@@ -67,7 +69,11 @@ func (p *Policy) FreshenFromHead(stored *Response, x Exchange) *Response {
 	if x.Header.Get("Etag") == "" && x.Header.Get("Last-Modified") == "" || !stored.hasValidator() {
 		return stored
 	}
-	return p.permitted(stored, p.merge(stored, x), x)
+	updated := p.merge(stored, x)
+	if stored.strands(updated) {
+		return nil
+	}
+	return p.permitted(stored, updated, x)
 }
 
 // identified reports whether a 304 refers to r (RFC 9111, section 4.3.4). Any validator in the 304 must match. A 304

@@ -65,6 +65,9 @@ func (p *Policy) normalise(name string, lines []string) (normal string, present 
 		normal = p.identifyingCookies(lines)
 		return normal, normal != ""
 	}
+	if name == "Accept-Encoding" && p.opts.Compress {
+		return originCoding(lines).String(), true // what the origin sees
+	}
 	var parts []string
 	for _, line := range lines {
 		parts = slices.AppendSeq(parts, splitUnquoted(line, ','))
@@ -131,7 +134,7 @@ func (r *Response) Matches(request http.Header) bool {
 		if slices.Equal(lines, s.lines) {
 			continue
 		}
-		if s.name != "Cookie" && s.present != (len(lines) > 0) {
+		if s.name != "Cookie" && s.name != "Accept-Encoding" && s.present != (len(lines) > 0) {
 			return false
 		}
 		if normal, present := r.policy.normalise(s.name, lines); present != s.present || normal != s.normal {
@@ -159,8 +162,21 @@ func (r *Response) Variant() string {
 	return base64.RawURLEncoding.EncodeToString(digest.Sum(nil))
 }
 
-// VariantFor returns the variant that a request selects given the URL's Vary field; see [Response.Variant]. Personal is
-// true if the variant depends on credentials; see [Response.VariesByCredentials].
+// Vary returns the request fields that select r among the responses for its URL. These are the fields in Vary, except
+// for Accept-Encoding if r is transcodable.
+func (r *Response) Vary() []string {
+	if !r.transcodable {
+		return r.Header["Vary"]
+	}
+	var names []string
+	for _, s := range r.vary {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// VariantFor returns the variant that a request selects given the result of [Response.Vary] for the URL; see
+// [Response.Variant]. Personal is true if the variant depends on credentials; see [Response.VariesByCredentials].
 func (p *Policy) VariantFor(request http.Header, vary []string) (variant string, personal bool) {
 	if len(vary) == 0 {
 		return "", false

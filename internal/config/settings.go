@@ -271,6 +271,8 @@ func (c *Config) groups() []Group {
 			{Key: "cache.share-cookies", Default: "false", Needs: proxy,
 				Value: yesNo(&cache.Policy.ShareCookies),
 				Help:  "cache responses with Set-Cookie even without the origin's permission"},
+			{Key: "cache.compress", Default: "true", Needs: proxy, Value: yesNo(&cache.Policy.Compress),
+				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
 			{Key: "cache.targets", Default: "Klatch-Cache-Control,CDN-Cache-Control", Needs: proxy,
 				Value: words(&cache.Policy.Targets, "names of header fields", isText),
 				Help:  "targeted header `fields` that override Cache-Control, in order of precedence"},

@@ -51,7 +51,7 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 		"./store/couchbase": {"github.com/couchbase"},
 		"./cmd/klatch": {
 			"internal/server", "github.com/yuin/gopher-lua", "internal/sys/terminal", "golang.org/x/term", "docs",
-			"github.com/prometheus/client_golang",
+			"github.com/prometheus/client_golang", "github.com/klauspost/compress",
 		},
 	} {
 		deps := dependencies(t, importer)

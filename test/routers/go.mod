@@ -13,6 +13,8 @@ require (
 	github.com/labstack/echo/v5 v5.4.7
 )
 
+require go.yaml.in/yaml/v3 v3.0.6 // indirect
+
 require (
 	github.com/bytedance/gopkg v0.1.3 // indirect
 	github.com/bytedance/sonic v1.15.0 // indirect

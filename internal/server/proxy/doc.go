@@ -6,7 +6,7 @@
 //	Serve                  serve.go      rejects malformed requests, handles PURGE
 //	│
 //	├─ lookup              lookup.go     looks in memory, checks purges, consults the policy
-//	│  └─ serveHit         reply.go      a hit: served from memory
+//	│  └─ serveHit         reply.go      a hit: served from memory, compressed if possible (transcode.go)
 //	│
 //	└─ forward             forward.go    a miss or a write: via httputil.ReverseProxy, whose transport is
 //	   │

@@ -56,6 +56,9 @@ func (p *Proxy) describe(o *object) inspect.CacheEntry {
 func (o *object) describeVariant() string {
 	var fields []string
 	for _, name := range slices.Sorted(maps.Keys(o.Selecting)) {
+		if name == "Accept-Encoding" && o.Transcodable() {
+			continue
+		}
 		value := "(hidden)"
 		switch name {
 		case "Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language", "Origin", "User-Agent":
@@ -64,7 +67,7 @@ func (o *object) describeVariant() string {
 		fields = append(fields, name+": "+value)
 	}
 	if fields == nil && o.variant != "" {
-		fields = []string{"without " + strings.Join(o.Header["Vary"], ", ")}
+		fields = []string{"without " + strings.Join(o.Vary(), ", ")}
 	}
 	return fmt.Sprintf("%.300s", strings.Join(fields, "; "))
 }

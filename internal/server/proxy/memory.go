@@ -39,6 +39,8 @@ type object struct {
 	// Both start at the epoch at which the fetch began.
 	epoch, softEpoch atomic.Uint64
 
+	transcoded *transcoded // the object in other codings; nil if it is never converted
+
 	pins        pins
 	via         []string                  // Via field for hits
 	status      atomic.Pointer[hitStatus] // Cache-Status of the latest hit; nil before the first
@@ -116,7 +118,7 @@ func newMemory(maxBytes uint64) *memory {
 		Weigher: func(key cacheKey, e *entry) uint32 {
 			size := entryOverhead + len(key.url)
 			for _, o := range e.objects {
-				size += o.size()
+				size += o.weight()
 			}
 			return uint32(min(size, 1<<31))
 		},
@@ -170,7 +172,7 @@ func (m *memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
 	for i, o := range objects {
-		if size += o.size(); i > 0 && (i == maxVariants || size > m.maxURL) {
+		if size += o.weight(); i > 0 && (i == maxVariants || size > m.maxURL) {
 			return objects[:i]
 		}
 	}

@@ -54,6 +54,9 @@ func (p *Proxy) WriteMetrics(out metrics.Writer, tenants []*traffic.Tenant) {
 		float64(p.memory.entries.EstimatedSize()))
 	out.Counter("klatch_http_cache_evictions_total", "URLs evicted because memory was full.",
 		p.memory.evictions.Load())
+	out.Counters("klatch_http_cache_conversions_total",
+		"Compressions and decompressions of cached bodies: run, or deferred to limit CPU time.",
+		"outcome", metrics.Counts{"run": p.codecs.converted.Load(), "deferred": p.codecs.deferred.Load()})
 	disk := cmp.Or(p.disk, &diskTier{files: &filecache.Cache{}}) // report zeros if there is no disk tier
 	const name = "klatch_http_cache_disk_bytes"
 	const help = "Size of the responses in the disk cache, written or queued."

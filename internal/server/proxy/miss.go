@@ -25,6 +25,7 @@ type miss struct {
 	reload      bool    // the client requires the origin; skip peers
 	local       bool    // peers would not share their response; see isLocalOnly
 	purged      bool    // the cached response had been purged
+	undecodable bool    // the client cannot decode the shared response; see shareDecodable
 }
 
 func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
@@ -36,7 +37,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 	}
 	if found.entry != nil && len(found.entry.objects) > 0 {
 		latest := found.entry.objects[0]
-		m.variant, m.local = p.opts.Policy.VariantFor(r.Header, latest.Header["Vary"])
+		m.variant, m.local = p.opts.Policy.VariantFor(r.Header, latest.Vary())
 		m.local = m.local || isLocalOnly(latest.Response, latest.length())
 	}
 	if p.visits(r.Header) > 0 {

@@ -92,6 +92,7 @@ type Proxy struct {
 	reverse *httputil.ReverseProxy
 	origin  originTransport
 	leases  *leases
+	codecs  *codecs
 	counts  sync.Map // tenant -> *counts
 
 	life       context.Context // canceled by Close
@@ -114,6 +115,7 @@ func New(opts Options) (*Proxy, error) {
 		opts: opts, name: name, via: "1.1 " + node, responseVia: []string{"1.1 " + name},
 		memory: newMemory(opts.MaxBytes), origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
 		leases:     newLeases(),
+		codecs:     newCodecs(opts.MaxObject),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
 	}
 	if opts.Disk.Dir != "" {

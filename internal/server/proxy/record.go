@@ -20,7 +20,7 @@ func (o *object) record(url string) proto.HTTPObject {
 // varyMarker returns a record holding only a URL and its Vary field, from which a reader can compute the variant for a
 // request.
 func varyMarker(url string, r *httpcache.Response) proto.HTTPObject {
-	return proto.HTTPObject{URL: url, Header: map[string][]string{"Vary": r.Header["Vary"]}}
+	return proto.HTTPObject{URL: url, Header: map[string][]string{"Vary": r.Vary()}}
 }
 
 // restore converts a record to an object. It returns nil if the record is for a different URL.
@@ -40,6 +40,7 @@ func (p *Proxy) newObject(key cacheKey, response *httpcache.Response, body []byt
 		scopes: purge.ScopesOf("", target, response), softScopes: purge.ScopesOf(purge.SoftPrefix, target, response),
 		counts: p.countsOf(key.tenant), via: p.appendVia(response.Header["Via"]),
 	}
+	o.transcoded = p.memory.transcodedFor(key, o)
 	o.epoch.Store(epoch)
 	o.softEpoch.Store(epoch)
 	return o

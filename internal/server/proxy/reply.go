@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,14 +18,19 @@ import (
 
 // serveHit serves a response from memory. It clears found before a long write so that a slow client does not keep the
 // object reachable.
-func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupResult) {
-	o, header := found.object, w.Header()
-	o.counts.Hits.Add(1)
+func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, found *lookupResult) {
+	stored, header := found.object, w.Header()
+	o := p.negotiate(found.key, stored, r.Header)
+	if o == nil {
+		p.forward(w, r, &miss{site: site, client: r, reason: httpcache.VaryMiss})
+		return
+	}
+	stored.counts.Hits.Add(1)
 	if p.disk != nil {
-		p.disk.offer(found.key, o)
+		p.disk.offer(found.key, stored)
 	}
 	reply := o.Reply(header, r.Method, r.Header, o.length(), found.now)
-	header["Via"], header["Cache-Status"] = o.via, p.hitStatus(o, found.decision.TTL, found.now)
+	header["Via"], header["Cache-Status"] = stored.via, p.hitStatus(stored, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
@@ -72,7 +78,9 @@ func (p *Proxy) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io
 // responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
 // values, if any.
 func (p *Proxy) responseFrom(m *miss, o *object, cookies []string) *http.Response {
-	header := http.Header{}
+	negotiated := p.negotiate(m.key, o, m.client.Header)
+	m.undecodable = negotiated == nil
+	o, header := cmp.Or(negotiated, o), http.Header{}
 	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), p.opts.Now())
 	if cookies != nil {
 		header["Set-Cookie"] = cookies

@@ -49,10 +49,10 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	found := p.lookup(r, site)
 	switch found.decision.Action {
 	case httpcache.Use:
-		p.serveHit(w, r, &found)
+		p.serveHit(w, r, site, &found)
 	case httpcache.UseAndRefresh:
 		p.refresh(r, site, found)
-		p.serveHit(w, r, &found)
+		p.serveHit(w, r, site, &found)
 	case httpcache.Refuse:
 		p.refuseUncached(w, found)
 	default:

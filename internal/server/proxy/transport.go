@@ -25,7 +25,7 @@ const maxRounds = 3
 func (p *Proxy) RoundTrip(out *http.Request) (response *http.Response, err error) {
 	m := missOf(out)
 	if m.cacheable {
-		response, err = p.share(m, out)
+		response, err = p.shareDecodable(m, out)
 	} else {
 		response, err = p.passThrough(m, out)
 	}
@@ -153,6 +153,7 @@ func (p *Proxy) resultForFirst(
 	ctx context.Context, m *miss, f *flight,
 ) (response *http.Response, status httpcache.Status) {
 	status = httpcache.Status{Forward: m.reason}
+	m.undecodable = false // may be left from an earlier flight
 	if m.purged {
 		status.Detail = "purged, epoch " + strconv.FormatUint(m.epoch, 10)
 	}
@@ -168,7 +169,8 @@ func (p *Proxy) resultForFirst(
 	case *streamingResponse:
 		status.Stored = true
 		if whole := p.awaitWhole(ctx, m, f, r); whole != nil {
-			response = p.responseFrom(m, whole, r.original.Header["Set-Cookie"])
+			response = p.responseFrom(m, whole, nil)
+			r.addWithheld(response.Header)
 		} else {
 			response = p.cut(m, r.stored, r.firstResponse())
 		}
@@ -248,7 +250,7 @@ func (p *Proxy) matchesWaiter(m *miss, r *httpcache.Response) bool {
 	if r.Matches(m.client.Header) {
 		return true
 	}
-	m.variant, _ = p.opts.Policy.VariantFor(m.client.Header, r.Header["Vary"])
+	m.variant, _ = p.opts.Policy.VariantFor(m.client.Header, r.Vary())
 	m.fetchAlone = m.variant == r.Variant()
 	return false
 }
@@ -261,9 +263,12 @@ func (p *Proxy) aliveSince(epoch uint64, key cacheKey, response *httpcache.Respo
 		p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf(purge.SoftPrefix, target, response)...)
 }
 
-// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams. It returns
-// nil for other requests, and if the body is too large.
+// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams, or if it
+// is to be converted. It returns nil for other requests, and if the body is too large.
 func (p *Proxy) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
+	if whole := p.awaitTranscoded(ctx, m, f, r); whole != nil || m.undecodable {
+		return whole
+	}
 	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
 	if size := r.original.ContentLength; size >= 0 {
 		needed = isConditional(m.client.Header) && !isSequential(p.replyFor(m, r.stored, size))
@@ -279,6 +284,9 @@ func (r *streamingResponse) firstResponse() *http.Response {
 	response := &http.Response{
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.original.Header.Clone(), Trailer: r.trailer,
+	}
+	if r.stored.Transcodable() {
+		response.Header["Vary"] = r.stored.ClientVary()
 	}
 	response.Body = trailerBody{r.first, response, r.original}
 	return response
@@ -296,6 +304,9 @@ func (p *Proxy) streamedResponse(ctx context.Context, m *miss, f *flight, r *str
 	response := &http.Response{
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.stored.Header.Clone(), Body: body,
+	}
+	if r.stored.Transcodable() {
+		response.Header["Vary"] = r.stored.ClientVary()
 	}
 	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(p.opts.Now())/time.Second)))
 	if response.ContentLength >= 0 {

@@ -163,13 +163,13 @@ func variants(t *testing.T, cluster *Cluster) {
 	c := newClient(t, cluster)
 	const path = "/c6"
 	cluster.Origin.On(path, func(w http.ResponseWriter, r *http.Request) {
-		text(r.Header.Get("Accept-Encoding")+" "+r.Header.Get("Accept-Language"), "Cache-Control: max-age=600",
-			"Vary: accept-encoding", "Vary: Accept-Language")(w, r)
+		text(r.Header.Get("Accept-Charset")+" "+r.Header.Get("Accept-Language"), "Cache-Control: max-age=600",
+			"Vary: accept-charset", "Vary: Accept-Language")(w, r)
 	})
 	var all [][]string
-	for _, coding := range []string{"gzip", "br", "identity"} {
+	for _, charset := range []string{"utf-8", "utf-16", "iso-8859-1"} {
 		for _, language := range []string{"de", "en"} {
-			all = append(all, []string{"Accept-Encoding: " + coding, "Accept-Language: " + language})
+			all = append(all, []string{"Accept-Charset: " + charset, "Accept-Language: " + language})
 		}
 	}
 	for _, fields := range all {
@@ -177,7 +177,7 @@ func variants(t *testing.T, cluster *Cluster) {
 	}
 	for _, fields := range all {
 		c.everywhere(func(node int) {
-			want := strings.TrimPrefix(fields[0], "Accept-Encoding: ") + " " +
+			want := strings.TrimPrefix(fields[0], "Accept-Charset: ") + " " +
 				strings.TrimPrefix(fields[1], "Accept-Language: ")
 			r := c.get(node, path, strings.ToUpper(fields[1]), strings.ToLower(fields[0]))
 			if !r.hit() || r.body != want {
