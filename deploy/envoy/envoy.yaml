@@ -41,6 +41,17 @@ static_resources:
                     - X-Client-Cert
                     - Remote-User
                     - X-Remote-User
+                    - X-Forwarded-User
+                    - X-Forwarded-Email
+                    - X-Forwarded-Groups
+                    - X-Forwarded-Preferred-Username
+                    - X-Forwarded-Access-Token
+                    - X-Forwarded-Client-Cert
+                    - X-Auth-Request-User
+                    - X-Auth-Request-Email
+                    - Remote-Email
+                    - Remote-Groups
+                    - Remote-Name
                     - Proxy
                   request_headers_to_add: &forwarded
                     - header: {key: X-Forwarded-For, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}

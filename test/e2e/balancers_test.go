@@ -231,7 +231,8 @@ func testPassedRequests(t *testing.T, name string) {
 		`X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto
 		X-Forwarded-Port X-Forwarded-Prefix X-Original-URL X-Rewrite-URL X-Real-IP ` +
 		`Client-IP X-Client-IP True-Client-IP CF-Connecting-IP
-		Client-Cert X-Client-Cert Remote-User X-Remote-User Proxy`) {
+		Client-Cert X-Client-Cert Remote-User X-Remote-User Proxy
+		X-Forwarded-User X-Forwarded-Email X-Forwarded-Groups X-Auth-Request-User Remote-Groups`) {
 		forged = append(forged, header+": evil")
 	}
 	for _, url := range startBalancer(t, name, address, address, address) {

@@ -33,72 +33,36 @@ func (p *Proxy) schemeOf(r *http.Request) string {
 	return "http"
 }
 
-// clientCert is the field in which proxies forward a client certificate (RFC 9440).
-const clientCert = "Client-Cert"
-
-// overridesRequest reports whether a field can override the request's host, path or method. Some web frameworks honor
-// such fields, but they are not part of the cache key, so forwarding them would allow cache poisoning.
-func overridesRequest(method, name string) bool {
-	switch name = normalizeFieldName(name); name {
-	case "Front-End-Https", "X-Host", "X-Original-Host", "X-Original-Uri", "X-Original-Url", "X-Rewrite-Uri",
-		"X-Rewrite-Url", "X-Scheme", "X-Script-Name", "X-Url-Scheme":
-		return true
-	case "X-Http-Method", "X-Http-Method-Override", "X-Method-Override":
-		return method == http.MethodGet || method == http.MethodHead // responses to other methods are not stored
-	}
-	for word := range strings.SplitSeq(name, "-") { // X-Forwarded-Host, Forwarded-Proto, X-Forward-For, ...
-		if word == "Forwarded" || word == "Forward" {
-			return true
-		}
-	}
-	return false
-}
-
-// claimsIdentity reports whether a field asserts the client's address, certificate or user. Origins trust these fields,
-// so only trusted proxies may send them. Proxy is included because CGI exposes it as HTTP_PROXY.
-func claimsIdentity(name string) bool {
-	switch name = normalizeFieldName(name); name {
-	case "Proxy", "Client-Cert-Chain", "Remote-User", "X-Remote-User", "X-Envoy-External-Address":
-		return true
-	}
-	if strings.HasPrefix(name, "Ssl-Client-") || strings.HasPrefix(name, "X-Ssl-") {
-		return true
-	}
-	switch name[strings.LastIndexByte(name, '-')+1:] {
-	case "Addr", "Cert", "Clientip", "Ip", "Ipv4", "Ipv6": // e.g. X-Real-IP, CF-Connecting-IP, X-Client-Cert
-		return true
-	}
-	return false
-}
-
-// normalizeFieldName normalizes a field name the way CGI, WSGI and PHP do, treating _ as -.
-func normalizeFieldName(name string) string {
-	if strings.IndexByte(name, '_') < 0 {
-		return name
-	}
-	return textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(name, "_", "-"))
-}
-
-// setForwarded adds the forwarding fields for the client address, host and scheme, the latter two normalized as in the
-// cache key. It strips such fields from untrusted clients to prevent cache poisoning.
+// setForwarded adds the forwarding fields for the client address, host and scheme, as the cache key describes them. The
+// request must have passed [Proxy.screenFields].
 func (p *Proxy) setForwarded(r *httputil.ProxyRequest) {
-	trusted := p.isTrusted(r.In.RemoteAddr)
-	for name := range r.Out.Header {
-		if overridesRequest(r.In.Method, name) || !trusted && claimsIdentity(name) {
-			delete(r.Out.Header, name)
-		}
+	if r.Out.Header.Get(clientCert) == "" {
+		delete(r.Out.Header, clientCert) // only a mark for the policy
 	}
-	if trusted {
+	if p.isTrusted(r.In.RemoteAddr) {
 		r.Out.Header["X-Forwarded-For"] = r.In.Header["X-Forwarded-For"]
 	}
 	r.SetXForwarded()
 	scheme := p.schemeOf(r.In)
 	r.Out.Host = authority.WithoutDefaultPort(scheme, r.In.Host)
-	r.Out.Header.Set("X-Forwarded-Host", r.Out.Host)
+	host := publicHost(r.In, scheme)
+	r.Out.Header.Set("X-Forwarded-Host", host)
 	r.Out.Header.Set("X-Forwarded-Proto", scheme)
 	if address, err := netip.ParseAddrPort(r.In.RemoteAddr); err == nil {
-		r.Out.Header.Set("Forwarded", forwarded(address.Addr().Unmap(), r.Out.Host, scheme))
+		r.Out.Header.Set("Forwarded", forwarded(address.Addr().Unmap(), host, scheme))
 	}
+}
+
+// publicHost returns the normalized host that the client asked for: the first in X-Forwarded-Host, or else Host. The
+// request must have passed [Proxy.screenFields].
+func publicHost(r *http.Request, scheme string) string {
+	host := r.Host
+	if said := r.Header["X-Forwarded-Host"]; len(said) > 0 {
+		if first, _, _ := strings.Cut(said[0], ","); first != "" {
+			host = textproto.TrimString(first)
+		}
+	}
+	return authority.WithoutDefaultPort(scheme, host)
 }
 
 // forwarded returns the value of the Forwarded field (RFC 7239).

@@ -20,6 +20,9 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	m.reply, m.cancel = w.Header(), cancel
+	if !r.ProtoAtLeast(1, 1) {
+		w = finalOnly{w}
+	}
 	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(ctx, missKey{}, m)))
 }
 

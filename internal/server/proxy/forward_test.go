@@ -258,19 +258,18 @@ func TestProxyStripsSpoofedForwardingHeaders(t *testing.T) {
 	}
 	for remote, want := range map[string]map[string]string{
 		"10.0.0.1:1234": {
-			"X-Forwarded-For": "10.0.0.1", "X-Forwarded-Proto": "http",
+			"X-Forwarded-For": "10.0.0.1", "X-Forwarded-Proto": "http", "X-Forwarded-Host": "shop.example",
 			"Forwarded": `for=10.0.0.1;host="shop.example";proto=http`,
 			"X-Real-IP": "", "CF_Connecting_IP": "", "Proxy": "", "Remote-User": "", "Client-Cert": "",
 		},
 		"[::1]:1234": {
-			"X-Forwarded-For": "9.9.9.9, ::1", "X-Forwarded-Proto": "https",
-			"Forwarded": `for="[::1]";host="shop.example";proto=https`,
+			"X-Forwarded-For": "9.9.9.9, ::1", "X-Forwarded-Proto": "https", "X-Forwarded-Host": "evil",
+			"Forwarded": `for="[::1]";host="evil";proto=https`,
 			"X-Real-IP": "9.9.9.9", "Remote-User": "admin",
 		},
 	} {
 		header := send(remote)
-		want["X-Forwarded-Host"], want["Host"], want["Secret"], want["Via"] = "shop.example", "shop.example", "",
-			"1.1 klatch-n1"
+		want["Host"], want["Secret"], want["Via"] = "shop.example", "", "1.1 klatch-n1"
 		want["X-Original-URL"], want["X-Scheme"], want["Forwarded-Host"] = "", "", ""
 		for name, value := range want {
 			if header.Get(name) != value {

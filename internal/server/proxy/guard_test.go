@@ -81,7 +81,10 @@ func TestProxyRejectsAmbiguousTarget(t *testing.T) {
 		t.Errorf("unexpected origin request: %s %s", r.Method, r.RequestURI)
 	})
 	server := listen(t, p)
-	for _, line := range []string{"GET x:evil HTTP/1.1", "GET http:evil?a HTTP/1.1", "GET /a?b#c HTTP/1.1"} {
+	for _, line := range []string{
+		"GET x:evil HTTP/1.1", "GET http:evil?a HTTP/1.1", "GET /a?b#c HTTP/1.1", "GET * HTTP/1.1",
+		"GET http://ann@shop.example/ HTTP/1.1",
+	} {
 		if status, _ := raw(t, server, line, "Host: shop.example"); status != http.StatusBadRequest {
 			t.Errorf("%s: status = %d, want 400", line, status)
 		}

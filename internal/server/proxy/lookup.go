@@ -22,7 +22,8 @@ type lookupResult struct {
 
 // lookup finds the stored response for a request and applies the policy.
 func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
-	found := lookupResult{key: cacheKey{site.Tenant, httpcache.Key(p.schemeOf(r), r.Host, r.URL)}, now: p.opts.Now()}
+	key := cacheKey{site.Tenant, httpcache.Key(p.schemeOf(r), r.Host, r.URL) + p.forwardedKey(r)}
+	found := lookupResult{key: key, now: p.opts.Now()}
 	var err error
 	if found.latest, err = p.opts.Purges.Latest(r.Context(), site.Tenant); err != nil {
 		return found.withoutPurges()

@@ -63,6 +63,9 @@ func (p *Proxy) callOrigin(m *miss, request *http.Request) (*http.Response, http
 	counts.Fetches.Add(1)
 	span := tracing.StartCall(request.Context(), "origin", request.Header)
 	response, err := p.origin.RoundTrip(request)
+	if err == nil {
+		err = repairResponse(response, request.Method)
+	}
 	span.Fail(err)
 	span.End()
 	exchange.Received = p.opts.Now()

@@ -74,7 +74,8 @@ func (p *Proxy) mayPurge(r *http.Request) bool {
 // the client. It returns a Cache-Status detail naming any nodes that did not confirm the purge.
 func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	client, tenant := m.client, m.site.Tenant
-	outdated := httpcache.Invalidate(client.Method, p.schemeOf(client), client.Host, client.URL,
+	scheme := p.schemeOf(client)
+	outdated := httpcache.Invalidate(client.Method, scheme, publicHost(client, scheme), client.URL,
 		response.StatusCode, response.Header)
 	var scopes, paths []string
 	for _, key := range outdated.Keys {
@@ -107,6 +108,7 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 		return "unconfirmed by " + strings.Join(receipt.Unconfirmed, " ")
 	}
 	for _, key := range outdated.Keys {
+		key = httpcache.Key(scheme, client.Host, cacheKey{url: key}.parse()) + p.forwardedKey(client)
 		p.memory.entries.Invalidate(cacheKey{tenant, key})
 	}
 	retrying := p.tasks.Try(p.purging, purgeTime, func(ctx context.Context) {

@@ -16,7 +16,8 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 				"Create one with an origin, or start the node with --origin URL for a default.", r.Host).Write(w)
 		return
 	}
-	if isAmbiguous(r) {
+	r, ok := withoutDotSegments(r)
+	if !ok || isAmbiguous(r) {
 		ambiguousTarget.Write(w)
 		return
 	}
@@ -24,16 +25,16 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 		loopDetected.Write(w)
 		return
 	}
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && !p.isTrusted(r.RemoteAddr) {
-		// Marks the request as authorized for the policy; not forwarded to the origin.
-		r.Header[clientCert] = []string{""}
-	}
 	if purge.IsMethod(r.Method) {
 		p.purge(w, r, site)
 		return
 	}
-	if wantsH2C(r.Header) {
-		delete(r.Header, "Upgrade") // a server may always ignore Upgrade
+	if endsHere(w, r) {
+		return
+	}
+	p.screenFields(r)
+	if wantsH2C(r.Header) || !r.ProtoAtLeast(1, 1) {
+		delete(r.Header, "Upgrade") // a server may always ignore Upgrade, and must in HTTP/1.0
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead || r.Header["Upgrade"] != nil || r.ContentLength != 0 {
 		if r.ContentLength != 0 && r.Header["Upgrade"] == nil {

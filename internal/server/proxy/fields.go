@@ -1,0 +1,174 @@
+package proxy
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/textproto"
+	"slices"
+	"strings"
+
+	"klatch/internal/sys/authority"
+)
+
+// fieldKind classifies a request field by who may send it and by what the cache must do about it.
+type fieldKind uint8
+
+const (
+	ordinaryField fieldKind = iota
+	// overrideField replaces the URL or method in some web frameworks. It is always removed.
+	overrideField
+
+	// Only trusted proxies may send the remaining kinds.
+
+	// connectionField describes the client's address or TLS connection.
+	connectionField
+	// identityField names an authenticated user. It counts as Authorization.
+	identityField
+	// keyedField is any other X-Forwarded-* field. It may change the response, so it is part of the cache key.
+	keyedField
+)
+
+// clientCert is the field in which proxies forward a client certificate (RFC 9440). With an empty value, it marks a
+// request as authorized for the policy, and is not forwarded.
+const clientCert = "Client-Cert"
+
+// screenFields removes the fields that the origin must not see, and marks the request as authorized if it has an
+// identity. It must precede the cache lookup, or a client could select another user's variant with a forged field.
+func (p *Proxy) screenFields(r *http.Request) {
+	trusted := len(p.opts.Trusted) > 0 && p.isTrusted(r.RemoteAddr)
+	authorized := !trusted && r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+	for name, values := range r.Header {
+		switch kind := kindOf(r.Method, name); {
+		case kind == ordinaryField:
+		case kind == overrideField || !trusted:
+			delete(r.Header, name)
+		case kind == identityField && (len(values) > 1 || r.Header.Get(name) != ""):
+			authorized = true
+		}
+	}
+	if authorized && r.Header[clientCert] == nil {
+		r.Header[clientCert] = []string{""}
+	}
+}
+
+// kindOf classifies a field by its canonical name.
+func kindOf(method, name string) fieldKind {
+	switch name {
+	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "Cookie", "If-Modified-Since",
+		"If-None-Match", "Priority", "Referer", "Sec-Ch-Ua", "Sec-Ch-Ua-Mobile", "Sec-Ch-Ua-Platform", "Sec-Fetch-Dest",
+		"Sec-Fetch-Mode", "Sec-Fetch-Site", "Sec-Fetch-User", "Upgrade-Insecure-Requests", "User-Agent":
+		return ordinaryField // fast path for browsers
+	case "Forwarded", "X-Forwarded-For", "X-Forwarded-Proto":
+		return ordinaryField // setForwarded replaces them
+	case "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix":
+		return keyedField
+	case "Front-End-Https", "X-Host", "X-Original-Host", "X-Original-Uri", "X-Original-Url", "X-Rewrite-Uri",
+		"X-Rewrite-Url", "X-Scheme", "X-Script-Name", "X-Url-Scheme",
+		"X-Forwarded-By", "X-Forwarded-Method", "X-Forwarded-Path", "X-Forwarded-Protocol", "X-Forwarded-Scheme",
+		"X-Forwarded-Server", "X-Forwarded-Ssl", "X-Forwarded-Uri", "X-Forwarded-Url":
+		return overrideField
+	case "X-Http-Method", "X-Http-Method-Override", "X-Method-Override":
+		if method == http.MethodGet || method == http.MethodHead { // responses to other methods are not stored
+			return overrideField
+		}
+	case "Remote-User", "Remote-Email", "Remote-Groups", "Remote-Name", "X-Remote-User":
+		return identityField
+	case "Proxy", "Client-Cert-Chain", "X-Envoy-External-Address": // CGI exposes Proxy as HTTP_PROXY
+		return connectionField
+	}
+	if strings.IndexByte(name, '_') >= 0 {
+		return kindOfAlias(method, name)
+	}
+	return kindByPattern(name)
+}
+
+// kindOfAlias classifies a name with underscores, which CGI, WSGI and PHP cannot tell from hyphens.
+func kindOfAlias(method, name string) fieldKind {
+	name = textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(name, "_", "-"))
+	if mentionsForwarding(name) {
+		return overrideField
+	}
+	return kindOf(method, name)
+}
+
+// kindByPattern classifies the names that kindOf does not list.
+func kindByPattern(name string) fieldKind {
+	last := name[strings.LastIndexByte(name, '-')+1:]
+	rest, standard := strings.CutPrefix(name, "X-Forwarded-")
+	switch {
+	case !standard && mentionsForwarding(name):
+		return overrideField // Forwarded-Proto, X-Forward-For, ...
+	case standard && namesUser(rest), strings.HasPrefix(name, "X-Auth-Request-"), last == "Cert":
+		return identityField
+	case strings.HasPrefix(name, "Ssl-Client-"), strings.HasPrefix(name, "X-Ssl-"),
+		last == "Addr", last == "Clientip", last == "Ip", last == "Ipv4", last == "Ipv6": // X-Real-IP, ...
+		return connectionField
+	case standard:
+		return keyedField
+	}
+	return ordinaryField
+}
+
+func mentionsForwarding(name string) bool {
+	for word := range strings.SplitSeq(name, "-") {
+		if word == "Forwarded" || word == "Forward" {
+			return true
+		}
+	}
+	return false
+}
+
+// namesUser reports whether the rest of an X-Forwarded-* name is one that authenticating proxies use. A field that it
+// misses is still safe, since it becomes part of the cache key.
+func namesUser(rest string) bool {
+	for word := range strings.SplitSeq(rest, "-") {
+		switch word {
+		case "Auth", "Authorization", "Cert", "Email", "Groups", "Roles", "Token", "User", "Username":
+			return true
+		}
+	}
+	return false
+}
+
+// forwardedKey returns the cache key's suffix for the keyed fields of a screened request, or "" if they only repeat its
+// URL. The suffix is a URL fragment, which purges ignore, and a hash, since keys are stored on disk and sent to peers.
+func (p *Proxy) forwardedKey(r *http.Request) string {
+	if len(p.opts.Trusted) == 0 {
+		return ""
+	}
+	var fields []string
+	for name, values := range r.Header {
+		if strings.HasPrefix(name, "X-Forwarded-") && kindOf(r.Method, name) == keyedField &&
+			!p.repeatsURL(r, name, values) {
+			fields = append(fields, fmt.Sprintf("%s%q", name, values))
+		}
+	}
+	if fields == nil {
+		return ""
+	}
+	slices.Sort(fields)
+	digest := sha256.Sum256([]byte(strings.Join(fields, "\n")))
+	return "#" + base64.RawURLEncoding.EncodeToString(digest[:])
+}
+
+// repeatsURL reports whether a keyed field states only the request's own host or port, as load balancers do.
+func (p *Proxy) repeatsURL(r *http.Request, name string, values []string) bool {
+	switch {
+	case len(values) != 1:
+		return false
+	case name == "X-Forwarded-Host":
+		scheme := p.schemeOf(r)
+		return publicHost(r, scheme) == authority.WithoutDefaultPort(scheme, r.Host)
+	case name != "X-Forwarded-Port":
+		return false
+	}
+	if colon := strings.LastIndexByte(r.Host, ':'); colon > strings.LastIndexByte(r.Host, ']') {
+		return values[0] == r.Host[colon+1:]
+	}
+	if p.schemeOf(r) == "https" {
+		return values[0] == "443"
+	}
+	return values[0] == "80"
+}
