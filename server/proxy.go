@@ -22,6 +22,7 @@ func (h *host) startProxy() (err error) {
 		Purges: h.Purges, Peers: h.Bus, Node: h.config.Name, Now: h.Now, Logger: h.requestLogger(),
 		Trusted: h.config.TrustedProxies, Purgers: h.config.PurgeFrom,
 		Timeout: h.config.OriginTimeout, MaxConnections: h.config.OriginConnections,
+		IdleTimeout: h.config.OriginIdle, Problems: h.Problems,
 		Policy: httpcache.New(h.config.Cache.Policy), MaxBytes: h.config.Cache.MaxBytes,
 		MaxObject: h.config.Cache.MaxObjectBytes, Buffers: h.buffers,
 		Details: h.config.Cache.Details, Disk: cacheDisk(h.config), Counts: h.cacheCounts,

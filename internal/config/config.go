@@ -88,6 +88,8 @@ type Config struct {
 
 	Proxy             string
 	Origin            *origins.List // nil if there is none
+	OriginHealth      string        // path; empty for no active health checks
+	OriginIdle        time.Duration
 	OriginTimeout     time.Duration
 	OriginConnections int
 	TrustedProxies    []netip.Prefix

@@ -230,13 +230,20 @@ func (c *Config) groups() []Group {
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
 			{Key: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
-				Help: "`URL` of the origin server, such as http://127.0.0.1:3000"},
+				Help: "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock; requests " +
+					"are balanced among them"},
+			{Key: "origin-health", Needs: proxy, PerTenant: true, Value: requestTarget(&c.OriginHealth),
+				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
+					"mark an origin as down)"},
+			{Key: "origin-idle", Default: "1s", Needs: proxy,
+				Value: duration(&c.OriginIdle, time.Millisecond, time.Hour),
+				Help:  "`time` to keep an idle connection to an origin; must be below the origin's keep-alive timeout"},
 			{Key: "origin-timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
 			{Key: "origin-connections", Default: "4096", Needs: proxy,
 				Value: number(&c.OriginConnections, 1, unbounded),
-				Help:  "maximum `number` of connections per origin; further requests wait up to 5 s, then get 503"},
+				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
 			{Key: "trusted-proxies", Needs: proxy, Value: networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},

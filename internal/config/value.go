@@ -206,6 +206,14 @@ func originList(field **origins.List) Value {
 	}}
 }
 
+// requestTarget accepts a path with an optional query, or an empty value.
+func requestTarget(field *string) Value {
+	return valueOf(field, "a path such as /healthz", asIs, func(text string) bool {
+		_, err := url.ParseRequestURI(text)
+		return text == "" || err == nil && text[0] == '/' && isWord(text)
+	})
+}
+
 func yesNo(field *bool) Value {
 	v := valueOf(field, "true or false", strconv.ParseBool, all)
 	v.IsSwitch = true

@@ -47,6 +47,8 @@ type Upstream struct {
 	Tenant string        // the tenant's space
 	Origin *origins.List // nil if there is none
 	Rules  *rules.List   // nil if there are none
+
+	HealthPath string // target of the health checks of origins; empty for none
 }
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
@@ -175,7 +177,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
-		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin},
+		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin, HealthPath: config.OriginHealth},
 		Values:   e.values,
 	}
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
@@ -222,7 +224,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
 		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
 		Values:   e.values.Tenant(space, config.RedisMaxBytes),
-		Upstream: Upstream{Tenant: space, Origin: config.Origin},
+		Upstream: Upstream{Tenant: space, Origin: config.Origin, HealthPath: config.OriginHealth},
 	}
 	if len(t.Settings) > 0 {
 		made.Middleware = e.tenants.sessionMiddleware(&config)

@@ -19,9 +19,10 @@ const Unix = "unix"
 
 // List is an immutable list of interchangeable origins. A nil *List is empty.
 type List struct {
-	urls []*url.URL
-	base *url.URL
-	text string
+	urls    []*url.URL
+	base    *url.URL
+	text    string
+	servers string
 }
 
 var errSyntax = errors.New("use URLs such as http://127.0.0.1:3000 or unix:/run/app.sock, " +
@@ -32,7 +33,7 @@ var errSyntax = errors.New("use URLs such as http://127.0.0.1:3000 or unix:/run/
 // contain a password.
 func Parse(texts ...string) (*List, error) {
 	var l List
-	var canonical []string
+	var canonical, servers []string
 	for _, text := range split(texts) {
 		u, err := url.Parse(text)
 		if err != nil || !valid(u) {
@@ -48,17 +49,17 @@ func Parse(texts ...string) (*List, error) {
 		switch {
 		case strings.TrimSuffix(base.EscapedPath(), "/") != strings.TrimSuffix(l.base.EscapedPath(), "/"):
 			return nil, errors.New("use the same path in all URLs")
-		case slices.Contains(canonical, u.String()):
+		case slices.Contains(servers, Server(u)):
 			return nil, errors.New("list each URL once")
 		case len(l.urls) == Max:
 			return nil, fmt.Errorf("use at most %d URLs", Max)
 		}
-		l.urls, canonical = append(l.urls, u), append(canonical, u.String())
+		l.urls, canonical, servers = append(l.urls, u), append(canonical, u.String()), append(servers, Server(u))
 	}
 	if l.urls == nil {
 		return nil, nil
 	}
-	l.text = strings.Join(canonical, ",")
+	l.text, l.servers = strings.Join(canonical, ","), strings.Join(servers, ",")
 	return &l, nil
 }
 
@@ -103,6 +104,17 @@ func (l *List) URLs() []*url.URL {
 // Base returns an HTTP URL of the first origin. Its path, which all origins share, is prepended to request paths. The
 // list must not be empty, and the caller must not modify the URL.
 func (l *List) Base() *url.URL { return l.base }
+
+// Server returns an origin's URL without the path that is prepended to requests.
+func Server(origin *url.URL) string {
+	if origin.Scheme == Unix {
+		return origin.String()
+	}
+	return origin.Scheme + "://" + origin.Host
+}
+
+// Servers returns a text that is equal for lists that differ only in their path. The list must not be empty.
+func (l *List) Servers() string { return l.servers }
 
 // String returns the URLs, separated by commas, in a form that [Parse] accepts. It does not allocate.
 func (l *List) String() string {

@@ -15,7 +15,7 @@
 //	   run, fetch          fetch.go      fetches the response for all waiters, trying in order:
 //	   ├─ fetchFromDisk    disktier.go     the local disk
 //	   ├─ fetchFromPeer    peer.go         a peer that has the response or is fetching it
-//	   └─ fetchFromOrigin  fetch.go        the origin (origin.go)
+//	   └─ fetchFromOrigin  fetch.go        an origin (origin.go, package upstream)
 //	   │
 //	   receive             fetch.go      streams the body to all clients through a spool (spool.go)
 //	                                     and caches the response in memory (memory.go); a large body goes

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
+	"klatch/internal/server/proxy/upstream"
 	"klatch/internal/web/problem"
 )
 
@@ -79,7 +80,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 	}
 	p.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
 	failed := originUnreachable
-	if errors.Is(err, errOriginBusy) {
+	if errors.Is(err, upstream.ErrBusy) {
 		failed = originBusy
 	} else if errors.Is(err, errMustValidate) || isTimeout(err) {
 		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httptrace"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -108,7 +107,7 @@ func newSimulatedProxy(t testing.TB, origin http.HandlerFunc, options ...func(*O
 	t.Helper()
 	server := netsim.NewServer(t, origin)
 	p := newProxyFor(t, &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}, options...)
-	p.origin.DialContext = server.Listener.(*netsim.Listener).Dial
+	p.origin.Dial = server.Listener.(*netsim.Listener).Dial
 	return p
 }
 
@@ -118,14 +117,13 @@ type localOrigin func(*http.Request) *http.Response
 
 // RoundTrip implements http.RoundTripper.
 func (o localOrigin) RoundTrip(r *http.Request) (*http.Response, error) {
-	httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 	return o(r), nil
 }
 
 // newLocalProxy returns a proxy with an in-process origin.
 func newLocalProxy(t testing.TB, origin localOrigin, options ...func(*Options)) *testProxy {
 	t.Helper()
-	p := newProxyFor(t, &url.URL{Scheme: "http", Host: "origin"}, options...)
+	p := newProxyFor(t, &url.URL{Scheme: "http", Host: "192.0.2.1"}, options...)
 	p.origin.RegisterProtocol("http", origin)
 	return p
 }

@@ -49,6 +49,7 @@ func (p *Proxy) WriteMetrics(out metrics.Writer, tenants []*traffic.Tenant) {
 			"Stale responses that were refreshed in the background.",
 			c.Refreshes.Load(), tenant...)
 	}
+	p.origin.WriteMetrics(out)
 	out.Gauge("klatch_http_cache_bytes", "Memory used by cached responses.", float64(p.memory.entries.WeightedSize()))
 	out.Gauge("klatch_http_cache_objects", "URLs with cached responses, or known to be uncacheable.",
 		float64(p.memory.entries.EstimatedSize()))

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/server/proxy/upstream"
 )
 
 func TestBusyOriginWaitIsBounded(t *testing.T) {
@@ -31,15 +33,15 @@ func TestBusyOriginWaitIsBounded(t *testing.T) {
 			t.Errorf("got %d, %v, %s; want 503 origin-busy with Retry-After",
 				refused.Code, refused.Header(), refused.Body)
 		}
-		if waited := time.Since(began); waited != busyTime {
-			t.Errorf("waited for %v, want %v", waited, busyTime)
+		if waited := time.Since(began); waited != upstream.BusyTime {
+			t.Errorf("waited for %v, want %v", waited, upstream.BusyTime)
 		}
 		if hit := send(p, http.MethodGet, "http://shop.example/kept"); hit.Code != http.StatusOK {
 			t.Errorf("a hit needs no connection, but got %d", hit.Code)
 		}
 		// This request gets a connection just in time.
 		go func() { done <- send(p, http.MethodPost, "http://shop.example/order").Code }()
-		time.Sleep(busyTime - time.Millisecond)
+		time.Sleep(upstream.BusyTime - time.Millisecond)
 		close(release)
 		for range 2 {
 			if code := <-done; code != http.StatusOK {

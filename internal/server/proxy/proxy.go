@@ -15,9 +15,11 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/cache/rules"
 	"klatch/internal/server/proxy/filecache"
+	"klatch/internal/server/proxy/upstream"
 	"klatch/internal/sys/budget"
 	"klatch/internal/sys/singleflight"
 	"klatch/internal/sys/task"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/web/traffic"
 )
 
@@ -64,7 +66,11 @@ type Options struct {
 	MaxObject int
 	// Timeout bounds the wait for the origin's response header, and for each part of the body; see progress.go.
 	Timeout time.Duration
-	// MaxConnections limits connections per origin. At the limit, a request waits a few seconds and then fails.
+	// IdleTimeout is how long an idle connection to an origin is kept. Default: until the origin closes it.
+	IdleTimeout time.Duration
+	// Problems is told which origins are down. Default: none.
+	Problems *health.Problems
+	// MaxConnections limits requests per origin address. At the limit, a request waits a few seconds and then fails.
 	MaxConnections int
 	// Now is the clock.
 	Now func() time.Time
@@ -77,6 +83,8 @@ type Site struct {
 	Tenant string        // objects, purges and counters are kept per tenant
 	Origin *origins.List // nil if the tenant has none
 	Rules  *rules.List   // nil if the tenant has none
+
+	HealthPath string // target of the health checks of origins; empty for none
 }
 
 // Proxy is the caching reverse proxy of one node. It is safe for concurrent use.
@@ -90,7 +98,7 @@ type Proxy struct {
 	disk    *diskTier // nil if there is none
 	flights singleflight.Group[flightKey, *flight]
 	reverse *httputil.ReverseProxy
-	origin  originTransport
+	origin  *upstream.Client
 	leases  *leases
 	codecs  *codecs
 	counts  sync.Map // tenant -> *counts
@@ -113,7 +121,7 @@ func New(opts Options) (*Proxy, error) {
 	}
 	p := &Proxy{
 		opts: opts, name: name, via: "1.1 " + node, responseVia: []string{"1.1 " + name},
-		memory: newMemory(opts.MaxBytes), origin: newOriginTransport(opts.Timeout, opts.MaxConnections),
+		memory: newMemory(opts.MaxBytes), origin: newOriginClient(opts),
 		leases:     newLeases(),
 		codecs:     newCodecs(opts.MaxObject),
 		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
@@ -139,6 +147,6 @@ func (p *Proxy) Close() {
 	if p.disk != nil {
 		_ = p.disk.files.Close() // no writes are pending
 	}
-	p.origin.CloseIdleConnections()
+	p.origin.Close()
 	p.memory.entries.StopAllGoroutines()
 }

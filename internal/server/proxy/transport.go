@@ -14,6 +14,7 @@ import (
 
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
+	"klatch/internal/server/proxy/upstream"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -93,7 +94,7 @@ func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 // worthRetry reports whether err may have been caused by the initiating client's request, in which case the waiters
 // retry once. They do not retry a slow or busy origin, which would only add load.
 func worthRetry(err error) bool {
-	return !errors.Is(err, errOriginBusy) && !errors.Is(err, errMustValidate) &&
+	return !errors.Is(err, upstream.ErrBusy) && !errors.Is(err, errMustValidate) &&
 		!errors.Is(err, context.Canceled) && !isTimeout(err)
 }
 
