@@ -48,7 +48,10 @@ type Options struct {
 }
 
 // Policy makes caching decisions. It is immutable and safe for concurrent use.
-type Policy struct{ opts Options }
+type Policy struct {
+	opts     Options
+	consumed []string // response fields that are addressed to this cache; stored, but not sent to clients
+}
 
 // New returns a Policy with the given options.
 func New(opts Options) *Policy {
@@ -67,7 +70,11 @@ func New(opts Options) *Policy {
 	}
 	opts.DefaultLifetime = max(opts.DefaultLifetime, 0)
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
-	return &Policy{opts}
+	consumed := append(TagFields(), "Klatch-Cache-Control")
+	if opts.Surrogate != "" {
+		consumed = append(consumed, "Surrogate-Control")
+	}
+	return &Policy{opts: opts, consumed: consumed}
 }
 
 // Compresses reports whether [Options].Compress is set.
@@ -93,10 +100,7 @@ func (p *Policy) PrepareRequest(method string, header http.Header) {
 	}
 }
 
-// PrepareResponse modifies a response header before it is sent to the client. If [Options].Surrogate is set, it strips
-// Surrogate-Control, which is addressed to this cache. Call it after [Policy.Store].
-func (p *Policy) PrepareResponse(header http.Header) {
-	if p.opts.Surrogate != "" {
-		delete(header, "Surrogate-Control")
-	}
-}
+// PrepareResponse modifies a response header before it is sent to the client. It strips the fields addressed to this
+// cache: purge tags, Klatch-Cache-Control and, if [Options].Surrogate is set, Surrogate-Control. Call it after
+// [Policy.Store].
+func (p *Policy) PrepareResponse(header http.Header) { remove(header, p.consumed...) }

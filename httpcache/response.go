@@ -89,7 +89,7 @@ func (p *Policy) Restore(head Head) *Response {
 		if name == "Vary" {
 			continue
 		}
-		if name != "Age" && name != "Content-Length" && (name != "Surrogate-Control" || p.opts.Surrogate == "") {
+		if name != "Age" && name != "Content-Length" && !slices.Contains(p.consumed, name) {
 			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}
 	}

@@ -40,6 +40,7 @@ type host struct {
 	sockets   map[string]net.Listener       // keyed by setting name
 	shutdowns []func(context.Context) error // one per HTTP server
 	serving   sync.WaitGroup
+	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
 	api       *api.API
 	console   *console.Console // nil before Serve
@@ -115,6 +116,12 @@ func (h *host) Shutdown(ctx context.Context) error {
 	if h.console != nil {
 		h.console.Close() // its live-update streams would block the listener's shutdown
 	}
+	if h.proxy != nil {
+		h.proxy.Drain(ctx)
+	}
+	if h.stopSite != nil {
+		h.stopSite()
+	}
 	var errs []error
 	for _, shutdown := range h.shutdowns {
 		errs = append(errs, shutdown(ctx))
@@ -160,15 +167,18 @@ func (h *host) handler(key string) http.Handler {
 	measured := func(next http.Handler) http.Handler {
 		return h.Tenants.Traffic().Handler(key, inbound.Check(h.closeWhileDraining(next)))
 	}
+	site := func(next http.Handler) http.Handler {
+		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.config.ProbePrefix, next)))))
+	}
 	switch key {
 	case "http":
 		return measured(h.api.Public())
 	case "admin":
 		return measured(h.console.Handler(h.api.Admin()))
 	case "app":
-		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.application())))))
+		return site(h.application())
 	default:
-		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.proxied())))))
+		return site(h.proxied())
 	}
 }
 
@@ -180,9 +190,11 @@ func (h *host) application() http.Handler {
 	if h.opts.Site == nil {
 		return test
 	}
+	var stopping context.Context
+	stopping, h.stopSite = context.WithCancel(context.Background())
 	mux := http.NewServeMux()
 	mux.Handle("/app", test)
-	mux.Handle("/", h.opts.Site((*klatch.Node)(h.node)))
+	mux.Handle("/", endStreams(stopping, h.opts.Site((*klatch.Node)(h.node))))
 	return mux
 }
 

@@ -59,6 +59,20 @@ func anonymous(next http.Handler) http.Handler {
 	})
 }
 
+// endStreams cancels the requests for event streams and WebSockets once stopping is done.
+func endStreams(stopping context.Context, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && (r.Header.Get("Accept") == "text/event-stream" ||
+			strings.EqualFold(r.Header.Get("Upgrade"), "websocket")) {
+			ctx, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			defer context.AfterFunc(stopping, cancel)()
+			r = r.WithContext(ctx)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // requestLogger returns a logger for messages that every request can cause. It writes each at most ten times a second.
 func (h *host) requestLogger() *zap.Logger {
 	return h.logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {

@@ -24,7 +24,7 @@ import (
 // Options configures a [Server]. The zero value is valid.
 type Options struct {
 	// Site returns the handler for the app listener. The test application remains at /app. Site is called once, during
-	// node startup.
+	// node startup. When the node shuts down, it cancels the contexts of EventSource and WebSocket requests.
 	Site func(*klatch.Node) http.Handler
 }
 

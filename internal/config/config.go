@@ -95,6 +95,7 @@ type Config struct {
 	TrustedProxies    []netip.Prefix
 	PurgeFrom         []netip.Prefix
 	ClientMinRate     int
+	ProbePrefix       string
 	Cache             CacheConfig
 	Changes           ChangesConfig
 

@@ -249,6 +249,9 @@ func (c *Config) groups() []Group {
 					"(default: none)"},
 			{Key: "purge-from", Needs: proxy, Value: networks(&c.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
+			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
+				Help: "`path` under which the proxy and app listeners serve /healthz and /readyz, so that the " +
+					"site can have its own (default: none)"},
 			{Key: "client.min-rate", Default: "500", Value: number(&c.ClientMinRate, 0, unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},

@@ -331,3 +331,10 @@ func hostName() string {
 	name := regexp.MustCompile(`[^a-z0-9-]`).ReplaceAllString(host, "")
 	return cmp.Or(name[:min(len(name), 32)], "node")
 }
+
+// pathPrefix is a clean URL path without a trailing slash, or empty.
+func pathPrefix(field *string) Value {
+	return valueOf(field, "a path such as /.klatch", asIs, func(text string) bool {
+		return text == "" || len(text) > 1 && path.Clean("/"+text) == text && !strings.ContainsAny(text, "?#% ")
+	})
+}

@@ -154,18 +154,19 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 	})
 }
 
-// WithProbes serves /healthz and /readyz for load balancers and passes other requests to next. The listener is public,
-// so the responses have no body. OPTIONS / without a Host header is an alias for /readyz: HAProxy's "option httpchk"
-// sends it, and application clients never do.
-func (a *API) WithProbes(next http.Handler) http.Handler {
+// WithProbes serves /healthz and /readyz under prefix for load balancers, and passes other requests to next. The
+// listener is public, so the responses have no body. OPTIONS / without a Host header is an alias for /readyz: HAProxy's
+// "option httpchk" sends it, and application clients never do.
+func (a *API) WithProbes(prefix string, next http.Handler) http.Handler {
+	healthz, readyz := prefix+"/healthz", prefix+"/readyz"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
 		if r.Method == http.MethodOptions && path == "/" && r.Host == "" {
-			path = "/readyz"
+			path = readyz
 		}
 		switch path {
-		case "/healthz":
-		case "/readyz":
+		case healthz:
+		case readyz:
 			if ready, _ := a.Node.Ready(); !ready {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}

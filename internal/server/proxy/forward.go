@@ -24,6 +24,8 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	if !r.ProtoAtLeast(1, 1) {
 		w = finalOnly{w}
 	}
+	p.drainRequest(m)
+	defer m.neverInterrupt()
 	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(ctx, missKey{}, m)))
 }
 
@@ -37,6 +39,7 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 		ModifyResponse: func(response *http.Response) error {
 			p.opts.Policy.PrepareResponse(response.Header)
 			m := missOf(response.Request)
+			p.drainResponse(m, response)
 			closeAfterUpload(m.client, m.reply)
 			if body := pacedBody(m.client); body != nil {
 				body.StopPacing() // the client may now wait for output before it sends more
@@ -66,7 +69,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 	m := missOf(r)
 	closeAfterUpload(m.client, w.Header())
 	if body := pacedBody(m.client); body != nil && body.Slow() {
-		clientSlow.Write(w)
+		clientSlow.WriteToVisitor(w, r)
 		return
 	}
 	if m.client.Context().Err() != nil {
@@ -74,21 +77,26 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		return
 	}
 	if body, ok := m.client.Body.(*upload); ok && body.broken.Load() {
-		problem.BadRequest("The body of the request could not be read: " +
-			"it ends too early, or its chunks are malformed.").Write(w)
+		problem.BadRequest("The body of the request could not be read: "+
+			"it ends too early, or its chunks are malformed.").WriteToVisitor(w, r)
+		return
+	}
+	if context.Cause(r.Context()) == errStopping {
+		nodeStopping.WriteToVisitor(w, r)
 		return
 	}
 	p.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
-	failed := originUnreachable
+	failed, advice := originUnreachable, "check that the server runs at the address in --origin"
 	if errors.Is(err, upstream.ErrBusy) {
-		failed = originBusy
+		failed, advice = originBusy, "check whether the server is slow, or raise --origin-connections"
 	} else if errors.Is(err, errMustValidate) || isTimeout(err) {
 		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout
 		failed.Title = "The origin timed out"
+		advice = "check that the server is reachable and not overloaded, or raise --origin-timeout"
 	}
-	p.opts.Logger.Warn("the origin failed",
+	p.opts.Logger.Warn("the origin failed", zap.String("advice", advice),
 		zap.String("tenant", m.site.Tenant), zap.Stringer("origin", m.site.Origin), zap.Error(err))
-	failed.Write(w)
+	failed.WriteToVisitor(w, r)
 }
 
 func isTimeout(err error) bool {
@@ -96,17 +104,14 @@ func isTimeout(err error) bool {
 	return ok && failed.Timeout()
 }
 
+// Visitors see these problems, so advice for operators belongs in the log.
 var (
 	originUnreachable = problem.New(http.StatusBadGateway, "origin-unreachable", "The origin is unreachable",
-		"The server behind this proxy does not accept connections, breaks them or is too slow. "+
-			"Try again. If it keeps failing, check that the server runs at the origin address "+
-			"that this node is configured with.").Retry(1)
+		"The server behind this proxy does not accept connections, breaks them or is too slow. Try again.").Retry(1)
 	originBusy = problem.New(http.StatusServiceUnavailable, "origin-busy", "All connections to the origin are in use",
-		"This node has reached its limit of connections to the server behind it. Try again. "+
-			"If it keeps failing, check whether the server is slow, or raise --origin-connections.").Retry(1)
+		"The server behind this proxy is busy. Try again.").Retry(1)
 	clientSlow = problem.New(http.StatusRequestTimeout, "client-slow", "The body of the request came too slowly",
-		"Send it again over a faster connection. "+
-			"The node's setting client.min-rate is the least number of bytes per second.")
+		"Send it again over a faster connection.")
 )
 
 // errMustValidate is returned when the origin is unreachable and the stored response requires revalidation (RFC 9111,

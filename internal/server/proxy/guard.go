@@ -111,4 +111,4 @@ func (p *Proxy) visits(header http.Header) (visits int) {
 }
 
 var loopDetected = problem.New(http.StatusLoopDetected, "loop", "The origin of this proxy leads back to it",
-	"Set the origin to the address of the server itself, not of a proxy or balancer in front of it.")
+	"The site is misconfigured. Try again later.")

@@ -14,6 +14,8 @@ type miss struct {
 	reply  http.Header       // the client's response header; set by forward
 	cancel func(cause error) // aborts the request, but not a fetch that it shares; set by forward
 
+	stopInterrupt func() bool // see interruptAt
+
 	// The remaining fields are set only for cacheable requests.
 	cacheable   bool
 	credentials httpcache.Credentials

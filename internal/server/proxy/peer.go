@@ -77,7 +77,6 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 	if len(members) < 2 {
 		return nil, nil
 	}
-	request := m.client.Header
 	q := peerRequest{
 		Node: p.opts.Node, Tenant: m.key.tenant, Key: m.key.url, Variant: m.variant,
 		Epoch: epoch, Credentials: m.credentials,
@@ -85,37 +84,57 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 	owner := cluster.Owner(members, m.key.tenant+m.key.url)
 	for range maxHolders {
 		holder, err := cluster.Call(ctx, p.opts.Peers, owner, leaseMethod, q)
-		if err != nil || holder.Node == p.opts.Node { // an error means the owner is slow or down
+		if err != nil { // the owner is slow or down
 			return nil, nil
 		}
-		kind, record := p.fetchFromHolder(ctx, holder.Node, q)
-		if kind == replyVaries {
-			if variant, _ := p.opts.Policy.VariantFor(request, record.Header["Vary"]); variant != q.Variant {
-				q.Variant = variant
-				kind, record = p.fetchFromHolder(ctx, holder.Node, q)
-			}
+		if holder.Node == p.opts.Node {
+			return p.searchPeers(ctx, m, q, members), nil
 		}
-		switch kind {
-		case replyObject:
-			record.Epoch = min(record.Epoch, epoch) // clamp, so that a faulty peer cannot exempt the object from purges
-			if o := p.restore(m.key, record); p.servable(o, request) {
-				o.counts.FromPeer.Add(1)
-				return o, nil
-			}
-		case replyNotShared:
-			return nil, errNotShared
+		if o, err := p.objectFrom(ctx, holder.Node, fetchMethod, m, &q); o != nil || err != nil {
+			return o, err
 		}
 		q.Not = holder.Number
 	}
 	return nil, nil
 }
 
-// fetchFromHolder calls fetchMethod and returns the reply's kind and record, if any.
-func (p *Proxy) fetchFromHolder(ctx context.Context, holder string, q peerRequest) (replyKind, proto.HTTPObject) {
+// objectMethod is fetchMethod or searchMethod.
+type objectMethod = cluster.Method[peerRequest, peerReply]
+
+// objectFrom returns a peer's object if it can be served for m, and otherwise nil or errNotShared. It corrects
+// q.Variant if the peer reveals the URL's Vary field.
+func (p *Proxy) objectFrom(
+	ctx context.Context, peer string, method objectMethod, m *miss, q *peerRequest,
+) (*object, error) {
+	request := m.client.Header
+	kind, record := p.callPeer(ctx, peer, method, *q)
+	if kind == replyVaries {
+		if variant, _ := p.opts.Policy.VariantFor(request, record.Header["Vary"]); variant != q.Variant {
+			q.Variant = variant
+			kind, record = p.callPeer(ctx, peer, method, *q)
+		}
+	}
+	switch kind {
+	case replyObject:
+		record.Epoch = min(record.Epoch, q.Epoch) // clamp, so that a faulty peer cannot exempt the object from purges
+		if o := p.restore(m.key, record); p.servable(o, request) {
+			o.counts.FromPeer.Add(1)
+			return o, nil
+		}
+	case replyNotShared:
+		return nil, errNotShared
+	}
+	return nil, nil
+}
+
+// callPeer calls method and returns the reply's kind and record, if any.
+func (p *Proxy) callPeer(
+	ctx context.Context, peer string, method objectMethod, q peerRequest,
+) (replyKind, proto.HTTPObject) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	var record proto.HTTPObject
-	reply, err := cluster.Call(ctx, p.opts.Peers, holder, fetchMethod, q)
+	reply, err := cluster.Call(ctx, p.opts.Peers, peer, method, q)
 	if reply.Kind == replyObject || reply.Kind == replyVaries {
 		record, err = proto.DecodeHTTPObject(reply.Record)
 	}
@@ -129,6 +148,7 @@ func (p *Proxy) fetchFromHolder(ctx context.Context, holder string, q peerReques
 func (p *Proxy) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, leaseMethod, p.leases.grant)
 	cluster.Handle(mux, fetchMethod, p.serveToPeer)
+	cluster.Handle(mux, searchMethod, p.searchForPeer)
 	cluster.Handle(mux, removeMethod, p.removeForPeer)
 }
 

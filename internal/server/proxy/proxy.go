@@ -103,6 +103,9 @@ type Proxy struct {
 	codecs  *codecs
 	counts  sync.Map // tenant -> *counts
 
+	searches          searches
+	draining, overdue phase // see Drain
+
 	life       context.Context // canceled by Close
 	end        context.CancelFunc
 	tasks      task.Group
@@ -133,6 +136,7 @@ func New(opts Options) (*Proxy, error) {
 		}
 	}
 	p.life, p.end = context.WithCancel(context.Background())
+	p.draining, p.overdue = newPhase(), newPhase()
 	p.reverse = p.newReverseProxy()
 	if p.disk != nil {
 		p.tasks.Go(func() { p.disk.run(p.life, opts.Logger) })

@@ -3,6 +3,8 @@ package proxy
 import (
 	"net/http"
 
+	"go.uber.org/zap"
+
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/web/problem"
@@ -11,18 +13,21 @@ import (
 // Serve handles a request for site, from the cache if the policy allows and from the origin otherwise.
 func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if site.Origin == nil {
+		p.opts.Logger.Info("request for a host without an origin; give its tenant one, or set --origin for a default",
+			zap.String("host", r.Host))
 		problem.New(http.StatusMisdirectedRequest, "no-site", "This host has no origin",
-			"No tenant with the host %.100q has an origin. "+
-				"Create one with an origin, or start the node with --origin URL for a default.", r.Host).Write(w)
+			"This server has no site for the host %.100q.", r.Host).WriteToVisitor(w, r)
 		return
 	}
 	r, ok := withoutDotSegments(r)
 	if !ok || isAmbiguous(r) {
-		ambiguousTarget.Write(w)
+		ambiguousTarget.WriteToVisitor(w, r)
 		return
 	}
 	if p.visits(r.Header) >= maxVisits {
-		loopDetected.Write(w)
+		p.opts.Logger.Warn("the origin leads back to this proxy; set --origin to the server itself, not to a balancer",
+			zap.String("tenant", site.Tenant))
+		loopDetected.WriteToVisitor(w, r)
 		return
 	}
 	if purge.IsMethod(r.Method) {

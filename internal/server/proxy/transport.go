@@ -95,7 +95,7 @@ func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 // retry once. They do not retry a slow or busy origin, which would only add load.
 func worthRetry(err error) bool {
 	return !errors.Is(err, upstream.ErrBusy) && !errors.Is(err, errMustValidate) &&
-		!errors.Is(err, context.Canceled) && !isTimeout(err)
+		!errors.Is(err, context.Canceled) && !errors.Is(err, errStopping) && !isTimeout(err)
 }
 
 // passThrough forwards an uncacheable request, such as a write.
