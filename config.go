@@ -113,10 +113,12 @@ func (c *Config) node() (config.Config, error) {
 		var err error
 		if origin, err = origins.Parse(c.Origin); err != nil {
 			problems = append(problems, fmt.Errorf("--origin: %w", err))
+		} else if texts["proxy"] != "" {
+			texts["origin"] = c.Origin // the setting requires a listener, but Origin does not
 		}
 	}
 	cfg, err := config.Parse(texts, problems...)
-	cfg.StorePassword, cfg.Origin, cfg.Cookie.OnError = password, origin, c.OnError
+	cfg.StorePassword, cfg.Origin, cfg.Cookie.OnError = password, cmp.Or(origin, cfg.Origin), c.OnError
 	return cfg, err
 }
 

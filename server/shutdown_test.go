@@ -26,6 +26,16 @@ func openSite(t *testing.T, site http.HandlerFunc, probePrefix string) (n *klatc
 	return n, urls
 }
 
+func TestOpenAcceptsOriginFieldWithProxyListener(t *testing.T) {
+	n := open(t, klatch.Config{
+		Store: "memory:", Origin: serve(t, http.NotFoundHandler()), Servers: server.New(server.Options{}),
+		Settings: map[string]string{"proxy": "127.0.0.1:0"},
+	})
+	if status, _ := send(t, http.MethodGet, "http://"+(*node.Node)(n).Address("proxy"), ""); status != 404 {
+		t.Errorf("GET / = %d, want the origin's 404", status)
+	}
+}
+
 func TestShutdownEndsEventStreams(t *testing.T) {
 	n, urls := openSite(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
