@@ -39,6 +39,10 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/threadcreate`, 200, growth.Constant},
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
+	// These read the log of recently changed tenants.
+	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
+	{`PUT /v1/tenants/default/rules [<{"match":{"path":"/#"},"bypass":true},>]`, 200, growth.Linear},
+	{`DELETE /v1/tenants/default/rules`, 200, growth.Linear},
 }
 
 var consoleSamples = []routeSample{

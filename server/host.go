@@ -138,7 +138,7 @@ func (h *host) Shutdown(ctx context.Context) error {
 
 func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
-		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Logs: members.Cluster,
+		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Peers: members.Cluster,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
 		Problems: h.Problems, Guard: h.guard, Buffers: h.buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),

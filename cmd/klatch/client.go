@@ -54,7 +54,8 @@ func (c *nodeClient) command(cmd *cobra.Command, run action) *cobra.Command {
 const maxResponse = 64 << 20
 
 // call sends a request, decodes the response body into result unless that is nil, and returns the body. Headers have
-// the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail.
+// the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail. body is sent
+// as JSON, unless it is a []byte.
 func (c *nodeClient) call(
 	ctx context.Context, method, path string, body, result any, headers ...string,
 ) ([]byte, error) {
@@ -91,7 +92,9 @@ func (c *nodeClient) open(
 	ctx context.Context, method, path string, body any, headers ...string,
 ) (io.ReadCloser, error) {
 	var payload io.Reader
-	if body != nil {
+	if text, raw := body.([]byte); raw {
+		payload = bytes.NewReader(text)
+	} else if body != nil {
 		text, err := json.Marshal(body)
 		if err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -125,7 +126,8 @@ func readFile(path string) (map[string]string, error) {
 
 // flatten adds the settings under n to texts and their line numbers to lines, joining nested keys with dots.
 func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
-	if n.Kind == yaml.MappingNode && len(n.Content) > 0 {
+	nested := slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML })
+	if n.Kind == yaml.MappingNode && len(n.Content) > 0 && !nested {
 		for i := 0; i < len(n.Content); i += 2 {
 			if err := flatten(n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,
 				lines); err != nil {
@@ -136,6 +138,14 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 	}
 	if first, twice := lines[key]; twice {
 		return fmt.Errorf("%s is set on line %d and on line %d: keep one", key, first, n.Line)
+	}
+	if nested && n.Kind != yaml.ScalarNode {
+		for i, child := range n.Content {
+			n.Content[i] = cmp.Or(child.Alias, child) // so that tenants can share a list
+		}
+		text, err := yaml.Marshal(n)
+		texts[key], lines[key] = string(text), n.Line
+		return err
 	}
 	values := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/tenant"
 )
 
 func newTenant() *cobra.Command {
@@ -181,7 +183,11 @@ func (t tenantResponse) table(w io.Writer) {
 // settings returns the sorted settings, each with separator between its key and its value.
 func (t tenantResponse) settings(separator string) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
-		list = append(list, key+separator+t.Settings[key])
+		value := t.Settings[key]
+		if key == tenant.RulesKey {
+			value = "(see klatch cache rules get --tenant " + t.Name + ")"
+		}
+		list = append(list, key+separator+value)
 	}
 	return list
 }

@@ -25,6 +25,7 @@ import (
 	"klatch/httpcache"
 	"klatch/internal/cache/origins"
 	"klatch/internal/cache/purge"
+	"klatch/internal/cache/rules"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
@@ -90,6 +91,8 @@ type Config struct {
 	Origin            *origins.List // nil if there is none
 	OriginHealth      string        // path; empty for no active health checks
 	OriginIdle        time.Duration
+	Rules             *rules.List            // of the default tenant; see RulesFor
+	TenantRules       map[string]*rules.List // by tenant name
 	OriginTimeout     time.Duration
 	OriginConnections int
 	TrustedProxies    []netip.Prefix

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
@@ -31,6 +32,7 @@ type Value struct {
 	Bounds   string // the valid range, if any
 	IsList   bool   // a comma-separated list
 	IsSwitch bool   // a boolean
+	IsYAML   bool   // a YAML document, which the configuration file contains as a nested value
 
 	set   func(text string) error // parses text into the field; no effect on error
 	check func() error            // validates the field's current value
@@ -38,6 +40,9 @@ type Value struct {
 
 // clean trims whitespace from text, or from each element if it is a list.
 func (v Value) clean(text string) string {
+	if v.IsYAML && strings.TrimSpace(text) != "" {
+		return text // the first line's indentation is significant
+	}
 	if !v.IsList {
 		return strings.TrimSpace(text)
 	}
@@ -173,12 +178,12 @@ func withCurrentKeys(texts map[string]string) map[string]string {
 	return current
 }
 
-// ForTenant returns c with a tenant's overrides applied. The change feed is not inherited, because it belongs to the
-// default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants cannot set in
-// this release.
+// ForTenant returns c with a tenant's overrides applied. The change feed and the rules are not inherited, because they
+// belong to the default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants
+// cannot set in this release.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
-	config.Changes = ChangesConfig{}
+	config.Changes, config.Rules = ChangesConfig{}, nil
 	rest := withCurrentKeys(texts)
 	var problems problemList
 	for _, s := range config.settings() {
@@ -225,14 +230,15 @@ type Effective struct {
 	Source           string // human-readable origin of the value; empty for the default
 }
 
-// Explain returns a tenant's effective settings and their sources. t is nil for the default tenant.
+// Explain returns a tenant's effective settings and their sources. t is nil for the default tenant. For rules,
+// see RulesFor.
 func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 	var overrides map[string]string
 	if t != nil {
 		overrides = withCurrentKeys(t.Settings)
 	}
 	for _, s := range Settings() {
-		if !s.PerTenant {
+		if !s.PerTenant || s.Key == tenant.RulesKey {
 			continue
 		}
 		found := Effective{Key: s.Key, Value: s.Default, Help: strings.ReplaceAll(s.Help, "`", "")}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
+	"klatch/internal/cache/rules"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/session"
@@ -244,6 +245,10 @@ func (c *Config) groups() []Group {
 			{Key: "origin-connections", Default: "4096", Needs: proxy,
 				Value: number(&c.OriginConnections, 1, unbounded),
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
+			{Key: tenant.RulesKey, Needs: proxy, PerTenant: true, Value: structured(&c.Rules, rules.Parse),
+				Help: "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
+			{Key: "tenant-rules", Needs: proxy, Value: structured(&c.TenantRules, parseTenantRules),
+				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
 			{Key: "trusted-proxies", Needs: proxy, Value: networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},

@@ -16,6 +16,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
@@ -40,6 +41,8 @@ type Tenant struct {
 	Traffic     *traffic.Tenant // request counters; may be nil
 	Values      *keyspace.Manager
 	Upstream    Upstream
+	Rules       inspect.Rules // describes Upstream.Rules
+	Version     proto.Version // of the stored definition; 0 if there is none
 }
 
 // Upstream identifies the origin of a tenant.
@@ -68,7 +71,7 @@ func (t *Tenant) Admit(w http.ResponseWriter, r *http.Request) bool {
 // Tenants resolves requests to tenants.
 type Tenants struct {
 	*tenant.Registry[Tenant]
-	defaultTenant *Tenant      // serves hosts that no other tenant claims
+	defaultTenant *Tenant      // as configured on this node; see Default
 	hosts         tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic       *traffic.Meter
 	paused        func() bool // see engine
@@ -93,7 +96,7 @@ func (s *Tenants) ByHost(host string) (*Tenant, error) {
 	case known != nil:
 		return known.Value(), nil
 	case len(s.hosts) == 0 || s.hosts.Has(host):
-		return s.defaultTenant, nil
+		return s.Default(), nil
 	default:
 		return nil, tenant.ErrUnknownHost
 	}
@@ -133,7 +136,7 @@ func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*te
 // ByName returns the tenant with this name. An empty name selects the default tenant.
 func (s *Tenants) ByName(name string) (*Tenant, error) {
 	if name == "" || name == proto.DefaultTenant {
-		return s.defaultTenant, nil
+		return s.Default(), nil
 	}
 	known, err := s.find(s.Named, name)
 	switch {
@@ -146,8 +149,13 @@ func (s *Tenants) ByName(name string) (*Tenant, error) {
 	}
 }
 
-// Default returns the default tenant.
-func (s *Tenants) Default() *Tenant { return s.defaultTenant }
+// Default returns the default tenant, which serves the hosts that no other tenant claims.
+func (s *Tenants) Default() *Tenant {
+	if overrides := s.Overrides(); overrides != nil {
+		return overrides.Value()
+	}
+	return s.defaultTenant
+}
 
 // Traffic returns the request counters of all tenants.
 func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
@@ -180,6 +188,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin, HealthPath: config.OriginHealth},
 		Values:   e.values,
 	}
+	e.setRules(e.tenants.defaultTenant, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Lister: lister, Logger: logger.Named("tenants"),
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
@@ -208,6 +217,9 @@ func (s *Tenants) spaces(yield func(string) bool) {
 }
 
 func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
+	if t.Name == proto.DefaultTenant {
+		return e.overriddenDefault(t)
+	}
 	logger := e.logger.With(zap.String("tenant", t.Name))
 	config, unknown, err := e.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
@@ -226,6 +238,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Values:   e.values.Tenant(space, config.RedisMaxBytes),
 		Upstream: Upstream{Tenant: space, Origin: config.Origin, HealthPath: config.OriginHealth},
 	}
+	e.setRules(&made, t.Tenant)
 	if len(t.Settings) > 0 {
 		made.Middleware = e.tenants.sessionMiddleware(&config)
 		// The node's settings may have changed since the tenant was created.

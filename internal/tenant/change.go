@@ -16,9 +16,8 @@ const (
 	// MaxBatchSize is the maximum number of tenants in one change.
 	MaxBatchSize = 1000
 
-	maxHosts        = 100
-	maxSettings     = 100
-	maxSettingBytes = 4 << 10
+	maxHosts    = 100
+	maxSettings = 100
 )
 
 // Draft describes a tenant to be written.
@@ -138,8 +137,8 @@ func (d *Draft) parse() (*proto.Tenant, error) {
 		}
 	}
 	for key, value := range d.Settings {
-		if len(key)+len(value) > maxSettingBytes {
-			return nil, fmt.Errorf("%w: setting %.40q is longer than %d bytes", ErrInvalid, key, maxSettingBytes)
+		if err := checkSize(key, value); err != nil {
+			return nil, err
 		}
 	}
 	maps.Copy(t.Settings, d.Settings)
@@ -195,7 +194,7 @@ func (r *Registry[T]) change(
 }
 
 // updateLog calls next on the latest state and writes the log it returns, unless nil. size is the number of tenants in
-// the new log.
+// the new log, or more if they are large.
 func (r *Registry[T]) updateLog(
 	ctx context.Context, next func(*state[T]) (*proto.TenantLog, error),
 ) (size int, err error) {
@@ -218,7 +217,7 @@ func (r *Registry[T]) updateLog(
 	if err != nil || saved == nil {
 		return 0, err
 	}
-	return len(saved.Recent), nil
+	return max(len(saved.Recent), saved.size/typicalBytes), nil
 }
 
 // followedLog reads and writes the log for [record.Update], updating the registry's state each time.

@@ -16,6 +16,8 @@ const (
 	// compactThreshold is the log size, in tenants, that triggers compaction into the shards. The log must stay short,
 	// because every change rewrites it.
 	compactThreshold = 128
+	// typicalBytes converts the log's size in bytes to tenants, so that a few large tenants also trigger compaction.
+	typicalBytes = 2 << 10
 	// compactTimeout bounds one compaction.
 	compactTimeout = 30 * time.Second
 )

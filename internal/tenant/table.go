@@ -34,10 +34,14 @@ type table[T any] struct {
 	exact     index[*Site[T]]          // by exact host
 	wildcards index[*Site[T]]          // by wildcard host, without the "*."
 	removed   map[string]*proto.Tenant // removed tenants that still have records, by space
+	overrides *Site[T]                 // the default tenant's stored settings, or nil
 }
 
 func newTable[T any]() *table[T] {
-	return &table[T]{newIndex[*Site[T]](), newIndex[*Site[T]](), newIndex[*Site[T]](), map[string]*proto.Tenant{}}
+	return &table[T]{
+		names: newIndex[*Site[T]](), exact: newIndex[*Site[T]](), wildcards: newIndex[*Site[T]](),
+		removed: map[string]*proto.Tenant{},
+	}
 }
 
 // clone returns a mutable copy.
@@ -76,6 +80,10 @@ func (t *table[T]) hosts(host string) (*index[*Site[T]], string) {
 // apply installs a tenant definition. If that removes an existing tenant, or replaces it with a new one of the same
 // name, apply returns the old site. A tenant's definitions must be applied in version order.
 func (t *table[T]) apply(definition *proto.Tenant, build func(*Site[T]) T) (ended *Site[T]) {
+	if definition.Name == proto.DefaultTenant {
+		t.overrides = &Site[T]{Tenant: definition, build: build}
+		return nil
+	}
 	old, space := t.names.get(definition.Name), definition.Space()
 	later := old != nil && old.Made > definition.Made // old is a newer tenant with the same name
 	if later {
@@ -153,6 +161,9 @@ func (t *table[T]) shard(i int) (tenants []*proto.Tenant) {
 		if shardOf(name) == i {
 			tenants = append(tenants, site.Tenant)
 		}
+	}
+	if t.overrides != nil && shardOf(proto.DefaultTenant) == i {
+		tenants = append(tenants, t.overrides.Tenant)
 	}
 	for _, removed := range t.removed {
 		if shardOf(removed.Name) == i {

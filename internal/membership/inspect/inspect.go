@@ -22,6 +22,7 @@ var (
 	EntriesMethod = cluster.Method[Subject, []CacheEntry]{Name: "console.copies"}
 	SlowMethod    = cluster.Method[Subject, []SlowRequest]{Name: "console.slow"}
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
+	RulesMethod   = cluster.Method[Subject, Rules]{Name: "console.rules"}
 )
 
 // Report is a node's self-reported status.
@@ -56,6 +57,7 @@ type Responder struct {
 	Entries func(context.Context, Subject) ([]CacheEntry, error)  // for a URL
 	Slow    func(context.Context, Subject) ([]SlowRequest, error) // for a tenant, or all if none is named
 	Use     func(context.Context, Subject) (Use, error)           // for a tenant
+	Rules   func(context.Context, Subject) (Rules, error)         // for a tenant
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -73,11 +75,17 @@ func (r Responder) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, QueueMethod, r.Queue)
 	cluster.Handle(mux, SlowMethod, r.Slow)
 	cluster.Handle(mux, UseMethod, r.Use)
-	cluster.Handle(mux, EntriesMethod, func(ctx context.Context, about Subject) ([]CacheEntry, error) {
-		ctx, cancel := context.WithTimeout(ctx, Timeout) // it may read the store and the disk
+	cluster.Handle(mux, RulesMethod, bounded(r.Rules))
+	cluster.Handle(mux, EntriesMethod, bounded(r.Entries))
+}
+
+// bounded adds a timeout to a handler that may read the store or the disk, and leaves it time to reply.
+func bounded[Q, T any](handle func(context.Context, Q) (T, error)) func(context.Context, Q) (T, error) {
+	return func(ctx context.Context, request Q) (T, error) {
+		ctx, cancel := context.WithTimeout(ctx, Timeout/2)
 		defer cancel()
-		return r.Entries(ctx, about)
-	})
+		return handle(ctx, request)
+	}
 }
 
 // Subject identifies the tenant, session or URL that a console request is about.

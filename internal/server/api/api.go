@@ -79,7 +79,7 @@ type Options struct {
 
 	// Overview returns the response body for GET /v1/overview.
 	Overview func(ctx context.Context) any
-	Logs     cluster.Peers
+	Peers    cluster.Peers
 
 	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
 	Buffers *budget.Budget

@@ -64,6 +64,7 @@ var needNode = []string{
 	"GET /v1/overview", "GET /v1/logs", "GET /v1/store/backup", "POST /v1/coherence", "GET /v1/coherence/{id}",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics",
+	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",
 }
 
 // data is the size of the stored data: the number of unrelated records of each kind, the number of attributes in the

@@ -21,5 +21,5 @@ func (c call) getLogs() error {
 		}
 		after[node] = position
 	}
-	return c.writeJSON(http.StatusOK, logtail.Read(c.Context(), c.Logs, after))
+	return c.writeJSON(http.StatusOK, logtail.Read(c.Context(), c.Peers, after))
 }

@@ -59,6 +59,10 @@ func adminRoutes() routes {
 		"PUT /v1/tenants/{name}":    {subject: namedTenant, scope: access.Admin, handle: call.putTenant},
 		"DELETE /v1/tenants/{name}": ofNode(access.Admin, call.deleteTenant),
 
+		"GET /v1/tenants/{name}/rules":    {subject: namedTenant, scope: access.Read, handle: call.getRules},
+		"PUT /v1/tenants/{name}/rules":    ofNode(access.Admin, call.putRules),
+		"DELETE /v1/tenants/{name}/rules": ofNode(access.Admin, call.deleteRules),
+
 		"GET /v1/cluster":         ofNode(access.Read, call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   ofNode(access.Admin, call.joinCluster, anyQuery),
 		"POST /v1/cluster/leave":  ofNode(access.Admin, leave(false), anyQuery),

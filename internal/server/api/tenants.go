@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/document"
 	"klatch/internal/server/access"
 	"klatch/internal/tenant"
@@ -104,6 +106,7 @@ func (c call) putTenants() error {
 		drafts[i] = b.draft()
 	}
 	changed, err := c.Registry.Put(c.Context(), tenant.Condition{}, drafts...)
+	c.audit("tenants set", "", err, zap.Int("count", len(drafts)))
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -143,6 +146,7 @@ func (c call) putTenant() error {
 		}
 	}
 	changed, err := c.Registry.Put(c.Context(), tenant.Condition(condition), draft)
+	c.audit("tenant set", name, err)
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -155,7 +159,7 @@ func (c call) putTenant() error {
 }
 
 // checkTenantAdmin returns an error unless a single tenant's admin may make the change. Such an admin may change only
-// session and cookie settings, because hosts, the origin, memory and limits affect other tenants.
+// session and cookie settings, because hosts, the origin, rules, memory and limits affect other tenants.
 //
 // It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
 func (c call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition) error {
@@ -186,6 +190,7 @@ func (c call) deleteTenant() error {
 		return err
 	}
 	unconfirmed, err := c.Registry.Remove(c.Context(), c.PathValue("name"), tenant.Condition(condition))
+	c.audit("tenant removed", c.PathValue("name"), err)
 	if err != nil {
 		return problem.OfTenant(err)
 	}

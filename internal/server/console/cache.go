@@ -48,7 +48,7 @@ func (c Cached) Why() string {
 // cachePage is the data of the Cache page, which shows where a URL is cached.
 type cachePage struct {
 	Tenant, URL string
-	Entries     survey[[]inspect.CacheEntry]
+	Entries     inspect.Survey[[]inspect.CacheEntry]
 	Holders     int     // number of nodes that have the page cached
 	Found       *Cached // nil unless the console fetched the page
 }
@@ -65,7 +65,7 @@ func (r request) cache() (any, error) {
 		return nil, err
 	}
 	subject := inspect.Subject{Tenant: data.Tenant, URL: target.String()}
-	data.Entries = surveyAll(r, inspect.EntriesMethod, subject)
+	data.Entries = inspect.SurveyAll(r.ctx, r.Cluster, inspect.EntriesMethod, subject)
 	for _, reply := range data.Entries.Replies {
 		data.Holders += min(len(reply.Value), 1)
 	}

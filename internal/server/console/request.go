@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
+
+	"klatch/internal/server/access"
 )
 
 // requestTimeout is the timeout for an action or a page load.
@@ -33,10 +34,7 @@ func (c *Console) handle(serve func(request)) http.HandlerFunc {
 // redirect sends the browser to another page.
 func (r request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.StatusSeeOther) }
 
-// audit records a visitor's action regardless of the log level, so that a visitor cannot cover their tracks by raising
-// the level first.
+// audit records a visitor's action in the log.
 func (r request) audit(message string, fields ...zap.Field) {
-	who := []zap.Field{zap.String("token", r.Name()), zap.String("address", r.RemoteAddr)}
-	entry := zapcore.Entry{Level: zap.InfoLevel, Time: time.Now(), Message: message}
-	_ = r.Logger.Core().Write(entry, append(who, fields...)) // a logging error has nowhere to be reported
+	access.Audit(r.Logger, r.Name(), r.RemoteAddr, message, fields...)
 }

@@ -26,7 +26,7 @@ func (r request) requests() (any, error) {
 	if _, err := r.Tenants.ByName(r.tenant); err != nil {
 		return nil, err
 	}
-	all := surveyAll(r, inspect.SlowMethod, inspect.Subject{Tenant: r.tenant})
+	all := inspect.SurveyAll(r.ctx, r.Cluster, inspect.SlowMethod, inspect.Subject{Tenant: r.tenant})
 	var rows []slowRequest
 	for _, reply := range all.Replies {
 		for _, slow := range reply.Value {

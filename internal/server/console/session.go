@@ -30,7 +30,7 @@ type sessionDetails struct {
 	History    []events.Past
 	Attributes []attribute // nil until the visitor reveals them
 	Lease      *proto.Lease
-	Queues     survey[inspect.Queue]
+	Queues     inspect.Survey[inspect.Queue]
 }
 
 type attribute struct {

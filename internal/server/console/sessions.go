@@ -34,7 +34,7 @@ func (r request) loadSessions() (sessionsPage, error) {
 	if id := r.query.Get("id"); session.ValidID(id) {
 		if data.One, err = r.readSession(tenant, id); err == nil {
 			subject := inspect.Subject{Tenant: tenant.Name, Session: id}
-			data.One.Queues = surveyAll(r, inspect.QueueMethod, subject)
+			data.One.Queues = inspect.SurveyAll(r.ctx, r.Cluster, inspect.QueueMethod, subject)
 		}
 	} else if data.User = r.query.Get("user"); data.User != "" {
 		data.Devices, err = tenant.Sessions.Users().Devices(r.ctx, data.User)

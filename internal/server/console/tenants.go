@@ -3,6 +3,7 @@ package console
 import (
 	"klatch/internal/config"
 	"klatch/internal/membership/inspect"
+	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
@@ -21,7 +22,7 @@ type tenantDetails struct {
 	Hosts    []string
 	Sessions int // -1 if the store cannot count them
 	Settings []config.Effective
-	Use      survey[inspect.Use]
+	Use      inspect.Survey[inspect.Use]
 }
 
 // tenants shows the tenant named in the query, or the tenant list if there is none.
@@ -48,8 +49,16 @@ func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
 		}
 		details.Hosts, space = record.Hosts, record.Space()
 	}
-	details.Settings = r.Settings(record)
-	details.Use = surveyAll(r, inspect.UseMethod, inspect.Subject{Tenant: name})
+	found, err := r.Tenants.ByName(name)
+	if err != nil {
+		return nil, err
+	}
+	rules := config.Effective{Key: tenant.RulesKey, Help: "cache rules; klatch cache rules get prints them"}
+	if found.Rules.Source != config.NoRules {
+		rules.Value, rules.Source = found.Rules.Digest, found.Rules.Source.Describe()
+	}
+	details.Settings = append(r.Settings(record), rules)
+	details.Use = inspect.SurveyAll(r.ctx, r.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
 	if details.Sessions, err = r.CountSessions(r.ctx, space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
 	}

@@ -1,0 +1,33 @@
+package config
+
+import "testing"
+
+func TestRulesForPrefersStoredRulesAndInheritsNone(t *testing.T) {
+	const own, shop, stored = `[{"origin":["http://internal"]}]`, `[{"ttl":"1s"}]`, `[{"ttl":"2s"}]`
+	c, err := Parse(map[string]string{
+		"proxy": "127.0.0.1:0", "origin": "http://127.0.0.1:3000", "rules": own, "tenant-rules": "shop: " + shop,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []struct {
+		tenant, stored, list string
+		source               RulesSource
+	}{
+		{"default", "", own, RulesFromFile},
+		{"default", stored, stored, RulesFromAPI},
+		{"default", "[]", "[]", RulesFromAPI},
+		{"shop", "", shop, RulesFromFile},
+		{"shop", stored, stored, RulesFromAPI},
+		{"blog", "", "[]", NoRules},
+		{"shop", `[{"from-a-newer-release":true}]`, `[{"bypass":true}]`, RulesInvalid},
+	} {
+		list, source := c.RulesFor(want.tenant, map[string]string{"rules": want.stored})
+		if list.String() != want.list || source != want.source {
+			t.Errorf("RulesFor() = %s, %s, want %+v", list, source, want)
+		}
+	}
+	if err := c.CheckTenant(map[string]string{"rules": "[{ttl: soon}]"}, nil); err == nil {
+		t.Error("CheckTenant accepts invalid rules")
+	}
+}

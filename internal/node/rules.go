@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/config"
+	"klatch/internal/membership/inspect"
+	"klatch/internal/tenant"
+	"klatch/proto"
+)
+
+// setRules gives t the rules that are in force under its stored definition, which is nil if it has none.
+func (e *engine) setRules(t *Tenant, stored *proto.Tenant) {
+	var settings map[string]string
+	if stored != nil {
+		settings, t.Version = stored.Settings, stored.Version
+	}
+	list, source := e.config.RulesFor(t.Name, settings)
+	t.Upstream.Rules = list
+	t.Rules = inspect.Rules{
+		Source: source, Digest: inspect.Digest(list.String()),
+		OverridesFile: source != config.RulesFromFile && e.config.FileRules(t.Name) != nil,
+	}
+	switch {
+	case source == config.RulesInvalid:
+		e.logger.Error("cannot parse the rules set through the API; bypassing the cache. Upgrade this node, "+
+			"or replace them with klatch cache rules set", zap.String("tenant", t.Name))
+	case t.Rules.OverridesFile:
+		e.logger.Warn("rules set through the API override those in the configuration file; "+
+			"klatch cache rules reset restores them", zap.String("tenant", t.Name))
+	}
+}
+
+// overriddenDefault returns the default tenant with its stored rules.
+func (e *engine) overriddenDefault(overrides *tenant.Site[Tenant]) Tenant {
+	made := *e.tenants.defaultTenant
+	e.setRules(&made, overrides.Tenant)
+	return made
+}
+
+// rulesInForce rereads the tenants before it replies, so the reply also confirms any earlier change.
+func (n *Node) rulesInForce(ctx context.Context, about inspect.Subject) (inspect.Rules, error) {
+	_ = n.tenants.Refresh(ctx) // during a store outage, the known rules stay in force
+	found, err := n.tenants.ByName(about.Tenant)
+	if err != nil {
+		return inspect.Rules{}, err
+	}
+	return found.Rules, nil
+}
