@@ -455,11 +455,15 @@ func TestCompressedHitAllocatesNoMore(t *testing.T) {
 	}
 }
 
-// BenchmarkCompressedHit is like BenchmarkHit, for a browser and a page of 4 KB.
+// BenchmarkCompressedHit is like BenchmarkHit, for a browser and a compressed page.
 func BenchmarkCompressedHit(b *testing.B) {
-	for name, option := range map[string]func(*Options){"on": compressing, "off": func(*Options) {}} {
-		b.Run(name, func(b *testing.B) {
-			p := newProxy(b, (&textOrigin{}).serve, option)
+	for _, by := range []string{"proxy", "origin"} {
+		b.Run("by "+by, func(b *testing.B) {
+			origin, option := &textOrigin{}, compressing
+			if by == "origin" {
+				origin.gzip, option = "if asked", func(*Options) {}
+			}
+			p := newProxy(b, origin.serve, option)
 			request, w := httptest.NewRequest(http.MethodGet, textURL, nil), &discard{http.Header{}}
 			set(request.Header, acceptsAll)
 			p.ServeHTTP(httptest.NewRecorder(), request)
