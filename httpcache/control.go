@@ -40,7 +40,7 @@ func (p *Policy) control(header http.Header) control {
 			return c
 		}
 	}
-	return parseControl(header["Cache-Control"])
+	return parseControl(cacheControl(header))
 }
 
 func parseControl(lines []string) control {

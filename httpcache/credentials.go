@@ -37,7 +37,7 @@ func (p *Policy) Credentials(request http.Header) Credentials {
 }
 
 func authorized(request http.Header) bool {
-	return request["Authorization"] != nil || request["Client-Cert"] != nil
+	return request["Authorization"] != nil || request["Client-Cert"] != nil || inSession(request)
 }
 
 // identifies reports whether a header field is likely to identify the user. Origins define their own fields, so this is
@@ -74,11 +74,10 @@ func identifies(name string) bool {
 // audience returns the strongest credentials that r may be served to. Only an explicit lifetime, not a heuristic one,
 // permits serving requests with credentials.
 func (r *Response) audience() Credentials {
-	stated := r.control.maxAge != absent || r.Header["Expires"] != nil && !r.control.targeted
 	switch {
 	case r.control.public:
 		return Authorized
-	case !stated || r.lifetime <= 0:
+	case !r.statesLifetime() || r.lifetime <= 0:
 		return Anonymous
 	case r.control.sharedMaxAge || r.control.mustRevalidate:
 		return Authorized
@@ -86,11 +85,16 @@ func (r *Response) audience() Credentials {
 	return Known
 }
 
+// statesLifetime reports whether the origin gave r an explicit lifetime.
+func (r *Response) statesLifetime() bool {
+	return r.control.maxAge != absent || r.Header["Expires"] != nil && !r.control.targeted
+}
+
 // admits reports whether the request is in r's audience.
 func (r *Response) admits(request http.Header) bool {
 	switch r.shared {
 	case Authorized:
-		return true
+		return r.control.public || r.control.sharedMaxAge || !inSession(request)
 	case Known:
 		return !authorized(request)
 	}

@@ -70,7 +70,7 @@ func New(opts Options) *Policy {
 	}
 	opts.DefaultLifetime = max(opts.DefaultLifetime, 0)
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
-	consumed := append(TagFields(), "Klatch-Cache-Control")
+	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField, pinnedField)
 	if opts.Surrogate != "" {
 		consumed = append(consumed, "Surrogate-Control")
 	}
@@ -86,6 +86,7 @@ func (p *Policy) Compresses() bool { return p.opts.Compress }
 // [Response.Transcoded] in preconditions.
 func (p *Policy) PrepareRequest(method string, header http.Header) {
 	restoreTags(method, header)
+	delete(header, sessionField)
 	if p.opts.Surrogate != "" {
 		header.Add("Surrogate-Capability", p.opts.Surrogate+`="Surrogate/1.0"`)
 	}

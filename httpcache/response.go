@@ -80,6 +80,7 @@ func (p *Policy) Restore(head Head) *Response {
 	r.initialAge = initialAge(head.Header, r.date, head.Requested, head.Received)
 	r.lifetime = min(p.lifetime(r.control, head.Status, head.Header, r.date), r.limit)
 	r.shared = r.audience()
+	r.override()
 	r.vary, r.once = p.selectors(head.Header["Vary"], head.Selecting)
 	r.initCoding()
 	if vary := r.ClientVary(); vary != nil {

@@ -89,7 +89,10 @@ func AboutRequest(status int) bool {
 // forbidden returns the reason a response must not be stored (RFC 9111, section 3), or "" if it may be.
 func (p *Policy) forbidden(c control, x Exchange) string {
 	explicit := c.maxAge != absent || c.public || x.Header["Expires"] != nil && !c.targeted
+	override := parseOverride(x.Header)
 	switch {
+	case override.NoStore:
+		return "rule"
 	case c.mustUnderstand && !understood(x.Status):
 		return "status"
 	case c.noStore && !c.mustUnderstand: // must-understand overrides no-store (section 5.2.2.3)
@@ -98,7 +101,7 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 		return "private"
 	case x.Header["Set-Cookie"] != nil && !p.sharesCookies(c):
 		return "set-cookie"
-	case !explicit && !heuristic(x.Status):
+	case !explicit && !override.AnyStatus && !heuristic(x.Status):
 		return "status"
 	}
 	return ""

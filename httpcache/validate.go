@@ -91,8 +91,5 @@ func (r *Response) identified(header http.Header) bool {
 func (p *Policy) merge(stored *Response, x Exchange) *Response {
 	newer := storable(x.Header, nil)
 	remove(newer, "Content-Encoding", "Content-Length", "Content-Md5", "Content-Range", "Etag")
-	header := maps.Clone(stored.Header)
-	remove(header, "Age", "Date") // specific to the old response
-	maps.Copy(header, newer)
-	return p.stored(stored.Status, header, x)
+	return p.stored(stored.Status, stored.Updated(newer), x)
 }

@@ -20,6 +20,7 @@ func (h *host) purgePages(ctx context.Context, name string, pages purge.Selector
 	if err != nil {
 		return nil, err
 	}
+	pages.URLs = found.Upstream.Rules.WithCanonical("", pages.URLs)
 	scopes, err := pages.Scopes()
 	if err != nil {
 		return nil, err

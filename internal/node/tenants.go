@@ -51,7 +51,12 @@ type Upstream struct {
 	Origin *origins.List // nil if there is none
 	Rules  *rules.List   // nil if there are none
 
-	HealthPath string // target of the health checks of origins; empty for none
+	HealthPath    string // target of the health checks of origins; empty for none
+	SessionCookie string // name of the cookie that makes a request private; empty for none
+}
+
+func newUpstream(space string, c *config.Config) Upstream {
+	return Upstream{Tenant: space, Origin: c.Origin, HealthPath: c.OriginHealth, SessionCookie: c.Cookie.CookieName}
 }
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
@@ -185,7 +190,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
-		Upstream: Upstream{Tenant: proto.DefaultTenant, Origin: config.Origin, HealthPath: config.OriginHealth},
+		Upstream: newUpstream(proto.DefaultTenant, config),
 		Values:   e.values,
 	}
 	e.setRules(e.tenants.defaultTenant, nil)
@@ -236,7 +241,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
 		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
 		Values:   e.values.Tenant(space, config.RedisMaxBytes),
-		Upstream: Upstream{Tenant: space, Origin: config.Origin, HealthPath: config.OriginHealth},
+		Upstream: newUpstream(space, &config),
 	}
 	e.setRules(&made, t.Tenant)
 	if len(t.Settings) > 0 {

@@ -67,6 +67,9 @@ func ScopeOfURL(soft string, target *url.URL) string {
 // ScopeOfGroup returns the scope of a cache group (RFC 9875).
 func ScopeOfGroup(name string) string { return scope(groupScope, name) }
 
+// ScopeOfTag returns the scope of a purge tag.
+func ScopeOfTag(tag string) string { return scope(tagScope, tag) }
+
 // scopeOfPrefix returns the scope of a path and everything below it.
 func scopeOfPrefix(soft, path string) string {
 	all := prefixes(path)

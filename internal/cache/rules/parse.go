@@ -48,6 +48,7 @@ func Parse(data []byte) (*List, error) {
 			return nil, fmt.Errorf("use at most %d rules, including those of presets", MaxRules)
 		}
 	}
+	l.compile()
 	return l, nil
 }
 
@@ -79,7 +80,7 @@ func parseRules(data []byte) ([]*rule, error) {
 	case errors.Is(err, io.EOF):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("%w (a pattern that begins with * needs quotes)", err)
+		return nil, fmt.Errorf("%w (a pattern needs quotes if it begins with * or contains ?)", err)
 	case !errors.Is(decoder.Decode(new(yaml.Node)), io.EOF):
 		return nil, errors.New("unexpected text after the list of rules")
 	}
@@ -132,6 +133,7 @@ func (r *rule) parse(node *yaml.Node) (err error) {
 		"keep-query":              listOrNone(&r.KeepQuery, checkName),
 		"ignore-cookies":          list(&r.IgnoreCookies, checkName),
 		"keep-cookies":            listOrNone(&r.KeepCookies, checkName),
+		"key-cookies":             list(&r.KeyCookies, checkName),
 		"ignore-no-cache":         boolean(&r.IgnoreNoCache),
 		"vary":                    list(&r.Vary, checkVary),
 		"tags":                    list(&r.Tags, checkTag),

@@ -61,7 +61,7 @@ func lowerUnicode(s string) string {
 
 // trimSlash removes a trailing slash, except from the root.
 func trimSlash(p string) string {
-	if len(p) <= 1 {
+	if p == "" || p == "/" {
 		return "/"
 	}
 	return strings.TrimSuffix(p, "/")

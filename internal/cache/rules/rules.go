@@ -29,6 +29,7 @@ const (
 type List struct {
 	text  string  // canonical JSON
 	rules []*rule // with presets expanded
+	matcher
 }
 
 // String returns the list as canonical JSON, which [Parse] accepts. Presets are not expanded.
@@ -55,7 +56,8 @@ type rule struct {
 	Unless conditions `json:"unless,omitzero"` // none may hold
 	actions
 
-	label string // identifies the rule to the operator
+	label  string // identifies the rule to the operator
+	digest []byte // see storageDigest
 }
 
 // conditions holds the patterns of each condition. A condition holds if any of its patterns matches.
@@ -103,6 +105,7 @@ type requestActions struct {
 	KeepQuery            []string          `json:"keep-query,omitzero"`
 	IgnoreCookies        []string          `json:"ignore-cookies,omitzero"`
 	KeepCookies          []string          `json:"keep-cookies,omitzero"`
+	KeyCookies           []string          `json:"key-cookies,omitzero"`
 	IgnoreNoCache        *bool             `json:"ignore-no-cache,omitzero"`
 	SetRequestHeaders    map[string]string `json:"set-request-headers,omitzero"`
 	RemoveRequestHeaders []string          `json:"remove-request-headers,omitzero"`

@@ -216,8 +216,8 @@ func checkHeader(name string) (string, error) {
 		return "", errors.New("use the name of a header, such as X-Frame-Options")
 	}
 	switch name = textproto.CanonicalMIMEHeaderKey(name); name {
-	case "Connection", "Content-Encoding", "Content-Length", "Content-Range", "Keep-Alive", "Range", "Te", "Trailer",
-		"Transfer-Encoding", "Upgrade", "Via":
+	case "Client-Cert", "Connection", "Content-Encoding", "Content-Length", "Content-Range", "Keep-Alive", "Range",
+		"Te", "Trailer", "Transfer-Encoding", "Upgrade", "Via":
 		return "", errors.New("the proxy manages this header")
 	}
 	return checkLength(name)

@@ -14,6 +14,7 @@ func (c call) purge() error {
 	if err := c.readJSON(&body); err != nil {
 		return err
 	}
+	body.URLs = c.Upstream.Rules.WithCanonical("", body.URLs)
 	scopes, err := body.Scopes()
 	if err != nil {
 		return problem.BadRequest("%v.", err)

@@ -5,6 +5,8 @@
 //
 //	Serve                  serve.go      rejects malformed requests, handles PURGE
 //	│
+//	├─ applyRules          rules.go      matches the site's rules, removes what they ignore
+//	│
 //	├─ lookup              lookup.go     looks in memory, checks purges, consults the policy
 //	│  └─ serveHit         reply.go      a hit: served from memory, compressed if possible (transcode.go)
 //	│

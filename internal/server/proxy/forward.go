@@ -17,6 +17,7 @@ import (
 
 // forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
+	m.site = m.site.routed(m.effect)
 	p.countsOf(m.site.Tenant).Miss(m.reason)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
@@ -61,6 +62,7 @@ func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = query
 	p.setForwarded(r)
 	p.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
+	missOf(r.In).effect.Forward(r.Out)
 	r.Out.Header.Add("Via", p.via)
 }
 

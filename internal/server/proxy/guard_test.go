@@ -163,7 +163,7 @@ func TestProxyCollapsesAfterRequestWithCredentials(t *testing.T) {
 	for _, credentials := range []string{"Authorization: Basic YTpi", "Cookie: user=ann"} {
 		p.ServeHTTP(httptest.NewRecorder(), send(credentials))
 		others := send("Accept: */*")
-		if p.newMiss(others, site, p.lookup(others, site)).fetchAlone {
+		if p.newMiss(others, site, p.lookup(others, site, nil)).fetchAlone {
 			t.Errorf("after a request with %q, anonymous requests are no longer collapsed", credentials)
 		}
 	}

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/rules"
 )
 
 // lookupResult is the stored response for a request and the policy's decision.
 type lookupResult struct {
 	key      cacheKey
+	effect   *rules.Effect
 	latest   uint64  // latest purge epoch known to this node
 	epoch    uint64  // the store's purge epoch, for the fetch; not set on hits
 	known    bool    // purge state is available; if not, the cache is bypassed
@@ -21,9 +23,8 @@ type lookupResult struct {
 }
 
 // lookup finds the stored response for a request and applies the policy.
-func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
-	key := cacheKey{site.Tenant, httpcache.Key(p.schemeOf(r), r.Host, r.URL) + p.forwardedKey(r)}
-	found := lookupResult{key: key, now: p.opts.Now()}
+func (p *Proxy) lookup(r *http.Request, site *Site, effect *rules.Effect) lookupResult {
+	found := lookupResult{key: p.keyOf(r, site, effect), effect: effect, now: p.opts.Now()}
 	var err error
 	if found.latest, err = p.opts.Purges.Latest(r.Context(), site.Tenant); err != nil {
 		return found.withoutPurges()
@@ -60,7 +61,7 @@ func (p *Proxy) lookup(r *http.Request, site *Site) lookupResult {
 // withoutPurges returns a result that bypasses the cache, for when purge state is unavailable.
 func (found lookupResult) withoutPurges() lookupResult {
 	return lookupResult{
-		key: found.key, now: found.now,
+		key: found.key, effect: found.effect, now: found.now,
 		decision: httpcache.Decision{Action: httpcache.Fetch, Forward: httpcache.Bypass},
 	}
 }

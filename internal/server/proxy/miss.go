@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"klatch/httpcache"
+	"klatch/internal/cache/rules"
 )
 
 // miss is a request that cannot be served from memory.
@@ -15,6 +16,9 @@ type miss struct {
 	cancel func(cause error) // aborts the request, but not a fetch that it shares; set by forward
 
 	stopInterrupt func() bool // see interruptAt
+
+	effect  *rules.Effect // of the rules that match the request
+	outcome rules.Outcome // of the rules that match the origin's response
 
 	// The remaining fields are set only for cacheable requests.
 	cacheable   bool
@@ -34,7 +38,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 	credentials := p.opts.Policy.Credentials(r.Header)
 	m := &miss{
 		site: site, client: r, reason: found.decision.Forward, cacheable: found.known && r.Method == http.MethodGet,
-		credentials: credentials, key: found.key, epoch: found.epoch, purged: found.purged,
+		effect: found.effect, credentials: credentials, key: found.key, epoch: found.epoch, purged: found.purged,
 		fetchAlone: found.entry.notShared(credentials, found.now), reload: found.decision.Forward == httpcache.Request,
 	}
 	if found.entry != nil && len(found.entry.objects) > 0 {

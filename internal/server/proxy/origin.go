@@ -32,6 +32,7 @@ func (p *Proxy) callOrigin(m *miss, request *http.Request) (*http.Response, http
 	exchange.Received = p.opts.Now()
 	counts.Origin.Observe(exchange.Received.Sub(exchange.Requested))
 	if err == nil {
+		m.applyResponseRules(response)
 		exchange.Status, exchange.Header = response.StatusCode, response.Header
 	}
 	return response, exchange, err

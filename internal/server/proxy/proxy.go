@@ -84,7 +84,8 @@ type Site struct {
 	Origin *origins.List // nil if the tenant has none
 	Rules  *rules.List   // nil if the tenant has none
 
-	HealthPath string // target of the health checks of origins; empty for none
+	HealthPath    string // target of the health checks of origins; empty for none
+	SessionCookie string // name of the cookie that makes a request private; empty for none
 }
 
 // Proxy is the caching reverse proxy of one node. It is safe for concurrent use.

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
-	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/sys/clock"
 	"klatch/internal/web/problem"
@@ -25,7 +23,7 @@ func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 				"Add this one, or use POST /v1/purge of the API.").Write(w)
 		return
 	}
-	scopes, err := requestedScopes(r)
+	scopes, err := requestedScopes(r, site)
 	if err != nil {
 		// Most plugins ignore the response, so this is the only sign that pages stay cached.
 		p.opts.Logger.Warn("purge request refused", zap.String("tenant", site.Tenant), zap.Error(err))
@@ -47,12 +45,13 @@ func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
 }
 
 // requestedScopes returns the scopes that a purge request selects, without duplicates.
-func requestedScopes(r *http.Request) (scopes []string, err error) {
+func requestedScopes(r *http.Request, site *Site) (scopes []string, err error) {
 	selected, err := purge.ParseRequest(r)
 	if err != nil {
 		return nil, err
 	}
 	for _, one := range selected {
+		one.URLs = site.Rules.WithCanonical(r.Host, one.URLs)
 		more, err := one.Scopes()
 		if err != nil {
 			return nil, err
@@ -74,26 +73,20 @@ func (p *Proxy) mayPurge(r *http.Request) bool {
 // the client. It returns a Cache-Status detail naming any nodes that did not confirm the purge.
 func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	client, tenant := m.client, m.site.Tenant
-	scheme := p.schemeOf(client)
-	outdated := httpcache.Invalidate(client.Method, scheme, publicHost(client, scheme), client.URL,
-		response.StatusCode, response.Header)
+	targets, labels := p.invalidated(m, response)
 	var scopes, paths []string
-	for _, key := range outdated.Keys {
-		if target, err := url.Parse(key); err == nil {
-			paths = append(paths, target.RequestURI())
-			scopes = append(scopes, purge.ScopeOfURL("", target))
-		}
+	for _, target := range targets {
+		paths = append(paths, target.RequestURI())
+		scopes = append(scopes, purge.ScopeOfURL("", target))
 	}
-	for _, group := range outdated.Groups {
-		scopes = append(scopes, purge.ScopeOfGroup(group))
-	}
+	scopes = append(scopes, labels...)
 	if len(scopes) == 0 {
 		return ""
 	}
 	scopes = scopes[:min(len(scopes), purge.MaxScopes)]
 	// The write has been applied, so the purge must survive a client disconnect.
 	ctx := context.WithoutCancel(client.Context())
-	if len(outdated.Groups) == 0 && !p.opts.Purges.MayBeCached(ctx, tenant, scopes...) { // groups are not tracked
+	if len(labels) == 0 && !p.opts.Purges.MayBeCached(ctx, tenant, scopes...) { // only URLs are tracked
 		p.announceChange(tenant, paths)
 		return ""
 	}
@@ -107,9 +100,8 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 			zap.String("tenant", tenant), zap.Strings("unconfirmed", receipt.Unconfirmed))
 		return "unconfirmed by " + strings.Join(receipt.Unconfirmed, " ")
 	}
-	for _, key := range outdated.Keys {
-		key = httpcache.Key(scheme, client.Host, cacheKey{url: key}.parse()) + p.forwardedKey(client)
-		p.memory.entries.Invalidate(cacheKey{tenant, key})
+	for _, target := range targets {
+		p.memory.entries.Invalidate(p.anonymousKey(m, target))
 	}
 	retrying := p.tasks.Try(p.purging, purgeTime, func(ctx context.Context) {
 		p.retryPurge(ctx, tenant, scopes, paths)

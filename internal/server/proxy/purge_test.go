@@ -173,7 +173,7 @@ func TestPurgeRequestIsSoftOnlyOnRequest(t *testing.T) {
 	} {
 		r := &http.Request{Method: c.method, URL: &url.URL{Path: "/"}, Header: http.Header{}}
 		set(r.Header, c.field)
-		if got, err := requestedScopes(r); err != nil || !slices.Equal(got, []string{c.want}) {
+		if got, err := requestedScopes(r, &Site{}); err != nil || !slices.Equal(got, []string{c.want}) {
 			t.Errorf("%s with %s = %q, %v, want %q", c.method, c.field, got, err, c.want)
 		}
 	}

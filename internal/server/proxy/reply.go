@@ -22,7 +22,7 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, fou
 	stored, header := found.object, w.Header()
 	o := p.negotiate(found.key, stored, r.Header)
 	if o == nil {
-		p.forward(w, r, &miss{site: site, client: r, reason: httpcache.VaryMiss})
+		p.forward(w, r, &miss{site: site, client: r, effect: found.effect, reason: httpcache.VaryMiss})
 		return
 	}
 	stored.counts.Hits.Add(1)

@@ -41,18 +41,15 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if wantsH2C(r.Header) || !r.ProtoAtLeast(1, 1) {
 		delete(r.Header, "Upgrade") // a server may always ignore Upgrade, and must in HTTP/1.0
 	}
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || r.Header["Upgrade"] != nil || r.ContentLength != 0 {
+	effect, uncacheable := applyRules(r, site)
+	if uncacheable != "" {
 		if r.ContentLength != 0 && r.Header["Upgrade"] == nil {
 			r = withUpload(w, r)
 		}
-		p.forward(w, r, &miss{site: site, client: r, reason: httpcache.Method})
+		p.forward(w, r, &miss{site: site, client: r, effect: effect, reason: uncacheable})
 		return
 	}
-	if removesFields(r.Header) {
-		p.forward(w, r, &miss{site: site, client: r, reason: httpcache.Bypass})
-		return
-	}
-	found := p.lookup(r, site)
+	found := p.lookup(r, site, effect)
 	switch found.decision.Action {
 	case httpcache.Use:
 		p.serveHit(w, r, site, &found)

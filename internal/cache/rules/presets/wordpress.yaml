@@ -28,7 +28,8 @@
   bypass: true
 - name: actions
   match:
-    query: [preview, rest_route, customize_changeset_uuid, unapproved, _wpnonce, add-to-cart, remove_item, wc-ajax, wc-api]
+    query: [preview, rest_route, customize_changeset_uuid, unapproved, _wpnonce, add-to-cart, remove_item, wc-ajax,
+      wc-api]
   bypass: true
 
 # Any client can send these requests, with any cookie, so each rule looks for proof in the response. The REST API lists
@@ -57,6 +58,6 @@
   match:
     path: [/wp-admin/post.php, /wp-admin/options.php]
     status: 302
-    response-header: [Location=*/wp-admin/post.php?*message=*, Location=*/wp-admin/*settings-updated=true*]
+    response-header: ["Location=*/wp-admin/post.php?*message=*", Location=*/wp-admin/*settings-updated=true*]
   unless: {response-header: Location=*redirect_to=*}
   purge-tags: wordpress

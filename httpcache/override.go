@@ -1,0 +1,144 @@
+package httpcache
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Override is a correction of a response's caching directives by the operator of the cache. It changes how long a
+// response is used, but never who may be served it: private, no-store, no-cache, Set-Cookie and the request's
+// [Credentials] keep their effect. Durations are whole seconds, and nil leaves the origin's value.
+type Override struct {
+	// NoStore prohibits storing the response.
+	NoStore bool
+	// Lifetime replaces the freshness lifetime. DefaultLifetime replaces only a heuristic one. MaxLifetime caps it.
+	Lifetime, DefaultLifetime, MaxLifetime *time.Duration
+	// AnyStatus applies Lifetime and DefaultLifetime also to a status that is not heuristically cacheable, such as 302.
+	AnyStatus bool
+	// StaleWhileRevalidate and StaleIfError replace the directives of RFC 5861.
+	StaleWhileRevalidate, StaleIfError *time.Duration
+	// Tags are added to [Response].Tags. They must not contain commas, quotes or whitespace.
+	Tags []string
+	// PinControl makes the cache follow the present Cache-Control field even if that is later changed for clients.
+	PinControl bool
+}
+
+// These fields are stored with a response, but never sent to clients.
+const (
+	overrideField = "Klatch-Override"
+	pinnedField   = "Klatch-Origin-Cache-Control"
+)
+
+// Apply records o in a response header, before it is passed to the [Policy]. [Policy.PrepareResponse] removes it again.
+func (o Override) Apply(header http.Header) {
+	var directives []string
+	if o.NoStore {
+		directives = append(directives, "no-store")
+	}
+	if o.AnyStatus {
+		directives = append(directives, "any-status")
+	}
+	add := func(name string, d *time.Duration) {
+		if d != nil {
+			directives = append(directives, name+"="+strconv.FormatInt(int64(*d/time.Second), 10))
+		}
+	}
+	add("ttl", o.Lifetime)
+	add("default-ttl", o.DefaultLifetime)
+	add("max-ttl", o.MaxLifetime)
+	add("stale-while-revalidate", o.StaleWhileRevalidate)
+	add("stale-if-error", o.StaleIfError)
+	for _, tag := range o.Tags {
+		directives = append(directives, "tag="+tag)
+	}
+	if directives != nil {
+		header[overrideField] = []string{strings.Join(directives, ",")}
+	}
+	if o.PinControl {
+		header[pinnedField] = []string{strings.Join(header["Cache-Control"], ",")}
+	}
+}
+
+// parseOverride returns the override recorded in header, except for PinControl.
+func parseOverride(header http.Header) (o Override) {
+	eachDirective(header[overrideField], func(d directive) {
+		switch d.name {
+		case "no-store":
+			o.NoStore = true
+		case "any-status":
+			o.AnyStatus = true
+		case "ttl":
+			o.Lifetime = new(d.seconds())
+		case "default-ttl":
+			o.DefaultLifetime = new(d.seconds())
+		case "max-ttl":
+			o.MaxLifetime = new(d.seconds())
+		case "stale-while-revalidate":
+			o.StaleWhileRevalidate = new(d.seconds())
+		case "stale-if-error":
+			o.StaleIfError = new(d.seconds())
+		case "tag":
+			o.Tags = append(o.Tags, d.value)
+		}
+	})
+	return o
+}
+
+// cacheControl returns the Cache-Control field that the origin sent.
+func cacheControl(header http.Header) []string {
+	if pinned := header[pinnedField]; pinned != nil {
+		return pinned
+	}
+	return header["Cache-Control"]
+}
+
+// override applies the override in r's header. The audience must be set already, since it depends only on the origin.
+func (r *Response) override() {
+	o := parseOverride(r.Header)
+	lifetime := o.Lifetime
+	if !r.statesLifetime() {
+		lifetime = cmp.Or(lifetime, o.DefaultLifetime)
+	}
+	if lifetime != nil && (o.AnyStatus || heuristic(r.Status)) {
+		r.lifetime = min(*lifetime, r.limit)
+	}
+	if o.MaxLifetime != nil {
+		r.lifetime = min(r.lifetime, *o.MaxLifetime)
+	}
+	if o.StaleWhileRevalidate != nil {
+		r.control.staleWhileRevalidate = *o.StaleWhileRevalidate
+	}
+	if o.StaleIfError != nil {
+		r.control.staleIfError = *o.StaleIfError
+	}
+	r.Tags = append(r.Tags, o.Tags...)
+}
+
+// Updated returns the header that results from updating r with the header of a newer, bodiless response. It is free of
+// r's [Override], so that a new one can be computed from it.
+func (r *Response) Updated(newer http.Header) http.Header {
+	header := maps.Clone(r.Header)
+	if pinned := header[pinnedField]; pinned != nil {
+		header["Cache-Control"] = pinned
+	}
+	remove(header, "Age", "Date", overrideField, pinnedField) // specific to the old response
+	maps.Copy(header, newer)
+	return header
+}
+
+// sessionField marks a request for MarkSession. It is not a valid field name, so it cannot come from a client.
+const sessionField = ":session"
+
+// MarkSession marks a request as belonging to a session, for a cache that recognizes the session cookie. The request
+// then counts as [Authorized], and shares only responses with public or s-maxage. [Policy.PrepareRequest] removes the
+// mark.
+func MarkSession(request http.Header) { request[sessionField] = nil }
+
+func inSession(request http.Header) bool {
+	_, marked := request[sessionField]
+	return marked
+}
