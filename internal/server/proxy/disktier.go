@@ -33,7 +33,8 @@ type diskTier struct {
 	queued   atomic.Int64 // bytes in the queue
 	maxBytes int64        // limit on queued
 
-	allowance allowance // for large bodies
+	allowance allowance    // for large bodies
+	overdue   atomic.Int64 // see callDisk
 
 	written, dropped atomic.Uint64 // object counts
 }
@@ -182,6 +183,13 @@ func (p *Proxy) readFromDisk(
 	if p.disk == nil {
 		return nil
 	}
+	return p.callDisk(func() *object { return p.loadFromDisk(ctx, key, variant, request, epoch) })
+}
+
+// loadFromDisk is readFromDisk without a timeout.
+func (p *Proxy) loadFromDisk(
+	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
+) *object {
 	record, ok := p.disk.read(ctx, key, variant)
 	if ok && record.Status == 0 { // a marker
 		variant, _ = p.opts.Policy.VariantFor(request, record.Header["Vary"])

@@ -64,5 +64,8 @@ func (p *Proxy) removeFromDisk(key cacheKey, variant string, objects ...*object)
 	for _, o := range objects {
 		o.outdated.Store(true)
 	}
-	p.disk.remove(p.life, key, variant)
+	p.callDisk(func() *object { // best effort, like the removal from peers
+		p.disk.remove(p.life, key, variant)
+		return nil
+	})
 }
