@@ -136,7 +136,7 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 		}
 		return nil
 	}
-	if first, twice := lines[key]; twice {
+	if first, twice := lines[key]; twice && !isListSetting(key) {
 		return fmt.Errorf("%s is set on line %d and on line %d: keep one", key, first, n.Line)
 	}
 	if nested && n.Kind != yaml.ScalarNode {
@@ -160,7 +160,7 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 			all[i] = value.Value
 		}
 	}
-	texts[key], lines[key] = strings.Join(all, ","), n.Line
+	texts[key], lines[key] = joinLists(texts[key], strings.Join(all, ",")), n.Line
 	return nil
 }
 

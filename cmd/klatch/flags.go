@@ -15,7 +15,7 @@ import (
 type settingFlag struct {
 	setting config.Setting
 	text    string
-	given   bool
+	times   int // how often the flag was given
 }
 
 // String implements pflag.Value.
@@ -23,10 +23,10 @@ func (f *settingFlag) String() string { return f.text }
 
 // Set implements pflag.Value. List flags may be repeated.
 func (f *settingFlag) Set(text string) error {
-	if f.given && f.setting.IsList {
-		text = f.text + "," + text
+	if f.times++; f.times > 1 && f.setting.IsList {
+		text = joinLists(f.text, text)
 	}
-	f.text, f.given = text, true
+	f.text = text
 	return nil
 }
 

@@ -122,6 +122,7 @@ Start with: klatch demo`,
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
+	rejectRepeatedFlags(root)
 	return root
 }
 

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -157,13 +156,11 @@ func tenantPath(name string) string { return "/v1/tenants/" + url.PathEscape(nam
 func (c *nodeClient) putTenant(
 	ctx context.Context, name string, wanted tenantResponse, settings []string, condition string,
 ) error {
-	for _, setting := range settings {
-		key, value, ok := strings.Cut(setting, "=")
-		if !ok {
-			return usagef("--set %q: use key=value, such as session.idle=2h", setting)
-		}
-		wanted.Settings[key] = value
+	texts, err := parseAssignments(settings)
+	if err != nil {
+		return err
 	}
+	maps.Copy(wanted.Settings, texts)
 	var made tenantResponse
 	body := map[string]any{"hosts": wanted.Hosts, "settings": wanted.Settings}
 	text, err := c.call(ctx, http.MethodPut, tenantPath(name), body, &made, condition)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/cmdline"
 )
 
 // klatch runs the binary in dir and returns its exit code and output.
@@ -62,8 +63,9 @@ func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 	defer taken.Close()
 	free := testkit.ReserveAddress(t)
 	serve := func(args ...string) []string {
-		return append([]string{"serve", "--name", "n1", "--http", testkit.ReserveAddress(t),
-			"--admin", testkit.ReserveAddress(t), "--gossip", testkit.ReserveAddress(t), "--store", "memory:"}, args...)
+		return cmdline.Override(append([]string{"serve", "--name", "n1", "--http", testkit.ReserveAddress(t),
+			"--admin", testkit.ReserveAddress(t), "--gossip", testkit.ReserveAddress(t), "--store", "memory:"},
+			args...))
 	}
 
 	for name, c := range map[string]struct {

@@ -22,6 +22,7 @@ import (
 
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/cmdline"
 )
 
 // maxWait bounds every wait. It is generous because test machines may be slow.
@@ -173,6 +174,7 @@ func (n *node) start(seed, store string, flags ...string) {
 	if slices.Contains(flags, "--origin") {
 		args = append([]string{"serve", "--proxy", n.proxy}, args[1:]...) // flags may override this address
 	}
+	args = cmdline.Override(args)
 	n.process = exec.Command(cmp.Or(n.program, binary), args...)
 	n.process.Env = append(os.Environ(), "KLATCH_SECRET_FILE="+cmp.Or(n.secret, secretFile),
 		"KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")

@@ -21,6 +21,7 @@ import (
 
 	"klatch/internal/sys/atomicfile"
 	"klatch/internal/sys/secret"
+	"klatch/internal/testkit/cmdline"
 	"klatch/internal/testkit/netns"
 )
 
@@ -274,11 +275,11 @@ func (s *site) start(machines ...*machine) {
 		if m.application {
 			program, flags = s.program("lifecycle-application"), []string{"--insecure=http,api"}
 		}
-		command := exec.Command(program, slices.Concat([]string{
+		command := exec.Command(program, cmdline.Override(slices.Concat([]string{
 			"serve", "--name=" + m.name, "--join=" + strings.Join(join, ","), "--gossip=" + m.ip + gossipPort,
 			"--http=" + m.ip + apiPort, "--admin=0.0.0.0" + adminPort, "--app=" + m.ip + appPort,
 			"--redis=" + m.ip + redisPort,
-		}, flags, s.storeFlags(m))...)
+		}, flags, s.storeFlags(m)))...)
 		m.process = s.launch(m, command)
 	}
 }

@@ -74,6 +74,27 @@ Examples:
 Options:
 `
 
+// checkRepeats returns an error if args has one of flags twice, since only the last value would count.
+func checkRepeats(flags *flag.FlagSet, args []string) (err error) {
+	counter := flag.NewFlagSet("", flag.ContinueOnError)
+	counter.SetOutput(io.Discard)
+	flags.VisitAll(func(f *flag.Flag) {
+		define, given := counter.Func, false
+		if _, isSwitch := f.Value.(interface{ IsBoolFlag() bool }); isSwitch {
+			define = counter.BoolFunc
+		}
+		define(f.Name, "", func(string) error {
+			if given {
+				err = fmt.Errorf("-%s is given more than once, but takes one value: keep one", f.Name)
+			}
+			given = true
+			return nil
+		})
+	})
+	_ = counter.Parse(args) // flags reports the same errors
+	return err
+}
+
 // parseOptions parses the command line. For -h, it prints the help to out and returns flag.ErrHelp.
 func parseOptions(args []string, out io.Writer) (o options, err error) {
 	flags := flag.NewFlagSet("sessions", flag.ContinueOnError)
@@ -118,7 +139,7 @@ func parseOptions(args []string, out io.Writer) (o options, err error) {
 		flags.SetOutput(out)
 		flags.PrintDefaults()
 	}
-	if err != nil {
+	if err = cmp.Or(err, checkRepeats(flags, args)); err != nil {
 		return o, bench.Invalid("%w", err)
 	}
 	if flags.NArg() > 0 {

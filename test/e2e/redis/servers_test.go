@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/cmdline"
 )
 
 // maxStart is the server startup timeout. It is generous because test machines may be slow.
@@ -32,9 +33,9 @@ func startRedis(t *testing.T, options ...string) string {
 func startKlatch(t *testing.T, options ...string) string {
 	address := testkit.ReserveAddress(t)
 	startServer(t, address,
-		append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0",
+		cmdline.Override(append([]string{klatch(t), "serve", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0",
 			"--gossip", "127.0.0.1:0",
-			"--store", "memory:", "--redis", address}, options...)...)
+			"--store", "memory:", "--redis", address}, options...))...)
 	return address
 }
 

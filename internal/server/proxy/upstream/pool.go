@@ -171,9 +171,10 @@ func (p *pool) lookUp(origin *url.URL, known []*backend) (backends []*backend, e
 }
 
 // pick returns the best of the backends that allowed accepts, or nil if there is none. It prefers, in this order: an
-// ejected backend that is due for a trial, one that is up, one that is no fallback, and the fewest requests in flight.
+// ejected backend that is due for a trial, one that is up, one that is reachable, one that is no fallback, and the
+// fewest requests in flight.
 func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *backend) {
-	const fallback, down = 1 << 60, 1 << 61
+	const fallback, down, dead = 1 << 60, 1 << 61, 1 << 62
 	var least uint64
 	for _, b := range backends {
 		if !allowed(b) {
@@ -184,7 +185,9 @@ func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *ba
 			if b.claimTrial(safe) {
 				return b
 			}
-			cost += down
+			if cost += down; b.down.Load()&unreachable != 0 {
+				cost += dead
+			}
 		}
 		if b.fallback {
 			cost += fallback

@@ -1,0 +1,139 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"klatch/internal/testkit"
+)
+
+// originAddressEnv makes TestOriginProcess serve on an address.
+const originAddressEnv = "TEST_ORIGIN_ADDRESS"
+
+// originPage returns the body for a URL, which differs at every offset.
+func originPage(url string) []byte {
+	var page bytes.Buffer
+	for page.Len() < 16<<10 {
+		fmt.Fprintln(&page, page.Len(), url)
+	}
+	return page.Bytes()
+}
+
+// TestOriginProcess is no test, but the origin that startOriginProcess runs. It pauses before each quarter of a body,
+// so that a crash interrupts requests at every stage.
+func TestOriginProcess(t *testing.T) {
+	address := os.Getenv(originAddressEnv)
+	if address == "" {
+		return
+	}
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // ends with the parent
+		os.Exit(0)
+	}()
+	t.Fatal(http.ListenAndServe(address, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		page := originPage(r.RequestURI)
+		w.Header().Set("Cache-Control", r.FormValue("control"))
+		w.Header().Set("Content-Type", "text/plain")
+		w.Header().Set("X-Origin", address)
+		if r.URL.Path == "/sized" {
+			w.Header().Set("Content-Length", strconv.Itoa(len(page)))
+		}
+		for i := range 4 {
+			time.Sleep(5 * time.Millisecond)
+			_, _ = w.Write(page[i*len(page)/4 : (i+1)*len(page)/4])
+			_ = http.NewResponseController(w).Flush() // a failure surfaces on the client side
+		}
+	})))
+}
+
+// startOriginProcess starts an origin and returns a function that kills it with SIGKILL.
+func startOriginProcess(t *testing.T, address string) (kill func()) {
+	t.Helper()
+	process := exec.Command(os.Args[0], "-test.run=^TestOriginProcess$")
+	process.Env = append(os.Environ(), originAddressEnv+"="+address, "TMPDIR="+t.TempDir())
+	_, err := process.StdinPipe()
+	if err == nil {
+		err = process.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	kill = sync.OnceFunc(func() {
+		_ = process.Process.Kill() // fails only if it has exited
+		_ = process.Wait()         // reports the signal as an error
+	})
+	t.Cleanup(kill)
+	testkit.Eventually(t, maxWait, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
+	return kill
+}
+
+func TestKilledOriginFailsNoGet(t *testing.T) {
+	t.Parallel()
+	victim, survivor := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+	kill := startOriginProcess(t, victim)
+	startOriginProcess(t, survivor)
+	n := startNodes(t, 1, "--origin", "http://"+victim, "--origin", "http://"+survivor)[0]
+
+	const clients, requests = 32, 1600
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: maxWait}
+	defer client.CloseIdleConnections()
+	var next, failed, fromVictim atomic.Int64
+	var load sync.WaitGroup
+	ctx, cancel := context.WithTimeout(t.Context(), 2*maxWait)
+	defer cancel()
+	for range clients {
+		load.Go(func() {
+			for i := next.Add(1); i <= requests && ctx.Err() == nil; i = next.Add(1) {
+				url := fmt.Sprintf("/%s?control=%s&i=%d",
+					[]string{"sized", "chunked"}[i%2], []string{"max-age=60", "no-store"}[i/2%2], i)
+				response, err := client.Get("http://" + n.proxy + url)
+				var body []byte
+				if err == nil {
+					if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/4 {
+						kill()
+					}
+					body, err = io.ReadAll(response.Body)
+					response.Body.Close()
+				}
+				if err != nil || !bytes.Equal(body, originPage(url)) {
+					failed.Add(1)
+					t.Errorf("GET %s = %d bytes, %v: %.100s; want the page", url, len(body), err, body)
+				}
+			}
+		})
+	}
+	load.Wait()
+	metrics := send(t, http.MethodGet, "http://"+n.admin+"/metrics", "", []int{http.StatusOK})
+	t.Logf("%d of %d GETs failed; %d began on the killed origin", failed.Load(), requests, fromVictim.Load())
+	for line := range strings.Lines(string(metrics.body)) {
+		if strings.HasPrefix(line, "klatch_http_cache_origin_retries") {
+			t.Log(strings.TrimSpace(line))
+		}
+	}
+	testkit.Eventually(t, maxWait, func() error {
+		if _, status, _ := n.command("status"); !strings.Contains(status, "origins are down: http://"+victim) {
+			return fmt.Errorf("status = %s, want it to name the killed origin", status)
+		}
+		return nil
+	})
+}
