@@ -109,7 +109,7 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 				response, err := client.Get("http://" + n.proxy + url)
 				var body []byte
 				if err == nil {
-					if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/4 {
+					if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/8 {
 						kill()
 					}
 					body, err = io.ReadAll(response.Body)
