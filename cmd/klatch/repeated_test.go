@@ -54,14 +54,16 @@ func TestBenchSessionsRejectsRepeats(t *testing.T) {
 }
 
 func TestCompletionWorksAfterAFlag(t *testing.T) {
-	if out, err := run(t, "__complete", "serve", "--name", "n1", "--origin-h"); !strings.Contains(out, "--origin-health") {
+	out, err := run(t, "__complete", "serve", "--name", "n1", "--origin-h")
+	if !strings.Contains(out, "--origin-health") {
 		t.Errorf("got %q, %v; want --origin-health", out, err)
 	}
 }
 
 func TestRepeatedListKeysAccumulate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.yaml")
-	if err := os.WriteFile(path, []byte("origin:\norigin: http://a\norigin: [http://b, http://c]\n"), 0o600); err != nil {
+	const file = "origin:\norigin: http://a\norigin: [http://b, http://c]\n"
+	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]string{"origin": "http://a,http://b,http://c"}
