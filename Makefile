@@ -117,7 +117,7 @@ e2e-build: build
 precompile:
 	for tag in clockoffset smalllimits; do $(GO) list -export -tags $$tag ./cmd/klatch >/dev/null || exit 1; done
 	for module in couchbase redis; do $(GO) list -C test/$$module -export ./... >/dev/null || exit 1; done
-	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... >/dev/null
+	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... ./proxies >/dev/null
 
 .PHONY: e2e
 e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, extended run)
@@ -249,6 +249,11 @@ compare-commands: build ## compare GET and SET with Redis, on one node and on th
 compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis
 	$(call need,redis-server)
 	@cd test/caches && $(GO) run . $(ARGS)
+
+.PHONY: compare-proxies
+compare-proxies: build ## put klatch, Varnish and nginx in front of misbehaving origins: docs/reference/conformance.md
+	$(call need,varnishd nginx)
+	@$(GO) test -C test -tags e2e -count=1 -timeout 3m -v ./proxies
 
 .PHONY: situations
 situations: e2e-build ## benchmark sessions on the in-memory store, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
