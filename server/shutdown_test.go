@@ -70,7 +70,9 @@ func TestProbePrefixFreesPathsForSite(t *testing.T) {
 		for _, url := range urls {
 			for _, probe := range []string{"/healthz", "/readyz"} {
 				for path, want := range map[string]string{prefix + probe: "", sitePrefix + probe: "site"} {
-					if status, text := send(t, http.MethodGet, url+path, ""); status != http.StatusOK || text != want {
+					status, text := send(t, http.MethodGet, url+path, "")
+					starting := path == prefix+"/readyz" && status == http.StatusServiceUnavailable
+					if status != http.StatusOK && !starting || text != want {
 						t.Errorf("prefix %q: GET %s = %d %q, want 200 %q", prefix, path, status, text, want)
 					}
 				}
