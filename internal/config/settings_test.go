@@ -91,7 +91,6 @@ func TestSettingsRejectInvalidValues(t *testing.T) {
 		proxy + "origin=http://ann:hunter2@[::1]":                       "--origin",
 		proxy + "cache.max-bytes=1":                                     "--cache.max-bytes",
 		proxy + "cache.max-object-bytes=1024GiB":                        "--cache.max-object-bytes",
-		proxy + "cache.ignore-cookies=[_ga":                             "--cache.ignore-cookies",
 		proxy + "trusted-proxies=haproxy":                               "--trusted-proxies",
 		proxy + "purge-from=ci":                                         "--purge-from",
 		proxy + "http=127.0.0.1:1 proxy=127.0.0.1:1":                    "--proxy",

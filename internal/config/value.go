@@ -128,13 +128,6 @@ func isText(text string) bool { return text != "" }
 
 func isWord(text string) bool { return text != "" && !strings.ContainsAny(text, " \t\r\n") }
 
-// isCookiePattern reports whether text is a valid cookie name pattern. A bare * is rejected because it matches every
-// cookie.
-func isCookiePattern(text string) bool {
-	_, err := path.Match(text, "")
-	return err == nil && text != "" && text != "*"
-}
-
 // sessionPattern parses a session key pattern such as sess:*=json. JSON is the only supported format.
 func sessionPattern(text string) (string, error) {
 	pattern, found := strings.CutSuffix(text, "=json")

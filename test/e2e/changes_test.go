@@ -56,7 +56,7 @@ func openShop(t *testing.T) *shop {
 	t.Helper()
 	base := "http://" + startDatabase(t, "shop")
 	s := &shop{t: t, database: base + "/shop", revision: map[string]string{}}
-	s.nodes = startNodes(t, 3, "--origin", base, "--cache.default-ttl", "1h",
+	s.nodes = startNodes(t, 3, "--origin", base, "--rules", "[{default-ttl: 1h}]",
 		"--changes.feed", s.database, "--changes.match", "([^:]*):.*", "--changes.user", "$1")
 	s.watching()
 	return s

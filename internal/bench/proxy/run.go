@@ -68,7 +68,7 @@ func (r *run) startProxies(nodes int) *launch.Group {
 	return launch.Start(r.Runner, launch.Spec{
 		Name: "klatch", Nodes: nodes, Origin: r.origin, Bytes: cacheBytes,
 		Args: []string{
-			"--cache.default-ttl", "1h", // the database sends no freshness lifetime
+			"--rules", "[{default-ttl: 1h}]", // the database sends no freshness lifetime
 			"--changes.feed", "http://" + r.origin + "/" + database,
 			"--changes.match", "([^:]*):.*", "--changes.user", "$1",
 		},
