@@ -1,0 +1,61 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"klatch/internal/testkit"
+)
+
+// migrationBlocks returns the code blocks of the migration guide in the given language.
+func migrationBlocks(t *testing.T, language string) (blocks []string) {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/how-to/migrating-from-varnish-or-nginx.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+		blocks = append(blocks, match[1])
+	}
+	if blocks == nil {
+		t.Fatalf("found no %s blocks", language)
+	}
+	return blocks
+}
+
+func saveBlock(t *testing.T, text string) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "config")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestMigrationGuideSettingsAreValid(t *testing.T) {
+	for _, block := range migrationBlocks(t, "yaml") {
+		if !strings.HasPrefix(block, "proxy:") {
+			block += "proxy: 127.0.0.1:8080\norigin: http://127.0.0.1:3000\n"
+		}
+		if _, err := run(t, "serve", "--print-config", "--config", saveBlock(t, block)); err != nil {
+			t.Errorf("%v in:\n%s", err, block)
+		}
+	}
+}
+
+func TestMigrationGuideVCLCompiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs Varnish and a C compiler")
+	}
+	varnishd := testkit.Program(t, "varnishd", "/usr/sbin")
+	path := saveBlock(t, "vcl 4.1;\n"+strings.Join(migrationBlocks(t, "vcl"), ""))
+	output, err := exec.CommandContext(t.Context(), varnishd, "-j", "none", "-n", t.TempDir(), "-C", "-f", path).
+		CombinedOutput()
+	if err != nil {
+		t.Errorf("varnishd: %v\n%.2000s", err, output)
+	}
+}
