@@ -39,7 +39,7 @@ func TestWordPressPurgesOnlyForEditors(t *testing.T) {
 		want          bool
 	}{
 		{"/wp-json/wp/v2/posts/7?_locale=user", json, 200, "Allow: GET, POST, PUT, PATCH, DELETE", true},
-		{"/index.php?rest_route=%2Fwp%2Fv2%2Fposts", json, 201, "Allow: GET, POST", true},
+		{"/index.php/wp-json/wp/v2/posts", json, 201, "Allow: GET, POST", true},
 		{"/wp-admin/post.php", form, 302, "Location: http://a/wp-admin/post.php?post=7&action=edit&message=6", true},
 		{"/wp-json/wp/v2/posts/7/autosaves", json, 200, "Allow: GET, POST", false},
 		// Anonymous clients.
@@ -47,6 +47,9 @@ func TestWordPressPurgesOnlyForEditors(t *testing.T) {
 		{"/wp-json/wp/v2/posts?_envelope", json, 200, "Vary: Origin", false},
 		{"/wp-json/wp/v2/posts", "X-HTTP-Method-Override: GET", 200, "Allow: GET", false},
 		{"/wp-json/wp/v2/posts?rest_route=/wc/store/cart/add-item", json, 201, "Allow: POST", false},
+		{"/wp-json/wp/v2/posts?rest_route%00=/wc/store/cart/add-item", json, 201, "Allow: POST", false},
+		{"/?rest_route=/wp/v2/posts&rest_route=/wc/store/cart/add-item", json, 201, "Allow: POST", false},
+		{"/wp-admin/post.php?message=6", form, 302, "Location: https://a/wp-admin/post.php?message=6", false},
 		{"/wp-json/wp/v2/posts", form, 201, "Allow: POST", false}, // the body can name another route
 		{"/wp-admin/post.php", form, 302, "Location: /wp-login.php?redirect_to=/wp-admin/post.php?message=6", false},
 	} {

@@ -32,8 +32,14 @@
       wc-api]
   bypass: true
 
+# Forms redirect to the page that they are on, which rarely changes. An approved comment does change its post.
+- name: forms
+  unless: {path: /wp-comments-post.php}
+  invalidate: false
+
 # Any client can send these requests, with any cookie, so each rule looks for proof in the response. The REST API lists
-# POST in Allow only for a user who may write. The exceptions keep a request from naming another route or method.
+# POST in Allow only for a user who may write. The exceptions keep a request from naming another route or method, in any
+# of PHP's spellings. With plain permalinks, the route is always a parameter, so they have no such rule.
 - name: publish
   match:
     path: [/wp-json/wp/v2/*, /index.php/wp-json/wp/v2/*]
@@ -41,23 +47,15 @@
     response-header: Allow=*POST*
   unless:
     path: ["*/autosaves", "*/users/*", "*/comments/*"]
-    query: [rest_route, _method]
+    query: ["*route*", "*method*"]
     header: [Content-Type=*form*, X-HTTP-Method-Override=*OPTIONS*]
   purge-tags: wordpress
-- name: publish-plain-permalinks
-  match:
-    query: rest_route=/wp/v2/*
-    status: [200, 201]
-    response-header: Allow=*POST*
-  unless:
-    query: [rest_route=*/autosaves, rest_route=*/users*, rest_route=*/comments*, _method]
-    header: [Content-Type=*form*, X-HTTP-Method-Override=*OPTIONS*]
-  purge-tags: wordpress
-# The classic editor and the settings redirect here on success, and to the login page otherwise.
+# The classic editor and the settings redirect here on success. Their forms have no query, which WordPress would repeat
+# when it redirects an anonymous client to HTTPS.
 - name: publish-classic
   match:
     path: [/wp-admin/post.php, /wp-admin/options.php]
     status: 302
-    response-header: ["Location=*/wp-admin/post.php?*message=*", Location=*/wp-admin/*settings-updated=true*]
-  unless: {response-header: Location=*redirect_to=*}
+    response-header: ["Location=*/wp-admin/post.php?*message=*", "Location=*/wp-admin/*?*settings-updated=true*"]
+  unless: {query: "*", response-header: Location=*redirect_to=*}
   purge-tags: wordpress
