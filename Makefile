@@ -137,6 +137,11 @@ balancers: e2e-build ## kill a node behind each load balancer, sticky and non-st
 	$(call need,$(BALANCERS))
 	$(GO) test -C test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(echo $(BALANCERS) | tr ' ' '|'))" -v ./e2e
 
+.PHONY: wordpress
+wordpress: e2e-build ## use WordPress behind three nodes in Chromium (ARGS="-screenshots /tmp")
+	$(call need,chromium php mariadb-install-db /usr/share/wordpress)
+	$(GO) test -C test -tags e2e,apps -count=1 -timeout 15m -run '^TestWordPress$$' -v ./e2e -args $(ARGS)
+
 .PHONY: openapi
 openapi: build ## lint docs/openapi.yaml, and run a client generated from it against a node
 	$(call need,node bin/openapi/node_modules)

@@ -19,6 +19,7 @@ packages=(
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )
 [ -z "$all" ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
+[ -z "$all" ] || packages+=(wordpress wordpress-theme-twentytwentyone mariadb-server php-mysql php-xml) # make wordpress
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {

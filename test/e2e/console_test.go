@@ -23,7 +23,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-var screenshots = flag.String("screenshots", "", "`directory` for pictures of the console's pages")
+var screenshots = flag.String("screenshots", "", "`directory` for pictures of the pages that browser tests visit")
 
 // Window widths in pixels.
 const narrowWindow, wideWindow = 390, 1280
