@@ -1,7 +1,9 @@
 package purge
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -24,7 +26,7 @@ func ParseRequest(r *http.Request) ([]Selector, error) {
 	if !byTag && r.Method != "PURGE" && r.Method != "SOFTPURGE" && r.Method != "BAN" {
 		return nil, invalid("the method %.40s is not supported; use PURGE or BAN", r.Method)
 	}
-	if r.ContentLength != 0 {
+	if hasBody(r) {
 		return nil, invalid("a purge request has no body; name tags in Surrogate-Key")
 	}
 	f := fields{needsTags: byTag, regex: r.Method == "BAN", soft: r.Method == "SOFTPURGE"}
@@ -54,6 +56,15 @@ func ParseRequest(r *http.Request) ([]Selector, error) {
 		selected[i].Soft = selected[i].Soft || f.soft
 	}
 	return selected, nil
+}
+
+// hasBody reports whether r has content. A chunked body can be empty.
+func hasBody(r *http.Request) bool {
+	if r.ContentLength >= 0 {
+		return r.ContentLength > 0
+	}
+	_, err := io.ReadFull(r.Body, make([]byte, 1))
+	return !errors.Is(err, io.EOF)
 }
 
 // fields accumulates the header fields of a purge request.

@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -131,6 +133,16 @@ func TestPurgeRequestRefusesWhatItCannotDo(t *testing.T) {
 		})...)
 		if status != http.StatusBadRequest || !strings.Contains(body, c.want) || got != "" {
 			t.Errorf("%s %q = %d %s, purged %q, want 400 with %q", c.request, c.field, status, body, got, c.want)
+		}
+	}
+}
+
+func TestPurgeRequestRefusesBody(t *testing.T) {
+	for _, length := range []int64{2, -1} {
+		r := httptest.NewRequest("PURGE", "/", strings.NewReader("{}"))
+		r.ContentLength = length
+		if _, err := purge.ParseRequest(r); !errors.Is(err, purge.ErrSelector) {
+			t.Errorf("ParseRequest with ContentLength %d = %v, want ErrSelector", length, err)
 		}
 	}
 }
