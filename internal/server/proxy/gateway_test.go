@@ -14,7 +14,7 @@ func TestProxyResolvesDotSegments(t *testing.T) {
 	p := newLocalProxy(t, func(r *http.Request) *http.Response {
 		return localResponse(http.StatusOK, []byte(r.URL.RequestURI()))
 	})
-	prefixed := &Site{Tenant: "shop", Origin: originsOf(t, "http://origin/app")}
+	prefixed := &Site{Tenant: "shop", Origin: originsOf(t, "http://192.0.2.1/app")}
 	p.siteOf = func(*http.Request) *Site { return prefixed }
 	forwarded := func(target string) string {
 		if reply := send(p, http.MethodGet, target); reply.Code != http.StatusBadRequest {
