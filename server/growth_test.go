@@ -39,6 +39,7 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/threadcreate`, 200, growth.Constant},
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
+	{`POST /v1/cache/explain {"url":"http://shop.test</#>","headers":[<"A#:1",>"B:1"]}`, 200, growth.Constant},
 	// These read the log of recently changed tenants.
 	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
 	{`PUT /v1/tenants/default/rules [<{"match":{"path":"/#"},"bypass":true},>]`, 200, growth.Linear},
@@ -67,6 +68,7 @@ var consoleSamples = []routeSample{
 	{`POST /sessions/end?id=ID`, 200, growth.Constant},
 	{`POST /sessions/end?user=bob`, 200, growth.Constant},
 	{`GET /cache?url=http://shop.test</#>`, 200, growth.Constant},
+	{`POST /cache?url=http://shop.test/ method=GET&fetch&headers=<A#:1%0A>`, 200, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /requests`, 200, growth.Constant},

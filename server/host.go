@@ -93,7 +93,7 @@ func (h *host) Start(services node.Services) (node.ResponseCache, error) {
 		return nil, err
 	}
 	h.OnStop(h.proxy.Close)
-	return h.proxy, nil
+	return responseCache{h.proxy}, nil
 }
 
 // Serve implements node.Servers.
@@ -143,21 +143,18 @@ func (h *host) newAPI(members node.Membership) *api.API {
 		Problems: h.Problems, Guard: h.guard, Buffers: h.buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
-		Backup:   h.node.WriteBackup, Announce: h.announce,
+		Backup:   h.node.WriteBackup, Announce: h.announce, Explain: h.explainer(members.Cluster),
 		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
 	})
 }
 
 func (h *host) newConsole(members node.Membership) *console.Console {
-	opts := console.Options{
+	return console.New(console.Options{
 		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events,
 		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages, Buffers: h.buffers,
-	}
-	if h.proxy != nil {
-		opts.Fetch = h.fetchPage
-	}
-	return console.New(opts)
+		Explain: h.explainer(members.Cluster),
+	})
 }
 
 func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }

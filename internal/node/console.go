@@ -21,7 +21,7 @@ const describeTimeout = 300 * time.Millisecond
 func (n *Node) responder() inspect.Responder {
 	return inspect.Responder{
 		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
-		Queue: n.lockQueue, Entries: n.cacheEntries, Slow: n.slowRequests, Use: n.tenantUse, Rules: n.rulesInForce,
+		Queue: n.lockQueue, Explain: n.explainRequest, Slow: n.slowRequests, Use: n.tenantUse, Rules: n.rulesInForce,
 	}
 }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"net/url"
 	"slices"
 	"time"
 
@@ -22,16 +21,18 @@ func (n *Node) lockQueue(_ context.Context, about inspect.Subject) (inspect.Queu
 	return inspect.Queue{Incarnation: n.incarnation, Requests: found.Sessions.Locker().Queued(about.Session)}, nil
 }
 
-func (n *Node) cacheEntries(ctx context.Context, about inspect.Subject) ([]inspect.CacheEntry, error) {
-	found, err := n.tenants.ByName(about.Tenant)
+func (n *Node) explainRequest(ctx context.Context, q inspect.CacheQuery) (report inspect.CacheReport, err error) {
+	found, err := n.tenants.ByName(q.Tenant)
 	if err != nil || n.proxy == nil {
-		return nil, err
+		return report, err
 	}
-	target, err := url.Parse(about.URL)
+	r, err := q.Request.HTTP(ctx)
 	if err != nil {
-		return nil, err
+		return report, err
 	}
-	return n.proxy.Entries(ctx, found.Space, target)
+	report = n.proxy.Explain(r, &found.Upstream)
+	report.Rules = found.Rules
+	return report, nil
 }
 
 func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]inspect.SlowRequest, error) {

@@ -87,17 +87,34 @@ func TestRulesReachAllNodesAndSurviveARestore(t *testing.T) {
 	expect(viaAPI, start("n3"))
 }
 
-func TestRulesNeedAnAdminOfAllTenants(t *testing.T) {
+// startWithAdminOfA is like startWithTenants. It also returns the Authorization header of an admin of the tenant a.
+func startWithAdminOfA(t *testing.T) (*Node, string) {
 	secret, line, err := access.NewToken("a", "admin:a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := startWithTenants(t, func(c *Config) {
+		c.Origin = originAt(t, "http://127.0.0.1:1")
 		c.APITokens = filepath.Join(t.TempDir(), "tokens")
 		if err := os.WriteFile(c.APITokens, []byte(line), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	})
+	return n, "Authorization: Bearer " + secret
+}
+
+func TestExplainIsConfinedToTheCallersTenant(t *testing.T) {
+	n, token := startWithAdminOfA(t)
+	for host, want := range map[string]int{"a.example": 200, "b.example": 403, "default.example": 403} {
+		got := n.send(t, "admin", "localhost", "POST", "/v1/cache/explain", `{"url":"http://`+host+`/"}`, token)
+		if got.status != want {
+			t.Errorf("explaining a URL on %s = %d %s, want %d", host, got.status, got.text, want)
+		}
+	}
+}
+
+func TestRulesNeedAnAdminOfAllTenants(t *testing.T) {
+	n, token := startWithAdminOfA(t)
 	for _, c := range []struct {
 		method, path, body string
 		status             int
@@ -108,7 +125,7 @@ func TestRulesNeedAnAdminOfAllTenants(t *testing.T) {
 		{"DELETE", "a/rules", "", 403},
 		{"PUT", "a", `{"hosts":["a.example"],"settings":{"rules":"[{origin: 'http://169.254.169.254'}]"}}`, 403},
 	} {
-		got := n.send(t, "admin", "localhost", c.method, "/v1/tenants/"+c.path, c.body, "Authorization: Bearer "+secret)
+		got := n.send(t, "admin", "localhost", c.method, "/v1/tenants/"+c.path, c.body, token)
 		if got.status != c.status {
 			t.Errorf("%s %s = %d %s, want %d", c.method, c.path, got.status, got.text, c.status)
 		}

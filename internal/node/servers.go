@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/url"
+	"net/http"
 	"time"
 
 	"go.uber.org/zap"
@@ -68,7 +68,7 @@ type Bus interface {
 // ResponseCache is the HTTP cache that a server keeps on a node.
 type ResponseCache interface {
 	Register(*cluster.Mux)
-	Entries(ctx context.Context, space string, target *url.URL) ([]inspect.CacheEntry, error)
+	Explain(*http.Request, *Upstream) inspect.CacheReport
 	RaiseEpochs(space string, epoch uint64)
 	RemoveTenant(space string)
 }

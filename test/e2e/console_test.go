@@ -47,7 +47,8 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 		fmt.Fprint(w, price.Load())
 	}))
 	t.Cleanup(origin.Close)
-	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h")
+	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h",
+		"--rules", "[{preset: tracking}, {name: tea, match: {path: /tea}, max-ttl: 10m}]")
 	o := operator{openBrowser(t)("http://" + all[0].admin + "/login"), all}
 	o.resize(wideWindow) // table text depends on the width
 	o.shoot("login")
@@ -125,7 +126,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
 	}
 	o.reloadUntil("/cache?url="+site+"/tea", "#entries",
-		`(?s)n2\s+Accept-Language: de\s+memory.*n2\s+Accept-Language: en`, func() {
+		`(?s)n2\s.*Accept-Language: de\s+In memory.*Accept-Language: en\s+In memory`, func() {
 			get("de")
 			get("en")
 		})
@@ -146,7 +147,9 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	})
 	o.shoot("requests")
 	o.open("/cache?url=" + site + "/broken")
-	o.waitFor("main", "From the origin, not cached")
+	o.waitFor("#explanation", "Not cached: the origin's status may be specific to one request")
+	o.click(`[name="fetch"]`)
+	o.waitFor("main", "Fetched by n1: status 500")
 	o.shoot("cache-not-kept")
 }
 

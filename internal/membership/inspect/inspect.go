@@ -1,5 +1,5 @@
-// Package inspect defines the RPCs that the console uses to inspect and control a member. Every node serves them,
-// whether or not it runs a console.
+// Package inspect defines the RPCs that the console and the API use to inspect and control a member. Every node serves
+// them, whether or not it runs a console.
 package inspect
 
 import (
@@ -19,7 +19,7 @@ var (
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "console.log-level"}
 
 	QueueMethod   = cluster.Method[Subject, Queue]{Name: "console.queue"}
-	EntriesMethod = cluster.Method[Subject, []CacheEntry]{Name: "console.copies"}
+	ExplainMethod = cluster.Method[CacheQuery, CacheReport]{Name: "console.explain"}
 	SlowMethod    = cluster.Method[Subject, []SlowRequest]{Name: "console.slow"}
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 	RulesMethod   = cluster.Method[Subject, Rules]{Name: "console.rules"}
@@ -53,11 +53,11 @@ type Responder struct {
 	Drain       func()
 	SetLogLevel func(level string) error
 
-	Queue   func(context.Context, Subject) (Queue, error)         // for a session
-	Entries func(context.Context, Subject) ([]CacheEntry, error)  // for a URL
-	Slow    func(context.Context, Subject) ([]SlowRequest, error) // for a tenant, or all if none is named
-	Use     func(context.Context, Subject) (Use, error)           // for a tenant
-	Rules   func(context.Context, Subject) (Rules, error)         // for a tenant
+	Queue   func(context.Context, Subject) (Queue, error)          // for a session
+	Explain func(context.Context, CacheQuery) (CacheReport, error) // for a request
+	Slow    func(context.Context, Subject) ([]SlowRequest, error)  // for a tenant, or all if none is named
+	Use     func(context.Context, Subject) (Use, error)            // for a tenant
+	Rules   func(context.Context, Subject) (Rules, error)          // for a tenant
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -76,7 +76,7 @@ func (r Responder) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, SlowMethod, r.Slow)
 	cluster.Handle(mux, UseMethod, r.Use)
 	cluster.Handle(mux, RulesMethod, bounded(r.Rules))
-	cluster.Handle(mux, EntriesMethod, bounded(r.Entries))
+	cluster.Handle(mux, ExplainMethod, bounded(r.Explain))
 }
 
 // bounded adds a timeout to a handler that may read the store or the disk, and leaves it time to reply.
@@ -88,14 +88,13 @@ func bounded[Q, T any](handle func(context.Context, Q) (T, error)) func(context.
 	}
 }
 
-// Subject identifies the tenant, session or URL that a console request is about.
+// Subject identifies the tenant or session that a console request is about.
 type Subject struct {
 	Tenant  string `json:"tenant"`
 	Session string `json:"session,omitempty"` // session ID
-	URL     string `json:"url,omitempty"`
 }
 
-// Timeout bounds the RPCs that take a [Subject].
+// Timeout bounds the RPCs that take a [Subject] or a [CacheQuery].
 const Timeout = 3 * time.Second
 
 // Queue counts one node's requests that hold or await a session lock.
@@ -115,17 +114,6 @@ type Use struct {
 	Requests uint64 `json:"requests"`
 	Errors   uint64 `json:"errors"`  // 5xx responses and failed Redis commands
 	Limited  uint64 `json:"limited"` // rejected by a limit
-}
-
-// CacheEntry describes a cached response for operators.
-type CacheEntry struct {
-	Variant  string        `json:"variant"` // describes the matching requests; empty without Vary
-	Memory   bool          `json:"memory"`
-	Disk     bool          `json:"disk"`
-	Status   int           `json:"status"`
-	Bytes    uint64        `json:"bytes"`    // body size
-	Received time.Time     `json:"received"` // from the origin
-	Fresh    time.Duration `json:"fresh"`    // remaining freshness; 0 if stale
 }
 
 // SlowRequest describes a slow or failed request.

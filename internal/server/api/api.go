@@ -18,6 +18,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/events"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
@@ -80,6 +81,7 @@ type Options struct {
 	// Overview returns the response body for GET /v1/overview.
 	Overview func(ctx context.Context) any
 	Peers    cluster.Peers
+	Explain  inspect.Explainer
 
 	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
 	Buffers *budget.Budget

@@ -63,7 +63,7 @@ var samples = map[string][]string{
 var needNode = []string{
 	"GET /v1/overview", "GET /v1/logs", "GET /v1/store/backup", "POST /v1/coherence", "GET /v1/coherence/{id}",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
-	"GET /debug/pprof/{name}", "GET /metrics",
+	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",
 	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",
 }
 

@@ -29,6 +29,7 @@ const (
 	wholeNode      subject = iota // the node or the cluster; requires the scope on all tenants
 	selectedTenant                // the tenant selected by the host or the Klatch-Tenant header
 	namedTenant                   // the tenant named in the path
+	tenantInBody                  // the tenant that the body identifies; the handler must check the scope on it
 )
 
 // anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.
@@ -105,6 +106,8 @@ func (c call) dispatch(m methods, find finder) error {
 		return c.serveTenant(op, find)
 	case namedTenant:
 		tenant = c.PathValue("name")
+	case tenantInBody:
+		tenant = c.caller.FirstTenant(op.scope)
 	}
 	if err := c.authorize(op.scope, tenant); err != nil {
 		return err

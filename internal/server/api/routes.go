@@ -53,6 +53,8 @@ func adminRoutes() routes {
 		"GET /v1/stamps":  ofTenant(access.Read, call.getEpoch, "scope", "fetched"),
 		"POST /v1/stamps": repeatable(call.postScopes),
 
+		"POST /v1/cache/explain": {subject: tenantInBody, scope: access.Read, handle: call.explain},
+
 		"GET /v1/tenants":           ofNode(access.Read, call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           ofNode(access.Admin, call.putTenants),
 		"GET /v1/tenants/{name}":    {subject: namedTenant, scope: access.Read, handle: call.getTenant},

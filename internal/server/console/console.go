@@ -10,6 +10,7 @@ import (
 	"klatch/internal/cache/purge"
 	"klatch/internal/config"
 	"klatch/internal/events"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/readable"
@@ -19,7 +20,7 @@ import (
 	"klatch/proto"
 )
 
-// Options configures a [Console]. All fields except Hosts, Buffers and Fetch are required.
+// Options configures a [Console]. All fields except Hosts and Buffers are required.
 type Options struct {
 	Node    string // this node's name
 	Cluster Cluster
@@ -37,9 +38,7 @@ type Options struct {
 	Settings func(*proto.Tenant) []config.Effective
 	// CountSessions returns the number of sessions in a tenant's space.
 	CountSessions func(ctx context.Context, space string) (int, error)
-	// Fetch requests a page from this node's caching proxy on behalf of the given client address. It is nil if the node
-	// has no proxy.
-	Fetch func(ctx context.Context, url, client string) (Cached, error)
+	Explain       inspect.Explainer
 	// Purge invalidates cached pages on all nodes and returns the names of those that have not acknowledged.
 	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
@@ -95,6 +94,9 @@ func (c *Console) Routes() map[string]http.Handler {
 	}
 	for _, p := range pages {
 		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)
+		if p.form {
+			all["POST "+p.Path] = c.with(p.need, p.serve)
+		}
 	}
 	for _, a := range actions {
 		all["GET "+a.path] = c.with(a.need, a.serve)

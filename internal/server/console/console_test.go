@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
@@ -77,7 +78,6 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
 			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
-		Entries: func(context.Context, inspect.Subject) ([]inspect.CacheEntry, error) { return nil, nil },
 		Slow: func(context.Context, inspect.Subject) ([]inspect.SlowRequest, error) {
 			return nil, context.DeadlineExceeded
 		},
@@ -143,8 +143,15 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	c := New(Options{
 		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
 		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
-		Fetch: func(context.Context, string, string) (Cached, error) {
-			return Cached{Status: 200, Reason: "private"}, nil
+		Explain: func(_ context.Context, q inspect.CacheQuery) (inspect.Explanation, error) {
+			return inspect.Explanation{
+				Summary: fmt.Sprint("tenant ", q.Tenant, " ", q.Request),
+				Nodes: []inspect.CacheReport{{
+					Entries:   []inspect.CacheEntry{{Variant: "Accept-Language: de"}},
+					NotStored: []inspect.NotStored{{Reason: "the page is for one user"}},
+				}},
+				Fetched: &inspect.Fetched{},
+			}, nil
 		},
 	})
 	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -397,10 +404,12 @@ func TestLoginLimitIsPerToken(t *testing.T) {
 
 func TestCachePageBlocksCrossSiteFetch(t *testing.T) {
 	_, server, _ := start(t, "")
+	const path = "/cache?fetch&headers=A:1&url=http://example.org/tea"
+	open(t, server).expect(path, "GET [] false")
+	form := url.Values{"method": {"GET"}, "headers": {"A: 1\r\nB: 2\r\n"}, "fetch": {""}}
 	for site, want := range map[string]bool{"same-origin": true, "cross-site": false} {
-		_, body := open(t, server).send(http.MethodGet, "/cache?ask&url=http://example.org/tea", nil,
-			"Sec-Fetch-Site: "+site)
-		if strings.Contains(body, "Cache-Control: private") != want {
+		_, body := open(t, server).send(http.MethodPost, path, form, "Sec-Fetch-Site: "+site)
+		if strings.Contains(body, "GET [A: 1 B: 2] true") != want {
 			t.Errorf("%s: origin requested = %t, want %t: %s", site, !want, want, body)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"klatch/internal/membership/inspect"
 	"klatch/internal/server/access"
 )
 
@@ -62,7 +63,7 @@ func (r *request) chooseTenant(need permission) error {
 		return nil
 	}
 	name := r.FormValue("tenant")
-	if target, err := parsePage(r.query.Get(need.urlField)); need.urlField != "" && err == nil {
+	if target, err := inspect.ParseURL(r.query.Get(need.urlField)); need.urlField != "" && err == nil {
 		found, err := r.Tenants.ByHost(target.Host)
 		if err != nil {
 			return err

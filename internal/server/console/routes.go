@@ -9,6 +9,7 @@ type page struct {
 	Title  string // shown in the navigation
 	need   permission
 	static bool // no live updates, because the data is expensive to load
+	form   bool // also accepts POST, for input that must stay out of URLs
 
 	// load returns the template's data. Unless static is set, it runs four times a second per visitor. Errors are shown
 	// to the visitor.
@@ -19,7 +20,7 @@ var pages = []*page{
 	{Path: "/", Title: "Overview", need: forCluster(access.Read), load: request.overview},
 	{Path: "/nodes", Title: "Nodes", need: forCluster(access.Read), load: request.nodes},
 	{Path: "/sessions", Title: "Sessions", need: forTenant(access.Admin), static: true, load: request.sessions},
-	{Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, load: request.cache},
+	{Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, form: true, load: request.cache},
 	{Path: "/requests", Title: "Requests", need: forTenant(access.Admin), static: true, load: request.requests},
 	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), static: true, load: request.tenants},
 }

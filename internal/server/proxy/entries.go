@@ -1,53 +1,48 @@
 package proxy
 
 import (
-	"context"
 	"fmt"
 	"maps"
-	"net/url"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
-	"klatch/httpcache"
 	"klatch/internal/membership/inspect"
 )
 
-// Entries returns this node's unpurged cached responses for a URL. It never fetches.
-//
-// The disk tier cannot enumerate variants, so it is checked only for those in memory and for the variant that an empty
-// request header selects.
-func (p *Proxy) Entries(ctx context.Context, tenant string, target *url.URL) ([]inspect.CacheEntry, error) {
-	epoch, err := p.opts.Purges.Current(ctx, tenant)
-	if err != nil {
-		return nil, fmt.Errorf("reading the purges: %w", err)
-	}
-	key := cacheKey{tenant, httpcache.Key(target.Scheme, target.Host, target)}
+// entries describes this node's unpurged responses for a key. The disk tier cannot enumerate variants, so it is checked
+// only for those in memory. onDisk is the variant on disk that r selects, or nil.
+func (p *Proxy) entries(r *http.Request, key cacheKey, onDisk *object, epoch uint64) []inspect.CacheEntry {
 	entries := map[string]inspect.CacheEntry{} // by variant
+	if onDisk != nil {
+		found := p.describe(onDisk, r.Header)
+		found.Disk = true
+		entries[onDisk.variant] = found
+	}
 	if e, ok := p.memory.entries.GetEntryQuietly(key); ok {
 		for _, o := range e.Value.objects {
-			if p.alive(o) {
-				found := p.describe(o)
-				found.Memory, found.Disk = true, p.readFromDisk(ctx, key, o.variant, nil, epoch) != nil
+			if p.alive(o) && o.hasBody() {
+				found := p.describe(o, r.Header)
+				found.Memory = o.file == nil
+				found.Disk = o.file != nil || p.readFromDisk(r.Context(), key, o.variant, nil, epoch) != nil
 				entries[o.variant] = found
 			}
 		}
 	}
-	if o := p.readFromDisk(ctx, key, "", nil, epoch); o != nil && !entries[o.variant].Memory {
-		found := p.describe(o)
-		found.Disk = true
-		entries[o.variant] = found
-	}
 	return slices.SortedFunc(maps.Values(entries), func(a, b inspect.CacheEntry) int {
 		return strings.Compare(a.Variant, b.Variant)
-	}), nil
+	})
 }
 
-func (p *Proxy) describe(o *object) inspect.CacheEntry {
+func (p *Proxy) describe(o *object, request http.Header) inspect.CacheEntry {
+	now := p.opts.Now()
 	found := inspect.CacheEntry{
-		Variant: o.describeVariant(), Status: o.Status, Bytes: uint64(o.length()), Received: o.Received,
+		Variant: o.describeVariant(), Selected: o.Matches(request), Status: o.Status, Bytes: uint64(o.length()),
+		Age: int64(o.Age(now) / time.Second),
 	}
-	if !p.softPurged(o) {
-		found.Fresh = max(o.TTL(p.opts.Now()), 0)
+	if ttl := o.TTL(now); ttl > 0 && !p.softPurged(o) {
+		found.TTL = int64((ttl + time.Second - 1) / time.Second)
 	}
 	return found
 }

@@ -19,13 +19,12 @@ func TestEntriesReportsVariantsAndTiers(t *testing.T) {
 		tenant := p.siteOf(page).Tenant
 		expect := func(want ...string) {
 			t.Helper()
-			entries, err := p.Entries(t.Context(), tenant, page.URL)
 			var got []string
-			for _, c := range entries {
+			for _, c := range p.Explain(page, p.siteOf(page)).Entries {
 				got = append(got, fmt.Sprintf("%s memory=%t disk=%t", c.Variant, c.Memory, c.Disk))
 			}
-			if err != nil || !slices.Equal(got, want) {
-				t.Errorf("got %q, %v, want %q", got, err, want)
+			if !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q", got, want)
 			}
 		}
 		hit := func(fields ...string) {

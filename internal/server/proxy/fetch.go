@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,7 +75,7 @@ func (p *Proxy) recoverFlight(f *flight) {
 // fetch tries memory, the disk, peers and finally the origin.
 func (p *Proxy) fetch(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
 	p.opts.Purges.Track(m.key.tenant, purge.ScopeOfURL("", m.key.parse()))
-	if m.fetchAlone || m.reload {
+	if m.needsOrigin() {
 		return p.fetchFromOrigin(ctx, m, f, out)
 	}
 	request := m.client.Header
@@ -113,9 +114,11 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 	}
 	switch response, exchange, err := p.callOrigin(m, request); {
 	case err != nil:
+		p.noteStorage(m, nil, "origin-failed")
 		return p.useStale(m, nil, err)
 	case m.stored != nil && response.StatusCode == http.StatusNotModified:
 		response.Body.Close()
+		p.noteStorage(m, response, "")
 		if validated := p.validated(m, f, exchange); validated != nil {
 			return validated, nil
 		}
@@ -125,6 +128,7 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 		return p.fetchFromOrigin(ctx, m, f, out)
 	case m.stored != nil &&
 		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
+		p.noteStorage(m, response, "request-status")
 		return p.useStale(m, response, nil)
 	default:
 		r, err := p.received(m, f, response, exchange)
@@ -151,6 +155,7 @@ func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) resul
 		f.separate = m.credentials
 		return &ownResponse{object: own}
 	case nil: // no longer storable
+		p.noteStorage(m, &http.Response{StatusCode: exchange.Status, Header: exchange.Header}, "revalidated")
 		p.replace(m.key, m.stored, nil)
 		p.dontShare(m, f)
 		return &ownResponse{object: own}
@@ -168,6 +173,7 @@ const maxAwaited = minSpool
 func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := p.opts.Policy.Store(exchange)
 	if r := p.receivedLarge(m, f, response, storage.Response); r != nil {
+		p.noteStorage(m, response, "")
 		return r, nil
 	}
 	tooLong := response.ContentLength > int64(p.opts.MaxObject) || isEventStream(response)
@@ -179,8 +185,10 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 		}
 	}
 	if storage.Response == nil || tooLong {
+		p.noteStorage(m, response, cmp.Or(storage.Reason, "too-large"))
 		return &ownResponse{response: response, reason: storage.Reason}, nil
 	}
+	p.noteStorage(m, response, "")
 	p.watchCacheable(m, f, response, storage.Shared)
 	r := &streamingResponse{
 		stored: storage.Response, shared: storage.Shared, original: response, trailer: response.Trailer.Clone(),
@@ -228,6 +236,9 @@ func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object)
 	defer r.original.Body.Close()
 	r.body.fill(r.original.Body, r.original.ContentLength, func(whole []byte) *object {
 		kept = p.newObject(m.key, r.stored, whole, f.epoch)
+		if !p.alive(kept) {
+			p.noteStorage(m, r.original, "purged")
+		}
 		if r.replaced != nil {
 			p.replace(m.key, r.replaced, kept)
 		} else {
@@ -238,6 +249,9 @@ func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object)
 	})
 	if r.body.exceeds(p.opts.MaxObject) {
 		p.markNotShared(m)
+		p.noteStorage(m, r.original, "too-large")
+	} else if kept == nil {
+		p.noteStorage(m, r.original, "incomplete")
 	}
 	return kept
 }

@@ -63,6 +63,9 @@ func (m *miss) isPersonal() bool {
 	return m.fetchAlone && m.hasRange() || m.credentials == httpcache.Authorized
 }
 
+// needsOrigin reports whether m must go to the origin, without trying the disk and peers.
+func (m *miss) needsOrigin() bool { return m.fetchAlone || m.reload }
+
 // markNotShared disables collapsing for requests like m for notSharedTime.
 func (p *Proxy) markNotShared(m *miss) {
 	if !m.isPersonal() {

@@ -104,6 +104,8 @@ type Proxy struct {
 	codecs  *codecs
 	counts  sync.Map // tenant -> *counts
 
+	notStored notStoredLog
+
 	searches          searches
 	draining, overdue phase // see Drain
 
