@@ -61,18 +61,17 @@ func (c *conn) Write(p []byte) (int, error) {
 		c.held = append(c.held, p...)
 		return len(p), nil
 	}
-	return inChunks(p, func(chunk []byte) (written int, err error) {
-		for {
-			if err := c.setDeadline(); err != nil {
-				return written, err
-			}
-			n, err := c.send(chunk[written:])
-			written += n
-			if !errors.Is(err, os.ErrDeadlineExceeded) || c.foreign.Load() || !c.isReading() {
-				return written, err
-			}
+	// The kernel gets all of p at once, which saves system calls. The deadline is renewed while the client keeps up.
+	for written := 0; ; {
+		if err := c.setDeadline(); err != nil {
+			return written, err
 		}
-	})
+		n, err := c.send(p[written:])
+		written += n
+		if !errors.Is(err, os.ErrDeadlineExceeded) || c.foreign.Load() || n < chunkBytes && !c.isReading() {
+			return written, err
+		}
+	}
 }
 
 // send writes the held bytes and p in a single writev. It returns the number of bytes written from p.

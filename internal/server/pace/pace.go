@@ -120,11 +120,15 @@ type stream struct {
 }
 
 // Write implements io.Writer.
-func (s *stream) Write(p []byte) (int, error) {
-	return inChunks(p, func(chunk []byte) (int, error) {
-		defer s.startTimeout().Stop()
-		return s.ResponseWriter.Write(chunk)
-	})
+func (s *stream) Write(p []byte) (written int, err error) {
+	for {
+		timeout := s.startTimeout()
+		n, err := s.ResponseWriter.Write(p[written:min(written+chunkBytes, len(p))])
+		timeout.Stop()
+		if written += n; err != nil || written == len(p) {
+			return written, err
+		}
+	}
 }
 
 // FlushError is called by http.ResponseController.
@@ -142,14 +146,3 @@ func (s *stream) startTimeout() *time.Timer {
 
 // Unwrap is called by http.ResponseController.
 func (s *stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }
-
-// inChunks writes p in chunks of at most chunkBytes.
-func inChunks(p []byte, write func([]byte) (int, error)) (written int, err error) {
-	for {
-		chunk := p[written:min(written+chunkBytes, len(p))]
-		n, err := write(chunk)
-		if written += n; err != nil || written == len(p) {
-			return written, err
-		}
-	}
-}

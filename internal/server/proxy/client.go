@@ -71,5 +71,8 @@ func forwarded(client netip.Addr, host, scheme string) string {
 	if client.Is6() {
 		name = `"[` + name + `]"`
 	}
-	return "for=" + name + `;host="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(host) + `";proto=` + scheme
+	return "for=" + name + `;host="` + quotedPairs.Replace(host) + `";proto=` + scheme
 }
+
+// quotedPairs escapes the content of a quoted string (RFC 9110, section 5.6.4).
+var quotedPairs = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -33,7 +33,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport:    p,
-		BufferPool:   &buffers{sync.Pool{New: func() any { return new([bufferBytes]byte) }}},
+		BufferPool:   copyBuffers,
 		Rewrite:      p.rewrite,
 		ErrorHandler: p.writeOriginError,
 
@@ -122,7 +122,10 @@ var errMustValidate = errors.New("the stored response must not be used without v
 
 const bufferBytes = 32 << 10
 
-// buffers is a pool of buffers for copying bodies.
+// copyBuffers holds the buffers for copying bodies.
+var copyBuffers = &buffers{sync.Pool{New: func() any { return new([bufferBytes]byte) }}}
+
+// buffers is a pool of buffers of bufferBytes.
 type buffers struct{ pool sync.Pool }
 
 // Get implements httputil.BufferPool.

@@ -88,15 +88,25 @@ const (
 func (s *spool) fill(body io.Reader, length int64, keep func(whole []byte) *object) {
 	defer s.held.Release()
 	s.length = int(length)
+	size := min(length, firstBuffer)
+	if length < 0 {
+		size = 4 << 10
+	}
 	s.mu.Lock()
-	s.buf = make([]byte, 0, min(max(length, 4<<10), firstBuffer))
+	s.buf = make([]byte, 0, size)
 	s.mu.Unlock()
-	part, end, received := make([]byte, 32<<10), make([]byte, 1), int64(0)
-	for {
+	spare := copyBuffers.Get()
+	defer copyBuffers.Put(spare)
+	for received := int64(0); ; {
+		// Read in place if there is room. Only the writer changes s.buf, and readers see nothing beyond its length.
+		part := s.buf[len(s.buf):cap(s.buf)]
+		if len(part) == 0 || s.over {
+			part = spare
+		}
 		n, err := body.Read(part)
 		received += int64(n)
 		if received == length && err == nil {
-			_, err = body.Read(end) // returns io.EOF immediately
+			_, err = body.Read(make([]byte, 1)) // returns io.EOF immediately
 		}
 		if err == io.EOF && s.writeLast(part[:n], keep) {
 			return

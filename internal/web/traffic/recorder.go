@@ -133,7 +133,7 @@ func (a *recorder) WriteHeader(status int) {
 // Write implements io.Writer.
 func (a *recorder) Write(p []byte) (int, error) {
 	a.begin(http.StatusOK)
-	if a.conn != nil && a.sent == 0 && !a.head {
+	if a.conn != nil && !a.head {
 		a.conn.Expect(len(p))
 		defer a.conn.Expect(0)
 	}
