@@ -50,7 +50,8 @@ type Config struct {
 	// Servers, if set, adds the HTTP API, the console, the caching proxy and the Redis port; see New in package
 	// klatch/server. It is required by Origin and by any setting that opens a listener.
 	Servers Servers
-	// Origin is the URL of the caching proxy's origin server, such as "http://127.0.0.1:3000". It is optional.
+	// Origin is the URL of the caching proxy's origin server, such as "http://127.0.0.1:3000", or several URLs
+	// separated by commas. It is optional.
 	Origin string
 
 	// Idle is the session idle timeout. The default is 30 minutes; [session.Never] disables it.
