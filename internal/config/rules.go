@@ -13,31 +13,6 @@ import (
 	"klatch/proto"
 )
 
-// RulesSource tells where the rules in force come from.
-type RulesSource string
-
-// The sources of rules, in increasing order of precedence.
-const (
-	NoRules       RulesSource = "none"
-	RulesFromFile RulesSource = "file" // the node's settings, normally its configuration file
-	RulesFromAPI  RulesSource = "api"
-	// RulesInvalid means that this release cannot parse the rules set through the API, so the cache is bypassed.
-	RulesInvalid RulesSource = "invalid"
-)
-
-// Describe returns a phrase for operators.
-func (s RulesSource) Describe() string {
-	switch s {
-	case RulesFromFile:
-		return "rules from the configuration file"
-	case RulesFromAPI:
-		return "rules set through the API"
-	case RulesInvalid:
-		return "rules set through the API that this release cannot parse, so the cache is bypassed"
-	}
-	return "no rules"
-}
-
 // FileRules returns the rules that the node's own settings give a tenant, or nil. A tenant never inherits the default
 // tenant's rules, which may name that tenant's origins and add its credentials to requests.
 func (c *Config) FileRules(name string) *rules.List {
@@ -48,20 +23,20 @@ func (c *Config) FileRules(name string) *rules.List {
 }
 
 // RulesFor returns the rules in force for a tenant with the given stored settings. Stored rules replace the file's.
-func (c *Config) RulesFor(name string, stored map[string]string) (*rules.List, RulesSource) {
+func (c *Config) RulesFor(name string, stored map[string]string) (*rules.List, rules.Source) {
 	if text := stored[tenant.RulesKey]; text != "" {
 		list, err := rules.Parse([]byte(text))
 		if err == nil {
-			return list, RulesFromAPI
+			return list, rules.FromAPI
 		}
 		// Ignoring the rules could share pages that they keep private.
 		list, _ = rules.Parse([]byte(`[{bypass: true}]`)) // cannot fail
-		return list, RulesInvalid
+		return list, rules.Unparsable
 	}
 	if list := c.FileRules(name); list != nil {
-		return list, RulesFromFile
+		return list, rules.FromFile
 	}
-	return nil, NoRules
+	return nil, rules.NoSource
 }
 
 // structured accepts a YAML or JSON document.

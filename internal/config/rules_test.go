@@ -1,6 +1,10 @@
 package config
 
-import "testing"
+import (
+	"testing"
+
+	"klatch/internal/cache/rules"
+)
 
 func TestRulesForPrefersStoredRulesAndInheritsNone(t *testing.T) {
 	const own, shop, stored = `[{"origin":["http://internal"]}]`, `[{"ttl":"1s"}]`, `[{"ttl":"2s"}]`
@@ -12,15 +16,15 @@ func TestRulesForPrefersStoredRulesAndInheritsNone(t *testing.T) {
 	}
 	for _, want := range []struct {
 		tenant, stored, list string
-		source               RulesSource
+		source               rules.Source
 	}{
-		{"default", "", own, RulesFromFile},
-		{"default", stored, stored, RulesFromAPI},
-		{"default", "[]", "[]", RulesFromAPI},
-		{"shop", "", shop, RulesFromFile},
-		{"shop", stored, stored, RulesFromAPI},
-		{"blog", "", "[]", NoRules},
-		{"shop", `[{"from-a-newer-release":true}]`, `[{"bypass":true}]`, RulesInvalid},
+		{"default", "", own, rules.FromFile},
+		{"default", stored, stored, rules.FromAPI},
+		{"default", "[]", "[]", rules.FromAPI},
+		{"shop", "", shop, rules.FromFile},
+		{"shop", stored, stored, rules.FromAPI},
+		{"blog", "", "[]", rules.NoSource},
+		{"shop", `[{"from-a-newer-release":true}]`, `[{"bypass":true}]`, rules.Unparsable},
 	} {
 		list, source := c.RulesFor(want.tenant, map[string]string{"rules": want.stored})
 		if list.String() != want.list || source != want.source {

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/config"
+	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/tenant"
 	"klatch/proto"
@@ -21,10 +21,10 @@ func (e *engine) setRules(t *Tenant, stored *proto.Tenant) {
 	t.Upstream.Rules = list
 	t.Rules = inspect.Rules{
 		Source: source, Digest: inspect.Digest(list.String()),
-		OverridesFile: source != config.RulesFromFile && e.config.FileRules(t.Name) != nil,
+		OverridesFile: source != rules.FromFile && e.config.FileRules(t.Name) != nil,
 	}
 	switch {
-	case source == config.RulesInvalid:
+	case source == rules.Unparsable:
 		e.logger.Error("cannot parse the rules set through the API; bypassing the cache. Upgrade this node, "+
 			"or replace them with klatch cache rules set", zap.String("tenant", t.Name))
 	case t.Rules.OverridesFile:

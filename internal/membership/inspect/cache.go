@@ -208,14 +208,14 @@ func Combine(tenant string, reports Survey[CacheReport]) (Explanation, error) {
 }
 
 func (x Explanation) summarize() string {
-	hits, likeliest := 0, x.Nodes[0]
+	hits, closest := 0, x.Nodes[0] // closest is the node that comes closest to a hit
 	var latest NotStored
 	for _, node := range x.Nodes {
-		switch node.Outcome {
-		case Hit:
+		switch {
+		case node.Outcome == Hit:
 			hits++
-		case Revalidate:
-			likeliest = node
+		case node.Outcome == Revalidate, node.Entries != nil && closest.Entries == nil:
+			closest = node
 		}
 		for _, n := range node.NotStored {
 			if n.Selected && n.At.After(latest.At) {
@@ -226,10 +226,14 @@ func (x Explanation) summarize() string {
 	switch {
 	case hits > 0:
 		return fmt.Sprintf("cached on %d of %d nodes", hits, len(x.Nodes))
-	case likeliest.Outcome == Revalidate:
-		return "cached, but " + likeliest.Reason
+	case closest.Outcome == Revalidate:
+		return "cached, but " + closest.Reason
 	}
-	return "not cached: " + cmp.Or(latest.Reason, likeliest.Reason)
+	reason := cmp.Or(latest.Reason, closest.Reason)
+	if closest.Entries != nil {
+		return "cached only for other requests: " + reason
+	}
+	return "not cached: " + reason
 }
 
 // Routes returns one report for each distinct combination of rules, key and origin, in which Node lists all nodes that

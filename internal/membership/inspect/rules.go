@@ -4,14 +4,14 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"klatch/internal/config"
+	"klatch/internal/cache/rules"
 )
 
 // Rules identifies the cache rules in force for a tenant on one node.
 type Rules struct {
-	Source        config.RulesSource `json:"source"`
-	Digest        string             `json:"digest"`        // see Digest
-	OverridesFile bool               `json:"overridesFile"` // the configuration file has rules that are not in force
+	Source        rules.Source `json:"source"`
+	Digest        string       `json:"digest"`        // see Digest
+	OverridesFile bool         `json:"overridesFile"` // the configuration file has rules that are not in force
 }
 
 // Digest returns a short hash of rules in canonical form, for comparing nodes and for the audit log. It is empty for an

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"klatch/internal/cache/rules"
 	"klatch/internal/config"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/tenant"
@@ -53,11 +54,11 @@ func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
 	if err != nil {
 		return nil, err
 	}
-	rules := config.Effective{Key: tenant.RulesKey, Help: "cache rules; klatch cache rules get prints them"}
-	if found.Rules.Source != config.NoRules {
-		rules.Value, rules.Source = found.Rules.Digest, found.Rules.Source.Describe()
+	row := config.Effective{Key: tenant.RulesKey, Help: "cache rules; klatch cache rules get prints them"}
+	if found.Rules.Source != rules.NoSource {
+		row.Value, row.Source = found.Rules.Digest, found.Rules.Source.Describe()
 	}
-	details.Settings = append(r.Settings(record), rules)
+	details.Settings = append(r.Settings(record), row)
 	details.Use = inspect.SurveyAll(r.ctx, r.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
 	if details.Sessions, err = r.CountSessions(r.ctx, space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
