@@ -199,6 +199,15 @@ func (r *Response) ClientVary() []string {
 // too, but could not be used in If-Match.
 var tagSuffixes = [...]string{Identity: "-klatch-identity", Gzip: "-klatch-gzip", Zstd: "-klatch-zstd"}
 
+// noRanges is the Accept-Ranges field of a compressed body, whose download cannot be resumed.
+var noRanges = []string{"none"}
+
+// mayHoldCompressed reports whether the client may have received r in a coding other than identity.
+func (r *Response) mayHoldCompressed(request http.Header) bool {
+	a := parseAccepted(request["Accept-Encoding"])
+	return r.transcodable && (a.allows(Gzip) || a.allows(Zstd))
+}
+
 // Transcoded returns the response that describes r's body after conversion to c. Use it only for [Response.Reply].
 func (r *Response) Transcoded(c Coding) *Response {
 	head := r.Head
@@ -207,7 +216,7 @@ func (r *Response) Transcoded(c Coding) *Response {
 	remove(head.Header, "Content-Encoding", "Content-Length")
 	if c != Identity {
 		head.Header["Content-Encoding"] = []string{c.String()}
-		delete(head.Header, "Accept-Ranges") // a download of these bytes cannot be resumed
+		head.Header["Accept-Ranges"] = noRanges
 	}
 	if opaque, quoted := strings.CutSuffix(r.etag, `"`); quoted {
 		head.Header["Etag"] = []string{opaque + tagSuffixes[c] + `"`}

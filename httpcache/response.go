@@ -86,8 +86,11 @@ func (p *Policy) Restore(head Head) *Response {
 	if vary := r.ClientVary(); vary != nil {
 		r.fields = append(r.fields, field{name: "Vary", values: slices.Clip(vary)})
 	}
+	if r.coding != Identity {
+		r.fields = append(r.fields, field{name: "Accept-Ranges", values: noRanges})
+	}
 	for name, values := range head.Header {
-		if name == "Vary" {
+		if name == "Vary" || name == "Accept-Ranges" && r.coding != Identity {
 			continue
 		}
 		if name != "Age" && name != "Content-Length" && !slices.Contains(p.consumed, name) {

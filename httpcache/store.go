@@ -37,7 +37,7 @@ func (p *Policy) Store(x Exchange) Storage {
 	}
 	c := p.control(x.Header)
 	if reason := p.forbidden(c, x); reason != "" {
-		return Storage{HitForMiss: true, Reason: reason}
+		return Storage{HitForMiss: !AboutRequest(x.Status), Reason: reason}
 	}
 	withheld := c.withheld
 	if !p.opts.ShareCookies {
@@ -68,7 +68,8 @@ func (p *Policy) unfitExchange(x Exchange) string {
 		return "method"
 	case x.Status == http.StatusPartialContent:
 		return "partial"
-	case x.Status < 200 || x.Status == http.StatusNotModified || AboutRequest(x.Status) && p.opts.ErrorLifetime <= 0:
+	case x.Status < 200, x.Status == http.StatusNotModified, x.Status == http.StatusPreconditionFailed,
+		x.Status == http.StatusRequestedRangeNotSatisfiable, AboutRequest(x.Status) && p.opts.ErrorLifetime <= 0:
 		return "request-status"
 	case parseDemand(x.Request).noStore: // RFC 9111, section 5.2.1.5
 		return "request-no-store"
@@ -126,11 +127,19 @@ func (p *Policy) stored(status int, header http.Header, x Exchange) *Response {
 	if parseDate(header["Date"]).IsZero() { // RFC 9110, section 6.6.1
 		header["Date"] = []string{x.Received.UTC().Format(http.TimeFormat)}
 	}
-	return p.Restore(Head{
+	r := p.Restore(Head{
 		Status:    status,
 		Header:    header,
 		Selecting: p.selecting(header["Vary"], x.Request),
 		Requested: x.Requested,
 		Received:  x.Received,
 	})
+	if r.coding == Gzip {
+		// Any client can revalidate r, but a policy without Compress must select it only for those that accept gzip.
+		if r.Selecting == nil {
+			r.Selecting = http.Header{}
+		}
+		r.Selecting.Set("Accept-Encoding", Gzip.String())
+	}
+	return r
 }

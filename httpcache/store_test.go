@@ -261,3 +261,16 @@ func TestStoreKeepsVaryOrNothing(t *testing.T) {
 		}
 	}
 }
+
+// An error that one request provoked must not affect other requests, even with ErrorLifetime.
+func TestStoreIgnoresProvokedErrors(t *testing.T) {
+	p := New(Options{ErrorLifetime: time.Minute})
+	for _, x := range []Exchange{
+		got(412, "Cache-Control: max-age=60"), got(416, "Cache-Control: max-age=60"),
+		got(400), got(500, "Cache-Control: no-store"),
+	} {
+		if s := p.Store(x); s.Response != nil || s.HitForMiss {
+			t.Errorf("Store(%d %v) = %+v, want neither a response nor hit-for-miss", x.Status, x.Header, s)
+		}
+	}
+}

@@ -60,13 +60,19 @@ func (p *Policy) FreshenFromHead(stored *Response, x Exchange) *Response {
 	if x.Status != http.StatusOK || stored.Status != http.StatusOK {
 		return stored
 	}
-	for _, name := range []string{"Etag", "Last-Modified", "Content-Length"} {
+	compared := []string{"Last-Modified", "Etag", "Content-Length"}
+	otherCoding := x.Header.Get("Content-Encoding") != stored.Header.Get("Content-Encoding")
+	if otherCoding {
+		compared = compared[:1] // the others depend on the coding
+	}
+	for _, name := range compared {
 		before, now := stored.Header.Get(name), x.Header.Get(name)
 		if now != "" && before != "" && now != before {
 			return nil
 		}
 	}
-	if x.Header.Get("Etag") == "" && x.Header.Get("Last-Modified") == "" || !stored.hasValidator() {
+	if x.Header.Get("Etag") == "" && x.Header.Get("Last-Modified") == "" || !stored.hasValidator() ||
+		otherCoding && !stored.identified(x.Header) {
 		return stored
 	}
 	updated := p.merge(stored, x)

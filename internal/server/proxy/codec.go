@@ -21,6 +21,8 @@ const (
 	// codecRate is how many uncompressed bytes a codec converts per second, which takes about a tenth of a CPU core. A
 	// visitor can cause a miss with every request, so the work must be bounded by time.
 	codecRate = 8 << 20
+	// decodeRate is the same for decompression, which is faster.
+	decodeRate = 4 * codecRate
 	// codecBurst is how many bytes a codec converts at once after a pause.
 	codecBurst = 4 * maxTranscoded
 	// maxCodecs limits concurrent conversions. A codec keeps about 5 MB once it has been used.
@@ -35,6 +37,7 @@ const (
 type codecs struct {
 	idle       chan *codec
 	budget     *rate.Limiter // in uncompressed bytes; also bounds the wait for an idle codec
+	decoding   *rate.Limiter // the budget for decompression, without which some clients cannot be served at all
 	maxDecoded int
 
 	converted, deferred atomic.Uint64 // attempts that were within and over the budget
@@ -51,7 +54,7 @@ func newCodecs(maxObject int) *codecs {
 	n := min(max(runtime.GOMAXPROCS(0)/2, 1), maxCodecs)
 	c := &codecs{
 		idle: make(chan *codec, n), budget: rate.NewLimiter(rate.Limit(n*codecRate), n*codecBurst),
-		maxDecoded: min(maxObject, maxTranscoded),
+		decoding: rate.NewLimiter(rate.Limit(n*decodeRate), n*codecBurst), maxDecoded: min(maxObject, maxTranscoded),
 	}
 	for range n {
 		c.idle <- &codec{}
@@ -62,13 +65,14 @@ func newCodecs(maxObject int) *codecs {
 // convert compresses an identity body or, if to is identity, decompresses a gzip body. The result is nil if the body is
 // incompressible, corrupt or too large. If the budget is exhausted, attempted is false and a later call may succeed.
 func (c *codecs) convert(body []byte, to httpcache.Coding, now time.Time) (result []byte, attempted bool) {
-	size := len(body)
+	size, budget := len(body), c.budget
 	if to == httpcache.Identity {
+		budget = c.decoding
 		if size = declaredSize(body); size < 0 || size > c.maxDecoded {
 			return nil, true
 		}
 	}
-	if !c.budget.AllowN(now, max(size, len(body))) {
+	if !budget.AllowN(now, max(size, len(body))) {
 		c.deferred.Add(1)
 		return nil, false
 	}

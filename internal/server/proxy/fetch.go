@@ -178,7 +178,8 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	}
 	tooLong := response.ContentLength > int64(p.opts.MaxObject) || isEventStream(response)
 	reloaded := m.stored != nil && p.isFresh(m.stored, nil)
-	if storage.HitForMiss || tooLong {
+	// A refusal without HitForMiss is specific to this request, and must not affect others, whatever the length.
+	if storage.HitForMiss || tooLong && storage.Response != nil {
 		p.dontShare(m, f)
 		if reloaded && m.credentials == httpcache.Anonymous {
 			p.replace(m.key, m.stored, nil)

@@ -62,6 +62,9 @@ func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = query
 	p.setForwarded(r)
 	p.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
+	if missOf(r.In).cacheable && p.opts.Policy.Compresses() {
+		r.Out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(r.In.Header).String()}
+	}
 	missOf(r.In).effect.Forward(r.Out)
 	r.Out.Header.Add("Via", p.via)
 }

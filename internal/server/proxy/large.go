@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,8 +31,8 @@ const (
 )
 
 // allowance is a token bucket that limits the bytes of large bodies that are downloaded but not sent to any client. A
-// download takes its length in advance, and every byte that a client reads from a file gives one back. Without it,
-// requests for one byte of many URLs would keep the node downloading, and would evict everything else.
+// download takes its length in advance, and gets it back as clients read its file. Without it, requests for one byte of
+// many URLs would keep the node downloading, and would evict everything else.
 type allowance struct {
 	capacity int64
 
@@ -40,24 +41,36 @@ type allowance struct {
 	refilled time.Time
 }
 
-// take removes n bytes from the allowance, and reports whether it had them.
-func (a *allowance) take(n int64, now time.Time) bool {
+// take removes n bytes from the allowance. It returns nil if there are not that many.
+func (a *allowance) take(n int64, now time.Time) *charge {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	elapsed := min(max(now.Sub(a.refilled), 0), allowanceTime)
 	a.used, a.refilled = max(a.used-int64(float64(a.capacity)*float64(elapsed)/float64(allowanceTime)), 0), now
 	if a.used+n > a.capacity {
-		return false
+		return nil
 	}
 	a.used += n
-	return true
+	c := &charge{from: a}
+	c.left.Store(n)
+	return c
 }
 
-// give returns n bytes to the allowance.
-func (a *allowance) give(n int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.used = max(a.used-n, 0)
+// charge is what one download has taken from the allowance.
+type charge struct {
+	from *allowance
+	left atomic.Int64 // bytes not yet refunded, if positive
+}
+
+// refund returns up to n bytes of the charge. c may be nil.
+func (c *charge) refund(n int64) {
+	if c == nil || c.left.Load() <= 0 {
+		return
+	}
+	n = max(min(n, c.left.Add(-n)+n), 0)
+	c.from.mu.Lock()
+	defer c.from.mu.Unlock()
+	c.from.used = max(c.from.used-n, 0)
 }
 
 // length returns the length of o's body in bytes.
@@ -74,7 +87,7 @@ func (o *object) hasBody() bool { return o.file == nil || o.file.Touch() }
 // withBodyOf returns an object with the given response and the body of old.
 func (p *Proxy) withBodyOf(old *object, key cacheKey, response *httpcache.Response, epoch uint64) *object {
 	o := p.newObject(key, response, old.body, epoch)
-	o.file = old.file
+	o.file, o.charge = old.file, old.charge
 	return o
 }
 
@@ -85,20 +98,27 @@ func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, store
 		stored == nil || stored.Status != http.StatusOK || !belongsOnDisk(stored) {
 		return nil
 	}
-	if !d.allowance.take(size, p.opts.Now()) {
+	charge := d.allowance.take(size, p.opts.Now())
+	if charge == nil {
 		d.dropped.Add(1)
 		return nil
 	}
 	file, err := d.files.Create(size)
 	if err != nil {
-		d.allowance.give(size)
+		charge.refund(size)
 		p.largeFailed(err)
 		return nil
 	}
 	p.watchCacheable(m, f, response, true)
 	o := p.newObject(m.key, stored, nil, f.epoch)
-	o.file = file
+	o.file, o.charge = file, charge
 	old := m.stored
+	if !p.reusable(o) {
+		// No request can join this download. Forward their ranges meanwhile, or each seek would start another one, as
+		// would a revalidation of the old response.
+		p.memory.markNotShared(m.key, httpcache.Anonymous, p.opts.Now().Add(notSharedTime))
+		p.memory.drop(m.key, old)
+	}
 	return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"], receive: func() {
 		defer response.Body.Close()
 		received, err := file.Fill(response.Body, func(err error) {
@@ -113,7 +133,7 @@ func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, store
 			}
 			p.closeFlight(f)
 		})
-		if d.allowance.give(size - received); err == nil {
+		if charge.refund(size - received); err == nil {
 			d.offer(m.key, o)
 		}
 	}}
@@ -150,18 +170,18 @@ func (p *Proxy) largeFailed(err error) {
 type fileBody struct {
 	io.Reader
 	io.Closer
-	allowance *allowance
+	charge *charge
 }
 
-// bodyFromFile returns the given pieces of a file. Reads block while the file is being written, until ctx is done.
-func (p *Proxy) bodyFromFile(ctx context.Context, file *filecache.Blob, pieces []httpcache.Piece) io.ReadCloser {
-	reader := file.NewReader(ctx)
-	return &fileBody{joinPieces(pieces, reader.Section), reader, &p.disk.allowance}
+// bodyFromFile returns the given pieces of o's file. Reads block while it is being written, until ctx is done.
+func (p *Proxy) bodyFromFile(ctx context.Context, o *object, pieces []httpcache.Piece) io.ReadCloser {
+	reader := o.file.NewReader(ctx)
+	return &fileBody{joinPieces(pieces, reader.Section), reader, o.charge}
 }
 
 // Read implements io.Reader.
 func (b *fileBody) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
-	b.allowance.give(int64(n))
+	b.charge.refund(int64(n))
 	return n, err
 }

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/httpcache"
 	"klatch/internal/cache/purge"
 	"klatch/internal/sys/disk"
 )
@@ -281,6 +282,68 @@ func TestLargeObjectStaysOutOfMemory(t *testing.T) {
 		origin.wantFetches(t, 1)
 		if allocated := after.TotalAlloc - before.TotalAlloc; w.bytes != 18<<20 || allocated > 2<<20 {
 			t.Errorf("allocated %d bytes to send %d, want at most 2 MiB to send 18 MiB", allocated, w.bytes)
+		}
+	})
+}
+
+func TestLargeObjectIsCachedDespiteOneRequest(t *testing.T) {
+	for _, field := range []string{
+		"Cache-Control: no-store", "Cache-Control: no-cache, no-store", "Authorization: Bearer 1", `If-Match: "v0"`,
+	} {
+		t.Run(field, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				origin := newFileOrigin(largeSize)
+				p := origin.proxy(t, withLargeObjects(t.TempDir(), 1<<20), func(o *Options) {
+					o.Policy = httpcache.New(httpcache.Options{ErrorLifetime: time.Minute})
+				})
+				for range 2 { // before and after it is stored
+					send(p, http.MethodGet, videoURL, field)
+					origin.check(t, p, videoURL, "Range: bytes=0-")
+					origin.settle()
+					origin.etag = "" // so that a reload gets a 200
+					if status := origin.check(t, p, videoURL, "Range: bytes=0-"); !strings.Contains(status, "hit") {
+						t.Errorf("Cache-Status = %s, want a hit", status)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLargeObjectThatNeedsValidationIsDownloadedOnce(t *testing.T) {
+	for _, control := range []string{"public, max-age=0", "no-cache"} {
+		synctest.Test(t, func(t *testing.T) {
+			origin := newFileOrigin(largeSize)
+			origin.control, origin.pause = control, time.Second
+			p := origin.proxy(t, withLargeObjects(t.TempDir(), 8<<20))
+			for version := range byte(2) {
+				origin.change(version)
+				origin.sent.Store(0)
+				for at := range 4 { // during the download
+					origin.check(t, p, videoURL, fmt.Sprintf("Range: bytes=%d-%d", at, at))
+				}
+				origin.settle()
+				origin.check(t, p, videoURL, "Range: bytes=100-")
+				if sent := origin.sent.Load(); sent > largeSize+3 {
+					t.Errorf("%s, version %d: downloaded %d bytes, want %d", control, version, sent, largeSize+3)
+				}
+			}
+		})
+	}
+}
+
+func TestLargeObjectReadsRefundOnlyTheirOwnDownload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const diskBytes = 1 << 20
+		origin := newFileOrigin(largeSize)
+		p := origin.proxy(t, withLargeObjects(t.TempDir(), diskBytes))
+		for i := range 10 {
+			origin.check(t, p, videoURL)
+			origin.check(t, p, fmt.Sprint(videoURL, "?", i), "Range: bytes=0-0")
+			origin.settle()
+		}
+		if unread := origin.sent.Load() - largeSize; unread > diskBytes/allowanceShare {
+			t.Errorf("downloaded %d unread bytes, want at most %d", unread, diskBytes/allowanceShare)
 		}
 	})
 }

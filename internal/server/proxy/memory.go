@@ -30,6 +30,7 @@ type object struct {
 	*httpcache.Response
 	body       []byte          // nil if the body is in file
 	file       *filecache.Blob // the body if it is too large for memory; see large.go
+	charge     *charge         // for the download of file; nil if the object was loaded from disk
 	variant    string          // cached Response.Variant
 	scopes     []string        // a purge of any of these removes the object
 	softScopes []string        // a soft purge of any of these makes the object stale

@@ -27,6 +27,20 @@ const (
 // hasRange reports whether the client requested part of the response.
 func (m *miss) hasRange() bool { return m.client.Header["Range"] != nil }
 
+// rangesInIdentity makes a range request ask for the identity coding, for the cache and the origin alike. Otherwise
+// some ranges of a URL could be cut from the origin's gzip, and others not.
+//
+// It leaves a request with a date in If-Range alone. All codings have the same date, so Accept-Encoding is the only
+// sign that the client may hold compressed bytes.
+func (p *Proxy) rangesInIdentity(r *http.Request) {
+	if r.Header["Range"] == nil || !p.opts.Policy.Compresses() {
+		return
+	}
+	if condition := r.Header.Get("If-Range"); condition == "" || strings.HasSuffix(condition, `"`) {
+		delete(r.Header, "Accept-Encoding")
+	}
+}
+
 // replyFor evaluates m's preconditions and ranges against a response whose body has the given size.
 func (p *Proxy) replyFor(m *miss, r *httpcache.Response, size int64) httpcache.Reply {
 	return r.Reply(http.Header{}, http.MethodGet, m.client.Header, size, p.opts.Now())
@@ -147,6 +161,8 @@ func (p *Proxy) ownRange(ctx context.Context, m *miss, own *ownResponse, out *ht
 			p.cut(m, head, whole)
 			return own, nil
 		}
+	} else if m.client.Header.Get("Range") == "bytes=0-" {
+		return own, nil // a 206 would need the length
 	}
 	whole.Body.Close()
 	response, _, err := p.callOrigin(m, out.Clone(ctx))

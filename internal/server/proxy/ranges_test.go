@@ -300,3 +300,15 @@ func TestRangeDoesNotSharePrivateResponse(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenRangeOfUncacheableStreamIsFetchedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		origin := newFileOrigin(1000)
+		origin.control, origin.chunked = "no-store", true
+		got := send(origin.proxy(t), http.MethodGet, videoURL, "Range: bytes=0-")
+		if got.Code != http.StatusOK || !bytes.Equal(got.Body.Bytes(), origin.content) {
+			t.Errorf("got status %d with %d bytes, want 200 with the whole body", got.Code, got.Body.Len())
+		}
+		origin.wantFetches(t, 1)
+	})
+}

@@ -22,7 +22,7 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, fou
 	stored, header := found.object, w.Header()
 	o := p.negotiate(found.key, stored, r.Header)
 	if o == nil {
-		p.forward(w, r, &miss{site: site, client: r, effect: found.effect, reason: httpcache.VaryMiss})
+		p.serveUndecodable(w, r, site, *found)
 		return
 	}
 	stored.counts.Hits.Add(1)
@@ -53,6 +53,16 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, fou
 	}
 }
 
+// serveUndecodable handles a hit whose body the client cannot decode and the node cannot convert.
+func (p *Proxy) serveUndecodable(w http.ResponseWriter, r *http.Request, site *Site, found lookupResult) {
+	if p.opts.Policy.Reuse(r.Method, r.Header, nil, found.now).Action == httpcache.Refuse {
+		found.decision.Forward = httpcache.VaryMiss
+		p.refuseUncached(w, found)
+		return
+	}
+	p.forward(w, r, &miss{site: site, client: r, effect: found.effect, reason: httpcache.VaryMiss})
+}
+
 // bodyOf returns the parts of o's body selected by reply. The caller must close it.
 func (p *Proxy) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io.ReadCloser {
 	if reply.Whole {
@@ -62,7 +72,7 @@ func (p *Proxy) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io
 		return http.NoBody
 	}
 	if o.file != nil {
-		return p.bodyFromFile(ctx, o.file, reply.Pieces)
+		return p.bodyFromFile(ctx, o, reply.Pieces)
 	}
 	body := &pinnedBody{}
 	body.Reader = joinPieces(reply.Pieces, func(offset, length int64) io.Reader {

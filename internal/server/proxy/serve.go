@@ -23,6 +23,7 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 		p.forward(w, r, &miss{site: site, client: r, effect: effect, reason: uncacheable})
 		return
 	}
+	p.rangesInIdentity(r)
 	found := p.lookup(r, site, effect)
 	switch found.decision.Action {
 	case httpcache.Use:

@@ -86,6 +86,9 @@ func (p *Proxy) negotiate(key cacheKey, o *object, request http.Header) *object 
 	if storedOK {
 		return o
 	}
+	if best == httpcache.Zstd && o.transcoded != nil { // decompression has its own budget
+		return p.inCoding(key, o, httpcache.Identity)
+	}
 	return nil
 }
 
@@ -160,16 +163,22 @@ func (p *Proxy) awaitTranscoded(ctx context.Context, m *miss, f *flight, r *stre
 // shareDecodable is like share, but passes the request to the origin if the shared response is in a coding that the
 // client cannot decode.
 func (p *Proxy) shareDecodable(m *miss, out *http.Request) (*http.Response, error) {
-	if !p.opts.Policy.Compresses() {
-		return p.share(m, out)
-	}
-	out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(m.client.Header).String()}
 	response, err := p.share(m, out)
 	if err != nil || !m.undecodable {
 		return response, err
 	}
 	response.Body.Close()
 	return p.passThrough(m, out.Clone(out.Context())) // the flight may still be using out
+}
+
+// setCodingFields adjusts the header of a response that is streamed in the origin's coding to match that of a hit.
+func (r *streamingResponse) setCodingFields(header http.Header) {
+	if r.stored.Transcodable() {
+		header["Vary"] = r.stored.ClientVary()
+	}
+	if r.stored.Coding() != httpcache.Identity {
+		header.Set("Accept-Ranges", "none")
+	}
 }
 
 // addWithheld adds the fields that the origin sent only for the initiating request, such as Set-Cookie.

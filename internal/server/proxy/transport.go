@@ -286,9 +286,7 @@ func (r *streamingResponse) firstResponse() *http.Response {
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.original.Header.Clone(), Trailer: r.trailer,
 	}
-	if r.stored.Transcodable() {
-		response.Header["Vary"] = r.stored.ClientVary()
-	}
+	r.setCodingFields(response.Header)
 	response.Body = trailerBody{r.first, response, r.original}
 	return response
 }
@@ -306,9 +304,7 @@ func (p *Proxy) streamedResponse(ctx context.Context, m *miss, f *flight, r *str
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.stored.Header.Clone(), Body: body,
 	}
-	if r.stored.Transcodable() {
-		response.Header["Vary"] = r.stored.ClientVary()
-	}
+	r.setCodingFields(response.Header)
 	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(p.opts.Now())/time.Second)))
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))
