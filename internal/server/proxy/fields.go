@@ -61,7 +61,7 @@ func kindOf(method, name string) fieldKind {
 		"Sec-Fetch-Mode", "Sec-Fetch-Site", "Sec-Fetch-User", "Upgrade-Insecure-Requests", "User-Agent":
 		return ordinaryField // fast path for browsers
 	case "Forwarded", "X-Forwarded-For", "X-Forwarded-Proto":
-		return ordinaryField // setForwarded replaces them
+		return connectionField // setForwarded replaces them, but rules see them first
 	case "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix":
 		return keyedField
 	case "Front-End-Https", "X-Host", "X-Original-Host", "X-Original-Uri", "X-Original-Url", "X-Rewrite-Uri",
@@ -78,19 +78,20 @@ func kindOf(method, name string) fieldKind {
 	case "Proxy", "Client-Cert-Chain", "X-Envoy-External-Address": // CGI exposes Proxy as HTTP_PROXY
 		return connectionField
 	}
-	if strings.IndexByte(name, '_') >= 0 {
+	if strings.IndexByte(name, '_') >= 0 || strings.IndexByte(name, '.') >= 0 {
 		return kindOfAlias(method, name)
 	}
 	return kindByPattern(name)
 }
 
-// kindOfAlias classifies a name with underscores, which CGI, WSGI and PHP cannot tell from hyphens.
+// kindOfAlias classifies a name with underscores or dots, which CGI, WSGI or PHP cannot tell from hyphens. A trusted
+// proxy overwrites only the hyphenated name, so an alias may be the client's even if that proxy forwards it.
 func kindOfAlias(method, name string) fieldKind {
-	name = textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(name, "_", "-"))
-	if mentionsForwarding(name) {
+	name = textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(strings.ReplaceAll(name, "_", "-"), ".", "-"))
+	if kindOf(method, name) != ordinaryField {
 		return overrideField
 	}
-	return kindOf(method, name)
+	return ordinaryField
 }
 
 // kindByPattern classifies the names that kindOf does not list.

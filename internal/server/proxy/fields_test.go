@@ -124,3 +124,31 @@ func TestWriteInvalidatesLocationOnForwardedHost(t *testing.T) {
 		t.Errorf("version after the write = %s, want 3", got)
 	}
 }
+
+// An authenticating proxy overwrites only the hyphenated name, so the alias is the client's.
+func TestTrustedProxyCannotForwardAliases(t *testing.T) {
+	for name := range strings.FieldsSeq(`X_Auth_Request_User X-Auth-Request_User Remote_User Remote.User Client_Cert
+		X_Real_Ip X_Ssl_Client_Verify X_Forwarded_User X.Forwarded.Host`) {
+		p := newLocalProxy(t, echoField(name))
+		if got := send(p, http.MethodGet, pageURL, name+": admin").Body.String(); got != "" {
+			t.Errorf("the origin received %s: %s", name, got)
+		}
+	}
+	p := newLocalProxy(t, echoField("Api_Version"))
+	if got := send(p, http.MethodGet, pageURL, "Api_Version: 2").Body.String(); got != "2" {
+		t.Errorf("the origin received Api_Version: %q, want 2", got)
+	}
+}
+
+func TestRulesSeeForwardingFieldsOnlyFromTrustedProxies(t *testing.T) {
+	for name := range strings.FieldsSeq("X-Forwarded-For Forwarded X-Forwarded-Proto X-Real-Ip") {
+		p := newLocalProxy(t, echoField("X-Office"))
+		setRules(t, p, "[{match: {header: "+name+"=10.*}, set-request-headers: {X-Office: 1}}]")
+		if got := sendDirectly(p, name+": 10.0.0.1"); got != "" {
+			t.Errorf("%s from a client matched the rule", name)
+		}
+		if got := send(p, http.MethodGet, pageURL, name+": 10.0.0.1").Body.String(); got != "1" {
+			t.Errorf("%s from a trusted proxy did not match the rule", name)
+		}
+	}
+}
