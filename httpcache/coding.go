@@ -114,11 +114,12 @@ func compressible(contentType string) bool {
 	return strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+json") || strings.HasSuffix(media, "+xml")
 }
 
-// noTransform reports whether a request or response has the directive no-transform (RFC 9111, section 5.2).
+// noTransform reports whether a request or response has the directive no-transform (RFC 9111, section 5.2), or had it
+// before an [Override].
 func noTransform(header http.Header) (found bool) {
-	eachDirective(header["Cache-Control"], func(d directive) {
-		found = found || strings.EqualFold(d.name, "no-transform")
-	})
+	check := func(d directive) { found = found || strings.EqualFold(d.name, "no-transform") }
+	eachDirective(header["Cache-Control"], check)
+	eachDirective(header[pinPrefix+"Cache-Control"], check)
 	return found
 }
 

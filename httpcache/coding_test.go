@@ -86,3 +86,14 @@ func TestFreshenDropsGzipBodyThatBecomesUnconvertible(t *testing.T) {
 		t.Error("FreshenFromHead kept the gzip body for a request without Accept-Encoding, want nil")
 	}
 }
+
+func TestPinnedNoTransformPreventsConversion(t *testing.T) {
+	for control, want := range map[string]bool{"max-age=60": true, "max-age=60, no-transform": false} {
+		x := got(200, "Cache-Control: "+control, "Content-Type: text/html")
+		Override{Pin: []string{"Cache-Control"}}.Apply(x.Header)
+		x.Header.Set("Cache-Control", "no-cache")
+		if got := New(Options{Compress: true}).Store(x).Response.Transcodable(); got != want {
+			t.Errorf("%s: Transcodable() = %t, want %t", control, got, want)
+		}
+	}
+}

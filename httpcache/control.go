@@ -40,7 +40,7 @@ func (p *Policy) control(header http.Header) control {
 			return c
 		}
 	}
-	return parseControl(cacheControl(header))
+	return parseControl(original(header, "Cache-Control"))
 }
 
 func parseControl(lines []string) control {

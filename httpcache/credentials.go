@@ -87,7 +87,7 @@ func (r *Response) audience() Credentials {
 
 // statesLifetime reports whether the origin gave r an explicit lifetime.
 func (r *Response) statesLifetime() bool {
-	return r.control.maxAge != absent || r.Header["Expires"] != nil && !r.control.targeted
+	return r.control.maxAge != absent || original(r.Header, "Expires") != nil && !r.control.targeted
 }
 
 // admits reports whether the request is in r's audience.

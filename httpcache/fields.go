@@ -19,7 +19,9 @@ func storable(header http.Header, withheld []string) http.Header {
 	for name := range members(header["Connection"]) {
 		delete(kept, textproto.CanonicalMIMEHeaderKey(name))
 	}
-	remove(kept, withheld...)
+	for _, name := range withheld {
+		remove(kept, name, pinPrefix+name)
+	}
 	remove(kept, "Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 		"Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization")
 	return kept

@@ -27,7 +27,7 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 	if c.maxAge != absent {
 		return c.maxAge
 	}
-	if expires := header["Expires"]; len(expires) > 0 && !c.targeted {
+	if expires := original(header, "Expires"); len(expires) > 0 && !c.targeted {
 		at := parseDate(expires)
 		if at.IsZero() {
 			return 0 // an invalid date such as "0" means already expired (RFC 9111, section 5.3)

@@ -23,14 +23,15 @@ type Override struct {
 	StaleWhileRevalidate, StaleIfError *time.Duration
 	// Tags are added to [Response].Tags. They must not contain commas, quotes or whitespace.
 	Tags []string
-	// PinControl makes the cache follow the present Cache-Control field even if that is later changed for clients.
-	PinControl bool
+	// Pin lists the canonical names of fields that are about to be changed for clients. The cache follows the present
+	// Cache-Control and Expires all the same, and [Response.Updated] restores all of them.
+	Pin []string
 }
 
 // These fields are stored with a response, but never sent to clients.
 const (
 	overrideField = "Klatch-Override"
-	pinnedField   = "Klatch-Origin-Cache-Control"
+	pinPrefix     = "Klatch-Origin-" // followed by the name of a pinned field; the value is empty if that was absent
 )
 
 // Apply records o in a response header, before it is passed to the [Policy]. [Policy.PrepareResponse] removes it again.
@@ -58,12 +59,14 @@ func (o Override) Apply(header http.Header) {
 	if directives != nil {
 		header[overrideField] = []string{strings.Join(directives, ",")}
 	}
-	if o.PinControl {
-		header[pinnedField] = []string{strings.Join(header["Cache-Control"], ",")}
+	for _, name := range o.Pin {
+		if header[pinPrefix+name] = header[name]; header[name] == nil {
+			header[pinPrefix+name] = []string{""}
+		}
 	}
 }
 
-// parseOverride returns the override recorded in header, except for PinControl.
+// parseOverride returns the override recorded in header, except for Pin.
 func parseOverride(header http.Header) (o Override) {
 	eachDirective(header[overrideField], func(d directive) {
 		switch d.name {
@@ -88,12 +91,16 @@ func parseOverride(header http.Header) (o Override) {
 	return o
 }
 
-// cacheControl returns the Cache-Control field that the origin sent.
-func cacheControl(header http.Header) []string {
-	if pinned := header[pinnedField]; pinned != nil {
+// original returns a field as the origin sent it, or nil.
+func original(header http.Header, name string) []string {
+	switch pinned := header[pinPrefix+name]; {
+	case pinned == nil:
+		return header[name]
+	case len(pinned) == 1 && pinned[0] == "":
+		return nil
+	default:
 		return pinned
 	}
-	return header["Cache-Control"]
 }
 
 // override applies the override in r's header. The audience must be set already, since it depends only on the origin.
@@ -122,10 +129,20 @@ func (r *Response) override() {
 // r's [Override], so that a new one can be computed from it.
 func (r *Response) Updated(newer http.Header) http.Header {
 	header := maps.Clone(r.Header)
-	if pinned := header[pinnedField]; pinned != nil {
-		header["Cache-Control"] = pinned
+	for pin := range r.Header {
+		if name, ok := strings.CutPrefix(pin, pinPrefix); ok {
+			remove(header, pin, name)
+			if values := original(r.Header, name); values != nil {
+				header[name] = values
+			}
+		}
 	}
-	remove(header, "Age", "Date", overrideField, pinnedField) // specific to the old response
+	remove(header, "Age", "Date", overrideField) // specific to the old response
+	for pin := range newer {
+		if name, ok := strings.CutPrefix(pin, pinPrefix); ok {
+			delete(header, name) // if newer lacks it, it was removed on purpose
+		}
+	}
 	maps.Copy(header, newer)
 	return header
 }

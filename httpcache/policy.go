@@ -2,9 +2,11 @@ package httpcache
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"net/textproto"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -70,7 +72,7 @@ func New(opts Options) *Policy {
 	}
 	opts.DefaultLifetime = max(opts.DefaultLifetime, 0)
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
-	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField, pinnedField)
+	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField)
 	if opts.Surrogate != "" {
 		consumed = append(consumed, "Surrogate-Control")
 	}
@@ -104,4 +106,11 @@ func (p *Policy) PrepareRequest(method string, header http.Header) {
 // PrepareResponse modifies a response header before it is sent to the client. It strips the fields addressed to this
 // cache: purge tags, Klatch-Cache-Control and, if [Options].Surrogate is set, Surrogate-Control. Call it after
 // [Policy.Store].
-func (p *Policy) PrepareResponse(header http.Header) { remove(header, p.consumed...) }
+func (p *Policy) PrepareResponse(header http.Header) {
+	maps.DeleteFunc(header, func(name string, _ []string) bool { return p.consumes(name) })
+}
+
+// consumes reports whether a response field is addressed to this cache.
+func (p *Policy) consumes(name string) bool {
+	return slices.Contains(p.consumed, name) || strings.HasPrefix(name, pinPrefix)
+}

@@ -93,7 +93,7 @@ func (p *Policy) Restore(head Head) *Response {
 		if name == "Vary" || name == "Accept-Ranges" && r.coding != Identity {
 			continue
 		}
-		if name != "Age" && name != "Content-Length" && !slices.Contains(p.consumed, name) {
+		if name != "Age" && name != "Content-Length" && !p.consumes(name) {
 			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}
 	}

@@ -89,7 +89,7 @@ func AboutRequest(status int) bool {
 
 // forbidden returns the reason a response must not be stored (RFC 9111, section 3), or "" if it may be.
 func (p *Policy) forbidden(c control, x Exchange) string {
-	explicit := c.maxAge != absent || c.public || x.Header["Expires"] != nil && !c.targeted
+	explicit := c.maxAge != absent || c.public || original(x.Header, "Expires") != nil && !c.targeted
 	override := parseOverride(x.Header)
 	switch {
 	case override.NoStore:
@@ -118,7 +118,7 @@ func (p *Policy) sharesCookies(c control) bool {
 // losesControl reports whether kept lacks a field of header that restricts reuse, as after private="Vary" or
 // Connection: Cache-Control.
 func (p *Policy) losesControl(header, kept http.Header) bool {
-	lost := func(name string) bool { return header[name] != nil && kept[name] == nil }
+	lost := func(name string) bool { return original(header, name) != nil && original(kept, name) == nil }
 	return lost("Vary") || lost("Cache-Control") || lost("Expires") || slices.ContainsFunc(p.opts.Targets, lost)
 }
 

@@ -128,7 +128,8 @@ func (e *Effect) AppendKey(key []byte, request http.Header) []byte {
 	for _, line := range request["Cookie"] {
 		for cookie := range strings.SplitSeq(line, ";") {
 			var found hits
-			if e.list.cookieKey.findPair(cookie, &found); found.plain.intersects(&e.matched) {
+			e.list.cookieKey.findPair(cookie, &found)
+			if e.list.cookieKey.findHidden(cookie, inCookie, &found); found.plain.intersects(&e.matched) {
 				cookies = append(append(cookies, strings.TrimSpace(cookie)...), ';')
 			}
 		}

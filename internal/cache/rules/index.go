@@ -8,6 +8,12 @@ type set [MaxRules / 64]uint64
 func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
 func (s *set) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 
+func (s *set) addAll(other *set) {
+	for i := range s {
+		s[i] |= other[i]
+	}
+}
+
 func (s *set) intersects(other *set) bool {
 	var common uint64
 	for i := range s {
@@ -38,7 +44,7 @@ func newFolding(aliases string) *folding {
 var (
 	foldCase   = newFolding("")
 	foldName   = newFolding(". +[") // as PHP does in the names of cookies and parameters
-	foldHeader = newFolding("-")    // as CGI does
+	foldHeader = newFolding("-.")   // as CGI and PHP do
 )
 
 // matches reports whether s matches pattern, in which * stands for any number of bytes.

@@ -18,6 +18,8 @@ type matcher struct {
 	host, path, query, method, cookie, header, status, mediaType, responseHeader index
 	// One index for each kind of name that actions list.
 	queryFilter, cookieFilter, cookieKey index
+	// queryHosts has an example of each host on which the query is filtered differently. A pattern matches itself.
+	queryHosts []string
 
 	// effects caches the effects of recent selections. Clients choose among exponentially many, so it has a fixed size.
 	effects [1 << effectBits]atomic.Pointer[Effect]
@@ -53,7 +55,13 @@ func (l *List) compile() {
 		l.cookieFilter.addNames(r.KeepCookies, i, true)
 		l.cookieKey.addNames(r.KeyCookies, i, false)
 		r.digest = r.storageDigest()
+		if hosts := slices.Concat(r.Match.Host, r.Unless.Host); hosts != nil &&
+			(r.IgnoreQuery != nil || r.KeepQuery != nil) {
+			l.queryHosts = append(append(l.queryHosts, hosts...), "") // "" stands for all other hosts
+		}
 	}
+	slices.Sort(l.queryHosts)
+	l.queryHosts = slices.Compact(l.queryHosts)
 }
 
 func (m *matcher) addConditions(c *conditions, rule int, negated bool) {
@@ -144,6 +152,7 @@ func (m *matcher) choose(s *selection, r *http.Request, path string) {
 		var found hits
 		for parameter := range strings.SplitSeq(r.URL.RawQuery, "&") {
 			m.query.findPair(parameter, &found)
+			m.query.findHidden(parameter, inQuery, &found)
 		}
 		m.query.narrow(&s.forURL, &found)
 	}
@@ -159,6 +168,7 @@ func (m *matcher) choose(s *selection, r *http.Request, path string) {
 		for _, line := range r.Header["Cookie"] {
 			for cookie := range strings.SplitSeq(line, ";") {
 				m.cookie.findPair(cookie, &found)
+				m.cookie.findHidden(cookie, inCookie, &found)
 			}
 		}
 		m.cookie.narrow(&s.matched, &found)
@@ -186,29 +196,6 @@ func (x *index) narrowByHeader(rules *set, header http.Header) {
 	x.narrow(rules, &found)
 }
 
-// findPair is like find, for a cookie or a query parameter in its wire form.
-func (x *index) findPair(pair string, found *hits) {
-	if pair = strings.TrimSpace(pair); pair == "" {
-		return
-	}
-	name, value, _ := strings.Cut(pair, "=")
-	if x.hasValues {
-		value = unescape(strings.Trim(strings.TrimSpace(value), `"`))
-	}
-	// PHP ignores spaces before a name.
-	x.find(strings.TrimSpace(unescape(strings.TrimLeft(name, "+"))), value, found)
-}
-
-// unescape decodes percent-encoding. It returns s unchanged if it is malformed.
-func unescape(s string) string {
-	if strings.IndexByte(s, '%') >= 0 {
-		if decoded, err := url.PathUnescape(s); err == nil {
-			return decoded
-		}
-	}
-	return s
-}
-
 // effectOf returns the effect of a selection, from the cache if possible.
 func (l *List) effectOf(s *selection) *Effect {
 	var hash uint64
@@ -234,30 +221,33 @@ func (l *List) effectOf(s *selection) *Effect {
 	return e
 }
 
-// Canonical returns the URL under which the response to a GET of target on host is stored, which lacks the query
-// parameters that rules ignore. It returns target itself if there are none.
-func (l *List) Canonical(host string, target *url.URL) *url.URL {
+// Canonical returns the other URLs under which the response to a GET of target may be stored, which lack the query
+// parameters that rules ignore. Purges apply to all hosts of a tenant, so it considers host and those that rules name.
+func (l *List) Canonical(host string, target *url.URL) (forms []*url.URL) {
 	if l == nil || target.RawQuery == "" {
-		return target
+		return nil
 	}
-	canonical := *target
-	if e := l.Match(&http.Request{Method: http.MethodGet, Host: host, URL: target}); e != nil {
-		e.filterQuery(&canonical)
+	for _, host := range append([]string{host}, l.queryHosts...) {
+		form := *target
+		if e := l.Match(&http.Request{Method: http.MethodGet, Host: host, URL: target}); e != nil {
+			e.filterQuery(&form)
+		}
+		isSame := func(other *url.URL) bool { return other.RawQuery == form.RawQuery }
+		if !isSame(target) && !slices.ContainsFunc(forms, isSame) {
+			forms = append(forms, new(form))
+		}
 	}
-	if canonical.RawQuery == target.RawQuery {
-		return target
-	}
-	return &canonical
+	return forms
 }
 
-// WithCanonical returns the URLs of a purge, followed by their canonical forms where these differ. A URL may be only a
-// path and query, in which case it belongs to host.
+// WithCanonical returns the URLs of a purge, followed by their [List.Canonical] forms. A URL may be only a path and
+// query, in which case it belongs to host.
 func (l *List) WithCanonical(host string, urls []string) []string {
 	all := slices.Clip(urls)
 	for _, text := range urls {
 		if target, err := url.ParseRequestURI(text); err == nil {
-			if canonical := l.Canonical(cmp.Or(target.Host, host), target); canonical != target {
-				all = append(all, canonical.String())
+			for _, form := range l.Canonical(cmp.Or(target.Host, host), target) {
+				all = append(all, form.String())
 			}
 		}
 	}

@@ -40,6 +40,10 @@ func Parse(data []byte) (*List, error) {
 		return nil, errTooLarge
 	}
 	for _, r := range written {
+		if r.onResponse() && r.Bypass != nil && !*r.Bypass && !slices.ContainsFunc(l.rules, (*rule).bypassesResponse) {
+			return nil, fmt.Errorf("%s: bypass: false comes too late if it depends on the response; "+
+				"match the request instead, or give the rule that bypasses an unless", r.label)
+		}
 		expanded, err := r.expand()
 		if err != nil {
 			return nil, err
@@ -51,6 +55,8 @@ func Parse(data []byte) (*List, error) {
 	l.compile()
 	return l, nil
 }
+
+func (r *rule) bypassesResponse() bool { return r.onResponse() && isTrue(r.Bypass) }
 
 var errTooLarge = fmt.Errorf("the rules exceed %d KiB", MaxBytes>>10)
 
@@ -137,10 +143,10 @@ func (r *rule) parse(node *yaml.Node) (err error) {
 		"ignore-no-cache":         boolean(&r.IgnoreNoCache),
 		"vary":                    list(&r.Vary, checkVary),
 		"tags":                    list(&r.Tags, checkTag),
-		"set-request-headers":     headers(&r.SetRequestHeaders),
+		"set-request-headers":     headers(&r.SetRequestHeaders, checkHeader),
 		"remove-request-headers":  list(&r.RemoveRequestHeaders, checkHeader),
-		"set-response-headers":    headers(&r.SetResponseHeaders),
-		"remove-response-headers": list(&r.RemoveResponseHeaders, checkHeader),
+		"set-response-headers":    headers(&r.SetResponseHeaders, checkSetResponseHeader),
+		"remove-response-headers": list(&r.RemoveResponseHeaders, checkResponseHeader),
 		"origin":                  list(&r.Origin, func(url string) (string, error) { return url, nil }),
 		"invalidate":              boolean(&r.Invalidate),
 		"purge-tags":              list(&r.PurgeTags, checkTag),

@@ -68,6 +68,19 @@ var invalidLists = map[string]string{
 	`[{match: {status: 200}, keep-cookies: []}]`:          "rule 1: keep-cookies: acts on the request",
 	`[{match: {cookie: a}, ignore-query: b}]`:             "a purge has only the URL",
 	`[{match: {cookie: a, method: POST}, purge-tags: b}]`: "any client can send",
+
+	`[{remove-response-headers: vary}]`:                         "use the action vary",
+	`[{set-response-headers: {Vary: Accept}}]`:                  "use the action vary",
+	`[{remove-response-headers: X-Magento-Tags}]`:               "use the action tags",
+	`[{set-response-headers: {xkey: a}}]`:                       "use the action tags",
+	`[{remove-response-headers: Cache-Groups}]`:                 "purges depend",
+	`[{remove-response-headers: Age}]`:                          "use the action ttl",
+	`[{set-response-headers: {CDN-Cache-Control: public}}]`:     "set Klatch-Cache-Control",
+	`[{remove-response-headers: Klatch-Cache-Control}]`:         "set Klatch-Cache-Control",
+	`[{set-response-headers: {Klatch-Override: ttl=1}}]`:        "the proxy manages this header",
+	`[{set-response-headers: {ETag: a}}]`:                       "can only be removed",
+	`[{set-response-headers: {Set-Cookie: a=b}}]`:               "can only be removed",
+	`[{bypass: true}, {match: {type: image/*}, bypass: false}]`: "rule 2: bypass: false",
 }
 
 func TestParseNamesRuleAndField(t *testing.T) {

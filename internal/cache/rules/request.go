@@ -68,6 +68,11 @@ func (e *Effect) filter(list, separator string, names *index, restricted bool) s
 	for pair := range strings.SplitSeq(list, separator) {
 		var found hits
 		names.findPair(pair, &found)
+		if separator == ";" { // the key has what remains of a query, but not of the cookies
+			var hidden hits
+			names.findHidden(pair, inCookie, &hidden)
+			found.plain.addAll(&hidden.plain)
+		}
 		switch {
 		case found.plain.intersects(&e.matched) || restricted && !found.negated.intersects(&e.matched):
 		case start < 0:
@@ -99,7 +104,7 @@ func (e *Effect) Forward(out *http.Request) {
 	a := &e.actions
 	// CGI and PHP read X_Country as X-Country, so such an alias would evade a removal or the key.
 	for name := range out.Header {
-		if strings.IndexByte(name, '_') >= 0 && e.namesAlias(name) {
+		if strings.ContainsAny(name, "_.") && e.namesAlias(name) {
 			delete(out.Header, name)
 		}
 	}

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -30,12 +31,11 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 			anyStatus = anyStatus || matched.has(i) && r.Match.Status != nil && (r.TTL != nil || r.DefaultTTL != nil)
 		}
 	}
-	_, replacesControl := a.SetResponseHeaders["Cache-Control"]
 	httpcache.Override{
 		NoStore: isTrue(a.Bypass), AnyStatus: anyStatus, Tags: a.Tags,
 		Lifetime: a.TTL.get(), DefaultLifetime: a.DefaultTTL.get(), MaxLifetime: a.MaxTTL.get(),
 		StaleWhileRevalidate: a.StaleWhileRevalidate.get(), StaleIfError: a.StaleIfError.get(),
-		PinControl: replacesControl || slices.Contains(a.RemoveResponseHeaders, "Cache-Control"),
+		Pin: slices.AppendSeq(slices.Clip(a.RemoveResponseHeaders), maps.Keys(a.SetResponseHeaders)),
 	}.Apply(header)
 	for _, name := range a.RemoveResponseHeaders {
 		delete(header, name)

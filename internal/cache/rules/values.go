@@ -13,6 +13,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/net/http/httpguts"
+
+	"klatch/httpcache"
 )
 
 // A check validates one value and returns its canonical form.
@@ -113,14 +115,14 @@ func seconds(into **duration) parser {
 }
 
 // headers returns a parser for a mapping of header names to values.
-func headers(into *map[string]string) parser {
+func headers(into *map[string]string, valid check) parser {
 	return func(node *yaml.Node) error {
 		if len(node.Content) > 2*maxValues {
 			return fmt.Errorf("use at most %d headers", maxValues)
 		}
 		*into = map[string]string{}
 		return eachField(node, func(name string, value *yaml.Node) (err error) {
-			if name, err = checkHeader(name); err != nil {
+			if name, err = valid(name); err != nil {
 				return err
 			}
 			(*into)[name], err = scalar(value)
@@ -221,6 +223,38 @@ func checkHeader(name string) (string, error) {
 		return "", errors.New("the proxy manages this header")
 	}
 	return checkLength(name)
+}
+
+// checkResponseHeader is like checkHeader, but also rejects the headers on which sharing, expiry or purges depend.
+// Cache-Control and Expires are not among them, since the cache keeps following the origin's.
+func checkResponseHeader(name string) (string, error) {
+	name, err := checkHeader(name)
+	switch {
+	case err != nil:
+		return "", err
+	case name == "Vary":
+		return "", errors.New("it keeps one user's page from another; use the action vary to add to it")
+	case slices.Contains(httpcache.TagFields(), name):
+		return "", errors.New("purges depend on this header, and clients never receive it; use the action tags")
+	case name == "Cache-Groups", name == "Cache-Group-Invalidation":
+		return "", errors.New("purges depend on this header")
+	case name == "Age", name == "Date":
+		return "", errors.New("a response's age depends on this header; use the action ttl")
+	case name == "Cdn-Cache-Control", name == "Surrogate-Control", name == "Klatch-Cache-Control":
+		return "", errors.New("it can mark a page as private; to overrule the origin, set Klatch-Cache-Control")
+	}
+	return require(name, !strings.HasPrefix(name, "Klatch-"), "the proxy manages this header")
+}
+
+// checkSetResponseHeader is like checkResponseHeader, for a header that gets a fixed value.
+func checkSetResponseHeader(name string) (string, error) {
+	switch name = textproto.CanonicalMIMEHeaderKey(name); name {
+	case "Klatch-Cache-Control":
+		return name, nil
+	case "Etag", "Last-Modified", "Set-Cookie":
+		return "", errors.New("this header is specific to one response, so it can only be removed")
+	}
+	return checkResponseHeader(name)
 }
 
 func checkVary(name string) (string, error) {

@@ -2,9 +2,7 @@ package proxy
 
 import (
 	"net/http"
-	"net/textproto"
 	"net/url"
-	"strings"
 
 	"klatch/httpcache"
 	"klatch/internal/cache/purge"
@@ -22,25 +20,10 @@ func applyRules(r *http.Request, site *Site) (effect *rules.Effect, uncacheable 
 		uncacheable = httpcache.Bypass
 	}
 	effect.Filter(r, uncacheable == "")
-	if uncacheable == "" && hasCookie(r.Header, site.SessionCookie) {
+	if uncacheable == "" && rules.HasCookie(r.Header, site.SessionCookie) {
 		httpcache.MarkSession(r.Header)
 	}
 	return effect, uncacheable
-}
-
-// hasCookie reports whether a request has a cookie with the given name, which it never has if that is empty.
-func hasCookie(request http.Header, name string) bool {
-	for _, line := range request["Cookie"] {
-		if name == "" || !strings.Contains(line, name) {
-			continue
-		}
-		for cookie := range strings.SplitSeq(line, ";") {
-			if other, _, _ := strings.Cut(cookie, "="); textproto.TrimString(other) == name {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // keyOf returns the cache key of a request to which effect has been applied.
@@ -96,10 +79,7 @@ func (p *Proxy) invalidated(m *miss, response *http.Response) (targets []*url.UR
 	}
 	for _, key := range outdated.Keys {
 		if target, err := url.Parse(key); err == nil {
-			targets = append(targets, target)
-			if canonical := m.site.Rules.Canonical(client.Host, target); canonical != target {
-				targets = append(targets, canonical)
-			}
+			targets = append(append(targets, target), m.site.Rules.Canonical(client.Host, target)...)
 		}
 	}
 	for _, group := range outdated.Groups {
