@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -217,6 +219,7 @@ func (a *attempt) send(c *call, b *backend) (err error) {
 	}
 	request, was := &a.request, b.down.Load()
 	if !c.safe {
+		request.Header = withoutReplay(request.Header)
 		a.delivery, request = watchDelivery(request, time.Duration(b.reuseTime.Load()))
 	}
 	if a.response, err = c.pool.client.RoundTrip(request); err != nil {
@@ -236,6 +239,19 @@ func (a *attempt) send(c *call, b *backend) (err error) {
 		}
 	}
 	return err
+}
+
+// withoutReplay returns header, or a copy with the names of idempotency keys in lower case. Under their canonical
+// names, they make [http.Transport] resend a write when a connection breaks, although the origin may ignore them.
+func withoutReplay(header http.Header) http.Header {
+	for _, name := range [...]string{"Idempotency-Key", "X-Idempotency-Key"} {
+		if values, ok := header[name]; ok {
+			header = maps.Clone(header)
+			delete(header, name)
+			header[strings.ToLower(name)] = values
+		}
+	}
+	return header
 }
 
 // classify returns the kind of err, which send has returned.

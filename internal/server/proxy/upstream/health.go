@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// trialInterval is the time between requests to an ejected backend.
+	// trialInterval is the time between tests of an ejected backend: requests if it is faulty, and connection
+	// attempts in the background if it is unreachable.
 	trialInterval = 5 * time.Second
 	// maxStrikes is the number of consecutive failures that eject a backend; see strike.
 	maxStrikes = 3
@@ -102,12 +103,8 @@ func (b *backend) acquire(ctx context.Context) error {
 	}
 }
 
-// claimTrial reports whether a request should test an ejected backend. An unsafe request does so only if the backend
-// was unreachable, since it can be repeated if that is still the case.
-func (b *backend) claimTrial(safe bool) bool {
-	if down := b.down.Load(); down&unhealthy != 0 || down&faulty != 0 && !safe {
-		return false
-	}
+// claimTrial reports whether the caller should test an ejected backend now.
+func (b *backend) claimTrial() bool {
 	now, at := b.pool.client.now(), b.trialAt.Load()
 	return int64(now) >= at && b.trialAt.CompareAndSwap(at, int64(now+trialInterval))
 }
@@ -172,25 +169,39 @@ func (b *backend) strike(f failure, path string) {
 	})
 }
 
-// checkAll starts a health check of each backend. It blocks while the client is at its limits, which lengthens the
-// interval for all pools alike.
+// checkAll starts a health check of each backend or, without a health path, redials those that are unreachable. It
+// blocks while the client is at its limits, which lengthens the interval for all pools alike.
 func (p *pool) checkAll() {
-	if p.healthPath == "" {
-		return
-	}
 	c := p.client
 	for _, b := range p.members.Load().backends {
+		if p.healthPath == "" && (b.down.Load()&unreachable == 0 || !b.claimTrial()) {
+			continue
+		}
 		if c.checkRate.Wait(c.life) != nil || !b.checking.CompareAndSwap(false, true) {
 			continue
 		}
 		c.checking <- struct{}{} // checks end within checkTime, and at once after Close
 		if !c.tasks.Go(func() {
-			b.checked(b.check())
+			if p.healthPath == "" {
+				b.redial()
+			} else {
+				b.checked(b.check())
+			}
 			b.checking.Store(false)
 			<-c.checking
 		}) {
 			<-c.checking
 		}
+	}
+}
+
+// redial marks b as reachable if it accepts a connection. No request has to wait for that attempt.
+func (b *backend) redial() {
+	ctx, cancel := context.WithTimeout(b.pool.client.life, checkTime)
+	defer cancel()
+	if conn, err := b.pool.client.connect(ctx, "", b.host); err == nil {
+		conn.Close()
+		b.update(nil, func(down uint32) uint32 { return down &^ unreachable })
 	}
 }
 

@@ -22,7 +22,8 @@ const (
 	downAge      = time.Second      // replaces refreshAge while no backend is up
 	maxAge       = 30 * time.Second // older addresses may belong to another server by now, so requests wait
 	lookupTime   = 10 * time.Second
-	maxAddresses = 64 // per name
+	slowLookup   = time.Second / 4 // after this, requests stop waiting for a name if another origin is usable
+	maxAddresses = 64              // per name
 )
 
 // pool holds the backends of a list of origins.
@@ -39,8 +40,8 @@ type pool struct {
 	// The budgets are separate, so that a URL that always returns 503 cannot use up the retries needed after a crash.
 	overloadRetries, brokenRetries retryBudget
 
-	mu        sync.Mutex    // guards resolving and the health of the backends
-	resolving chan struct{} // closed when the current lookup ends; nil if there is none
+	mu        sync.Mutex // guards resolving and the health of the backends
+	resolving bool
 }
 
 // members is the immutable result of resolving a pool's origins.
@@ -49,6 +50,7 @@ type members struct {
 	unresolved []string // origins without any address
 	err        error    // why there are no backends
 	at         time.Duration
+	replaced   chan struct{} // closed when the pool has newer members
 }
 
 func newPool(c *Client, list *origins.List, healthPath string) *pool {
@@ -57,7 +59,7 @@ func newPool(c *Client, list *origins.List, healthPath string) *pool {
 	p.overloadRetries.capacity = retryCost * maxOverloadRetries
 	// A crash breaks all of a backend's connections at once.
 	p.brokenRetries.capacity = retryCost * int64(max(c.opts.MaxConnections, maxOverloadRetries))
-	p.members.Store(&members{err: context.Canceled, at: c.now() - maxAge})
+	p.members.Store(&members{err: context.Canceled, at: c.now() - maxAge, replaced: make(chan struct{})})
 	if p.hasNames = slices.ContainsFunc(p.origins, hasName); !p.hasNames {
 		p.resolve()
 	}
@@ -76,9 +78,9 @@ func (p *pool) current(ctx context.Context) ([]*backend, error) {
 	m := p.members.Load()
 	age := now - m.at
 	if p.hasNames && age >= downAge && (age >= refreshAge || !slices.ContainsFunc(m.backends, isUp)) {
-		if done := p.refresh(m); done != nil && (age >= maxAge || len(m.backends) == 0) {
+		if p.refresh(m) && (age >= maxAge || len(m.backends) == 0) {
 			select {
-			case <-done:
+			case <-m.replaced:
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
 			}
@@ -88,53 +90,84 @@ func (p *pool) current(ctx context.Context) ([]*backend, error) {
 	return m.backends, m.err
 }
 
-// refresh starts to replace old, and returns a channel that is closed when that is done. It returns nil if there is
-// nothing to wait for.
-func (p *pool) refresh(old *members) <-chan struct{} {
+// refresh starts to replace old, and reports whether a replacement is in progress.
+func (p *pool) refresh(old *members) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.resolving != nil || p.members.Load() != old {
-		return p.resolving
-	}
-	done := make(chan struct{})
-	if p.client.tasks.Go(func() {
-		p.resolve()
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.resolving = nil
-		close(done)
-	}) {
-		p.resolving = done
+	if !p.resolving && p.members.Load() == old {
+		p.resolving = p.client.tasks.Go(p.resolve)
 	}
 	return p.resolving
 }
 
+// resolution is the state of one origin during resolve.
+type resolution struct {
+	index    int // in pool.origins
+	backends []*backend
+	err      error
+	pending  bool
+}
+
 // resolve updates the backends. Those that remain keep their health, and an origin whose lookup fails keeps its
-// backends.
+// backends. After slowLookup, it publishes what it has, so that a slow name does not block the other origins.
 func (p *pool) resolve() {
 	old := p.members.Load()
-	found, errs := make([][]*backend, len(p.origins)), make([]error, len(p.origins))
-	var lookups sync.WaitGroup
+	found, done, pending := make([]resolution, len(p.origins)), make(chan resolution), 0
 	for i, origin := range p.origins {
 		known := slices.DeleteFunc(slices.Clone(old.backends), func(b *backend) bool { return b.origin != origin })
-		if hasName(origin) {
-			lookups.Go(func() { found[i], errs[i] = p.lookUp(origin, known) })
-		} else if found[i] = known; len(known) == 0 {
+		found[i] = resolution{backends: known, pending: hasName(origin)}
+		if found[i].pending {
+			pending++
+			go func() {
+				backends, err := p.lookUp(origin, known)
+				done <- resolution{index: i, backends: backends, err: err}
+			}()
+			if p.client.now()-old.at >= maxAge {
+				found[i].backends = nil
+			}
+		} else if len(known) == 0 {
 			ip, _ := netip.ParseAddr(origin.Hostname()) // invalid for a Unix socket
-			found[i] = []*backend{p.newBackend(origin, ip)}
+			found[i].backends = []*backend{p.newBackend(origin, ip)}
 		}
 	}
-	lookups.Wait()
-	next := &members{backends: slices.Concat(found...), at: p.client.now()}
-	for i, origin := range p.origins {
-		if len(found[i]) == 0 {
-			next.unresolved = append(next.unresolved, origins.Server(origin))
+	timer, slow := time.NewTimer(slowLookup), false
+	defer timer.Stop()
+	for pending > 0 {
+		if slow && slices.ContainsFunc(found, resolution.isUsable) {
+			p.publish(found, false)
+		}
+		select {
+		case r := <-done:
+			found[r.index] = r
+			pending--
+		case <-timer.C:
+			slow = true
+		}
+	}
+	p.publish(found, true)
+}
+
+func (r resolution) isUsable() bool { return !r.pending && slices.ContainsFunc(r.backends, isUp) }
+
+// publish replaces the members. final is true if no lookup is pending.
+func (p *pool) publish(found []resolution, final bool) {
+	old, next := p.members.Load(), &members{at: p.client.now(), replaced: make(chan struct{})}
+	var errs []error
+	for i, r := range found {
+		next.backends, errs = append(next.backends, r.backends...), append(errs, r.err)
+		name := origins.Server(p.origins[i])
+		if len(r.backends) == 0 && (!r.pending || slices.Contains(old.unresolved, name)) {
+			next.unresolved = append(next.unresolved, name)
 		}
 	}
 	if len(next.backends) == 0 {
 		next.err = cmp.Or(errors.Join(errs...), errors.New("the origin has no address"))
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.members.Store(next)
+	p.resolving = !final
+	close(old.replaced)
 }
 
 // lookUp returns the backends of a name, reusing the known ones. On error, it returns known.
@@ -170,9 +203,9 @@ func (p *pool) lookUp(origin *url.URL, known []*backend) (backends []*backend, e
 	return backends, nil
 }
 
-// pick returns the best of the backends that allowed accepts, or nil if there is none. It prefers, in this order: an
-// ejected backend that is due for a trial, one that is up, one that is reachable, one that is no fallback, and the
-// fewest requests in flight.
+// pick returns the best of the backends that allowed accepts, or nil if there is none. It prefers, in this order: a
+// faulty backend that is due for a trial, one that is up, one that is reachable, one that is no fallback, and the
+// fewest requests in flight. Only safe requests are trials, and a fallback gets none while it is not needed.
 func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *backend) {
 	const fallback, down, dead = 1 << 60, 1 << 61, 1 << 62
 	var least uint64
@@ -181,11 +214,11 @@ func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *ba
 			continue
 		}
 		cost := uint64(len(b.slots))
-		if !isUp(b) {
-			if b.claimTrial(safe) {
+		if reasons := b.down.Load(); reasons != 0 {
+			if safe && reasons == faulty && isNeeded(b, backends, allowed) && b.claimTrial() {
 				return b
 			}
-			if cost += down; b.down.Load()&unreachable != 0 {
+			if cost += down; reasons&unreachable != 0 {
 				cost += dead
 			}
 		}
@@ -199,18 +232,29 @@ func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *ba
 	return best
 }
 
-// census returns the number of backends that are up, and the names of those that are down. It omits an address that has
-// never worked while another of the same origin does, since many servers listen on only one of IPv4 and IPv6.
+// isNeeded reports whether b would get requests if it were up.
+func isNeeded(b *backend, backends []*backend, allowed func(*backend) bool) bool {
+	return !b.fallback || !slices.ContainsFunc(backends, func(other *backend) bool {
+		return !other.fallback && isUp(other) && allowed(other)
+	})
+}
+
+// census returns the number of backends that are up, and the names of those that are down. It omits a fallback, or an
+// address that has never worked, while another of the same origin works, since many servers listen on only one of IPv4
+// and IPv6. It names none after reportTime without requests.
 func (p *pool) census() (up int, down []string) {
 	m := p.members.Load()
 	for _, b := range m.backends {
 		if isUp(b) {
 			up++
-		} else if b.worked.Load() || !slices.ContainsFunc(m.backends, func(other *backend) bool {
+		} else if b.worked.Load() && !b.fallback || !slices.ContainsFunc(m.backends, func(other *backend) bool {
 			return other.origin == b.origin && other.fallback != b.fallback && other.worked.Load() && isUp(other)
 		}) {
 			down = append(down, b.name)
 		}
+	}
+	if p.client.now()-time.Duration(p.used.Load()) > reportTime {
+		return up, nil
 	}
 	return up, append(down, m.unresolved...)
 }

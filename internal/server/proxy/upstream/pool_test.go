@@ -55,6 +55,7 @@ func TestUnreachableBackendIsEjectedAndReturns(t *testing.T) {
 			t.Errorf("problems = %v, want one that names %s", now, one)
 		}
 		r.serve(a, echo)
+		time.Sleep(checkInterval)
 		r.take()
 		r.get(10, "/", 200)
 		r.expect("after its return", 5, 5)
@@ -182,11 +183,11 @@ func TestHealthChecksAreBoundedAndPoolsExpire(t *testing.T) {
 		}
 		for range 2 {
 			r.send("GET", "/", "")
-			time.Sleep(unusedTime - time.Second)
+			time.Sleep(reportTime - time.Second)
 			if !r.opts.Problems.Has(health.OriginDown) {
 				t.Error("the origin is not reported as down")
 			}
-			time.Sleep(2 * checkInterval)
+			time.Sleep(unusedTime - reportTime + 2*checkInterval)
 			if n := len(r.allPools()); n != 0 || r.opts.Problems.Has(health.OriginDown) {
 				t.Errorf("%d pools and the problems %v are left, want none", n, r.opts.Problems.Now())
 			}
@@ -246,6 +247,7 @@ func TestIPv6IsAFallback(t *testing.T) {
 
 func TestTLSIsVerifiedAgainstTheName(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Key", r.Header.Get("Idempotency-Key"))
 		fmt.Fprint(w, r.TLS.ServerName, " ", r.Host, " ", r.Proto)
 	}))
 	server.EnableHTTP2, server.Config.ErrorLog = true, log.New(io.Discard, "", 0)
@@ -258,6 +260,13 @@ func TestTLSIsVerifiedAgainstTheName(t *testing.T) {
 	r.resolveTo("127.0.0.1")
 	if got := r.send("POST", "/", "x"); got != (outcome{200, "example.com shop.example HTTP/2.0", nil}) {
 		t.Errorf("got %+v, want the origin's name in TLS and the client's in Host", got)
+	}
+
+	write, _ := http.NewRequestWithContext(t.Context(), "DELETE", "http://shop.example/", nil)
+	write.Header.Set("Idempotency-Key", "1")
+	if response, err := r.Do(r.list, "", write); err != nil || response.Body.Close() != nil ||
+		response.Header.Get("Key") != "1" {
+		t.Errorf("DELETE = %v, %v; want the idempotency key to arrive over HTTP/2", response, err)
 	}
 
 	upgrade, _ := http.NewRequestWithContext(t.Context(), "GET", "http://shop.example/", nil)

@@ -41,6 +41,9 @@ const (
 	BusyTime = 5 * time.Second
 	// unusedTime is how long a pool is kept without requests.
 	unusedTime = 10 * time.Minute
+	// reportTime is how long after its last request a pool's backends are reported as down. By then, they may have
+	// moved or been removed from the configuration.
+	reportTime = time.Minute
 )
 
 // ErrBusy is returned when no connection to the origin became free within BusyTime.
