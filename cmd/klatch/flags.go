@@ -15,7 +15,7 @@ import (
 type settingFlag struct {
 	setting config.Setting
 	text    string
-	times   int // how often the flag was given
+	given   []string // the text of each occurrence
 }
 
 // String implements pflag.Value.
@@ -23,7 +23,7 @@ func (f *settingFlag) String() string { return f.text }
 
 // Set implements pflag.Value. List flags may be repeated.
 func (f *settingFlag) Set(text string) error {
-	if f.times++; f.times > 1 && f.setting.IsList {
+	if f.given = append(f.given, text); len(f.given) > 1 && f.setting.IsList {
 		text = joinLists(f.text, text)
 	}
 	f.text = text

@@ -10,22 +10,23 @@ import (
 	"klatch/internal/config"
 )
 
-// A value that is given twice is never dropped silently: lists accumulate, and anything else is an error.
+// A value that is given twice is never dropped silently: lists accumulate, and for anything else a different value is
+// an error.
 
-// singleFlag counts how often a flag with a single value is given.
+// singleFlag records the values given for a flag that takes only one.
 type singleFlag struct {
 	pflag.Value
-	times int
+	given []string
 }
 
 // Set implements pflag.Value.
 func (f *singleFlag) Set(text string) error {
-	f.times++
+	f.given = append(f.given, text)
 	return f.Value.Set(text)
 }
 
-// rejectRepeatedFlags makes cmd and its subcommands fail if a flag with a single value is given twice. The check is not
-// part of parsing, because shell completion parses the flags twice.
+// rejectRepeatedFlags makes cmd and its subcommands fail if a flag with a single value is given different ones. The
+// check is not part of parsing, because shell completion parses the flags twice.
 func rejectRepeatedFlags(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch f.Value.(type) {
@@ -40,7 +41,7 @@ func rejectRepeatedFlags(cmd *cobra.Command) {
 	validate := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
 		cmd.Flags().Visit(func(f *pflag.Flag) {
-			if isRepeated(f.Value) {
+			if hasConflict(f.Value) {
 				err = usagef("--%s is given more than once, but takes one value: keep one", f.Name)
 			}
 		})
@@ -54,14 +55,18 @@ func rejectRepeatedFlags(cmd *cobra.Command) {
 	}
 }
 
-func isRepeated(value pflag.Value) bool {
+func hasConflict(value pflag.Value) bool {
 	switch f := value.(type) {
 	case *singleFlag:
-		return f.times > 1
+		return differ(f.given)
 	case *settingFlag:
-		return f.times > 1 && !f.setting.IsList
+		return differ(f.given) && !f.setting.IsList
 	}
 	return false
+}
+
+func differ(texts []string) bool {
+	return slices.ContainsFunc(texts, func(text string) bool { return text != texts[0] })
 }
 
 // isListSetting reports whether key is a setting that takes a list.
@@ -85,10 +90,12 @@ func parseAssignments(assignments []string) (map[string]string, error) {
 		if !ok {
 			return nil, usagef("--set %q: use key=value, such as session.idle=2h", assignment)
 		}
-		if _, twice := texts[key]; twice && !isListSetting(key) {
+		if previous, twice := texts[key]; isListSetting(key) {
+			value = joinLists(previous, value)
+		} else if twice && value != previous {
 			return nil, usagef("--set %s is given more than once, but takes one value: keep one", key)
 		}
-		texts[key] = joinLists(texts[key], value)
+		texts[key] = value
 	}
 	return texts, nil
 }

@@ -37,9 +37,15 @@ func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {
 				if got := fresh.Flag(f.Name).Value.String(); got != "x,x" {
 					t.Errorf("%s %s %[2]s = %q, want x,x", cmd.CommandPath(), arg, got)
 				}
-			} else if err := fresh.ValidateArgs(nil); err == nil ||
-				!strings.Contains(err.Error(), "--"+f.Name+" is given more than once") {
-				t.Errorf("%s %s %[2]s: got %v, want an error about the repetition", cmd.CommandPath(), arg, err)
+				return
+			}
+			conflict := "--" + f.Name + " is given more than once"
+			if err := fresh.ValidateArgs(nil); err != nil && strings.Contains(err.Error(), conflict) {
+				t.Errorf("%s %s %[2]s: got %v, want it accepted", cmd.CommandPath(), arg, err)
+			}
+			_ = fresh.Flag(f.Name).Value.Set("other") // counts even if it is invalid
+			if err := fresh.ValidateArgs(nil); err == nil || !strings.Contains(err.Error(), conflict) {
+				t.Errorf("%s %s and another value: got %v, want %q", cmd.CommandPath(), arg, err, conflict)
 			}
 		})
 	}
@@ -47,7 +53,7 @@ func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {
 }
 
 func TestBenchSessionsRejectsRepeats(t *testing.T) {
-	if _, err := run(t, "bench", "sessions", "-d", "-t", "0", "-t=0"); err == nil ||
+	if _, err := run(t, "bench", "sessions", "-t", "0", "-t=1", "-d", "-d"); err == nil ||
 		!strings.Contains(err.Error(), "-t is given more than once") {
 		t.Errorf("got %v, want an error about the repetition", err)
 	}
@@ -72,6 +78,9 @@ func TestRepeatedListKeysAccumulate(t *testing.T) {
 	}
 	if got, err := parseAssignments([]string{"origin=http://a", "origin=http://b,http://c"}); !maps.Equal(got, want) {
 		t.Errorf("parseAssignments = %v, %v; want %v", got, err, want)
+	}
+	if got, err := parseAssignments([]string{"session.idle=1h", "session.idle=1h"}); got["session.idle"] != "1h" {
+		t.Errorf("parseAssignments = %v, %v; want 1h", got, err)
 	}
 	if got, err := parseAssignments([]string{"session.idle=1h", "session.idle=2h"}); err == nil {
 		t.Errorf("parseAssignments = %v, want an error", got)

@@ -47,7 +47,8 @@ flags, environment variables or the file.
 
 Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` +
 		"`1048576` or `1MiB`" + `.
-Repeating the flag or key of a list adds to it. Repeating any other flag or key is an error.
+Repeating the flag or key of a list adds to it. Repeating any other key is an error, as is repeating any other flag
+with a different value.
 A node with invalid settings lists all errors and does not start.
 
 The last column shows how a change takes effect:

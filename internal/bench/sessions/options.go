@@ -74,20 +74,20 @@ Examples:
 Options:
 `
 
-// checkRepeats returns an error if args has one of flags twice, since only the last value would count.
+// checkRepeats returns an error if args has different values for one of flags, since only the last would count.
 func checkRepeats(flags *flag.FlagSet, args []string) (err error) {
 	counter := flag.NewFlagSet("", flag.ContinueOnError)
 	counter.SetOutput(io.Discard)
 	flags.VisitAll(func(f *flag.Flag) {
-		define, given := counter.Func, false
+		define, given, previous := counter.Func, false, ""
 		if _, isSwitch := f.Value.(interface{ IsBoolFlag() bool }); isSwitch {
 			define = counter.BoolFunc
 		}
-		define(f.Name, "", func(string) error {
-			if given {
+		define(f.Name, "", func(text string) error {
+			if given && text != previous {
 				err = fmt.Errorf("-%s is given more than once, but takes one value: keep one", f.Name)
 			}
-			given = true
+			given, previous = true, text
 			return nil
 		})
 	})
