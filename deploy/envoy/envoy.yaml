@@ -23,7 +23,8 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
                 route_config:
-                  # Strip headers that clients could spoof. Add any others that your application trusts.
+                  # Strip headers that clients could spoof. This works BY NAME: klatch passes on any other X-Forwarded-*
+                  # or X-Auth-Request-* header from a trusted proxy, so add every one that your application trusts.
                   request_headers_to_remove: &forged
                     - Klatch-Session
                     - Klatch-Tenant
@@ -32,27 +33,59 @@ static_resources:
                     - X-Forwarded-Prefix
                     - X-Original-URL
                     - X-Rewrite-URL
+                    - Proxy
                     - X-Real-IP
                     - Client-IP
                     - X-Client-IP
+                    - X-Cluster-Client-IP
                     - True-Client-IP
                     - CF-Connecting-IP
+                    - Fastly-Client-IP
+                    - X-Envoy-External-Address
                     - Client-Cert
+                    - Client-Cert-Chain
                     - X-Client-Cert
-                    - Remote-User
-                    - X-Remote-User
-                    - X-Forwarded-User
-                    - X-Forwarded-Email
-                    - X-Forwarded-Groups
-                    - X-Forwarded-Preferred-Username
-                    - X-Forwarded-Access-Token
                     - X-Forwarded-Client-Cert
-                    - X-Auth-Request-User
-                    - X-Auth-Request-Email
+                    - X-Forwarded-Tls-Client-Cert
+                    - X-Forwarded-Tls-Client-Cert-Info
+                    - SSL-Client-Cert
+                    - SSL-Client-Verify
+                    - SSL-Client-Subject-DN
+                    - SSL-Client-Issuer-DN
+                    - X-SSL-Cert
+                    - X-SSL-Client-Cert
+                    - X-SSL-Client-Verify
+                    - X-SSL-Client-DN
+                    - X-SSL-Client-S-DN
+                    - X-SSL-Client-CN
+                    - Remote-User
                     - Remote-Email
                     - Remote-Groups
                     - Remote-Name
-                    - Proxy
+                    - X-Remote-User
+                    - X-Forwarded-User
+                    - X-Forwarded-User-Id
+                    - X-Forwarded-Username
+                    - X-Forwarded-Preferred-Username
+                    - X-Forwarded-Email
+                    - X-Forwarded-Groups
+                    - X-Forwarded-Roles
+                    - X-Forwarded-Auth
+                    - X-Forwarded-Authorization
+                    - X-Forwarded-Token
+                    - X-Forwarded-Access-Token
+                    - X-Forwarded-Id-Token
+                    - X-Forwarded-Refresh-Token
+                    - X-Auth-Request-User
+                    - X-Auth-Request-Username
+                    - X-Auth-Request-Preferred-Username
+                    - X-Auth-Request-Email
+                    - X-Auth-Request-Groups
+                    - X-Auth-Request-Roles
+                    - X-Auth-Request-Token
+                    - X-Auth-Request-Access-Token
+                    - X-Auth-Request-Id-Token
+                    - X-Auth-Request-Redirect
                   request_headers_to_add: &forwarded
                     - header: {key: X-Forwarded-For, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}
                       append_action: OVERWRITE_IF_EXISTS_OR_ADD
@@ -74,7 +107,9 @@ static_resources:
                         - &refused
                           match:
                             prefix: /
-                            headers: [{name: ":method", string_match: {safe_regex: {regex: PURGE|TRACE}}}]
+                            headers:
+                              - name: ":method"
+                                string_match: {safe_regex: {regex: "^(.*PURGE.*|BAN.*|.*BAN|TRACE)$"}}
                           direct_response: {status: 405}
                         - match: {prefix: /}
                           route:

@@ -4,7 +4,10 @@ http:
     sticky: &router
       entryPoints: [sticky]
       service: sticky
-      rule: "!Method(`PURGE`) && !Method(`TRACE`) && !Method(`CONNECT`)"
+      # Traefik cannot match methods by pattern. These are all that klatch accepts for purges.
+      rule: >-
+        !Method(`PURGE`) && !Method(`SOFTPURGE`) && !Method(`PURGEKEYS`) && !Method(`PURGETAGS`) && !Method(`BAN`) &&
+        !Method(`TRACE`) && !Method(`CONNECT`)
       middlewares: [outside, retry]
     nonsticky:
       <<: *router
@@ -30,33 +33,72 @@ http:
     # fails, so the retries must outlast that.
     retry:
       retry: {attempts: 8, initialInterval: 100ms}
-    # Strip headers that clients could spoof. Add any others that your application trusts. Traefik sets X-Forwarded-*
-    # and X-Real-IP itself.
+    # Strip headers that clients could spoof. This works BY NAME: klatch passes on any other X-Forwarded-* or
+    # X-Auth-Request-* header from a trusted proxy, so add every one that your application trusts. Add its spellings
+    # with underscores too, which PHP and WSGI treat alike. Traefik sets X-Forwarded-For, -Host, -Port, -Proto and
+    # X-Real-IP itself.
     outside:
       headers:
         customRequestHeaders:
           Klatch-Session: ""
           Klatch-Tenant: ""
           Forwarded: ""
+          X-Forwarded-Prefix: ""
           X-Original-URL: ""
           X-Rewrite-URL: ""
+          Proxy: ""
           Client-IP: ""
           X-Client-IP: ""
+          X-Cluster-Client-IP: ""
           True-Client-IP: ""
           CF-Connecting-IP: ""
+          Fastly-Client-IP: ""
+          X-Envoy-External-Address: ""
           Client-Cert: ""
+          Client-Cert-Chain: ""
           X-Client-Cert: ""
-          Remote-User: ""
-          X-Remote-User: ""
-          X-Forwarded-User: ""
-          X-Forwarded-Email: ""
-          X-Forwarded-Groups: ""
-          X-Forwarded-Preferred-Username: ""
-          X-Forwarded-Access-Token: ""
           X-Forwarded-Client-Cert: ""
-          X-Auth-Request-User: ""
-          X-Auth-Request-Email: ""
+          X-Forwarded-Tls-Client-Cert: ""
+          X-Forwarded-Tls-Client-Cert-Info: ""
+          SSL-Client-Cert: ""
+          SSL-Client-Verify: ""
+          SSL-Client-Subject-DN: ""
+          SSL-Client-Issuer-DN: ""
+          X-SSL-Cert: ""
+          X-SSL-Client-Cert: ""
+          X-SSL-Client-Verify: ""
+          X-SSL-Client-DN: ""
+          X-SSL-Client-S-DN: ""
+          X-SSL-Client-CN: ""
+          Remote-User: ""
           Remote-Email: ""
           Remote-Groups: ""
           Remote-Name: ""
-          Proxy: ""
+          X-Remote-User: ""
+          X-Forwarded-User: ""
+          X-Forwarded-User-Id: ""
+          X-Forwarded-Username: ""
+          X-Forwarded-Preferred-Username: ""
+          X-Forwarded-Email: ""
+          X-Forwarded-Groups: ""
+          X-Forwarded-Roles: ""
+          X-Forwarded-Auth: ""
+          X-Forwarded-Authorization: ""
+          X-Forwarded-Token: ""
+          X-Forwarded-Access-Token: ""
+          X-Forwarded-Id-Token: ""
+          X-Forwarded-Refresh-Token: ""
+          X-Auth-Request-User: ""
+          X-Auth-Request-Username: ""
+          X-Auth-Request-Preferred-Username: ""
+          X-Auth-Request-Email: ""
+          X-Auth-Request-Groups: ""
+          X-Auth-Request-Roles: ""
+          X-Auth-Request-Token: ""
+          X-Auth-Request-Access-Token: ""
+          X-Auth-Request-Id-Token: ""
+          X-Auth-Request-Redirect: ""
+          Remote_User: ""
+          Remote_Email: ""
+          Remote_Groups: ""
+          Remote_Name: ""

@@ -214,7 +214,7 @@ func checkStickiness(t *testing.T, users []balancedUser, mode string) {
 	}
 }
 
-// testPassedRequests checks that forged headers, PURGE requests and duplicate POSTs never reach the servers.
+// testPassedRequests checks that forged headers, purge requests and duplicate POSTs never reach the servers.
 func testPassedRequests(t *testing.T, name string) {
 	var posts atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -226,13 +226,12 @@ func testPassedRequests(t *testing.T, name string) {
 	}))
 	t.Cleanup(server.Close)
 	address := server.Listener.Addr().String()
+	spoofed, err := os.ReadFile("testdata/spoofed-headers.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
 	var forged []string
-	for header := range strings.FieldsSeq(`Klatch-Session Klatch-Tenant Forwarded ` +
-		`X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto
-		X-Forwarded-Port X-Forwarded-Prefix X-Original-URL X-Rewrite-URL X-Real-IP ` +
-		`Client-IP X-Client-IP True-Client-IP CF-Connecting-IP
-		Client-Cert X-Client-Cert Remote-User X-Remote-User Proxy
-		X-Forwarded-User X-Forwarded-Email X-Forwarded-Groups X-Auth-Request-User Remote-Groups`) {
+	for header := range strings.FieldsSeq(string(spoofed) + "X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto") {
 		forged = append(forged, header+": evil")
 	}
 	for _, url := range startBalancer(t, name, address, address, address) {
@@ -241,7 +240,9 @@ func testPassedRequests(t *testing.T, name string) {
 			!strings.Contains(got, "X-Forwarded-Proto: http\r\n") {
 			t.Errorf("the server received:\n%s", got)
 		}
-		send(t, "PURGE", url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})
+		for _, method := range []string{"PURGE", "SOFTPURGE", "PURGEKEYS", "PURGETAGS", "BAN"} {
+			send(t, method, url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})
+		}
 		_, _ = request(t.Context(), http.MethodPost, url, "") // the balancer returns an error or drops the connection
 		if got := posts.Swap(0); got != 1 {
 			t.Errorf("the servers received one POST %d times", got)
