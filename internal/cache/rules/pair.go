@@ -55,7 +55,11 @@ func (x *index) findHidden(pair, separators string, found *hits) {
 
 // eachHidden calls do for each NAME=VALUE in pair that follows one of separators, such as b=2 in "a=1 b=2".
 func eachHidden(pair, separators string, do func(string)) {
-	for rest := strings.TrimSpace(pair); ; {
+	rest, separated := strings.TrimSpace(pair), false
+	for i := range len(separators) { // faster than strings.ContainsAny
+		separated = separated || strings.IndexByte(rest, separators[i]) >= 0
+	}
+	for separated {
 		before, after, ok := strings.Cut(rest, "=")
 		if !ok {
 			return
@@ -71,6 +75,26 @@ func eachHidden(pair, separators string, do func(string)) {
 	}
 }
 
+// mayMention reports whether line may contain a spelling of name. It is much faster than parsing line.
+func mayMention(line, name string) bool {
+	at := strings.IndexFunc(name, func(c rune) bool { return 'a' <= c && c <= 'z' })
+	if at < 0 || strings.IndexByte(line, '%') >= 0 {
+		return true
+	}
+	for _, letter := range [...]byte{name[at], name[at] - 'a' + 'A'} {
+		for rest := line; len(rest) >= len(name); rest = rest[1:] {
+			i := strings.IndexByte(rest[at:], letter)
+			if i < 0 || len(rest)-i < len(name) {
+				break
+			}
+			if rest = rest[i:]; foldName.matches(name, rest[:len(name)]) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // HasCookie reports whether a request has the named cookie, in any spelling that the condition cookie recognizes. It
 // returns false if name is empty.
 func HasCookie(request http.Header, name string) (found bool) {
@@ -83,6 +107,9 @@ func HasCookie(request http.Header, name string) (found bool) {
 		found = found || foldName.matches(name, other) || foldName.matches(name, base)
 	}
 	for _, line := range request["Cookie"] {
+		if !mayMention(line, name) {
+			continue
+		}
 		for cookie := range strings.SplitSeq(line, ";") {
 			check(cookie)
 			eachHidden(cookie, inCookie, check)
