@@ -47,6 +47,10 @@ to the origin. A response that is in flight during the purge is not cached.`,
 		}
 		return client.print(text, func(w io.Writer) {
 			fmt.Fprintf(w, "purged on %s, epoch %s\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
+			if selector.Prefix != "" && !strings.HasSuffix(selector.Prefix, "/") && !selector.All {
+				fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",
+					strings.Join(purge.Selector{Prefix: selector.Prefix}.Paths(), " and "))
+			}
 			if len(receipt.Unconfirmed) > 0 {
 				fmt.Fprintf(w, "not confirmed by %s: after %s they revalidate each read against the store\n",
 					strings.Join(receipt.Unconfirmed, ", "), receipt.Bound)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"klatch/httpcache"
@@ -42,7 +43,7 @@ func scope(kind, name string) string {
 // ScopesOf returns the scopes whose purge affects a response. Pass SoftPrefix as soft for soft purges, and "" for hard
 // ones.
 func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []string {
-	scopes := append(make([]string, 0, 8+len(response.Tags)+len(response.Groups)), ScopeOfURL(soft, target))
+	scopes := appendURLScopes(make([]string, 0, 8+len(response.Tags)+len(response.Groups)), soft, target)
 	for _, prefix := range prefixes(target.Path) {
 		scopes = append(scopes, scope(soft+prefixScope, prefix))
 	}
@@ -62,6 +63,42 @@ func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []stri
 func ScopeOfURL(soft string, target *url.URL) string {
 	plain := url.URL{Path: target.Path, RawQuery: target.RawQuery}
 	return scope(soft+urlScope, plain.RequestURI())
+}
+
+// appendURLScopes appends the scope of a URL and, if it differs, the scope that all encodings of its query share. The
+// first is the only one in the purges and the checks of earlier releases, and of writes through the proxy.
+func appendURLScopes(scopes []string, soft string, target *url.URL) []string {
+	scopes = append(scopes, ScopeOfURL(soft, target))
+	if query := normalizeQuery(target.RawQuery); query != target.RawQuery {
+		scopes = append(scopes, ScopeOfURL(soft, &url.URL{Path: target.Path, RawQuery: query}))
+	}
+	return scopes
+}
+
+// normalizeQuery returns query with + for a space, and with only control and non-ASCII bytes percent-encoded. Queries
+// that differ in meaning, such as a%26b and a&b, may have the same result, which only widens a purge.
+func normalizeQuery(query string) string {
+	if !strings.ContainsFunc(query, func(c rune) bool { return c == '%' || c <= ' ' || c > '~' }) {
+		return query
+	}
+	var normal []byte
+	for i := 0; i < len(query); i++ {
+		c := query[i]
+		if c == '%' && i+2 < len(query) {
+			if decoded, err := strconv.ParseUint(query[i+1:i+3], 16, 8); err == nil {
+				c, i = byte(decoded), i+2
+			}
+		}
+		switch {
+		case c == ' ':
+			normal = append(normal, '+')
+		case c < ' ' || c > '~':
+			normal = fmt.Appendf(normal, "%%%02X", c)
+		default:
+			normal = append(normal, c)
+		}
+	}
+	return string(normal)
 }
 
 // ScopeOfGroup returns the scope of a cache group (RFC 9875).
@@ -129,7 +166,7 @@ func (s Selector) Scopes() ([]string, error) {
 		if strings.HasSuffix(target.RawQuery, "*") {
 			return nil, invalid("%.100q looks like a pattern; purge its path as a prefix, which covers any query", text)
 		}
-		scopes = append(scopes, ScopeOfURL(soft, target))
+		scopes = appendURLScopes(scopes, soft, target)
 	}
 	for _, list := range s.Tags {
 		tags := httpcache.SplitTags(list)
@@ -138,6 +175,11 @@ func (s Selector) Scopes() ([]string, error) {
 		}
 		for _, tag := range tags {
 			scopes = append(scopes, scope(soft+tagScope, tag))
+			if strings.ContainsAny(tag, "|^") { // a valid tag, but probably meant as a|b or ^(a|b)$
+				for part := range strings.FieldsFuncSeq(tag, isOperator) {
+					scopes = append(scopes, scope(soft+tagScope, part))
+				}
+			}
 		}
 	}
 	for _, group := range s.Groups {
@@ -155,6 +197,8 @@ func (s Selector) Scopes() ([]string, error) {
 	}
 	return scopes, nil
 }
+
+func isOperator(c rune) bool { return strings.ContainsRune("|^$()", c) }
 
 // Paths returns the purged paths for the purge event. A trailing * is a wildcard. Tags and groups are omitted.
 func (s Selector) Paths() (paths []string) {

@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,11 +47,17 @@ func ParseRequest(r *http.Request) ([]Selector, error) {
 		selected = f.located
 	}
 	if selected == nil || r.URL.RequestURI() != "/" { // with fields, the target / is a placeholder
-		one, err := selectTarget(rawPath(r.URL), r.URL.RawQuery, f.regex)
-		if err != nil {
-			return nil, err
+		paths := []string{rawPath(r.URL)}
+		if rest, ok := strings.CutPrefix(paths[0], "/purge/"); ok { // the usual location of ngx_cache_purge
+			paths = append(paths, "/"+rest)
 		}
-		selected = append(selected, one)
+		for _, path := range paths {
+			one, err := selectTarget(path, r.URL.RawQuery, f.regex)
+			if err != nil {
+				return nil, err
+			}
+			selected = append(selected, one)
+		}
 	}
 	for i := range selected {
 		selected[i].Soft = selected[i].Soft || f.soft
@@ -129,14 +136,16 @@ func seemsToSelect(name string) bool {
 }
 
 // selectTarget translates a request target. A trailing * or .* matches any rest, as does the end of a regular
-// expression.
+// expression. A trailing $ may be an anchor or part of the URL, so both URLs are selected.
 func selectTarget(path, query string, regex bool) (Selector, error) {
 	start, open := strings.CutSuffix(path, ".*")
 	if !open {
 		start, open = strings.CutSuffix(path, "*")
 	}
+	anchored := strings.HasSuffix(cmp.Or(query, path), "$")
 	switch {
-	case path == "*", isPattern(start), regex && strings.ContainsAny(start, "()[]{}+$"):
+	case anchored && (query == "$" || strings.ContainsAny(path, "()[]{}+")),
+		path == "*", isPattern(start), regex && strings.ContainsAny(start, "()[]{}+$"):
 		return Selector{}, invalid("%.100q is neither a URL nor a path that ends in * or .*", path)
 	case open || regex && query == "":
 		return selectStart(start), nil
@@ -145,7 +154,11 @@ func selectTarget(path, query string, regex bool) (Selector, error) {
 	case query != "":
 		path += "?" + query
 	}
-	return Selector{URLs: []string{"/" + strings.TrimPrefix(path, "/")}}, nil
+	urls := []string{"/" + strings.TrimPrefix(path, "/")}
+	if anchored {
+		urls = append(urls, strings.TrimSuffix(urls[0], "$"))
+	}
+	return Selector{URLs: urls}, nil
 }
 
 // selectStart returns the narrowest selector that covers all URLs that begin with start. Prefixes consist of whole

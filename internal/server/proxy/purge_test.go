@@ -68,6 +68,14 @@ func TestPurgeRequestSelectsWhatPluginsMean(t *testing.T) {
 		{"PURGE /a%2A", nil, "/a*"},
 		{"PURGE /shop/tea?x=1", []string{"X-Purge-Method: default", "X-Vc-Purge-Key: secret"}, "/shop/tea?x=1"},
 		{"PURGE /shop/tea", []string{"X-Datadog-Tags: a=b", "Traceparent: 00", "Accept: */*"}, "/shop/tea"},
+		{"PURGE /shop/tea$", nil, "/shop/tea"},
+		{"PURGE /shop/tea?x=1$", nil, "/shop/tea?x=1"},
+		{"PURGE /shop/tea?%78=%31", nil, "/shop/tea?x=1"},
+		{"PURGE /purge/shop/tea?x=1", nil, "/shop/tea?x=1"},
+		{"PURGE /purge/shop/*", nil, shop},
+		{"PURGE /purge/", nil, "/"},
+		{"PURGE /", []string{"Xkey: p1|cat_p_1"}, "/shop/tea /shop/tea?x=1"},
+		{"PURGE /", []string{"Surrogate-Key: ^(p1|cat_p_1)$"}, "/shop/tea /shop/tea?x=1"},
 		{"PURGE /.*", nil, all},
 		{"PURGE /*", nil, all},
 		{"PURGE /", []string{"X-Purge-Method: regex"}, all},
@@ -104,6 +112,8 @@ func TestPurgeRequestRefusesWhatItCannotDo(t *testing.T) {
 		{`PURGE /([a-z0-9_\-]*?)sitemap([a-z0-9_\-]*)?\.xml`, "", "neither a URL"},
 		{"PURGE /*.png", "", "neither a URL"},
 		{"PURGE *", "", "neither a URL"},
+		{"PURGE /shop/tea/?$", "", "neither a URL"},
+		{"PURGE /shop/[a-z]+$", "", "neither a URL"},
 		{"BAN /shop/[0-9]+", "", "neither a URL"},
 		{"PURGE /", "X-Purge-Method: wildcard", "X-Purge-Method"},
 		{"PURGE /", "X-Purge-Method: tags", "no tags"},
@@ -134,6 +144,29 @@ func TestPurgeRequestRefusesWhatItCannotDo(t *testing.T) {
 		if status != http.StatusBadRequest || !strings.Contains(body, c.want) || got != "" {
 			t.Errorf("%s %q = %d %s, purged %q, want 400 with %q", c.request, c.field, status, body, got, c.want)
 		}
+	}
+}
+
+func TestPurgeIgnoresEncodingOfQuery(t *testing.T) {
+	spellings := []string{"/w?f%5Ba%5D=%C3%A9%20b", "/w?f%5ba%5d=%c3%a9+b", "/w?f[a]=%C3%A9+b"}
+	pages := map[string]string{"/w?f[a]=%": ""}
+	for _, page := range spellings {
+		pages[page] = ""
+	}
+	_, missesAfter := taggedSite(t, pages)
+	for _, page := range append([]string{"/w?f[a]=é+b"}, spellings...) {
+		if _, _, got := missesAfter("PURGE " + page); got != strings.Join(spellings, " ") {
+			t.Errorf("PURGE %s purged %q, want %q", page, got, spellings)
+		}
+	}
+	// Earlier releases wrote and checked only the exact spelling.
+	exact := "url:" + spellings[0]
+	if scopes, _ := (purge.Selector{URLs: spellings[:1]}).Scopes(); !slices.Contains(scopes, exact) {
+		t.Errorf("Scopes() = %q, want %q among them", scopes, exact)
+	}
+	target, _ := url.Parse(spellings[0])
+	if scopes := purge.ScopesOf("", target, &httpcache.Response{}); !slices.Contains(scopes, exact) {
+		t.Errorf("ScopesOf() = %q, want %q among them", scopes, exact)
 	}
 }
 

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestPurgeSaysWhatAPrefixCovers(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"epoch": "1", "acknowledged": ["n1"]}`)
+	}))
+	defer node.Close()
+	const want = "covers /shop/te and /shop/te/*"
+	out, err := run(t, "purge", "--prefix", "/shop/te", "--admin", node.Listener.Addr().String())
+	if err != nil || !strings.Contains(out, want) {
+		t.Errorf("printed %q, %v, want %q", out, err, want)
+	}
+}
