@@ -31,6 +31,6 @@ func TestCacheExplainCommand(t *testing.T) {
 		t.Errorf("printed\n%s\nwant the cookie's name without its value", out)
 	}
 	expect("only a GET or HEAD", "explain", site+"/tea", "-X", "PURGE", "--fetch")
-	expect("give a URL", "explain", "/tea")
+	expect("the host selects the tenant", "explain", "/tea")
 	expect("header 1: use the form", "explain", site, "-H", "cart=1")
 }

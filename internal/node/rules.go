@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -30,6 +31,30 @@ func (e *engine) setRules(t *Tenant, stored *proto.Tenant) {
 	case t.Rules.OverridesFile:
 		e.logger.Warn("rules set through the API override those in the configuration file; "+
 			"klatch cache rules reset restores them", zap.String("tenant", t.Name))
+	}
+}
+
+// warnOfUnusedRules logs the names in tenant-rules that are not tenants, once the tenants are loaded. They are not an
+// error, because a tenant can only be created on a running node. The returned function ends the wait.
+func (e *engine) warnOfUnusedRules() (stop func()) {
+	stopped := make(chan struct{})
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		select {
+		case <-stopped:
+			return
+		case <-e.tenants.Loaded():
+		}
+		for name := range e.config.TenantRules {
+			if e.tenants.Named(name) == nil {
+				e.logger.Warn("tenant-rules names a tenant that does not exist; correct the name, "+
+					"or create it with klatch tenant", zap.String("tenant", name))
+			}
+		}
+	})
+	return func() {
+		close(stopped)
+		waiting.Wait()
 	}
 }
 

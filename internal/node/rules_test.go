@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/internal/cache/rules"
@@ -129,5 +131,28 @@ func TestRulesNeedAnAdminOfAllTenants(t *testing.T) {
 		if got.status != c.status {
 			t.Errorf("%s %s = %d %s, want %d", c.method, c.path, got.status, got.text, c.status)
 		}
+	}
+}
+
+func TestRulesForUnknownTenantAreReported(t *testing.T) {
+	warned := make(chan struct{}, 1)
+	core, _ := observer.New(zap.WarnLevel)
+	logger := zap.New(core, zap.Hooks(func(entry zapcore.Entry) error {
+		if strings.HasPrefix(entry.Message, "tenant-rules names") {
+			warned <- struct{}{}
+		}
+		return nil
+	}))
+	config := valid()
+	config.TenantRules = map[string]*rules.List{"blgo": nil}
+	n, err := Start(t.Context(), config, NewServers(), "test", logger)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = n.stop(t.Context()) }()
+	select {
+	case <-warned:
+	case <-time.After(time.Minute):
+		t.Error("got no warning about the tenant blgo")
 	}
 }

@@ -199,6 +199,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 	})
 	e.services.pushFunc(e.tenants.Close)
+	e.services.pushFunc(e.warnOfUnusedRules())
 	e.services.pushFunc(e.caches.Close)
 	if config.Redis != "" {
 		e.values.StartCollector(e.tenants.spaces, func(err error) {

@@ -39,6 +39,9 @@ func Parse(texts ...string) (*List, error) {
 		if err != nil || !valid(u) {
 			return nil, errSyntax
 		}
+		if u.Host == Unix+":" { // nginx's http://unix:/run/app.sock
+			return nil, errors.New("write a Unix socket as unix:/run/app.sock, without http://")
+		}
 		base := u
 		if u.Scheme == Unix {
 			u, base = &url.URL{Scheme: Unix, Path: u.Path, OmitHost: true}, &url.URL{Scheme: "http", Host: "localhost"}

@@ -38,6 +38,7 @@ func TestParseRejects(t *testing.T) {
 	for _, text := range []string{
 		"a:3000", "http://", "ftp://a", "http://ann:secret@a", "http://a?secret", "http://a:65536", "http://a,b:3000",
 		"http://a,", ",http://a", "http://a,http://a", "http://a/x,http://b/y", "http://a/x,unix:/run/b.sock",
+		"http://unix:/run/b.sock", "http://unix:/run/b.sock:/app/",
 		"unix:b.sock", "unix://run/b.sock", "unix:/", strings.Join(many, ","),
 	} {
 		if l, err := Parse(text); err == nil || strings.Contains(err.Error(), "secret") {

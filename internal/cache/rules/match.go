@@ -72,7 +72,7 @@ func (m *matcher) addConditions(c *conditions, rule int, negated bool) {
 		m.status.add(pattern{strings.Replace(status, "xx", "*", 1), "*", rule, negated})
 	}
 	for _, path := range c.Path {
-		path, _ = url.PathUnescape(path) // validated by checkPath
+		path, _ = url.PathUnescape(unquote(path)) // validated by checkPath
 		path = trimSlash(lowerUnicode(path))
 		m.path.add(pattern{path, "*", rule, negated})
 		if directory, ok := strings.CutSuffix(path, "/*"); ok && directory != "" {
@@ -87,13 +87,13 @@ func (m *matcher) addConditions(c *conditions, rule int, negated bool) {
 
 func (x *index) addNames(names []string, rule int, negated bool) {
 	for _, name := range names {
-		x.add(pattern{name, "*", rule, negated})
+		x.add(pattern{unquote(name), "*", rule, negated})
 	}
 }
 
 func (x *index) addPairs(pairs []string, rule int, negated bool) {
 	for _, pair := range pairs {
-		name, value, ok := strings.Cut(pair, "=")
+		name, value, ok := strings.Cut(unquote(pair), "=")
 		if !ok {
 			value = "*"
 		}

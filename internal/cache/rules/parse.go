@@ -91,6 +91,9 @@ func parseRules(data []byte) ([]*rule, error) {
 		return nil, errors.New("unexpected text after the list of rules")
 	}
 	list := document.Content[0]
+	if list.Kind == yaml.MappingNode && len(list.Content) == 2 && list.Content[0].Value == "rules" {
+		list = list.Content[1] // copied from a configuration file
+	}
 	if isNull(list) {
 		return nil, nil
 	}
@@ -158,7 +161,8 @@ func (r *rule) parse(node *yaml.Node) (err error) {
 		return fmt.Errorf("origin: %w", err)
 	}
 	if r.Preset != "" && len(node.Content) > 2 {
-		return errors.New("preset: allows no other fields; adjust a preset with rules that follow it")
+		return errors.New("preset: allows no other fields; adjust a preset with rules that follow it. " +
+			"To limit it to one host, give that host a tenant of its own (klatch tenant, tenant-rules)")
 	}
 	return r.validate()
 }

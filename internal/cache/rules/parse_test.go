@@ -61,7 +61,7 @@ var invalidLists = map[string]string{
 	`[{tags: &a [x]}, {tags: *a}]`:                        "rule 2: tags: YAML aliases",
 	`[{tags: "a b"}]`:                                     "rule 1: tags:",
 	`[{preset: drupal}]`:                                  "use one of magento, nextjs, tracking, wordpress",
-	`[{preset: tracking, ttl: 1h}]`:                       "allows no other fields",
+	`[{preset: tracking, ttl: 1h}]`:                       "a tenant of its own",
 	`[{origin: "http://a:secret@b"}]`:                     "rule 1: origin: use URLs",
 	`[{set-request-headers: {A: "b\r\nC: d"}}]`:           "set-request-headers: A: use only printable",
 	`[{set-response-headers: {content-length: 1}}]`:       "the proxy manages this header",

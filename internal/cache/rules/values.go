@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/textproto"
@@ -125,8 +126,10 @@ func headers(into *map[string]string, valid check) parser {
 			if name, err = valid(name); err != nil {
 				return err
 			}
-			(*into)[name], err = scalar(value)
-			return err
+			if (*into)[name], err = scalar(value); err != nil {
+				return err
+			}
+			return checkConstant((*into)[name])
 		})
 	}
 }
@@ -149,16 +152,24 @@ func checkLength(name string) (string, error) {
 
 func checkHost(host string) (string, error) {
 	host = strings.ToLower(host)
-	name := strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.*") == "" && !strings.HasSuffix(host, ".")
+	name := strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.*") == "" &&
+		!slices.Contains(strings.Split(host, "."), "")
 	address := strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]")
-	return require(host, name || address, "use a host without a port, such as shop.example or *.shop.example")
+	return require(host, name || address,
+		"use a host without a port, or a list such as [shop.example, \"*.shop.example\"]")
 }
 
 func checkPath(path string) (string, error) {
+	const example = "[/cart, /admin/*]"
+	if err := checkWildcards(path, example); err != nil {
+		return "", err
+	}
 	decoded, err := url.PathUnescape(path)
 	switch {
-	case path[0] != '/' && path[0] != '*' || strings.HasSuffix(path, "$"):
+	case path[0] != '/' && path[0] != '*':
 		return "", errors.New("use a path such as /cart, /admin/* or *.css; regular expressions are not supported")
+	case strings.Contains(path, " /"):
+		return "", errors.New("give several paths as a list, such as " + example + "; write a literal space as %20")
 	case strings.ContainsAny(path, "?#"):
 		return "", errors.New("a path has no query; match parameters with query")
 	case err != nil || strings.Count(decoded, "*") != strings.Count(path, "*"):
@@ -168,27 +179,42 @@ func checkPath(path string) (string, error) {
 }
 
 func checkMethod(method string) (string, error) {
-	return require(strings.ToUpper(method), httpguts.ValidHeaderFieldName(method) && !strings.ContainsAny(method, "*|"),
+	return require(strings.ToUpper(method), isToken(method),
 		"use a method such as POST, or a list such as [PUT, DELETE]")
+}
+
+// isToken reports whether name is valid for a method or a header, and does not look like a pattern.
+func isToken(name string) bool {
+	return httpguts.ValidHeaderFieldName(name) && !strings.Contains(name, "*") && !foreign.MatchString(name)
 }
 
 // checkName validates a pattern for the name of a cookie or a query parameter.
 func checkName(name string) (string, error) {
+	if err := checkNameWildcards(name); err != nil {
+		return "", err
+	}
 	return require(name, name != "" && !strings.ContainsAny(name, "=&;,|%^ "),
 		"use a name such as gclid or utm_*, or a list such as [a, b]")
 }
 
 // checkPair validates a pattern of the form NAME or NAME=VALUE.
 func checkPair(pair string) (string, error) {
-	name, _, _ := strings.Cut(pair, "=")
+	name, value, _ := strings.Cut(pair, "=")
+	if err := cmp.Or(checkNameWildcards(name), checkWildcards(value, "[lang=en*, lang=de*]")); err != nil {
+		return "", err
+	}
 	_, err := checkName(name)
 	return require(pair, err == nil, "use NAME or NAME=VALUE, or a list such as [a, b=1]")
 }
 
 func checkHeaderPair(pair string) (string, error) {
-	name, _, _ := strings.Cut(pair, "=")
+	name, value, _ := strings.Cut(pair, "=")
 	if strings.EqualFold(name, "Host") {
 		return "", errors.New("use the condition host")
+	}
+	const example = "[Accept=*json*, Accept=*xml*]"
+	if err := cmp.Or(checkWildcards(name, example), checkWildcards(value, example)); err != nil {
+		return "", err
 	}
 	return require(pair, httpguts.ValidHeaderFieldName(name), "use NAME or NAME=VALUE, such as Accept=*json*")
 }
@@ -201,6 +227,9 @@ func checkStatus(status string) (string, error) {
 }
 
 func checkType(mediaType string) (string, error) {
+	if err := checkWildcards(mediaType, "[text/html, image/*]"); err != nil {
+		return "", err
+	}
 	ok := strings.Contains(mediaType, "/") && !strings.ContainsAny(mediaType, ";, ")
 	return require(strings.ToLower(mediaType), ok, "use a media type without parameters, such as text/html or image/*")
 }
@@ -214,7 +243,7 @@ func checkTag(tag string) (string, error) {
 
 // checkHeader validates the name of a header that a rule changes.
 func checkHeader(name string) (string, error) {
-	if !httpguts.ValidHeaderFieldName(name) || strings.Contains(name, "*") {
+	if !isToken(name) {
 		return "", errors.New("use the name of a header, such as X-Frame-Options")
 	}
 	switch name = textproto.CanonicalMIMEHeaderKey(name); name {

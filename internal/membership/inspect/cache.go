@@ -32,6 +32,10 @@ const maxRequestBytes = 32 << 10
 
 // ParseURL parses the absolute URL of a page, and normalizes its host as the proxy does.
 func ParseURL(text string) (*url.URL, error) {
+	if strings.HasPrefix(text, "/") {
+		return nil, errors.New("give a URL such as http://shop.example/tea, not only a path: " +
+			"the host selects the tenant, and the scheme and host are part of the cache key")
+	}
 	withoutFragment, _, _ := strings.Cut(text, "#")
 	target, err := url.ParseRequestURI(withoutFragment)
 	if err == nil {
