@@ -45,8 +45,33 @@ func (p *Policy) control(header http.Header) control {
 
 func parseControl(lines []string) control {
 	c := newControl()
-	eachDirective(lines, c.apply)
+	eachDirective(lines, func(d directive) {
+		c.apply(d)
+		if strings.ContainsFunc(d.name, separatesWords) {
+			c.restrict(d.name)
+		}
+		if !isArgument(d.value) {
+			c.restrict(d.value)
+		}
+	})
 	return c
+}
+
+// restrict applies any private, no-store or no-cache in malformed text, such as "max-age=60; private".
+func (c *control) restrict(text string) {
+	for word := range strings.FieldsFuncSeq(strings.ToLower(text), separatesWords) {
+		if word == "private" || word == "no-store" || word == "no-cache" {
+			c.apply(directive{name: word})
+		}
+	}
+}
+
+func separatesWords(r rune) bool { return r == '\'' || !httpguts.IsTokenRune(r) }
+
+// isArgument reports whether value is one token or one quoted string.
+func isArgument(value string) bool {
+	quoted := unquote(value) != value && strings.Count(value, `"`)-strings.Count(value, `\"`) == 2
+	return quoted || !strings.ContainsFunc(value, separatesWords)
 }
 
 // apply records one directive. The first occurrence wins. An invalid number is treated as 0, which makes the response

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"path"
 	"strings"
+
+	"klatch/internal/sys/identity"
 )
 
 // Credentials classifies how a request identifies its user to the origin. Higher values are stronger.
@@ -29,7 +31,7 @@ func (p *Policy) Credentials(request http.Header) Credentials {
 		return Authorized
 	}
 	for name, lines := range request {
-		if name == "Cookie" && p.identifyingCookies(lines) != "" || name != "Cookie" && identifies(name) {
+		if name == "Cookie" && p.identifyingCookies(lines) != "" || name != "Cookie" && identity.Possible(name) {
 			return Known
 		}
 	}
@@ -38,37 +40,6 @@ func (p *Policy) Credentials(request http.Header) Credentials {
 
 func authorized(request http.Header) bool {
 	return request["Authorization"] != nil || request["Client-Cert"] != nil || inSession(request)
-}
-
-// identifies reports whether a header field is likely to identify the user. Origins define their own fields, so this is
-// a heuristic that looks for words such as "token" or "user" in the name.
-func identifies(name string) bool {
-	switch name {
-	// Fast path for common fields.
-	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "Priority", "Referer",
-		"Upgrade-Insecure-Requests", "User-Agent", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto":
-		return false
-	}
-	if strings.HasPrefix(name, "Sec-") { // set only by browsers, e.g. Sec-Fetch-User on every click
-		return false
-	}
-	name = strings.ToLower(name)
-	for _, part := range [...]string{
-		"access", "account", "assertion", "auth", "bearer", "cert", "cookie", "cred", "customer", "dpop", "identity",
-		"jwt", "key", "login", "mail", "member", "openid", "pass", "principal", "secret", "session", "sign",
-		"token", "user",
-	} {
-		if strings.Contains(name, part) {
-			return true
-		}
-	}
-	for word := range strings.SplitSeq(name, "-") {
-		switch word {
-		case "iap", "pin", "sid", "sso", "uid":
-			return true
-		}
-	}
-	return false
 }
 
 // audience returns the strongest credentials that r may be served to. Only an explicit lifetime, not a heuristic one,
@@ -105,7 +76,7 @@ func (r *Response) admits(request http.Header) bool {
 // contains a user's credentials and must not be written to disk or sent to another machine.
 func (r *Response) VariesByCredentials() bool {
 	for name := range r.Selecting {
-		if identifies(name) {
+		if identity.Possible(name) {
 			return true
 		}
 	}

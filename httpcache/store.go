@@ -55,9 +55,20 @@ func (p *Policy) Store(x Exchange) Storage {
 	}
 	fresh := r.TTL(x.Received) > 0 && !c.noCache
 	if !fresh && !r.hasValidator() && !r.refreshes(x.Received) {
-		return Storage{HitForMiss: true, Reason: "stale"}
+		return Storage{HitForMiss: true, Reason: r.whyNotFresh()}
 	}
 	return Storage{Response: r, Shared: fresh, HitForMiss: !fresh}
+}
+
+// whyNotFresh returns the reason that r needs validation on arrival.
+func (r *Response) whyNotFresh() string {
+	switch {
+	case r.control.noCache:
+		return "no-cache"
+	case r.lifetime <= 0 && !r.statesLifetime():
+		return "no-lifetime"
+	}
+	return "stale"
 }
 
 // unfitExchange returns the reason this particular request or status prevents storage, or "". Later responses for the

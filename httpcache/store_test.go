@@ -30,7 +30,7 @@ func TestStore(t *testing.T) {
 			"9111 3: the same status with public", nil, 302, []string{"Last-Modified: {-600}", "Cache-Control: public"},
 			"", true,
 		},
-		{"9111 3: neither a lifetime nor a validator", nil, 200, nil, "stale", false},
+		{"9111 3: neither a lifetime nor a validator", nil, 200, nil, "no-lifetime", false},
 		{"9111 3: a validator without a lifetime", nil, 200, []string{`ETag: "a"`}, "", false},
 		{"9111 3.3: a part of the body", nil, 206, []string{max, "Content-Range: bytes 0-1/5"}, "partial", false},
 		{"9111 4.3.4: a 304 on its own", nil, 304, []string{max}, "request-status", false},
@@ -55,7 +55,7 @@ func TestStore(t *testing.T) {
 		},
 		{
 			"9111 5.2.2.4: no-cache without a validator", nil, 200, []string{"Cache-Control: max-age=60, no-cache"},
-			"stale", false,
+			"no-cache", false,
 		},
 		{
 			"9111 5.2.2.4: no-cache with a validator", nil, 200,

@@ -23,6 +23,9 @@ func parseTargeted(lines []string) (control, bool) {
 		member, _ := dictionary.Get(name)
 		item, _ := member.(httpsfv.Item) // an inner list has no value
 		c.applyTyped(name, item.Value)
+		if item.Params != nil { // "max-age=60; private" is valid here, with private as a parameter
+			c.restrict(strings.Join(item.Params.Names(), " "))
+		}
 	}
 	return c, true
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // selector is a field listed in Vary, with its value in the original request.
@@ -23,11 +25,11 @@ type selector struct {
 
 // selectors parses Vary. It sets any if Vary lists "*", X-Forwarded-For or Forwarded, meaning that the response can
 // never be reused (RFC 9111, section 4.1). The latter two cannot be compared because proxies add them after the cache
-// lookup.
+// lookup. A member that is not a field name, such as "Accept Cookie", counts as "*".
 func (p *Policy) selectors(vary []string, selecting http.Header) (found []selector, any bool) {
 	for name := range members(vary) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
-		if name == "*" || name == "X-Forwarded-For" || name == "Forwarded" {
+		if name == "*" || name == "X-Forwarded-For" || name == "Forwarded" || !httpguts.ValidHeaderFieldName(name) {
 			any = true
 			continue
 		}

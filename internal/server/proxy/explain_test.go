@@ -82,6 +82,20 @@ func TestExplainPredictsServe(t *testing.T) {
 	})
 }
 
+func TestEventStreamIsTheReasonForNotStoring(t *testing.T) {
+	for _, control := range []string{"", "no-cache", "max-age=60"} {
+		p := newLocalProxy(t, func(*http.Request) *http.Response {
+			response := localResponse(200, nil, "Content-Type: text/event-stream", "Cache-Control: "+control)
+			response.ContentLength = -1
+			return response
+		})
+		send(p, http.MethodGet, "/events")
+		if n := explain(p, http.MethodGet, "/events").NotStored; len(n) != 1 || n[0].Code != "event-stream" {
+			t.Errorf("%q: NotStored = %+v, want the reason event-stream", control, n)
+		}
+	}
+}
+
 func TestExplainTellsWhyAResponseWasNotStored(t *testing.T) {
 	for code, fields := range map[string][]string{
 		"private":     {"Cache-Control: private"},
@@ -91,6 +105,8 @@ func TestExplainTellsWhyAResponseWasNotStored(t *testing.T) {
 		"credentials": {"Last-Modified: Mon, 01 Jan 1990 00:00:00 GMT"},
 		"stale":       {"Cache-Control: public, max-age=0"},
 		"too-large":   {"Cache-Control: max-age=60"},
+		"no-lifetime": {"Cache-Control: public"},
+		"no-cache":    {"Cache-Control: public, no-cache"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			body := make([]byte, 2<<10)

@@ -185,6 +185,9 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 			p.replace(m.key, m.stored, nil)
 		}
 	}
+	if isEventStream(response) {
+		storage.Reason = "event-stream" // no other header would make it cacheable
+	}
 	if storage.Response == nil || tooLong {
 		p.noteStorage(m, response, cmp.Or(storage.Reason, "too-large"))
 		return &ownResponse{response: response, reason: storage.Reason}, nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"klatch/internal/sys/authority"
+	"klatch/internal/sys/identity"
 )
 
 // fieldKind classifies a request field by who may send it and by what the cache must do about it.
@@ -17,6 +18,9 @@ type fieldKind uint8
 
 const (
 	ordinaryField fieldKind = iota
+	// credentialField identifies a user in a way that the origin must verify, as with a signed token. Any client may
+	// send it, and it counts as Authorization.
+	credentialField
 	// overrideField replaces the URL or method in some web frameworks. It is always removed.
 	overrideField
 
@@ -24,7 +28,7 @@ const (
 
 	// connectionField describes the client's address or TLS connection.
 	connectionField
-	// identityField names an authenticated user. It counts as Authorization.
+	// identityField names a user whom a proxy has authenticated, without proof. It counts as Authorization.
 	identityField
 	// keyedField is any other X-Forwarded-* field. It may change the response, so it is part of the cache key.
 	keyedField
@@ -42,9 +46,9 @@ func (p *Proxy) screenFields(r *http.Request) {
 	for name, values := range r.Header {
 		switch kind := kindOf(r.Method, name); {
 		case kind == ordinaryField:
-		case kind == overrideField || !trusted:
+		case kind == overrideField || !trusted && kind != credentialField:
 			delete(r.Header, name)
-		case kind == identityField && (len(values) > 1 || r.Header.Get(name) != ""):
+		case (kind == identityField || kind == credentialField) && (len(values) > 1 || r.Header.Get(name) != ""):
 			authorized = true
 		}
 	}
@@ -60,6 +64,10 @@ func kindOf(method, name string) fieldKind {
 		"If-None-Match", "Priority", "Referer", "Sec-Ch-Ua", "Sec-Ch-Ua-Mobile", "Sec-Ch-Ua-Platform", "Sec-Fetch-Dest",
 		"Sec-Fetch-Mode", "Sec-Fetch-Site", "Sec-Fetch-User", "Upgrade-Insecure-Requests", "User-Agent":
 		return ordinaryField // fast path for browsers
+	case "Cdn-Loop", "Cf-Ipcountry", "Cf-Ray", "Cf-Visitor", "Traceparent", "Via", "X-Amzn-Trace-Id", "X-Request-Id":
+		return ordinaryField // and for load balancers
+	case "Authorization":
+		return ordinaryField // the policy knows it
 	case "Forwarded", "X-Forwarded-For", "X-Forwarded-Proto":
 		return connectionField // setForwarded replaces them, but rules see them first
 	case "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix":
@@ -73,7 +81,8 @@ func kindOf(method, name string) fieldKind {
 		if method == http.MethodGet || method == http.MethodHead { // responses to other methods are not stored
 			return overrideField
 		}
-	case "Remote-User", "Remote-Email", "Remote-Groups", "Remote-Name", "X-Remote-User":
+	case "Remote-User", "Remote-Email", "Remote-Groups", "Remote-Name", "X-Remote-User", "X-Remote-Group",
+		"X-Amzn-Oidc-Identity":
 		return identityField
 	case "Proxy", "Client-Cert-Chain", "X-Envoy-External-Address": // CGI exposes Proxy as HTTP_PROXY
 		return connectionField
@@ -88,23 +97,30 @@ func kindOf(method, name string) fieldKind {
 // proxy overwrites only the hyphenated name, so an alias may be the client's even if that proxy forwards it.
 func kindOfAlias(method, name string) fieldKind {
 	name = textproto.CanonicalMIMEHeaderKey(strings.ReplaceAll(strings.ReplaceAll(name, "_", "-"), ".", "-"))
-	if kindOf(method, name) != ordinaryField {
-		return overrideField
+	kind := kindOf(method, name)
+	if kind == ordinaryField || kind == credentialField ||
+		strings.HasPrefix(name, "Oidc-Claim-") { // mod_auth_openidc itself writes OIDC_CLAIM_
+		return kind
 	}
-	return ordinaryField
+	return overrideField
 }
 
 // kindByPattern classifies the names that kindOf does not list.
 func kindByPattern(name string) fieldKind {
 	last := name[strings.LastIndexByte(name, '-')+1:]
-	rest, standard := strings.CutPrefix(name, "X-Forwarded-")
+	standard := strings.HasPrefix(name, "X-Forwarded-")
+	tls := strings.HasPrefix(name, "Ssl-Client-") || strings.HasPrefix(name, "X-Ssl-")
 	switch {
 	case !standard && mentionsForwarding(name):
 		return overrideField // Forwarded-Proto, X-Forward-For, ...
-	case standard && namesUser(rest), strings.HasPrefix(name, "X-Auth-Request-"), last == "Cert":
-		return identityField
-	case strings.HasPrefix(name, "Ssl-Client-"), strings.HasPrefix(name, "X-Ssl-"),
-		last == "Addr", last == "Clientip", last == "Ip", last == "Ipv4", last == "Ipv6": // X-Real-IP, ...
+	case last == "Addr", last == "Clientip", last == "Ip", last == "Ipv4", last == "Ipv6": // X-Real-IP, ...
+		return connectionField
+	case identity.Likely(name):
+		if standard || tls || last == "Cert" || strings.HasPrefix(name, "X-Auth-Request-") || isAsserted(name, last) {
+			return identityField
+		}
+		return credentialField
+	case tls:
 		return connectionField
 	case standard:
 		return keyedField
@@ -112,21 +128,26 @@ func kindByPattern(name string) fieldKind {
 	return ordinaryField
 }
 
-func mentionsForwarding(name string) bool {
-	for word := range strings.SplitSeq(name, "-") {
-		if word == "Forwarded" || word == "Forward" {
+// isAsserted reports whether a well-known authenticating proxy sends a field as plain text, which origins take on
+// trust. Other names may be an application's own credentials, so they are not removed.
+func isAsserted(name, lastWord string) bool {
+	if lastWord == "Jwt" || lastWord == "Token" || lastWord == "Accesstoken" || lastWord == "Idtoken" {
+		return false
+	}
+	for _, prefix := range [...]string{
+		"Cf-Access-Authenticated-", "Oidc-Claim-", "Tailscale-User-", "X-Amzn-Mtls-", "X-Authentik-",
+		"X-Goog-Authenticated-", "X-Ms-Client-Principal", "X-Pomerium-Claim-", "X-Vouch-", "X-Webauth-",
+	} {
+		if strings.HasPrefix(name, prefix) {
 			return true
 		}
 	}
 	return false
 }
 
-// namesUser reports whether the rest of an X-Forwarded-* name is one that authenticating proxies use. A field that it
-// misses is still safe, since it becomes part of the cache key.
-func namesUser(rest string) bool {
-	for word := range strings.SplitSeq(rest, "-") {
-		switch word {
-		case "Auth", "Authorization", "Cert", "Email", "Groups", "Roles", "Token", "User", "Username":
+func mentionsForwarding(name string) bool {
+	for word := range strings.SplitSeq(name, "-") {
+		if word == "Forwarded" || word == "Forward" {
 			return true
 		}
 	}

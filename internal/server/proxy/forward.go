@@ -98,6 +98,8 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout
 		failed.Title = "The origin timed out"
 		advice = "check that the server is reachable and not overloaded, or raise --origin-timeout"
+	} else if isMalformed(err) {
+		failed, advice = originMalformed, "fix the server's response, or check the scheme and port in --origin"
 	}
 	p.opts.Logger.Warn("the origin failed", zap.String("advice", advice),
 		zap.String("tenant", m.site.Tenant), zap.Stringer("origin", m.site.Origin), zap.Error(err))
@@ -113,6 +115,8 @@ func isTimeout(err error) bool {
 var (
 	originUnreachable = problem.New(http.StatusBadGateway, "origin-unreachable", "The origin is unreachable",
 		"The server behind this proxy does not accept connections, breaks them or is too slow. Try again.").Retry(1)
+	originMalformed = problem.New(http.StatusBadGateway, "origin-malformed", "The origin sent an invalid response",
+		"The response of the server behind this proxy is not valid HTTP.")
 	originBusy = problem.New(http.StatusServiceUnavailable, "origin-busy", "All connections to the origin are in use",
 		"The server behind this proxy is busy. Try again.").Retry(1)
 	clientSlow = problem.New(http.StatusRequestTimeout, "client-slow", "The body of the request came too slowly",

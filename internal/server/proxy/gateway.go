@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -56,6 +57,16 @@ func (w finalOnly) WriteHeader(status int) {
 func (w finalOnly) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 var errMalformed = errors.New("malformed origin response")
+
+// isMalformed reports whether an origin request failed because the response header was invalid. net/http has no type
+// for parse errors, but wraps them in the same text as I/O errors, which do have types.
+func isMalformed(err error) bool {
+	if _, network := errors.AsType[net.Error](err); network || errors.Is(err, io.EOF) ||
+		errors.Is(err, io.ErrUnexpectedEOF) {
+		return false
+	}
+	return errors.Is(err, errMalformed) || strings.Contains(err.Error(), "HTTP/1.x transport connection broken")
+}
 
 // repairResponse removes the spaces between field names and their colons (RFC 9112, section 5.1). net/http keeps them
 // in the name, and so overlooks "Cache-Control : private" or "Content-Length : 5". If the status is invalid or the

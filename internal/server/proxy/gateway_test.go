@@ -114,3 +114,31 @@ func TestHTTP10GetsNoInterimResponse(t *testing.T) {
 		t.Errorf("got %d %q, want 200 page", status, body)
 	}
 }
+
+// net/http has no error type for most of these, so this test also detects changes in its wording.
+func TestProxyReportsMalformedResponse(t *testing.T) {
+	const ok = "HTTP/1.1 200 OK\r\n"
+	for response, want := range map[string]string{
+		ok + "Content-Length: 5, 5\r\n\r\nhello":                   "origin-malformed",
+		ok + "Content-Length: 5\r\nContent-Length: 4\r\n\r\nhello": "origin-malformed",
+		ok + "Content-Length : x\r\n\r\n":                          "origin-malformed",
+		ok + "Transfer-Encoding: gzip\r\n\r\n":                     "origin-malformed",
+		ok + "no colon\r\n\r\n":                                    "origin-malformed",
+		"SSH-2.0-OpenSSH\r\n":                                      "origin-malformed",
+		ok + "Content-Length: 5\r\n\r\nhe":                         "origin-unreachable",
+		ok:                                                         "origin-unreachable",
+		"":                                                         "origin-unreachable",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newSimulatedProxy(t, func(w http.ResponseWriter, _ *http.Request) {
+				connection, _, _ := http.NewResponseController(w).Hijack()
+				defer connection.Close()
+				_, _ = io.WriteString(connection, response)
+			})
+			got := send(p, http.MethodGet, pageURL)
+			if got.Code != http.StatusBadGateway || !strings.Contains(got.Body.String(), want) {
+				t.Errorf("%q: got %d %s, want 502 %s", response, got.Code, got.Body, want)
+			}
+		})
+	}
+}

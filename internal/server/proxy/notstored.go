@@ -25,14 +25,18 @@ var notStoredReasons = map[string]string{
 	"private":  "the origin sent Cache-Control: private, so the page is for one user",
 	"set-cookie": "the response sets a cookie, so it may be for one user. " +
 		"Omit the cookie, or add Cache-Control: public or s-maxage",
-	"vary-any": "the response varies by * or by the client's address, so it cannot be reused",
+	"vary-any": "the response varies by * or by the client's address, or its Vary is malformed",
 	"credentials": "the request had a cookie or other credentials, and the origin did not mark the response as " +
 		"shareable. Send Cache-Control: public, or add a rule with ignore-cookies",
+	"no-lifetime": "the response has no lifetime, and neither ETag nor Last-Modified. " +
+		"Send Cache-Control: max-age, or add a rule with ttl",
+	"no-cache": "the origin sent Cache-Control: no-cache, but neither ETag nor Last-Modified to revalidate with",
 	"stale": "the response was stale on arrival and has neither ETag nor Last-Modified. " +
 		"Send Cache-Control: max-age, or add a rule with ttl",
 
 	"origin-failed": "the origin did not respond",
-	"too-large":     "the body is larger than cache.max-object-bytes, or is a stream",
+	"too-large":     "the body is larger than cache.max-object-bytes",
+	"event-stream":  "event streams are never cached",
 	"incomplete":    "the body broke off, or there was no memory for it",
 	"purged":        "it was purged while it was being fetched",
 	"revalidated":   "the origin's 304 response no longer allows caching",

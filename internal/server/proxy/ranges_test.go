@@ -277,7 +277,7 @@ func TestRangeDoesNotSharePrivateResponse(t *testing.T) {
 				public := strings.HasPrefix(control, "public")
 				p := newLocalProxy(t, func(r *http.Request) *http.Response {
 					time.Sleep(time.Second)
-					user := r.Header.Get("X-User")
+					user := r.Header.Get("X-Account")
 					return localResponse(http.StatusOK, bytes.Repeat([]byte(user), size),
 						"Cache-Control: "+control, "Set-Cookie: user="+user)
 				}, withLargeObjects(t.TempDir(), 1<<20))
@@ -285,7 +285,7 @@ func TestRangeDoesNotSharePrivateResponse(t *testing.T) {
 				for i, user := range []string{"a", "b", "c"} {
 					clients.Go(func() {
 						time.Sleep(time.Duration(i*i) * time.Second / 2)
-						r := send(p, http.MethodGet, videoURL, "X-User: "+user, "Range: bytes=5-5")
+						r := send(p, http.MethodGet, videoURL, "X-Account: "+user, "Range: bytes=5-5")
 						got, want := r.Body.String()[:1]+" "+r.Header().Get("Set-Cookie"), user+" user="+user
 						if public && i > 0 {
 							want = "a "
