@@ -63,6 +63,8 @@ static_resources:
                     - Remote-Groups
                     - Remote-Name
                     - X-Remote-User
+                    - X-Remote-Group
+                    - X-Webauth-User
                     - X-Forwarded-User
                     - X-Forwarded-User-Id
                     - X-Forwarded-Username

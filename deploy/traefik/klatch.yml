@@ -75,6 +75,8 @@ http:
           Remote-Groups: ""
           Remote-Name: ""
           X-Remote-User: ""
+          X-Remote-Group: ""
+          X-Webauth-User: ""
           X-Forwarded-User: ""
           X-Forwarded-User-Id: ""
           X-Forwarded-Username: ""
