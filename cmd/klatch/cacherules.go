@@ -98,7 +98,7 @@ type rulesResponse struct {
 	Unconfirmed []string
 }
 
-// summary returns lines that tell which rules are in force on which nodes.
+// summary returns lines that show which rules are in force on which nodes.
 func (r rulesResponse) summary() (lines []string) {
 	var agree []string
 	for _, node := range slices.Sorted(maps.Keys(r.Nodes)) {

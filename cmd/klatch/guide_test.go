@@ -48,9 +48,7 @@ func TestMigrationGuideSettingsAreValid(t *testing.T) {
 }
 
 func TestMigrationGuideVCLCompiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs Varnish and a C compiler")
-	}
+	testkit.Integration(t)
 	varnishd := testkit.Program(t, "varnishd", "/usr/sbin")
 	path := saveBlock(t, "vcl 4.1;\n"+strings.Join(migrationBlocks(t, "vcl"), ""))
 	output, err := exec.CommandContext(t.Context(), varnishd, "-j", "none", "-n", t.TempDir(), "-C", "-f", path).

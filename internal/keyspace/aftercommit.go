@@ -16,7 +16,7 @@ func (u *Txn) AfterCommit(bytes int, f func()) {
 	u.keyBytes += usedValueBytes + bytes
 }
 
-// committed tells the local clients and the peers about a transaction that has committed.
+// committed notifies the local clients and the peers of a transaction that has committed.
 func (u *Txn) committed(invalidations []proto.Notification) {
 	for _, n := range invalidations {
 		u.manager.watchers.notify(n.(proto.Invalidate).Key)
@@ -31,7 +31,7 @@ func (u *Txn) committed(invalidations []proto.Notification) {
 	}
 }
 
-// failed tells the local clients about the writes of a failed transaction, unless they were certainly not applied.
+// failed notifies the local clients of the writes of a failed transaction, unless they were certainly not applied.
 func (m *Manager) failed(err error, invalidations []proto.Notification) {
 	if quota.Refused(err) || errors.Is(err, store.ErrConflict) {
 		return

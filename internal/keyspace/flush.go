@@ -43,7 +43,7 @@ type sweeps struct {
 	next map[sweepKey]store.Store
 }
 
-// request asks for a pass that begins after the call. It reports whether the caller must run the passes.
+// request schedules a pass that begins after the call. It reports whether the caller must run the passes.
 func (w *sweeps) request(key sweepKey, s store.Store) (first bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"klatch/httpcache"
 )
 
-// Outcome is what the rules ask of the proxy after an unsafe request. The zero value follows RFC 9111.
+// Outcome is what the rules require of the proxy after an unsafe request. The zero value follows RFC 9111.
 type Outcome struct {
 	SkipInvalidation bool     // do not invalidate the URLs and groups that the exchange names
 	PurgeTags        []string // purge these tags if the request succeeded; must not be modified

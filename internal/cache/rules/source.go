@@ -1,6 +1,6 @@
 package rules
 
-// Source tells where the rules in force come from.
+// Source identifies where the rules in force come from.
 type Source string
 
 // The sources of rules, in increasing order of precedence.

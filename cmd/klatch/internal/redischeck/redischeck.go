@@ -114,7 +114,7 @@ func (r *Report) checkCommands(c redis.Conn, info map[string]string) {
 }
 
 // isAdministrative reports whether the server flags a command as one that applications do not use. If the server
-// refuses to tell, the result is false.
+// refuses the query, the result is false.
 func isAdministrative(c redis.Conn, name string) bool {
 	var description []any
 	var flags []string
