@@ -31,21 +31,22 @@ func (a action) serve(r request) {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
+	back := r.inTenant(a.back)
 	if r.Method != http.MethodPost {
 		r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
 			plan
 			To, Back string
-		}{p, r.URL.RequestURI(), a.back}})
+		}{p, r.URL.RequestURI(), back}})
 		return
 	}
 	note, err := p.run()
 	r.audit("console action", zap.String("action", r.URL.RequestURI()), zap.Error(err))
 	switch {
 	case err != nil:
-		r.fail(http.StatusBadGateway, err)
+		r.fail(statusOf(err), err)
 	case note != "":
-		r.write(http.StatusOK, "message", frame{Title: "Done", Path: a.back, Data: note})
+		r.write(http.StatusOK, "message", frame{Title: "Done", Path: back, Data: note})
 	default:
-		r.redirect(a.back)
+		r.redirect(back)
 	}
 }

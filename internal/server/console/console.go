@@ -90,7 +90,6 @@ func (c *Console) Routes() map[string]http.Handler {
 		"POST " + loginPath:   c.handle(request.logIn),
 		"POST /logout":        c.handle(request.logOut),
 		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
-		"POST /sessions":      c.with(forTenant(access.Admin), request.showAttributes),
 	}
 	for _, p := range pages {
 		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"klatch/internal/server/access"
 	"klatch/internal/sys/preauth"
+	"klatch/proto"
 )
 
 const (
@@ -41,6 +43,9 @@ func (v visitor) Name() string {
 	}
 	return v.token.Name
 }
+
+// Tenant returns the name of the tenant whose data the current page shows.
+func (v visitor) Tenant() string { return cmp.Or(v.tenant, proto.DefaultTenant) }
 
 // LoggedIn reports whether the visitor can log out.
 func (v visitor) LoggedIn() bool { return v.login != "" }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"klatch/internal/membership/inspect"
 	"klatch/internal/server/access"
@@ -80,13 +81,32 @@ func (r *request) chooseTenant(need permission) error {
 	return nil
 }
 
-// Pages returns the pages that the visitor may open.
-func (v visitor) Pages() (visible []*page) {
+// link is an entry of the navigation.
+type link struct{ Path, Title, URL string }
+
+// Navigation returns the pages that the visitor may open, in two groups: the cluster and a tenant's data. Empty groups
+// are omitted.
+func (v visitor) Navigation() [][]link {
+	var cluster, data []link
 	for _, p := range pages {
-		if v.token != nil &&
-			(v.token.Allows(p.need.scope, "") || p.need.ofTenant && v.token.FirstTenant(p.need.scope) != "") {
-			visible = append(visible, p)
+		switch {
+		case v.token == nil || p.Path != p.section():
+		case !v.token.Allows(p.need.scope, "") && (!p.need.ofTenant || v.token.FirstTenant(p.need.scope) == ""):
+		case !p.data:
+			cluster = append(cluster, link{p.Path, p.Title, p.Path})
+		case v.token.Allows(p.need.scope, v.tenant):
+			data = append(data, link{p.Path, p.Title, v.inTenant(p.Path)})
+		default:
+			data = append(data, link{p.Path, p.Title, p.Path})
 		}
 	}
-	return visible
+	return slices.DeleteFunc([][]link{cluster, data}, func(group []link) bool { return group == nil })
+}
+
+// inTenant returns the URL of the page at path for the visitor's current tenant.
+func (v visitor) inTenant(path string) string {
+	if v.tenant == "" {
+		return path
+	}
+	return path + "?tenant=" + url.QueryEscape(v.tenant)
 }

@@ -7,6 +7,7 @@ import (
 	"embed"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -20,6 +21,7 @@ import (
 
 	"klatch/internal/server/api"
 	"klatch/internal/sys/budget"
+	"klatch/store"
 )
 
 //go:embed assets pages
@@ -28,7 +30,7 @@ var files embed.FS
 // frame is the data passed to every template.
 type frame struct {
 	Title  string
-	Path   string // path of the current page
+	Path   string // path of the current navigation entry
 	Data   any    // page-specific data
 	Live   bool
 	Others []other // the other nodes' consoles
@@ -57,7 +59,8 @@ var templates = sync.OnceValue(func() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	names, _ := fs.Glob(files, "pages/*.html") // fails only for a malformed pattern
 	for _, name := range names {
-		all[name] = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/frame.html", name))
+		page := template.New("").Funcs(functions)
+		all[name] = template.Must(page.ParseFS(files, "pages/frame.html", "pages/browse.html", name))
 	}
 	return all
 })
@@ -100,13 +103,33 @@ func (r request) write(status int, name string, f frame) {
 	_, _ = io.WriteString(r.w, page) // fails only if the visitor is gone
 }
 
+// badInput marks an error that the request caused.
+type badInput struct{ error }
+
+// statusOf returns the HTTP status for the error of a page or an action.
+func statusOf(err error) int {
+	switch {
+	case errors.As(err, new(badInput)), errors.Is(err, store.ErrInvalid):
+		return http.StatusBadRequest
+	case errors.Is(err, store.ErrNotFound):
+		return http.StatusNotFound
+	}
+	return http.StatusBadGateway
+}
+
 // fail responds with an error page.
 func (r request) fail(status int, err error) {
 	r.write(status, "message", frame{Title: "Not done", Data: sentence(err.Error())})
 }
 
 // template returns the name of the page's template.
-func (p *page) template() string { return cmp.Or(strings.TrimPrefix(p.Path, "/"), "overview") }
+func (p *page) template() string { return cmp.Or(strings.ReplaceAll(p.Path[1:], "/", "-"), "overview") }
+
+// section returns the path of the navigation entry that the page belongs to.
+func (p *page) section() string {
+	first, _, _ := strings.Cut(p.Path[1:], "/")
+	return "/" + first
+}
 
 // serve responds with the page, or with its live-update stream.
 func (p *page) serve(r request) {
@@ -116,10 +139,10 @@ func (p *page) serve(r request) {
 	}
 	data, err := p.load(r)
 	if err != nil {
-		r.fail(http.StatusBadGateway, err)
+		r.fail(statusOf(err), err)
 		return
 	}
-	f := frame{Title: p.Title, Path: p.Path, Data: data, Live: !p.static}
+	f := frame{Title: p.Title, Path: p.section(), Data: data, Live: !p.static}
 	if f.Live {
 		f.Others = others(r.Cluster.Members(), r.TLS != nil)
 	}

@@ -3,10 +3,9 @@ package console
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
-	"unicode/utf8"
 
+	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 
 	"klatch/internal/events"
@@ -16,26 +15,45 @@ import (
 	"klatch/proto"
 )
 
-const (
-	// maxHistory is the maximum number of session events shown.
-	maxHistory = 20
-	// maxShown is the display limit for an attribute value, in characters.
-	maxShown = 4000
-)
+// maxHistory is the maximum number of session events shown.
+const maxHistory = 20
 
 // sessionDetails is the cluster-wide view of one session.
 type sessionDetails struct {
 	ID         string
 	Session    *session.Session // nil if expired, deleted or unknown
 	History    []events.Past
-	Attributes []attribute // nil until the visitor reveals them
+	Attributes *values // nil if there are none
 	Lease      *proto.Lease
 	Queues     inspect.Survey[inspect.Queue]
 }
 
-type attribute struct {
-	Name, Text string
-	Bytes      uint64
+// session shows the session whose ID is in the query.
+func (r request) session() (any, error) {
+	id := r.query.Get("id")
+	if !session.ValidID(id) {
+		return nil, badInput{errors.New("this is not a session ID")}
+	}
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return nil, err
+	}
+	details, err := r.readSession(tenant, id)
+	if err != nil {
+		return nil, err
+	}
+	subject := inspect.Subject{Tenant: tenant.Name, Session: id}
+	details.Queues = inspect.SurveyAll(r.ctx, r.Cluster, inspect.QueueMethod, subject)
+	if s := details.Session; s != nil && s.Len() > 0 {
+		title := english.Plural(s.Len(), "attribute", "")
+		details.Attributes, err = r.reveal(title, zap.String("session", id), func() (all []value, _ error) {
+			for name, v := range s.All() {
+				all = append(all, newValue(name, v.Data))
+			}
+			return all, nil
+		})
+	}
+	return details, err
 }
 
 // readSession loads a session and its history without resetting its idle timeout.
@@ -100,33 +118,4 @@ func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.
 		}
 	}
 	return "", inspect.Queue{}
-}
-
-// showAttributes renders a session's page with its attributes revealed, and audits the access.
-func (r request) showAttributes() {
-	data, err := r.loadSessions()
-	if err != nil {
-		r.fail(http.StatusBadGateway, err)
-		return
-	}
-	if one := data.One; one != nil && one.Session != nil {
-		r.audit("session attributes viewed in the console",
-			zap.String("tenant", data.Tenant), zap.String("session", one.ID))
-		for name, value := range one.Session.All() {
-			one.Attributes = append(one.Attributes, attribute{name, printable(value.Data), uint64(len(value.Data))})
-		}
-	}
-	r.writeSessions(data)
-}
-
-// printable formats a value for display, truncating it if necessary.
-func printable(data []byte) string {
-	format := "%.*s"
-	if !utf8.Valid(data) {
-		format = "%.*q"
-	}
-	if utf8.RuneCount(data) > maxShown {
-		format += " …"
-	}
-	return fmt.Sprintf(format, maxShown, data)
 }

@@ -8,43 +8,23 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/membership/inspect"
 	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/store"
 )
 
-// sessionsPage holds either a user's sessions or a single session.
-type sessionsPage struct {
-	Tenant, User string
-	Devices      []session.Device
-	One          *sessionDetails
-	NoMatch      bool // the search found nothing
-}
-
-func (r request) sessions() (any, error) { return r.loadSessions() }
-
-// loadSessions loads the session or user named in the query.
-func (r request) loadSessions() (sessionsPage, error) {
-	tenant, err := r.Tenants.ByName(r.tenant)
+// sessions lists the sessions of the user in the query.
+func (r request) sessions() (any, error) {
+	l, err := r.list("sessions", filter{Name: "user", Label: "User, cookie value or session ID", Hint: "ann"})
 	if err != nil {
-		return sessionsPage{}, err
+		return nil, err
 	}
-	data := sessionsPage{Tenant: tenant.Name}
-	if id := r.query.Get("id"); session.ValidID(id) {
-		if data.One, err = r.readSession(tenant, id); err == nil {
-			subject := inspect.Subject{Tenant: tenant.Name, Session: id}
-			data.One.Queues = inspect.SurveyAll(r.ctx, r.Cluster, inspect.QueueMethod, subject)
-		}
-	} else if data.User = r.query.Get("user"); data.User != "" {
-		data.Devices, err = tenant.Sessions.Users().Devices(r.ctx, data.User)
+	l.PostTo = "/sessions/find"
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if user := r.query.Get("user"); err == nil && user != "" {
+		l.Rows, err = tenant.Sessions.Users().Devices(r.ctx, user)
 	}
-	return data, err
-}
-
-// writeSessions renders the Sessions page in response to a form submission.
-func (r request) writeSessions(data sessionsPage) {
-	r.write(http.StatusOK, "sessions", frame{Title: "Sessions", Path: "/sessions", Data: data})
+	return l, err
 }
 
 // findSessions redirects to the page of the matching user or session. The search text may be a secret, so it is sent by
@@ -55,12 +35,15 @@ func (r request) findSessions() {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	switch query, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("text"))); {
+	switch query, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("user"))); {
 	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
 		// Do not show err, which may quote the secret.
 		r.fail(http.StatusBadGateway, errors.New("the store cannot be read: try again"))
 	case query == nil:
-		r.writeSessions(sessionsPage{Tenant: tenant.Name, NoMatch: true})
+		r.fail(http.StatusOK, errors.New("no session matches"))
+	case query.Has("id"):
+		query.Set("tenant", tenant.Name)
+		r.redirect("/sessions/detail?" + query.Encode())
 	default:
 		query.Set("tenant", tenant.Name)
 		r.redirect("/sessions?" + query.Encode())
