@@ -69,8 +69,11 @@ func (e *Engine) Dead(key proto.Key, data []byte) bool {
 
 func (t *Table[V]) dead(key proto.Key, data []byte) bool {
 	value, err := t.kind.Decode(key, data)
-	return err == nil && (value.Expired(t.engine.Now()) || t.weigh(value) == 0)
+	return err == nil && !t.live(value)
 }
+
+// live reports whether a value is neither expired nor a tombstone.
+func (t *Table[V]) live(value V) bool { return !value.Expired(t.engine.Now()) && t.weigh(value) != 0 }
 
 func (t *Table[V]) weigh(value V) int64 {
 	if t.kind.Weigh != nil {

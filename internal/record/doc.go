@@ -98,4 +98,9 @@
 // entry that has had a hit is read again in the background, in a batch, shortly before it reaches that age. The result
 // is sent to the peers as a replica, so a record in use costs one read per MaxAge in the whole cluster. After a
 // barrier, each node reads the entries that it expects to use. Both stop as soon as the store fails or is slow.
+//
+// # Listing
+//
+// [List] pages through the records of any table for operators. It reads the store directly, so browsing evicts nothing,
+// and it does a bounded amount of work per page, however selective the filter.
 package record

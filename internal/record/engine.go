@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/cluster"
 	"klatch/internal/record/quota"
 	"klatch/internal/sys/task"
 	"klatch/proto"
@@ -82,6 +83,7 @@ type Engine struct {
 	barrier atomic.Pointer[time.Time]
 	memory  entryCache
 	stats   counters
+	cluster atomic.Pointer[cluster.Peers] // set by Start
 
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer

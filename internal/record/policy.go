@@ -74,8 +74,11 @@ type replicaUses struct {
 // A report that is lost or repeated only makes the policy less accurate.
 var reportUsesMethod = cluster.Method[[]replicaUses, struct{}]{Name: "record.replica-uses", Idempotent: true}
 
-// Register adds the handler for the peers' reports on replicas to mux.
-func (e *Engine) Register(mux *cluster.Mux) { cluster.Handle(mux, reportUsesMethod, e.serveUses) }
+// Register adds the engine's RPC handlers to mux.
+func (e *Engine) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, reportUsesMethod, e.serveUses)
+	cluster.Handle(mux, cachedIDsMethod, e.serveCachedIDs)
+}
 
 func (e *Engine) serveUses(_ context.Context, report []replicaUses) (struct{}, error) {
 	for _, uses := range report {

@@ -73,6 +73,9 @@ func (p *userRecord) Size() int { return 2*p.size + 100 }
 // Expired implements record.Value. User records never expire, because they determine which sessions are revoked.
 func (p *userRecord) Expired(time.Time) bool { return false }
 
+// revokes reports whether a session that logged in under epoch is revoked.
+func (p *userRecord) revokes(epoch uint64) bool { return p.corrupt || p.Epoch > epoch }
+
 func decodeUser(_ proto.Key, data []byte) (*userRecord, error) {
 	user, err := proto.DecodeUser(data)
 	return &userRecord{User: user, size: len(data)}, err
@@ -391,7 +394,7 @@ func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (
 	if err != nil {
 		return false, err
 	}
-	return known.corrupt || known.Epoch > r.UserEpoch, nil
+	return known.revokes(r.UserEpoch), nil
 }
 
 func (u UserIndex) key(name string) proto.Key {
