@@ -103,4 +103,10 @@
 //
 // [List] pages through the records of any table for operators. It reads the store directly, so browsing evicts nothing,
 // and it does a bounded amount of work per page, however selective the filter.
+//
+// # Rankings
+//
+// [Engine.Busiest] and [Engine.Contended] report this node's hottest and most contended keys, from fixed-size sketches.
+// Reads are sampled by their number in the hit counter, so most of them add no write to shared memory.
+// [Engine.Largest] scans the store on demand.
 package record

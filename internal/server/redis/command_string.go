@@ -170,6 +170,7 @@ func set(c *call) {
 		c.out.ok()
 	}
 	if skipped {
+		c.unit.Refused(c.database, key)
 		return
 	}
 	if keepTTL && old != nil {
@@ -207,6 +208,8 @@ func setnx(c *call) {
 		next := newString(c.args[1])
 		next.Lock = true
 		c.setText(c.args[0], next)
+	} else {
+		c.unit.Refused(c.database, c.args[0])
 	}
 }
 
