@@ -33,8 +33,8 @@ func (n *Node) report(after int64) inspect.Report {
 	defer cancel()
 	r := inspect.Report{
 		Ready: ready, State: state, Store: n.DescribeStore(ctx), Ahead: ahead, Delays: n.cluster.Delays(),
-		Samples: n.vitals.After(after), Usage: describeUsage(n.records.Quotas.Tenants()),
-		Unsupported: n.tenants.traffic.Unsupported.Counts(),
+		Samples: n.vitals.After(after), Day: n.vitals.DayAfter(after),
+		Usage: describeUsage(n.records.Quotas.Tenants()), Unsupported: n.tenants.traffic.Unsupported.Counts(),
 	}
 	if n.config.LogLevels != nil {
 		r.LogLevel = n.config.LogLevels.String()
@@ -71,10 +71,12 @@ func (n *Node) counts() vitals.Counts {
 	for _, t := range n.tenants.traffic.Counts() {
 		if t.Tenant != traffic.NoTenant { // skip health checks and console pages
 			c.Requests = c.Requests.With(t.Latency)
+			c.Errors += t.Classes[5]
 		}
 	}
 	for _, t := range n.tenants.traffic.Tenants() {
 		c.Requests = c.Requests.With(t.Redis.Latency.Read())
+		c.Errors += t.Redis.Failed.Load()
 		hits := t.Cache.Hits.Load()
 		c.Hits += hits
 		c.Reads += hits

@@ -36,6 +36,7 @@ type Report struct {
 	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
 	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
 	Samples  []vitals.Sample          `json:"samples"`
+	Day      []vitals.Sample          `json:"day"` // see vitals.Recorder.DayAfter
 
 	Unsupported map[string]uint64 `json:"unsupported"` // calls of unsupported Redis commands, by name
 }

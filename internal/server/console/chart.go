@@ -10,18 +10,29 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// line is a chart series with one value per sample of the last 15 minutes, oldest first. NaN marks a gap.
+// line is a chart series with one value per sample of its range, oldest first. NaN marks a gap.
 type line []float64
 
 // chart is a small time-series chart and its current value.
 type chart struct {
-	Title  string        `json:"title"`
-	Unit   string        `json:"unit"`
-	Now    string        `json:"now"`           // latest value
-	Also   string        `json:"p99,omitempty"` // latest p99, if Now is a median
-	Values line          `json:"values"`        // primary series
-	Top    string        `json:"-"`             // maximum of the y-axis
-	SVG    template.HTML `json:"-"`
+	Title  string `json:"title"`
+	Unit   string `json:"unit"`
+	Now    string `json:"now"`           // latest value
+	Also   string `json:"p99,omitempty"` // latest p99, if Now is a median
+	Values line   `json:"values"`        // primary series
+	Top    string `json:"-"`             // maximum of the y-axis
+
+	top    float64
+	others []line // secondary series
+}
+
+// SVG draws the chart from the value at index first on.
+func (c chart) SVG(first int) template.HTML {
+	lines := []line{c.Values[first:]}
+	for _, l := range c.others {
+		lines = append(lines, l[first:])
+	}
+	return draw(c.top, lines...)
 }
 
 // Chart size in SVG user units. The browser scales it to fit.
@@ -54,20 +65,27 @@ func draw(top float64, lines ...line) template.HTML {
 	fmt.Fprintf(&svg, `<svg class="chart" viewBox="0 0 %g %g" preserveAspectRatio="none" aria-hidden="true">`,
 		chartWidth, chartHeight)
 	for i, l := range lines {
-		x := func(index int) float64 { return float64(index) * chartWidth / float64(len(l)-1) }
+		// A value is drawn at the middle of its interval, and a segment extends to the outer edges of its intervals.
+		x := func(index float64) float64 { return index * chartWidth / float64(len(l)) }
+		point := func(index, value float64) string {
+			return fmt.Sprintf("%.4g,%.4g", x(index), chartHeight-1-(chartHeight-3)*min(value/top, 1))
+		}
 		for begin := 0; begin < len(l); {
 			end := begin // of the segment without gaps
 			var points []string
 			for ; end < len(l) && !math.IsNaN(l[end]); end++ {
-				y := chartHeight - 1 - (chartHeight-3)*min(l[end]/top, 1)
-				points = append(points, fmt.Sprintf("%.4g,%.4g", x(end), y))
+				points = append(points, point(float64(end)+0.5, l[end]))
 			}
-			switch path := strings.Join(points, " "); {
-			case path == "":
-			case i == 0:
+			if end == begin {
+				begin++
+				continue
+			}
+			left, right := float64(begin), float64(end)
+			path := point(left, l[begin]) + " " + strings.Join(points, " ") + " " + point(right, l[end-1])
+			if i == 0 {
 				fmt.Fprintf(&svg, `<path class="area" d="M%.4g,%g L %s L%.4g,%g Z"/><polyline points="%s"/>`,
-					x(begin), chartHeight, path, x(end-1), chartHeight, path)
-			default:
+					x(left), chartHeight, path, x(right), chartHeight, path)
+			} else {
 				fmt.Fprintf(&svg, `<polyline class="also" points="%s"/>`, path)
 			}
 			begin = end + 1
@@ -89,24 +107,40 @@ func ceiling(least float64, l line) float64 {
 	return most
 }
 
-// total is the sum of all nodes' samples for one interval.
+// total is the sum of all nodes' samples for one step of a range.
 type total struct {
-	vitals.Sample
-	nodes int // number of nodes with a sample; 0 is a gap
+	nodes               int     // number of nodes with a sample; 0 is a gap
+	rate, errors, cores float64 // per second
+	requests, store     vitals.Times
+	reads, hits, memory uint64
+	sessions            *int
+}
+
+// chartRange is a period that the charts can show.
+type chartRange struct {
+	Name, Label string // Name is the value of the query parameter "range"
+	step        int64  // intervals per sample
+	samples     func(node) []vitals.Sample
+}
+
+// chartRanges lists the default first.
+var chartRanges = []chartRange{
+	{"15m", "15 minutes", 1, func(n node) []vitals.Sample { return n.Samples }},
+	{"24h", "24 hours", vitals.DayStep, func(n node) []vitals.Sample { return n.Day }},
 }
 
 // reportDelay is the time allowed after an interval ends for all nodes to report it.
 const reportDelay = 2 * time.Second
 
-// totals sums the nodes' samples into one total per interval of the last 15 minutes, oldest first.
-func totals(nodes []node, now time.Time) []total {
-	newest := vitals.Number(now.Add(-reportDelay))
+// totals sums the nodes' samples into one total per step of the range, oldest first.
+func (r chartRange) totals(nodes []node, now time.Time) []total {
+	newest := vitals.Number(now.Add(-reportDelay)) / r.step
 	all := make([]total, vitals.Kept)
 	for i := range all {
-		all[i].Requests, all[i].Store = vitals.Times{}, vitals.Times{}
+		all[i].requests, all[i].store = vitals.Times{}, vitals.Times{}
 	}
 	for _, n := range nodes {
-		for _, s := range n.Samples {
+		for _, s := range r.samples(n) {
 			if i := vitals.Kept - 1 - int(newest-s.Number); i >= 0 && i < vitals.Kept {
 				all[i].add(s)
 			}
@@ -117,12 +151,14 @@ func totals(nodes []node, now time.Time) []total {
 
 func (t *total) add(s vitals.Sample) {
 	t.nodes++
-	t.Requests.Add(s.Requests)
-	t.Store.Add(s.Store)
-	t.Reads, t.Hits, t.Notifications = t.Reads+s.Reads, t.Hits+s.Hits, t.Notifications+s.Notifications
-	t.CPU, t.Memory = t.CPU+s.CPU, t.Memory+s.Memory
+	t.rate += float64(s.Requests.Count()) / s.Seconds()
+	t.errors += float64(s.Errors) / s.Seconds()
+	t.cores += s.CPU.Seconds() / s.Seconds()
+	t.requests.Add(s.Requests)
+	t.store.Add(s.Store)
+	t.reads, t.hits, t.memory = t.reads+s.Reads, t.hits+s.Hits, t.memory+s.Memory
 	if s.Sessions != nil { // a single node reports the cluster-wide count
-		t.Sessions = s.Sessions
+		t.sessions = s.Sessions
 	}
 }
 

@@ -136,6 +136,6 @@ func (all *reports) fetch(ctx context.Context, n *node) {
 	if err != nil {
 		return
 	}
-	report.Samples = vitals.Join(n.Samples, report.Samples)
+	report.Samples, report.Day = vitals.Join(n.Samples, report.Samples), vitals.Join(n.Day, report.Day)
 	n.Report, n.Reported = report, time.Now()
 }

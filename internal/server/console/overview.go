@@ -1,8 +1,11 @@
 package console
 
 import (
+	"cmp"
+	"errors"
 	"html/template"
 	"math"
+	"slices"
 	"time"
 
 	"klatch/internal/telemetry/vitals"
@@ -11,44 +14,64 @@ import (
 type overview struct {
 	Summary
 	Picture template.HTML
+
+	Ranges []chartRange
+	Range  chartRange
+	First  int           // index of the first value that is drawn, so that a short history fills the width
+	Shown  time.Duration // from there to the present
 }
 
 func (r request) overview() (any, error) {
-	nodes := r.reports.nodes(r.ctx)
-	return overview{summarize(nodes), picture(nodes)}, nil
+	name := cmp.Or(r.query.Get("range"), chartRanges[0].Name)
+	i := slices.IndexFunc(chartRanges, func(c chartRange) bool { return c.Name == name })
+	if i < 0 {
+		return nil, badInput{errors.New("the range must be 15m or 24h")}
+	}
+	return newOverview(r.reports.nodes(r.ctx), chartRanges[i], time.Now()), nil
+}
+
+func newOverview(nodes []node, shown chartRange, now time.Time) overview {
+	o := overview{Summary: summarize(nodes), Picture: picture(nodes), Ranges: chartRanges, Range: shown}
+	all := shown.totals(nodes, now)
+	for i, c := range charts(all) {
+		c.Now, c.Also = o.Charts[i].Now, o.Charts[i].Also // the current figures, whatever the range
+		o.Charts[i] = c
+	}
+	o.First = max(slices.IndexFunc(all, func(t total) bool { return t.nodes > 0 }), 0)
+	o.Shown = time.Duration(int64(len(all)-o.First)*shown.step) * vitals.Interval
+	return o
 }
 
 // charts returns the cluster-wide charts.
 func charts(all []total) []chart {
-	second := vitals.Interval.Seconds()
-	requests := curve(all, func(t total) float64 { return float64(t.Requests.Count()) / second })
 	hits := curve(all, func(t total) float64 {
-		if t.Reads == 0 {
+		if t.reads == 0 {
 			return math.NaN()
 		}
-		return 100 * float64(t.Hits) / float64(t.Reads)
+		return 100 * float64(t.hits) / float64(t.reads)
 	})
 	sessions := curve(all, func(t total) float64 {
-		if t.Sessions == nil {
+		if t.sessions == nil {
 			return math.NaN()
 		}
-		return float64(*t.Sessions)
+		return float64(*t.sessions)
 	})
-	cpu := curve(all, func(t total) float64 { return t.CPU.Seconds() / second })
 	return []chart{
-		one("Requests", "per second", 10, requests, amount),
-		times("Latency", "of requests", all, func(t total) vitals.Times { return t.Requests }),
+		one("Requests", "per second", 10, curve(all, func(t total) float64 { return t.rate }), amount),
+		one("Errors", "per second", 1, curve(all, func(t total) float64 { return t.errors }), amount),
+		times("Latency", "of requests", all, func(t total) vitals.Times { return t.requests }),
 		one("Hit rate", "read from memory", 100, hits, percent),
 		one("Sessions", "alive", 10, sessions, amount),
-		times("Store", "latency", all, func(t total) vitals.Times { return t.Store }),
-		one("CPU", "cores", 1, cpu, amount),
+		times("Store", "latency", all, func(t total) vitals.Times { return t.store }),
+		one("CPU", "cores", 1, curve(all, func(t total) float64 { return t.cores }), amount),
+		one("Memory", "of all nodes", 1e6, curve(all, func(t total) float64 { return float64(t.memory) }), memorySize),
 	}
 }
 
 // one returns a single-series chart whose y-axis extends to at least least.
 func one(title, unit string, least float64, l line, format func(float64) string) chart {
 	top := ceiling(least, l)
-	return chart{Title: title, Unit: unit, Now: format(l.newest()), Values: l, Top: format(top), SVG: draw(top, l)}
+	return chart{Title: title, Unit: unit, Now: format(l.newest()), Values: l, Top: format(top), top: top}
 }
 
 // times returns a latency chart that shows the median and p99.
@@ -65,7 +88,7 @@ func times(title, unit string, all []total, of func(total) vitals.Times) chart {
 	top := ceiling(0.001, slow)
 	return chart{
 		Title: title, Unit: unit, Now: seconds(median.newest()), Also: seconds(slow.newest()),
-		Values: median, Top: seconds(top), SVG: draw(top, median, slow),
+		Values: median, Top: seconds(top), top: top, others: []line{slow},
 	}
 }
 
@@ -74,6 +97,13 @@ func percent(n float64) string {
 		return "–"
 	}
 	return amount(math.Round(n)) + " %"
+}
+
+func memorySize(bytes float64) string {
+	if math.IsNaN(bytes) {
+		return "–"
+	}
+	return size(uint64(bytes))
 }
 
 func seconds(s float64) string {

@@ -39,7 +39,8 @@ type nodeLoad struct {
 func (c *Console) Summary(ctx context.Context) Summary { return summarize(c.reports.nodes(ctx)) }
 
 func summarize(nodes []node) Summary {
-	s := Summary{verdict: judge(nodes), Charts: charts(totals(nodes, time.Now())), Unsupported: map[string]uint64{}}
+	recent := chartRanges[0].totals(nodes, time.Now())
+	s := Summary{verdict: judge(nodes), Charts: charts(recent), Unsupported: map[string]uint64{}}
 	for _, n := range nodes {
 		one := nodeSummary{Name: n.Name, State: n.StateName(), Look: n.Look()}
 		switch {
