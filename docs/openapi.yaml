@@ -6,9 +6,9 @@ info:
   description: |
     Distributed sessions and small documents for load-balanced web applications.
 
-    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/coherence`, `/v1/keyring`, `/v1/stamps` and `/metrics` are served
-    only on the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener and need no token. All
-    other paths are served on both the public listener (`--http`) and the admin listener.
+    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/coherence`, `/v1/keyring`, `/v1/stamps`, `/metrics` and the paged
+    listings are served only on the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener
+    and need no token. All other paths are served on both the public listener (`--http`) and the admin listener.
 
     **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
     operation's `security` field gives the required scope. The scopes are metrics, read, write and admin, and each
@@ -31,6 +31,38 @@ servers:
 security: []
 paths:
   /v1/sessions:
+    get:
+      operationId: listSessions
+      security: [{ token: [admin] }]
+      summary: List live sessions by ID, without their attributes
+      description: Admin listener only. Listing does not reset idle timeouts.
+      parameters:
+        - { name: user, in: query, description: Read only the sessions of this user., schema: { type: string } }
+        - name: minAge
+          in: query
+          description: The minimum time since creation.
+          schema: { $ref: "#/components/schemas/Duration" }
+        - name: maxAge
+          in: query
+          description: The maximum time since creation.
+          schema: { $ref: "#/components/schemas/Duration" }
+        - { name: minBytes, in: query, description: The minimum stored size., schema: { type: integer, minimum: 1 } }
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page of sessions.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [sessions]
+                    properties:
+                      sessions: { type: array, items: { $ref: "#/components/schemas/SessionSummary" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
     post:
       operationId: createSession
       security: [{ token: [write] }]
@@ -181,6 +213,30 @@ paths:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Attributes" } } }
       responses: *changeResponses
+  /v1/users:
+    get:
+      operationId: listUsers
+      security: [{ token: [admin] }]
+      summary: List the users who have logged in
+      description: Admin listener only. Other operations call a user a principal.
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page of users.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [users]
+                    properties:
+                      users: { type: array, items: { $ref: "#/components/schemas/UserSummary" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/principals/{name}/sessions:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string, maxLength: 256 } }
@@ -353,6 +409,30 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "423": { $ref: "#/components/responses/Locked" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/documents:
+    get:
+      operationId: listDocuments
+      security: [{ token: [admin] }]
+      summary: List documents, without their bodies
+      description: Admin listener only.
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page of documents.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [documents]
+                    properties:
+                      documents: { type: array, items: { $ref: "#/components/schemas/DocumentSummary" } }
+        "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/documents/{id}:
     parameters:
@@ -1213,6 +1293,21 @@ components:
         `session` (default) returns at least the version in `Klatch-After`. `local` returns any committed version.
         `latest` returns the store's current version.
       schema: { enum: [session, local, latest] }
+    Limit:
+      name: limit
+      in: query
+      description: The maximum number of items in the page.
+      schema: { type: integer, minimum: 1, maximum: 1000, default: 50 }
+    Cursor:
+      name: cursor
+      in: query
+      description: The `next` field of the previous page. Send the same filters with it.
+      schema: { type: string }
+    Prefix:
+      name: prefix
+      in: query
+      description: List only the names or IDs that start with this text.
+      schema: { type: string }
     Passive:
       name: passive
       in: query
@@ -1398,6 +1493,41 @@ components:
               reason: { type: string }
               cacheControl: { type: string }
               setCookie: { type: string, description: Only the names of the cookies. }
+    Page:
+      type: object
+      properties:
+        next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
+        fromMemory: { type: boolean, description: "The store cannot list, so only cached records are included." }
+        missing: { type: array, items: { type: string }, description: Nodes that did not report their cached records. }
+    SessionSummary:
+      type: object
+      required: [id, user, route, created, lastAccess, bytes]
+      properties:
+        id: { type: string, description: "The ID for `/v1/sessions/{id}`. It is not a credential." }
+        user: { type: string, description: Empty if no user is logged in. }
+        label: { type: string, description: Present only in a listing by user. }
+        route: { type: string, description: The node that last saved the session. }
+        created: { type: string, format: date-time }
+        lastAccess: { type: string, format: date-time, description: May lag by a tenth of the idle timeout. }
+        expires: { type: string, format: date-time, description: When the session expires if left idle. }
+        bytes: { type: integer, description: The size of the stored record. }
+    UserSummary:
+      type: object
+      required: [name, sessions]
+      properties:
+        name: { type: string }
+        sessions: { type: integer, description: May include sessions that have expired. }
+        lastLogin: { type: string, format: date-time, description: The latest login among these sessions. }
+    DocumentSummary:
+      type: object
+      required: [id, version, contentType, bytes, modified]
+      properties:
+        id: { type: string }
+        version: { $ref: "#/components/schemas/Version" }
+        contentType: { type: string }
+        bytes: { type: integer, description: The size of the body. }
+        modified: { type: string, format: date-time }
+        expires: { type: string, format: date-time }
     RuleList:
       type: array
       items: { type: object }

@@ -50,6 +50,12 @@ func (c *nodeClient) command(cmd *cobra.Command, run action) *cobra.Command {
 	})
 }
 
+// tenantCommand is like command, and adds the --tenant flag.
+func (c *nodeClient) tenantCommand(cmd *cobra.Command, run action) *cobra.Command {
+	cmd.Flags().StringVar(&c.tenantName, "tenant", "", "`name` of the tenant (default: the default tenant)")
+	return c.command(cmd, run)
+}
+
 // maxResponse caps the size of a response that is read into memory.
 const maxResponse = 64 << 20
 

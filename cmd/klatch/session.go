@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -44,16 +45,13 @@ func sessionID(arg string) string {
 
 func newSession() *cobra.Command {
 	return parent(&cobra.Command{
-		Use:     "session",
-		Short:   "Inspect, watch or destroy sessions",
-		Example: "  klatch session get Zk3J…\n  klatch session watch --user ann\n  klatch session delete Zk3J…",
-	}, newSessionGet(), newSessionWatch(), newSessionDelete())
-}
-
-// sessionCommand is like command, and adds the --tenant flag.
-func (c *nodeClient) sessionCommand(cmd *cobra.Command, run action) *cobra.Command {
-	cmd.Flags().StringVar(&c.tenantName, "tenant", "", "`name` of the tenant (default: the default tenant)")
-	return c.command(cmd, run)
+		Use:   "session",
+		Short: "List, inspect, watch or destroy sessions",
+		Example: `  klatch session list --user ann
+  klatch session get Zk3J…
+  klatch session watch --user ann
+  klatch session delete Zk3J…`,
+	}, newSessionList(), newSessionGet(), newSessionWatch(), newSessionDelete())
 }
 
 func sessionPath(arg string) string { return "/v1/sessions/" + url.PathEscape(sessionID(arg)) }
@@ -63,9 +61,36 @@ func (c *nodeClient) session(ctx context.Context, arg string) ([]byte, error) {
 	return c.get(ctx, sessionPath(arg)+"?consistency=latest&passive=true", nil)
 }
 
+func newSessionList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List live sessions by ID, without their attributes",
+		Long: `List live sessions by ID, without their attributes.
+
+An ID works with the other session commands, but cannot be used to log in. --user reads only that user's sessions.
+The other filters may have to page through all sessions.`,
+		Example: "  klatch session list --user ann\n  klatch session list --min-age 24h --min-bytes 10000 -o json",
+	}
+	cmd.Flags().String("user", "", "list only the sessions of the user with this `name`")
+	cmd.Flags().Duration("min-age", 0, "list only sessions created at least this `time` ago")
+	cmd.Flags().Duration("max-age", 0, "list only sessions created at most this `time` ago")
+	cmd.Flags().Int("min-bytes", 0, "list only sessions of at least this `size` in the store")
+	type item struct {
+		ID, User                     string
+		Created, LastAccess, Expires time.Time
+		Bytes                        int
+	}
+	return listing[item]{
+		path: "/v1/sessions", field: "sessions",
+		filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
+		columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
+		row:     func(s item) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
+	}.command(cmd)
+}
+
 func newSessionGet() *cobra.Command {
 	var client nodeClient
-	return client.sessionCommand(&cobra.Command{
+	return client.tenantCommand(&cobra.Command{
 		Use:     "get ID",
 		Short:   "Read a session from the store without extending it",
 		Example: "  klatch session get Zk3J…",
@@ -85,7 +110,7 @@ func newSessionGet() *cobra.Command {
 
 func newSessionDelete() *cobra.Command {
 	var client nodeClient
-	return client.sessionCommand(&cobra.Command{
+	return client.tenantCommand(&cobra.Command{
 		Use:     "delete ID",
 		Short:   "Destroy a session on all nodes; succeeds if it does not exist",
 		Example: "  klatch session delete Zk3J…",

@@ -27,7 +27,7 @@ attributes.`,
 		Args:    arguments(0, 1),
 	}
 	cmd.Flags().StringVar(&user, "user", "", "watch only the sessions of the user with this `name`")
-	return client.sessionCommand(cmd, func(ctx context.Context, args []string) error {
+	return client.tenantCommand(cmd, func(ctx context.Context, args []string) error {
 		topic := "tenant"
 		switch {
 		case len(args) == 1 && user != "":

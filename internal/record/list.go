@@ -73,7 +73,7 @@ func Prefix(tenant string, kind proto.Kind, prefix string) proto.Key {
 }
 
 // List returns a page of the records under prefix, in the byte order of their keys. pick converts a record to an item,
-// or rejects it. It never sees tombstones, nor expired or corrupt records.
+// or rejects it. It never sees expired or corrupt records, nor the tombstones that [Kind.Weigh] identifies.
 //
 // Successive pages return every record that exists throughout, and none twice. A page examines at most 2000 records,
 // and stops after the one that exceeds 8 MiB in total. It reads the store, and neither uses nor fills the near cache.

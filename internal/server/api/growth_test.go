@@ -29,6 +29,10 @@ var samples = map[string][]string{
 	"DELETE /v1/sessions/{id}/lease": {""},
 	"POST /v1/sessions/{id}/rotate":  {`{"principal":"bob"}`},
 
+	"GET /v1/sessions":  {""},
+	"GET /v1/users":     {""},
+	"GET /v1/documents": {""},
+
 	"GET /v1/principals/{name}/sessions":    {""},
 	"DELETE /v1/principals/{name}/sessions": {""},
 
@@ -155,6 +159,9 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
 		"/v1/events", "/v1/events?topic=tenant").Replace(path)
+	if slices.Contains(adminRoutes()[route].parameters, "cursor") {
+		path += "?limit=5" // a full page at every size
+	}
 	body = growth.Expand(body, ",", n)
 	return func() {
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second) // ends an event stream

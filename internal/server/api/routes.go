@@ -5,8 +5,11 @@ import (
 	"net/http"
 	"strings"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/membership/keyring"
 	"klatch/internal/server/access"
+	"klatch/proto"
 )
 
 // routes maps patterns of the form "METHOD /path" to operations.
@@ -47,9 +50,38 @@ func tenantRoutes() routes {
 	return all
 }
 
+// auditDeletes makes the deletes among the tenant routes write an audit line. It is for the admin listener, whose
+// callers are operators. On the public listener, deletes are an application's ordinary traffic.
+func auditDeletes(served routes) {
+	wrap := func(pattern, action string, target func(call) zap.Field) {
+		op := served[pattern]
+		handle := op.handle
+		op.handle = func(c call) error {
+			err := handle(c)
+			c.audit(action, c.Name, err, target(c))
+			return err
+		}
+		served[pattern] = op
+	}
+	wrap("DELETE /v1/sessions/{id}", "session ended", func(c call) zap.Field {
+		// Only the start, because the caller may have sent a secret by mistake.
+		return zap.String("session", fmt.Sprintf("%.8s", c.PathValue("id")))
+	})
+	wrap("DELETE /v1/principals/{name}/sessions", "user logged out", func(c call) zap.Field {
+		return zap.String("user", fmt.Sprintf("%.256s", c.PathValue("name")))
+	})
+	wrap("DELETE /v1/documents/{id}", "document deleted", func(c call) zap.Field {
+		return zap.Stringer("document", proto.NewKey(c.Space, proto.KindDocument, c.PathValue("id")))
+	})
+}
+
 // adminRoutes returns the operations that only the admin listener serves.
 func adminRoutes() routes {
 	return routes{
+		"GET /v1/sessions":  listing(call.listSessions, "user", "minAge", "maxAge", "minBytes"),
+		"GET /v1/users":     listing(call.listUsers, "prefix"),
+		"GET /v1/documents": listing(call.listDocuments, "prefix"),
+
 		"GET /v1/stamps":  ofTenant(access.Read, call.getEpoch, "scope", "fetched"),
 		"POST /v1/stamps": repeatable(call.postScopes),
 

@@ -81,7 +81,7 @@ func (c call) storeRules(text, action string) error {
 	return c.getRules()
 }
 
-// audit records an attempt to change a tenant. Failures are included, since their outcome may be unknown.
+// audit records an attempt to change a tenant or its data. Failures are included, since their outcome may be unknown.
 func (c call) audit(action, name string, err error, fields ...zap.Field) {
 	fields = append(fields, zap.String("tenant", name), zap.Error(err))
 	access.Audit(c.Logger, c.caller.Name, c.RemoteAddr, "API: "+action, fields...)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.uber.org/zap"
@@ -75,14 +74,11 @@ func bodiesOf(all []*proto.Tenant) []tenantBody {
 }
 
 func (c call) getTenants() error {
-	query, limit := c.URL.Query(), tenant.MaxBatchSize
-	if text := query.Get("limit"); text != "" {
-		var err error
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > tenant.MaxBatchSize {
-			return problem.BadRequest("Query parameter limit: use 1 to %d.", tenant.MaxBatchSize)
-		}
+	limit, err := c.positive("limit", tenant.MaxBatchSize)
+	if err != nil {
+		return err
 	}
-	page, more, err := c.Registry.List(c.Context(), query.Get("after"), limit)
+	page, more, err := c.Registry.List(c.Context(), c.URL.Query().Get("after"), cmp.Or(limit, tenant.MaxBatchSize))
 	if err != nil {
 		return problem.OfTenant(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/sys/budget"
 	"klatch/proto"
@@ -170,7 +171,7 @@ func Of(err error) Problem {
 				"No changes were made.")
 	case errors.Is(err, session.ErrTooLarge):
 		return TooLarge("%v. No changes were made. Store less in a session, or raise session.max-bytes.", err)
-	case errors.Is(err, session.ErrInvalid):
+	case errors.Is(err, session.ErrInvalid), errors.Is(err, record.ErrInvalidPaging):
 		return BadRequest("%v", err)
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return New(status, "outcome-unknown", "The outcome of the write is unknown",

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"klatch/internal/record"
+	"klatch/internal/sys/terminal"
+)
+
+// A listing is a paged resource of the API. T has the fields of an item that the table shows.
+type listing[T any] struct {
+	path, field string // field holds the items in a response
+	// filters maps the names of the command's flags to query parameters.
+	filters map[string]string
+	columns []string
+	row     func(T) []any
+}
+
+// listPosition is the part of a response that all listings share.
+type listPosition struct {
+	Next       string
+	FromMemory bool
+	Missing    []string
+}
+
+// command makes cmd print the listing. It adds the common flags; cmd must have those of the filters.
+func (l listing[T]) command(cmd *cobra.Command) *cobra.Command {
+	var client nodeClient
+	limit := cmd.Flags().Int("limit", 100, "maximum `number` of results")
+	cursor := cmd.Flags().String("cursor", "", "continue an earlier listing at its `cursor`")
+	cmd.Args = noArguments
+	return client.tenantCommand(cmd, func(ctx context.Context, _ []string) error {
+		if *limit < 1 {
+			return usagef("--limit %d: use 1 or more", *limit)
+		}
+		query := url.Values{}
+		for name, parameter := range l.filters {
+			if flag := cmd.Flags().Lookup(name); flag.Value.String() != flag.DefValue {
+				query.Set(parameter, flag.Value.String())
+			}
+		}
+		items, end, err := l.fetch(ctx, &client, query, *cursor, *limit)
+		if err != nil {
+			return err
+		}
+		return l.print(&client, items, end)
+	})
+}
+
+// fetch reads pages until it has limit items or the listing ends.
+func (l listing[T]) fetch(
+	ctx context.Context, c *nodeClient, query url.Values, cursor string, limit int,
+) (items []json.RawMessage, end listPosition, err error) {
+	items, end.Next = []json.RawMessage{}, cursor
+	missing := map[string]bool{}
+	for more := true; more; more = end.Next != "" && len(items) < limit {
+		query.Set("cursor", end.Next)
+		query.Set("limit", strconv.Itoa(min(limit-len(items), record.MaxLimit)))
+		var fields map[string]json.RawMessage
+		text, err := c.get(ctx, l.path+"?"+query.Encode(), &fields)
+		if err != nil {
+			return nil, end, err
+		}
+		var page []json.RawMessage
+		end = listPosition{}
+		if err := cmp.Or(c.decode(fields[l.field], &page), c.decode(text, &end)); err != nil {
+			return nil, end, err
+		}
+		items = append(items, page...)
+		for _, node := range end.Missing {
+			missing[node] = true
+		}
+	}
+	end.Missing = slices.Sorted(maps.Keys(missing))
+	return items, end, nil
+}
+
+// print writes the items as a table, or as one response of the API. It notes on standard error what they omit.
+func (l listing[T]) print(c *nodeClient, items []json.RawMessage, end listPosition) error {
+	rows := []string{strings.Join(l.columns, "\t")}
+	for _, text := range items {
+		var item T
+		if err := c.decode(text, &item); err != nil {
+			return err
+		}
+		var cells []string
+		for _, value := range l.row(item) {
+			cells = append(cells, listCell(value))
+		}
+		rows = append(rows, strings.Join(cells, "\t"))
+	}
+	result, notes := map[string]any{l.field: items}, ""
+	if end.FromMemory {
+		result["fromMemory"] = true
+		notes += "The store cannot list its records. This shows only what the nodes have in memory.\n"
+	}
+	if len(end.Missing) > 0 {
+		result["missing"] = end.Missing
+		notes += "These nodes did not reply: " + terminal.Escape(strings.Join(end.Missing, ", ")) + ".\n"
+	}
+	if end.Next != "" {
+		result["next"] = end.Next
+		notes += "There may be more: raise --limit, or continue with --cursor " + terminal.Escape(end.Next) + "\n"
+	}
+	if err := c.print(result, func(w io.Writer) { fmt.Fprintln(w, strings.Join(rows, "\n")) }); err != nil {
+		return err
+	}
+	_, err := io.WriteString(c.notes, notes)
+	return err
+}
+
+// listCell formats a value that a client may have chosen as a table cell.
+func listCell(value any) string {
+	if t, ok := value.(time.Time); ok {
+		if t.IsZero() {
+			return "-"
+		}
+		return t.Format(time.RFC3339)
+	}
+	return cmp.Or(terminal.Escape(fmt.Sprint(value)), "-")
+}
