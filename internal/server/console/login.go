@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -170,16 +171,20 @@ func (r request) logIn() {
 		Name: r.cookieName(), Value: id, Path: "/",
 		HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
-	r.redirect(ownPath(to))
+	r.redirect(ownPage(to))
 }
 
-// ownPath returns to if it is a local path, and "/" otherwise. This prevents an open redirect through the login page.
-func ownPath(to string) string {
-	if u, err := url.Parse(to); err != nil || u.Host != "" || u.Scheme != "" ||
-		!strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") || strings.Contains(to, `\`) {
+// ownPage returns the URL of the page or confirmation prompt that to names, and "/" if there is none. To prevent an
+// open redirect, the URL is rebuilt from the console's route and the re-encoded query: browsers, net/url and
+// [http.Redirect] each normalize a URL differently, so no check of the text itself is reliable.
+func ownPage(to string) string {
+	path, rawQuery, _ := strings.Cut(to, "?")
+	if !slices.ContainsFunc(pages, func(p *page) bool { return p.Path == path }) &&
+		!slices.ContainsFunc(actions, func(a action) bool { return a.path == path }) {
 		return "/"
 	}
-	return to
+	query, _ := url.ParseQuery(rawQuery) // malformed parameters are dropped, as the page itself would do
+	return (&url.URL{Path: path, RawQuery: query.Encode()}).String()
 }
 
 func (r request) logOut() {
