@@ -72,7 +72,8 @@ func secure(next http.Handler) http.Handler {
 	})
 }
 
-// player returns the visitor's player ID, creating a player with a name and chips on the first visit.
+// player returns the visitor's player ID, creating a player with a name and chips on the first visit. The player is
+// logged in under that name, by which the console finds the session.
 func (s site) player(r *http.Request) (string, error) {
 	visitor := session.From(r)
 	if id, err := session.Get[string](visitor, "player"); id != "" || err != nil {
@@ -85,7 +86,7 @@ func (s site) player(r *http.Request) (string, error) {
 	if err := s.casino.SavePlayer(r.Context(), casino.Operation{UID: id, OID: "welcome"}, id, name, gift); err != nil {
 		return "", err
 	}
-	return id, errors.Join(visitor.Set("player", id), visitor.Set("name", name))
+	return id, errors.Join(visitor.Set("player", id), visitor.Login(r.Context(), name))
 }
 
 // open creates the tables if there are none yet.
@@ -141,7 +142,7 @@ func (s site) events(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return
 		}
-		name := session.From(r).String("name")
+		name := session.From(r).User()
 		data, err := json.Marshal(update{s.node.Name(), s.demo, player, name, chips, time.Now(), tables})
 		if err != nil {
 			return
