@@ -18,7 +18,7 @@ import (
 )
 
 // routeSample is a request to the admin listener: a method, a target and a body, separated by spaces. A group in angle
-// brackets can repeat, with # standing for its number. ID is a session of the user bob.
+// brackets can repeat, with # standing for its number. ID is a session of the user bob; bob is also a document.
 type routeSample struct {
 	request string
 	status  int
@@ -61,12 +61,22 @@ var consoleSamples = []routeSample{
 	{`POST /nodes/log-level?node=n1&level=warn`, 502, growth.Constant}, // a Go program controls logging
 	{`GET /sessions/detail?id=ID`, 200, growth.Constant},
 	{`GET /sessions?user=bob`, 200, growth.Constant},
+	{`GET /sessions?limit=5`, 200, growth.Constant},
+	{`GET /sessions?age=1h&size=1000`, 200, growth.Linear}, // up to the bound of record.List
 	{`POST /sessions/detail?id=ID`, 200, growth.Constant},
 	{`POST /sessions/find user=bob`, 303, growth.Constant},
 	{`POST /sessions/find user=<c#%3D1%3B>`, 200, growth.Constant},
 	{`GET /sessions/end?user=<#>`, 200, growth.Constant},
 	{`POST /sessions/end?id=ID`, 200, growth.Constant},
 	{`POST /sessions/end?user=bob`, 200, growth.Constant},
+	{`GET /users?limit=5`, 200, growth.Constant},
+	{`GET /users?prefix=b<#>`, 200, growth.Constant},
+	{`GET /documents?limit=5`, 200, growth.Constant},
+	{`GET /documents?prefix=b<#>`, 200, growth.Constant},
+	{`GET /documents/detail?id=bob`, 200, growth.Constant},
+	{`POST /documents/detail?id=bob`, 200, growth.Constant},
+	{`GET /documents/delete?id=<#>`, 200, growth.Constant},
+	{`POST /documents/delete?id=bob`, 200, growth.Constant},
 	{`GET /cache?url=http://shop.test</#>`, 200, growth.Constant},
 	{`POST /cache?url=http://shop.test/ method=GET&fetch&headers=<A#:1%0A>`, 200, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
@@ -147,6 +157,7 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 		send(routeSample{request: `PUT /v1/tenants {"tenants":[` +
 			growth.Repeat(`{"name":"r#","hosts":["r#.test"]}`, ",", records) + "]}", status: 200}, "", 1)
 	}
+	send(routeSample{request: "PUT /v1/documents/bob 1", status: 201}, "", 1)
 	values := map[string]any{}
 	for name := range strings.FieldsSeq(growth.Repeat("a#", " ", size)) {
 		values[name] = 1

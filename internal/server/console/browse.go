@@ -5,18 +5,17 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/record"
 )
 
-const (
-	// defaultRows and maxRows are the default and the maximum of a list's limit parameter.
-	defaultRows, maxRows = 50, 500
-	// maxShown is the display limit for a revealed value, in characters.
-	maxShown = 4000
-)
+// maxShown is the display limit for a revealed value, in characters.
+const maxShown = 4000
 
 // listing is one page of a list. The template "list" renders its filter form, notices, empty state and page links, and
 // leaves the table's content to the template "rows", which the page defines. Both receive the listing.
@@ -25,12 +24,11 @@ type listing struct {
 	Noun    string // what is listed, in the plural
 	Tenant  string // never empty
 	Filters []filter
-	Cursor  string // empty on the first page
-	Limit   int
-	path    string
-	query   url.Values
+	record.Paging
+	path  string
+	query url.Values
 
-	// Set by the page.
+	// Set by the page, mostly through fill.
 	Rows       any      // a slice
 	Next       string   // cursor of the next page; empty on the last one
 	MemoryOnly bool     // the store cannot list, so Rows holds only what the nodes have in memory
@@ -53,33 +51,37 @@ type choice struct{ Value, Label string }
 // list returns a listing without rows for the request's filters, cursor and limit.
 func (r request) list(noun string, filters ...filter) (*listing, error) {
 	l := &listing{
-		Noun: noun, Tenant: r.Tenant(), Cursor: r.query.Get("cursor"), Limit: defaultRows,
+		Noun: noun, Tenant: r.Tenant(), Paging: record.Paging{Cursor: r.query.Get("cursor"), Limit: record.DefaultLimit},
 		path: r.URL.Path, query: url.Values{"tenant": {r.Tenant()}},
 	}
 	for _, f := range filters {
 		if f.Value = r.query.Get(f.Name); f.Value != "" {
+			if f.Choices != nil && !slices.ContainsFunc(f.Choices, func(c choice) bool { return c.Value == f.Value }) {
+				return nil, badInput{fmt.Errorf("the %s filter has no choice %.64q", f.Name, f.Value)}
+			}
 			l.query.Set(f.Name, f.Value)
 		}
 		l.Filters = append(l.Filters, f)
 	}
 	if text := r.query.Get("limit"); text != "" {
 		var err error
-		if l.Limit, err = strconv.Atoi(text); err != nil || l.Limit < 1 || l.Limit > maxRows {
-			return nil, badInput{fmt.Errorf("the limit must be a number from 1 to %d", maxRows)}
+		if l.Limit, err = strconv.Atoi(text); err != nil || l.Limit < 1 || l.Limit > record.MaxLimit {
+			return nil, badInput{fmt.Errorf("the limit must be a number from 1 to %d", record.MaxLimit)}
 		}
 		l.query.Set("limit", text)
 	}
 	return l, nil
 }
 
+// fill makes a page of records the content of l, and returns l.
+func fill[T any](l *listing, page record.Page[T]) *listing {
+	l.Rows, l.Next, l.MemoryOnly, l.Missing = page.Items, page.Next, page.FromMemory, page.Missing
+	return l
+}
+
 // Filtered reports whether any filter is set.
 func (l *listing) Filtered() bool {
-	for _, f := range l.Filters {
-		if f.Value != "" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.Filters, func(f filter) bool { return f.Value != "" })
 }
 
 // Link returns the URL of the page at the given cursor, with the same filters.

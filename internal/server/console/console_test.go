@@ -22,6 +22,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
+	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
@@ -43,7 +44,8 @@ type fakeCluster struct {
 	removed  []string
 	purged   []string
 
-	sessions *session.Manager
+	sessions  *session.Manager
+	documents *document.Manager
 }
 
 func (f *fakeCluster) Members() (members []cluster.Member) {
@@ -95,27 +97,34 @@ func (f *fakeCluster) RemoveMember(_ context.Context, name string) error {
 }
 
 func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
-	if name = cmp.Or(name, proto.DefaultTenant); name == proto.DefaultTenant {
-		return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}, nil
+	name = cmp.Or(name, proto.DefaultTenant)
+	tenant := &api.Tenant{Name: name, Space: name, Sessions: *f.sessions, Documents: f.documents.Tenant(name, 0)}
+	if name != proto.DefaultTenant {
+		tenant.Sessions = *f.sessions.Tenant(name, session.Settings{})
 	}
-	return &api.Tenant{Name: name, Space: name, Sessions: *f.sessions.Tenant(name, session.Settings{})}, nil
+	return tenant, nil
 }
 
 func (f *fakeCluster) ByHost(host string) (*api.Tenant, error) {
 	return f.ByName(strings.TrimSuffix(host, ".example"))
 }
 
-func newSessions(t *testing.T) *session.Manager {
+func newFakeCluster(t *testing.T) *fakeCluster {
 	t.Helper()
 	engine := record.New(record.Options{
 		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
-	m, err := session.New(session.Options{Records: engine})
+	sessions, err := session.New(session.Options{Records: engine})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.Close() })
-	return m
+	t.Cleanup(func() { _ = sessions.Close() })
+	documents, err := document.New(document.Options{Records: engine, Tenant: proto.DefaultTenant})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(documents.Close)
+	return &fakeCluster{sessions: sessions, documents: documents}
 }
 
 func (f *fakeCluster) purge(_ context.Context, tenant string, purge purge.Selector) ([]string, error) {
@@ -139,7 +148,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 			t.Fatal(err)
 		}
 	}
-	f := &fakeCluster{sessions: newSessions(t)}
+	f := newFakeCluster(t)
 	c := New(Options{
 		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
 		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
@@ -354,8 +363,8 @@ func TestSessionsPageEndsUserSessions(t *testing.T) {
 		}
 	}
 	b := open(t, server)
-	b.expect("/sessions?user=bob", "0 sessions of bob", "not logged in")
-	b.expect("/sessions?user=ann", "2 sessions of ann", "phone", "laptop")
+	b.expect("/sessions?user=bob", "Sessions of bob", "No sessions match.")
+	b.expect("/sessions?user=ann", "Sessions of ann", "phone", "laptop", "Log out everywhere")
 	devices, err := f.sessions.Users().Devices(t.Context(), "ann")
 	if err != nil {
 		t.Fatal(err)
@@ -363,9 +372,11 @@ func TestSessionsPageEndsUserSessions(t *testing.T) {
 	one := "/sessions/end?user=ann&id=" + url.QueryEscape(devices[0].ID)
 	b.expect(one, "End one session of")
 	b.send(http.MethodPost, one, url.Values{})
-	b.expect("/sessions?user=ann", "1 session of ann", devices[1].Label)
+	if got, want := b.listed("/sessions?user=ann"), []string{devices[1].ID}; !slices.Equal(got, want) {
+		t.Errorf("after ending one session, the list has %q, want %q", got, want)
+	}
 	b.send(http.MethodPost, "/sessions/end?user=ann", url.Values{})
-	b.expect("/sessions?user=ann", "0 sessions of ann")
+	b.expect("/sessions?user=ann", "No sessions match.")
 }
 
 func TestCachePagePurges(t *testing.T) {

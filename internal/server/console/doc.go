@@ -22,7 +22,7 @@
 //
 // Pages that browse data are declared with listPage and detailPage, and share browse.go and pages/browse.html. A list
 // page calls request.list, fills in the rows and defines the template "rows". A detail page passes the record's values
-// through request.reveal. The Sessions pages are an example of both.
+// through request.reveal. The Documents pages are an example of both.
 //
 // If a page's data is expensive to load, set its static field: the page is then rendered once, without live updates.
 package console

@@ -13,11 +13,8 @@ import (
 
 // functions are available in all page templates.
 var functions = template.FuncMap{
-	"amount": func(n any) string {
-		value, _ := strconv.ParseFloat(fmt.Sprint(n), 64)
-		return amount(value)
-	},
-	"size":     size,
+	"amount":   func(n any) string { return amount(number(n)) },
+	"size":     func(n any) string { return size(uint64(number(n))) },
 	"duration": duration,
 	"exact":    exact,
 	"age":      age,
@@ -25,6 +22,12 @@ var functions = template.FuncMap{
 	"sentence": sentence,
 	"join":     strings.Join,
 	"clock":    clock,
+}
+
+// number converts a value of any numeric type.
+func number(n any) float64 {
+	value, _ := strconv.ParseFloat(fmt.Sprint(n), 64) // anything else is zero
+	return value
 }
 
 // amount formats n for display, with one decimal place for small fractions and thousands separators for large values.

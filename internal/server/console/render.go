@@ -19,6 +19,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/document"
+	"klatch/internal/record"
 	"klatch/internal/server/api"
 	"klatch/internal/sys/budget"
 	"klatch/store"
@@ -109,9 +111,10 @@ type badInput struct{ error }
 // statusOf returns the HTTP status for the error of a page or an action.
 func statusOf(err error) int {
 	switch {
-	case errors.As(err, new(badInput)), errors.Is(err, store.ErrInvalid):
+	case errors.As(err, new(badInput)), errors.Is(err, record.ErrInvalidPaging),
+		errors.Is(err, store.ErrInvalid), errors.Is(err, document.ErrInvalid):
 		return http.StatusBadRequest
-	case errors.Is(err, store.ErrNotFound):
+	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound):
 		return http.StatusNotFound
 	}
 	return http.StatusBadGateway

@@ -37,6 +37,9 @@ var pages = []*page{
 
 	listPage("/sessions", "Sessions", request.sessions),
 	detailPage("/sessions/detail", "Session", request.session),
+	listPage("/users", "Users", request.users),
+	listPage("/documents", "Documents", request.documents),
+	detailPage("/documents/detail", "Document", request.document),
 
 	{
 		Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, form: true, data: true,
@@ -49,5 +52,6 @@ var actions = []action{
 	{"/nodes/remove", "/nodes", forCluster(access.Admin), request.removeMember},
 	{"/nodes/log-level", "/nodes", forCluster(access.Admin), request.setLogLevel},
 	{"/sessions/end", "/sessions", forTenant(access.Admin), request.endSessions},
+	{"/documents/delete", "/documents", forTenant(access.Admin), request.deleteDocument},
 	{"/cache/purge", "/cache", forURL(access.Admin, "what"), request.purge},
 }

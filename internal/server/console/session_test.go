@@ -30,10 +30,10 @@ func TestSearchFindsSessionWithoutEchoingSecret(t *testing.T) {
 	cookie, secret := s.Token().Cookie(), string(s.Token().Secret)
 	for text, want := range map[string]string{
 		cookie: "1 attribute", "klatch=" + cookie: "1 attribute", secret: "1 attribute", s.ID(): "1 attribute",
-		" ann ": "1 session of ann", "bob": "No session", "": "No session", strings.Repeat("x", 2000): "No session",
-		"copied badly " + cookie: "No session",
+		" ann ": "Sessions of ann", "an": "<h1>Users</h1>", "": s.ID(),
+		"bob": "No session", strings.Repeat("x", 2000): "No session", "copied badly " + cookie: "No session",
 	} {
-		response, body := open(t, server).send(http.MethodPost, "/sessions/find", url.Values{"text": {text}})
+		response, body := open(t, server).send(http.MethodPost, "/sessions/find", url.Values{"user": {text}})
 		if !strings.Contains(body, want) ||
 			strings.Contains(fmt.Sprint(response.Request.URL, body, logs.All()), secret) {
 			t.Errorf("%q leads to %s, want %q and no secret: %s", text, response.Request.URL, want, body)
@@ -48,7 +48,7 @@ func TestShowAttributesIsAudited(t *testing.T) {
 	b := open(t, server)
 	b.send(http.MethodPost, "/login", url.Values{"token": {token}})
 	for looks, method := range []string{http.MethodGet, http.MethodPost} {
-		_, body := b.send(method, "/sessions?id="+id, nil)
+		_, body := b.send(method, "/sessions/detail?id="+id, nil)
 		logged := logs.FilterField(zap.String("token", "ops")).FilterField(zap.String("session", id)).Len()
 		if strings.Count(body, "&lt;oolong&gt;") != looks || logged != looks {
 			t.Errorf("%s logged %d views, want %d shown and logged: %s", method, logged, looks, body)
@@ -63,7 +63,7 @@ func TestLockWaitersExcludeHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	open(t, server).expect("/sessions?id="+id, "A request on n1 holds the lock.", "1 on n1, 2 on n2, 2 on n3")
+	open(t, server).expect("/sessions/detail?id="+id, "A request on n1 holds the lock.", "1 on n1, 2 on n2, 2 on n3")
 	if err := lease.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}

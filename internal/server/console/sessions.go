@@ -1,79 +1,132 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/store"
 )
 
-// sessions lists the sessions of the user in the query.
-func (r request) sessions() (any, error) {
-	l, err := r.list("sessions", filter{Name: "user", Label: "User, cookie value or session ID", Hint: "ann"})
-	if err != nil {
-		return nil, err
-	}
-	l.PostTo = "/sessions/find"
-	tenant, err := r.Tenants.ByName(r.tenant)
-	if user := r.query.Get("user"); err == nil && user != "" {
-		l.Rows, err = tenant.Sessions.Users().Devices(r.ctx, user)
+// sessionsPage is the data of the Sessions page.
+type sessionsPage struct {
+	List    *listing
+	User    string // the user filter
+	NoMatch bool   // the search text is neither a session nor a user, and must not be shown
+}
+
+// sessionList returns the Sessions page's listing, without rows.
+func (r request) sessionList() (*listing, error) {
+	l, err := r.list("sessions",
+		filter{Name: "user", Label: "User, cookie value or session ID", Hint: "ann"},
+		filter{Name: "age", Label: "Age", Choices: []choice{ // a negative age is an upper bound
+			{"-5m", "under 5 minutes"}, {"-1h", "under 1 hour"}, {"-24h", "under 1 day"},
+			{"1h", "over 1 hour"}, {"24h", "over 1 day"}, {"168h", "over 7 days"}, {"720h", "over 30 days"},
+		}},
+		filter{Name: "size", Label: "Size", Choices: []choice{
+			{"1000", "over 1 kB"}, {"10000", "over 10 kB"}, {"100000", "over 100 kB"},
+		}})
+	if err == nil {
+		l.PostTo = "/sessions/find"
 	}
 	return l, err
 }
 
-// findSessions redirects to the page of the matching user or session. The search text may be a secret, so it is sent by
-// POST and echoed only if it turns out to be an ID or a user name.
-func (r request) findSessions() {
+func (r request) sessions() (any, error) {
+	l, err := r.sessionList()
+	if err != nil {
+		return nil, err
+	}
 	tenant, err := r.Tenants.ByName(r.tenant)
 	if err != nil {
+		return nil, err
+	}
+	age, _ := time.ParseDuration(r.query.Get("age")) // both are empty or one of the choices
+	bytes, _ := strconv.Atoi(r.query.Get("size"))
+	selected := session.Filter{User: r.query.Get("user"), MinAge: max(age, 0), MaxAge: max(-age, 0), MinBytes: bytes}
+	page, err := tenant.Sessions.Browse(r.ctx, selected, l.Paging)
+	return sessionsPage{List: fill(l, page), User: selected.User}, err
+}
+
+// findSessions redirects to the page for the filter form's input. The search text may be a secret, so it is sent by
+// POST and echoed only if it turns out to be an ID or the beginning of a user name.
+func (r request) findSessions() {
+	for _, name := range []string{"age", "size"} {
+		r.query.Set(name, r.PostFormValue(name))
+	}
+	l, errList := r.sessionList()
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err = cmp.Or(errList, err); err != nil {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	switch query, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("user"))); {
+	switch to, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("user")), l.query); {
 	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
 		// Do not show err, which may quote the secret.
 		r.fail(http.StatusBadGateway, errors.New("the store cannot be read: try again"))
-	case query == nil:
-		r.fail(http.StatusOK, errors.New("no session matches"))
-	case query.Has("id"):
-		query.Set("tenant", tenant.Name)
-		r.redirect("/sessions/detail?" + query.Encode())
+	case to == "":
+		r.write(http.StatusOK, "sessions",
+			frame{Title: "Sessions", Path: "/sessions", Data: sessionsPage{List: l, NoMatch: true}})
 	default:
-		query.Set("tenant", tenant.Name)
-		r.redirect("/sessions?" + query.Encode())
+		r.redirect(to)
 	}
 }
 
-// match returns the query for the session or user that text identifies, or nil.
-func (r request) match(tenant *api.Tenant, text string) (url.Values, error) {
+// match returns the URL of the page for a search text, or "" if nothing matches. It adds the user to filters, which are
+// the other parameters of the session list.
+func (r request) match(tenant *api.Tenant, text string, filters url.Values) (string, error) {
+	if text == "" {
+		return "/sessions?" + filters.Encode(), nil
+	}
+	switch id, err := r.sessionIn(tenant, text); {
+	case err != nil:
+		return "", err
+	case id != "":
+		return "/sessions/detail?" + url.Values{"id": {id}, "tenant": {tenant.Name}}.Encode(), nil
+	}
+	switch devices, err := tenant.Sessions.Users().Devices(r.ctx, text); {
+	case len(devices) > 0:
+		filters.Set("user", text)
+		return "/sessions?" + filters.Encode(), nil
+	case err != nil:
+		return "", err
+	}
+	if users, err := tenant.Sessions.Users().Browse(r.ctx, text, record.Paging{Limit: 1}); len(users.Items) == 0 {
+		return "", err
+	}
+	return "/users?" + url.Values{"prefix": {text}, "tenant": {tenant.Name}}.Encode(), nil
+}
+
+// sessionIn returns the ID of the session whose cookie, secret or ID is in text, or "" if there is none.
+func (r request) sessionIn(tenant *api.Tenant, text string) (string, error) {
 	var value string
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
 		value = cookie[strings.Index(cookie, "=")+1:]
 		if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
-			return url.Values{"id": {token.Secret.ID()}}, nil
+			return token.Secret.ID(), nil
 		}
 	}
 	if session.ValidID(value) { // a bare secret has the same format as an ID
 		for _, id := range []string{session.Secret(value).ID(), value} {
 			found, err := r.readSession(tenant, id)
 			if err != nil {
-				return nil, err
+				return "", err
 			}
 			if found.Session != nil || found.History != nil {
-				return url.Values{"id": {id}}, nil
+				return id, nil
 			}
 		}
 	}
-	if devices, err := tenant.Sessions.Users().Devices(r.ctx, text); len(devices) == 0 {
-		return nil, err
-	}
-	return url.Values{"user": {text}}, nil
+	return "", nil
 }
 
 // endSessions ends the session in the query, or else all sessions of the user in the query.

@@ -1,0 +1,156 @@
+package console
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/document"
+	"klatch/internal/record"
+	"klatch/internal/server/access"
+	"klatch/internal/session"
+)
+
+var (
+	rowLink  = regexp.MustCompile(`<tr>\s*<td class="long"><a href="[^"=]*=([^"]*?)&amp;`)
+	nextLink = regexp.MustCompile(`rel="next" href="([^"]*)"`)
+)
+
+// listed follows a list's page links, and returns the IDs that its rows link to.
+func (b *browser) listed(path string) (ids []string) {
+	b.t.Helper()
+	for {
+		response, body := b.send(http.MethodGet, path, nil)
+		if response.StatusCode != http.StatusOK {
+			b.t.Fatalf("GET %s = %s: %s", path, response.Status, body)
+		}
+		for _, link := range rowLink.FindAllStringSubmatch(body, -1) {
+			id, _ := url.QueryUnescape(html.UnescapeString(link[1]))
+			ids = append(ids, id)
+		}
+		next := nextLink.FindStringSubmatch(body)
+		if next == nil {
+			return ids
+		}
+		path = html.UnescapeString(next[1])
+	}
+}
+
+func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
+	f, server, _ := start(t, "")
+	want := map[string][]string{}
+	for i := range 40 {
+		tenant, _ := f.ByName([]string{"shop", "default"}[i%2])
+		name, large := fmt.Sprintf("%c&<+ %02d", "ab"[i/2%2], i), i%3 == 0
+		draft := session.Draft{User: name}
+		if large {
+			draft.Attributes = map[string]session.Value{"cart": session.JSON([]byte(strings.Repeat("1", 1000)))}
+		}
+		s, err := tenant.Sessions.Create(t.Context(), draft)
+		if err == nil {
+			_, _, err = tenant.Documents.Put(t.Context(), name, document.Draft{ContentType: "a/b"}, document.Condition{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, list := range []struct {
+			path, id string
+			has      bool
+		}{
+			{"/sessions?", s.ID(), true},
+			{"/sessions?size=1000", s.ID(), large},
+			{"/sessions?age=-1h", s.ID(), true},
+			{"/sessions?age=1h", s.ID(), false},
+			{"/users?prefix=a%26", name, name[0] == 'a'},
+			{"/documents?prefix=b%26", name, name[0] == 'b'},
+		} {
+			path := list.path + "&limit=3&tenant=" + tenant.Name
+			if want[path] = append(want[path], list.id); !list.has {
+				want[path] = want[path][:len(want[path])-1]
+			}
+		}
+	}
+	for path, ids := range want {
+		slices.Sort(ids)
+		if got := open(t, server).listed(path); !slices.Equal(got, ids) {
+			t.Errorf("%s lists %q, want %q", path, got, ids)
+		}
+	}
+}
+
+func TestListsRejectBadInput(t *testing.T) {
+	_, server, _ := start(t, "")
+	for path, want := range map[string]int{
+		"/sessions?limit=0": 400, "/users?limit=1001": 400, "/documents?cursor=x": 400, "/sessions?age=old": 400,
+		"/sessions/detail?id=x": 400, "/documents/detail": 400, "/documents/delete": 400, "/documents/detail?id=x": 404,
+	} {
+		if response, body := open(t, server).send(http.MethodGet, path, nil); response.StatusCode != want {
+			t.Errorf("GET %s = %s, want %d: %s", path, response.Status, want, body)
+		}
+	}
+}
+
+func TestListSaysWhatItLacks(t *testing.T) {
+	r := request{Console: &Console{}, Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
+	for want, page := range map[string]record.Page[session.UserSummary]{
+		"No users yet.":                {},
+		"the next page continues":      {Next: "a"},
+		"This store cannot list users": {FromMemory: true},
+		"no reply from n2":             {Missing: []string{"n2"}},
+	} {
+		l, err := r.list("users")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := r.render("users", "main", frame{Data: fill(l, page)}); !strings.Contains(got, want) {
+			t.Errorf("%+v renders as %s, %v; want %q", page, got, err, want)
+		}
+	}
+}
+
+func TestDocumentIsRevealedAndDeletedWithAuditEntries(t *testing.T) {
+	f, server, logs := start(t, "")
+	draft := document.Draft{ContentType: "text/html", Body: []byte("<oolong>")}
+	if _, _, err := f.documents.Put(t.Context(), "tea", draft, document.Condition{}); err != nil {
+		t.Fatal(err)
+	}
+	b := open(t, server)
+	for looks, method := range []string{http.MethodGet, http.MethodPost} {
+		_, body := b.send(method, "/documents/detail?id=tea", nil)
+		logged := logs.FilterField(zap.String("document", "tea")).Len()
+		if !strings.Contains(body, "text/html") || strings.Count(body, "&lt;oolong&gt;") != looks || logged != looks {
+			t.Errorf("%s logged %d views, want %d shown and logged: %s", method, logged, looks, body)
+		}
+	}
+	for deleted, method := range []string{http.MethodGet, http.MethodPost} {
+		b.send(method, "/documents/delete?id=tea", nil)
+		logged := logs.FilterField(zap.String("action", "/documents/delete?id=tea&tenant=")).Len()
+		if left := b.listed("/documents"); len(left) != 1-deleted || logged != deleted {
+			t.Errorf("%s left %q and logged %d deletions, want %d deleted and logged", method, left, logged, deleted)
+		}
+	}
+}
+
+// A new page or action is covered as soon as it is in the route tables.
+func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
+	token, line, _ := access.NewToken("keeper", "admin:shop")
+	for pattern := range (&Console{}).Routes() {
+		method, path, _ := strings.Cut(strings.TrimSuffix(pattern, "{$}"), " ")
+		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout"}, path) {
+			continue
+		}
+		_, server, _ := start(t, line) // a fresh console, since repeated failures are throttled
+		response, _ := open(t, server).send(method, path+"?tenant=blog", nil, "Authorization: Bearer "+token)
+		if response.StatusCode != http.StatusForbidden {
+			t.Errorf("%s for another tenant = %s, want 403", pattern, response.Status)
+		}
+	}
+}
