@@ -2,7 +2,6 @@ package httpcache
 
 import (
 	"net/http"
-	"path"
 	"strings"
 
 	"klatch/internal/sys/identity"
@@ -31,7 +30,7 @@ func (p *Policy) Credentials(request http.Header) Credentials {
 		return Authorized
 	}
 	for name, lines := range request {
-		if name == "Cookie" && p.identifyingCookies(lines) != "" || name != "Cookie" && identity.Possible(name) {
+		if name == "Cookie" && joinCookies(lines) != "" || name != "Cookie" && identity.Possible(name) {
 			return Known
 		}
 	}
@@ -83,28 +82,5 @@ func (r *Response) VariesByCredentials() bool {
 	return false
 }
 
-// identifyingCookies returns the cookies not matched by [Options].IgnoreCookies.
-func (p *Policy) identifyingCookies(lines []string) string {
-	if len(p.opts.IgnoreCookies) == 0 {
-		return strings.Join(lines, "; ")
-	}
-	var identifying []string
-	for _, line := range lines {
-		for cookie := range strings.SplitSeq(line, ";") {
-			if cookie = trim(cookie); cookie != "" && !p.ignores(cookie) {
-				identifying = append(identifying, cookie)
-			}
-		}
-	}
-	return strings.Join(identifying, "; ")
-}
-
-func (p *Policy) ignores(cookie string) bool {
-	name, _, _ := strings.Cut(cookie, "=")
-	for _, pattern := range p.opts.IgnoreCookies {
-		if found, _ := path.Match(pattern, name); found { // an invalid pattern matches nothing
-			return true
-		}
-	}
-	return false
-}
+// joinCookies returns the value of a Cookie field that may be split into several lines (RFC 9113, section 8.2.3).
+func joinCookies(lines []string) string { return strings.Join(lines, "; ") }

@@ -3,7 +3,6 @@ package httpcache
 import (
 	"net/http"
 	"testing"
-	"time"
 )
 
 // Each case gives the strongest credentials that the response may be served to. Responses to requests with stronger
@@ -12,7 +11,7 @@ func TestAudience(t *testing.T) {
 	credentials := map[Credentials][]string{
 		Anonymous: {
 			"Accept: text/html", "User-Agent: x", "Sec-Fetch-User: ?1", "X-Request-Id: 1",
-			"Cookie: _ga=1; _ga_X=2; consent=yes",
+			"Cookie: ",
 		},
 		Known: {
 			"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann",
@@ -28,7 +27,7 @@ func TestAudience(t *testing.T) {
 		audience Credentials
 	}{
 		{[]string{changed}, Anonymous},
-		{[]string{`ETag: "a"`}, Anonymous}, // fresh because of DefaultLifetime
+		{[]string{`ETag: "a"`}, Anonymous},
 		{[]string{"Cache-Control: must-revalidate", changed}, Anonymous},
 		{[]string{"Cache-Control: no-cache", changed}, Anonymous},
 		{[]string{"Cache-Control: max-age=0", changed}, Anonymous},
@@ -48,7 +47,7 @@ func TestAudience(t *testing.T) {
 		{[]string{"Cache-Control: max-age=60, must-revalidate"}, Authorized},
 		{[]string{"CDN-Cache-Control: max-age=60, must-revalidate"}, Authorized},
 	} {
-		p := New(Options{DefaultLifetime: time.Hour, Surrogate: "klatch", IgnoreCookies: []string{"_ga*", "consent"}})
+		p := New(Options{Surrogate: "klatch"})
 		left := mustStore(t, p, test.response...)
 		for grade, all := range credentials {
 			for _, line := range all {
@@ -119,8 +118,8 @@ func TestFreshenKeepsResponseAfterPrivateUpdate(t *testing.T) {
 	}
 }
 
-func TestVaryHonorsIgnoreCookies(t *testing.T) {
-	p := New(Options{IgnoreCookies: []string{"_ga*"}})
+func TestVaryByCookie(t *testing.T) {
+	p := New(Options{})
 	store := func(cookies string) *Response {
 		x := got(http.StatusOK, "Cache-Control: max-age=60", "Vary: Cookie")
 		x.Request = fields(cookies)
@@ -130,9 +129,10 @@ func TestVaryHonorsIgnoreCookies(t *testing.T) {
 		original, next string
 		matches        bool
 	}{
-		{"Accept: a", "Cookie: _ga=1", true},
-		{"Cookie: _ga=1", "Accept: a", true},
-		{"Cookie: _ga=1; user=ann", "Cookie: user=ann; _gat=2", true},
+		{"Accept: a", "Cookie: ", true},
+		{"Accept: a", "Cookie: _ga=1", false},
+		{"Cookie: _ga=1", "Accept: a", false},
+		{"Cookie: _ga=1; user=ann", "Cookie: _ga=1; user=ann", true},
 		{"Cookie: _ga=1; user=ann", "Cookie: _ga=1; user=bob", false},
 		{"Cookie: user=ann", "Cookie: _ga=1", false},
 	} {
@@ -144,11 +144,7 @@ func TestVaryHonorsIgnoreCookies(t *testing.T) {
 			t.Errorf("%q then %q: same variant %t", test.original, test.next, same)
 		}
 	}
-	if store("Cookie: _ga=1").VariesByCredentials() || !store("Cookie: user=ann").VariesByCredentials() {
-		t.Error("VariesByCredentials: want true only for the user cookie")
-	}
-	onward := fields("Cookie: _ga=1; user=ann; _gid=3")
-	if p.PrepareRequest(http.MethodGet, onward); onward.Get("Cookie") != "user=ann; _gid=3" {
-		t.Errorf("forwarded Cookie = %q, want it without _ga", onward.Get("Cookie"))
+	if store("Accept: a").VariesByCredentials() || !store("Cookie: user=ann").VariesByCredentials() {
+		t.Error("VariesByCredentials: want true only with a cookie")
 	}
 }

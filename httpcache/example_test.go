@@ -66,8 +66,8 @@ func Example() {
 }
 
 func ExampleNew() {
-	policy := httpcache.New(httpcache.Options{IgnoreCookies: []string{"_ga*"}})
-	fmt.Println(policy.Credentials(http.Header{"Cookie": {"_ga=1"}}) == httpcache.Anonymous)
+	policy := httpcache.New(httpcache.Options{Compress: true})
+	fmt.Println(policy.Compresses())
 	// Output: true
 }
 
@@ -175,8 +175,8 @@ func ExamplePolicy_Credentials() {
 }
 
 func ExamplePolicy_PrepareRequest() {
-	policy := httpcache.New(httpcache.Options{IgnoreCookies: []string{"_ga"}, Surrogate: "demo"})
-	header := http.Header{"Cookie": {"_ga=1; theme=dark"}}
+	policy := httpcache.New(httpcache.Options{Surrogate: "demo"})
+	header := http.Header{"Cookie": {"theme=dark"}}
 	policy.PrepareRequest(http.MethodGet, header)
 	fmt.Println(header)
 	// Output: map[Cookie:[theme=dark] Surrogate-Capability:[demo="Surrogate/1.0"]]

@@ -22,8 +22,8 @@ func parseAge(lines []string) time.Duration {
 	return 0
 }
 
-// lifetime returns the freshness lifetime (RFC 9111, section 4.2.1).
-func (p *Policy) lifetime(c control, status int, header http.Header, date time.Time) time.Duration {
+// freshnessLifetime returns the freshness lifetime (RFC 9111, section 4.2.1).
+func freshnessLifetime(c control, status int, header http.Header, date time.Time) time.Duration {
 	if c.maxAge != absent {
 		return c.maxAge
 	}
@@ -35,19 +35,21 @@ func (p *Policy) lifetime(c control, status int, header http.Header, date time.T
 		return max(0, at.Sub(date))
 	}
 	if c.public || heuristic(status) {
-		return p.guess(header, date)
+		return guess(header, date)
 	}
 	return 0
 }
 
-// guess returns a heuristic lifetime: 10% of the time since Last-Modified, or the configured default (RFC 9111, section
-// 4.2.2).
-func (p *Policy) guess(header http.Header, date time.Time) time.Duration {
+// maxHeuristic caps a heuristic lifetime.
+const maxHeuristic = 24 * time.Hour
+
+// guess returns a heuristic lifetime: 10% of the time since Last-Modified, or 0 without it (RFC 9111, section 4.2.2).
+func guess(header http.Header, date time.Time) time.Duration {
 	modified := parseDate(header["Last-Modified"])
 	if modified.IsZero() {
-		return p.opts.DefaultLifetime
+		return 0
 	}
-	return min(max(0, date.Sub(modified)/10), p.opts.MaxHeuristic)
+	return min(max(0, date.Sub(modified)/10), maxHeuristic)
 }
 
 // heuristic reports whether status is heuristically cacheable (RFC 9110, section 15.1).

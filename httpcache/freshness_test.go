@@ -47,7 +47,7 @@ func TestFreshness(t *testing.T) {
 		{"9110 5.6.7: obsolete dates", []string{"Expires: Monday, 04-May-26 12:01:00 GMT"}, 60},
 		{"9110 5.6.7: obsolete dates", []string{"Expires: Mon May  4 12:01:00 2026"}, 60},
 		{"9111 4.2.2: a tenth of the time since the change", []string{"Last-Modified: {-600}"}, 60},
-		{"9111 4.2.2: at most MaxHeuristic", []string{"Last-Modified: {-999999999}"}, day},
+		{"9111 4.2.2: at most a day", []string{"Last-Modified: {-999999999}"}, day},
 		{"9111 4.2.2: only without explicit times", []string{"Last-Modified: {-600}", "Expires: 0"}, 0},
 		{"9111 4.2.3: Age", []string{"Cache-Control: max-age=60", "Age: 20"}, 40},
 		{"9111 4.2.3: Date", []string{"Cache-Control: max-age=60", "Date: {-20}"}, 40},

@@ -79,7 +79,7 @@ func FuzzVary(f *testing.F) {
 			request := http.Header{"Foo": {value}, "Accept": {value}}
 			header := http.Header{"Vary": {vary}}
 			p := New(Options{})
-			return p.Restore(Head{Status: 200, Header: header, Selecting: p.selecting(header["Vary"], request)})
+			return p.Restore(Head{Status: 200, Header: header, Selecting: selectingFields(header["Vary"], request)})
 		}
 		a, b := stored(one), stored(two)
 		matches := a.Matches(http.Header{"Foo": {two}, "Accept": {two}})

@@ -23,18 +23,9 @@ type Options struct {
 	// goes only to the client that triggered the fetch, and the rest of the response is stored only if it has public,
 	// s-maxage or a targeted field, because many frameworks set session cookies on pages that look cacheable.
 	ShareCookies bool
-	// IgnoreCookies lists names or [path.Match] patterns of cookies that do not identify the user, such as _ga*. They
-	// do not count as [Credentials] and are ignored by Vary: Cookie. Default: none.
-	IgnoreCookies []string
 	// MaxLifetime bounds how long a response is used, fresh or stale, measured from the start of its fetch. Purges must
 	// be retained for longer than this, or a purged response could be served again. Default: 29 days.
 	MaxLifetime time.Duration
-	// MaxHeuristic caps the heuristic lifetime derived from Last-Modified when the origin sets no explicit lifetime.
-	// Default: 1 day.
-	MaxHeuristic time.Duration
-	// DefaultLifetime applies to responses with neither an explicit lifetime nor Last-Modified. Set it only if you
-	// purge responses when they change at the origin. Default: 0, so such responses are revalidated on every use.
-	DefaultLifetime time.Duration
 	// ErrorLifetime caps the explicit lifetime of error responses such as 400 or 503. A single malformed request from
 	// any client can provoke such an error, which is then served to all other clients. Default: 0, so only errors that
 	// depend on the URL alone, such as 404, are stored; see [AboutRequest].
@@ -67,10 +58,6 @@ func New(opts Options) *Policy {
 	if opts.MaxLifetime <= 0 {
 		opts.MaxLifetime = 29 * 24 * time.Hour
 	}
-	if opts.MaxHeuristic <= 0 {
-		opts.MaxHeuristic = 24 * time.Hour
-	}
-	opts.DefaultLifetime = max(opts.DefaultLifetime, 0)
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField)
 	if opts.Surrogate != "" {
@@ -82,24 +69,14 @@ func New(opts Options) *Policy {
 // Compresses reports whether [Options].Compress is set.
 func (p *Policy) Compresses() bool { return p.opts.Compress }
 
-// PrepareRequest modifies a request header before it is forwarded to the origin. For GET and HEAD it strips the cookies
-// in [Options].IgnoreCookies, so that no stored response depends on them. If [Options].Surrogate is set, it advertises
-// Surrogate-Control support by adding Surrogate-Capability. It also translates the entity tags of
+// PrepareRequest modifies a request header before it is forwarded to the origin. If [Options].Surrogate is set, it
+// advertises Surrogate-Control support by adding Surrogate-Capability. It also translates the entity tags of
 // [Response.Transcoded] in preconditions.
 func (p *Policy) PrepareRequest(method string, header http.Header) {
 	restoreTags(method, header)
 	delete(header, sessionField)
 	if p.opts.Surrogate != "" {
 		header.Add("Surrogate-Capability", p.opts.Surrogate+`="Surrogate/1.0"`)
-	}
-	lines := header["Cookie"]
-	if len(p.opts.IgnoreCookies) == 0 || lines == nil || method != http.MethodGet && method != http.MethodHead {
-		return
-	}
-	if identifying := p.identifyingCookies(lines); identifying != "" {
-		header["Cookie"] = []string{identifying}
-	} else {
-		delete(header, "Cookie")
 	}
 }
 

@@ -78,7 +78,7 @@ func (p *Policy) Restore(head Head) *Response {
 		r.limit = min(r.limit, p.opts.ErrorLifetime)
 	}
 	r.initialAge = initialAge(head.Header, r.date, head.Requested, head.Received)
-	r.lifetime = min(p.lifetime(r.control, head.Status, head.Header, r.date), r.limit)
+	r.lifetime = min(freshnessLifetime(r.control, head.Status, head.Header, r.date), r.limit)
 	r.shared = r.audience()
 	r.override()
 	r.vary, r.once = p.selectors(head.Header["Vary"], head.Selecting)

@@ -141,7 +141,7 @@ func (p *Policy) stored(status int, header http.Header, x Exchange) *Response {
 	r := p.Restore(Head{
 		Status:    status,
 		Header:    header,
-		Selecting: p.selecting(header["Vary"], x.Request),
+		Selecting: selectingFields(header["Vary"], x.Request),
 		Requested: x.Requested,
 		Received:  x.Received,
 	})

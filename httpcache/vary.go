@@ -43,12 +43,12 @@ func (p *Policy) selectors(vary []string, selecting http.Header) (found []select
 	return found, any
 }
 
-// selecting returns the request fields listed in Vary.
-func (p *Policy) selecting(vary []string, request http.Header) http.Header {
+// selectingFields returns the request fields listed in Vary.
+func selectingFields(vary []string, request http.Header) http.Header {
 	var picked http.Header
 	for name := range members(vary) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
-		if lines := request[name]; lines != nil && (name != "Cookie" || p.identifyingCookies(lines) != "") {
+		if lines := request[name]; lines != nil && (name != "Cookie" || joinCookies(lines) != "") {
 			if picked == nil {
 				picked = http.Header{}
 			}
@@ -60,11 +60,10 @@ func (p *Policy) selecting(vary []string, request http.Header) http.Header {
 
 // normalise canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
 // around unquoted commas. The members of content negotiation fields are also normalized, and sorted by weight (RFC
-// 9110, section 12.5); the sort is stable because many servers prefer the first of equal weights. Ignored cookies are
-// dropped from Cookie.
+// 9110, section 12.5); the sort is stable because many servers prefer the first of equal weights.
 func (p *Policy) normalise(name string, lines []string) (normal string, present bool) {
 	if name == "Cookie" {
-		normal = p.identifyingCookies(lines)
+		normal = joinCookies(lines)
 		return normal, normal != ""
 	}
 	if name == "Accept-Encoding" && p.opts.Compress {
@@ -183,7 +182,7 @@ func (p *Policy) VariantFor(request http.Header, vary []string) (variant string,
 	if len(vary) == 0 {
 		return "", false
 	}
-	r := p.Restore(Head{Header: http.Header{"Vary": vary}, Selecting: p.selecting(vary, request)})
+	r := p.Restore(Head{Header: http.Header{"Vary": vary}, Selecting: selectingFields(vary, request)})
 	return r.Variant(), r.VariesByCredentials()
 }
 
