@@ -152,17 +152,17 @@ type ChangesConfig struct {
 
 // NearConfig configures the near cache.
 type NearConfig struct {
-	MaxBytes uint64        // derived from Config.Memory
-	MaxAge   time.Duration // see record.Options
-	Outage   time.Duration // see record.Options
-	Share    uint64        // bytes reserved per tenant, in addition to MaxBytes
+	MaxBytes     uint64        // derived from Config.Memory
+	MaxAge       time.Duration // see record.Options
+	StaleIfError time.Duration // see record.Options
+	Share        uint64        // bytes reserved per tenant, in addition to MaxBytes
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool
 	ConfirmWrites      bool // see record.Options
 }
 
-// OutageOption returns Outage as a cache option. It never returns zero, which would select the default.
-func (c NearConfig) OutageOption() time.Duration { return max(c.Outage, time.Nanosecond) }
+// StaleIfErrorOption returns StaleIfError as a cache option. It never returns zero, which selects the default.
+func (c NearConfig) StaleIfErrorOption() time.Duration { return max(c.StaleIfError, time.Nanosecond) }
 
 // Replication selects the writes that a node sends to its peers' near caches.
 type Replication uint8

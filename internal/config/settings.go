@@ -330,7 +330,7 @@ func (c *Config) groups() []Group {
 				Help: "`bytes` of the near cache reserved for each tenant; all shares together get at most half"},
 			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
-			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.Outage, 0, 24*time.Hour),
+			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.StaleIfError, 0, 24*time.Hour),
 				Help: "additional `time` for which entries are served during a store outage"},
 			{Key: "near.prefer", Default: "consistency", Value: choice(&c.Near.PreferAvailability, map[string]bool{
 				"consistency": false, "availability": true}),

@@ -115,7 +115,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 	cfg, near := e.config, e.config.Near
 	e.records = record.New(record.Options{
 		Store: e.dataStore, Publisher: e.publisher, Node: cfg.Name, Writer: e.incarnation,
-		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.OutageOption(),
+		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
 		Quotas: e.newMeter(), Replicate: e.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,
 		ConfirmWrites: near.ConfirmWrites, Superseded: e.publisher.expedite, CatchUp: e.publisher.catchUp,

@@ -324,7 +324,7 @@ func TestOutageOfZeroServesNothingBeyondMaxAge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
-		r.configure = func(c *Config) { c.Redis, c.Near.MaxAge, c.Near.Outage = "127.0.0.1:0", 20*time.Second, 0 }
+		r.configure = func(c *Config) { c.Redis, c.Near.MaxAge, c.Near.StaleIfError = "127.0.0.1:0", 20*time.Second, 0 }
 		n := r.nodes[0]
 		n.down = n.faults.isDown
 		r.start()

@@ -199,7 +199,7 @@ func TestTombstonesOutliveStaleIfError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const outage = 24 * time.Hour
 		r := makeRig(t, 1, netsim.Options{})
-		r.configure = func(c *Config) { c.Near.Outage = outage }
+		r.configure = func(c *Config) { c.Near.StaleIfError = outage }
 		r.start()
 		node, ctx := r.nodes[0].running(), t.Context()
 		r.setValues(node.values, 1)

@@ -30,7 +30,6 @@ type Order int
 const (
 	Constant Order = iota
 	Linear
-	Quadratic
 )
 
 // Case is an operation with one size that varies.
