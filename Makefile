@@ -64,6 +64,13 @@ test: ## run the fast tests, and list what was skipped
 integration: ## run the tests that use real time, start many processes or write a lot of data
 	@go run ./internal/testkit/runtests -integration
 
+# The tests mostly wait for records to expire, so many run in parallel.
+.PHONY: test-couchbase
+test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=couchbase://HOST/BUCKET): docs/how-to/couchbase.md
+	@test -n "$$COUCHBASE" || { echo "use: make test-couchbase COUCHBASE=couchbase://HOST/BUCKET (or COUCHBASE=simulated)"; \
+		echo "Set KLATCH_STORE_USER and KLATCH_STORE_PASSWORD first. See docs/how-to/couchbase.md#testing-your-server."; exit 1; }
+	@$(GO) test -C test/couchbase -tags e2e -count=1 -parallel 12 -timeout 20m -run '^TestServer$$' -v . | grep --line-buffered -v '^=== '
+
 # The output is discarded, so optimization is unnecessary. The shop is left out, because Gin takes long to compile.
 .PHONY: cross
 cross: ## vet everything for macOS, and compile the library for Windows
@@ -141,6 +148,11 @@ balancers: e2e-build ## kill a node behind each load balancer, sticky and non-st
 wordpress: e2e-build ## use WordPress behind three nodes in Chromium (ARGS="-screenshots /tmp")
 	$(call need,chromium php mariadb-install-db /usr/share/wordpress)
 	$(GO) test -C test -tags e2e,apps -count=1 -timeout 15m -run '^TestWordPress$$' -v ./e2e -args $(ARGS)
+
+.PHONY: quickstarts
+quickstarts: build ## run the commands and programs in the README and docs/getting-started
+	$(call need,curl ip java node php /usr/bin/flask test/redis/node_modules)
+	$(E2E) -timeout 15m ./quickstarts $(ARGS)
 
 .PHONY: openapi
 openapi: build ## lint docs/openapi.yaml, and run a client generated from it against a node

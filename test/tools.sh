@@ -15,6 +15,7 @@ packages=(
 	python3-django python3-django-redis python3-flask-session
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites
+	openjdk-17-jdk-headless                                               # make quickstarts
 	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )

@@ -19,6 +19,9 @@ import (
 	"klatch/store"
 )
 
+// KeyPrefix starts every key that the suite uses. The rest of the key's tenant is unique to one test in one run.
+const KeyPrefix = "storetest-"
+
 // Harness opens and controls the store under test.
 type Harness struct {
 	// Open returns an open store and closes it with t.Cleanup. If the store is an io.Closer, a test may close it before
@@ -94,7 +97,7 @@ func Run(t *testing.T, h Harness) {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*h.Timeout)
 			t.Cleanup(cancel)
 			s := &suite{T: t, h: h, ctx: ctx, store: h.Open(t)}
-			s.tenant = fmt.Sprintf("suite-%x-%d", time.Now().UnixNano(), suites.Add(1))
+			s.tenant = fmt.Sprintf("%s%x-%d", KeyPrefix, time.Now().UnixNano(), suites.Add(1))
 			part.run(s)
 		})
 	}

@@ -1,0 +1,281 @@
+//go:build e2e && linux
+
+package quickstarts
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"klatch/internal/testkit"
+)
+
+// maxWait bounds every wait. It is generous because some commands compile a program.
+const maxWait = 150 * time.Second
+
+var codeBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```")
+
+// block is a fenced code block.
+type block struct{ language, text string }
+
+// page is a Markdown file and the shell in which its commands run.
+type page struct {
+	*testing.T
+	text     string
+	blocks   []block // those not yet accounted for
+	root     string  // of the repository
+	temp     string
+	address  string   // of the application
+	servers  []server // in the order in which they were started
+	commands io.Writer
+	statuses *bufio.Reader
+}
+
+// server is a command that keeps running.
+type server struct{ dir, command string }
+
+// isolated moves the test into its own network, where the ports in the pages are free. It returns false in the parent
+// process, whose test must then return.
+func isolated(t *testing.T) bool {
+	t.Parallel()
+	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET) {
+		return false
+	}
+	if out, err := exec.Command(testkit.Program(t, "ip"), "link", "set", "lo", "up").CombinedOutput(); err != nil {
+		t.Fatalf("ip link: %v: %s", err, out)
+	}
+	return true
+}
+
+// open reads a page, and starts a shell in a stand-in for the repository root, so that nodes keep their data out of the
+// real one. At the end of the test, it checks that no block was left out.
+func open(t *testing.T, path string) *page {
+	root, err := filepath.Abs("../..")
+	check(t, err)
+	p := &page{T: t, root: root, temp: t.TempDir(), address: "127.0.0.1:8080"}
+	p.text = p.read(filepath.Join(root, path))
+	for _, match := range codeBlock.FindAllStringSubmatch(p.text, -1) {
+		p.blocks = append(p.blocks, block{match[1], match[2]})
+	}
+	p.startShell()
+	p.enter("checkout")
+	p.write("Makefile", fmt.Sprintf("build run:\n\t@$(MAKE) -C '%s' $@\n", root))
+	p.sh(fmt.Sprintf("ln -s '%s/bin' bin", root))
+	t.Cleanup(func() {
+		if !t.Failed() && len(p.blocks) > 0 {
+			t.Errorf("%s has a block that the test neither runs nor skips:\n%s", path, p.blocks[0].text)
+		}
+	})
+	return p
+}
+
+// startShell starts bash with job control, so that each background job has a process group, which is killed on exit.
+func (p *page) startShell() {
+	log, err := os.Create(filepath.Join(p.temp, "log"))
+	check(p.T, err)
+	statuses, stdout, err := os.Pipe()
+	check(p.T, err)
+	shell := exec.Command("bash")
+	shell.Stdout, shell.Stderr = stdout, log
+	shell.Env = append(os.Environ(), "TMPDIR="+p.temp)
+	p.commands, err = shell.StdinPipe()
+	check(p.T, err)
+	check(p.T, shell.Start())
+	check(p.T, stdout.Close())
+	check(p.T, statuses.SetReadDeadline(time.Now().Add(maxWait)))
+	p.statuses = bufio.NewReader(statuses)
+	p.Cleanup(func() {
+		_ = shell.Process.Signal(syscall.SIGTERM)
+		_ = shell.Wait() // reports the signal
+		_, _ = statuses.Close(), log.Close()
+		if p.Failed() {
+			p.Logf("output of the servers, and errors:\n%s", p.log())
+		}
+	})
+	p.sh(`set -m; stop() { for job in $(jobs -p); do kill -9 -- -$job; done; wait; }; trap stop EXIT`)
+}
+
+// sh runs a command in the shell and returns its output. The command must succeed.
+func (p *page) sh(command string) string {
+	p.Helper()
+	output := filepath.Join(p.temp, "output")
+	_, err := fmt.Fprintf(p.commands, "{ %s\n} >'%s' </dev/null; echo $?\n", command, output)
+	check(p.T, err)
+	if status, err := p.statuses.ReadString('\n'); status != "0\n" {
+		p.Fatalf("%s: exit status %q, %v, want 0; output: %s", command, status, err, p.read(output))
+	}
+	return p.read(output)
+}
+
+// next consumes the next block, which must be in the given language.
+func (p *page) next(language string) string {
+	p.Helper()
+	if len(p.blocks) == 0 || p.blocks[0].language != language {
+		p.Fatalf("remaining blocks = %q, want one in %q next", p.blocks, language)
+	}
+	text := p.blocks[0].text
+	p.blocks = p.blocks[1:]
+	return text
+}
+
+// skip consumes a shell block that cannot run here. first is its first command.
+func (p *page) skip(first, reason string) {
+	p.Helper()
+	if text := p.next("sh"); !strings.HasPrefix(text, first) {
+		p.Fatalf("next block = %q, want it to start with %q", text, first)
+	}
+	p.Logf("not run: %s: %s", first, reason)
+}
+
+// run runs each line of script and returns their outputs. After a line that ends with &, it waits for the server.
+func (p *page) run(script string) (outputs []string) {
+	p.Helper()
+	for line := range strings.Lines(script) {
+		command, shown, showsOutput := strings.Cut(line, " # ")
+		command, shown = strings.TrimSpace(command), strings.TrimSpace(shown)
+		if command, ok := strings.CutSuffix(command, " &"); ok {
+			s := server{strings.TrimSpace(p.sh("pwd")), command}
+			p.servers = append(p.servers, s)
+			p.start(s)
+			continue
+		}
+		got := strings.TrimSpace(p.sh(command))
+		if showsOutput && got != shown {
+			p.Errorf("%s printed %q, but the page shows %q", command, got, shown)
+		}
+		outputs = append(outputs, got)
+	}
+	return outputs
+}
+
+// serve is like run for a script whose last command occupies the reader's terminal.
+func (p *page) serve(script string) {
+	p.Helper()
+	p.run(strings.TrimSpace(script) + " &")
+}
+
+// start runs a server in the background, and waits until it is ready.
+func (p *page) start(s server) {
+	p.Helper()
+	p.sh(fmt.Sprintf("cd '%s'; %s >&2 &", s.dir, s.command))
+	if !strings.Contains(s.command, "klatch serve") {
+		testkit.Eventually(p.T, maxWait, func() error {
+			conn, err := net.Dial("tcp", p.address)
+			if err != nil {
+				p.sh("kill -0 $!") // fails the test if the server has exited
+				return err
+			}
+			return conn.Close()
+		})
+		return
+	}
+	api := "127.0.0.1:7070"
+	if flag := regexp.MustCompile(`--http (\S+)`).FindStringSubmatch(s.command); flag != nil {
+		api = flag[1]
+	}
+	testkit.Eventually(p.T, maxWait, func() error {
+		p.sh("kill -0 $!")
+		response, err := http.Get("http://" + api + "/readyz")
+		if err != nil {
+			return err
+		}
+		if _ = response.Body.Close(); response.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: GET /readyz = %s, want 200", s.command, response.Status)
+		}
+		return nil
+	})
+}
+
+// restart kills all servers and starts them again.
+func (p *page) restart() {
+	p.Helper()
+	p.stop()
+	for _, s := range p.servers {
+		p.start(s)
+	}
+}
+
+// stop kills all servers. The shell waits only for its own children, so stop also waits for the application's port.
+func (p *page) stop() {
+	p.Helper()
+	p.sh("stop")
+	testkit.WaitFor(p.T, maxWait, "a closed port", func() bool {
+		conn, err := net.Dial("tcp", p.address)
+		return err != nil || conn.Close() != nil
+	})
+}
+
+// visit requests the application's page as a returning visitor, and checks the count that it shows.
+func (p *page) visit(want int) {
+	p.Helper()
+	p.run(fmt.Sprintf("curl -sS -c jar -b jar http://%s/ # visit %d", p.address, want))
+}
+
+// enter moves the shell to a new, empty directory.
+func (p *page) enter(name string) {
+	p.sh(fmt.Sprintf("mkdir '%s' && cd \"$_\"", filepath.Join(p.temp, name)))
+}
+
+// save writes the next block to a file, whose name the page must mention.
+func (p *page) save(language, name string) {
+	p.Helper()
+	p.wantContains(p.text, "`"+name+"`")
+	p.write(name, p.next(language))
+}
+
+// write creates a file in the shell's working directory.
+func (p *page) write(name, text string) {
+	check(p.T, os.WriteFile(filepath.Join(strings.TrimSpace(p.sh("pwd")), name), []byte(text), 0o600))
+}
+
+// log returns the output of the servers, and the standard error of all commands.
+func (p *page) log() string { return p.read(filepath.Join(p.temp, "log")) }
+
+func (p *page) read(path string) string {
+	text, err := os.ReadFile(path)
+	check(p.T, err)
+	return string(text)
+}
+
+// replace substitutes something that differs on the reader's machine. It must occur in text.
+func (p *page) replace(text, old, with string) string {
+	p.Helper()
+	p.wantContains(text, old)
+	return strings.ReplaceAll(text, old, with)
+}
+
+// find returns the first submatch of pattern in text.
+func (p *page) find(text, pattern string) string {
+	p.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if match == nil {
+		p.Fatalf("got %q, want a match of %s", text, pattern)
+	}
+	return match[1]
+}
+
+func (p *page) wantContains(text string, parts ...string) {
+	p.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			p.Fatalf("got %q, want it to contain %q", text, part)
+		}
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
