@@ -16,6 +16,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/document"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
@@ -153,6 +155,43 @@ func TestGossipOnlyInvalidates(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A read lease and a sticky lock each let a node serve the latest state without the store.
+func TestOutageFailsClosedDespiteLeases(t *testing.T) {
+	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
+		configure := r.configure
+		r.configure = func(c *Config) { configure(c); c.Session.Sticky = true }
+		r.n4.start()
+		time.Sleep(5 * time.Second)
+		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
+		lease, err := e.sessions.Locker().Acquire(ctx, id, session.LeaseOptions{})
+		noError(r.t, err)
+		noError(r.t, lease.Release(ctx))
+		reads := map[string]func() error{
+			id: func() error { return second(e.sessions.Load(ctx, id, session.LoadOptions{Level: record.Latest})) },
+			"doc": func() error {
+				return second(e.documents.Get(ctx, "doc", document.ReadOptions{Level: record.Latest}))
+			},
+		}
+		for key, read := range reads {
+			r.await(10*time.Second, "a read of "+key+" without the store", func() bool {
+				before := r.n4.faults.readsOf(key)
+				for range 100 {
+					noError(r.t, read())
+				}
+				return r.n4.faults.readsOf(key) == before
+			})
+		}
+		r.network.Partition(addrs(r.n1, r.n2, r.n3), addrs(r.n4))
+		r.disconnect(r.n4)
+		time.Sleep(cluster.MaxLag)
+		for key, read := range reads {
+			if err := read(); !errors.Is(err, store.ErrUnavailable) {
+				r.t.Errorf("reading %s on the isolated node = %v, want ErrUnavailable", key, err)
+			}
+		}
+	})
 }
 
 func TestOutageKeepsResolvingTenants(t *testing.T) {

@@ -317,3 +317,22 @@ func TestVolatileWrites(t *testing.T) {
 		}
 	}
 }
+
+// With synchronous = full, SQLite syncs its log before a commit returns.
+func TestTransactionSyncsUnlessVolatile(t *testing.T) {
+	const normal, full = 1, 2
+	tx, err := newTransaction(t.Context(), openInternal(t).writer.dialer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(tx.conn)
+	for _, want := range []int{full, normal, full} {
+		got := -1
+		err := errors.Join(tx.start(want == normal),
+			query(tx.conn, "PRAGMA synchronous", func(row *sqlite3.Stmt) { got = row.ColumnInt(0) }),
+			tx.rollback.Exec())
+		if err != nil || got != want {
+			t.Errorf("PRAGMA synchronous = %d, %v, want %d", got, err, want)
+		}
+	}
+}
