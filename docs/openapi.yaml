@@ -1126,6 +1126,202 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/keys:
+    get:
+      operationId: listKeys
+      security: [{ token: [admin] }]
+      summary: List Redis keys, with masked names and without their values
+      description: Admin listener only.
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - { name: type, in: query, schema: { enum: [string, hash, list, set, zset] } }
+        - { name: database, in: query, schema: { type: integer, minimum: 0, maximum: 15 } }
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [keys]
+                    properties:
+                      keys: { type: array, items: { $ref: "#/components/schemas/RedisKey" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/keys/{id}:
+    parameters:
+      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
+    get:
+      operationId: getKey
+      security: [{ token: [admin] }]
+      summary: Describe a Redis key, or reveal some of its elements
+      description: Admin listener only. A response ends after the element that exceeds 1 MiB in total.
+      parameters:
+        - $ref: "#/components/parameters/Reveal"
+        - { name: from, in: query, description: The index of the first element., schema: { type: integer, minimum: 0 } }
+        - $ref: "#/components/parameters/Limit"
+      responses:
+        "200":
+          description: The key.
+          content: { application/json: { schema: { $ref: "#/components/schemas/RedisKey" } } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: deleteKey
+      security: [{ token: [admin] }]
+      summary: Delete a Redis key
+      description: Admin listener only. Writes an audit line.
+      responses:
+        "204": { description: Deleted. }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/cache/pages:
+    get:
+      operationId: listPages
+      security: [{ token: [admin] }]
+      summary: List the cached pages in the nodes' memory
+      description: Admin listener only. A prefix that begins with a slash applies to the path.
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [pages]
+                    properties:
+                      pages: { type: array, items: { $ref: "#/components/schemas/CacheEntry" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/cache/pages/{id}:
+    parameters:
+      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
+    get:
+      operationId: getPage
+      security: [{ token: [admin] }]
+      summary: Describe a cached page, or reveal its headers and body
+      description: Admin listener only.
+      parameters:
+        - $ref: "#/components/parameters/Reveal"
+      responses:
+        "200":
+          description: The newest variant of the page.
+          content: { application/json: { schema: { $ref: "#/components/schemas/CacheEntry" } } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: purgePage
+      security: [{ token: [admin] }]
+      summary: Purge a cached page on all nodes
+      description: Admin listener only. Writes an audit line.
+      responses:
+        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/go-caches:
+    get:
+      operationId: listGoCaches
+      security: [{ token: [admin] }]
+      summary: List the caches of Go programs
+      description: Admin listener only. Requires the scope on all tenants.
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [caches]
+                    properties:
+                      caches: { type: array, items: { $ref: "#/components/schemas/GoCache" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/go-caches/entries:
+    get:
+      operationId: listGoCacheEntries
+      security: [{ token: [admin] }]
+      summary: List a Go cache's entries in the nodes' memory
+      description: Admin listener only. Requires the scope on all tenants.
+      parameters:
+        - $ref: "#/components/parameters/GoCache"
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [entries]
+                    properties:
+                      entries: { type: array, items: { $ref: "#/components/schemas/CacheEntry" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: invalidateGoCache
+      security: [{ token: [admin] }]
+      summary: Invalidate all entries of a Go cache
+      description: Admin listener only. Requires the scope on all tenants. Writes an audit line.
+      parameters:
+        - $ref: "#/components/parameters/GoCache"
+      responses:
+        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/go-caches/entries/{id}:
+    parameters:
+      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
+    get:
+      operationId: getGoCacheEntry
+      security: [{ token: [admin] }]
+      summary: Describe an entry of a Go cache, or reveal its value as JSON
+      description: Admin listener only. Requires the scope on all tenants.
+      parameters:
+        - $ref: "#/components/parameters/GoCache"
+        - $ref: "#/components/parameters/Reveal"
+      responses:
+        "200":
+          description: The entry.
+          content: { application/json: { schema: { $ref: "#/components/schemas/CacheEntry" } } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: invalidateGoCacheEntry
+      security: [{ token: [admin] }]
+      summary: Invalidate an entry of a Go cache
+      description: Admin listener only. Requires the scope on all tenants. Writes an audit line.
+      parameters:
+        - $ref: "#/components/parameters/GoCache"
+      responses:
+        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/cache/explain:
     post:
       operationId: explainRequest
@@ -1307,6 +1503,17 @@ components:
       name: prefix
       in: query
       description: List only the names or IDs that start with this text.
+      schema: { type: string }
+    Reveal:
+      name: reveal
+      in: query
+      description: Include the values, and write an audit line.
+      schema: { type: boolean }
+    GoCache:
+      name: cache
+      in: query
+      required: true
+      description: The name of the Go cache.
       schema: { type: string }
     Passive:
       name: passive
@@ -1499,6 +1706,49 @@ components:
         next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
         fromMemory: { type: boolean, description: "The store cannot list, so only cached records are included." }
         missing: { type: array, items: { type: string }, description: Nodes that did not report their cached records. }
+    RedisKey:
+      type: object
+      required: [id, name, database, type, bytes]
+      properties:
+        id: { type: string, description: It is not a credential. }
+        name: { type: string, description: "A part that may be a cookie is replaced with `…` and a fingerprint." }
+        database: { type: integer }
+        type: { enum: [string, hash, list, set, zset] }
+        bytes: { type: integer }
+        expires: { type: string, format: date-time }
+        length: { type: integer, description: The number of elements. Absent in a listing. }
+        values: { $ref: "#/components/schemas/Revealed" }
+    CacheEntry:
+      type: object
+      required: [id, name, state, bytes, loaded, expires, nodes]
+      properties:
+        id: { type: string }
+        name: { type: string, description: "The URL or the key, masked like the name of a Redis key." }
+        state: { enum: [fresh, stale, not found, error] }
+        bytes: { type: integer }
+        loaded: { type: string, format: date-time }
+        expires: { type: string, format: date-time, description: When it becomes stale. }
+        nodes: { type: array, items: { type: string }, description: The nodes that have it in memory. }
+        values: { $ref: "#/components/schemas/Revealed" }
+    Revealed:
+      type: array
+      items:
+        type: object
+        properties:
+          name: { type: string, description: "A field's or a header's name, a list index, a score, or `body`." }
+          text: { type: string, description: Absent if the value is empty or not UTF-8. }
+          base64: { type: string, description: A value that is not UTF-8. }
+    GoCache:
+      type: object
+      description: The numbers are sums over the nodes.
+      required: [name, entries, bytes, hits, misses, nodes]
+      properties:
+        name: { type: string }
+        entries: { type: integer, description: Includes invalidated entries that have not been evicted yet. }
+        bytes: { type: integer }
+        hits: { type: integer }
+        misses: { type: integer }
+        nodes: { type: array, items: { type: string } }
     SessionSummary:
       type: object
       required: [id, user, route, created, lastAccess, bytes]

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -12,8 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch"
+	"klatch/internal/keyspace"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
+	"klatch/proto"
 	"klatch/session"
 )
 
@@ -24,6 +27,9 @@ type routeSample struct {
 	status  int
 	records growth.Order // the complexity in the number of sessions, documents and tenants
 }
+
+// keyID is the ID of the Redis key "greeting". noEntry is that of no cached page or Go cache entry.
+const keyID, noEntry = "MC9HUGF3SUF0djB5ems2RnRzaEI5eUpB", "00000000000000000000000000000000"
 
 // operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
 var operatorSamples = []routeSample{
@@ -40,6 +46,18 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
 	{`POST /v1/cache/explain {"url":"http://shop.test</#>","headers":[<"A#:1",>"B:1"]}`, 200, growth.Constant},
+	{`GET /v1/keys?limit=5&prefix=<r>`, 200, growth.Constant},
+	{`GET /v1/keys/` + keyID + `?reveal`, 200, growth.Constant},
+	{`DELETE /v1/keys/` + keyID, 204, growth.Constant},
+	{`GET /v1/go-caches`, 200, growth.Constant},
+	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
+	// These visit the entries in the nodes' memory, which have no order.
+	{`GET /v1/cache/pages?prefix=</#>`, 200, growth.Linear},
+	{`GET /v1/cache/pages/` + noEntry, 404, growth.Linear},
+	{`DELETE /v1/cache/pages/` + noEntry, 404, growth.Linear},
+	{`GET /v1/go-caches/entries?cache=c&limit=5`, 200, growth.Linear},
+	{`GET /v1/go-caches/entries/` + noEntry + `?cache=c`, 404, growth.Linear},
+	{`DELETE /v1/go-caches/entries/` + noEntry + `?cache=c`, 404, growth.Linear},
 	// These read the log of recently changed tenants.
 	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
 	{`PUT /v1/tenants/default/rules [<{"match":{"path":"/#"},"bypass":true},>]`, 200, growth.Linear},
@@ -81,6 +99,22 @@ var consoleSamples = []routeSample{
 	{`POST /cache?url=http://shop.test/ method=GET&fetch&headers=<A#:1%0A>`, 200, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
+	{`GET /cache`, 200, growth.Linear},
+	{`POST /cache/find prefix=</#>`, 303, growth.Constant},
+	{`GET /cache/detail?id=` + noEntry, 404, growth.Linear},
+	{`POST /cache/detail?id=` + noEntry, 404, growth.Linear},
+	{`GET /keys?limit=5`, 200, growth.Constant},
+	{`POST /keys/find prefix=<#:>`, 303, growth.Constant},
+	{`GET /keys/detail?id=` + keyID, 200, growth.Constant},
+	{`POST /keys/detail?id=` + keyID, 200, growth.Constant},
+	{`GET /keys/delete?id=` + keyID, 200, growth.Constant},
+	{`POST /keys/delete?id=` + keyID, 303, growth.Constant},
+	{`GET /go-caches?limit=5`, 200, growth.Linear},
+	{`POST /go-caches/find prefix=<#>`, 303, growth.Constant},
+	{`GET /go-caches/detail?cache=c&id=` + noEntry, 404, growth.Linear},
+	{`POST /go-caches/detail?cache=c&id=` + noEntry, 404, growth.Linear},
+	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
+	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`GET /requests`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
@@ -153,6 +187,9 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 		create(session.Draft{User: name})
 		send(routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
 	}
+	if strings.Contains(s.request, "/keys") || strings.Contains(s.request, "/go-caches") {
+		addKeys(t, servers, node, strings.Fields("greeting "+growth.Repeat("r#", " ", records)))
+	}
 	if records > 0 {
 		send(routeSample{request: `PUT /v1/tenants {"tenants":[` +
 			growth.Repeat(`{"name":"r#","hosts":["r#.test"]}`, ",", records) + "]}", status: 200}, "", 1)
@@ -168,6 +205,24 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	id := create(session.Draft{User: "bob", Values: values})
 	time.Sleep(time.Second) // the node reports its load once a second
 	return func() { send(s, id, size) }
+}
+
+// addKeys adds Redis keys, and entries of the Go cache c.
+func addKeys(t *testing.T, servers *Server, node *klatch.Node, names []string) {
+	tenant, err := servers.host.Tenants.ByName("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{{1}}}
+		err = errors.Join(err,
+			tenant.Values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(name), value) }))
+	}
+	load := func(context.Context, string) (int, error) { return 1, nil }
+	_, errLoad := klatch.NewCache(node, "c", load, klatch.CacheOptions[string, int]{}).GetMany(t.Context(), names)
+	if err = errors.Join(err, errLoad); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func openNode(t *testing.T, store string) (*Server, *klatch.Node) {

@@ -15,6 +15,7 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/app"
+	"klatch/internal/server/browse"
 	"klatch/internal/server/console"
 	"klatch/internal/server/pace"
 	"klatch/internal/server/proxy"
@@ -144,7 +145,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
 		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
 		Backup:   h.node.WriteBackup, Announce: h.announce, Explain: h.explainer(members.Cluster),
-		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger,
+		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger, Browser: h.browser(members),
 	})
 }
 
@@ -153,8 +154,14 @@ func (h *host) newConsole(members node.Membership) *console.Console {
 		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events,
 		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages, Buffers: h.buffers,
-		Explain: h.explainer(members.Cluster),
+		Explain: h.explainer(members.Cluster), Browser: h.browser(members),
 	})
+}
+
+func (h *host) browser(members node.Membership) *browse.Browser {
+	return &browse.Browser{
+		Peers: members.Cluster, Purges: h.Purges, Secrets: members.Keys.Secrets, Announce: h.announce,
+	}
 }
 
 func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }

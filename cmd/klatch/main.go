@@ -118,7 +118,8 @@ Start with: klatch demo`,
 	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave())
 	addGroup(root, "Manage data",
-		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore(), newRedis())
+		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newGoCache(), newStore(),
+		newRedis())
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
 	root.SetHelpCommandGroupID(other)

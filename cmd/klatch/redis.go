@@ -26,9 +26,9 @@ const redisPasswordEnv = "REDISCLI_AUTH"
 func newRedis() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:     "redis",
-		Short:   "Migrate from Redis",
-		Example: "  klatch redis check 127.0.0.1:6379\n  klatch redis import 127.0.0.1:6379",
-	}, newRedisCheck(), newRedisImport())
+		Short:   "List Redis keys, or migrate from Redis",
+		Example: "  klatch redis keys\n  klatch redis check 127.0.0.1:6379\n  klatch redis import 127.0.0.1:6379",
+	}, newRedisKeys(), newRedisCheck(), newRedisImport())
 }
 
 // redisClient holds the flags for connecting to a Redis server.

@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"strconv"
 	"strings"
+
+	"klatch/internal/sys/redact"
 )
 
 const (
@@ -41,7 +43,7 @@ func splitID(id string) (database int, prefix string, ok bool) {
 	return database, rest[:end], true
 }
 
-// Prefix returns the part of a name that is safe to show in logs and listings: everything through the first colon that
+// Prefix returns the part of a name that its record ID holds: everything through the first colon that
 // follows another character. It is empty if there is no such colon, or the prefix is too long or unprintable.
 func Prefix(name []byte) []byte {
 	for i, c := range name[:min(len(name), maxPrefix)] {
@@ -55,7 +57,11 @@ func Prefix(name []byte) []byte {
 	return nil
 }
 
-// Hidden redacts a name for logging, keeping its prefix and part of its hash.
+// Hidden redacts a name for logging. It keeps part of its hash, and its prefix unless that looks like a secret.
 func Hidden(name []byte) string {
-	return string(recordID(nil, 0, name)[len("0/"):][:len(Prefix(name))+8])
+	id, prefix := recordID(nil, 0, name), string(Prefix(name))
+	if redact.Name(prefix) != prefix {
+		prefix = ""
+	}
+	return prefix + string(id[len(id)-hashChars:][:8])
 }

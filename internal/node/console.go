@@ -22,6 +22,7 @@ func (n *Node) responder() inspect.Responder {
 	return inspect.Responder{
 		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
 		Queue: n.lockQueue, Explain: n.explainRequest, Slow: n.slowRequests, Use: n.tenantUse, Rules: n.rulesInForce,
+		Pages: n.cachedPages, GoEntries: n.caches.Entries, GoCaches: n.caches.Summaries,
 	}
 }
 

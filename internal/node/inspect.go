@@ -35,6 +35,13 @@ func (n *Node) explainRequest(ctx context.Context, q inspect.CacheQuery) (report
 	return report, nil
 }
 
+func (n *Node) cachedPages(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entry, error) {
+	if n.proxy == nil {
+		return nil, nil
+	}
+	return n.proxy.Pages(ctx, q)
+}
+
 func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]inspect.SlowRequest, error) {
 	all := n.tenants.traffic.Slow()
 	if about.Tenant == "" {

@@ -69,6 +69,7 @@ type Bus interface {
 type ResponseCache interface {
 	Register(*cluster.Mux)
 	Explain(*http.Request, *Upstream) inspect.CacheReport
+	Pages(context.Context, inspect.EntryQuery) ([]inspect.Entry, error)
 	RaiseEpochs(space string, epoch uint64)
 	RemoveTenant(space string)
 }

@@ -23,6 +23,10 @@ var (
 	SlowMethod    = cluster.Method[Subject, []SlowRequest]{Name: "console.slow"}
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 	RulesMethod   = cluster.Method[Subject, Rules]{Name: "console.rules"}
+
+	PagesMethod     = cluster.Method[EntryQuery, []Entry]{Name: "console.pages"}
+	GoEntriesMethod = cluster.Method[EntryQuery, []Entry]{Name: "console.go-entries"}
+	GoCachesMethod  = cluster.Method[struct{}, []GoCache]{Name: "console.go-caches"}
 )
 
 // Report is a node's self-reported status.
@@ -59,6 +63,9 @@ type Responder struct {
 	Slow    func(context.Context, Subject) ([]SlowRequest, error)  // for a tenant, or all if none is named
 	Use     func(context.Context, Subject) (Use, error)            // for a tenant
 	Rules   func(context.Context, Subject) (Rules, error)          // for a tenant
+
+	Pages, GoEntries func(context.Context, EntryQuery) ([]Entry, error)
+	GoCaches         func() []GoCache
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -78,6 +85,9 @@ func (r Responder) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, UseMethod, r.Use)
 	cluster.Handle(mux, RulesMethod, bounded(r.Rules))
 	cluster.Handle(mux, ExplainMethod, bounded(r.Explain))
+	cluster.Handle(mux, PagesMethod, bounded(r.Pages))
+	cluster.Handle(mux, GoEntriesMethod, bounded(r.GoEntries))
+	cluster.Handle(mux, GoCachesMethod, func(context.Context, struct{}) ([]GoCache, error) { return r.GoCaches(), nil })
 }
 
 // bounded adds a timeout to a handler that may read the store or the disk, and leaves it time to reply.

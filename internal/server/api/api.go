@@ -22,6 +22,7 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
+	"klatch/internal/server/browse"
 	"klatch/internal/server/readable"
 	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/health"
@@ -82,6 +83,7 @@ type Options struct {
 	Overview func(ctx context.Context) any
 	Peers    cluster.Peers
 	Explain  inspect.Explainer
+	Browser  *browse.Browser
 
 	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
 	Buffers *budget.Budget

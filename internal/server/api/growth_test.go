@@ -69,6 +69,10 @@ var needNode = []string{
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",
 	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",
+	"GET /v1/keys", "GET /v1/keys/{id}", "DELETE /v1/keys/{id}",
+	"GET /v1/cache/pages", "GET /v1/cache/pages/{id}", "DELETE /v1/cache/pages/{id}",
+	"GET /v1/go-caches", "GET /v1/go-caches/entries", "DELETE /v1/go-caches/entries",
+	"GET /v1/go-caches/entries/{id}", "DELETE /v1/go-caches/entries/{id}",
 }
 
 // data is the size of the stored data: the number of unrelated records of each kind, the number of attributes in the

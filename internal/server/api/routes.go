@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -77,7 +78,7 @@ func auditDeletes(served routes) {
 
 // adminRoutes returns the operations that only the admin listener serves.
 func adminRoutes() routes {
-	return routes{
+	all := routes{
 		"GET /v1/sessions":  listing(call.listSessions, "user", "minAge", "maxAge", "minBytes"),
 		"GET /v1/users":     listing(call.listUsers, "prefix"),
 		"GET /v1/documents": listing(call.listDocuments, "prefix"),
@@ -118,6 +119,8 @@ func adminRoutes() routes {
 		"GET /debug/pprof/{name}": ofNode(access.Admin, call.getProfile, anyQuery),
 		"GET /metrics":            ofNode(access.Metrics, call.getMetrics, anyQuery),
 	}
+	maps.Copy(all, browseRoutes())
+	return all
 }
 
 // healthRoutes returns the health checks, which every listener serves.

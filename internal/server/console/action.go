@@ -20,6 +20,8 @@ type plan struct {
 	Title string // for example, "Drain n2?"
 	Text  string // what will happen
 	Do    string // button label
+	// subject, if set, replaces the query in the audit log, because that is opaque or may contain a secret.
+	subject string
 	// run executes the action and returns an optional message for the visitor.
 	run func() (note string, err error)
 }
@@ -40,7 +42,13 @@ func (a action) serve(r request) {
 		return
 	}
 	note, err := p.run()
-	r.audit("console action", zap.String("action", r.URL.RequestURI()), zap.Error(err))
+	fields := []zap.Field{zap.String("action", r.URL.RequestURI())}
+	if p.subject != "" {
+		fields = []zap.Field{
+			zap.String("action", a.path), zap.String("tenant", r.Tenant()), zap.String("subject", p.subject),
+		}
+	}
+	r.audit("console action", append(fields, zap.Error(err))...)
 	switch {
 	case err != nil:
 		r.fail(statusOf(err), err)

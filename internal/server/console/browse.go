@@ -22,7 +22,7 @@ const maxShown = 4000
 type listing struct {
 	// Set by request.list.
 	Noun    string // what is listed, in the plural
-	Tenant  string // never empty
+	Tenant  string // empty for data of the whole cluster
 	Filters []filter
 	record.Paging
 	path  string

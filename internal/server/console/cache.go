@@ -5,17 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"klatch/internal/cache/purge"
 	"klatch/internal/membership/inspect"
+	"klatch/internal/sys/redact"
 	"klatch/proto"
 )
 
-// cachePage is the data of the Cache page, which explains how the cache handles a request.
+// cachePage is the data of the Cache page, which lists the cached pages or explains how a request is handled.
 type cachePage struct {
 	Tenant, URL, Method, Headers string
 	Explanation                  *inspect.Explanation // nil without a URL
+	Pages                        *listing             // nil with a URL, or without the admin scope
 }
 
 // cache explains a request for the URL in the query. Only a POST can supply headers, which may contain cookies, or
@@ -23,7 +26,11 @@ type cachePage struct {
 func (r request) cache() (any, error) {
 	data := cachePage{Tenant: r.tenant, URL: r.query.Get("url"), Method: http.MethodGet}
 	if data.URL == "" {
-		return data, nil
+		var err error
+		if r.Admin() {
+			data.Pages, err = r.cachedPages()
+		}
+		return data, err
 	}
 	if r.Method == http.MethodPost {
 		if data.Method, data.Headers = r.PostForm.Get("method"), r.PostForm.Get("headers"); data.Method == "" {
@@ -42,7 +49,44 @@ func (r request) cache() (any, error) {
 	return data, err
 }
 
+func (r request) cachedPages() (*listing, error) {
+	l, err := r.maskedList("cached pages", redact.URL,
+		filter{Name: "prefix", Label: "Cached pages whose URL or path starts with", Hint: "/products/"})
+	if err != nil {
+		return nil, err
+	}
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return nil, err
+	}
+	return l, r.listEntries(l, r.Browser.Pages(tenant.Space), url.Values{"tenant": {tenant.Name}})
+}
+
+// cachedPage shows a listed page, and explains an anonymous request for it.
+func (r request) cachedPage() (any, error) {
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return nil, err
+	}
+	d, err := r.readEntry(r.Browser.Pages(tenant.Space), "Response")
+	if err != nil {
+		return nil, err
+	}
+	explanation, err := d.Explain(r.ctx, r.Explain, tenant.Name)
+	d.Explanation = &explanation
+	return d, err
+}
+
+// purge purges a listed page by its ID, or else the pages that the visitor describes.
 func (r request) purge() (plan, error) {
+	if r.query.Has("id") {
+		tenant, err := r.Tenants.ByName(r.tenant)
+		if err != nil {
+			return plan{}, err
+		}
+		return r.invalidateEntry(r.Browser.Pages(tenant.Space), "Purge",
+			"The page will be purged on all nodes. The next request goes to the origin.")
+	}
 	what := r.query.Get("what")
 	if what == "" {
 		return plan{}, errors.New("specify what to purge")
@@ -56,9 +100,10 @@ func (r request) purge() (plan, error) {
 	}
 	_, err := pages.Scopes()
 	return plan{
-		Title: fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(r.tenant, proto.DefaultTenant)),
-		Text:  text + what + " will be purged on all nodes. The next request goes to the origin.",
-		Do:    "Purge",
-		run:   func() (string, error) { return r.receipt(r.Purge(r.ctx, r.tenant, pages)) },
+		Title:   fmt.Sprintf("Purge for the tenant %.64q?", cmp.Or(r.tenant, proto.DefaultTenant)),
+		Text:    text + what + " will be purged on all nodes. The next request goes to the origin.",
+		Do:      "Purge",
+		subject: cmp.Or(r.query.Get("by"), "url") + " " + redact.URL(what),
+		run:     func() (string, error) { return r.receipt(r.Purge(r.ctx, r.tenant, pages)) },
 	}, err
 }

@@ -13,8 +13,10 @@ import (
 	"klatch/internal/membership/inspect"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
+	"klatch/internal/server/browse"
 	"klatch/internal/server/readable"
 	"klatch/internal/sys/budget"
+	"klatch/internal/sys/redact"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
@@ -39,6 +41,7 @@ type Options struct {
 	// CountSessions returns the number of sessions in a tenant's space.
 	CountSessions func(ctx context.Context, space string) (int, error)
 	Explain       inspect.Explainer
+	Browser       *browse.Browser
 	// Purge invalidates cached pages on all nodes and returns the names of those that have not acknowledged.
 	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
@@ -90,6 +93,10 @@ func (c *Console) Routes() map[string]http.Handler {
 		"POST " + loginPath:   c.handle(request.logIn),
 		"POST /logout":        c.handle(request.logOut),
 		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
+
+		"POST /keys/find":      c.with(forTenant(access.Admin), find("/keys", redact.Name)),
+		"POST /cache/find":     c.with(forTenant(access.Admin), find("/cache", redact.URL)),
+		"POST /go-caches/find": c.with(forCluster(access.Admin), find("/go-caches", redact.Name)),
 	}
 	for _, p := range pages {
 		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)

@@ -28,6 +28,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
+	"klatch/internal/server/browse"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
@@ -80,6 +81,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
 			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
 		},
+		Pages: func(context.Context, inspect.EntryQuery) ([]inspect.Entry, error) { return nil, nil },
 		Slow: func(context.Context, inspect.Subject) ([]inspect.SlowRequest, error) {
 			return nil, context.DeadlineExceeded
 		},
@@ -151,7 +153,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	f := newFakeCluster(t)
 	c := New(Options{
 		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
-		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge,
+		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge, Browser: &browse.Browser{Peers: f},
 		Explain: func(_ context.Context, q inspect.CacheQuery) (inspect.Explanation, error) {
 			return inspect.Explanation{
 				Summary: fmt.Sprint("tenant ", q.Tenant, " ", q.Request),

@@ -19,6 +19,7 @@ var functions = template.FuncMap{
 	"exact":    exact,
 	"age":      age,
 	"ago":      func(t time.Time) string { return age(time.Since(t)) },
+	"expiry":   expiry,
 	"sentence": sentence,
 	"join":     strings.Join,
 	"clock":    clock,
@@ -94,6 +95,14 @@ func age(d time.Duration) string {
 		}
 	}
 	return "0 seconds"
+}
+
+// expiry formats a deadline, as in "in 3 hours" or "2 minutes ago".
+func expiry(t time.Time) string {
+	if left := time.Until(t); left > 0 {
+		return "in " + age(left)
+	}
+	return age(time.Since(t)) + " ago"
 }
 
 // sentence turns a log-style message into a sentence by capitalizing it and adding a period.

@@ -61,8 +61,8 @@ var templates = sync.OnceValue(func() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	names, _ := fs.Glob(files, "pages/*.html") // fails only for a malformed pattern
 	for _, name := range names {
-		page := template.New("").Funcs(functions)
-		all[name] = template.Must(page.ParseFS(files, "pages/frame.html", "pages/browse.html", name))
+		parts := []string{"pages/frame.html", "pages/browse.html", "pages/entries.html", name}
+		all[name] = template.Must(template.New("").Funcs(functions).ParseFS(files, parts...))
 	}
 	return all
 })

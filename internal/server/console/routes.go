@@ -41,9 +41,17 @@ var pages = []*page{
 	listPage("/documents", "Documents", request.documents),
 	detailPage("/documents/detail", "Document", request.document),
 
+	listPage("/keys", "Redis keys", request.keys),
+	detailPage("/keys/detail", "Redis key", request.key),
 	{
 		Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, form: true, data: true,
 		load: request.cache,
+	},
+	detailPage("/cache/detail", "Cached page", request.cachedPage),
+	{Path: "/go-caches", Title: "Go caches", need: forCluster(access.Admin), static: true, load: request.goCaches},
+	{
+		Path: "/go-caches/detail", Title: "Go cache entry", need: forCluster(access.Admin), static: true, form: true,
+		load: request.goCacheEntry,
 	},
 }
 
@@ -54,4 +62,6 @@ var actions = []action{
 	{"/sessions/end", "/sessions", forTenant(access.Admin), request.endSessions},
 	{"/documents/delete", "/documents", forTenant(access.Admin), request.deleteDocument},
 	{"/cache/purge", "/cache", forURL(access.Admin, "what"), request.purge},
+	{"/keys/delete", "/keys", forTenant(access.Admin), request.deleteKey},
+	{"/go-caches/invalidate", "/go-caches", forCluster(access.Admin), request.invalidateGoCache},
 }

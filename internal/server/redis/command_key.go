@@ -63,15 +63,10 @@ func (c *call) delete(keys [][]byte) (deleted int) {
 	return deleted
 }
 
-var typeNames = map[proto.ValueType]string{
-	proto.StringValue: "string", proto.HashValue: "hash", proto.SetValue: "set", proto.SortedSetValue: "zset",
-	proto.ListValue: "list",
-}
-
 func typeOf(c *call) {
 	name := "none"
 	if v := c.get(c.args[0]); v != nil {
-		name = typeNames[v.Type]
+		name = keyspace.TypeName(v.Type)
 	}
 	c.out.status(name)
 }

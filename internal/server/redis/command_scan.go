@@ -91,7 +91,7 @@ func (c *call) page(cursor uint64, o scanOptions) (found []string, next uint64) 
 	const nameBytes = 16 // in found
 	held, query := 0, keyspace.Query{Cursor: cursor, Count: int(min(o.count, math.MaxInt32)), Pattern: o.match}
 	next, err := c.listing().Scan(query, func(name string, t proto.ValueType) error {
-		if c.matches(o.match, []byte(name)) && (o.typeName == nil || string(o.typeName) == typeNames[t]) {
+		if c.matches(o.match, []byte(name)) && (o.typeName == nil || string(o.typeName) == keyspace.TypeName(t)) {
 			found, held = append(found, name), held+nameBytes+len(name)
 			c.fail(c.out.hold(held))
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"klatch/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -222,7 +223,7 @@ func scanMembers(kind proto.ValueType) func(*call) {
 				continue
 			}
 			if found = append(found, item.Key); kind == proto.SortedSetValue {
-				found = append(found, []byte(formatDouble(decodeScore(item.Data))))
+				found = append(found, []byte(formatDouble(keyspace.DecodeScore(item.Data))))
 			} else if kind == proto.HashValue {
 				found = append(found, item.Data)
 			}

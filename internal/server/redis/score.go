@@ -2,36 +2,11 @@ package redis
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"math"
 	"strconv"
 	"strings"
 )
-
-const (
-	// scoreBytes is the length of an encoded score.
-	scoreBytes = 8
-	signBit    = 1 << 63
-)
-
-// appendScore appends an encoding of score that sorts bytewise as the scores do. Negative zero becomes zero.
-func appendScore(to []byte, score float64) []byte {
-	bits := math.Float64bits(score) | signBit
-	if score < 0 {
-		bits = ^bits
-	}
-	return binary.BigEndian.AppendUint64(to, bits)
-}
-
-// decodeScore is the inverse of appendScore.
-func decodeScore(encoded []byte) float64 {
-	bits := binary.BigEndian.Uint64(encoded)
-	if bits&signBit == 0 {
-		return math.Float64frombits(^bits)
-	}
-	return math.Float64frombits(bits &^ signBit)
-}
 
 // spaces are the characters that C's strtod skips.
 const spaces = " \t\n\v\f\r"

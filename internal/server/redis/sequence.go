@@ -129,9 +129,9 @@ func (s sequence) decode(item keyspace.Item) element {
 	case s.kind == proto.SetValue:
 		return element{keyspace.MemberName(item.Key), 1}
 	case item.Key[0] == byMember:
-		return element{keyspace.MemberName(item.Key[1:]), decodeScore(item.Data)}
+		return element{keyspace.MemberName(item.Key[1:]), keyspace.DecodeScore(item.Data)}
 	}
-	return element{item.Key[1+scoreBytes:], decodeScore(item.Key[1:])}
+	return element{item.Key[1+keyspace.ScoreBytes:], keyspace.DecodeScore(item.Key[1:])}
 }
 
 // at returns the element with the given rank.
@@ -162,7 +162,8 @@ func (s sequence) memberKey(member []byte) []byte { return keyspace.MemberKey(s.
 
 // scoreKey returns the key of e in a sorted set's second index.
 func scoreKey(e element) []byte {
-	return append(appendScore(append(make([]byte, 0, 1+scoreBytes+len(e.text)), byScore), e.score), e.text...)
+	key := append(make([]byte, 0, 1+keyspace.ScoreBytes+len(e.text)), byScore)
+	return append(keyspace.AppendScore(key, e.score), e.text...)
 }
 
 // score looks up a member of a set or sorted set.
@@ -183,7 +184,7 @@ func (s sequence) put(e element) (added bool) {
 		}
 		return !found
 	}
-	if item.Data = appendScore(nil, e.score); found {
+	if item.Data = keyspace.AppendScore(nil, e.score); found {
 		s.items.Splice(at, at+1, item)
 		s.deleteItem(scoreKey(s.decode(old)))
 	} else {
@@ -246,7 +247,7 @@ func (c *call) store(key []byte, kind proto.ValueType, all []element) {
 		case proto.SetValue:
 			items = append(items, keyspace.Item{Key: s.memberKey(e.text)})
 		default:
-			items = append(items, keyspace.Item{Key: s.memberKey(e.text), Data: appendScore(nil, e.score)},
+			items = append(items, keyspace.Item{Key: s.memberKey(e.text), Data: keyspace.AppendScore(nil, e.score)},
 				keyspace.Item{Key: scoreKey(e)})
 		}
 	}

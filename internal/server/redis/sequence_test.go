@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/testkit/fake"
 	"klatch/store/memory"
 )
@@ -108,11 +109,12 @@ func TestScoreEncodingKeepsOrder(t *testing.T) {
 		scores = append(scores, unlessNaN(math.Float64frombits(r.Uint64()), 1))
 	}
 	for _, a := range scores {
-		if got, err := parseDouble([]byte(formatDouble(decodeScore(appendScore(nil, a))))); got != a || err != nil {
+		encoded := keyspace.AppendScore(nil, a)
+		if got, err := parseDouble([]byte(formatDouble(keyspace.DecodeScore(encoded)))); got != a || err != nil {
 			t.Errorf("round trip of %v = %v, %v", a, got, err)
 		}
 		for _, b := range scores {
-			if got, want := bytes.Compare(appendScore(nil, a), appendScore(nil, b)), cmp.Compare(a, b); got != want {
+			if got, want := bytes.Compare(encoded, keyspace.AppendScore(nil, b)), cmp.Compare(a, b); got != want {
 				t.Errorf("order of the encodings of %v and %v = %d, want %d", a, b, got, want)
 			}
 		}

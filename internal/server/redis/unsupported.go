@@ -1,13 +1,12 @@
 package redis
 
 import (
-	"maps"
 	"regexp"
-	"slices"
 	"strings"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/web/traffic"
 )
 
@@ -29,9 +28,7 @@ func Serves(name string) bool {
 }
 
 // StoresType reports whether klatch has the type for which TYPE replies with name.
-func StoresType(name string) bool {
-	return slices.Contains(slices.Collect(maps.Values(typeNames)), name)
-}
+func StoresType(name string) bool { return keyspace.IsType(name) }
 
 // commandName matches the names that are safe to log. A client that has lost its place in the protocol can send a key
 // or a password as a command, and secrets rarely consist of a few letters.

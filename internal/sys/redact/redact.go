@@ -10,7 +10,7 @@
 //
 // A short secret that no word announces is not recognized.
 //
-// Filters must be applied to the masked text. A filter on the original would reveal it, one character at a time.
+// Apply filters with [Matches]. A filter on the original text would reveal it, one character at a time.
 package redact
 
 import (
@@ -31,10 +31,16 @@ const (
 	minHidden = 20  // characters of a suspect run that stay hidden, even if they begin with a word
 )
 
+// label matches a word that announces a credential.
+const label = `(?i)(?:(?:sess|session|token|secret|password|cookie|signature|api_?key)(?:s|[_-]?id|[_-]?key)?|` +
+	`(?:^|[^a-z])(?:sid|sig|jwt|otp|auth|nonce|csrf))`
+
 var (
-	// announcement matches a credential's label with the punctuation after it.
-	announcement = regexp.MustCompile(`(?i)(?:(?:sess|session|token|secret|password|cookie|ticket|signature|api_?key)` +
-		`(?:s|[_-]?id|[_-]?key)?|(?:^|[^a-z])(?:sid|sig|jwt|otp|auth|nonce|csrf))[^a-z0-9]+|[?&](?:key|code)=`)
+	nameLabel = regexp.MustCompile(label + `[^a-z0-9]+`)
+	urlLabel  = regexp.MustCompile(label + `=|[?&](?:key|code|ticket)=`)
+
+	origin = regexp.MustCompile(`^https?://[^/?@]{0,255}(?:/|$)`)
+	asset  = regexp.MustCompile(`^[^?;]*\.(?:m?js|css|map|woff2?|svg|png|jpe?g|gif|webp|avif|ico)$`)
 
 	// The runs that could hold a secret. In a URL, a slash ends a run unless it is in the query.
 	nameRun  = regexp.MustCompile(`[\w+/=,.%~-]+`)
@@ -51,17 +57,39 @@ var (
 // printable UTF-8 of at most 267 bytes.
 func Name(name string) string {
 	head := name[:min(len(name), 2*maxShown)] // a run that starts in the shown part is long enough to be judged
-	return mask(name, beforeSecret(head, nameRun))
+	return mask(name, beforeSecret(head, nameRun), nameLabel)
 }
 
-// URL is like [Name], for a URL or a part of one that begins with the host or the path.
+// URL is like [Name], for a URL or its path and query. Only a parameter's name announces a credential. The scheme and
+// the host are shown, and so is the file name of a script, style sheet, font or image, which often contains a hash.
 func URL(url string) string {
 	path, query, hasQuery := strings.Cut(url[:min(len(url), 2*maxShown)], "?")
-	safe := beforeSecret(path, pathRun)
-	if safe == len(path) && hasQuery {
-		safe += len("?") + beforeSecret(query, queryRun)
+	start, end := len(origin.FindString(path)), len(path)
+	if asset.MatchString(path) {
+		end = max(start, strings.LastIndexByte(path, '/'))
 	}
-	return mask(url, safe)
+	safe := start + beforeSecret(path[start:end], pathRun)
+	if safe == end {
+		if safe = len(path); hasQuery {
+			safe += len("?") + beforeSecret(query, queryRun)
+		}
+	}
+	return mask(url, safe, urlLabel)
+}
+
+// Filter masks a prefix filter with mask, unless it is masked already. The result is safe to repeat in a link. If the
+// filter is a whole name, the result is what a listing shows for it.
+func Filter(prefix string, mask func(string) string) string {
+	if shown, fingerprint, ok := strings.Cut(prefix, Ellipsis); ok && mask(shown) == shown && len(fingerprint) <= 8 {
+		return prefix
+	}
+	return mask(prefix)
+}
+
+// Matches reports whether text, masked with mask, starts with prefix. It masks only texts that could.
+func Matches(text, prefix string, mask func(string) string) bool {
+	shown, _, _ := strings.Cut(prefix, Ellipsis)
+	return prefix == "" || strings.HasPrefix(text, shown) && strings.HasPrefix(mask(text), prefix)
 }
 
 // beforeSecret returns the length of the part of text that precedes the first suspect run.
@@ -85,12 +113,12 @@ func readable(run string) bool {
 }
 
 // mask shows at most the first safe bytes of text.
-func mask(text string, safe int) string {
+func mask(text string, safe int, labels *regexp.Regexp) string {
 	shown := text[:min(safe, maxShown)]
-	if at := announcement.FindStringIndex(shown); at != nil {
+	if at := labels.FindStringIndex(shown); at != nil {
 		shown = shown[:at[1]]
 	}
-	if i := strings.IndexFunc(shown, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }); i >= 0 {
+	if i := strings.IndexFunc(shown, unprintable); i >= 0 {
 		shown = shown[:i]
 	}
 	if shown == text {
@@ -99,3 +127,6 @@ func mask(text string, safe int) string {
 	sum := sha256.Sum256([]byte(text))
 	return shown + Ellipsis + base64.RawURLEncoding.EncodeToString(sum[:6])
 }
+
+// unprintable includes the ellipsis, so that it always marks a masked text.
+func unprintable(r rune) bool { return r == utf8.RuneError || r == '…' || !unicode.IsPrint(r) }

@@ -1,0 +1,119 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/record"
+	"klatch/internal/server/browse"
+	"klatch/internal/sys/redact"
+)
+
+// find returns the handler of a filter form whose prefix may contain a cookie. It redirects to the list at path with
+// the prefix masked, which keeps the cookie out of the browser's history.
+func find(path string, mask func(string) string) func(request) {
+	return func(r request) {
+		if err := r.ParseForm(); err != nil {
+			r.fail(http.StatusBadRequest, errors.New("the form is malformed or too long"))
+			return
+		}
+		query := url.Values{}
+		for name := range r.PostForm {
+			if text := r.PostForm.Get(name); name == "prefix" && text != "" {
+				query.Set(name, redact.Filter(text, mask))
+			} else if text != "" {
+				query.Set(name, text)
+			}
+		}
+		r.redirect(path + "?" + query.Encode())
+	}
+}
+
+// maskedList is like list, for filters that include a prefix and are posted to [find].
+func (r request) maskedList(noun string, mask func(string) string, filters ...filter) (*listing, error) {
+	r.query.Set("prefix", redact.Filter(r.query.Get("prefix"), mask))
+	l, err := r.list(noun, filters...)
+	if err == nil {
+		l.PostTo = r.URL.Path + "/find"
+	}
+	return l, err
+}
+
+func (r request) keys() (any, error) {
+	types := []choice{
+		{"string", "string"}, {"hash", "hash"}, {"list", "list"}, {"set", "set"}, {"zset", "sorted set"},
+	}
+	l, err := r.maskedList("Redis keys", redact.Name,
+		filter{Name: "prefix", Label: "Name or prefix", Hint: "cart:"},
+		filter{Name: "type", Label: "Type", Choices: types},
+		filter{Name: "database", Label: "Database", Hint: "any"})
+	if err != nil {
+		return nil, err
+	}
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return nil, err
+	}
+	f := browse.KeyFilter{Prefix: r.query.Get("prefix"), Type: r.query.Get("type"), Database: r.query.Get("database")}
+	page, err := r.Browser.Keys(r.ctx, tenant.Values, f, l.Paging)
+	return fill(l, page), err
+}
+
+// keyDetails is a Redis key with one page of its elements.
+type keyDetails struct {
+	browse.KeyContents
+	Shown *values
+	Next  int // rank of the next page's first element; 0 on the last page
+}
+
+func (r request) key() (any, error) {
+	from, err := strconv.Atoi(cmp.Or(r.query.Get("from"), "0"))
+	if err != nil || from < 0 {
+		return nil, badInput{errors.New("from must be the index of an element")}
+	}
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return nil, err
+	}
+	var d keyDetails
+	if d.KeyContents, err = r.Browser.Key(r.ctx, tenant.Values, r.query.Get("id"), 0, 0); err != nil {
+		return nil, err
+	}
+	d.Shown, err = r.reveal("Value", zap.String("key", d.Label()), func() ([]value, error) {
+		part, err := r.Browser.Key(r.ctx, tenant.Values, d.ID, from, record.DefaultLimit)
+		if from < part.Length-len(part.Values) {
+			d.Next = from + len(part.Values)
+		}
+		return revealed(part.Values), err
+	})
+	return d, err
+}
+
+func revealed(parts []browse.Value) (all []value) {
+	for _, v := range parts {
+		all = append(all, newValue(v.Name, v.Data()))
+	}
+	return all
+}
+
+func (r request) deleteKey() (plan, error) {
+	tenant, err := r.Tenants.ByName(r.tenant)
+	if err != nil {
+		return plan{}, err
+	}
+	key, err := r.Browser.Key(r.ctx, tenant.Values, r.query.Get("id"), 0, 0)
+	return plan{
+		Title: fmt.Sprintf("Delete the key %s?", key.Name),
+		Text: fmt.Sprintf("This %s in database %d of the tenant %s will be deleted on all nodes. It cannot be undone.",
+			key.Type, key.Database, tenant.Name),
+		Do:      "Delete",
+		subject: key.Label(),
+		run:     func() (string, error) { return "", r.Browser.DeleteKey(r.ctx, tenant.Values, key.ID) },
+	}, err
+}
