@@ -694,6 +694,53 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/top:
+    get:
+      operationId: getTop
+      security: [{ token: [admin] }]
+      summary: Get the largest, hottest and most contended keys, and usage against quotas
+      description: |
+        Admin listener only. Covers the whole cluster, and all tenants unless the `Klatch-Tenant` header names one.
+        Hottest and contended keys are estimates for the last one to two minutes.
+      parameters:
+        - name: limit
+          in: query
+          schema: { type: integer, minimum: 1, maximum: 100, default: 10 }
+          description: The length of each list.
+      responses:
+        "200":
+          description: The rankings, each with its highest item first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [largest, scan, hottest, contended, quotas]
+                properties:
+                  largest: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
+                  scan:
+                    type: object
+                    description: The scan of the store that found `largest`. A request starts one if it is outdated.
+                    properties:
+                      node: { type: string }
+                      finished: { type: string, format: date-time, description: Absent before the first scan ends. }
+                      examined: { type: integer, description: The number of records read. }
+                      pending: { type: boolean, description: Repeat the request to get a newer result. }
+                      fromMemory: { type: boolean, description: The store cannot list; only cached records count. }
+                      error: { type: string, description: Why the result is incomplete. }
+                  hottest: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
+                  contended: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
+                  quotas:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        tenant: { type: string }
+                        class: { type: string, description: As in `klatch_store_usage_bytes`. }
+                        bytes: { type: integer }
+                        limit: { type: integer, description: In bytes. Absent if there is none. }
+                  missing: { type: array, items: { type: string }, description: The nodes that did not reply. }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
   /v1/overview:
     get:
       operationId: getOverview
@@ -1656,6 +1703,20 @@ components:
       description: An error. `detail` suggests a remedy.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
+    Ranked:
+      type: object
+      description: An item of a ranking. Figures that are zero, or belong to another ranking, are absent.
+      required: [tenant, kind, id, name]
+      properties:
+        tenant: { type: string }
+        kind: { type: string, description: "`session`, `user`, `document`, or `key` for a Redis key." }
+        id: { type: string, description: As in the listing of the kind. }
+        name: { type: string, description: "For a Redis key, its masked name; otherwise the ID." }
+        bytes: { type: integer }
+        reads: { type: number, description: Per second. }
+        writes: { type: number, description: Per second. }
+        waits: { type: integer, description: Times that a client found it locked. }
+        conflicts: { type: integer, description: Writes that lost a compare-and-swap. }
     CacheReport:
       type: object
       properties:

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // TenantState is a tenant's lifecycle state.
@@ -34,6 +35,12 @@ type Tenant struct {
 // Space returns the key prefix of the tenant's records. It is unique even if a name is reused, so a new tenant never
 // sees its predecessor's records.
 func (t *Tenant) Space() string { return t.Name + "~" + strconv.FormatUint(uint64(t.Made), 36) }
+
+// TenantName returns the name in a key prefix from [Tenant.Space].
+func TenantName(space string) string {
+	name, _, _ := strings.Cut(space, "~")
+	return name
+}
 
 // TenantLog is the record of recent tenant changes. Every change is a compare-and-swap on this record, and changes are
 // periodically compacted into shards; see [TenantShard]. Recent holds the tenants not yet compacted, in version order.

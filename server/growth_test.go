@@ -34,6 +34,7 @@ const keyID, noEntry = "MC9HUGF3SUF0djB5ems2RnRzaEI5eUpB", "00000000000000000000
 // operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
+	{`GET /v1/top`, 200, growth.Linear}, // may scan the store
 	{`GET /v1/logs?<after=1@n#&>`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
 	{`POST /v1/coherence {"samples":5,"after":[<"1s",>"1s"]}`, 202, growth.Constant},
@@ -115,6 +116,7 @@ var consoleSamples = []routeSample{
 	{`POST /go-caches/detail?cache=c&id=` + noEntry, 404, growth.Linear},
 	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
+	{`GET /top`, 200, growth.Linear}, // may scan the store
 	{`GET /requests`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions

@@ -24,7 +24,7 @@ const (
 
 func newTop() *cobra.Command {
 	var client nodeClient
-	return client.command(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show live cluster health and per-node load",
 		Long: `Show the console's overview in the terminal: problems, the last 15 minutes, and each node. Press q to
@@ -32,7 +32,9 @@ quit. Figures cover five seconds; "99 %" is the 99th percentile latency. With -o
 terminal, the command prints once and exits.`,
 		Example: "  klatch top\n  klatch top --admin http://127.0.0.1:8003  # of klatch demo\n  klatch top -o json",
 		Args:    noArguments,
-	}, func(ctx context.Context, _ []string) error {
+	}
+	cmd.AddCommand(newTopKeys())
+	return client.command(cmd, func(ctx context.Context, _ []string) error {
 		var summary console.Summary
 		text, err := client.get(ctx, "/v1/overview", &summary)
 		out := terminal.New(client.out)

@@ -47,3 +47,14 @@ func (u *Txn) Refused(database int, name []byte) {
 		u.AfterCommit(0, func() { u.manager.table.Waited(v.key, &revision{record: Value{Name: v.name}}) })
 	}
 }
+
+// Identify returns the ID, the database and the name of a key in a ranking. If its masked name is unknown, as for a key
+// that does not exist, the prefix in the ID stands for it.
+func Identify(id, name string) Summary {
+	database, prefix, _ := splitID(id)
+	if name == "" {
+		shown, _, _ := strings.Cut(redact.Name(prefix), redact.Ellipsis)
+		name = shown + redact.Ellipsis
+	}
+	return Summary{ID: id, SecretID: !strings.HasPrefix(name, prefix), Database: database, Name: name}
+}

@@ -123,8 +123,7 @@ func (c *Current) Tenant() string {
 		c.use() // fails the request, whose response depends on the tenant
 		return ""
 	}
-	name, _, _ := strings.Cut(c.manager.tenant, "~") // strip the suffix; see proto.Tenant.Space
-	return name
+	return proto.TenantName(c.manager.tenant)
 }
 
 // context returns the request's context.

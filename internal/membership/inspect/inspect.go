@@ -61,6 +61,7 @@ type Responder struct {
 	Queue   func(context.Context, Subject) (Queue, error)          // for a session
 	Explain func(context.Context, CacheQuery) (CacheReport, error) // for a request
 	Slow    func(context.Context, Subject) ([]SlowRequest, error)  // for a tenant, or all if none is named
+	Top     func(context.Context, Subject) (Top, error)            // likewise
 	Use     func(context.Context, Subject) (Use, error)            // for a tenant
 	Rules   func(context.Context, Subject) (Rules, error)          // for a tenant
 
@@ -82,6 +83,7 @@ func (r Responder) Register(mux *cluster.Mux) {
 	})
 	cluster.Handle(mux, QueueMethod, r.Queue)
 	cluster.Handle(mux, SlowMethod, r.Slow)
+	cluster.Handle(mux, TopMethod, r.Top)
 	cluster.Handle(mux, UseMethod, r.Use)
 	cluster.Handle(mux, RulesMethod, bounded(r.Rules))
 	cluster.Handle(mux, ExplainMethod, bounded(r.Explain))

@@ -65,6 +65,7 @@ var samples = map[string][]string{
 
 // needNode lists the routes that need a whole node. Each has an entry in the growth test of package server.
 var needNode = []string{
+	"GET /v1/top",
 	"GET /v1/overview", "GET /v1/logs", "GET /v1/store/backup", "POST /v1/coherence", "GET /v1/coherence/{id}",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",

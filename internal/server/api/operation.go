@@ -29,7 +29,7 @@ const (
 	wholeNode      subject = iota // the node or the cluster; requires the scope on all tenants
 	selectedTenant                // the tenant selected by the host or the Klatch-Tenant header
 	namedTenant                   // the tenant named in the path
-	tenantInBody                  // the tenant that the body identifies; the handler must check the scope on it
+	tenantInBody                  // the tenants that the handler finds in the request; it must check the scope on them
 )
 
 // anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.

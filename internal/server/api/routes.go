@@ -104,6 +104,8 @@ func adminRoutes() routes {
 		"POST /v1/cluster/drain":  ofNode(access.Admin, leave(true), anyQuery),
 		"POST /v1/cluster/forget": ofNode(access.Admin, call.removeMember),
 
+		"GET /v1/top": {subject: tenantInBody, scope: access.Admin, handle: call.getTop, parameters: []string{"limit"}},
+
 		"GET /v1/overview":     ofNode(access.Read, call.getOverview, anyQuery),
 		"GET /v1/logs":         ofNode(access.Admin, call.getLogs, "after"),
 		"GET /v1/store/backup": ofNode(access.Admin, call.getBackup),

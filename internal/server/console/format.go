@@ -23,6 +23,8 @@ var functions = template.FuncMap{
 	"sentence": sentence,
 	"join":     strings.Join,
 	"clock":    clock,
+
+	"rankedLink": rankedLink,
 }
 
 // number converts a value of any numeric type.

@@ -2,11 +2,11 @@ package console
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"klatch/internal/membership/inspect"
 	"klatch/internal/web/traffic"
+	"klatch/proto"
 )
 
 // slowRequest is a row on the Requests page.
@@ -15,11 +15,8 @@ type slowRequest struct {
 	Node string
 }
 
-// Tenant returns the name of the request's tenant; see proto.Tenant.Space.
-func (r slowRequest) Tenant() string {
-	name, _, _ := strings.Cut(r.Space, "~")
-	return name
-}
+// Tenant returns the name of the request's tenant.
+func (r slowRequest) Tenant() string { return proto.TenantName(r.Space) }
 
 // requests lists recent slow or failed requests from all nodes, newest first.
 func (r request) requests() (any, error) {

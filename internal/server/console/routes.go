@@ -33,6 +33,7 @@ var pages = []*page{
 	{Path: "/", Title: "Overview", need: forCluster(access.Read), load: request.overview},
 	{Path: "/nodes", Title: "Nodes", need: forCluster(access.Read), load: request.nodes},
 	{Path: "/requests", Title: "Requests", need: forTenant(access.Admin), static: true, load: request.requests},
+	{Path: "/top", Title: "Top", need: forTenant(access.Admin), static: true, load: request.rankings},
 	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), static: true, load: request.tenants},
 
 	listPage("/sessions", "Sessions", request.sessions),
