@@ -28,10 +28,18 @@ var screenshots = flag.String("screenshots", "", "`directory` for pictures of th
 // Window widths in pixels.
 const narrowWindow, wideWindow = 390, 1280
 
-// operator is a browser session on the first node's console.
+// operator is a browser session on a console.
 type operator struct {
 	player
-	all nodes
+	console string // host:port
+	all     nodes
+	clicks  *int // so far
+}
+
+func newOperator(p player, console string, all nodes) operator {
+	o := operator{p, console, all, new(int)}
+	o.resize(wideWindow) // table text depends on the width
+	return o
 }
 
 func TestConsoleWorksInABrowser(t *testing.T) {
@@ -49,8 +57,7 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 	t.Cleanup(origin.Close)
 	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h",
 		"--rules", "[{preset: tracking}, {name: tea, match: {path: /tea}, max-ttl: 10m}]")
-	o := operator{openBrowser(t)("http://" + all[0].admin + "/login"), all}
-	o.resize(wideWindow) // table text depends on the width
+	o := newOperator(openBrowser(t)("http://"+all[0].admin+"/login"), all[0].admin, all)
 	o.shoot("login")
 
 	session := o.findsASessionByItsCookie()
@@ -67,12 +74,12 @@ func (o operator) findsASessionByItsCookie() (session string) {
 		[]int{http.StatusCreated})
 	session = "/v1/sessions/" + made.session.ID
 	o.open("/sessions")
-	o.submit("text", made.cookie)
+	o.submit("user", made.cookie)
 	o.waitFor("h2", made.session.ID)
-	o.click("#attributes button")
-	o.waitFor("#attributes", "oolong")
+	o.click("#values button")
+	o.waitFor("#values", "oolong")
 	o.shoot("session-attributes")
-	o.reloadUntil("/sessions?id="+made.session.ID, "#history", `changed\s+n3`, func() {
+	o.reloadUntil("/sessions/detail?id="+made.session.ID, "#history", `changed\s+n3`, func() {
 		o.all[2].do(http.MethodPatch, session, fmt.Sprintf(`{"seen":%d}`, time.Now().UnixMilli()), ok)
 	})
 	return session
@@ -98,15 +105,16 @@ func (o operator) findsTheHolderOfALock(session string) {
 			}
 		})
 	}
-	o.reloadUntil("/sessions?id="+path.Base(session), "#lock",
+	o.reloadUntil("/sessions/detail?id="+path.Base(session), "#lock",
 		`(?s)A client of the API holds the lock.*through n2.*1 on n1, 2 on n3`, func() {})
 	o.shoot("session-locked")
 }
 
 func (o operator) logsOutAUser(session string) {
 	o.open("/sessions")
-	o.submit("text", "ann")
-	o.waitFor("h2", "1 session of ann")
+	o.submit("user", "ann")
+	o.waitFor("h1", "Sessions of ann")
+	o.waitFor("#list", "Firefox on Android")
 	o.shoot("sessions-of-user")
 	o.click(`td a[href^="/sessions/end"]`)
 	o.confirm("End one session")
@@ -189,7 +197,7 @@ func (o operator) seesANodeDie() {
 
 func (o operator) open(page string) {
 	o.t.Helper()
-	o.do("open "+page, chromedp.Navigate("http://"+o.all[0].admin+page))
+	o.do("open "+page, chromedp.Navigate("http://"+o.console+page))
 }
 
 // click waits for the page to load before clicking, because elements may shift until then.
@@ -202,6 +210,7 @@ func (o operator) click(selector string) {
 		return nil
 	})
 	o.player.click(selector)
+	*o.clicks++
 }
 
 // submit fills in a field of the first form and submits it.
@@ -240,14 +249,21 @@ func (o operator) resize(width int64) {
 	o.do("resize the window", chromedp.EmulateViewport(width, 600))
 }
 
-// shoot saves screenshots in both widths and color schemes, if -screenshots is set.
+// overflowing is a script that returns the text of the first box that scrolls sideways.
+const overflowing = `[document.documentElement, ...document.querySelectorAll(".card")]
+	.find(box => box.scrollWidth > box.clientWidth)?.innerText ?? ""`
+
+// shoot checks that the page fits both widths. If -screenshots is set, it saves each in both color schemes.
 func (o operator) shoot(name string) {
 	o.t.Helper()
-	if *screenshots == "" {
-		return
-	}
 	for _, width := range []int64{narrowWindow, wideWindow} {
 		o.resize(width)
+		if text, err := chromedp.Run(o.tab, chromedp.Evaluate[string](overflowing)); text != "" || err != nil {
+			o.t.Errorf("%s does not fit %d pixels: %.200q, %v", name, width, text, err)
+		}
+		if *screenshots == "" {
+			continue
+		}
 		for _, scheme := range []string{"dark", "light"} {
 			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{
 				Name: "prefers-color-scheme", Value: scheme,

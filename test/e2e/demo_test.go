@@ -24,8 +24,8 @@ import (
 type demoCluster struct {
 	Sticky, Nonsticky, Admin string
 	Nodes                    []struct {
-		Name, API, App, Admin, Gossip string
-		PID                           int
+		Name, API, App, Admin, Gossip, Redis string
+		PID                                  int
 	}
 	process  *exec.Cmd
 	basePort string // start of the demo's port range

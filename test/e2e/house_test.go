@@ -173,6 +173,22 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	console.waitFor("h1", "All is well")
 	console.waitFor(".here", "n1")
 
+	// The console finds what a new user has just made: the player, and the key that the demo suggests.
+	if _, err := dialRedis(t, d.Nodes[0].Redis)[0].Do("SET", "greeting", "hello"); err != nil {
+		t.Fatal(err)
+	}
+	casino.waitFor("#purse", "chips")
+	name := casino.text("#name")
+	o := newOperator(console, strings.TrimPrefix(d.Admin, "http://"), nil)
+	o.navigate("/sessions", "Sessions")
+	o.submit("user", name)
+	o.waitFor("h1", "Sessions of "+name)
+	o.waitFor("#list tbody", name)
+	o.shoot("demo-player")
+	o.navigate("/keys", "Redis keys")
+	o.waitFor("#list tbody", "greeting")
+	o.open("/")
+
 	d.run(t, "kill", "n1")
 	console.waitFor("h1", "n1 has failed")
 	console.waitFor(".here", "n2")

@@ -1,0 +1,162 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	library "klatch"
+	"klatch/internal/testkit"
+)
+
+// An operator who has nothing but the console solves three tasks, and then opens every list and detail page.
+func TestConsoleBrowsesData(t *testing.T) {
+	t.Parallel()
+	all, site := startShop(t)
+	o := newOperator(openBrowser(t)("http://"+all[0].admin), all[0].admin, all)
+
+	o.task("find a user's sessions and end one", func() {
+		o.navigate("/sessions", "Sessions")
+		o.submit("user", "grace")
+		o.waitFor("h1", "Sessions of grace")
+		o.waitFor("#list", "phone")
+		o.click(`td a[href^="/sessions/end"]`)
+		o.waitFor("h1", `End one session of "grace"`)
+		o.click("form.narrow button")
+		o.waitFor("main", "Confirmed by")
+	})
+	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
+	o.task("find the largest key", func() {
+		o.navigate("/top", "Top keys")
+		o.waitFor("#largest tbody tr", "report:yearly")
+	})
+	o.shoot("top")
+	o.click("#largest tbody a")
+	o.waitFor("h2", "Redis key report:yearly")
+	o.task("find why a URL is not cached", func() {
+		o.navigate("/cache", "Cache")
+		o.submit("url", site+"/account")
+		o.waitFor("#explanation", "Not cached")
+		o.waitFor("#entries", "private")
+	})
+
+	o.navigate("/sessions", "Sessions")
+	o.click("[rel=next]")
+	o.waitFor("#list", "First page")
+	o.shoot("sessions")
+	o.navigate("/users", "Users")
+	o.submit("prefix", "gr")
+	o.waitFor("#list tbody tr", "grace")
+	o.shoot("users")
+	o.submit("prefix", "zoe")
+	o.waitFor("#list", "No users match.")
+	o.shoot("users-empty")
+	for _, list := range []struct{ path, title, first, value, action string }{
+		{"/documents", "Documents", "orders/1000", "oolong", "Delete"},
+		{"/keys", "Redis keys", "", "", "Delete"}, // in the order of their hashes
+		{"/cache", "Cache", "/tea/", "sencha", "Purge"},
+		{"/go-caches", "Go caches", "assam", "", "Invalidate"},
+	} {
+		name := list.path[1:]
+		o.navigate(list.path, list.title)
+		o.waitFor("#list tbody tr", list.first)
+		o.shoot(name)
+		o.click("#list tbody a")
+		o.click("#values button")
+		o.waitFor("#values table", list.value)
+		o.shoot(name + "-detail")
+		o.click(".head .button")
+		o.waitFor("form.narrow button", list.action)
+		o.shoot(name + "-question")
+	}
+}
+
+// startShop starts two nodes and a Go program, and fills them with data of every kind. It returns the nodes and the URL
+// of their proxy.
+func startShop(t *testing.T) (all nodes, site string) {
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=3600")
+		if r.URL.Path == "/account" {
+			w.Header().Set("Cache-Control", "private")
+		}
+		fmt.Fprint(w, "<h1>sencha</h1>")
+	}))
+	t.Cleanup(origin.Close)
+	all, store, redis := newNodes(t, 2), newStore(t), testkit.ReserveAddress(t)
+	all[0].start(all[0].gossip, store, "--origin", origin.URL)
+	all[1].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
+	t.Cleanup(all.stop)
+	all.waitWhole()
+
+	logIn := func(user, label string) {
+		body := fmt.Sprintf(`{"principal":%q,"label":%q,"attributes":{"cart":["oolong"]}}`, user, label)
+		all[1].do(http.MethodPost, "/v1/sessions", body, []int{http.StatusCreated})
+	}
+	logIn("grace", "phone")
+	logIn("grace", "laptop")
+	for i := range 55 {
+		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
+	}
+	site = "http://" + all[1].proxy
+	send(t, http.MethodGet, site+"/account", "", ok)
+	for i := range 4 {
+		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].api, 1000+i),
+			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
+		send(t, http.MethodGet, fmt.Sprintf("%s/tea/%d?sort=price", site, i), "", ok)
+	}
+	conn := dialRedis(t, redis)[0]
+	for _, command := range [][]any{
+		{"SET", "report:yearly", strings.Repeat("all is well ", 5000)},
+		{"SET", "PHPREDIS_SESSION:el4ukv0kqbvoirg7nkp4dncpk3", "user|i:7;", "EX", 1440},
+		{"HSET", "cart:42", "oolong", 2, "sencha", 1},
+		{"ZADD", "bestsellers", 10, "oolong", 7, "sencha"},
+	} {
+		if _, err := conn.Do(command[0].(string), command[1:]...); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	program, err := library.Open(library.Config{
+		Name: "shop", Store: store, Join: []string{all[0].gossip}, Zap: zap.NewNop(),
+		Settings: map[string]string{"secret-file": secretFile},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := program.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	all[0].waitMembers(3)
+	load := func(_ context.Context, tea string) (int, error) { return 100 * len(tea), nil }
+	prices := library.NewCache(program, "prices", load, library.CacheOptions[string, int]{TTL: time.Hour})
+	if _, err := prices.GetMany(t.Context(), []string{"assam"}); err != nil {
+		t.Fatal(err)
+	}
+	return all, site
+}
+
+// task runs steps from the overview, and logs how many clicks and how much time they took.
+func (o operator) task(name string, steps func()) {
+	o.t.Helper()
+	o.open("/")
+	clicks, began := *o.clicks, time.Now()
+	steps()
+	o.t.Logf("%s: %d clicks, %s", name, *o.clicks-clicks, time.Since(began).Round(time.Millisecond))
+}
+
+// navigate opens a page through the navigation, and waits for its heading.
+func (o operator) navigate(path, heading string) {
+	o.t.Helper()
+	o.click(fmt.Sprintf("nav a[href^=%q]", path))
+	o.waitFor("h1", heading)
+}
