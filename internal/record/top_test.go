@@ -37,14 +37,14 @@ func TestBusiestEstimatesRatesAmongColdKeys(t *testing.T) {
 		}
 		got := f.cache.engine.Busiest("")
 		if len(got) != 1 || got[0].Key != f.key || math.Abs(got[0].Reads-hotReads) > hotReads/5 {
-			t.Errorf("Busiest() = %+v, want only %s, with about %d reads per second", got, f.key.ID, hotReads)
+			f.t.Errorf("Busiest() = %+v, want only %s, with about %d reads per second", got, f.key.ID, hotReads)
 		}
 		if got := f.cache.engine.Busiest("other"); len(got) != 0 {
-			t.Errorf("Busiest(other) = %+v, want none", got)
+			f.t.Errorf("Busiest(other) = %+v, want none", got)
 		}
 		time.Sleep(2 * time.Minute)
 		if got := f.cache.engine.Busiest(""); len(got) != 0 {
-			t.Errorf("two minutes later, Busiest() = %+v, want none", got)
+			f.t.Errorf("two minutes later, Busiest() = %+v, want none", got)
 		}
 	})
 }
@@ -53,18 +53,18 @@ func TestContendedCountsWaitsAndConflicts(t *testing.T) {
 	run(t, func(f *fixture) {
 		conflict := func() {
 			if err := f.put(at(2, "two"), store.Absent); err == nil {
-				t.Fatal("the write did not conflict")
+				f.t.Fatal("the write did not conflict")
 			}
 		}
 		conflict()
 		if got := f.cache.engine.Contended("t"); len(got) != 0 {
-			t.Errorf("after one conflict, Contended() = %+v, want none", got)
+			f.t.Errorf("after one conflict, Contended() = %+v, want none", got)
 		}
 		conflict()
 		f.cache.Waited(f.key, nil)
 		want := []Ranked{{Key: f.key, Waits: 1, Conflicts: 2}}
 		if got := f.cache.engine.Contended("t"); !slices.Equal(got, want) {
-			t.Errorf("Contended() = %+v, want %+v", got, want)
+			f.t.Errorf("Contended() = %+v, want %+v", got, want)
 		}
 	})
 }
@@ -80,8 +80,9 @@ func TestLargestMatchesTheStore(t *testing.T) {
 				n.Deadline = time.Now().Add(-time.Second)
 			}
 			key := proto.NewKey([]string{"a", "b"}[i%2], proto.KindDocument, fmt.Sprint(i))
-			if _, err := backing.Put(t.Context(), key, n.encode(), store.PutOptions{TTL: store.Forever}); err != nil {
-				t.Fatal(err)
+			_, err := backing.Put(f.t.Context(), key, n.encode(), store.PutOptions{TTL: store.Forever})
+			if err != nil {
+				f.t.Fatal(err)
 			}
 			if i%7 != 0 {
 				want = append(want, Ranked{Key: key, Bytes: int64(len(n.encode()))})
@@ -89,13 +90,13 @@ func TestLargestMatchesTheStore(t *testing.T) {
 		}
 		for _, tenant := range []string{"", "b"} {
 			want = slices.DeleteFunc(want, func(r Ranked) bool { return tenant != "" && r.Key.Tenant != tenant })
-			got := e.Largest(t.Context(), backing, tenant, func() []string { return []string{"a", "b"} })
+			got := e.Largest(f.t.Context(), backing, tenant, func() []string { return []string{"a", "b"} })
 			if !slices.Equal(got.Records, Rank(want, MaxRanked)) || got.Pending || got.FromMemory || got.Error != "" {
-				t.Errorf("Largest(%q) = %+v, want %+v", tenant, got, Rank(want, MaxRanked))
+				f.t.Errorf("Largest(%q) = %+v, want %+v", tenant, got, Rank(want, MaxRanked))
 			}
 		}
 		if cached := e.Stats().Entries; cached != 0 {
-			t.Errorf("the scans have cached %d records, want none", cached)
+			f.t.Errorf("the scans have cached %d records, want none", cached)
 		}
 	})
 }
@@ -116,11 +117,11 @@ func TestLargestRunsOneScanAtATimeAndReusesIt(t *testing.T) {
 	run(t, func(f *fixture) {
 		source := &slowLister{Store: f.store.Store}
 		expect := func(tenant string, pending bool, records, scans int) {
-			t.Helper()
-			got := f.cache.engine.Largest(t.Context(), source, tenant, nil)
+			f.t.Helper()
+			got := f.cache.engine.Largest(f.t.Context(), source, tenant, nil)
 			synctest.Wait()
 			if got.Pending != pending || len(got.Records) != records || source.calls != scans {
-				t.Errorf("got %+v after %d scans, want pending = %t and %d records after %d",
+				f.t.Errorf("got %+v after %d scans, want pending = %t and %d records after %d",
 					got, source.calls, pending, records, scans)
 			}
 		}
@@ -136,14 +137,14 @@ func TestLargestRunsOneScanAtATimeAndReusesIt(t *testing.T) {
 func TestLargestFallsBackToMemory(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		got := f.cache.engine.Largest(t.Context(), struct{ store.Store }{f.store}, "t", nil)
+		got := f.cache.engine.Largest(f.t.Context(), struct{ store.Store }{f.store}, "t", nil)
 		if !got.FromMemory || len(got.Records) != 1 || got.Error != "" {
-			t.Errorf("Largest() = %+v, want the cached record, marked as such", got)
+			f.t.Errorf("Largest() = %+v, want the cached record, marked as such", got)
 		}
 		f.store.Inject(fake.Get, func(*fake.Op) error { return store.ErrUnavailable })
 		time.Sleep(minScanReuse)
-		if got := f.cache.engine.Largest(t.Context(), struct{ store.Store }{f.store}, "t", nil); got.Error == "" {
-			t.Errorf("during an outage, Largest() = %+v, want an error", got)
+		if got := f.cache.engine.Largest(f.t.Context(), struct{ store.Store }{f.store}, "t", nil); got.Error == "" {
+			f.t.Errorf("during an outage, Largest() = %+v, want an error", got)
 		}
 	})
 }
