@@ -1,5 +1,5 @@
-# The image contains only the static binary and the CA certificates. It has no shell and runs as an unprivileged user.
-# See docs/how-to/docker.md.
+# The image contains only the static binary, the CA certificates and their licenses. It has no shell and runs as an
+# unprivileged user. See docs/how-to/docker.md.
 FROM golang:1.26.8-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -10,11 +10,15 @@ ARG VERSION=dev
 ARG PGO=off
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -pgo="$PGO" -ldflags "-s -w -X main.release=$VERSION" \
       -o /out/klatch ./cmd/klatch \
- && mkdir /out/empty
+ && mkdir /out/empty /out/doc \
+ && cp LICENSE /out/doc/copyright \
+ && bash deploy/package/licenses.sh ./cmd/klatch > /out/doc/libraries
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/copyright
 COPY --from=build /out/klatch /klatch
+COPY --from=build /out/doc /usr/share/doc/klatch
 # A new volume inherits the ownership of its mount point.
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/klatch
 COPY --from=build --chown=65532:65532 /out/empty /run/secrets

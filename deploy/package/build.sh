@@ -10,32 +10,12 @@ NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 
 : "${VERSION:=$(git describe --tags --always --dirty)}"
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-# Package versions must start with a digit and increase monotonically. A commit after v1.2.0 becomes 1.2.0+5.gabcdef0.
-PACKAGE_VERSION=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$/.dirty/' <<<"$VERSION")
+# Package versions must start with a digit and increase monotonically. A commit after v1.2.0 becomes 1.2.0+5.gabcdef0,
+# and v1.3.0-rc.1 becomes 1.3.0~rc.1, which sorts before 1.3.0.
+PACKAGE_VERSION=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$/.dirty/; s/-/~/g' <<<"$VERSION")
 [[ $PACKAGE_VERSION =~ ^[0-9]+\. ]] || PACKAGE_VERSION=0.0.0+$(git rev-list --count HEAD).g$PACKAGE_VERSION
 export VERSION SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC
 umask 022
-
-# licenses prints the licenses and notices of Go and of every linked library.
-licenses() {
-	shopt -s nullglob nocaseglob
-	printf 'klatch contains these libraries, unchanged. To get the source of one, run: go mod download NAME@VERSION\n\n==== %s\n\n' "$(go env GOVERSION)"
-	cat "$(go env GOROOT)/LICENSE"
-	for os in linux darwin; do
-		GOOS=$os go list -deps -f '{{with .Module}}{{if .Version}}{{.Path}} {{.Version}} {{.Dir}} {{$.Dir}}{{end}}{{end}}' ./cmd/klatch
-	done | awk 'NF { print $1, $2, $3; print $1, $2, $4 }' | sort -u | while read -r module version dir; do
-		files=("$dir"/{licen[sc]e,copying}*)
-		if [[ $dir = *@"$version" && ${#files[@]} = 0 ]]; then
-			printf '\n==== %s %s\n\nThis module has no license file.\n' "$module" "$version"
-		fi
-		for file in "$dir"/{licen[sc]e,copying,notice,patents}*; do
-			if [[ -f $file && $file != *.go ]]; then
-				printf '\n==== %s %s: %s\n\n' "$module" "$version" "${file##*/}"
-				cat "$file"
-			fi
-		done
-	done
-}
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -47,9 +27,8 @@ make --no-print-directory install SUDO_USER= DESTDIR="$common" PREFIX=/usr >/dev
 doc=$common/usr/share/doc/klatch
 mkdir -p "$doc/docs"
 cp README.md CHANGELOG.md SECURITY.md "$doc"
-cp -R docs/README.md docs/getting-started docs/how-to docs/reference docs/design docs/openapi.yaml "$doc/docs"
+cp -R docs/README.md docs/getting-started docs/how-to docs/reference docs/design docs/images docs/openapi.yaml "$doc/docs"
 cp LICENSE "$doc/copyright"
-licenses >"$doc/libraries"
 chmod -R u=rwX,go=rX "$common" # regardless of the modes in the working tree
 
 host=$(go env GOHOSTOS)/$(go env GOHOSTARCH)
@@ -58,6 +37,7 @@ for platform in "$@"; do
 	name=klatch-$PACKAGE_VERSION-$os-$arch
 	ROOT=$work/$name
 	cp -r "$common" "$ROOT"
+	GOOS=$os GOARCH=$arch deploy/package/licenses.sh ./cmd/klatch >"$ROOT/usr/share/doc/klatch/libraries"
 	[ "$platform" = "$host" ] || GOOS=$os GOARCH=$arch make --no-print-directory build BINARY="$ROOT/usr/bin/klatch" >/dev/null
 	find "$ROOT" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
 	if [ "$os" = linux ]; then

@@ -138,6 +138,17 @@ func TestImageBuildsFromDockerContext(t *testing.T) {
 	}
 }
 
+func TestImageContainsLicenses(t *testing.T) {
+	built, err := klatchImage()
+	check(t, err)
+	for name, want := range map[string]string{"copyright": "Apache License", "libraries": "hashicorp/memberlist"} {
+		text, err := os.ReadFile(filepath.Join(built.root, "usr/share/doc/klatch", name))
+		if !strings.Contains(string(text), want) {
+			t.Errorf("the image's %s has %d bytes, %v; want a text with %q", name, len(text), err, want)
+		}
+	}
+}
+
 func TestDockerContextExcludesSecrets(t *testing.T) {
 	ignore, err := dockerIgnore()
 	check(t, err)
