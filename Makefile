@@ -316,9 +316,9 @@ sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, S
 
 # Each load generator has a timeout (47 minutes in total). If one fails, the others still run.
 .PHONY: reports
-reports: e2e-build ## run all load generators, and write reports with charts to docs/reports (45 minutes)
+reports: e2e-build ## run all load generators, and write reports with charts to bin/reports (45 minutes)
 	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
-	@mkdir -p docs/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "docs/reports/$$2.html" >/dev/null || failed=1; }; \
+	@mkdir -p bin/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "bin/reports/$$2.html" >/dev/null || failed=1; }; \
 		run 12m sessions internal/bench/sessions/situations.sh; \
 		run 8m cache bin/klatch bench cache; \
 		run 6m proxy bin/klatch bench proxy --clients 10,50,250; \
