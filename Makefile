@@ -359,6 +359,12 @@ packages-check: packages ## list the contents of the .deb, and check its systemd
 packages-test: ## install, upgrade and remove the .deb on a minimal Debian with systemd (as root; make tools ALL=1)
 	timeout 10m deploy/package/test.sh bin/packages/*.deb
 
+.PHONY: fixtures
+fixtures: ## write the stores, messages and names that later releases must accept to test/compat/testdata (RELEASE=0.1.0)
+	@[[ "$(RELEASE)" =~ ^[0-9]+\.[0-9]+\.[0-9]+$$ ]] || { echo "use: make fixtures RELEASE=0.1.0"; exit 1; }
+	@test -z "$$(git tag -l v$(RELEASE))" || { echo "v$(RELEASE) is tagged, so its fixtures must not change."; exit 1; }
+	$(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)
+
 .PHONY: release
 release: ## build archives and packages for Linux and macOS in bin/release, with checksums and SBOMs
 	$(call need,jq)

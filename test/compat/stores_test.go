@@ -1,0 +1,192 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"klatch/internal/testkit"
+)
+
+// stores has the flags that select each store. The directory of the same name is archived in NAME.tar.gz.
+var stores = map[string][]string{
+	"sqlite":    {"--store", "sqlite:sqlite/klatch.db"},
+	"encrypted": {"--store", "sqlite:encrypted/klatch.db", "--store-key-file", "encrypted/store.key"},
+	"cluster":   {"--store", "cluster:cluster"},
+}
+
+// contents describes the data in a release's stores and backup. It is saved with them, so that later releases can put
+// more into theirs.
+type contents struct {
+	Kinds     []string // of record, as klatch store stat names them
+	Exchanges []exchange
+}
+
+// exchange is a request, and texts that its response must contain.
+type exchange struct {
+	Request string            // "METHOD PATH" for the HTTP API, or a Redis command
+	Header  map[string]string `json:",omitempty"`
+	Body    string            `json:",omitempty"`
+	Want    []string
+}
+
+// testStores starts a node on each store of each release, and on a store that is restored from the release's backup.
+func testStores(t *testing.T, klatch string) {
+	forEachRelease(t, func(t *testing.T, dir string) { writeStores(t, klatch, dir) }, func(t *testing.T, dir string) {
+		var want contents
+		check(t, json.Unmarshal([]byte(read(t, dir, "contents.json")), &want))
+		for _, name := range []string{"sqlite", "encrypted", "cluster", "backup"} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				n := &node{t: t, klatch: klatch, dir: t.TempDir(), store: stores[name]}
+				run(t, n.dir, "tar", "-xzf", filepath.Join(dir, name+".tar.gz"))
+				if name == "backup" {
+					n.store = stores["sqlite"]
+					n.command("store", "restore", "backup/klatch.backup")
+				}
+				n.start()
+				if name == "cluster" { // commands find the node through this file
+					testkit.WaitFor(t, time.Minute, "the node's new address in cluster/members", func() bool {
+						return strings.Contains(read(t, n.dir, "cluster/members"), n.gossip)
+					})
+				}
+				n.command("store", "check")
+				kinds := n.kinds()
+				for _, kind := range want.Kinds {
+					if !slices.Contains(kinds, kind) {
+						t.Errorf("the store has records of the kinds %v, want also %s", kinds, kind)
+					}
+				}
+				for _, e := range want.Exchanges {
+					n.send(e)
+				}
+				n.stop()
+			})
+		}
+	})
+}
+
+// node is a klatch serve process.
+type node struct {
+	t           *testing.T
+	klatch, dir string
+	store       []string // flags
+
+	admin, api, redis, gossip string // addresses
+	process                   *exec.Cmd
+}
+
+// command runs a klatch command on the node's store.
+func (n *node) command(args ...string) string {
+	n.t.Helper()
+	return run(n.t, n.dir, n.klatch, slices.Concat(args, n.store)...)
+}
+
+func (n *node) start() {
+	t := n.t
+	t.Helper()
+	n.admin, n.api, n.redis = testkit.ReserveAddress(t), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+	n.gossip = testkit.ReserveAddress(t)
+	process := exec.CommandContext(t.Context(), n.klatch, append([]string{
+		"serve", "--name", "n1", "--drain-grace", "0s", "--log-level", "warn", "--gossip", n.gossip,
+		"--admin", n.admin, "--http", n.api, "--redis", n.redis,
+	}, n.store...)...)
+	process.Dir, process.Stderr, n.process = n.dir, t.Output(), process
+	check(t, process.Start())
+	t.Cleanup(func() { _ = process.Wait() }) // if the test fails before stop, its context kills the process
+	n.awaitReady()
+}
+
+func (n *node) awaitReady() {
+	n.t.Helper()
+	testkit.Eventually(n.t, time.Minute, func() error {
+		response, err := n.request(exchange{Request: "GET /readyz"})
+		if err == nil && !strings.HasPrefix(response, "200") {
+			return fmt.Errorf("GET /readyz = %s, want 200", response)
+		}
+		return err
+	})
+}
+
+func (n *node) stop() {
+	n.t.Helper()
+	check(n.t, n.process.Process.Signal(syscall.SIGTERM))
+	check(n.t, n.process.Wait())
+}
+
+// kinds returns the kinds of record in the store.
+func (n *node) kinds() (kinds []string) {
+	n.t.Helper()
+	var stat struct{ Groups []struct{ Kind string } }
+	check(n.t, json.Unmarshal([]byte(n.command("store", "stat", "-o", "json")), &stat))
+	for _, row := range stat.Groups {
+		kinds = append(kinds, row.Kind)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(kinds)))
+}
+
+// send performs an exchange, checks the response and returns it.
+func (n *node) send(e exchange) string {
+	n.t.Helper()
+	request := n.redisCommand
+	if strings.Contains(e.Request, " /") {
+		request = n.request
+	}
+	response, err := request(e)
+	check(n.t, err)
+	for _, want := range e.Want {
+		if !strings.Contains(response, want) {
+			n.t.Errorf("%s %v = %s, want a response with %s", e.Request, e.Header, response, want)
+		}
+	}
+	return response
+}
+
+// request returns the status line, the media type and the body of the response.
+func (n *node) request(e exchange) (string, error) {
+	method, path, _ := strings.Cut(e.Request, " ")
+	address := n.api
+	if strings.HasPrefix(path, "/v1/tenants") || strings.HasPrefix(path, "/v1/stamps") {
+		address = n.admin
+	}
+	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+address+path, strings.NewReader(e.Body))
+	if err != nil {
+		return "", err
+	}
+	for name, value := range e.Header {
+		r.Header.Set(name, value)
+	}
+	r.Host = e.Header["Host"]
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	return fmt.Sprintf("%s %s\n%s", response.Status, response.Header.Get("Content-Type"), body), err
+}
+
+// redisCommand returns the reply in angle brackets, such as <3> or <[a b]>.
+func (n *node) redisCommand(e exchange) (string, error) {
+	conn, err := redis.Dial("tcp", n.redis, redis.DialReadTimeout(time.Minute))
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	words := strings.Fields(e.Request)
+	reply, err := conn.Do(words[0], redis.Args{}.AddFlat(words[1:])...)
+	if number, ok := reply.(int64); ok {
+		return fmt.Sprintf("<%d>", number), err
+	}
+	return fmt.Sprintf("<%s>", reply), err
+}
