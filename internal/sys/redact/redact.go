@@ -80,7 +80,7 @@ func URL(url string) string {
 // Filter masks a prefix filter with mask, unless it is masked already. The result is safe to repeat in a link. If the
 // filter is a whole name, the result is what a listing shows for it.
 func Filter(prefix string, mask func(string) string) string {
-	if shown, fingerprint, ok := strings.Cut(prefix, Ellipsis); ok && mask(shown) == shown && len(fingerprint) <= 8 {
+	if shown, rest, ok := strings.Cut(prefix, Ellipsis); ok && mask(shown) == shown && len(rest) <= 8 {
 		return prefix
 	}
 	return mask(prefix)
@@ -88,8 +88,11 @@ func Filter(prefix string, mask func(string) string) string {
 
 // Matches reports whether text, masked with mask, starts with prefix. It masks only texts that could.
 func Matches(text, prefix string, mask func(string) string) bool {
-	shown, _, _ := strings.Cut(prefix, Ellipsis)
-	return prefix == "" || strings.HasPrefix(text, shown) && strings.HasPrefix(mask(text), prefix)
+	shown, rest, masked := strings.Cut(prefix, Ellipsis)
+	if !strings.HasPrefix(text, shown) || masked && !strings.HasPrefix(fingerprint(text), rest) {
+		return false
+	}
+	return prefix == "" || strings.HasPrefix(mask(text), prefix)
 }
 
 // beforeSecret returns the length of the part of text that precedes the first suspect run.
@@ -124,8 +127,12 @@ func mask(text string, safe int, labels *regexp.Regexp) string {
 	if shown == text {
 		return text
 	}
+	return shown + Ellipsis + fingerprint(text)
+}
+
+func fingerprint(text string) string {
 	sum := sha256.Sum256([]byte(text))
-	return shown + Ellipsis + base64.RawURLEncoding.EncodeToString(sum[:6])
+	return base64.RawURLEncoding.EncodeToString(sum[:6])
 }
 
 // unprintable includes the ellipsis, so that it always marks a masked text.

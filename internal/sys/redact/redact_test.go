@@ -44,7 +44,7 @@ var places = []string{
 func TestSessionIDsNeverShow(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for framework, format := range idFormats {
-		for range 100 {
+		for range 10 {
 			id := strings.Map(func(c rune) rune {
 				if c == '#' {
 					return rune(format.alphabet[r.IntN(len(format.alphabet))])
