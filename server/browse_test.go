@@ -34,12 +34,13 @@ const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
 
 // operator uses the API and the console of the first of two nodes, and fails if they or the log disclose cookie.
 type operator struct {
-	t       *testing.T
-	servers [2]*Server
-	nodes   [2]*klatch.Node
-	logs    *observer.ObservedLogs
-	fetches atomic.Int32 // from the origin
-	header  http.Header
+	t        *testing.T
+	servers  [2]*Server
+	nodes    [2]*klatch.Node
+	logs     *observer.ObservedLogs
+	fetches  atomic.Int32 // from the origin
+	header   http.Header
+	requests int
 }
 
 func newOperator(t *testing.T) *operator {
@@ -95,7 +96,8 @@ func (o *operator) send(request string, status int, accept string) *httptest.Res
 	parts := strings.Split(request+" ", " ")
 	form := strings.NewReader(parts[2])
 	r := httptest.NewRequestWithContext(o.t.Context(), parts[0], "http://localhost"+parts[1], form)
-	r.RemoteAddr, r.Header = "127.0.0.1:1", o.header.Clone()
+	o.requests++ // repeated refusals of one address are delayed
+	r.RemoteAddr, r.Header = fmt.Sprintf("127.0.0.%d:1", o.requests%254+1), o.header.Clone()
 	if r.Header.Set("Accept", accept); accept == "text/html" {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
