@@ -368,7 +368,7 @@ fixtures: ## write the stores, messages and names that later releases must accep
 .PHONY: release
 release: ## build archives and packages for Linux and macOS in bin/release, with checksums and SBOMs
 	$(call need,jq)
-	PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
+	$(GOENV) PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
 
 # The profile is not named default.pgo, because every build and test of the binary would then recompile all
 # dependencies.
