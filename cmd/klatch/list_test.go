@@ -1,0 +1,106 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"klatch"
+	"klatch/server"
+	"klatch/session"
+)
+
+func TestListCommands(t *testing.T) {
+	servers := server.New(server.Options{})
+	node, err := klatch.Open(klatch.Config{
+		Name: "n1", Store: "memory:", Servers: servers, Zap: zap.NewNop(),
+		Settings: map[string]string{"admin": "127.0.0.1:0"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	admin := servers.Hooks().Address("admin")
+	output := func(command string) string {
+		t.Helper()
+		out, err := run(t, append(strings.Fields(command), "--admin", admin)...)
+		if err != nil {
+			t.Fatalf("klatch %s: %v", command, err)
+		}
+		return out
+	}
+	var ids []string
+	for _, user := range []string{"ann", "bob", "bob", "\x1b[2J\tevil\n", ""} {
+		s, _, err := node.Sessions().Create(t.Context(), session.Draft{User: user})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids = append(ids, s.ID())
+	}
+	client := nodeClient{base: "http://" + admin, http: &http.Client{}}
+	defer client.http.CloseIdleConnections()
+	if _, err := client.call(t.Context(), http.MethodPut, "/v1/documents/prices", []byte("123"), nil); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, test := range []struct {
+		command string
+		rows    int
+		want    string
+	}{
+		{"session list", 5, `\u001b[2J\u0009evil\u000a`},
+		{"session list --user ann", 1, ids[0] + " ann "},
+		{"session list --max-age 1h --min-bytes 10 --limit 3", 3, "ID USER CREATED"},
+		{"session list --min-age 1h", 0, "ID USER CREATED"},
+		{"session list --min-bytes 1000", 0, "ID USER CREATED"},
+		{"user list --prefix b", 1, "LAST LOGIN bob 2 "},
+		{"document list", 1, "prices application/octet-stream 3 "},
+		{"document list --prefix x", 0, "ID TYPE"},
+	} {
+		out := output(test.command)
+		words := strings.Join(strings.Fields(out), " ")
+		if strings.Count(out, "\n") != test.rows+1 || !strings.Contains(words, test.want) {
+			t.Errorf("klatch %s printed\n%s\nwant %d rows with %q", test.command, out, test.rows, test.want)
+		}
+	}
+
+	var got []string
+	for cursor, more := "", true; more; more = cursor != "" {
+		var page struct {
+			Sessions []struct{ ID string }
+			Next     string
+		}
+		if err := json.Unmarshal([]byte(output("session list -o json --limit 2 --cursor="+cursor)), &page); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range page.Sessions {
+			got = append(got, s.ID)
+		}
+		cursor = page.Next
+	}
+	if slices.Sort(ids); !slices.Equal(got, ids) {
+		t.Errorf("klatch session list --cursor listed %v, want %v", got, ids)
+	}
+}
+
+func TestListFollowsEmptyPages(t *testing.T) {
+	pages := map[string]string{
+		"":  `{"users":[],"next":"a","fromMemory":true,"missing":["n2"]}`,
+		"a": `{"users":[{"name":"ann"}],"next":"b","fromMemory":true}`,
+		"b": `{"users":[{"name":"bob"}],"fromMemory":true}`,
+	}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, pages[r.URL.Query().Get("cursor")])
+	}))
+	defer node.Close()
+	const want = `{"fromMemory":true,"missing":["n2"],"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
+	if got, err := run(t, "user", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
+		t.Errorf("klatch user list = %s, %v, want %s", got, err, want)
+	}
+}
