@@ -47,7 +47,7 @@ func (l listing[T]) command(cmd *cobra.Command) *cobra.Command {
 		}
 		query := url.Values{}
 		for name, parameter := range l.filters {
-			if flag := cmd.Flags().Lookup(name); flag.Value.String() != flag.DefValue {
+			if flag := cmd.Flags().Lookup(name); flag.Changed {
 				query.Set(parameter, flag.Value.String())
 			}
 		}
