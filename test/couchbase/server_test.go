@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/couchbase/gocbcore/v10/memd"
+	"golang.org/x/sync/errgroup"
 
 	"klatch/proto"
 	"klatch/store"
@@ -142,16 +143,19 @@ func (b *sandbox) confineWrite(key proto.Key) proto.Key {
 
 // clean deletes the records that were written through the sandbox.
 func (b *sandbox) clean(t *testing.T, s store.Store) {
-	deleted := 0
+	deleting, ctx := errgroup.WithContext(context.Background())
+	deleting.SetLimit(32)
 	for key := range b.written.Range {
-		switch err := s.Delete(context.Background(), key.(proto.Key), store.Any); {
-		case err == nil:
-			deleted++
-		case !errors.Is(err, store.ErrNotFound):
-			t.Fatalf("some keys that start with %s were left behind: %v", storetest.KeyPrefix, err)
-		}
+		deleting.Go(func() error {
+			if err := s.Delete(ctx, key.(proto.Key), store.Any); !errors.Is(err, store.ErrNotFound) {
+				return err
+			}
+			return nil
+		})
 	}
-	t.Logf("deleted the %d remaining test records from %s", deleted, b.options)
+	if err := deleting.Wait(); err != nil {
+		t.Errorf("some keys that start with %s were left behind: %v", storetest.KeyPrefix, err)
+	}
 }
 
 // sandboxed is a connection through a sandbox. It does not embed the driver, whose scans would escape the sandbox.
