@@ -165,17 +165,20 @@ func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 		r.n4.start()
 		time.Sleep(5 * time.Second)
 		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
-		lease, err := e.sessions.Locker().Acquire(ctx, id, session.LeaseOptions{})
-		noError(r.t, err)
-		noError(r.t, lease.Release(ctx))
 		reads := map[string]func() error{
-			id: func() error { return second(e.sessions.Load(ctx, id, session.LoadOptions{Level: record.Latest})) },
+			id: func() error {
+				lease, err := e.sessions.Locker().Acquire(ctx, id, session.LeaseOptions{})
+				if err != nil {
+					return err
+				}
+				return lease.Release(ctx)
+			},
 			"doc": func() error {
 				return second(e.documents.Get(ctx, "doc", document.ReadOptions{Level: record.Latest}))
 			},
 		}
 		for key, read := range reads {
-			r.await(10*time.Second, "a read of "+key+" without the store", func() bool {
+			r.await(time.Second, "a read of "+key+" without the store", func() bool {
 				before := r.n4.faults.readsOf(key)
 				for range 100 {
 					noError(r.t, read())

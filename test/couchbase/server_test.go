@@ -68,9 +68,9 @@ func realServer(t *testing.T, url string) couchbase.Options {
 		o.Password = strings.TrimRight(string(text), "\r\n")
 	}
 	// The suite writes records of 20 MiB, which take longer than the default timeouts on a slow link.
-	for _, timeout := range []*time.Duration{&o.KVTimeout, &o.DurableTimeout, &o.StartWait} {
-		*timeout = cmp.Or(*timeout, 10*time.Second)
-	}
+	o.KVTimeout, o.DurableTimeout = cmp.Or(o.KVTimeout, 10*time.Second), cmp.Or(o.DurableTimeout, 10*time.Second)
+	// The driver creates a missing collection only after a read of it has timed out.
+	o.StartWait = cmp.Or(o.StartWait, 3*o.KVTimeout)
 	return o
 }
 
@@ -91,7 +91,7 @@ func simulatedServer(t *testing.T) couchbase.Options {
 	}})
 	t.Setenv("KLATCH_STORE_USER", "Administrator")
 	t.Setenv("KLATCH_STORE_PASSWORD", "password")
-	o := realServer(t, node.URL()+"?scope=klatch&collection=records")
+	o := realServer(t, node.URL())
 	s := open(t, o)
 	t.Cleanup(func() {
 		for key := range commits.Range {

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,7 +21,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// maxWait bounds every wait. It is generous because some commands compile a program.
+// maxWait bounds every command and every wait. It is generous because some commands compile a program.
 const maxWait = 150 * time.Second
 
 var codeBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```")
@@ -38,7 +39,7 @@ type page struct {
 	address  string   // of the application
 	servers  []server // in the order in which they were started
 	commands io.Writer
-	statuses *bufio.Reader
+	statuses *os.File // the exit status of each command
 }
 
 // server is a command that keeps running.
@@ -87,13 +88,13 @@ func (p *page) startShell() {
 	check(p.T, err)
 	shell := exec.Command("bash")
 	shell.Stdout, shell.Stderr = stdout, log
-	shell.Env = append(os.Environ(), "TMPDIR="+p.temp)
+	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "KLATCH_") }
+	shell.Env = append(slices.DeleteFunc(os.Environ(), isSetting), "TMPDIR="+p.temp)
 	p.commands, err = shell.StdinPipe()
 	check(p.T, err)
 	check(p.T, shell.Start())
 	check(p.T, stdout.Close())
-	check(p.T, statuses.SetReadDeadline(time.Now().Add(maxWait)))
-	p.statuses = bufio.NewReader(statuses)
+	p.statuses = statuses
 	p.Cleanup(func() {
 		_ = shell.Process.Signal(syscall.SIGTERM)
 		_ = shell.Wait() // reports the signal
@@ -111,7 +112,8 @@ func (p *page) sh(command string) string {
 	output := filepath.Join(p.temp, "output")
 	_, err := fmt.Fprintf(p.commands, "{ %s\n} >'%s' </dev/null; echo $?\n", command, output)
 	check(p.T, err)
-	if status, err := p.statuses.ReadString('\n'); status != "0\n" {
+	check(p.T, p.statuses.SetReadDeadline(time.Now().Add(maxWait)))
+	if status, err := bufio.NewReader(p.statuses).ReadString('\n'); status != "0\n" {
 		p.Fatalf("%s: exit status %q, %v, want 0; output: %s", command, status, err, p.read(output))
 	}
 	return p.read(output)
@@ -134,7 +136,7 @@ func (p *page) skip(first, reason string) {
 	if text := p.next("sh"); !strings.HasPrefix(text, first) {
 		p.Fatalf("next block = %q, want it to start with %q", text, first)
 	}
-	p.Logf("not run: %s: %s", first, reason)
+	p.Logf("not run: %s: %s", strings.TrimSpace(first), reason)
 }
 
 // run runs each line of script and returns their outputs. After a line that ends with &, it waits for the server.
@@ -168,23 +170,14 @@ func (p *page) serve(script string) {
 func (p *page) start(s server) {
 	p.Helper()
 	p.sh(fmt.Sprintf("cd '%s'; %s >&2 &", s.dir, s.command))
-	if !strings.Contains(s.command, "klatch serve") {
-		testkit.Eventually(p.T, maxWait, func() error {
-			conn, err := net.Dial("tcp", p.address)
-			if err != nil {
-				p.sh("kill -0 $!") // fails the test if the server has exited
-				return err
-			}
-			return conn.Close()
-		})
-		return
-	}
-	api := "127.0.0.1:7070"
-	if flag := regexp.MustCompile(`--http (\S+)`).FindStringSubmatch(s.command); flag != nil {
-		api = flag[1]
-	}
-	testkit.Eventually(p.T, maxWait, func() error {
-		p.sh("kill -0 $!")
+	p.await(func() error {
+		if !strings.Contains(s.command, "klatch serve") {
+			return p.dial()
+		}
+		api := "127.0.0.1:7070"
+		if strings.Contains(s.command, "--http ") {
+			api = p.find(s.command, `--http (\S+)`)
+		}
 		response, err := http.Get("http://" + api + "/readyz")
 		if err != nil {
 			return err
@@ -194,6 +187,24 @@ func (p *page) start(s server) {
 		}
 		return nil
 	})
+}
+
+// await polls check until it returns nil. It fails the test early if the last server exits.
+func (p *page) await(check func() error) {
+	p.Helper()
+	testkit.Eventually(p.T, maxWait, func() error {
+		p.sh("kill -0 $!")
+		return check()
+	})
+}
+
+// dial returns an error unless the application accepts connections.
+func (p *page) dial() error {
+	conn, err := net.Dial("tcp", p.address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // restart kills all servers and starts them again.
@@ -209,10 +220,7 @@ func (p *page) restart() {
 func (p *page) stop() {
 	p.Helper()
 	p.sh("stop")
-	testkit.WaitFor(p.T, maxWait, "a closed port", func() bool {
-		conn, err := net.Dial("tcp", p.address)
-		return err != nil || conn.Close() != nil
-	})
+	testkit.WaitFor(p.T, maxWait, "a closed port", func() bool { return p.dial() != nil })
 }
 
 // visit requests the application's page as a returning visitor, and checks the count that it shows.

@@ -3,6 +3,7 @@
 package quickstarts
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -38,9 +39,15 @@ func TestReadme(t *testing.T) {
 
 	p.address = p.find(p.text, `console at <http://(.+?)>`)
 	p.serve(p.next("sh"))
-	testkit.WaitFor(t, maxWait, "the demo's URLs", func() bool { return strings.Contains(p.log(), p.address) })
-	p.wantContains(p.sh("curl -fsSL "+p.find(p.log(), `(http://[\d.:]+)`)), "Pull the plug")
-	p.wantContains(p.sh("curl -fsSL http://"+p.address), "Overview")
+	p.await(func() error {
+		if !strings.Contains(p.log(), p.address) {
+			return errors.New("the demo has not printed its URLs")
+		}
+		return nil
+	})
+	const browse = "curl -fsSL -H 'Accept: text/html' http://"
+	p.wantContains(p.sh(browse+p.find(p.log(), `http://([\d.:]+)`)), "Pull the plug")
+	p.wantContains(p.sh(browse+p.address), "Overview")
 	p.sh("kill -INT %1; wait") // Ctrl-C
 
 	p.skip("make test", "it is a step of CI")
