@@ -59,7 +59,7 @@ func TestBadRequestsHaveNoEffect(t *testing.T) {
 		{404, "not-found", "GET", "/nothing", ``, ""},
 		{404, "not-found", "GET", "/docs/docs.go", ``, ""},
 		{405, "method-not-allowed", "POST", path, ``, ""},
-		{405, "method-not-allowed", "GET", "/v1/sessions", ``, ""},
+		{405, "method-not-allowed", "PUT", "/v1/sessions", ``, ""},
 		{405, "method-not-allowed", "DELETE", "/readyz", ``, ""},
 		{400, "bad-request", "POST", "/v1/cluster/join", `{"addresses":[]}`, ""},
 		{400, "bad-request", "POST", "/v1/stamps", `{}`, ""},
