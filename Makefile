@@ -217,8 +217,8 @@ chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bu
 CHARTS ?= docs/images
 
 .PHONY: soak
-soak: e2e-build ## inject random faults into a loaded cluster (SOAK=1h, SEED), and chart its resource use: docs/images/soak.svg
-	$(call need,haproxy nft ip gnuplot)
+soak: e2e-build ## run mixed clients and random faults on embedded storage (SOAK=1h, SEED), and check that resource use levels off: docs/images/soak.svg
+	$(call need,nft ip gnuplot)
 	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h) -soak-seed $(or $(SEED),$$(date +%s%N))
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 

@@ -249,19 +249,22 @@ func TestChaosHeldGrows(t *testing.T) {
 // voters waits until the store has want voters and no learners.
 func (r *faulty) voters(want int) {
 	r.t.Helper()
-	testkit.Eventually(r.t, maxWait, func() error {
-		state, err := r.leader().held()
-		voters := 0
-		for _, p := range state.Peers {
-			if !p.Learner {
-				voters++
-			}
+	testkit.Eventually(r.t, maxWait, func() error { return r.leader().hasVoters(want) })
+}
+
+// hasVoters returns nil if the node is a member of a store with want voters and no learners.
+func (n *netNode) hasVoters(want int) error {
+	state, err := n.held()
+	voters := 0
+	for _, p := range state.Peers {
+		if !p.Learner {
+			voters++
 		}
-		if err == nil && (voters != want || len(state.Peers) != want) {
-			err = fmt.Errorf("the store has %d members and %d voters, want %d", len(state.Peers), voters, want)
-		}
-		return err
-	})
+	}
+	if err == nil && (state.Member == 0 || voters != want || len(state.Peers) != want) {
+		err = fmt.Errorf("store on %s = %+v, want a member among %d voters", n.name, state, want)
+	}
+	return err
 }
 
 // TestChaosHeldIsLinearizable does repeated short runs with random faults. Clients update sessions, documents and

@@ -67,16 +67,20 @@ func startLocalCluster(t *testing.T, kind string, flags ...string) localCluster 
 // diskUse returns the size of the largest copy of the data, in MiB.
 func (c localCluster) diskUse() (largest int64) {
 	for _, dir := range c.dirs {
-		var bytes int64
-		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // files come and go
-			if info, err := os.Stat(path); err == nil {
-				bytes += info.Size()
-			}
-			return nil
-		})
-		largest = max(largest, bytes>>20)
+		largest = max(largest, dirBytes(dir)>>20)
 	}
 	return largest
+}
+
+// dirBytes returns the total size of the files under dir.
+func dirBytes(dir string) (bytes int64) {
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // files come and go
+		if info, err := os.Stat(path); err == nil {
+			bytes += info.Size()
+		}
+		return nil
+	})
+	return bytes
 }
 
 // wantLevel fails the test unless the disk use, sampled at regular intervals, has leveled off: the peak of the last

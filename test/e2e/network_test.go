@@ -239,13 +239,16 @@ func waitOutOfSync(t *testing.T, all ...*netNode) time.Duration {
 }
 
 // gauge returns the value of a metric without labels.
-func (n *netNode) gauge(name string) (value float64, err error) {
-	for line := range strings.SplitSeq(n.metrics(), "\n") {
-		if text, ok := strings.CutPrefix(line, name+" "); ok {
+func (n *netNode) gauge(name string) (float64, error) { return metricValue(n.metrics(), name) }
+
+// metricValue returns the value of a series in the output of /metrics.
+func metricValue(metrics, series string) (float64, error) {
+	for line := range strings.SplitSeq(metrics, "\n") {
+		if text, ok := strings.CutPrefix(line, series+" "); ok {
 			return strconv.ParseFloat(text, 64)
 		}
 	}
-	return 0, fmt.Errorf("%s has no metric %s", n.name, name)
+	return 0, fmt.Errorf("no metric %s", series)
 }
 
 // The functions below inject network faults, which last until heal is called.

@@ -1,17 +1,16 @@
 # Plots bin/soak.csv, written by TestSoak, as docs/images/soak.svg.
 set datafile separator ","
-set terminal svg size 900,900 background "white" font "sans-serif,13"
+set terminal svg size 900,800 background "white" font "sans-serif,12"
 set output chart
-set multiplot layout 4,1 title "Three nodes under load, with a random fault every few seconds"
-set key outside right
-set lmargin 9
-set rmargin 14
+set multiplot layout 4,2 title "Three nodes under load and random faults, by minute. n1 (black) is never restarted."
+unset key
+set lmargin 7
+set grid ytics linecolor "#dddddd" dashtype solid
+set xrange [0:*]
 set yrange [0:*]
-array title[3] = ["memory (MB)", "open files", "goroutines"]
-do for [i = 1:3] {
-	set ylabel title[i]
-	plot for [node in "n1 n2 n3"] "bin/soak.csv" using 1:(strcol(2) eq node ? column(i+2) : NaN) with points pointtype 7 pointsize 0.4 title node
+set offsets 0, 0, graph 0.1, 0
+array color[3] = ["black", "#56b4e9", "#e69f00"]
+do for [i = 3:10] {
+	set title system("head -1 bin/soak.csv | cut -d, -f".i) offset 0,-0.7
+	plot for [n = 3:1:-1] "< grep ,n".n.", bin/soak.csv" using 1:i with lines linecolor rgb color[n]
 }
-set ylabel "failed requests"
-set xlabel "minutes"
-plot "bin/soak.csv" using 1:(strcol(2) eq "n1" ? column(7) : NaN) with impulses title "of a fault"

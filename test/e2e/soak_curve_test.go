@@ -1,0 +1,110 @@
+//go:build e2e && linux
+
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// maxRise is how much the level of a curve may rise from the middle third of a run to the last.
+const maxRise = 0.10
+
+// curve is the use of one resource over time, sampled about every sampleInterval.
+type curve []point
+
+type point struct {
+	at    time.Duration // since the start of the run
+	value float64
+}
+
+// level returns the upper quartile of the curve between two times. Unlike the peak, it ignores the spikes that faults
+// cause. Unlike the median, it hardly depends on where the interval cuts a sawtooth.
+func (c curve) level(from, to time.Duration) (float64, error) {
+	var values []float64
+	for _, p := range c {
+		if p.at >= from && p.at < to {
+			values = append(values, p.value)
+		}
+	}
+	if want := int((to - from) / sampleInterval / 2); len(values) < want {
+		return 0, fmt.Errorf("%d samples from %s to %s, want at least %d", len(values), from, to, want)
+	}
+	slices.Sort(values)
+	return values[len(values)*3/4], nil
+}
+
+// levelsOff returns an error if the level in the last third of a run exceeds by more than maxRise the level in the
+// middle third, both of this curve and of reference. The first third is the warm-up. report describes the curve.
+func (c curve) levelsOff(run time.Duration, reference curve) (report string, err error) {
+	middle, middleErr := c.level(run/3, run*2/3)
+	allowed, referenceErr := reference.level(run/3, run*2/3)
+	last, lastErr := c.level(run*2/3, run)
+	if err := cmp.Or(middleErr, referenceErr, lastErr); err != nil {
+		return "", err
+	}
+	peak := slices.MaxFunc(c, func(a, b point) int { return cmp.Compare(a.value, b.value) })
+	report = fmt.Sprintf("%.1f in the middle third, %.1f in the last, peak %.1f", middle, last, peak.value)
+	if limit := max(middle, allowed) * (1 + maxRise); last > limit {
+		return "", fmt.Errorf("%s; want at most %.1f in the last", report, limit)
+	}
+	return report, nil
+}
+
+func TestCurveLevelsOff(t *testing.T) {
+	sawtooth := func(minute float64) float64 { return 10 + 64*math.Mod(minute/2.7, 1) }
+	step := func(at, before, after float64) func(float64) float64 {
+		return func(minute float64) float64 {
+			if minute < at {
+				return before
+			}
+			return after
+		}
+	}
+	for _, test := range []struct {
+		name      string
+		value     func(minute float64) float64 // NaN is a missing sample
+		reference func(minute float64) float64 // defaults to value
+		want      bool
+	}{
+		{name: "constant", value: step(0, 100, 100), want: true},
+		{name: "warm-up", value: func(m float64) float64 { return min(m, 15) }, want: true},
+		{name: "sawtooth", value: sawtooth, want: true},
+		{name: "late spike", value: step(58, 100, 500), want: true},
+		{name: "rise to the reference", value: step(40, 50, 100), reference: step(0, 100, 100), want: true},
+		{name: "rise beyond the reference", value: step(40, 50, 120), reference: step(0, 100, 100)},
+		{name: "linear", value: func(m float64) float64 { return m }},
+		{name: "square root", value: math.Sqrt},
+		{name: "slow leak", value: func(m float64) float64 { return 100 + m }},
+		{name: "leak under a sawtooth", value: func(m float64) float64 { return sawtooth(m) + m }},
+		{name: "late step", value: step(50, 100, 117)},
+		{name: "samples end", value: step(45, 100, math.NaN())},
+	} {
+		for seed := range uint64(100) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			sample := func(value func(float64) float64) (c curve) {
+				for at := time.Duration(0); at < time.Hour; at += sampleInterval {
+					// Add noise of 2 %, and lose a tenth of the samples.
+					if v := value(at.Minutes()); !math.IsNaN(v) && random.IntN(10) > 0 {
+						c = append(c, point{at, v * (0.98 + 0.04*random.Float64())})
+					}
+				}
+				return c
+			}
+			c := sample(test.value)
+			reference := c
+			if test.reference != nil {
+				reference = sample(test.reference)
+			}
+			if report, err := c.levelsOff(time.Hour, reference); (err == nil) != test.want {
+				t.Errorf("%s, seed %d: levelsOff = %q, %v, want success: %t", test.name, seed, report, err, test.want)
+				break
+			}
+		}
+	}
+}
