@@ -23,17 +23,17 @@ import (
 // half an hour and an idempotency record for a day: with new names, it would outgrow the warm-up.
 func soakWorkloads(locked string) []soakWorkload {
 	return []soakWorkload{
-		{name: "session counter", rate: 5, increment: (*soakClient).countInSession},
-		{name: "lease counter a", rate: 1.5, increment: countUnderLease(locked, "a")},
-		{name: "lease counter b", rate: 1.5, increment: countUnderLease(locked, "b")},
-		{name: "document counter", rate: 3, increment: (*soakClient).countInDocument},
-		{name: "Redis string counter", rate: 3, increment: countInRedis("INCR", "counter")},
-		{name: "Redis hash counter", rate: 3, increment: countInRedis("HINCRBY", "counters", "n", 1)},
+		{name: "session counter", rate: 3, increment: (*soakClient).countInSession},
+		{name: "lease counter a", rate: 1, increment: countUnderLease(locked, "a")},
+		{name: "lease counter b", rate: 1, increment: countUnderLease(locked, "b")},
+		{name: "document counter", rate: 2, increment: (*soakClient).countInDocument},
+		{name: "Redis string counter", rate: 2, increment: countInRedis("INCR", "counter")},
+		{name: "Redis hash counter", rate: 2, increment: countInRedis("HINCRBY", "counters", "n", 1)},
 		{name: "purge counter", rate: 1, increment: (*soakClient).countInPage},
-		{name: "visitors", rate: 2, step: (*soakClient).visit},
-		{name: "documents", rate: 14, step: (*soakClient).useDocuments},
-		{name: "Redis keys", rate: 15, step: (*soakClient).useRedis},
-		{name: "pages", rate: 20, step: (*soakClient).browse},
+		{name: "visitors", rate: 1.5, step: (*soakClient).visit},
+		{name: "documents", rate: 10, step: (*soakClient).useDocuments},
+		{name: "Redis keys", rate: 11, step: (*soakClient).useRedis},
+		{name: "pages", rate: 15, step: (*soakClient).browse},
 		{name: "Redis subscriber", rate: 1, step: (*soakClient).subscribe},
 		{name: "event subscriber", rate: 1, step: (*soakClient).streamEvents},
 	}
@@ -132,7 +132,7 @@ func (c *soakClient) useDocuments() (err error) {
 	var got reply
 	switch dice := rand.N(10); {
 	case dice < 6:
-		_, err = c.send(http.MethodPut, url+anyName("d", 100)+"?ttl=20s", c.load.payload(80<<10))
+		_, err = c.send(http.MethodPut, url+anyName("d", 100)+"?ttl=20s", c.load.payload(128<<10))
 	case dice < 7:
 		_, err = c.send(http.MethodPut, url+"once", "text", "Idempotency-Key: "+anyName("key", 200))
 	case dice < 8:
