@@ -4,8 +4,9 @@ set terminal svg size 900,800 background "white" font "sans-serif,12"
 set output chart
 set multiplot layout 4,2 title "Three nodes under load and random faults, by minute. n1 (black) is never restarted."
 unset key
+set border 3
+set tics nomirror
 set lmargin 7
-set grid ytics linecolor "#dddddd" dashtype solid
 set xrange [0:*]
 set yrange [0:*]
 set offsets 0, 0, graph 0.1, 0

@@ -126,7 +126,7 @@ func (c *soakClient) visit() error {
 	return err
 }
 
-// useDocuments writes most of the bytes: enough for a compaction and a new WAL segment about every three minutes.
+// useDocuments writes most of the bytes: enough for a compaction and a new WAL segment every two or three minutes.
 func (c *soakClient) useDocuments() (err error) {
 	url := c.node.api + "/v1/documents/"
 	var got reply
