@@ -19,6 +19,7 @@ import (
 	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/sys/redact"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
@@ -332,8 +333,8 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
 	onError := c.Cookie.OnError
 	opts.OnInvalid = func(r *http.Request, err error) {
-		s.requestLog.Warn("a handler's changes of the session were refused", zap.String("path", r.URL.Path),
-			zap.Error(err))
+		s.requestLog.Warn("a handler's changes of the session were refused",
+			zap.String("path", redact.URL(r.URL.Path)), zap.Error(err))
 	}
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
 		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
@@ -348,7 +349,7 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 	}
 	opts.OnLate = func(r *http.Request) {
 		s.requestLog.Warn("a handler changed the session after the response had begun; the change is lost",
-			zap.String("path", r.URL.Path))
+			zap.String("path", redact.URL(r.URL.Path)))
 	}
 	return session.NewMiddleware(opts)
 }

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/redact"
 	"klatch/internal/sys/singleflight"
 )
 
@@ -88,7 +89,7 @@ func (p *Proxy) watch(m *miss, response *http.Response, cancel func()) *watchedB
 	body := &watchedBody{ReadCloser: response.Body, timeout: p.opts.Timeout, left: p.opts.Timeout}
 	body.abort = func() {
 		p.opts.Logger.Warn("the origin stalled in a response body; check the origin, or raise --origin-timeout",
-			zap.String("tenant", tenant), zap.String("host", host), zap.String("path", path))
+			zap.String("tenant", tenant), zap.String("host", host), zap.String("path", redact.URL(path)))
 		cancel()
 	}
 	response.Body = body

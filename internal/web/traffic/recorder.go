@@ -109,7 +109,7 @@ func (m *Meter) end(a *recorder, listener int, r *http.Request) {
 	if a.took >= SlowAfter || inspect.IsFailure(a.status) {
 		// Skip health checks, which fail by design, and profiles and backups, which are always slow.
 		if a.space != "" || !untraced[r.URL.Path] && Listeners[listener] != "admin" {
-			m.slow.add(a, r)
+			m.slow.add(a, r, Listeners[listener])
 		}
 	}
 	a.endSpan()

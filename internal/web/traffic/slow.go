@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/membership/inspect"
+	"klatch/internal/sys/redact"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -22,11 +23,17 @@ const (
 // slowRequests is a ring buffer of recent slow or failed requests.
 type slowRequests struct {
 	mu    sync.Mutex // guards the fields below
-	ring  [MaxSlow]inspect.SlowRequest
+	ring  [MaxSlow]slowRequest
 	added int
 }
 
-func (s *slowRequests) add(a *recorder, r *http.Request) {
+// slowRequest is masked only when it is read, since all requests may be failing.
+type slowRequest struct {
+	inspect.SlowRequest
+	ofSite bool // not a request to klatch's API, so its path may contain a credential
+}
+
+func (s *slowRequests) add(a *recorder, r *http.Request, listener string) {
 	path, _, _ := strings.Cut(r.URL.Path, ";") // path parameters such as ;jsessionid= may be secret
 	// Clamp to took, since a request may keep waiting after its response starts.
 	part := func(cause tracing.Cause) time.Duration { return min(a.waits.For(cause), a.took) }
@@ -37,13 +44,20 @@ func (s *slowRequests) add(a *recorder, r *http.Request) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ring[s.added%MaxSlow] = slow
+	s.ring[s.added%MaxSlow] = slowRequest{slow, listener == "app" || listener == "proxy"}
 	s.added++
 }
 
-// Slow returns the recent slow or failed requests, in no particular order.
-func (m *Meter) Slow() []inspect.SlowRequest {
+// Slow returns the recent slow or failed requests, in no particular order. The paths of sites are masked.
+func (m *Meter) Slow() (all []inspect.SlowRequest) {
 	m.slow.mu.Lock()
-	defer m.slow.mu.Unlock()
-	return slices.Clone(m.slow.ring[:min(m.slow.added, MaxSlow)])
+	recent := slices.Clone(m.slow.ring[:min(m.slow.added, MaxSlow)])
+	m.slow.mu.Unlock()
+	for _, r := range recent {
+		if i := strings.IndexByte(r.Line, '/'); r.ofSite && i >= 0 {
+			r.Line = r.Line[:i] + redact.URL(r.Line[i:])
+		}
+		all = append(all, r.SlowRequest)
+	}
+	return all
 }

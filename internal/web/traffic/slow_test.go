@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,5 +51,17 @@ func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 				t.Errorf("HTTP/%d: %d requests are kept, among them %+v", version, len(got), got[0])
 			}
 		})
+	}
+}
+
+func TestSlowRequestsMaskThePathsOfSites(t *testing.T) {
+	const path = "/reset/k3j9x0c2m5v8b1n4q7s6d0f2g5"
+	fail := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
+	for listener, want := range map[string]string{"proxy": "/reset/…", "app": "/reset/…", "http": path} {
+		m := New()
+		m.Handler(listener, fail).ServeHTTP(&discard{}, httptest.NewRequest(http.MethodGet, path, nil))
+		if got := m.Slow(); len(got) != 1 || !strings.HasPrefix(got[0].Line, "GET example.com"+want) {
+			t.Errorf("%s: got %+v, want the path %s", listener, got, want)
+		}
 	}
 }
