@@ -212,7 +212,10 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 	for _, part := range []struct {
 		name string
 		test func(*operator)
-	}{{"keys", browseKeys}, {"pages", browsePages}, {"Go caches", browseGoCaches}, {"access", browseAccess}} {
+	}{
+		{"keys", browseKeys}, {"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
+		{"access", browseAccess},
+	} {
 		t.Run(part.name, func(sub *testing.T) {
 			o.t = sub
 			defer func() { o.t = t }()
@@ -338,6 +341,19 @@ func browseGoCaches(o *operator) {
 	expectLoads(1)
 	o.page("POST /go-caches/invalidate?cache=prices")
 	expectLoads(3)
+}
+
+// auditDocuments checks the log for a document ID with a secret. Responses show such an ID in full.
+func auditDocuments(o *operator) {
+	const id = "reset:" + cookie
+	n := topNode{o.nodes[0], o.t, &o.servers[0].host}
+	n.admin(http.StatusCreated, "PUT", "/v1/documents/"+id, "ann")
+	n.admin(http.StatusOK, "POST", "/documents/detail?id="+id, "")
+	o.expectAudit("values revealed in the console", "reset:…")
+	n.admin(http.StatusOK, "POST", "/documents/delete?id="+id, "")
+	o.expectAudit("console action", "reset:…")
+	n.admin(http.StatusNoContent, "DELETE", "/v1/documents/"+id, "")
+	o.expectAudit("API: document deleted", "reset:…")
 }
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.

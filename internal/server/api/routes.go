@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/membership/keyring"
 	"klatch/internal/server/access"
-	"klatch/proto"
+	"klatch/internal/sys/redact"
 )
 
 // routes maps patterns of the form "METHOD /path" to operations.
@@ -72,7 +72,7 @@ func auditDeletes(served routes) {
 		return zap.String("user", fmt.Sprintf("%.256s", c.PathValue("name")))
 	})
 	wrap("DELETE /v1/documents/{id}", "document deleted", func(c call) zap.Field {
-		return zap.Stringer("document", proto.NewKey(c.Space, proto.KindDocument, c.PathValue("id")))
+		return zap.String("document", redact.Name(c.PathValue("id")))
 	})
 }
 

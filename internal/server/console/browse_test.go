@@ -132,7 +132,7 @@ func TestDocumentIsRevealedAndDeletedWithAuditEntries(t *testing.T) {
 	}
 	for deleted, method := range []string{http.MethodGet, http.MethodPost} {
 		b.send(method, "/documents/delete?id=tea", nil)
-		logged := logs.FilterField(zap.String("action", "/documents/delete?id=tea&tenant=")).Len()
+		logged := logs.FilterField(zap.String("subject", "tea")).Len()
 		if left := b.listed("/documents"); len(left) != 1-deleted || logged != deleted {
 			t.Errorf("%s left %q and logged %d deletions, want %d deleted and logged", method, left, logged, deleted)
 		}

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/document"
+	"klatch/internal/sys/redact"
 )
 
 func (r request) documents() (any, error) {
@@ -38,7 +39,7 @@ func (r request) document() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := r.reveal("Body", zap.String("document", d.ID), func() ([]value, error) {
+	body, err := r.reveal("Body", zap.String("document", redact.Name(d.ID)), func() ([]value, error) {
 		return []value{newValue("", d.Body)}, nil
 	})
 	return documentDetails{document.Summary{
@@ -53,9 +54,10 @@ func (r request) deleteDocument() (plan, error) {
 	}
 	tenant, err := r.Tenants.ByName(r.tenant)
 	return plan{
-		Title: "Delete this document?",
-		Text:  fmt.Sprintf("The document %.256q of the tenant %s is deleted on all nodes.", id, r.Tenant()),
-		Do:    "Delete",
+		Title:   "Delete this document?",
+		Text:    fmt.Sprintf("The document %.256q of the tenant %s is deleted on all nodes.", id, r.Tenant()),
+		Do:      "Delete",
+		subject: redact.Name(id),
 		run: func() (string, error) {
 			_, unconfirmed, err := tenant.Documents.Delete(r.ctx, id, document.Condition{})
 			return r.receipt(unconfirmed, err)
