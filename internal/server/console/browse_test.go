@@ -98,6 +98,17 @@ func TestListsRejectBadInput(t *testing.T) {
 	}
 }
 
+func TestOversizedFormIsRejected(t *testing.T) {
+	_, server, _ := start(t, "")
+	form := url.Values{"tenant": {"shop"}, "prefix": {strings.Repeat("a", maxForm)}}
+	for _, path := range []string{"/sessions/find", "/keys/find", "/go-caches/find", "/cache?url=http://shop.test/"} {
+		response, body := open(t, server).send(http.MethodPost, path, form)
+		if response.StatusCode != http.StatusBadRequest || !strings.Contains(body, "exceeds 4096 bytes") {
+			t.Errorf("POST %s = %s, want 400 with the limit: %s", path, response.Status, body)
+		}
+	}
+}
+
 func TestListSaysWhatItLacks(t *testing.T) {
 	r := request{Console: &Console{}, Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
 	for want, page := range map[string]record.Page[session.UserSummary]{

@@ -33,9 +33,7 @@ func (r request) cache() (any, error) {
 		return data, err
 	}
 	if r.Method == http.MethodPost {
-		if data.Method, data.Headers = r.PostForm.Get("method"), r.PostForm.Get("headers"); data.Method == "" {
-			return nil, errors.New("the headers are too long for the console; use klatch cache explain")
-		}
+		data.Method, data.Headers = cmp.Or(r.PostForm.Get("method"), data.Method), r.PostForm.Get("headers")
 	}
 	q := inspect.CacheRequest{
 		URL: data.URL, Method: data.Method, Fetch: r.PostForm.Has("fetch"),

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 
@@ -19,10 +18,6 @@ import (
 // the prefix masked, which keeps the cookie out of the browser's history.
 func find(path string, mask func(string) string) func(request) {
 	return func(r request) {
-		if err := r.ParseForm(); err != nil {
-			r.fail(http.StatusBadRequest, errors.New("the form is malformed or too long"))
-			return
-		}
 		query := url.Values{}
 		for name := range r.PostForm {
 			if text := r.PostForm.Get(name); name == "prefix" && text != "" {

@@ -38,6 +38,11 @@ func (r request) authorize(need permission, serve func(request)) {
 	defer cancel()
 	r.ctx, r.query = ctx, r.URL.Query()
 	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
+	if err := r.ParseForm(); err != nil && r.Method == http.MethodPost { // or its fields would count as empty
+		r.fail(http.StatusBadRequest, fmt.Errorf("the form is malformed or exceeds %d bytes; "+
+			"the klatch command accepts longer input", maxForm))
+		return
+	}
 	switch err := r.chooseTenant(need); {
 	case err != nil:
 		r.fail(http.StatusBadRequest, err)
