@@ -1710,8 +1710,8 @@ components:
       properties:
         tenant: { type: string }
         kind: { type: string, description: "`session`, `user`, `document`, or `key` for a Redis key." }
-        id: { type: string, description: As in the listing of the kind. }
-        name: { type: string, description: "For a Redis key, its masked name; otherwise the ID." }
+        id: { type: string, description: As in the listing of the kind. Empty for a session that no node has cached. }
+        name: { type: string, description: "For a Redis key, its masked name; otherwise the ID, if there is one." }
         bytes: { type: integer }
         reads: { type: number, description: Per second. }
         writes: { type: number, description: Per second. }

@@ -163,3 +163,22 @@ func TestTopRanksTheWholeCluster(t *testing.T) {
 		t.Errorf("rankings of shop = %s, want only its document, and its usage", text)
 	}
 }
+
+func TestTopHidesASecretThatWasSentAsAnID(t *testing.T) {
+	n := openTopNode(t, "n1", "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"))
+	created, cookie, err := n.Sessions().Create(t.Context(), session.Draft{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret, _, _ := strings.Cut(cookie, "~")
+	for range 10 {
+		n.admin(http.StatusOK, "GET", "/v1/sessions/"+created.ID(), "")
+		n.admin(http.StatusNotFound, "GET", "/v1/sessions/"+secret, "")
+	}
+	text := n.admin(http.StatusOK, "GET", "/v1/top", "")
+	_, hottest, _ := strings.Cut(text, `"hottest"`)
+	if strings.Contains(text, secret) || !strings.Contains(hottest, created.ID()) ||
+		!strings.Contains(hottest, "ended or unknown") {
+		t.Errorf("rankings = %s, want the session %s and an unknown one without its ID", text, created.ID())
+	}
+}

@@ -40,8 +40,8 @@ type Scan struct {
 type Ranked struct {
 	Tenant string `json:"tenant"`
 	Kind   string `json:"kind"` // session, user, document or key
-	ID     string `json:"id"`   // as in the listing of the kind
-	Name   string `json:"name"` // for a Redis key, its masked name; otherwise ID
+	ID     string `json:"id"`   // as in the listing of the kind; empty for a session that no node has cached
+	Name   string `json:"name"` // for a Redis key, its masked name; otherwise ID, if that is set
 
 	Bytes     uint64  `json:"bytes,omitempty"`
 	Reads     float64 `json:"reads,omitempty"`
@@ -102,6 +102,10 @@ func (b *Browser) ranked(r record.Ranked, name string) Ranked {
 		Bytes: uint64(r.Bytes), Reads: r.Reads, Writes: r.Writes, Waits: r.Waits, Conflicts: r.Conflicts,
 	}
 	switch r.Key.Kind {
+	case proto.KindSession:
+		if name == "" { // no node has such a session, so this may be a cookie's secret
+			item.ID, item.Name = "", "(ended or unknown)"
+		}
 	case proto.KindUser:
 		item.Kind = "user"
 	case proto.KindValue:

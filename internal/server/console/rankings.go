@@ -28,13 +28,13 @@ func (r request) rankings() (any, error) {
 	return page, nil
 }
 
-// rankedLink returns the URL of an item's detail page, or "" if its kind has none.
+// rankedLink returns the URL of an item's detail page, or "" if it has none.
 func rankedLink(item browse.Ranked) string {
 	page, ok := map[string]string{
 		"session": "/sessions/detail?id=", "user": "/sessions?user=", "document": "/documents/detail?id=",
 		"key": "/keys/detail?id=",
 	}[item.Kind]
-	if !ok {
+	if !ok || item.ID == "" {
 		return ""
 	}
 	return page + url.QueryEscape(item.ID) + "&tenant=" + url.QueryEscape(item.Tenant)
