@@ -108,8 +108,8 @@ func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, te
 // The Klatch-Tenant header selects the tenant.
 func (a *API) Admin() http.Handler {
 	served := tenantRoutes()
-	auditDeletes(served)
 	maps.Copy(served, adminRoutes())
+	auditDeletes(served)
 	return a.front(a.AdminHosts, a.byHeader, served)
 }
 

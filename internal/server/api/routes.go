@@ -51,8 +51,8 @@ func tenantRoutes() routes {
 	return all
 }
 
-// auditDeletes makes the deletes among the tenant routes write an audit line. It is for the admin listener, whose
-// callers are operators. On the public listener, deletes are an application's ordinary traffic.
+// auditDeletes makes deletes and purges write an audit line. It is for the admin listener, whose callers are
+// operators. On the public listener, they are an application's ordinary traffic.
 func auditDeletes(served routes) {
 	wrap := func(pattern, action string, target func(call) zap.Field) {
 		op := served[pattern]
@@ -74,6 +74,9 @@ func auditDeletes(served routes) {
 	wrap("DELETE /v1/documents/{id}", "document deleted", func(c call) zap.Field {
 		return zap.String("document", redact.Name(c.PathValue("id")))
 	})
+	for _, pattern := range []string{"POST /v1/purge", "POST /v1/stamps"} {
+		wrap(pattern, "cache purged", func(call) zap.Field { return zap.Skip() })
+	}
 }
 
 // adminRoutes returns the operations that only the admin listener serves.
