@@ -68,7 +68,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 		name := list.path[1:]
 		o.navigate(list.path, list.title)
 		o.waitFor("#list tbody tr", list.first)
-		o.shoot(name)
+		o.shoot(name + "-list")
 		o.click("#list tbody a")
 		o.click("#values button")
 		o.waitFor("#values table", list.value)

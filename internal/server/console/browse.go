@@ -41,6 +41,7 @@ type filter struct {
 	Name    string // query parameter
 	Label   string
 	Hint    string   // placeholder of a text field
+	Short   bool     // the text field needs little room
 	Choices []choice // if set, the field is a menu, which also offers "any"
 	Value   string   // set by request.list
 }

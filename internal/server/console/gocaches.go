@@ -75,7 +75,7 @@ func (r request) goCaches() (_ any, err error) {
 	data.Cache = cmp.Or(r.query.Get("cache"), data.Caches[0].Name)
 	r.query.Set("cache", data.Cache)
 	data.Entries, err = r.maskedList("entries", redact.Name,
-		filter{Name: "cache", Label: "Cache"}, filter{Name: "prefix", Label: "Key or prefix"})
+		filter{Name: "cache", Label: "Cache", Short: true}, filter{Name: "prefix", Label: "Key or prefix"})
 	if err != nil {
 		return nil, err
 	}

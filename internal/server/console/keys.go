@@ -47,7 +47,7 @@ func (r request) keys() (any, error) {
 	l, err := r.maskedList("Redis keys", redact.Name,
 		filter{Name: "prefix", Label: "Name or prefix", Hint: "cart:"},
 		filter{Name: "type", Label: "Type", Choices: types},
-		filter{Name: "database", Label: "Database", Hint: "any"})
+		filter{Name: "database", Label: "Database", Hint: "any", Short: true})
 	if err != nil {
 		return nil, err
 	}
