@@ -52,8 +52,8 @@ type choice struct{ Value, Label string }
 // list returns a listing without rows for the request's filters, cursor and limit.
 func (r request) list(noun string, filters ...filter) (*listing, error) {
 	l := &listing{
-		Noun: noun, Tenant: r.Tenant(), Paging: record.Paging{Cursor: r.query.Get("cursor"), Limit: record.DefaultLimit},
-		path: r.URL.Path, query: url.Values{"tenant": {r.Tenant()}},
+		Noun: noun, Tenant: r.Tenant(), path: r.URL.Path, query: url.Values{"tenant": {r.Tenant()}},
+		Paging: record.Paging{Cursor: r.query.Get("cursor"), Limit: record.DefaultLimit},
 	}
 	for _, f := range filters {
 		if f.Value = r.query.Get(f.Name); f.Value != "" {

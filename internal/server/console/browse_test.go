@@ -56,7 +56,8 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 		}
 		s, err := tenant.Sessions.Create(t.Context(), draft)
 		if err == nil {
-			_, _, err = tenant.Documents.Put(t.Context(), name, document.Draft{ContentType: "a/b"}, document.Condition{})
+			empty := document.Draft{ContentType: "text/plain"}
+			_, _, err = tenant.Documents.Put(t.Context(), name, empty, document.Condition{})
 		}
 		if err != nil {
 			t.Fatal(err)
