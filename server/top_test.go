@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"html"
@@ -53,8 +54,12 @@ func (n topNode) redis(commands string) {
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
-	_, _ = io.WriteString(c, commands+"QUIT\n")
-	if replies, err := io.ReadAll(c); err != nil || strings.Contains("\n"+string(replies), "\n-") {
+	_, _ = io.WriteString(c, commands)
+	first := make([]byte, 1)
+	_, _ = c.Read(first) // a pipelined QUIT would keep a single SET NX from waiting for its lock
+	_, _ = io.WriteString(c, "QUIT\n")
+	replies, err := io.ReadAll(io.MultiReader(bytes.NewReader(first), c))
+	if err != nil || strings.Contains("\n"+string(replies), "\n-") {
 		n.t.Fatalf("replies = %.300q, %v", replies, err)
 	}
 }
@@ -112,7 +117,8 @@ func TestTopRanksTheWholeCluster(t *testing.T) {
 	n2.admin(http.StatusLocked, "POST", lease, `{"wait":"10ms"}`)
 	n1.redis("SET " + lock + " web|1 NX EX 60\n")
 	for _, n := range []topNode{n1, n2} {
-		n.redis(strings.Repeat("GET small\n", 5000) + "SET " + lock + " web|2 NX EX 60\nSETNX " + lock + " web|3\n")
+		n.redis(strings.Repeat("GET small\n", 5000) + "SETNX " + lock + " web|3\n")
+		n.redis("SET " + lock + " web|2 NX EX 60\n")
 	}
 	n1.redis("DEL " + lock + "\n")
 

@@ -170,7 +170,9 @@ func set(c *call) {
 		c.out.ok()
 	}
 	if skipped {
-		c.unit.Refused(c.database, key)
+		if !c.retriesLock {
+			c.unit.Refused(c.database, key)
+		}
 		return
 	}
 	if keepTTL && old != nil {
