@@ -26,3 +26,16 @@ func TestNodesSwapAddresses(t *testing.T) {
 	nodes[0].close()
 	a.awaitPut("a", "2") // a quorum requires the two to reach each other
 }
+
+// A sole member is ready before it has saved its new address, so the command starts out with the old one.
+func TestCommandFindsAMemberThatHasJustMoved(t *testing.T) {
+	testkit.Integration(t)
+	embedded.ParallelIdle(t)
+	n := newCluster(t).start("n1 only", "n1")[0]
+	n.close()
+	n.move()
+	n.open()
+	if err := n.command().Close(); err != nil {
+		t.Error(err)
+	}
+}

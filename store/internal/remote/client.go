@@ -136,8 +136,12 @@ func (c *Client) candidates(ctx context.Context) []string {
 		rand.Shuffle(len(gossiped), func(i, j int) { gossiped[i], gossiped[j] = gossiped[j], gossiped[i] })
 		gossiped = gossiped[:min(len(gossiped), maxGossiped)]
 	}
+	saved := c.saved
+	if c.peering.Listener == nil { // a command; the node rewrites the file soon after it restarts at a new address
+		saved = ReadMembers(c.dir)
+	}
 	// The seeds are last, because the name of a node that has left may take the whole timeout to resolve.
-	return Resolve(ctx, slices.Concat(gossiped, c.saved, c.peering.Seeds), c.peering.Address)
+	return Resolve(ctx, slices.Concat(gossiped, saved, c.peering.Seeds), c.peering.Address)
 }
 
 // KnownPeers returns the last known membership. The caller must not modify the result.
