@@ -44,7 +44,7 @@ paths:
           schema: { $ref: "#/components/schemas/Duration" }
         - name: maxAge
           in: query
-          description: The maximum time since creation.
+          description: The maximum time since creation. It must not be less than `minAge`.
           schema: { $ref: "#/components/schemas/Duration" }
         - { name: minBytes, in: query, description: The minimum stored size., schema: { type: integer, minimum: 1 } }
         - $ref: "#/components/parameters/Limit"

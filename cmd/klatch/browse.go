@@ -63,6 +63,12 @@ func newGoCache() *cobra.Command {
 	entries.Flags().String("prefix", "", "list only keys that start with this `text`")
 	entryListing("/v1/go-caches/entries", "entries", "KEY", map[string]string{"cache": "cache", "prefix": "prefix"}).
 		command(entries)
+	entries.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if !cmd.Flags().Changed("cache") {
+			return usagef("specify a cache with --cache; klatch go-cache list shows their names")
+		}
+		return nil
+	}
 	for _, cmd := range []*cobra.Command{list, entries} {
 		_ = cmd.Flags().MarkHidden("tenant") // Go caches belong to none
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/gomodule/redigo/redis"
@@ -56,5 +57,9 @@ func TestKeysAndCachesAreListed(t *testing.T) {
 		if err != nil || !regexp.MustCompile(`^.*\n`+want+`\n$`).MatchString(got) {
 			t.Errorf("klatch %q = %q, %v, want one row like %q", args, got, err, want)
 		}
+	}
+	_, err = run(t, "go-cache", "entries", "--admin", admin)
+	if err == nil || !strings.Contains(err.Error(), "--cache") {
+		t.Errorf("klatch go-cache entries = %v, want an error that names --cache", err)
 	}
 }

@@ -90,6 +90,9 @@ func (c call) listSessions(paging record.Paging) error {
 	if err := cmp.Or(errMinAge, errMaxAge, errMinBytes); err != nil {
 		return err
 	}
+	if maxAge > 0 && minAge > maxAge {
+		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
+	}
 	filter := session.Filter{User: c.URL.Query().Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
 	page, err := c.Sessions.Browse(c.Context(), filter, paging)
 	if err != nil {

@@ -117,7 +117,7 @@ func TestListingsRejectBadQueries(t *testing.T) {
 	for _, name := range []string{"sessions", "users", "documents"} {
 		for _, query := range []string{
 			"limit=0", "limit=1001", "limit=x", "cursor=%00", "cursor=AAAA", "cursor=" + strings.Repeat("c", 4000),
-			"minAge=never", "maxAge=-1s", "minBytes=-1", "minBytes=1e3", "typo=1",
+			"minAge=never", "maxAge=-1s", "minBytes=-1", "minBytes=1e3", "typo=1", "minAge=2h&maxAge=1h",
 		} {
 			r.expectProblem(http.StatusBadRequest, "bad-request", "GET", "/v1/"+name+"?"+query, "")
 		}
