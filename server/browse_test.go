@@ -225,6 +225,8 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 }
 
 func browseKeys(o *operator) {
+	o.page("GET /keys", "No Redis keys yet", "see the setting <code>redis</code>")
+	o.page("GET /keys?prefix=greet*", "No Redis keys match", "without wildcards")
 	o.redis("SET|greeting|hidden value|EX|600", "SET|sess:"+cookie+"|v", "SET|"+cookie+":lock|hidden value",
 		"SELECT|3", "HSET|h|f|1", "RPUSH|l|a|b", "SADD|s|m", "ZADD|z|2.5|b|-1|a")
 	ids := o.expect("/v1/keys?", "*", "greeting", "h", "l", "s", "sess:*", "z")
@@ -272,6 +274,8 @@ func browseKeys(o *operator) {
 
 func browsePages(o *operator) {
 	const site = "http://shop.test"
+	o.page("GET /cache", "No cached pages yet", "see the settings <code>proxy</code>")
+	o.send("GET /cache?url=/tea", 400, "text/html")
 	for _, path := range []string{"/tea", "/tea/green", "/reset?t=" + cookie, "/account"} {
 		o.visit(site + path)
 	}
@@ -358,6 +362,10 @@ func auditDocuments(o *operator) {
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.
 func browseAccess(o *operator) {
+	for _, path := range []string{"/sessions", "/users", "/documents", "/keys", "/cache", "/top"} {
+		o.send("GET "+path+"?tenant=blog", 404, "text/html")
+	}
+	o.page("GET /sessions/end?id=x&user=Calm+Seal", `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	_, keys := o.list("/v1/keys?")
 	_, pages := o.list("/v1/cache/pages?")

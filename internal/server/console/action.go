@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"net/http"
 
 	"go.uber.org/zap"
@@ -22,6 +23,7 @@ type plan struct {
 	Do    string // button label
 	// subject, if set, replaces the query in the audit log, because that is opaque or may contain a secret.
 	subject string
+	back    string // if set, replaces the URL of the action's page
 	// run executes the action and returns an optional message for the visitor.
 	run func() (note string, err error)
 }
@@ -33,7 +35,7 @@ func (a action) serve(r request) {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	back := r.inTenant(a.back)
+	back := cmp.Or(p.back, r.inTenant(a.back))
 	if r.Method != http.MethodPost {
 		r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
 			plan

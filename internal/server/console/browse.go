@@ -85,6 +85,9 @@ func (l *listing) Filtered() bool {
 	return slices.ContainsFunc(l.Filters, func(f filter) bool { return f.Value != "" })
 }
 
+// Whole reports whether l is the whole list: its only page, without filters.
+func (l *listing) Whole() bool { return l.Cursor == "" && l.Next == "" && !l.Filtered() }
+
 // Link returns the URL of the page at the given cursor, with the same filters.
 func (l *listing) Link(cursor string) string {
 	query := maps.Clone(l.query)

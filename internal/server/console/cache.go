@@ -40,7 +40,7 @@ func (r request) cache() (any, error) {
 		Headers: strings.FieldsFunc(data.Headers, func(c rune) bool { return c == '\r' || c == '\n' }),
 	}
 	if _, err := q.HTTP(r.ctx); err != nil {
-		return nil, err
+		return nil, badInput{err}
 	}
 	explanation, err := r.Explain(r.ctx, inspect.CacheQuery{Tenant: r.tenant, Request: q})
 	data.Explanation = &explanation

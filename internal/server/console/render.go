@@ -23,6 +23,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/server/api"
 	"klatch/internal/sys/budget"
+	"klatch/internal/tenant"
 	"klatch/store"
 )
 
@@ -114,7 +115,7 @@ func statusOf(err error) int {
 	case errors.As(err, new(badInput)), errors.Is(err, record.ErrInvalidPaging),
 		errors.Is(err, store.ErrInvalid), errors.Is(err, document.ErrInvalid):
 		return http.StatusBadRequest
-	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound):
+	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound), errors.Is(err, tenant.ErrNotFound):
 		return http.StatusNotFound
 	}
 	return http.StatusBadGateway

@@ -154,6 +154,7 @@ func (r request) endSessions() (plan, error) {
 	default:
 		p.Title = fmt.Sprintf("End one session of %.64q?", user)
 		p.Text = "The user is logged out on this device. Changes that were not saved are lost."
+		p.back = "/sessions?" + url.Values{"user": {user}, "tenant": {r.Tenant()}}.Encode()
 	}
 	return p, nil
 }
