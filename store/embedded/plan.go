@@ -34,7 +34,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
 	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
 	timeout := pairGrace
-	if count(peers, isLearner, isActive) > len(ready) { // one will soon be the third voter
+	if count(peers, isLearner, isExpected) > len(ready) { // one will soon be the third voter
 		timeout = joinGrace
 	}
 	// Do not shrink the voter set while a voter is leaving: the removed one might be its successor.
@@ -80,8 +80,7 @@ func vacant(peers []peer, want *store.Peering) bool {
 		return false
 	}
 	retained := count(peers, func(p peer) bool { return !isGone(p, want) })
-	active := count(peers, func(p peer) bool { return !p.Leaving && !isMissing(p) })
-	return retained < maxMembers(want) || active < want.Voters
+	return retained < maxMembers(want) || count(peers, isExpected) < want.Voters
 }
 
 // departure is what a stopping member knows when it chooses its next step.
@@ -171,6 +170,10 @@ func isUp(p peer) bool { return p.Away == 0 && !p.Departed }
 
 // isActive reports whether a member is up and has not begun to stop.
 func isActive(p peer) bool { return isUp(p) && !p.Leaving }
+
+// isExpected reports whether a member is active or should be soon. A new learner does not respond as a member until it
+// has received the data.
+func isExpected(p peer) bool { return !p.Leaving && !isMissing(p) }
 
 // isSuccessor reports whether a member can take over a vote or leadership.
 func isSuccessor(p peer) bool { return isActive(p) && p.InStep }
