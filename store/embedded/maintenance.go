@@ -117,6 +117,8 @@ func (u *maintenance) work(ctx context.Context) error {
 		u.store.storage.compacted.Store(0)
 		return nil
 	}
+	// The pages that a compaction frees stay in use until the readers of that time have finished.
+	u.store.storage.compacted.Store(min(u.store.storage.compacted.Load(), inUse))
 	u.pause = max(0, u.pause-1)
 	if !u.isDue(inUse) {
 		return nil

@@ -131,6 +131,37 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	}
 }
 
+// A reader, such as the transfer of a snapshot, keeps the pages that a compaction frees in use. They must not count as
+// records once it has finished, or the next compaction would be late and the file would grow.
+func TestMaintenanceDiscountsPagesFreedAfterCompaction(t *testing.T) {
+	testkit.Integration(t)
+	s := openAlone(t, t.TempDir(), zap.NewNop())
+	defer s.Close()
+	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 40}
+	data := u.member.etcd.Server.Backend()
+	work := func(intervals, sessions int) {
+		for range intervals {
+			saveEach(t, s, sessions, 10<<10)
+			data.ForceCommit() // updates the size
+			if err := u.work(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	work(20, 100)
+	reader := data.Snapshot()
+	u.minGrowth = 1 << 20
+	work(1, 1)
+	pinned := s.storage.compacted.Load()
+	if err := reader.Close(); err != nil {
+		t.Fatal(err)
+	}
+	work(3, 1)
+	if got := s.storage.compacted.Load(); got == 0 || got > pinned/2 {
+		t.Errorf("compacted = %d bytes, want at most half of the %d with the reader", got, pinned)
+	}
+}
+
 // A member keeps running for a moment after it has applied its own removal, and maintenance may run in that time.
 func TestMaintenanceSurvivesRemoval(t *testing.T) {
 	testkit.Integration(t)

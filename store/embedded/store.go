@@ -51,7 +51,7 @@ type Store struct {
 
 // storageState tracks the disk usage and health of the local member.
 type storageState struct {
-	compacted atomic.Int64 // bytes in use after the last compaction, while this node is the leader; 0 if unknown
+	compacted atomic.Int64 // fewest bytes in use since the last compaction, on the leader; 0 if unknown
 
 	noDisk    atomic.Bool // the local disk is full, but the member is needed for quorum
 	suspended atomic.Bool // the member is temporarily stopped
