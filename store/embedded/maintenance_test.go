@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
@@ -40,6 +42,20 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 		t.Fatal(err)
 	}
 	return s
+}
+
+func TestStartRemovesSpareSegmentOfCrash(t *testing.T) {
+	testkit.Integration(t)
+	dir := t.TempDir()
+	openAlone(t, dir, zap.NewNop()).Close()
+	spare := filepath.Join(walDir(memberDir(dir)), "1.tmp")
+	if err := os.WriteFile(spare, make([]byte, 4096), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	defer openAlone(t, dir, zap.NewNop()).Close()
+	if exists(spare) {
+		t.Errorf("%s exists after a restart, want it removed", spare)
+	}
 }
 
 // Old revisions of frequently saved sessions must not inflate disk usage, memory or restart time.

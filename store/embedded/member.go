@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -74,6 +77,7 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.QuotaBackendBytes = quota
 	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
+	removeSpareSegments(config.Dir)
 	m := &member{failed: failed, trusted: trusted}
 	var peerHandler http.Handler
 	var clientServer *grpc.Server
@@ -95,6 +99,17 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	}
 	s.listener.Serve(peerHandler, clientServer) // not in the call above, which may go on after the member has failed
 	return m, nil
+}
+
+// removeSpareSegments deletes the empty, preallocated WAL segments that a crashed member has left behind. etcd would
+// keep one of them next to its new spare until the current segment is full. A running member has its spare locked.
+func removeSpareSegments(memberDir string) {
+	for _, name := range []string{"0.tmp", "1.tmp"} {
+		if file, err := fileutil.TryLockFile(filepath.Join(walDir(memberDir), name), os.O_WRONLY, 0); err == nil {
+			_ = os.Remove(file.Name()) // a failure costs only disk space
+			_ = file.Close()
+		}
+	}
 }
 
 // newConfig returns the etcd settings that a serving member and a recovery have in common.
