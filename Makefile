@@ -385,5 +385,6 @@ module: ## rename the Go module before you publish it: make module PATH=example.
 	@export PATH=/usr/local/bin:/usr/bin:/bin; grep -rlI klatch . --exclude-dir=.git --exclude-dir=bin --exclude-dir=klatch-data | NEW='$(PATH)' DIRECTORIES="$$(ls -d */ | tr -d / | paste -sd '|' -)" xargs perl -pi -e ' \
 		s{(?<![\w./-])klatch(?=/($$ENV{DIRECTORIES})\b)}{$$ENV{NEW}}g; \
 		s{^(import |module |require |replace )?(\s*"?)klatch(?="?$$| v0| =>)}{$$1$$2$$ENV{NEW}}; \
+		s{^\t(?!return )(\w+) "klatch"$$}{\t$$1 "$$ENV{NEW}"}; \
 		s{^go mod edit -require=klatch@v0.*}{go get $$ENV{NEW}}; \
 		s{^klatch has no public module path yet.*}{Create a module and start the program:}'
