@@ -31,14 +31,22 @@ func (n *Node) watchStoreKeys() error {
 }
 
 // checkStoreKeys returns an error if the store has records that this node cannot decrypt. It runs periodically, because
-// a peer may start using a new key. Store failures are left to the health probes.
+// a peer may start using a new key. If the store fails, the previous result stands.
 func (n *Node) checkStoreKeys(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	keys := *n.storeKeys.Load()
-	if err := keyregistry.Register(ctx, n.store, keys, n.config.Name); errors.Is(err, encryption.ErrNoKey) {
-		return err
+	err := keyregistry.Register(ctx, n.store, keys, n.config.Name)
+	if err == nil || errors.Is(err, encryption.ErrNoKey) {
+		n.storeWatch.keyCheck.Store(new(err))
+	} else if previous := n.storeWatch.keyCheck.Load(); previous != nil {
+		err = *previous
+	} else {
+		err = nil // the health probes report the failure
 	}
-	_ = keyregistry.Announce(ctx, n.store, keys, n.config.Name) // retried by the next check
-	return nil
+	// A node that waits for its peers announces too, since they may be waiting for it.
+	if err == nil || errors.Is(err, keyregistry.ErrPeerKey) {
+		_ = keyregistry.Announce(ctx, n.store, keys, n.config.Name) // retried by the next check
+	}
+	return err
 }

@@ -151,6 +151,28 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	}
 }
 
+// After a crash of all nodes, the store still lists their previous keys. Each must not wait for the others forever.
+func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
+	k := startKeyed(t, t.TempDir(), "none")
+	n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil)
+	k.must(err)
+	awaitState(t, n2, "ready")
+	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, encryption.Off()) })
+	keys, err := encryption.Parse([]byte(secret.New().Encode() + "\nnone"))
+	k.must(err)
+
+	k.storeKeys.Store(&keys)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, ctx := range []context.Context{t.Context(), canceled} { // a store failure must not lift the refusal
+		if err := k.checkStoreKeys(ctx); !errors.Is(err, keyregistry.ErrPeerKey) {
+			t.Fatalf("checkStoreKeys() while n2 lacks the key = %v, want ErrPeerKey", err)
+		}
+	}
+	n2.storeKeys.Store(&keys)
+	k.until(func() error { return errors.Join(n2.checkStoreKeys(t.Context()), k.checkStoreKeys(t.Context())) })
+}
+
 func TestStoreCopyNeedsTheSameKey(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), secret.New().Encode())
 	k.must(k.stop(t.Context()))

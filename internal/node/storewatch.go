@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"klatch/cluster"
@@ -32,6 +33,8 @@ type storeWatch struct {
 	lost     lostStore
 	agreed   chan struct{} // closed once the other nodes have the same store
 	replaced chan struct{} // closed when the known store has been replaced
+
+	keyCheck atomic.Pointer[error] // the last result of checkStoreKeys that the store has confirmed
 }
 
 // StoreReplaced returns a channel that is closed when a different, working store has replaced the node's. All in-memory
