@@ -151,7 +151,7 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	}
 }
 
-// After a crash of all nodes, the store still lists their previous keys. Each must not wait for the others forever.
+// After a crash of all nodes, the store still lists their previous keys. They must not refuse each other for that.
 func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), "none")
 	n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil)
@@ -169,6 +169,12 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 			t.Fatalf("checkStoreKeys() while n2 lacks the key = %v, want ErrPeerKey", err)
 		}
 	}
+	k.until(func() error {
+		if keyregistry.CheckNodes(t.Context(), k.store, encryption.Off()) == nil {
+			return errors.New("n1 has not announced its new key")
+		}
+		return nil
+	})
 	n2.storeKeys.Store(&keys)
 	k.until(func() error { return errors.Join(n2.checkStoreKeys(t.Context()), k.checkStoreKeys(t.Context())) })
 }
