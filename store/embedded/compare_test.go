@@ -6,19 +6,12 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-
-	"klatch/internal/sys/clock"
 )
 
 // Members commit their write buffers at different times, so a digest must not depend on what is buffered.
 func TestDigestIgnoresWhatIsBuffered(t *testing.T) {
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	for s.member.Load() == nil {
-		if err := clock.Sleep(t.Context(), handoverInterval); err != nil {
-			t.Fatal(err)
-		}
-	}
 	m := s.member.Load()
 	for round := range 25 {
 		var puts []clientv3.Op

@@ -22,7 +22,7 @@ import (
 	"klatch/store"
 )
 
-// openAlone opens a single-node store.
+// openAlone opens a single-node store, and waits until its member serves. On a slow disk, open returns before that.
 func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	t.Helper()
 	if _, err := Bootstrap(dir, ""); err != nil {
@@ -41,6 +41,7 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testkit.WaitFor(t, time.Minute, "a serving member", func() bool { return s.member.Load() != nil })
 	return s
 }
 
