@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"io"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -74,6 +75,34 @@ func TestCommandsBoundMemoryAndTime(t *testing.T) {
 		c.refused("incrbyfloat f 1e-200000", "not a valid float")
 		c.expect("multi", "+OK")
 		c.refused("monitor", "not allowed")
+	})
+}
+
+func TestLargeOffsetIsRefusedBeforeAllocating(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("setrange k 1048575 x; setbit k 8388607 1", ":1048576 | :0") // exactly the limit
+		for _, command := range []string{"setrange k 60000000 x", "setbit k 480000000 1"} {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			c.refused(command, "redis-max-bytes")
+			runtime.ReadMemStats(&after)
+			if got, most := after.TotalAlloc-before.TotalAlloc, uint64(30<<20); got > most {
+				t.Errorf("%s allocated %d bytes, want at most %d", command, got, most)
+			}
+		}
+	})
+}
+
+func TestClientAttributesAreValidated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for _, command := range []string{"client setname ", "hello 3 setname "} {
+			c.refused(command+`"a\nid=1"`, "-ERR Client names cannot contain spaces")
+			c.refused(command+strings.Repeat("x", maxClientName+1), string(errLongName))
+		}
+		c.expect("client getname", "$-1")
+		c.refused("client setinfo lib-name 'a b'", "-ERR lib-name cannot contain spaces")
 	})
 }
 

@@ -48,6 +48,9 @@ func setbit(c *call) {
 	if !changes && offset/8 < int64(len(old)) {
 		return // as in Redis, this does not abort the transactions that watch the key
 	}
+	if !c.mayGrowTo(offset/8 + 1) {
+		return
+	}
 	text := padded(old, int(offset/8)+1)
 	if changes {
 		text[offset/8] ^= 0x80 >> (offset % 8)

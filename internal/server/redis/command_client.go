@@ -62,7 +62,7 @@ func client(c *call) {
 			c.out.text(info.name)
 		}
 	case "setname":
-		c.setName(string(c.args[1]))
+		c.setName(c.args[1])
 	case "setinfo":
 		c.setLibrary(c.args[1], string(c.args[2]))
 	case "info":
@@ -99,17 +99,23 @@ const maxClientName = 1 << 10
 
 const errLongName errorReply = "ERR Client names and library names cannot be longer than 1024 bytes."
 
-func (c *call) setName(name string) {
-	if len(name) > maxClientName {
+// clientName parses a client's name. The result is meaningless if the call has failed.
+func (c *call) clientName(text []byte) string {
+	if len(text) > maxClientName {
 		c.fail(errLongName)
-		return
+		return ""
 	}
-	if !isWord(name) {
+	if !isWord(string(text)) {
 		c.failf("ERR Client names cannot contain spaces, newlines or special characters.")
-		return
 	}
-	c.change(func(i *clientInfo) { i.name = name })
-	c.out.ok()
+	return string(text)
+}
+
+func (c *call) setName(text []byte) {
+	if name := c.clientName(text); c.err == nil {
+		c.change(func(i *clientInfo) { i.name = name })
+		c.out.ok()
+	}
 }
 
 func (c *call) setLibrary(what []byte, text string) {
@@ -117,7 +123,7 @@ func (c *call) setLibrary(what []byte, text string) {
 	case len(text) > maxClientName:
 		c.fail(errLongName)
 	case !isWord(text):
-		c.failf("%s cannot contain spaces, newlines or special characters.", lower(what))
+		c.failf("ERR %s cannot contain spaces, newlines or special characters.", lower(what))
 	case is(what, "lib-name"):
 		c.change(func(i *clientInfo) { i.library = text })
 	case is(what, "lib-ver"):

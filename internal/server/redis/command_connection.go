@@ -57,7 +57,7 @@ func hello(c *call) {
 			c.login(string(args[1]), args[2])
 			args = args[3:]
 		case is(args[0], "setname") && len(args) > 1:
-			name, args = string(args[1]), args[2:]
+			name, args = c.clientName(args[1]), args[2:]
 		default:
 			c.failf("ERR Syntax error in HELLO option '%s'", printable(string(args[0])))
 		}

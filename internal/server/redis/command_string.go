@@ -288,12 +288,21 @@ func setRange(c *call) {
 	if len(part) > 0 && offset > maxArgument {
 		c.fail(errTooLarge)
 	}
-	if len(part) > 0 && c.err == nil {
+	if len(part) > 0 && c.mayGrowTo(offset+int64(len(part))) {
 		text = padded(text, int(offset)+len(part))
 		copy(text[offset:], part)
 		c.update(newString(text))
 	}
 	c.out.count(len(text))
+}
+
+// mayGrowTo fails the call if a string of the given length cannot be stored, and reports whether it may continue. It
+// keeps a short command with a large offset from allocating a string only to have it refused.
+func (c *call) mayGrowTo(length int64) bool {
+	if length > int64(c.values.MaxBytes()) {
+		c.fail(keyspace.ErrTooLarge)
+	}
+	return c.err == nil
 }
 
 // padded returns a copy of text, extended with zeros to at least length bytes.
