@@ -151,7 +151,7 @@ func (c *Collection) load(parent *node, i int) *node {
 	return n
 }
 
-// knownPage returns a page if it is in memory, and the store need not be asked for a newer revision. A page with the
+// knownPage returns a page if it is in memory, and need not be read again from the store. A page with the
 // right stamp is valid at any age and consistency level, because its root vouches for it.
 func (u *Txn) knownPage(key proto.Key, stamp proto.Version) (entry *cacheEntry, ok bool) {
 	if entry = u.pages[key]; entry != nil {

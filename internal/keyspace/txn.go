@@ -126,7 +126,7 @@ func (u *Txn) weigh(v *usedValue) error {
 		v.bytes = len(v.name) + u.addedBytes(v)
 	}
 	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
-		return fmt.Errorf("%w: one step may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
+		return fmt.Errorf("%w: one transaction may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
 	}
 	return nil
 }

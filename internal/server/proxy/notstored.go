@@ -37,7 +37,7 @@ var notStoredReasons = map[string]string{
 	"origin-failed": "the origin did not respond",
 	"too-large":     "the body is larger than cache.max-object-bytes",
 	"event-stream":  "event streams are never cached",
-	"incomplete":    "the body broke off, or there was no memory for it",
+	"incomplete":    "the body was truncated, or there was no memory for it",
 	"purged":        "it was purged while it was being fetched",
 	"revalidated":   "the origin's 304 response no longer allows caching",
 }

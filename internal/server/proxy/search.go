@@ -47,7 +47,7 @@ func (s *searches) found() { s.fruitless.Store(0) }
 // finds none.
 func (p *Proxy) searchPeers(ctx context.Context, m *miss, q peerRequest, members []string) *object {
 	if m.stored != nil || m.purged || !p.searches.begin(p.opts.Peers.Members()) {
-		return nil // the copies of peers have expired or been purged along with this node's
+		return nil // the peers' entries have expired or been purged along with this node's
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()

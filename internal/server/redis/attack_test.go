@@ -71,7 +71,7 @@ func TestCommandsBoundMemoryAndTime(t *testing.T) {
 		c.expect("multi; mget"+strings.Repeat(" big", 300), "+OK | +QUEUED") // outside a transaction, it streams
 		c.refused("exec", "request fewer keys")
 		c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
-		c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one step may write")
+		c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one transaction may write")
 		c.refused("incrbyfloat f 1e-200000", "not a valid float")
 		c.expect("multi", "+OK")
 		c.refused("monitor", "not allowed")

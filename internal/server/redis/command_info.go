@@ -72,7 +72,7 @@ func memoryInfo(c *call) []any {
 
 func statsInfo(c *call) []any {
 	counts := c.usage.counts
-	if counts == nil || counts.Shared { // other tenants' traffic is not this client's business
+	if counts == nil || counts.Shared { // do not reveal other tenants' traffic
 		counts = new(traffic.Commands)
 	}
 	return []any{

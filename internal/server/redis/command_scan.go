@@ -47,7 +47,7 @@ func (c *call) cursor(text []byte) uint64 {
 	return position
 }
 
-// scanOptions are the options of SCAN and HSCAN.
+// scanOptions are the options of SCAN, HSCAN, SSCAN and ZSCAN.
 type scanOptions struct {
 	count    int64
 	match    []byte // nil matches all

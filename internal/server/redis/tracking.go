@@ -155,16 +155,16 @@ func (c *connection) endTracking() {
 }
 
 // setCaching implements CLIENT CACHING.
-func (c *call) setCaching(answer []byte) {
+func (c *call) setCaching(mode []byte) {
 	switch t := &c.tracking; {
 	case t.tracker == nil:
 		c.failf("ERR CLIENT CACHING can be called only when the client is in tracking mode " +
 			"with OPTIN or OPTOUT mode enabled")
-	case is(answer, "yes") && !t.optIn:
+	case is(mode, "yes") && !t.optIn:
 		c.failf("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-	case is(answer, "no") && !t.optOut:
+	case is(mode, "no") && !t.optOut:
 		c.failf("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
-	case !is(answer, "yes") && !is(answer, "no"):
+	case !is(mode, "yes") && !is(mode, "no"):
 		c.fail(errSyntax)
 	default:
 		t.caching = true
