@@ -109,10 +109,10 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	if e.Number < o.next || known {
 		return
 	}
-	if len(o.held) >= maxHeld {
+	o.held = slices.Insert(o.held, i, e) // first, or skipMissing could skip past e, which would then block the rest
+	if len(o.held) > maxHeld {
 		l.skipMissing()
 	}
-	o.held = slices.Insert(o.held, i, e)
 	l.releaseNext(from.Incarnation, o)
 }
 

@@ -130,8 +130,8 @@ func (s *Subscriber) Close() {
 	s.close(ErrClosed)
 }
 
-// resetUnknown resets the subscriber if its position refers to a sender that is still unknown, since there is no
-// telling which of that sender's events the client missed.
+// resetUnknown resets the subscriber if its position refers to a sender that is still unknown, since the client
+// may have missed any of that sender's events.
 func (s *Subscriber) resetUnknown() {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
