@@ -163,7 +163,11 @@ func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []
 func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 	known, err := r.refresh(ctx)
 	if err != nil && (r.engine.InSync(r.engine.Now()) || r.engine.ServeStale()) {
-		return r.current.Load(), nil
+		select {
+		case <-r.loaded:
+			return r.current.Load(), nil
+		default: // the tenants are unknown, which does not mean that there are none
+		}
 	}
 	return known, err
 }

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -272,4 +274,22 @@ func TestResetDropsDivergedTenants(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRegistryReportsOutageUntilLoaded(t *testing.T) {
+	all := newNodes(t, 1)
+	put(t, all.all[0], "shop", "shop.example")
+	down := fake.NewStore(all.store)
+	down.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+	r := New(Options[string]{
+		Records: record.Options{Store: down, Publisher: fake.Publisher{}, Writer: 2},
+		Make:    func(*Site[string]) string { return "" },
+	})
+	defer r.Close()
+	if _, err := r.Get(t.Context(), "shop"); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Get() = %v, want %v", err, store.ErrUnavailable)
+	}
+	if page, _, err := r.List(t.Context(), "", 10); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("List() = %v, %v, want %v", page, err, store.ErrUnavailable)
+	}
 }
