@@ -8,7 +8,6 @@ import (
 	"klatch/cluster"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/vitals"
-	"klatch/proto"
 	"klatch/store"
 )
 
@@ -33,12 +32,9 @@ func (n *Node) countSessions(ctx context.Context) {
 
 // countAllSessions returns the number of stored sessions of all tenants.
 func (n *Node) countAllSessions(ctx context.Context) (int, error) {
-	sum, err := n.CountSessions(ctx, proto.DefaultTenant)
-	if err != nil {
-		return 0, err
-	}
-	for _, t := range n.tenants.All() {
-		count, err := n.CountSessions(ctx, t.Value().Space)
+	sum := 0
+	for _, space := range n.spaces() {
+		count, err := n.CountSessions(ctx, space)
 		if err != nil {
 			return 0, err
 		}
