@@ -7,8 +7,8 @@ type ChangeRecord struct {
 	Term     uint64  // incremented whenever the holder changes
 	Sequence string  // feed position after the last change in this record
 	Last     Version // version of the last event produced from the feed
-	// Pending holds the latest changes, saved before they are published. If the holder crashes, its successor cannot
-	// tell whether they went out, and publishes them again.
+	// Pending holds the latest changes, saved before they are published. If the holder crashes, its successor does
+	// not know whether they were published, and publishes them again.
 	Pending []OriginChange
 	Created string // creation time as reported by the database; empty if not reported
 }

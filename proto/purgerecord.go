@@ -66,7 +66,7 @@ func (r PurgeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
 
 // DecodePurgeRecord decodes the output of [PurgeRecord.Encode].
 func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
-	return byValue(decodeRecord(p, "stamps", (*PurgeRecord).wire))
+	return byValue(decodeRecord(p, "purge record", (*PurgeRecord).wire))
 }
 
 func (r *PurgeRecord) wire(c *codec) {

@@ -52,7 +52,7 @@ func (n *Node) setLogLevel(text string) error {
 		return err
 	}
 	if n.config.LogLevels == nil {
-		return fmt.Errorf("node %s runs inside of a Go program, which controls logging", n.config.Name)
+		return fmt.Errorf("node %s is embedded in a Go program, which controls logging", n.config.Name)
 	}
 	n.config.LogLevels.SetLevel(level)
 	return nil

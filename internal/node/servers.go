@@ -56,7 +56,7 @@ type Services struct {
 	OnStop func(func())
 }
 
-// Bus connects a node to its peers. It drops messages until the node has joined the cluster.
+// Bus connects a node to its peers. Notifications are buffered until the node has joined the cluster.
 type Bus interface {
 	cluster.Peers
 	Publish(...proto.Notification)

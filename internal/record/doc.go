@@ -38,13 +38,12 @@
 // The store may apply a write and fail to acknowledge it. The engine resolves such an ambiguous write by reading the
 // record back: a [Tracked] value lists its recent writes. If the record is unchanged, the engine resends the same bytes
 // with the same CAS, which the store cannot apply twice. For other values, Update calls its function again.
+// An [Operation] also prevents a duplicate write when a client repeats a request, possibly on another node.
 //
 // A write that changes a record returns only after its invalidation has left for the peers or, with
 // [Options.ConfirmWrites], after they have applied it; see [Engine.Propagate].
 //
 // Every write of a table is charged to [Options.Quotas] first, which may refuse it.
-//
-// An [Operation] extends this guarantee to a client that repeats a request, possibly on another node.
 //
 // # Replicas
 //

@@ -31,9 +31,9 @@ type Kind[V Value] struct {
 	// replicated.
 	Replicable func(key proto.Key, value V) bool
 
-	// Name returns what rankings call a record, or "" if value, which may be the zero value, does not tell. The name is
-	// sent to other nodes, so secrets in it must be masked. visible is false for the kind's own bookkeeping. Default:
-	// the key's ID is the name.
+	// Name returns a record's name in rankings, or "" if it is unknown. value may be the zero value. The name is sent
+	// to other nodes, so secrets in it must be masked. visible is false for the kind's own bookkeeping. Default: the
+	// key's ID is the name.
 	Name func(key proto.Key, value V) (name string, visible bool)
 	// Measure returns the bytes by which [Engine.Largest] ranks a record, including those that it keeps in other
 	// records, or zero to skip it. Default: the size of the encoded record.

@@ -93,7 +93,7 @@ func (e *Engine) Busiest(tenant string) []Ranked {
 func (e *Engine) Contended(tenant string) []Ranked {
 	return e.rank(e.activity.contended, tenant, func(item sketch.Item, _ float64) (Ranked, bool) {
 		r := Ranked{Waits: item.Counts[waitCount], Conflicts: item.Counts[conflictCount]}
-		return r, r.Waits > 0 || r.Conflicts > 1 // a blind write of an uncached key conflicts once, without a rival
+		return r, r.Waits > 0 || r.Conflicts > 1 // a blind write of an uncached key conflicts once, even if uncontended
 	})
 }
 

@@ -49,9 +49,9 @@ func (p Plan) complete() (Plan, error) {
 	case p.Samples < 1 || p.Samples > maxSamples:
 		return p, fmt.Errorf("%w: %d samples: use 1 to %d", ErrInvalid, p.Samples, maxSamples)
 	case len(p.After) > maxLooks:
-		return p, fmt.Errorf("%w: %d times to look: use at most %d", ErrInvalid, len(p.After), maxLooks)
+		return p, fmt.Errorf("%w: %d inspection times: use at most %d", ErrInvalid, len(p.After), maxLooks)
 	case p.After[0] < minAfter || p.After[len(p.After)-1] > maxAfter:
-		return p, fmt.Errorf("%w: times to look: use %s to %s", ErrInvalid, minAfter, maxAfter)
+		return p, fmt.Errorf("%w: inspection time out of range: use %s to %s", ErrInvalid, minAfter, maxAfter)
 	}
 	return p, nil
 }
@@ -145,8 +145,8 @@ func (c *Checker) look(ctx context.Context, sample []stored, after time.Duration
 			l.Stale++
 			if l.Stale <= maxLogged {
 				c.opts.Logger.Warn("serving a stale cache entry",
-					zap.Stringer("key", s.key), zap.Duration("for at least", after),
-					zap.Stringer("copy", held), zap.Stringer("store", s.content))
+					zap.Stringer("key", s.key), zap.Duration("stale_for", after),
+					zap.Stringer("cached", held), zap.Stringer("stored", s.content))
 			}
 		}
 	}

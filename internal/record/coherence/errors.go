@@ -7,7 +7,7 @@ var (
 	ErrInvalid = errors.New("invalid coherence check")
 
 	// ErrBusy is returned if a node is already running the maximum number of checks.
-	ErrBusy = errors.New("too many checks run at once; wait until one has ended")
+	ErrBusy = errors.New("too many concurrent checks; wait for one to finish")
 
 	// ErrUnknown is returned if a node never ran the check or has discarded its result.
 	ErrUnknown = errors.New("unknown or expired check")
