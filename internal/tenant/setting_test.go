@@ -62,3 +62,17 @@ func TestOverridesSurviveCompactionAndStayUnlisted(t *testing.T) {
 		}
 	})
 }
+
+func TestReloadKeepsUnchangedOverrides(t *testing.T) {
+	r := newNodes(t, 1).all[0]
+	if err := r.Set(t.Context(), proto.DefaultTenant, Condition{}, "colour", "red"); err != nil {
+		t.Fatal(err)
+	}
+	want := r.Overrides()
+	if _, err := r.reload(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.Overrides(); got != want {
+		t.Errorf("Overrides() = %p after a reload, want the same site, %p", got, want)
+	}
+}

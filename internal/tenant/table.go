@@ -132,6 +132,9 @@ func (t *table[T]) drop(site *Site[T]) {
 // adopt reuses the sites of unchanged tenants from old, preserving their values; changed tenants keep only their
 // limiters. It returns the sites of removed tenants.
 func (t *table[T]) adopt(old *table[T]) (ended []*Site[T]) {
+	if t.overrides != nil && old.overrides != nil && t.overrides.Version == old.overrides.Version {
+		t.overrides = old.overrides
+	}
 	for name, site := range old.names.all() {
 		if now := t.names.get(name); now == nil || now.Made != site.Made {
 			ended = append(ended, site)
