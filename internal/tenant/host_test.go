@@ -96,7 +96,7 @@ func TestCheckName(t *testing.T) {
 	for name, reason := range map[string]string{
 		"shop": "", "a": "", "0-9": "", strings.Repeat("x", 63): "",
 		"": "1 to 63", "Shop": "1 to 63", "a/b": "1 to 63", "a~b": "1 to 63", strings.Repeat("x", 64): "1 to 63",
-		"default": "reserved", "other": "reserved", "klatch": "reserved",
+		"default": "reserved", "other": "reserved", "none": "reserved", "klatch": "reserved",
 	} {
 		err := CheckName(name)
 		if (err == nil) != (reason == "") || err != nil &&

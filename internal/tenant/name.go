@@ -11,6 +11,7 @@ var validName = regexp.MustCompile(`^[a-z0-9-]{1,63}$`)
 var reserved = map[string]string{
 	"default": "it is the tenant for the hosts that the nodes' configuration lists",
 	"other":   "in metrics it stands for all tenants that are not listed",
+	"none":    "in metrics it stands for requests without a tenant",
 	"klatch":  "the cluster itself uses it",
 }
 
