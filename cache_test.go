@@ -1,4 +1,4 @@
-package klatch_test
+package klatch
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,49 +14,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch"
 	"klatch/cluster"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
-	"klatch/internal/testkit/netsim"
-	"klatch/proto"
-	"klatch/session"
 	"klatch/store"
 )
 
 type price struct {
 	Cents int
 	Brand string
-}
-
-// nodes starts a cluster of count nodes in this process.
-func nodes(t testing.TB, count int) []*klatch.Node {
-	t.Helper()
-	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	all := []*klatch.Node{open(t, klatch.Config{Store: store, Gossip: "127.0.0.1:0", Name: "n1"})}
-	gossip := klatch.GossipAddress(all[0])
-	for i := 1; i < count; i++ {
-		all = append(all, open(t, klatch.Config{Store: store, Join: []string{gossip}, Name: fmt.Sprint("n", i+1)}))
-	}
-	for _, node := range all {
-		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
-			return node.Ready() && len(klatch.Members(node)) == count
-		})
-	}
-	return all
-}
-
-// simulatedNodes is like nodes but uses a simulated network, and must be called in a synctest bubble. Tests that count
-// loads need it: in real time, a node loads a value itself if the owner is slow to reply.
-func simulatedNodes(t *testing.T, count int) []*klatch.Node {
-	t.Helper()
-	return simulatedNodesOn(t, "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), count)
-}
-
-func simulatedNodesOn(t *testing.T, store string, count int) []*klatch.Node {
-	t.Helper()
-	_, all := klatch.SimulatedCluster(t, store, count)
-	return all
 }
 
 // source is a fake database behind the caches.
@@ -75,7 +40,7 @@ func (s *source) load(_ context.Context, sku string) (price, error) {
 		return price{}, errDown
 	}
 	if strings.HasPrefix(sku, "no ") {
-		return price{}, klatch.ErrNotFound
+		return price{}, ErrNotFound
 	}
 	cents := int(s.cents.Load())
 	time.Sleep(time.Millisecond) // let writes race with the load
@@ -83,11 +48,11 @@ func (s *source) load(_ context.Context, sku string) (price, error) {
 }
 
 func caches(
-	all []*klatch.Node, s *source, opts klatch.CacheOptions[string, price],
-) (caches []*klatch.Cache[string, price]) {
+	all []*Node, s *source, opts CacheOptions[string, price],
+) (caches []*Cache[string, price]) {
 	opts.Tags = func(_ string, p price) []string { return []string{p.Brand} }
 	for _, node := range all {
-		caches = append(caches, klatch.NewCache(node, "prices", s.load, opts))
+		caches = append(caches, NewCache(node, "prices", s.load, opts))
 	}
 	return caches
 }
@@ -98,7 +63,7 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 		s.cents.Store(7)
 		var reading sync.WaitGroup
 		all := simulatedNodes(t, 3)
-		for _, cache := range caches(all, &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Minute}) {
+		for _, cache := range caches(all, &s, CacheOptions[string, price]{ErrorTTL: time.Minute}) {
 			for range 10 {
 				for i := range 20 {
 					reading.Go(func() {
@@ -106,7 +71,7 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 							got != (price{7, "acme"}) {
 							t.Errorf("Get() = %v, %v, want {7 acme}, nil", got, err)
 						}
-						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, klatch.ErrNotFound) {
+						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, ErrNotFound) {
 							t.Error(err)
 						}
 					})
@@ -123,15 +88,15 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	for name, invalidate := range map[string]func(*klatch.Cache[string, price]) error{
-		"by key": func(c *klatch.Cache[string, price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
-		"by tag": func(c *klatch.Cache[string, price]) error { return c.InvalidateTag(t.Context(), "acme") },
-		"all":    func(c *klatch.Cache[string, price]) error { return c.InvalidateAll(t.Context()) },
+	for name, invalidate := range map[string]func(*Cache[string, price]) error{
+		"by key": func(c *Cache[string, price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
+		"by tag": func(c *Cache[string, price]) error { return c.InvalidateTag(t.Context(), "acme") },
+		"all":    func(c *Cache[string, price]) error { return c.InvalidateAll(t.Context()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var s source
-			all := caches(nodes(t, 3), &s, klatch.CacheOptions[string, price]{TTL: time.Minute})
+			all := caches(nodes(t, 3), &s, CacheOptions[string, price]{TTL: time.Minute})
 			var floor atomic.Int64 // the lowest price that may still be returned
 			var reading sync.WaitGroup
 			stop := make(chan struct{})
@@ -171,7 +136,7 @@ func TestCacheServesStaleWhileSourceIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s source
 		s.cents.Store(7)
-		cache := caches(simulatedNodes(t, 1), &s, klatch.CacheOptions[string, price]{TTL: 50 * time.Millisecond})[0]
+		cache := caches(simulatedNodes(t, 1), &s, CacheOptions[string, price]{TTL: 50 * time.Millisecond})[0]
 		get := func() (price, error) { return cache.Get(t.Context(), "tea") }
 		if _, err := get(); err != nil {
 			t.Fatal(err)
@@ -205,7 +170,7 @@ func TestCacheServesStaleWhileSourceIsDown(t *testing.T) {
 func TestCacheGetManyBatchesLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var batches, loaded atomic.Int64
-		opts := klatch.CacheOptions[int, string]{LoadMany: func(_ context.Context, keys []int) (map[int]string, error) {
+		opts := CacheOptions[int, string]{LoadMany: func(_ context.Context, keys []int) (map[int]string, error) {
 			batches.Add(1)
 			loaded.Add(int64(len(keys)))
 			values := map[int]string{}
@@ -216,14 +181,14 @@ func TestCacheGetManyBatchesLoads(t *testing.T) {
 			}
 			return values, nil
 		}}
-		load := func(context.Context, int) (string, error) { return "", klatch.ErrNotFound }
+		load := func(context.Context, int) (string, error) { return "", ErrNotFound }
 		var wanted []int
 		for key := range 101 {
 			wanted = append(wanted, key)
 		}
 		all := simulatedNodes(t, 2)
-		first, second := klatch.NewCache(all[0], "texts", load, opts), klatch.NewCache(all[1], "texts", load, opts)
-		for _, cache := range []*klatch.Cache[int, string]{first, second} {
+		first, second := NewCache(all[0], "texts", load, opts), NewCache(all[1], "texts", load, opts)
+		for _, cache := range []*Cache[int, string]{first, second} {
 			got, err := cache.GetMany(t.Context(), append(slices.Clone(wanted), 7))
 			if err != nil || len(got) != 100 || got[99] != "99" {
 				t.Errorf("GetMany() = %d values, %v, want 100, nil", len(got), err)
@@ -237,22 +202,22 @@ func TestCacheGetManyBatchesLoads(t *testing.T) {
 
 func TestCacheReturnsLoadPanicAsError(t *testing.T) {
 	t.Parallel()
-	cache := klatch.NewCache(nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) {
+	cache := NewCache(nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) {
 		panic("no such table")
-	}, klatch.CacheOptions[string, int]{})
+	}, CacheOptions[string, int]{})
 	if _, err := cache.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "no such table") {
 		t.Error(err)
 	}
 }
 
 func BenchmarkCacheHit(b *testing.B) {
-	node, err := klatch.Open(klatch.Config{Store: "memory:"})
+	node, err := Open(Config{Store: "memory:"})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer node.Close()
 	var s source
-	cache := klatch.NewCache(node, "prices", s.load, klatch.CacheOptions[string, price]{TTL: time.Hour})
+	cache := NewCache(node, "prices", s.load, CacheOptions[string, price]{TTL: time.Hour})
 	if _, err := cache.Get(b.Context(), "tea"); err != nil {
 		b.Fatal(err)
 	}
@@ -268,10 +233,10 @@ func BenchmarkCacheHit(b *testing.B) {
 
 func TestCacheReportsMisuseAsError(t *testing.T) {
 	t.Parallel()
-	cache := klatch.NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) {
+	cache := NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) {
 		return nil, nil
 	},
-		klatch.CacheOptions[float64, *price]{
+		CacheOptions[float64, *price]{
 			Tags: func(_ float64, p *price) []string { return []string{p.Brand} },
 			LoadMany: func(_ context.Context, keys []float64) (map[float64]*price, error) {
 				clear(keys)
@@ -293,9 +258,9 @@ func TestCacheCodecSharesUnexportedFields(t *testing.T) {
 		type private struct{ text string }
 		var loads atomic.Int64
 		load := func(_ context.Context, key string) (private, error) { loads.Add(1); return private{key}, nil }
-		var caches []*klatch.Cache[string, private]
+		var caches []*Cache[string, private]
 		for _, node := range simulatedNodes(t, 2) {
-			caches = append(caches, klatch.NewCache(node, "private", load, klatch.CacheOptions[string, private]{
+			caches = append(caches, NewCache(node, "private", load, CacheOptions[string, private]{
 				Marshal: func(value any) ([]byte, error) { return []byte(value.(private).text), nil },
 				Unmarshal: func(data []byte, value any) error {
 					if string(data) == "breaks the codec" {
@@ -324,9 +289,9 @@ func TestCacheCodecSupportsRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	load := func(_ context.Context, key int) (int, error) { return key, nil }
 	all := nodes(t, 2)
-	caches := []*klatch.Cache[int, int]{
-		klatch.NewCache(all[0], "numbers", load, klatch.CacheOptions[int, int]{}),
-		klatch.NewCache(all[1], "numbers", load, klatch.CacheOptions[int, int]{
+	caches := []*Cache[int, int]{
+		NewCache(all[0], "numbers", load, CacheOptions[int, int]{}),
+		NewCache(all[1], "numbers", load, CacheOptions[int, int]{
 			Marshal: json.Marshal, Unmarshal: json.Unmarshal,
 		}),
 	}
@@ -343,7 +308,7 @@ func TestCacheIsBypassedAfterClose(t *testing.T) {
 	t.Parallel()
 	var s source
 	all := nodes(t, 1)
-	cache := caches(all, &s, klatch.CacheOptions[string, price]{})[0]
+	cache := caches(all, &s, CacheOptions[string, price]{})[0]
 	if _, err := cache.Get(t.Context(), "tea"); errors.Join(err, all[0].Close()) != nil {
 		t.Fatal(err, all[0].Close())
 	}
@@ -356,7 +321,7 @@ func TestCacheIsBypassedAfterClose(t *testing.T) {
 func TestCacheInvalidateTagDropsErrors(t *testing.T) {
 	t.Parallel()
 	var s source
-	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{ErrorTTL: time.Hour})[0]
+	cache := caches(nodes(t, 1), &s, CacheOptions[string, price]{ErrorTTL: time.Hour})[0]
 	s.down.Store(true)
 	if _, err := cache.Get(t.Context(), "tea"); !errors.Is(err, errDown) {
 		t.Fatal(err)
@@ -373,7 +338,7 @@ func TestCacheInvalidateTagDropsErrors(t *testing.T) {
 func TestCacheWorksWithLargeStaleIfError(t *testing.T) {
 	t.Parallel()
 	var s source
-	cache := caches(nodes(t, 1), &s, klatch.CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
+	cache := caches(nodes(t, 1), &s, CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
 	for range 2 {
 		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.loads.Load() != 1 {
 			t.Errorf("got %d loads and error %v, want 1 and nil", s.loads.Load(), err)
@@ -383,10 +348,10 @@ func TestCacheWorksWithLargeStaleIfError(t *testing.T) {
 
 // withSlowSource runs test in virtual time. The nth load ignores its context, takes the nth delay and returns n. Loads
 // of the key "bad" fail.
-func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *klatch.Cache[string, int])) {
+func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *Cache[string, int])) {
 	synctest.Test(t, func(t *testing.T) {
 		var loads atomic.Int64
-		test(t, klatch.NewCache(open(t, klatch.Config{Store: "memory:"}), "slow",
+		test(t, NewCache(open(t, Config{Store: "memory:"}), "slow",
 			func(_ context.Context, key string) (int, error) {
 				number := int(loads.Add(1))
 				time.Sleep(delays[number-1])
@@ -394,13 +359,13 @@ func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, 
 					return 0, errDown
 				}
 				return number, nil
-			}, klatch.CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
+			}, CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
 		time.Sleep(slices.Max(delays)) // wait for all loads to finish
 	})
 }
 
 func TestCacheServesStaleWhileLoadHangs(t *testing.T) {
-	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *klatch.Cache[string, int]) {
+	withSlowSource(t, []time.Duration{0, 3 * time.Minute, 0}, func(t *testing.T, cache *Cache[string, int]) {
 		for i, want := range []int{1, 1, 1, 3} { // after LoadTimeout, a new load replaces the hung one
 			if got, err := cache.Get(t.Context(), "tea"); got != want || err != nil {
 				t.Errorf("read %d: the value of load %d (%v), want %d", i+1, got, err, want)
@@ -411,7 +376,7 @@ func TestCacheServesStaleWhileLoadHangs(t *testing.T) {
 }
 
 func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
-	withSlowSource(t, []time.Duration{2 * time.Second}, func(t *testing.T, cache *klatch.Cache[string, int]) {
+	withSlowSource(t, []time.Duration{2 * time.Second}, func(t *testing.T, cache *Cache[string, int]) {
 		for range 2 {
 			if _, err := cache.Get(t.Context(), "bad"); !errors.Is(err, errDown) {
 				t.Error(err)
@@ -423,7 +388,7 @@ func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
 func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s source
-		cache := caches(simulatedNodesOn(t, klatch.SharedStore(t), 2), &s, klatch.CacheOptions[string, price]{})[1]
+		cache := caches(simulatedNodesOn(t, newSharedStore(t), 2), &s, CacheOptions[string, price]{})[1]
 		wantLoads := func(when string, want int64) {
 			s.loads.Store(0)
 			for range 3 {
@@ -436,7 +401,7 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 			}
 		}
 		wantLoads("with the store", 1)
-		link := klatch.LastStoreLink()
+		link := lastStoreLink()
 		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		time.Sleep(cluster.MaxLag + time.Millisecond)
 		wantLoads("while only the other node can write", 3)
@@ -445,132 +410,17 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	})
 }
 
-// removal caches something on reader. It returns a function that removes it through writer, and one that reports
-// whether reader still serves it.
-type removal func(t *testing.T, writer, reader *klatch.Node) (remove func(context.Context) error, served func() bool)
-
-func cacheRemoval(remove func(context.Context, *klatch.Cache[string, price]) error) removal {
-	return func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
-		var s source
-		both := caches([]*klatch.Node{writer, reader}, &s, klatch.CacheOptions[string, price]{})
-		return func(ctx context.Context) error { s.cents.Add(1); return remove(ctx, both[0]) },
-			func() bool { got, err := both[1].Get(t.Context(), "tea"); return err == nil && got.Cents == 0 }
-	}
-}
-
-func sessionRemoval(remove func(ctx context.Context, m *session.Manager, id string) error) removal {
-	return func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
-		s, _, err := reader.Sessions().Create(t.Context(), session.Draft{User: "ann"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return func(ctx context.Context) error { return remove(ctx, writer.Sessions(), s.ID()) }, func() bool {
-			_, err := reader.Sessions().Load(t.Context(), s.ID(), session.Options{})
-			return err == nil
-		}
-	}
-}
-
-var removals = map[string]removal{
-	"Invalidate": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
-		return c.Invalidate(ctx, "tea")
-	}),
-	"InvalidateTag": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
-		return c.InvalidateTag(ctx, "acme")
-	}),
-	"InvalidateAll": cacheRemoval(func(ctx context.Context, c *klatch.Cache[string, price]) error {
-		return c.InvalidateAll(ctx)
-	}),
-	"Sessions.Delete": sessionRemoval(func(ctx context.Context, m *session.Manager, id string) error {
-		return m.Delete(ctx, id)
-	}),
-	"RevokeAll": sessionRemoval(func(ctx context.Context, m *session.Manager, _ string) error {
-		return m.RevokeAll(ctx, "ann")
-	}),
-	"Documents.Delete": func(t *testing.T, writer, reader *klatch.Node) (func(context.Context) error, func() bool) {
-		if err := reader.Documents().Put(t.Context(), "tea", &klatch.Document{}); err != nil {
-			t.Fatal(err)
-		}
-		return func(ctx context.Context) error { return writer.Documents().Delete(ctx, "tea") },
-			func() bool { _, err := reader.Documents().Get(t.Context(), "tea"); return err == nil }
-	},
-}
-
-func TestRemovalWaitsOutAnUnreachableNode(t *testing.T) {
-	writer, reader := netsim.Addr(1), netsim.Addr(2)
-	for fault, inject := range map[string]func(*netsim.Network){
-		"crash":     func(n *netsim.Network) { n.Crash(reader) },
-		"pause":     func(n *netsim.Network) { n.Freeze(reader) },
-		"partition": func(n *netsim.Network) { n.Cut(writer, reader); n.Cut(reader, writer) },
-		"one way":   func(n *netsim.Network) { n.Cut(writer, reader) },
-	} {
-		for name, prepare := range removals {
-			t.Run(fault+"/"+name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					network, all := klatch.SimulatedCluster(t, klatch.SharedStore(t), 2)
-					remove, served := prepare(t, all[0], all[1])
-					if !served() {
-						t.Fatal("not served before the removal")
-					}
-					inject(network)
-					began := time.Now()
-					err := remove(t.Context())
-					if took := time.Since(began); err != nil || took > cluster.MaxLag+2*time.Second || served() {
-						t.Errorf("got %v after %v, served = %v, want nil and false", err, took, served())
-					}
-				})
-			})
-		}
-	}
-}
-
-func TestInvalidateReturnsWhenItsContextEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, all := klatch.SimulatedCluster(t, klatch.SharedStore(t), 2)
-		remove, _ := removals["InvalidateAll"](t, all[0], all[1])
-		network.Freeze(netsim.Addr(2))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
-		if err := remove(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "n2") {
-			t.Errorf("InvalidateAll() = %v, want DeadlineExceeded and the name n2", err)
-		}
-	})
-}
-
-// The reader starts while the writer's record has expired, so neither knows the other.
-func TestRemovalWaitsAfterTheWriterWasCountedAsDead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		shared := klatch.SharedStore(t)
-		writer := open(t, klatch.Config{Store: shared, Name: "writer"})
-		link := klatch.LastStoreLink()
-		time.Sleep(time.Second)
-		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
-		time.Sleep(20 * time.Second)
-		reader := open(t, klatch.Config{Store: shared, Name: "reader"})
-		time.Sleep(1100 * time.Millisecond)
-		remove, served := removals["InvalidateAll"](t, writer, reader)
-		if !served() {
-			t.Fatal("not served before the removal")
-		}
-		link.Inject(fake.Get|fake.Put, nil)
-		testkit.WaitFor(t, 30*time.Second, "an invalidation", func() bool { return remove(t.Context()) == nil })
-		if served() {
-			t.Error("the old value is served after InvalidateAll returned nil")
-		}
-	})
-}
-
 func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hang atomic.Bool
-		var all []*klatch.Cache[int, string]
-		for _, node := range simulatedNodesOn(t, klatch.SharedStore(t), 3) {
-			all = append(all, klatch.NewCache(node, "texts", func(ctx context.Context, _ int) (string, error) {
+		var all []*Cache[int, string]
+		for _, node := range simulatedNodesOn(t, newSharedStore(t), 3) {
+			all = append(all, NewCache(node, "texts", func(ctx context.Context, _ int) (string, error) {
 				if hang.Swap(false) {
 					<-ctx.Done()
 				}
 				return "loaded", nil
-			}, klatch.CacheOptions[int, string]{}))
+			}, CacheOptions[int, string]{}))
 		}
 		get := func(node, key int) string {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -592,54 +442,5 @@ func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
 		if got := all[2].Stats(); got.Hits != 9 || got.Misses != 0 {
 			t.Errorf("Stats() = %+v, want 9 hits and no misses", got)
 		}
-	})
-}
-
-// The nodes are not told of the rollback. They must detect it and drop what they have cached since.
-func TestNodesConvergeWithinThreeSecondsOfARollback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, all := t.Context(), simulatedNodesOn(t, klatch.SharedStore(t), 2)
-		var s source
-		prices, db := caches(all, &s, klatch.CacheOptions[string, price]{}), klatch.LastStoreLink()
-		created, _, err := all[0].Sessions().Create(ctx, session.Draft{Values: map[string]any{"n": 1}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(2 * time.Second)
-		backup := map[proto.Key][]byte{}
-		save := func(key proto.Key, value []byte, _ time.Time) error { backup[key] = value; return nil }
-		if err := db.Snapshot(ctx, save); err != nil {
-			t.Fatal(err)
-		}
-		expect := func(when string, want int) {
-			for i, node := range all {
-				loaded, err := node.Sessions().Load(ctx, created.ID(), session.Options{Passive: true})
-				if err != nil {
-					t.Fatalf("Load() on node %d %s = %v, want nil", i, when, err)
-				}
-				n, _ := session.Get[int](loaded, "n")
-				if tea, err := prices[i].Get(ctx, "tea"); n != want || tea.Cents != want || err != nil {
-					t.Errorf("node %d %s: n = %d, price = %d, %v, want both %d", i, when, n, tea.Cents, err, want)
-				}
-			}
-		}
-
-		s.cents.Store(2)
-		change := func(s *session.Session) error { return s.Set("n", 2) }
-		if _, err := all[0].Sessions().Update(ctx, created.ID(), session.Options{}, change); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(2 * time.Second)
-		expect("before the rollback", 2)
-		s.cents.Store(1)
-		expect("from its caches", 2)
-
-		for key, value := range backup {
-			if _, err := db.Put(ctx, key, value, store.PutOptions{TTL: time.Hour}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		time.Sleep(cluster.MaxLag)
-		expect("after the rollback", 1)
 	})
 }

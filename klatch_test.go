@@ -1,8 +1,7 @@
-package klatch_test
+package klatch
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,20 +14,15 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"klatch"
-	"klatch/internal/testkit"
-	"klatch/internal/testkit/pgtest"
 	"klatch/session"
-	_ "klatch/store/postgres"
 )
 
-func open(t testing.TB, config klatch.Config) *klatch.Node {
+func open(t testing.TB, config Config) *Node {
 	t.Helper()
-	node, err := klatch.Open(config)
+	node, err := Open(config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +35,7 @@ func open(t testing.TB, config klatch.Config) *klatch.Node {
 }
 
 // counter serves the page of examples/counter from node.
-func counter(t *testing.T, node *klatch.Node) (url string) {
+func counter(t *testing.T, node *Node) (url string) {
 	t.Helper()
 	server := httptest.NewServer(node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, session.From(r).Add("visits", 1))
@@ -75,7 +69,7 @@ func TestZeroConfigPersistsSessions(t *testing.T) {
 	t.Chdir(t.TempDir())
 	browser := newBrowser(t)
 	for _, want := range []string{"1", "2"} {
-		node, err := klatch.Open(klatch.Config{})
+		node, err := Open(Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,67 +85,16 @@ func TestZeroConfigPersistsSessions(t *testing.T) {
 
 func TestOpenSharesSessionsWithinDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
-	first, second := counter(t, open(t, klatch.Config{})), counter(t, open(t, klatch.Config{}))
+	first, second := counter(t, open(t, Config{})), counter(t, open(t, Config{}))
 	browser := newBrowser(t)
 	for i := range 10 {
 		expect(t, browser, []string{first, second}[i%2], fmt.Sprint(i+1))
 	}
 }
 
-func TestOpenStreamsReplicasOnSQLite(t *testing.T) {
-	for _, node := range nodes(t, 2) {
-		testkit.WaitFor(t, 30*time.Second, "a stream to the peer", func() bool { return klatch.Streams(node) == 1 })
-	}
-}
-
-func TestShortLivedProgramRevokesSessionsOfARunningOne(t *testing.T) {
-	t.Chdir(t.TempDir())
-	ctx, server := t.Context(), open(t, klatch.Config{})
-	var price atomic.Int64
-	prices := func(node *klatch.Node) *klatch.Cache[string, int64] {
-		load := func(context.Context, string) (int64, error) { return price.Load(), nil }
-		return klatch.NewCache(node, "prices", load, klatch.CacheOptions[string, int64]{})
-	}
-	cache := prices(server)
-	login, _, err := server.Sessions().Create(ctx, session.Draft{User: "alice"})
-	if _, loadErr := cache.Get(ctx, "tea"); err != nil || loadErr != nil {
-		t.Fatal(err, loadErr)
-	}
-
-	job := open(t, klatch.Config{})
-	price.Store(2)
-	var changing sync.WaitGroup // each call waits out the staleness bound
-	var revokeErr, invalidateErr error
-	changing.Go(func() { revokeErr = job.Sessions().RevokeAll(ctx, "alice") })
-	changing.Go(func() { invalidateErr = prices(job).Invalidate(ctx, "tea") })
-	changing.Wait()
-	if err := errors.Join(revokeErr, invalidateErr, job.Close()); err != nil {
-		t.Fatal(err)
-	}
-	_, err = server.Sessions().Load(ctx, login.ID(), session.Options{})
-	if got, _ := cache.Get(ctx, "tea"); !errors.Is(err, session.ErrNotFound) || got != 2 {
-		t.Fatalf("Load() = %v and Get() = %d, want ErrNotFound and 2", err, got)
-	}
-}
-
-func TestOpenJoinsCluster(t *testing.T) {
-	t.Chdir(t.TempDir())
-	first := open(t, klatch.Config{Gossip: "127.0.0.1:0"})
-	second := open(t, klatch.Config{Join: []string{klatch.GossipAddress(first)}})
-	for deadline := time.Now().Add(30 * time.Second); !first.Ready() ||
-		!second.Ready(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("timed out waiting for the nodes to become ready")
-		}
-	}
-	browser := newBrowser(t)
-	expect(t, browser, counter(t, first), "1")
-	expect(t, browser, counter(t, second), "2")
-}
-
 func TestCloseWaitsForInFlightRequests(t *testing.T) {
 	t.Chdir(t.TempDir())
-	node := open(t, klatch.Config{})
+	node := open(t, Config{})
 	running, goOn := make(chan struct{}), make(chan struct{})
 	server := httptest.NewServer(node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(running)
@@ -182,18 +125,18 @@ func TestCloseWaitsForInFlightRequests(t *testing.T) {
 func TestMiddlewareLogsRejectedChanges(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var text bytes.Buffer
-	node := open(t, klatch.Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
-	answer := httptest.NewRecorder()
+	node := open(t, Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	w := httptest.NewRecorder()
 	node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_ = session.From(r).Set("big", strings.Repeat("x", 2<<20))
-	})).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/upload", nil))
-	if log := text.String(); answer.Code != http.StatusRequestEntityTooLarge || !strings.Contains(log, "path=/upload") {
-		t.Errorf("status = %d, want 413 and the path in the log:\n%s", answer.Code, log)
+	})).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/upload", nil))
+	if log := text.String(); w.Code != http.StatusRequestEntityTooLarge || !strings.Contains(log, "path=/upload") {
+		t.Errorf("status = %d, want 413 and the path in the log:\n%s", w.Code, log)
 	}
 }
 
 func TestEventsReportUserSessions(t *testing.T) {
-	node := open(t, klatch.Config{Store: "memory:"})
+	node := open(t, Config{Store: "memory:"})
 	if _, err := node.Events(t.Context(), "weather"); err == nil {
 		t.Error("Events(weather) succeeded, want an error")
 	}
@@ -219,7 +162,7 @@ func TestEventsReportUserSessions(t *testing.T) {
 }
 
 func TestDrainKeepsServing(t *testing.T) {
-	node := open(t, klatch.Config{Store: "memory:"})
+	node := open(t, Config{Store: "memory:"})
 	for deadline := time.Now().Add(30 * time.Second); !node.Ready(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the node to become ready")
@@ -235,7 +178,7 @@ func TestDrainKeepsServing(t *testing.T) {
 
 func TestConfigAppliesSettings(t *testing.T) {
 	t.Chdir(t.TempDir())
-	node := open(t, klatch.Config{Settings: map[string]string{"cookie.name": "shop"}})
+	node := open(t, Config{Settings: map[string]string{"cookie.name": "shop"}})
 	response, err := http.Get(counter(t, node))
 	if err != nil {
 		t.Fatal(err)
@@ -249,7 +192,7 @@ func TestConfigAppliesSettings(t *testing.T) {
 func TestConfigLoggerReceivesLogs(t *testing.T) {
 	var text bytes.Buffer
 	store := "sqlite:" + filepath.Join(t.TempDir(), "k.db")
-	node, err := klatch.Open(klatch.Config{Store: store, Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	node, err := Open(Config{Store: store, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,11 +206,11 @@ func TestConfigLoggerReceivesLogs(t *testing.T) {
 }
 
 func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
-	documents := open(t, klatch.Config{Store: "memory:"}).Documents()
+	documents := open(t, Config{Store: "memory:"}).Documents()
 	var writers sync.WaitGroup
 	for range 20 {
 		writers.Go(func() {
-			if err := documents.Update(t.Context(), "list", func(d *klatch.Document) error {
+			if err := documents.Update(t.Context(), "list", func(d *Document) error {
 				d.Body = append(d.Body, 'x')
 				return nil
 			}); err != nil {
@@ -285,10 +228,10 @@ func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
 	if err := documents.Put(t.Context(), "list", read); err != nil {
 		t.Error(err)
 	}
-	if err := documents.Put(t.Context(), "list", &old); !errors.Is(err, klatch.ErrConflict) {
+	if err := documents.Put(t.Context(), "list", &old); !errors.Is(err, ErrConflict) {
 		t.Errorf("Put(stale version) = %v, want ErrConflict", err)
 	}
-	if err := documents.Put(t.Context(), "list", &klatch.Document{}); !errors.Is(err, klatch.ErrConflict) {
+	if err := documents.Put(t.Context(), "list", &Document{}); !errors.Is(err, ErrConflict) {
 		t.Errorf("Put(version 0) over an existing document = %v, want ErrConflict", err)
 	}
 	for range 2 {
@@ -296,23 +239,23 @@ func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := documents.Get(t.Context(), "list"); !errors.Is(err, klatch.ErrNotFound) {
+	if _, err := documents.Get(t.Context(), "list"); !errors.Is(err, ErrNotFound) {
 		t.Errorf("Get() after Delete = %v, want ErrNotFound", err)
 	}
 }
 
 func TestDocumentsTransactIsAtomic(t *testing.T) {
-	documents := open(t, klatch.Config{Store: "memory:"}).Documents()
+	documents := open(t, Config{Store: "memory:"}).Documents()
 	ids := []string{"a", "b", "c"}
 	for _, id := range ids {
-		if err := documents.Put(t.Context(), id, &klatch.Document{Body: make([]byte, 20)}); err != nil {
+		if err := documents.Put(t.Context(), id, &Document{Body: make([]byte, 20)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var writers sync.WaitGroup
 	for i := range 30 {
 		writers.Go(func() {
-			err := documents.Transact(t.Context(), func(tx *klatch.Tx) error {
+			err := documents.Transact(t.Context(), func(tx *Tx) error {
 				from, err := tx.Get(ids[i%3])
 				if err != nil {
 					return err
@@ -321,8 +264,8 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				tx.Put(ids[i%3], &klatch.Document{Body: from.Body[1:]})
-				tx.Put(ids[(i+1)%3], &klatch.Document{Body: append(to.Body, 0)})
+				tx.Put(ids[i%3], &Document{Body: from.Body[1:]})
+				tx.Put(ids[(i+1)%3], &Document{Body: append(to.Body, 0)})
 				return nil
 			})
 			if err != nil {
@@ -333,7 +276,7 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 	writers.Wait()
 
 	sum, refused := 0, errors.New("refused")
-	count := func(tx *klatch.Tx) error {
+	count := func(tx *Tx) error {
 		sum = 0
 		for _, id := range ids {
 			doc, err := tx.Get(id)
@@ -348,7 +291,7 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 	if err := documents.Transact(t.Context(), count); !errors.Is(err, refused) || sum != 60 {
 		t.Errorf("the sum is %d, want 60; %v", sum, err)
 	}
-	err := documents.Transact(t.Context(), func(tx *klatch.Tx) error {
+	err := documents.Transact(t.Context(), func(tx *Tx) error {
 		if none, err := tx.Get("none"); err != nil || none.Version != 0 {
 			t.Errorf("Get(missing) = %+v, %v, want version 0", none, err)
 		}
@@ -361,7 +304,7 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for id, want := range map[string]error{"a": klatch.ErrNotFound, "b": nil, "none": klatch.ErrNotFound} {
+	for id, want := range map[string]error{"a": ErrNotFound, "b": nil, "none": ErrNotFound} {
 		if _, err := documents.Get(t.Context(), id); !errors.Is(err, want) {
 			t.Errorf("Get(%q) = %v, want %v", id, err, want)
 		}
@@ -369,16 +312,16 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 }
 
 func TestOnceIsIdempotent(t *testing.T) {
-	node := open(t, klatch.Config{Store: "memory:"})
-	add := func(tx *klatch.Tx) error {
+	node := open(t, Config{Store: "memory:"})
+	add := func(tx *Tx) error {
 		doc, err := tx.Get("n")
 		if err == nil {
-			tx.Put("n", &klatch.Document{Body: append(doc.Body, 'x')})
+			tx.Put("n", &Document{Body: append(doc.Body, 'x')})
 		}
 		return err
 	}
 	refused := errors.New("refused")
-	if err := node.Once(t.Context(), "1", func(*klatch.Tx) error { return refused }); !errors.Is(err, refused) {
+	if err := node.Once(t.Context(), "1", func(*Tx) error { return refused }); !errors.Is(err, refused) {
 		t.Error(err)
 	}
 	var clients sync.WaitGroup
@@ -397,17 +340,17 @@ func TestOnceIsIdempotent(t *testing.T) {
 
 func TestOnceIsIdempotentAcrossNodes(t *testing.T) {
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	nodes := []*klatch.Node{open(t, klatch.Config{Store: store}), open(t, klatch.Config{Store: store})}
-	add := func(tx *klatch.Tx) error {
+	nodes := []*Node{open(t, Config{Store: store}), open(t, Config{Store: store})}
+	add := func(tx *Tx) error {
 		count, err := tx.Get("count")
 		if err != nil {
 			return err
 		}
-		tx.Put("count", &klatch.Document{Body: append(count.Body, 'x')})
+		tx.Put("count", &Document{Body: append(count.Body, 'x')})
 		return nil
 	}
 	refused := errors.New("refused")
-	if err := nodes[0].Once(t.Context(), "op", func(tx *klatch.Tx) error {
+	if err := nodes[0].Once(t.Context(), "op", func(tx *Tx) error {
 		return errors.Join(add(tx), refused)
 	}); !errors.Is(err, refused) {
 		t.Errorf("Once() = %v, want the error of the change", err)
@@ -421,12 +364,12 @@ func TestOnceIsIdempotentAcrossNodes(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	notCalled := func(*klatch.Tx) error { t.Error("change was called, want no call"); return nil }
+	notCalled := func(*Tx) error { t.Error("change was called, want no call"); return nil }
 	if err := nodes[1].Once(t.Context(), "op", notCalled); err != nil {
 		t.Error(err)
 	}
 	var count []byte
-	err := nodes[0].Documents().Transact(t.Context(), func(tx *klatch.Tx) error {
+	err := nodes[0].Documents().Transact(t.Context(), func(tx *Tx) error {
 		newest, err := tx.Get("count")
 		count = newest.Body
 		return err
@@ -441,9 +384,9 @@ func TestOnceIsIdempotentAcrossNodes(t *testing.T) {
 	}
 }
 
-func writeFlag(t testing.TB, node *klatch.Node, value int) {
+func writeFlag(t testing.TB, node *Node, value int) {
 	t.Helper()
-	err := node.Documents().Update(t.Context(), "flag", func(d *klatch.Document) error {
+	err := node.Documents().Update(t.Context(), "flag", func(d *Document) error {
 		d.Body = strconv.AppendInt(nil, int64(value), 10)
 		return nil
 	})
@@ -453,7 +396,7 @@ func writeFlag(t testing.TB, node *klatch.Node, value int) {
 }
 
 // readFlag reads the flag on each node often enough to acquire a read lease.
-func readFlag(t testing.TB, all []*klatch.Node, want int) {
+func readFlag(t testing.TB, all []*Node, want int) {
 	t.Helper()
 	for _, node := range all {
 		for range 300 {
@@ -476,7 +419,7 @@ func TestGetLatestSeesWritesOnEveryNode(t *testing.T) {
 
 func BenchmarkReadLeases(b *testing.B) {
 	all := nodes(b, 3)
-	write := func(readers []*klatch.Node) func(*testing.B) {
+	write := func(readers []*Node) func(*testing.B) {
 		return func(b *testing.B) {
 			for b.Loop() {
 				writeFlag(b, all[0], 1)
@@ -499,95 +442,37 @@ func BenchmarkReadLeases(b *testing.B) {
 	})
 }
 
-// Three programs start at once on an empty database, with nothing but its URL.
-func TestOpenFormsAClusterFromOneURL(t *testing.T) {
-	pgtest.Require(t)
-	server, err := pgtest.Start()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(server.Close)
-	url, user, err := server.Database()
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestOpenExplainsInvalidConfig(t *testing.T) {
 	t.Chdir(t.TempDir())
-	config := klatch.Config{Store: url + "&user=" + user}
-	all := make([]*klatch.Node, 3)
-	var opening sync.WaitGroup
-	for i := range all {
-		opening.Go(func() {
-			var err error
-			if all[i], err = klatch.Open(config); err != nil {
-				t.Error(err)
-				return
-			}
-			t.Cleanup(func() { _ = all[i].Close() })
-		})
-	}
-	if opening.Wait(); t.Failed() {
-		return
-	}
-	for _, node := range all {
-		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members, and has streams to them", func() bool {
-			return node.Ready() && len(klatch.Members(node)) == len(all) && klatch.Streams(node) == len(all)-1
-		})
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-
-	var cents atomic.Int64
-	var prices []*klatch.Cache[string, int64]
-	for _, node := range all {
-		load := func(context.Context, string) (int64, error) { return cents.Load(), nil }
-		prices = append(prices, klatch.NewCache(node, "prices", load, klatch.CacheOptions[string, int64]{}))
-	}
-	// A busy machine can delay heartbeats, which sends reads to the store for a moment.
-	testkit.WaitFor(t, 30*time.Second, "500 cache hits with fewer than 10 store reads", func() bool {
-		before := klatch.StoreOperations(all[0])
-		for range 500 {
-			if _, err := prices[0].Get(ctx, "tea"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		return klatch.StoreOperations(all[0])-before < 10
-	})
-	for _, writer := range prices {
-		want := cents.Add(1)
-		testkit.Eventually(t, 30*time.Second, func() error { return writer.Invalidate(ctx, "tea") })
-		for i, reader := range prices {
-			if got, err := reader.Get(ctx, "tea"); got != want || err != nil {
-				t.Errorf("Get() on node %d after Invalidate = %d, %v, want %d", i, got, err, want)
-			}
+	for want, config := range map[string]Config{
+		"copy the file":   {Join: []string{"192.0.2.1:7946"}},
+		"a-z":             {Name: "My Program"},
+		"\n  Idle":        {Name: "My Program", Idle: 1}, // the error lists both invalid fields
+		"Join \"bar:x\"":  {Join: []string{"bar:x"}},
+		"session.max-byt": {Settings: map[string]string{"session.max-byt": "4MiB"}},
+		"sqlite:":         {Store: "redis://localhost"},
+		"store/couchbase": {Store: "couchbase://app:hunter2@db1,db2/shop"}, // the error names the missing import
+	} {
+		node, err := Open(config)
+		if err == nil {
+			t.Errorf("Open(%+v) succeeded, want an error", config)
+			_ = node.Close()
+		} else if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("Open() = %v, want an error with %q and no password", err, want)
 		}
 	}
+}
 
-	s, _, err := all[0].Sessions().Create(ctx, session.Draft{User: "ann"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	events, err := all[1].Events(ctx, "session:"+s.ID())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := all[2].Sessions().Delete(ctx, s.ID()); err != nil {
-		t.Fatal(err)
-	}
-	for event := range events {
-		if event.Cause == "destroyed" || event.Cause == "reset" {
-			break
+func TestSplitUser(t *testing.T) {
+	for url, want := range map[string][3]string{
+		"couchbase://app:hunter2@db1:1,db2/shop?scope=s": {"couchbase://db1:1,db2/shop?scope=s", "app", "hunter2"},
+		"couchbase://app:p%40ss%2F@db1/shop":             {"couchbase://db1/shop", "app", "p@ss/"},
+		"couchbase://db1,db2/shop":                       {"couchbase://db1,db2/shop"},
+		"sqlite:data@home/klatch.db":                     {"sqlite:data@home/klatch.db"},
+		"sqlite:///data/me@home/klatch.db":               {"sqlite:///data/me@home/klatch.db"},
+	} {
+		if rest, user, password := splitUser(url); [3]string{rest, user, string(password)} != want {
+			t.Errorf("splitUser(%q) = %q, %q, %q, want %q", url, rest, user, string(password), want)
 		}
-	}
-	if ctx.Err() != nil {
-		t.Error("a subscriber missed the logout on another node")
-	}
-	if files, err := os.ReadDir("."); len(files) > 0 || err != nil {
-		t.Errorf("the working directory has %v, %v, want no files", files, err)
-	}
-
-	// docs/how-to/security.md has this condition.
-	const count = "SELECT count(*) FROM klatch.records WHERE key = 'default/n/#secrets'"
-	if rows, err := server.Exec(user, count); rows != "1" || err != nil {
-		t.Errorf("%s = %q, %v, want 1", count, rows, err)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -488,35 +487,5 @@ func TestSaveSetsSecureOverTLS(t *testing.T) {
 				t.Errorf("cookies = %v, want one with Secure %t", cookies, tt.secure)
 			}
 		})
-	}
-}
-
-// unconfirmed is a store whose writes are visible, but not confirmed as durable.
-type unconfirmed struct{ store.Store }
-
-func (unconfirmed) Barrier() store.Barrier {
-	return func(context.Context) error { return store.ErrAmbiguous }
-}
-
-func TestSaveLogoutRetryNeedsDurableDelete(t *testing.T) {
-	backing := memory.New(memory.Options{})
-	t.Cleanup(func() { backing.Close() })
-	nodes := pair.New(t, unconfirmed{backing})
-	var id atomic.Value
-	browser := pair.Browse(t, newStores(nodes, oldKey).handler(func(store *gorilla.Store) http.Handler {
-		mux := example(store)
-		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any {
-			id.Store(s.ID)
-			return ""
-		}))
-		return mux
-	}))
-	browser.Expect("/", "1")
-	browser.Expect("/id", "")
-	if err := nodes[0].Delete(t.Context(), id.Load().(string)); err != nil {
-		t.Fatal(err)
-	}
-	if status, _ := browser.Get("/logout"); status != http.StatusServiceUnavailable {
-		t.Errorf("GET /logout: got status %d, want 503", status)
 	}
 }

@@ -1,13 +1,21 @@
 package gorilla_test
 
 import (
+	"context"
 	"errors"
+	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 
+	"github.com/gorilla/sessions"
+
+	"klatch/internal/testkit/pair"
 	"klatch/klatchtest"
 	"klatch/session"
 	"klatch/session/gorilla"
+	"klatch/store"
+	"klatch/store/memory"
 )
 
 // This follows "Changing users" in docs/how-to/session-adapters.md.
@@ -37,5 +45,35 @@ func TestSaveAfterDestroyStartsUnrelatedSession(t *testing.T) {
 	got, err := store.New(request(t, cookies[len(cookies)-1]), cookieName)
 	if err != nil || len(got.Values) != 1 || got.Values["user"] != "bob" {
 		t.Errorf("got the values %v, %v, want only the new user", got.Values, err)
+	}
+}
+
+// unconfirmed is a store whose writes are visible, but not confirmed as durable.
+type unconfirmed struct{ store.Store }
+
+func (unconfirmed) Barrier() store.Barrier {
+	return func(context.Context) error { return store.ErrAmbiguous }
+}
+
+func TestSaveLogoutRetryNeedsDurableDelete(t *testing.T) {
+	backing := memory.New(memory.Options{})
+	t.Cleanup(func() { backing.Close() })
+	nodes := pair.New(t, unconfirmed{backing})
+	var id atomic.Value
+	browser := pair.Browse(t, newStores(nodes, oldKey).handler(func(store *gorilla.Store) http.Handler {
+		mux := example(store)
+		mux.HandleFunc("/id", change(store, func(_ *http.Request, s *sessions.Session) any {
+			id.Store(s.ID)
+			return ""
+		}))
+		return mux
+	}))
+	browser.Expect("/", "1")
+	browser.Expect("/id", "")
+	if err := nodes[0].Delete(t.Context(), id.Load().(string)); err != nil {
+		t.Fatal(err)
+	}
+	if status, _ := browser.Get("/logout"); status != http.StatusServiceUnavailable {
+		t.Errorf("GET /logout: got status %d, want 503", status)
 	}
 }
