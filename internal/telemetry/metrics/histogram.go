@@ -81,15 +81,6 @@ func Bound(bucket int) float64 {
 // FirstIndex is the Prometheus native histogram index of the second bucket. The first one maps to the zero bucket.
 const FirstIndex = lowest*perDouble + 1
 
-// Since returns the difference from an earlier snapshot of the same histogram.
-func (d Distribution) Since(earlier Distribution) Distribution {
-	d.Count, d.Sum, d.Buckets = d.Count-earlier.Count, d.Sum-earlier.Sum, slices.Clone(d.Buckets)
-	for i, n := range earlier.Buckets {
-		d.Buckets[i] -= n
-	}
-	return d
-}
-
 // With returns the sum of two distributions.
 func (d Distribution) With(other Distribution) Distribution {
 	if d.Buckets == nil {

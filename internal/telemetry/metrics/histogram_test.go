@@ -35,9 +35,9 @@ func TestQuantiles(t *testing.T) {
 			t.Errorf("Quantile(%v) = %v, want %v", q, got, want)
 		}
 	}
-	if since := h.Read().Since(before); since.Count != 1 || since.Sum != time.Minute ||
-		since.Quantile(0.5) < time.Minute {
-		t.Errorf("Since = %d observations totaling %v, want one of a minute", since.Count, since.Sum)
+	if after := h.Read(); after.Count != before.Count+1 || after.Sum != before.Sum+time.Minute ||
+		after.Quantile(1) < time.Minute {
+		t.Errorf("Read() = %d observations totaling %v, want one more, of a minute", after.Count, after.Sum)
 	}
 	if (Distribution{}).Quantile(0.5) != 0 {
 		t.Error("Quantile(0.5) of an empty distribution is nonzero, want 0")
