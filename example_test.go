@@ -26,9 +26,9 @@ func ExampleOpen() {
 		fmt.Fprintf(w, "visit %d\n", session.From(r).Add("visits", 1))
 	})) // pass site to http.ListenAndServe
 
-	answer := httptest.NewRecorder()
-	site.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
-	fmt.Print(answer.Body)
+	response := httptest.NewRecorder()
+	site.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/", nil))
+	fmt.Print(response.Body)
 	// Output: visit 1
 }
 

@@ -229,7 +229,7 @@ func (r *Response) Transcoded(c Coding) *Response {
 
 // restoreTags replaces the entity tags of converted responses in a request's preconditions with the origin's own.
 //
-// It skips If-Range, and If-None-Match in reads. Those ask about the bytes that the client holds, for which the
+// It skips If-Range, and If-None-Match in reads. Those refer to the bytes that the client holds, for which the
 // origin's 206 or 304 would be wrong.
 func restoreTags(method string, header http.Header) {
 	for _, name := range [...]string{"If-Match", "If", "If-None-Match"} { // If is from WebDAV

@@ -19,7 +19,7 @@ import (
 type selector struct {
 	name    string
 	lines   []string // raw values, compared first as a fast path
-	normal  string   // normalized lines; see normalise
+	normal  string   // normalized lines; see normalize
 	present bool     // whether the request had the field
 }
 
@@ -36,7 +36,7 @@ func (p *Policy) selectors(vary []string, selecting http.Header) (found []select
 		if slices.ContainsFunc(found, func(s selector) bool { return s.name == name }) {
 			continue
 		}
-		normal, present := p.normalise(name, selecting[name])
+		normal, present := p.normalize(name, selecting[name])
 		found = append(found, selector{name, selecting[name], normal, present})
 	}
 	slices.SortFunc(found, func(a, b selector) int { return strings.Compare(a.name, b.name) })
@@ -58,10 +58,10 @@ func selectingFields(vary []string, request http.Header) http.Header {
 	return picked
 }
 
-// normalise canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
+// normalize canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
 // around unquoted commas. The members of content negotiation fields are also normalized, and sorted by weight (RFC
 // 9110, section 12.5); the sort is stable because many servers prefer the first of equal weights.
-func (p *Policy) normalise(name string, lines []string) (normal string, present bool) {
+func (p *Policy) normalize(name string, lines []string) (normal string, present bool) {
 	if name == "Cookie" {
 		normal = joinCookies(lines)
 		return normal, normal != ""
@@ -76,16 +76,16 @@ func (p *Policy) normalise(name string, lines []string) (normal string, present 
 	switch name {
 	case "Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language":
 		for i, part := range parts {
-			parts[i] = normalisePreference(part)
+			parts[i] = normalizePreference(part)
 		}
 		slices.SortStableFunc(parts, func(a, b string) int { return cmp.Compare(weight(b), weight(a)) })
 	}
 	return strings.Join(parts, ","), len(lines) > 0
 }
 
-// normalisePreference lowercases a member such as Text/HTML; Level=A, and removes the whitespace around its semicolons.
+// normalizePreference lowercases a member such as Text/HTML; Level=A, and removes the whitespace around its semicolons.
 // Parameter values keep their case, except for charset (RFC 9110, sections 8.3.1 and 8.3.2).
-func normalisePreference(member string) string {
+func normalizePreference(member string) string {
 	notASCII := func(c rune) bool { return c > unicode.MaxASCII }
 	if strings.HasPrefix(member, ";") || strings.ContainsFunc(member, notASCII) {
 		return member // malformed, and ToLower would turn the Kelvin sign into k
@@ -138,7 +138,7 @@ func (r *Response) Matches(request http.Header) bool {
 		if s.name != "Cookie" && s.name != "Accept-Encoding" && s.present != (len(lines) > 0) {
 			return false
 		}
-		if normal, present := r.policy.normalise(s.name, lines); present != s.present || normal != s.normal {
+		if normal, present := r.policy.normalize(s.name, lines); present != s.present || normal != s.normal {
 			return false
 		}
 	}

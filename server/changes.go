@@ -131,7 +131,7 @@ func (f *feeds) update() {
 			f.watchers[t], err = f.follow(t.Space(), &cfg.Changes)
 		}
 		if err != nil {
-			f.logger.Warn("the change feed of a tenant cannot be followed: correct its settings changes.*",
+			f.logger.Warn("cannot follow a tenant's change feed: correct its changes.* settings",
 				zap.String("tenant", t.Name), zap.Error(err))
 		}
 	}

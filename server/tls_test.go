@@ -105,11 +105,11 @@ func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	if err := secure.watch(cfg, &node.Reloader{}); err != nil {
 		t.Fatal(err)
 	}
-	for key, asked := range map[string]bool{"http": true, "admin": true, "app": false, "proxy": false} {
+	for key, requested := range map[string]bool{"http": true, "admin": true, "app": false, "proxy": false} {
 		used, err := secure.config(key).GetConfigForClient(nil)
-		if err != nil || (used.ClientAuth == tls.VerifyClientCertIfGiven) != asked ||
-			!asked && used.ClientAuth != tls.NoClientCert {
-			t.Errorf("%s: ClientAuth = %v, %v; want certificate requested = %t", key, used.ClientAuth, err, asked)
+		if err != nil || (used.ClientAuth == tls.VerifyClientCertIfGiven) != requested ||
+			!requested && used.ClientAuth != tls.NoClientCert {
+			t.Errorf("%s: ClientAuth = %v, %v; want certificate requested = %t", key, used.ClientAuth, err, requested)
 		}
 	}
 }

@@ -122,7 +122,7 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 			return results, nil
 		}
 		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && !crashed(err) {
-			err = errTimeout // drivers report the end of a context in their own words
+			err = errTimeout // drivers have their own errors for an expired context
 		}
 	case <-ctx.Done():
 		err = context.Cause(ctx)

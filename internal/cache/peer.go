@@ -17,7 +17,7 @@ var (
 	loadMethod = cluster.Method[loadRequest, loadReply]{
 		Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
 	}
-	// leaveMethod tells the owner that no reader waits for the loadRequest with this ID any more.
+	// leaveMethod notifies the owner that no reader waits for the loadRequest with this ID any more.
 	leaveMethod = cluster.Method[uint64, struct{}]{Name: "cache.leave", Idempotent: true}
 	// pullMethod makes the owner of the keys fetch them from the caller, which has just set them.
 	pullMethod = cluster.Method[loadRequest, struct{}]{Name: "cache.pull", Idempotent: true}

@@ -235,6 +235,7 @@ func (c *Config) ClientListeners() []Listener {
 	return bound(append(c.HTTPListeners(), Listener{"redis", c.Redis}))
 }
 
+// HTTPListeners returns the client-facing listeners that serve HTTP.
 func (c *Config) HTTPListeners() []Listener {
 	return bound([]Listener{{"http", c.HTTP}, {"admin", c.Admin}, {"app", c.App}, {"proxy", c.Proxy}})
 }
@@ -334,8 +335,8 @@ func (c *Config) conflicts() (all problemList) {
 			c.Cache.MaxBytes, c.Memory>>20))
 	}
 	if c.Peered() && c.Gossip == "" {
-		all.addf("--store=cluster:DIR needs --gossip, because the nodes keep the data together: " +
-			"name the nodes that hold the data in --join")
+		all.addf("--store=cluster:DIR needs --gossip, because the nodes replicate the data: " +
+			"list the nodes that hold it in --join")
 	}
 	if c.Gossip == AutoGossip && StoreServers(c.Store) == nil {
 		all.addf("--gossip auto needs a PostgreSQL, etcd or Couchbase store: give an address, such as %s", everywhere)

@@ -180,7 +180,7 @@ func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
 	set := v.set
 	v.set = func(text string) error {
 		if set(text) != nil {
-			return errors.New("is wrong: use " + accepts)
+			return errors.New("is invalid: use " + accepts)
 		}
 		return nil
 	}
@@ -192,7 +192,7 @@ func originList(field **origins.List) Value {
 	return Value{IsList: true, check: func() error { return nil }, set: func(text string) error {
 		list, err := origins.Parse(text)
 		if err != nil {
-			return fmt.Errorf("is wrong: %w", err)
+			return fmt.Errorf("is invalid: %w", err)
 		}
 		*field = list
 		return nil
@@ -229,7 +229,7 @@ func choice[V comparable](field *V, values map[string]V) Value {
 // requestRate accepts a number of requests per second.
 func requestRate(field *float64) Value {
 	const most = 1e9 // far more than a node can serve
-	return valueOf(field, "a number of requests per second, or 0 for any number", func(text string) (float64, error) {
+	return valueOf(field, "a number of requests per second, or 0 for no limit", func(text string) (float64, error) {
 		return strconv.ParseFloat(text, 64)
 	}, func(n float64) bool { return n >= 0 && n <= most })
 }

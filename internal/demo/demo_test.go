@@ -90,7 +90,7 @@ func TestRunKeepsExplicitDir(t *testing.T) {
 	}
 	log, err := os.ReadFile(filepath.Join(dir, "n1.log"))
 	if err != nil || !strings.Contains(string(log), "n1 drains") {
-		t.Errorf("the log is %q, %v: want the node to have been told to drain", log, err)
+		t.Errorf("the log is %q, %v: want the node to have begun to drain", log, err)
 	}
 }
 

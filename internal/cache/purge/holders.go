@@ -15,7 +15,7 @@ import (
 	"klatch/store"
 )
 
-// The purge of a URL or key can be skipped if no node has ever fetched it. Gossip cannot tell who "no node" is, so the
+// The purge of a URL or key can be skipped if no node has ever fetched it. Gossip membership may be incomplete, so the
 // store decides: a tenant's head lists its holders, the incarnations that may have objects. To skip a purge, a node
 // reads the list, and every holder must then reply that it has not fetched the scope. A fetch that begins after that
 // reply, or on a node that joins after that read, sees the origin's new data.
@@ -78,7 +78,7 @@ func (r *Register) MayBeCached(ctx context.Context, tenant string, scopes ...str
 	t, one := r.tenant(tenant), &request{change: change{Scopes: scopes}}
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	if r.submit(ctx, t.polls, one, func() { r.answerPolls(t) }) != nil {
+	if r.submit(ctx, t.polls, one, func() { r.runPolls(t) }) != nil {
 		return true
 	}
 	r.stats.skipped.Add(uint64(len(scopes)))
@@ -87,8 +87,8 @@ func (r *Register) MayBeCached(ctx context.Context, tenant string, scopes ...str
 
 var errMayBeCached = errors.New("a node may have cached the object")
 
-// answerPolls finishes the queued calls of MayBeCached in batches.
-func (r *Register) answerPolls(t *tenant) {
+// runPolls finishes the queued calls of MayBeCached in batches.
+func (r *Register) runPolls(t *tenant) {
 	for group := nextBatch(t.polls); group != nil; group = nextBatch(t.polls) {
 		tracked, complete := r.poll(t, merge(group).Scopes)
 		for _, one := range group {

@@ -65,8 +65,8 @@ func ScopeOfURL(soft string, target *url.URL) string {
 	return scope(soft+urlScope, plain.RequestURI())
 }
 
-// appendURLScopes appends the scope of a URL and, if it differs, the scope that all encodings of its query share. The
-// first is the only one in the purges and the checks of earlier releases, and of writes through the proxy.
+// appendURLScopes appends the scope of a URL and, if it differs, the scope that all encodings of its query share. A
+// write through the proxy purges only the first.
 func appendURLScopes(scopes []string, soft string, target *url.URL) []string {
 	scopes = append(scopes, ScopeOfURL(soft, target))
 	if query := normalizeQuery(target.RawQuery); query != target.RawQuery {

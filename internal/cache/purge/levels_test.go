@@ -169,7 +169,7 @@ func TestLevelsRetryAmbiguousSpill(t *testing.T) {
 	p.wantsPurged(2, 16)
 }
 
-// Earlier releases kept all generations in the head.
+// A head with more generations than its capacity is split by the next purge.
 func TestLevelsSplitLargeHead(t *testing.T) {
 	p := newPeers(t, 1)
 	old := proto.PurgeRecord{Epoch: 2000}

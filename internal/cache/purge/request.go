@@ -12,7 +12,7 @@ import (
 )
 
 // This file translates the requests that applications send to Varnish, nginx and Fastly. No standard defines them, so
-// one rule applies: the purge may cover more than the request asks for, never less. Anything else is an error.
+// one rule applies: the purge may cover more than the request specifies, never less. Anything else is an error.
 
 // IsMethod reports whether an HTTP method is meant for a cache and not for the origin: PURGE, BAN and their variants,
 // including those that [ParseRequest] rejects.
@@ -21,7 +21,7 @@ func IsMethod(method string) bool {
 }
 
 // ParseRequest returns what a purge request selects. It fails with ErrSelector if the method, the target or a field
-// asks for something that selectors cannot express.
+// specifies something that selectors cannot express.
 func ParseRequest(r *http.Request) ([]Selector, error) {
 	byTag := r.Method == "PURGEKEYS" || r.Method == "PURGETAGS"
 	if !byTag && r.Method != "PURGE" && r.Method != "SOFTPURGE" && r.Method != "BAN" {

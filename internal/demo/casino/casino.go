@@ -32,7 +32,7 @@ import (
 // safe for concurrent use.
 type Casino struct {
 	node *klatch.Node
-	// Once is node.Once. Tests substitute a broken implementation, to verify that they detect it.
+	// once is node.Once. Tests substitute a broken implementation, to verify that they detect it.
 	once func(ctx context.Context, key string, change func(*klatch.Tx) error) error
 }
 
@@ -70,7 +70,8 @@ func decode[T any](document *klatch.Document, err error) (content T, _ error) {
 	if err != nil {
 		return content, err
 	}
-	return content, json.Unmarshal(document.Body, &content)
+	err = json.Unmarshal(document.Body, &content)
+	return content, err
 }
 
 func put(tx *klatch.Tx, id string, content any) error {

@@ -7,7 +7,7 @@ const sleep = time => new Promise(done => setTimeout(done, time));
 let latest; // latest state from the server
 let onUpdate; // called after each change
 let action = ""; // the most recent action, while it is in flight
-let answered = Promise.resolve(); // resolves when the most recent action completes
+let completed = Promise.resolve(); // resolves when the most recent action completes
 
 // ---- server communication
 
@@ -45,7 +45,7 @@ async function send(method, path, body) {
 // act sends actions sequentially. A double click counts once.
 function act(what) {
 	const form = new URLSearchParams(what).toString();
-	if (form !== action) answered = answered.then(async () => {
+	if (form !== action) completed = completed.then(async () => {
 		const oid = Date.now().toString(36) + Math.random().toString(36).slice(2);
 		const response = await send("POST", "play", new URLSearchParams({...what, oid}));
 		if (action === form) action = "";
@@ -53,7 +53,7 @@ function act(what) {
 		if (!response.ok) $("#status").textContent = await response.text();
 	});
 	action = form;
-	return answered;
+	return completed;
 }
 
 // ---- cards
