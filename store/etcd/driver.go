@@ -101,6 +101,12 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 	report := sync.OnceFunc(func() {
 		r.opts.Logger.Warn("store unreachable; retrying", zap.Error(r.address.dial(ctx)))
 	})
+	conclude := func(err error) {
+		select {
+		case first <- err:
+		default: // Open has returned, and left an earlier result unread
+		}
+	}
 	for {
 		client, err := clientv3.New(config)
 		if err == nil {
@@ -110,7 +116,7 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 				if err != nil && ctx.Err() == nil {
 					report()
 				}
-				first <- nil
+				conclude(nil)
 				<-ctx.Done()
 				_ = client.Close() // only returns ctx.Err()
 				return
@@ -120,10 +126,7 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 		}
 		pause := connectPause
 		if err := misconfigured(err); err != nil {
-			select {
-			case first <- err:
-			default:
-			}
+			conclude(err)
 			r.opts.Logger.Error("the store cannot be used", zap.Error(err))
 			pause = refusedPause
 		} else if ctx.Err() == nil {
