@@ -135,6 +135,9 @@ func (g *guard) cipher(key []byte) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(g.ciphers) >= 2*maxKeys { // rotations have left removed keys behind
+		clear(g.ciphers)
+	}
 	g.ciphers[string(key)], err = cipher.NewGCMWithRandomNonce(block)
 	return g.ciphers[string(key)], err
 }

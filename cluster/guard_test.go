@@ -160,3 +160,15 @@ func BenchmarkGuard(b *testing.B) {
 		}
 	}
 }
+
+func TestGuardBoundsCachedCiphers(t *testing.T) {
+	g := newGuard(defaultLabel, nil)
+	for i := range byte(100) {
+		if _, err := g.cipher(bytes.Repeat([]byte{i}, 32)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, want := len(g.ciphers), 2*maxKeys; got > want {
+		t.Errorf("cached ciphers after 100 keys = %d, want at most %d", got, want)
+	}
+}
