@@ -50,7 +50,7 @@ const (
 )
 
 // errEnded means that the process that was listening at an address has exited.
-var errEnded = errors.New("its process has ended")
+var errEnded = errors.New("its process has exited")
 
 // track starts maintaining a liveness connection to a new peer. It never blocks.
 func (l *livenessConns) track(p *peer) {

@@ -98,11 +98,11 @@ func (w *logWriter) reject(r rejection, text string) {
 }
 
 // repeated reports whether the same text was logged within the given window. If not, it records the text.
-func (w *logWriter) repeated(what string, lately time.Duration) bool {
+func (w *logWriter) repeated(what string, window time.Duration) bool {
 	now := w.now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if at, ok := w.written[what]; ok && now.Sub(at) < lately {
+	if at, ok := w.written[what]; ok && now.Sub(at) < window {
 		return true
 	}
 	if len(w.written) >= maxLines {

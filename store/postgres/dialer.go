@@ -60,7 +60,7 @@ func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
 	dial := config.DialFunc
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if server.writing.Load() {
-			return nil, errors.New("a write is never cancelled")
+			return nil, errors.New("a write is never canceled")
 		}
 		conn, err := dial(ctx, network, address)
 		if err == nil {

@@ -33,7 +33,7 @@ var (
 	// errLate means that a transaction reached the server after its deadline, according to the server's clock.
 	errLate = errors.New("the server has received the write too late, or its clock has changed")
 	// errUnconfirmed means that a commit is on the primary but was not acknowledged by a standby.
-	errUnconfirmed = fmt.Errorf("%w: the wait for a standby was cancelled", store.ErrAmbiguous)
+	errUnconfirmed = fmt.Errorf("%w: the wait for a standby was canceled", store.ErrAmbiguous)
 	errNoStandby   = &store.RefusedError{
 		Reason: "no synchronous standby of PostgreSQL confirms commits: start or reconnect the standby, " +
 			"or accept writes without one by clearing synchronous_standby_names",

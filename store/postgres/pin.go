@@ -8,7 +8,7 @@ import (
 	"klatch/store"
 )
 
-// A pinned transaction holds a shared advisory lock from its check until it commits; a write to the store ID takes the
+// A pinned transaction holds a shared advisory lock from its check until it commits; a Put of the store ID takes the
 // lock exclusively. Unlike FOR SHARE, this avoids writing to a row that all transactions use. The check is a separate
 // statement, because a statement does not see what was committed while it waited for a lock.
 const (

@@ -12,14 +12,14 @@ import (
 	"klatch/store"
 )
 
-func (s *suite) cancelledContext() {
+func (s *suite) canceledContext() {
 	key := s.key("k")
 	cas := s.put(key, "v", hourly(store.Absent))
-	cancelled, cancel := context.WithCancel(s.ctx)
+	canceled, cancel := context.WithCancel(s.ctx)
 	cancel()
 	past, cancelPast := context.WithDeadline(s.ctx, time.Unix(1, 0))
 	defer cancelPast()
-	for ctx, cause := range map[context.Context]error{cancelled: context.Canceled, past: context.DeadlineExceeded} {
+	for ctx, cause := range map[context.Context]error{canceled: context.Canceled, past: context.DeadlineExceeded} {
 		check := func(verb string, err error) {
 			s.Helper()
 			s.wantsError(err, store.ErrUnavailable)

@@ -73,7 +73,7 @@ func Run(t *testing.T, h Harness) {
 		{"OneWinnerByAbsent", (*suite).oneWinnerByAbsent},
 		{"OneDeleter", (*suite).oneDeleter},
 		{"Increments", (*suite).increments},
-		{"CancelledContext", (*suite).cancelledContext},
+		{"CanceledContext", (*suite).canceledContext},
 		{"OutcomesAreTrue", (*suite).outcomesAreTrue},
 		{"Closed", (*suite).closed},
 	}

@@ -185,7 +185,7 @@ func (s *suite) appliedOnce() {
 	for i := range errs {
 		attempts.Go(func() {
 			_, errs[i] = s.store.Transact(s.ctx, []store.Change{
-				s.change(store.Put, strconv.Itoa(i), "x", store.Any), s.change(store.Put, "memory", "", store.Absent),
+				s.change(store.Put, strconv.Itoa(i), "x", store.Any), s.change(store.Put, "receipt", "", store.Absent),
 			})
 		})
 	}

@@ -34,7 +34,7 @@ type Report struct {
 	Ready    bool                     `json:"ready"`
 	State    string                   `json:"state"` // see api.Node.Ready
 	Problems []Problem                `json:"problems"`
-	Store    string                   `json:"store"`    // see api.Node.DescribeStore
+	Store    string                   `json:"store"`    // see node.Node.DescribeStore
 	Usage    string                   `json:"usage"`    // store space by class and tenant, from one node
 	Ahead    time.Duration            `json:"ahead"`    // clock offset from the cluster median
 	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer

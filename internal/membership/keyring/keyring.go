@@ -230,7 +230,7 @@ func (r *Rotation) Reload() error {
 		return nil
 	case !slices.Contains(saved, secrets[0]):
 		return fmt.Errorf("%w: the secret file lacks the secret %s, which this node uses: add it, "+
-			"or replace it on all nodes by klatch keyring", ErrRefused, secrets[0].Fingerprint())
+			"or replace it on all nodes with klatch keyring", ErrRefused, secrets[0].Fingerprint())
 	}
 	return r.set(saved)
 }

@@ -27,7 +27,7 @@ func Parse(text string) (string, error) {
 	}
 	end, labelBytes, upper := 0, 0, false
 	for ; end < len(text) && text[end] != ':'; end++ {
-		switch signs[text[end]] {
+		switch byteClasses[text[end]] {
 		case 0:
 			return "", ErrInvalid
 		case '.':
@@ -55,9 +55,9 @@ func Parse(text string) (string, error) {
 	}
 }
 
-// signs classifies the bytes of a host name: '.' for a dot, 'A' for an upper-case letter, 'a' for any other valid
+// byteClasses classifies the bytes of a host name: '.' for a dot, 'A' for an upper-case letter, 'a' for any other valid
 // character, and zero for an invalid one.
-var signs = func() (kinds [256]byte) {
+var byteClasses = func() (kinds [256]byte) {
 	kinds['.'] = '.'
 	for _, c := range "ABCDEFGHIJKLMNOPQRSTUVWXYZ" {
 		kinds[c], kinds[c-'A'+'a'] = 'A', 'a'

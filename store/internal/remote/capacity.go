@@ -23,7 +23,7 @@ var errNoDisk = &store.RefusedError{
 }
 
 var errFull = &store.RefusedError{
-	Reason: "the store is full, so it takes no new sessions and documents until others have ended: " +
+	Reason: "the store is full, so it rejects new sessions and documents until others expire or are deleted: " +
 		"shorten their timeouts, or use a larger store",
 	Cause: store.ErrFull,
 }
@@ -47,7 +47,7 @@ func (c *Client) Observe(replies map[string]State) {
 	if full {
 		text = errFull.Reason
 	} else if percent >= 80 {
-		text = fmt.Sprintf("the store is %d%% full, and will then take no new sessions and documents: "+
+		text = fmt.Sprintf("the store is %d%% full, and rejects new sessions and documents at 100%%: "+
 			"shorten their timeouts, or use a larger store", percent)
 	}
 	c.peering.Problems.Set(health.StoreFull, text)
@@ -56,7 +56,7 @@ func (c *Client) Observe(replies map[string]State) {
 // Full reports whether the store has no room for new sessions and documents.
 func (c *Client) Full() bool { return c.full.Load() }
 
-// RefuseWrites makes this node reject writes because of a full disk, until a later Notice clears the condition.
+// RefuseWrites makes this node reject writes because of a full disk, until [Client.Observe] clears the condition.
 func (c *Client) RefuseWrites() { c.noDisk.Store(true) }
 
 // check returns an error if a node's disk is full, or if the store is full and changes would add client data.
