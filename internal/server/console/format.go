@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 )
 
 // functions are available in all page templates.
@@ -84,25 +85,30 @@ func clock(ahead time.Duration) string {
 	}
 }
 
+// timeUnits are the units of long durations, largest first.
+var timeUnits = []struct {
+	size time.Duration
+	name string
+}{{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"}}
+
 // age formats a long duration in its largest unit, as in "3 hours".
 func age(d time.Duration) string {
-	for _, unit := range []struct {
-		size time.Duration
-		name string
-	}{{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"}} {
-		if n := int(d / unit.size); n == 1 {
-			return "1 " + unit.name
-		} else if n > 1 {
-			return fmt.Sprintf("%d %ss", n, unit.name)
+	for _, unit := range timeUnits {
+		if d >= unit.size {
+			return english.Plural(int(d/unit.size), unit.name, "")
 		}
 	}
 	return "0 seconds"
 }
 
-// expiry formats a deadline, as in "in 3 hours" or "2 minutes ago".
+// expiry formats a deadline, as in "in 3 hours" or "2 minutes ago". It rounds the remaining time, in a unit that fits
+// at least twice, so that a TTL that was just set is shown as it was given.
 func expiry(t time.Time) string {
-	if left := time.Until(t); left > 0 {
-		return "in " + age(left)
+	left := time.Until(t)
+	for _, unit := range timeUnits {
+		if left >= 2*unit.size || unit.size == time.Second && left > 0 {
+			return "in " + english.Plural(int(math.Round(float64(left)/float64(unit.size))), unit.name, "")
+		}
 	}
 	return age(time.Since(t)) + " ago"
 }
