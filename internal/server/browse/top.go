@@ -16,6 +16,9 @@ import (
 // DefaultTop is the default length of a ranking. The maximum is [record.MaxRanked].
 const DefaultTop = 10
 
+// minHotRate is the lowest rate, per second, that does not round to zero in the console and the CLI.
+const minHotRate = 0.05
+
 // Top holds the rankings of the cluster, each with its highest item first.
 type Top struct {
 	Largest   []Ranked        `json:"largest"`
@@ -81,6 +84,7 @@ func (b *Browser) Top(ctx context.Context, tenant string, limit int) Top {
 		return items
 	}
 	top.Largest, top.Hottest, top.Contended = ranking(largest), ranking(hottest), ranking(contended)
+	top.Hottest = slices.DeleteFunc(top.Hottest, func(r Ranked) bool { return max(r.Reads, r.Writes) < minHotRate })
 	return top
 }
 
