@@ -14,6 +14,7 @@ import (
 
 // Filter selects sessions. A session must match all fields that are set.
 type Filter struct {
+	IDPrefix       string
 	User           string
 	MinAge, MaxAge time.Duration // time since creation
 	MinBytes       int           // see Summary.Bytes
@@ -21,7 +22,7 @@ type Filter struct {
 
 func (f Filter) matches(s Summary, now time.Time) bool {
 	age := now.Sub(s.Created)
-	return (f.User == "" || s.User == f.User) && s.Bytes >= f.MinBytes &&
+	return strings.HasPrefix(s.ID, f.IDPrefix) && (f.User == "" || s.User == f.User) && s.Bytes >= f.MinBytes &&
 		(f.MinAge == 0 || age >= f.MinAge) && (f.MaxAge == 0 || age <= f.MaxAge)
 }
 
@@ -67,10 +68,11 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Pagin
 		}
 		return s, r.Successor == nil && filter.matches(s, now) // a rotated session is listed under its new ID
 	}
+	prefix := record.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
 	var page record.Page[Summary]
 	var err error
 	if filter.User == "" {
-		page, err = record.List(ctx, m.table, m.key(""), paging, pick)
+		page, err = record.List(ctx, m.table, prefix, paging, pick)
 	} else {
 		var ids []string
 		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
@@ -79,7 +81,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Pagin
 			}
 		})
 		if err == nil {
-			page, err = record.ListIDs(ctx, m.table, m.key(""), ids, paging, pick)
+			page, err = record.ListIDs(ctx, m.table, prefix, ids, paging, pick)
 		}
 	}
 	if err == nil {

@@ -17,6 +17,9 @@ import (
 	"klatch/store"
 )
 
+// shortIDChars is the length of a session ID in pages/sessions.html. That is 72 random bits, so it is unique too.
+const shortIDChars = 12
+
 // sessionsPage is the data of the Sessions page.
 type sessionsPage struct {
 	List    *listing
@@ -106,7 +109,8 @@ func (r request) match(tenant *api.Tenant, text string, filters url.Values) (str
 	return "/users?" + url.Values{"prefix": {text}, "tenant": {tenant.Name}}.Encode(), nil
 }
 
-// sessionIn returns the ID of the session whose cookie, secret or ID is in text, or "" if there is none.
+// sessionIn returns the ID of the session whose cookie, secret or ID is in text, or "" if there is none. The ID may
+// be shortened, as in a list.
 func (r request) sessionIn(tenant *api.Tenant, text string) (string, error) {
 	var value string
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
@@ -125,6 +129,13 @@ func (r request) sessionIn(tenant *api.Tenant, text string) (string, error) {
 				return id, nil
 			}
 		}
+	}
+	if short := strings.TrimRight(value, ".…"); len(short) == shortIDChars {
+		page, err := tenant.Sessions.Browse(r.ctx, session.Filter{IDPrefix: short}, record.Paging{Limit: 1})
+		if err != nil || len(page.Items) == 0 {
+			return "", err
+		}
+		return page.Items[0].ID, nil
 	}
 	return "", nil
 }
