@@ -84,6 +84,10 @@ func TestStoreEncryptsTransactAndList(t *testing.T) {
 	if _, err := s.Get(t.Context(), cart); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Get without the key = %v, want ErrUnavailable", err)
 	}
+	err = store.List(t.Context(), s, cart, func(proto.Key, store.Record) error { return nil })
+	if _, refused := errors.AsType[*store.RefusedError](err); !refused || !errors.Is(err, ErrNoKey) {
+		t.Errorf("List without the key = %v, want a RefusedError for ErrNoKey", err)
+	}
 }
 
 func FuzzDecrypt(f *testing.F) {

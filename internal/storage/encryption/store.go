@@ -81,7 +81,7 @@ func (s Store) List(ctx context.Context, r store.Range, visit func(proto.Key, st
 	return store.ListRange(ctx, s.Store, r, func(key proto.Key, record store.Record) error {
 		value, err := s.Keys().Decrypt(key, record.Value)
 		if errors.Is(err, ErrNoKey) && len(record.Value) > 0 { // corrupt records are listed without a value
-			return err
+			return Refusal(err)
 		}
 		return visit(key, store.Record{Value: value, CAS: record.CAS})
 	})
