@@ -65,6 +65,8 @@ func Run(t *testing.T, h Harness) {
 		{"Sizes", (*suite).sizes},
 		{"OddKeys", (*suite).oddKeys},
 		{"KeysDoNotMix", (*suite).keysDoNotMix},
+		{"Browse", (*suite).browse},
+		{"BrowseEncrypted", (*suite).browseEncrypted},
 		{"Expiry", (*suite).expiry},
 		{"ExpiredIsAbsent", (*suite).expiredIsAbsent},
 		{"WritingRenewsTTL", (*suite).writingRenewsTTL},
