@@ -27,7 +27,7 @@ type Member struct {
 	FailedAt    time.Time // when gossip last declared the member failed; zero if it is alive or only silent
 }
 
-// StateName returns the state shown to operators: the name of the member's NodeState, or "vanished" if it has failed.
+// StateName returns the state for the API and metrics: the name of the member's NodeState, or "vanished" if it failed.
 func (m Member) StateName() string {
 	if !m.Alive {
 		return "vanished"

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/server/console"
 )
 
 func newMembers() *cobra.Command {
@@ -28,7 +30,8 @@ func newMembers() *cobra.Command {
 		return client.print(text, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\tRELEASE")
 			for _, m := range result.Members {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.State, m.HTTP, m.Admin, m.Address, m.Release)
+				state := console.StateLabel(m.State)
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, state, m.HTTP, m.Admin, m.Address, m.Release)
 			}
 		})
 	})

@@ -69,7 +69,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 
 	all[1].kill()
 	prints("status", `(?s)n2: it crashed or is partitioned.*node n1 is`)
-	prints("top", `\nn2 +vanished`)
+	prints("top", `\nn2 +failed`)
 	logs(`no response from n2`)
 
 	all[1].restart()

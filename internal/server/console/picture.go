@@ -62,7 +62,7 @@ func drawLink(svg *strings.Builder, a, b node, from, to point) {
 }
 
 func drawNode(svg *strings.Builder, n node, at point, radius float64) {
-	name, below := template.HTMLEscapeString(n.Name), n.StateName()
+	name, below := template.HTMLEscapeString(n.Name), StateLabel(n.StateName())
 	if n.Alive && len(n.Samples) > 0 {
 		below = amount(n.load().Requests) + "/s"
 	}

@@ -76,7 +76,7 @@ func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
 		})
 		shown = shown[:max(0, height-2)]
 	}
-	names, states := len("NODE"), len("vanished")
+	names, states := len("NODE"), len("draining")
 	for _, n := range shown {
 		names, states = max(names, len(n.Name)), max(states, len(n.State))
 	}
@@ -91,7 +91,8 @@ func nodeTable(nodes []nodeSummary, width, height int) []terminal.Line {
 	lines := []terminal.Line{faint("%s", header)}
 	styles := map[string]terminal.Style{"wrong": terminal.Red, "moving": terminal.Yellow}
 	for _, n := range shown {
-		lines = append(lines, terminal.Line{Style: styles[n.Look], Text: row(n.Name, n.State, n.Load.cells()...)})
+		text := row(n.Name, StateLabel(n.State), n.Load.cells()...)
+		lines = append(lines, terminal.Line{Style: styles[n.Look], Text: text})
 	}
 	if more := len(nodes) - len(shown); more > 0 {
 		lines = append(lines, faint("… and %d more: klatch top | cat shows all", more))

@@ -37,7 +37,7 @@ func TestTopShowsWorstNodesOfLargeCluster(t *testing.T) {
 			t.Errorf("line %d does not fit: %s", i+1, l.Text)
 		}
 	}
-	for _, want := range []string{"-30  store-down", "-40  vanished", "-49  ", "100,000", "·█", "and 47 more"} {
+	for _, want := range []string{"-30  store-down", "-40  failed", "-49  ", "100,000", "·█", "and 47 more"} {
 		if !strings.Contains(screen, want) {
 			t.Errorf("%q is missing from\n%s", want, screen)
 		}

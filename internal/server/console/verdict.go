@@ -32,6 +32,14 @@ const (
 	silent   = "silent"
 )
 
+// StateLabel returns the word that operators read for a node's state in the API.
+func StateLabel(state string) string {
+	if state == vanished {
+		return "failed"
+	}
+	return state
+}
+
 // judge assesses the cluster's health.
 func judge(nodes []node) verdict {
 	var troubles []trouble

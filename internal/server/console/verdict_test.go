@@ -1,6 +1,7 @@
 package console
 
 import (
+	"strings"
 	"testing"
 
 	"klatch/cluster"
@@ -17,6 +18,19 @@ func TestJudgePutsTheLostQuorumFirst(t *testing.T) {
 	got := judge([]node{{Member: cluster.Member{Name: "n1"}}, survivor}).Sentence
 	if want := "The store has no quorum, so run klatch store recover."; got != want {
 		t.Errorf("headline = %q, want %q", got, want)
+	}
+}
+
+func TestFailedNodeIsShownAsFailed(t *testing.T) {
+	n := node{Member: cluster.Member{Name: "n1"}}
+	if got := picture([]node{n}); !strings.Contains(string(got), ">failed<") {
+		t.Errorf("picture = %s, want the state failed", got)
+	}
+	n.State, n.Problems = "ready", []inspect.Problem{{Name: "disk-low"}} // from its last report
+	data := map[string]any{"Rows": []row{{node: n}}}
+	got, err := request{Console: &Console{}}.render("nodes", "main", frame{Data: data})
+	if !strings.Contains(got, ">failed<") {
+		t.Errorf("the Nodes page = %s, %v, want the state failed", got, err)
 	}
 }
 
