@@ -1326,6 +1326,7 @@ paths:
                     properties:
                       entries: { type: array, items: { $ref: "#/components/schemas/CacheEntry" } }
         "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
     delete:
       operationId: invalidateGoCache
@@ -1939,7 +1940,7 @@ components:
         http: { type: string }
         admin: { type: string }
         release: { type: string }
-        state: { enum: [joining, ready, draining, vanished] }
+        state: { enum: [joining, ready, draining, vanished], description: "`vanished` means that the node has failed." }
         self: { type: boolean }
     DocumentID: { type: string, minLength: 1, description: "The document ID, unencoded, of 1 to 1024 bytes." }
     DocumentIfMatch: { type: string, description: "The required version, or `*` to require that the document exists." }

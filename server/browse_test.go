@@ -252,11 +252,15 @@ func browseKeys(o *operator) {
 	for _, bad := range []string{"cursor=MCA", "type=stream", "database=16", "limit=0"} {
 		o.api("GET /v1/keys?"+bad, 400, nil)
 	}
+	const wantError = "Invalid filter: the database must be 0 to 15."
+	if got := o.send("GET /keys?database=16", 400, "text/html").Body.String(); !strings.Contains(got, wantError) {
+		o.t.Errorf("the page for database 16 = %s, want %q", got, wantError)
+	}
 	o.api("DELETE /v1/keys/"+ids["sess:*"], 204, nil)
 	o.api("DELETE /v1/keys/"+ids["sess:*"], 404, nil)
 	o.expectAudit("API: key deleted", "sess:…")
 
-	o.page("GET /keys", ">greeting<", "in 9 minutes")
+	o.page("GET /keys", ">greeting<", "in 10 minutes")
 	o.page("GET /keys?prefix=sess:" + cookie)
 	found := o.send("POST /keys/find prefix="+cookie+":lock", 303, "text/html").Header().Get("Location")
 	detail := o.link(o.page("GET "+found), "/keys/detail")
@@ -332,6 +336,8 @@ func browseGoCaches(o *operator) {
 	expectLoads(1)
 	o.api("DELETE /v1/go-caches/entries", 400, nil)
 	o.api("DELETE /v1/go-caches/entries?cache=typo", 404, nil)
+	o.api("GET /v1/go-caches/entries?cache=typo", 404, nil)
+	o.send("GET /go-caches?cache=typo", 404, "text/html")
 	o.api("DELETE /v1/go-caches/entries?cache=prices", 204, nil)
 	expectLoads(3)
 

@@ -18,7 +18,7 @@ var (
 	ErrTooLarge = errors.New("value too large")
 
 	// ErrInvalid is returned for invalid arguments, such as a write without a TTL. Nothing was written.
-	ErrInvalid = errors.New("invalid call")
+	ErrInvalid = errors.New("invalid argument")
 
 	// ErrUnavailable is returned when the store is unreachable or closed. A write that fails with it was not applied.
 	ErrUnavailable = errors.New("store unavailable")

@@ -61,7 +61,7 @@ func browseProblem(err error) error {
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return problem.New(http.StatusNotFound, "entry-gone", "No such key or entry", "%v.", err)
-	case errors.Is(err, store.ErrInvalid):
+	case errors.Is(err, browse.ErrInvalidFilter), errors.Is(err, store.ErrInvalid):
 		return problem.BadRequest("%v.", err)
 	}
 	return err

@@ -4,16 +4,20 @@
 // Names may contain cookies, so nothing that this package returns contains the part of a name that package redact
 // masks: neither items, nor their IDs, nor cursors, nor errors. Revealed values are the exception, and are verbatim.
 //
-// Invalid input results in record.ErrInvalidPaging or store.ErrInvalid, and an unknown item in store.ErrNotFound.
+// Invalid input results in record.ErrInvalidPaging or [ErrInvalidFilter], and an unknown item in store.ErrNotFound.
 package browse
 
 import (
+	"errors"
 	"unicode/utf8"
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
 	"klatch/internal/sys/secret"
 )
+
+// ErrInvalidFilter means that a field of a [KeyFilter] is out of range.
+var ErrInvalidFilter = errors.New("invalid filter")
 
 // Browser is safe for concurrent use. All fields are required.
 type Browser struct {

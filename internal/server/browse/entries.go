@@ -61,7 +61,8 @@ func (c Cache) Label(e Entry) string {
 var entryID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 // List returns a page of the entries in the nodes' memory whose masked names start with prefix. The pages are in the
-// order of the IDs, and the entries of each in the order of their names.
+// order of the IDs, and the entries of each in the order of their names. It returns store.ErrNotFound for a Go cache if
+// all nodes reply and none has it.
 func (c Cache) List(ctx context.Context, prefix string, paging record.Paging) (page record.Page[Entry], err error) {
 	limit := cmp.Or(paging.Limit, record.DefaultLimit)
 	switch {
@@ -72,6 +73,9 @@ func (c Cache) List(ctx context.Context, prefix string, paging record.Paging) (p
 	}
 	page.Items, page.Missing = c.survey(ctx,
 		inspect.EntryQuery{Prefix: redact.Filter(prefix, c.mask), From: paging.Cursor, Limit: limit + 1})
+	if len(page.Items) == 0 && page.Missing == nil && c.method.Name == inspect.GoEntriesMethod.Name {
+		return page, c.checkGoCache(ctx, c.space)
+	}
 	if len(page.Items) > limit {
 		page.Items, page.Next = page.Items[:limit], page.Items[limit].ID
 	}
@@ -176,10 +180,18 @@ func (b *Browser) GoCaches(ctx context.Context) (all []GoCacheSummary, missing [
 
 // InvalidateGoCache is like [Cache.Invalidate], for all entries of a Go cache that some node has.
 func (b *Browser) InvalidateGoCache(ctx context.Context, name string) (unconfirmed []string, err error) {
-	if all, _ := b.GoCaches(ctx); !slices.ContainsFunc(all, func(c GoCacheSummary) bool { return c.Name == name }) {
-		return nil, fmt.Errorf("%w: no node has a Go cache named %.64q", store.ErrNotFound, name)
+	if err := b.checkGoCache(ctx, name); err != nil {
+		return nil, err
 	}
 	return b.invalidate(ctx, name, "")
+}
+
+// checkGoCache returns store.ErrNotFound unless some node has a Go cache with the given name.
+func (b *Browser) checkGoCache(ctx context.Context, name string) error {
+	if all, _ := b.GoCaches(ctx); !slices.ContainsFunc(all, func(c GoCacheSummary) bool { return c.Name == name }) {
+		return fmt.Errorf("%w: no node has a Go cache named %.64q", store.ErrNotFound, name)
+	}
+	return nil
 }
 
 func (b *Browser) invalidate(ctx context.Context, name, id string) (unconfirmed []string, err error) {

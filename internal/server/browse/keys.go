@@ -14,7 +14,6 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/sys/redact"
 	"klatch/internal/sys/secret"
-	"klatch/store"
 )
 
 // Key describes a Redis key.
@@ -39,12 +38,12 @@ func (b *Browser) Keys(
 ) (page record.Page[Key], err error) {
 	f := keyspace.Filter{Prefix: redact.Filter(filter.Prefix, redact.Name), Type: filter.Type}
 	if f.Type != "" && !keyspace.IsType(f.Type) {
-		return page, fmt.Errorf("%w: the type must be string, hash, list, set or zset", store.ErrInvalid)
+		return page, fmt.Errorf("%w: the type must be string, hash, list, set or zset", ErrInvalidFilter)
 	}
 	if filter.Database != "" {
 		database, err := strconv.Atoi(filter.Database)
 		if err != nil || database < 0 || database >= keyspace.MaxDatabases {
-			return page, fmt.Errorf("%w: the database must be 0 to %d", store.ErrInvalid, keyspace.MaxDatabases-1)
+			return page, fmt.Errorf("%w: the database must be 0 to %d", ErrInvalidFilter, keyspace.MaxDatabases-1)
 		}
 		f.Databases = []int{database}
 	}
