@@ -25,6 +25,10 @@ const handshakeTimeout = 3 * time.Second
 // when it stops or removes a member, and without a limit that writer blocks for as long as TCP retransmits.
 const writeTimeout = 5 * time.Second
 
+// idleTimeout is how long an HTTP connection from another node stays open between requests. While its Raft streams are
+// down, etcd opens extra connections that it never closes. Its probes and the state polls are more frequent than this.
+const idleTimeout = 15 * time.Second
+
 // streamWait is how long a request for a Raft stream waits for the member to start. After a refusal, each other member
 // opens 20 new connections a second. On a small machine, their handshakes take the CPU time that the start needs.
 const streamWait = 2 * time.Second
@@ -85,7 +89,7 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 		}
 		http.Error(w, "this node has no member of the store", http.StatusServiceUnavailable)
 	})
-	l.http.Handler, l.http.ConnContext = mux, withConn
+	l.http.Handler, l.http.ConnContext, l.http.IdleTimeout = mux, withConn, idleTimeout
 	l.serving.Go(l.accept)
 	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close
 	return l
