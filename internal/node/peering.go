@@ -100,6 +100,7 @@ func (n *Node) peering() *store.Peering {
 		},
 		Voters:       n.config.StoreVoters,
 		ReplaceAfter: n.config.StoreReplaceAfter,
+		Reopening:    n.config.StoreReplaced,
 		Problems:     n.problems,
 	}
 }
