@@ -136,6 +136,8 @@ func TestConfirmCoversItemsThatHaveLeft(t *testing.T) {
 	withPair(t, func(t *testing.T, a, b *testNode) {
 		a.say("earlier")
 		a.Flush()
+		// The batch is still in flight. Datagrams sent at the same instant may be reordered, which costs a heartbeat.
+		time.Sleep(time.Microsecond)
 		began := time.Now()
 		if unconfirmed := a.Confirm(t.Context()); len(unconfirmed) != 0 || !b.received("a", "earlier") {
 			t.Errorf("Confirm() = %v, received by b: %v; want none, true", unconfirmed, b.received("a", "earlier"))
