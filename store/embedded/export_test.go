@@ -16,6 +16,9 @@ import (
 	"klatch/store/internal/remote"
 )
 
+// JoinGrace is how long a new learner may take to respond.
+const JoinGrace = joinGrace
+
 // ShrinkLimits lowers the maintenance thresholds and intervals for the duration of the test.
 func ShrinkLimits(t *testing.T) {
 	interval, growth, gain, records, file := maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota

@@ -35,7 +35,7 @@ func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) 
 	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
 	timeout := pairGrace
 	if count(peers, isLearner, isExpected) > len(ready) { // one will soon be the third voter
-		timeout = joinGrace
+		timeout = catchUpGrace
 	}
 	// Do not shrink the voter set while a voter is leaving: the removed one might be its successor.
 	settled := count(peers, isVoter, isUp, not(isActive)) == 0

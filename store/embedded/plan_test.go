@@ -33,7 +33,7 @@ func TestPlan(t *testing.T) {
 		"the third one fails between":       {peers: []peer{voter(1, 0), voter(2, 0), learner(3, short)}, even: short},
 		"the third one needs long to start": {peers: []peer{voter(1, 0), voter(2, 0), behind}, even: 2 * pairGrace},
 		"the third one receives its snapshot": { // see pollMembers
-			peers: []peer{voter(1, 0), voter(2, 0), learner(3, 1)}, even: 2 * pairGrace,
+			peers: []peer{voter(1, 0), voter(2, 0), learner(3, 1)}, even: 2 * joinGrace,
 		},
 		"the third one fails for good": {
 			peers: []peer{voter(1, 0), voter(2, 0), learner(3, pairGrace)}, even: 2 * pairGrace, want: step{remove: 2},

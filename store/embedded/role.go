@@ -25,6 +25,8 @@ const (
 	// joinGrace is the extra time that a learner gets for its first response. Startup takes several seconds on a busy
 	// machine.
 	joinGrace = 30 * time.Second
+	// catchUpGrace is how long a learner may take to receive the data. It allows for 2 GiB at 30 Mbit/s.
+	catchUpGrace = 10 * time.Minute
 )
 
 // run alternates between the member and client roles until ctx is done. m is the local member, if any. ready is called
@@ -109,7 +111,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	var moved map[uint64]string
 	var newer string // names a node with a newer store
 	var removed bool
-	began := time.Now()
+	began, stopReporting := time.Now(), s.reportCatchingUp(m)
 	err := m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.Network.States(ctx, s.Others(m.peers(nil))))
@@ -127,6 +129,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	if err == nil {
 		compared = s.compareAtStart(ctx, m)
 	}
+	stopReporting()
 	if err == nil && compared != outvoted {
 		s.revision.Store(m.revision(s.revision.Load()))
 		s.served.Store(m.id())
@@ -250,10 +253,11 @@ func (s *Store) pollMembers(
 			}
 			lastContact[p.ID] = now
 		default:
-			if lastContact[p.ID].IsZero() {
-				if lastContact[p.ID] = now; p.Learner && !p.Departed {
-					lastContact[p.ID] = now.Add(joinGrace)
-				}
+			first := lastContact[p.ID].IsZero()
+			if p.Learner && !p.Departed && (first || replies[p.Address].CatchingUp == p.ID) {
+				lastContact[p.ID] = now.Add(joinGrace)
+			} else if first {
+				lastContact[p.ID] = now
 			}
 			p.Away = max(now.Sub(lastContact[p.ID]), 1)
 		}

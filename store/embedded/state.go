@@ -21,7 +21,7 @@ func (s *Store) state() state {
 	if now.Leaving && s.peering.Gossiped != nil {
 		now.Gossiped = s.peering.Gossiped()
 	}
-	now.Seen = s.Seen()
+	now.Seen, now.CatchingUp = s.Seen(), s.catchingUp.Load()
 	if log := s.log.Load(); log != nil {
 		now.Log = *log
 	}

@@ -44,7 +44,8 @@ type Store struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	restarting atomic.Bool // the member is restarting to load new secrets
+	restarting atomic.Bool   // the member is restarting to load new secrets
+	catchingUp atomic.Uint64 // see remote.State
 	disk       diskWatch
 	distrusts  atomic.Uint64 // see remote.State
 }

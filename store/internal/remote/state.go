@@ -26,6 +26,8 @@ type State struct {
 	Revision int64
 	// Saved is the ID of the member that wrote the node's data. Two nodes share it only if the directory was cloned.
 	Saved uint64
+	// CatchingUp is the ID of the node's member while it waits for the data, for a limited time. Otherwise it is 0.
+	CatchingUp uint64 `json:",omitempty"`
 
 	Cluster  uint64 // etcd's ID of the store that Member belongs to
 	Eligible bool   // the node may hold data, and is not leaving
