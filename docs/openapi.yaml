@@ -13,7 +13,7 @@ info:
     **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
     operation's `security` field gives the required scope. The scopes are metrics, read, write and admin, and each
     includes the preceding ones. Node and cluster operations require a scope that covers all tenants. A missing token
-    results in 401, and an insufficient scope in 403.
+    results in 401, and an insufficient scope in 403. The admin listener logs an audit line for every write and backup.
 
     **Tenants.** The public listener selects the tenant by host. The admin listener uses the `Klatch-Tenant` header and
     falls back to the default tenant. Requests over a tenant's limits receive 429 with `Retry-After`. If the nodes
@@ -1222,7 +1222,7 @@ paths:
       operationId: deleteKey
       security: [{ token: [admin] }]
       summary: Delete a Redis key
-      description: Admin listener only. Writes an audit line.
+      description: Admin listener only.
       responses:
         "204": { description: Deleted. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1273,7 +1273,7 @@ paths:
       operationId: purgePage
       security: [{ token: [admin] }]
       summary: Purge a cached page on all nodes
-      description: Admin listener only. Writes an audit line.
+      description: Admin listener only.
       responses:
         "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1332,7 +1332,7 @@ paths:
       operationId: invalidateGoCache
       security: [{ token: [admin] }]
       summary: Invalidate all entries of a Go cache
-      description: Admin listener only. Requires the scope on all tenants. Writes an audit line.
+      description: Admin listener only. Requires the scope on all tenants.
       parameters:
         - $ref: "#/components/parameters/GoCache"
       responses:
@@ -1362,7 +1362,7 @@ paths:
       operationId: invalidateGoCacheEntry
       security: [{ token: [admin] }]
       summary: Invalidate an entry of a Go cache
-      description: Admin listener only. Requires the scope on all tenants. Writes an audit line.
+      description: Admin listener only. Requires the scope on all tenants.
       parameters:
         - $ref: "#/components/parameters/GoCache"
       responses:

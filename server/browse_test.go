@@ -248,7 +248,7 @@ func browseKeys(o *operator) {
 			o.t.Errorf("key %s = %s, and revealed %s, want %s only in the latter", name, hidden, shown, want)
 		}
 	}
-	o.expectAudit("API: value revealed", "z in database 3")
+	o.expectAudit("API: GET /v1/keys/{id}", "z in database 3")
 	for _, bad := range []string{"cursor=MCA", "type=stream", "database=16", "limit=0"} {
 		o.api("GET /v1/keys?"+bad, 400, nil)
 	}
@@ -258,7 +258,7 @@ func browseKeys(o *operator) {
 	}
 	o.api("DELETE /v1/keys/"+ids["sess:*"], 204, nil)
 	o.api("DELETE /v1/keys/"+ids["sess:*"], 404, nil)
-	o.expectAudit("API: key deleted", "sess:…")
+	o.expectAudit("API: DELETE /v1/keys/{id}", "sess:…")
 
 	o.page("GET /keys", ">greeting<", "in 10 minutes")
 	o.page("GET /keys?prefix=sess:" + cookie)
@@ -293,7 +293,7 @@ func browsePages(o *operator) {
 	}
 	o.api("DELETE /v1/cache/pages/"+tea.ID, 204, nil)
 	o.api("GET /v1/cache/pages/"+tea.ID, 404, nil)
-	o.expectAudit("API: cache invalidated", site+"/tea")
+	o.expectAudit("API: DELETE /v1/cache/pages/{id}", site+"/tea")
 
 	o.page("GET /cache?url="+site+"/account", "Not cached", "Cache-Control: max-age")
 	detail := o.link(o.page("GET /cache", "/tea/green", "/reset?t=…"), "/cache/detail")
@@ -363,7 +363,7 @@ func auditDocuments(o *operator) {
 	n.admin(http.StatusOK, "POST", "/documents/delete?id="+id, "")
 	o.expectAudit("console action", "reset:…")
 	n.admin(http.StatusNoContent, "DELETE", "/v1/documents/"+id, "")
-	o.expectAudit("API: document deleted", "reset:…")
+	o.expectAudit("API: DELETE /v1/documents/{id}", "reset:…")
 }
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.

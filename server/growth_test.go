@@ -170,11 +170,11 @@ func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request
 // prepare starts a node with the given number of records of each kind, and returns a function that sends the request.
 func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	servers, node := openNode(t, growth.StoreURL)
-	ctx, admin := t.Context(), servers.host.handler("admin")
-	send := func(s routeSample, id string, n int) {
+	ctx, public, admin := t.Context(), servers.host.handler("http"), servers.host.handler("admin")
+	send := func(to http.Handler, s routeSample, id string, n int) {
 		w := httptest.NewRecorder()
 		// A repeated group may exceed a limit, which must be cheap too.
-		if admin.ServeHTTP(w, s.expand(ctx, id, n)); w.Code != s.status && n == 1 {
+		if to.ServeHTTP(w, s.expand(ctx, id, n)); w.Code != s.status && n == 1 {
 			t.Errorf("%.80s = %d %.2000s, want %d", s.request, w.Code, w.Body, s.status)
 		}
 	}
@@ -187,16 +187,16 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	}
 	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", records)) {
 		create(session.Draft{User: name})
-		send(routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
+		send(public, routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
 	}
 	if strings.Contains(s.request, "/keys") || strings.Contains(s.request, "/go-caches") {
 		addKeys(t, servers, node, strings.Fields("greeting "+growth.Repeat("r#", " ", records)))
 	}
 	if records > 0 {
-		send(routeSample{request: `PUT /v1/tenants {"tenants":[` +
+		send(admin, routeSample{request: `PUT /v1/tenants {"tenants":[` +
 			growth.Repeat(`{"name":"r#","hosts":["r#.test"]}`, ",", records) + "]}", status: 200}, "", 1)
 	}
-	send(routeSample{request: "PUT /v1/documents/bob 1", status: 201}, "", 1)
+	send(public, routeSample{request: "PUT /v1/documents/bob 1", status: 201}, "", 1)
 	values := map[string]any{}
 	for name := range strings.FieldsSeq(growth.Repeat("a#", " ", size)) {
 		values[name] = 1
@@ -206,7 +206,7 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	}
 	id := create(session.Draft{User: "bob", Values: values})
 	time.Sleep(time.Second) // the node reports its load once a second
-	return func() { send(s, id, size) }
+	return func() { send(admin, s, id, size) }
 }
 
 // addKeys adds Redis keys, and entries of the Go cache c.

@@ -64,7 +64,8 @@ func TestRulesReachAllNodesAndSurviveARestore(t *testing.T) {
 		t.Fatalf("PUT = %d %s, want n1 to report %+v", got.status, got.text, want)
 	}
 	expect(viaAPI, n1, n2)
-	if logs.FilterMessage("API: rules set").FilterField(zap.String("digest", want.Digest)).Len() != 1 ||
+	audited := logs.FilterMessage("API: PUT /v1/tenants/{name}/rules")
+	if audited.FilterField(zap.String("digest", want.Digest)).Len() != 1 ||
 		logs.FilterMessageSnippet("override those in the configuration file").Len() != 2 {
 		t.Errorf("logged %v, want an audit entry, and a warning on each node", logs.All())
 	}

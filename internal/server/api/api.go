@@ -109,8 +109,7 @@ func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, te
 func (a *API) Admin() http.Handler {
 	served := tenantRoutes()
 	maps.Copy(served, adminRoutes())
-	auditDeletes(served)
-	return a.front(a.AdminHosts, a.byHeader, served)
+	return a.front(a.AdminHosts, a.byHeader, served.auditWrites())
 }
 
 // front returns a listener's handler, which validates each request and routes it to its operation.

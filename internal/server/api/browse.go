@@ -67,15 +67,6 @@ func browseProblem(err error) error {
 	return err
 }
 
-// auditItem records that the caller has revealed or deleted an item.
-func (c call) auditItem(action, label string, err error) {
-	tenant := ""
-	if c.Tenant != nil {
-		tenant = c.Name
-	}
-	c.audit(action, tenant, err, zap.String("subject", label))
-}
-
 func same[T any](item T) T { return item }
 
 func (c call) listKeys(paging record.Paging) error {
@@ -106,7 +97,7 @@ func (c call) getKey() error {
 		return err
 	}
 	if reveal {
-		c.auditItem("value revealed", key.Label(), nil)
+		c.audit(zap.String("revealed", key.Label()))
 	}
 	return c.writeJSON(http.StatusOK, key)
 }
@@ -116,8 +107,8 @@ func (c call) deleteKey() error {
 	if err != nil {
 		return err
 	}
-	err = c.Browser.DeleteKey(c.Context(), c.Values, key.ID)
-	if c.auditItem("key deleted", key.Label(), err); err != nil {
+	c.annotate(zap.String("subject", key.Label()))
+	if err := c.Browser.DeleteKey(c.Context(), c.Values, key.ID); err != nil {
 		return err
 	}
 	return c.noContent()
@@ -146,7 +137,7 @@ func (of entries) get(c call) error {
 		return err
 	}
 	if reveal {
-		c.auditItem("value revealed", of(c).Label(e), nil)
+		c.audit(zap.String("revealed", of(c).Label(e)))
 	}
 	return c.writeJSON(http.StatusOK, e)
 }
@@ -166,9 +157,10 @@ func (c call) invalidateGoCache() error {
 	return c.invalidated(fmt.Sprintf("the Go cache %.64q", name), unconfirmed, err)
 }
 
-// invalidated audits an invalidation and responds to it.
+// invalidated responds to an invalidation, and names its subject in the audit line.
 func (c call) invalidated(label string, unconfirmed []string, err error) error {
-	if c.auditItem("cache invalidated", label, err); err != nil {
+	c.annotate(zap.String("subject", label))
+	if err != nil {
 		return err
 	}
 	c.setUnconfirmed(unconfirmed)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/record"
 	"klatch/internal/server/access"
 	"klatch/internal/session"
@@ -28,6 +30,8 @@ type call struct {
 	cookie    session.Token       // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil if the request is small; see withMemory
+
+	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites
 }
 
 // handler serves a call. It either writes the response, or returns an error for [call.respond] to write.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"klatch/cluster"
+	"klatch/internal/sys/redact"
 	"klatch/internal/web/problem"
 	"klatch/store"
 )
@@ -63,6 +64,7 @@ func (c call) joinCluster() error {
 	if len(body.Addresses) == 0 || len(body.Addresses) > 64 {
 		return problem.BadRequest(`Field "addresses" must list 1 to 64 gossip addresses, such as "10.0.0.7:7946".`)
 	}
+	annotateList(c, "addresses", body.Addresses, redact.Name)
 	joined, err := c.Membership.Join(c.Context(), body.Addresses...)
 	if err != nil && joined == 0 {
 		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
@@ -82,6 +84,7 @@ func (c call) removeMember() error {
 	if body.Name == "" {
 		return problem.BadRequest(`Field "name" must be the name of a node.`)
 	}
+	c.annotate(nameField("member", body.Name))
 	err := c.Membership.RemoveMember(c.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {

@@ -38,6 +38,7 @@ func (c call) rotateSession() error {
 	if err := c.readOptionalJSON(&login); err != nil {
 		return err
 	}
+	c.annotate(nameField("user", login.User))
 	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{After: c.cookie.Version})
 	if err != nil {
 		return err

@@ -55,6 +55,7 @@ func (c call) changeKeyring(change keyring.Change) error {
 			"It is unknown whether the secrets were changed",
 			"%v. Look at the secrets of all nodes. It is safe to send the same change again.", err).Retry(1)
 	default:
+		c.annotate(nameField("fingerprint", change.Fingerprint)) // an unknown one might be a secret
 		return c.writeJSON(http.StatusOK, map[string]any{"nodes": nodes})
 	}
 }

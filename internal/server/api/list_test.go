@@ -9,9 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
-
 	"klatch/internal/session"
 	"klatch/store"
 	"klatch/store/memory"
@@ -126,10 +123,8 @@ func TestListingsRejectBadQueries(t *testing.T) {
 
 func TestOnlyTheAdminListenerListsAndAudits(t *testing.T) {
 	r := newRig(t)
-	core, logs := observer.New(zap.InfoLevel)
-	r.api.Logger = zap.New(core)
 	_, created := r.create(`{}`)
-	secret := created.body["secret"].(string)
+	secret, logs := created.body["secret"].(string), r.observeAudit()
 	deletes := []string{"/v1/sessions/" + secret, "/v1/documents/" + secret, "/v1/principals/ann/sessions"}
 
 	public := func(method, path string) int {

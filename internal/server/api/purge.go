@@ -1,7 +1,10 @@
 package api
 
 import (
+	"go.uber.org/zap"
+
 	"klatch/internal/cache/purge"
+	"klatch/internal/sys/redact"
 	"klatch/internal/web/problem"
 )
 
@@ -14,6 +17,10 @@ func (c call) purge() error {
 	if err := c.readJSON(&body); err != nil {
 		return err
 	}
+	annotateList(c, "urls", body.URLs, redact.URL)
+	annotateList(c, "tags", body.Tags, redact.Name)
+	annotateList(c, "groups", body.Groups, redact.Name)
+	c.annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
 	body.URLs = c.Upstream.Rules.WithCanonical("", body.URLs)
 	scopes, err := body.Scopes()
 	if err != nil {

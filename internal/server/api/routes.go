@@ -6,11 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/membership/keyring"
 	"klatch/internal/server/access"
-	"klatch/internal/sys/redact"
 )
 
 // routes maps patterns of the form "METHOD /path" to operations.
@@ -49,34 +46,6 @@ func tenantRoutes() routes {
 		all[fmt.Sprintf(pattern, "/v1/session")] = op.withCookie()
 	}
 	return all
-}
-
-// auditDeletes makes deletes and purges write an audit line. It is for the admin listener, whose callers are
-// operators. On the public listener, they are an application's ordinary traffic.
-func auditDeletes(served routes) {
-	wrap := func(pattern, action string, target func(call) zap.Field) {
-		op := served[pattern]
-		handle := op.handle
-		op.handle = func(c call) error {
-			err := handle(c)
-			c.audit(action, c.Name, err, target(c))
-			return err
-		}
-		served[pattern] = op
-	}
-	wrap("DELETE /v1/sessions/{id}", "session ended", func(c call) zap.Field {
-		// Only the start, because the caller may have sent a secret by mistake.
-		return zap.String("session", fmt.Sprintf("%.8s", c.PathValue("id")))
-	})
-	wrap("DELETE /v1/principals/{name}/sessions", "user logged out", func(c call) zap.Field {
-		return zap.String("user", fmt.Sprintf("%.256s", c.PathValue("name")))
-	})
-	wrap("DELETE /v1/documents/{id}", "document deleted", func(c call) zap.Field {
-		return zap.String("document", redact.Name(c.PathValue("id")))
-	})
-	for _, pattern := range []string{"POST /v1/purge", "POST /v1/stamps"} {
-		wrap(pattern, "cache purged", func(call) zap.Field { return zap.Skip() })
-	}
 }
 
 // adminRoutes returns the operations that only the admin listener serves.

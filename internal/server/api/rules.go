@@ -9,7 +9,6 @@ import (
 
 	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/server/access"
 	"klatch/internal/tenant"
 	"klatch/internal/web/problem"
 )
@@ -61,28 +60,21 @@ func (c call) putRules() error {
 	if err != nil {
 		return problem.BadRequest("The rules are invalid: %v. No changes were made.", err)
 	}
-	return c.storeRules(list.String(), "rules set")
+	return c.storeRules(list.String())
 }
 
 // deleteRules removes the stored rules, which puts those of each node's configuration file back in force.
-func (c call) deleteRules() error { return c.storeRules("", "rules reset") }
+func (c call) deleteRules() error { return c.storeRules("") }
 
-func (c call) storeRules(text, action string) error {
+func (c call) storeRules(text string) error {
 	condition, err := c.condition()
 	if err != nil {
 		return err
 	}
-	name := c.PathValue("name")
-	err = c.Registry.Set(c.Context(), name, tenant.Condition(condition), tenant.RulesKey, text)
-	c.audit(action, name, err, zap.String("digest", inspect.Digest(text)))
+	err = c.Registry.Set(c.Context(), c.PathValue("name"), tenant.Condition(condition), tenant.RulesKey, text)
+	c.annotate(zap.String("digest", inspect.Digest(text)))
 	if err != nil {
 		return problem.OfTenant(err)
 	}
 	return c.getRules()
-}
-
-// audit records an attempt to change a tenant or its data. Failures are included, since their outcome may be unknown.
-func (c call) audit(action, name string, err error, fields ...zap.Field) {
-	fields = append(fields, zap.String("tenant", name), zap.Error(err))
-	access.Audit(c.Logger, c.caller.Name, c.RemoteAddr, "API: "+action, fields...)
 }

@@ -6,8 +6,11 @@ import (
 	"slices"
 	"strconv"
 
+	"go.uber.org/zap"
+
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
+	"klatch/internal/sys/redact"
 	"klatch/internal/web/problem"
 	"klatch/store"
 )
@@ -30,6 +33,8 @@ func (c call) postScopes() error {
 	if err := c.readJSON(&body); err != nil {
 		return err
 	}
+	annotateList(c, "scopes", body.Scopes, redact.Name)
+	c.annotate(zap.Bool("all", body.All))
 	switch {
 	case body.All == (len(body.Scopes) > 0):
 		return problem.BadRequest(`Give either "scopes", a list such as ["tag:red"], or "all": true.`)

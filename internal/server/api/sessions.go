@@ -62,6 +62,7 @@ func (c call) createSession() error {
 	if err != nil {
 		return err
 	}
+	c.annotate(sessionField(s.ID()), nameField("user", body.User))
 	s.Remember(body.Remember)
 	c.setHeader("Location", "/v1/sessions/"+s.ID())
 	c.setETag(s.Version())

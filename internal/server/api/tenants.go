@@ -9,10 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/document"
 	"klatch/internal/server/access"
+	"klatch/internal/sys/redact"
 	"klatch/internal/tenant"
 	"klatch/internal/web/problem"
 	"klatch/proto"
@@ -102,7 +101,7 @@ func (c call) putTenants() error {
 		drafts[i] = b.draft()
 	}
 	changed, err := c.Registry.Put(c.Context(), tenant.Condition{}, drafts...)
-	c.audit("tenants set", "", err, zap.Int("count", len(drafts)))
+	annotateList(c, "tenants", drafts, func(d tenant.Draft) string { return redact.Name(d.Name) })
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -142,7 +141,6 @@ func (c call) putTenant() error {
 		}
 	}
 	changed, err := c.Registry.Put(c.Context(), tenant.Condition(condition), draft)
-	c.audit("tenant set", name, err)
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -186,7 +184,6 @@ func (c call) deleteTenant() error {
 		return err
 	}
 	unconfirmed, err := c.Registry.Remove(c.Context(), c.PathValue("name"), tenant.Condition(condition))
-	c.audit("tenant removed", c.PathValue("name"), err)
 	if err != nil {
 		return problem.OfTenant(err)
 	}

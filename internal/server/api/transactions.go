@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/session"
+	"klatch/internal/sys/redact"
 	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store"
@@ -45,6 +46,7 @@ func (c call) transact() error {
 	if err := c.readLimitedJSON(&body, c.maxTransactionBody()); err != nil {
 		return err
 	}
+	annotateList(c, "documents", body.Writes, func(w documentWrite) string { return redact.Name(w.Document) })
 	changes := make([]document.Change, 0, len(body.Reads)+len(body.Writes))
 	for _, write := range body.Writes {
 		change, err := write.change()
