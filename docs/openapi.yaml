@@ -1768,6 +1768,7 @@ components:
         next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
         fromMemory: { type: boolean, description: "The store cannot list, so only cached records are included." }
         missing: { type: array, items: { type: string }, description: Nodes that did not report their cached records. }
+        partial: { type: boolean, description: A node ran out of time before it had examined all of its cache. }
     RedisKey:
       type: object
       required: [id, name, database, type, bytes]

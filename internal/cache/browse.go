@@ -29,10 +29,10 @@ func (h *Hub) Summaries() (all []inspect.GoCache) {
 
 // Entries lists the entries that this node may still serve from the cache named q.Space. An unknown cache has none. It
 // neither counts as a use nor blocks readers; see [inspect.FirstEntries] for its cost.
-func (h *Hub) Entries(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entry, error) {
+func (h *Hub) Entries(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
 	c, unknown := h.find(q.Space)
 	if unknown != nil {
-		return nil, nil
+		return inspect.Entries{}, nil
 	}
 	return c.entries(ctx, q)
 }
@@ -47,9 +47,9 @@ func PurgeScope(name, id string) (space, scope string) {
 	return spacePrefix + name, scope
 }
 
-func (c *Cache[K, V]) entries(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entry, error) {
+func (c *Cache[K, V]) entries(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
 	if _, err := c.purges.View(ctx, c.space); err != nil {
-		return nil, err
+		return inspect.Entries{}, err
 	}
 	type item struct {
 		key K
@@ -62,10 +62,14 @@ func (c *Cache[K, V]) entries(ctx context.Context, q inspect.EntryQuery) ([]insp
 			}
 		}
 	}
-	return inspect.FirstEntries(ctx, q, all, func(e item, isFrom bool) (inspect.Entry, bool) {
+	return inspect.FirstEntries(ctx, q, all, func(e item) (inspect.Entry, bool) {
 		// Unlike the key, its identity has no methods of the application, and no pointers to mutable data.
-		name, age := fmt.Sprint(identity(reflect.ValueOf(e.key))), e.age()
-		if age >= e.expires || !c.alive(e.entry) || !redact.Matches(name, q.Prefix, redact.Name) {
+		name := fmt.Sprint(identity(reflect.ValueOf(e.key)))
+		if !redact.Matches(name, q.Prefix, redact.Name) {
+			return inspect.Entry{}, false
+		}
+		age := e.age()
+		if age >= e.expires || !c.alive(e.entry) {
 			return inspect.Entry{}, false
 		}
 		loaded := time.Now().Add(-age)
@@ -80,11 +84,11 @@ func (c *Cache[K, V]) entries(ctx context.Context, q inspect.EntryQuery) ([]insp
 		case age >= e.ttl:
 			found.State = "stale"
 		}
-		if isFrom && q.Reveal && e.err == nil {
+		if q.Exact && q.Reveal && e.err == nil {
 			found.Values = []inspect.Value{{Data: c.show(e.entry)}}
 		}
 		return found, true
-	})
+	}), nil
 }
 
 // maxEncoded is the size of the largest entry that show encodes.

@@ -40,7 +40,7 @@ type anyCache interface {
 	pull(context.Context, loadRequest) error
 	renew(epoch uint64)
 	measure() measurement
-	entries(context.Context, inspect.EntryQuery) ([]inspect.Entry, error)
+	entries(context.Context, inspect.EntryQuery) (inspect.Entries, error)
 }
 
 // NewHub returns a hub for the node named self.

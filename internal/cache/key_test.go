@@ -70,7 +70,8 @@ func TestEntriesMaskByteArraysInKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := hub.Entries(t.Context(), inspect.EntryQuery{Space: "logins", Limit: 1})
-	if want := "[tea " + redact.Ellipsis; err != nil || len(got) != 1 || !strings.HasPrefix(got[0].Name, want) {
+	if want := "[tea " + redact.Ellipsis; err != nil || len(got.List) != 1 ||
+		!strings.HasPrefix(got.List[0].Name, want) {
 		t.Errorf("Entries = %+v, %v, want one named %s", got, err, want)
 	}
 	if keyScope([2]byte{1, 200}) != keyScope([2]uint16{1, 200}) {

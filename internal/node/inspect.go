@@ -35,9 +35,9 @@ func (n *Node) explainRequest(ctx context.Context, q inspect.CacheQuery) (report
 	return report, nil
 }
 
-func (n *Node) cachedPages(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entry, error) {
+func (n *Node) cachedPages(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
 	if n.proxy == nil {
-		return nil, nil
+		return inspect.Entries{}, nil
 	}
 	return n.proxy.Pages(ctx, q)
 }

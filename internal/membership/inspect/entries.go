@@ -17,7 +17,7 @@ type Entry struct {
 	Loaded  time.Time
 	Expires time.Time // when it becomes stale
 
-	// Set only for the entry whose ID is the query's From.
+	// Set only if the query has Exact.
 	URL    string  // not masked
 	Values []Value // if the query has Reveal
 }
@@ -37,8 +37,18 @@ type EntryQuery struct {
 	Prefix string // of the masked name
 	From   string // the lowest ID
 	Limit  int
-	Reveal bool
+	Exact  bool // select only the entry whose ID is From
+	Reveal bool // needs Exact
 }
+
+// Entries is one node's reply to an [EntryQuery].
+type Entries struct {
+	List    []Entry
+	Partial bool // the node ran out of time before it had examined its whole cache
+}
+
+// listTime bounds the scan for a list. An exact query has more time, so that it reaches the entries that a list shows.
+const listTime = Timeout / 3
 
 // GoCache describes one node's part of a Go cache.
 type GoCache struct {
@@ -50,28 +60,35 @@ type GoCache struct {
 // with their items. describe converts an item or rejects it, and is called only for IDs that may be among the first. Of
 // entries with the same ID, one is kept.
 //
-// It takes time in proportion to the table, and memory in proportion to the limit. It fails only if ctx is done.
+// It takes time in proportion to the table, and memory in proportion to the limit. Once ctx is done, or after listTime
+// unless q is exact, it returns the first of the entries that it has seen, as a partial result.
 func FirstEntries[T any](
-	ctx context.Context, q EntryQuery, candidates iter.Seq2[string, T],
-	describe func(item T, isFrom bool) (Entry, bool),
-) ([]Entry, error) {
+	ctx context.Context, q EntryQuery, candidates iter.Seq2[string, T], describe func(T) (Entry, bool),
+) Entries {
+	if !q.Exact {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, listTime)
+		defer cancel()
+	}
 	var first []Entry
 	byID := func(e Entry, id string) int { return strings.Compare(e.ID, id) }
 	for id, item := range candidates {
-		if err := ctx.Err(); err != nil {
-			return nil, err
+		if ctx.Err() != nil {
+			return Entries{List: first, Partial: true}
 		}
-		if id < q.From || q.Limit < 1 || len(first) == q.Limit && id >= first[q.Limit-1].ID {
+		if id < q.From || q.Exact && id != q.From || q.Limit < 1 || len(first) == q.Limit && id >= first[q.Limit-1].ID {
 			continue
 		}
 		i, known := slices.BinarySearchFunc(first, id, byID)
 		if known {
 			continue
 		}
-		if e, ok := describe(item, id == q.From); ok {
+		if e, ok := describe(item); ok {
 			e.ID = id
-			first = slices.Insert(first[:min(len(first), q.Limit-1)], i, e)
+			if first = slices.Insert(first[:min(len(first), q.Limit-1)], i, e); q.Exact {
+				break
+			}
 		}
 	}
-	return first, nil
+	return Entries{List: first}
 }

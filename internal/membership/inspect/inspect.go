@@ -24,8 +24,8 @@ var (
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 	RulesMethod   = cluster.Method[Subject, Rules]{Name: "console.rules"}
 
-	PagesMethod     = cluster.Method[EntryQuery, []Entry]{Name: "console.pages"}
-	GoEntriesMethod = cluster.Method[EntryQuery, []Entry]{Name: "console.go-entries"}
+	PagesMethod     = cluster.Method[EntryQuery, Entries]{Name: "console.pages"}
+	GoEntriesMethod = cluster.Method[EntryQuery, Entries]{Name: "console.go-entries"}
 	GoCachesMethod  = cluster.Method[struct{}, []GoCache]{Name: "console.go-caches"}
 )
 
@@ -65,7 +65,7 @@ type Responder struct {
 	Use     func(context.Context, Subject) (Use, error)            // for a tenant
 	Rules   func(context.Context, Subject) (Rules, error)          // for a tenant
 
-	Pages, GoEntries func(context.Context, EntryQuery) ([]Entry, error)
+	Pages, GoEntries func(context.Context, EntryQuery) (Entries, error)
 	GoCaches         func() []GoCache
 }
 

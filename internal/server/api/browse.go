@@ -61,6 +61,8 @@ func browseProblem(err error) error {
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return problem.New(http.StatusNotFound, "entry-gone", "No such key or entry", "%v.", err)
+	case errors.Is(err, browse.ErrIncomplete):
+		return problem.New(http.StatusServiceUnavailable, "busy", "A node is busy", "%v.", err).Retry(1)
 	case errors.Is(err, browse.ErrInvalidFilter), errors.Is(err, store.ErrInvalid):
 		return problem.BadRequest("%v.", err)
 	}

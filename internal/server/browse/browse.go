@@ -19,6 +19,9 @@ import (
 // ErrInvalidFilter means that a field of a [KeyFilter] is out of range.
 var ErrInvalidFilter = errors.New("invalid filter")
 
+// ErrIncomplete means that a cache entry was not found, but not all of the cache could be searched.
+var ErrIncomplete = errors.New("the search for the entry is incomplete")
+
 // Browser is safe for concurrent use. All fields are required.
 type Browser struct {
 	Peers  cluster.Peers

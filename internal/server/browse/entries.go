@@ -37,7 +37,7 @@ type Entry struct {
 // Cache is a tenant's cached pages, or a Go cache.
 type Cache struct {
 	*Browser
-	method cluster.Method[inspect.EntryQuery, []inspect.Entry]
+	method cluster.Method[inspect.EntryQuery, inspect.Entries]
 	space  string
 	mask   func(string) string
 }
@@ -71,7 +71,7 @@ func (c Cache) List(ctx context.Context, prefix string, paging record.Paging) (p
 	case paging.Cursor != "" && !entryID.MatchString(paging.Cursor):
 		return page, fmt.Errorf("%w: unknown cursor: start again without it", record.ErrInvalidPaging)
 	}
-	page.Items, page.Missing = c.survey(ctx,
+	page = c.survey(ctx,
 		inspect.EntryQuery{Prefix: redact.Filter(prefix, c.mask), From: paging.Cursor, Limit: limit + 1})
 	if len(page.Items) == 0 && page.Missing == nil && c.method.Name == inspect.GoEntriesMethod.Name {
 		return page, c.checkGoCache(ctx, c.space)
@@ -88,21 +88,24 @@ func (c Cache) Get(ctx context.Context, id string, reveal bool) (Entry, error) {
 	if !entryID.MatchString(id) {
 		return Entry{}, fmt.Errorf("%w: this is not the ID of an entry", store.ErrNotFound)
 	}
-	switch found, missing := c.survey(ctx, inspect.EntryQuery{From: id, Limit: 1, Reveal: reveal}); {
-	case len(found) > 0 && found[0].ID == id:
-		return found[0], nil
-	case missing != nil:
-		return Entry{}, fmt.Errorf("%w: no reply from %s", store.ErrUnavailable, strings.Join(missing, ", "))
+	switch found := c.survey(ctx, inspect.EntryQuery{From: id, Limit: 1, Exact: true, Reveal: reveal}); {
+	case len(found.Items) > 0:
+		return found.Items[0], nil
+	case found.Missing != nil:
+		return Entry{}, fmt.Errorf("%w: no reply from %s", ErrIncomplete, strings.Join(found.Missing, ", "))
+	case found.Partial:
+		return Entry{}, fmt.Errorf("%w: the cache is too large to search in time", ErrIncomplete)
 	}
 	return Entry{}, fmt.Errorf("%w: no node has this entry in memory", store.ErrNotFound)
 }
 
 // survey merges the entries of all nodes, in the order of their IDs.
-func (c Cache) survey(ctx context.Context, q inspect.EntryQuery) (entries []Entry, missing []string) {
+func (c Cache) survey(ctx context.Context, q inspect.EntryQuery) (page record.Page[Entry]) {
 	q.Space = c.space
 	survey, byID := inspect.SurveyAll(ctx, c.Peers, c.method, q), map[string]Entry{}
 	for _, reply := range survey.Replies {
-		for _, e := range reply.Value {
+		page.Partial = page.Partial || reply.Value.Partial
+		for _, e := range reply.Value.List {
 			merged := byID[e.ID]
 			if merged.Nodes == nil || e.Loaded.After(merged.Loaded) {
 				merged = Entry{
@@ -117,8 +120,9 @@ func (c Cache) survey(ctx context.Context, q inspect.EntryQuery) (entries []Entr
 			byID[e.ID] = merged
 		}
 	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b Entry) int { return strings.Compare(a.ID, b.ID) }),
-		survey.Missing
+	page.Items = slices.SortedFunc(maps.Values(byID), func(a, b Entry) int { return strings.Compare(a.ID, b.ID) })
+	page.Missing = survey.Missing
+	return page
 }
 
 // Invalidate drops an entry from [Cache.Get] on all nodes, and returns those that have not confirmed it. For a page,

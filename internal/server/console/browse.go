@@ -33,6 +33,7 @@ type listing struct {
 	Next       string   // cursor of the next page; empty on the last one
 	MemoryOnly bool     // the store cannot list, so Rows holds only what the nodes have in memory
 	Missing    []string // nodes that did not reply
+	Partial    bool     // see record.Page
 	PostTo     string   // if set, the filter form is posted to this path, because its input may be secret
 }
 

@@ -166,3 +166,15 @@ func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 		}
 	}
 }
+
+func TestCacheListReportsPartialSearch(t *testing.T) {
+	f, server, _ := start(t, "")
+	f.mu.Lock()
+	f.slow = "n2"
+	f.mu.Unlock()
+	for _, path := range []string{"/cache", "/cache/detail?id=" + strings.Repeat("0", 32)} {
+		if _, body := open(t, server).send(http.MethodGet, path, nil); !strings.Contains(body, "too large to search") {
+			t.Errorf("GET %s = %s, want a notice that the search is incomplete", path, body)
+		}
+	}
+}

@@ -26,7 +26,7 @@ func (r request) listEntries(l *listing, c browse.Cache, owner url.Values) error
 		owner.Set("id", e.ID)
 		rows = append(rows, entryRow{e, r.URL.Path + "/detail?" + owner.Encode()})
 	}
-	l.Rows, l.Next, l.Missing = rows, page.Next, page.Missing
+	l.Rows, l.Next, l.Missing, l.Partial = rows, page.Next, page.Missing, page.Partial
 	return err
 }
 

@@ -73,9 +73,9 @@ func (o *object) describeVariant() string {
 
 // Pages lists the URLs for which this node has a response in memory. A prefix that begins with a slash applies to the
 // path. It counts as no use; see [inspect.FirstEntries] for its cost.
-func (p *Proxy) Pages(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entry, error) {
+func (p *Proxy) Pages(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
 	if _, err := p.opts.Purges.Latest(ctx, q.Space); err != nil {
-		return nil, err
+		return inspect.Entries{}, err
 	}
 	type page struct {
 		url string
@@ -93,13 +93,16 @@ func (p *Proxy) Pages(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entr
 		}
 	}
 	now := p.opts.Now()
-	return inspect.FirstEntries(ctx, q, all, func(e page, isFrom bool) (inspect.Entry, bool) {
+	return inspect.FirstEntries(ctx, q, all, func(e page) (inspect.Entry, bool) {
 		subject := e.url
 		if _, rest, _ := strings.Cut(e.url, "://"); strings.HasPrefix(q.Prefix, "/") {
 			subject = rest[max(strings.IndexByte(rest, '/'), 0):]
 		}
+		if !redact.Matches(subject, q.Prefix, redact.URL) {
+			return inspect.Entry{}, false
+		}
 		i := slices.IndexFunc(e.objects, func(o *object) bool { return o.hasBody() && p.alive(o) })
-		if i < 0 || !redact.Matches(subject, q.Prefix, redact.URL) {
+		if i < 0 {
 			return inspect.Entry{}, false
 		}
 		o := e.objects[i] // the newest variant
@@ -110,14 +113,14 @@ func (p *Proxy) Pages(ctx context.Context, q inspect.EntryQuery) ([]inspect.Entr
 		if o.TTL(now) <= 0 || p.softPurged(o) {
 			found.State = "stale"
 		}
-		if isFrom {
+		if q.Exact {
 			found.URL = e.url
 		}
-		if isFrom && q.Reveal {
+		if q.Exact && q.Reveal {
 			found.Values = o.reveal()
 		}
 		return found, true
-	})
+	}), nil
 }
 
 // reveal returns the response's fields except cookies, and the beginning of its body if that is in memory and not
