@@ -79,6 +79,7 @@ func TestOrdinaryNamesAreUnchanged(t *testing.T) {
 	for _, name := range []string{
 		"", "greeting", "cart:42", "user:1234567:profile", "leaderboard:2026-12-27", "rate_limit:203.0.113.7", "größe",
 		"product_catalog_page_17", "bull:mail:wait", "sess:", "sessions", "author:ann@example.com", "[7 en]",
+		"userProfileSettings:42", "myapp:getProductDetailsById:7", "ShoppingCartItems", "recentlyViewedOrders",
 	} {
 		if got := Name(name); got != name {
 			t.Errorf("Name(%q) = %q, want it unchanged", name, got)
@@ -87,7 +88,7 @@ func TestOrdinaryNamesAreUnchanged(t *testing.T) {
 	for _, url := range []string{
 		"http://127.0.0.1:8080/", "https://auth.d111111abcdef8.example/auth/login", "/cookie-policy",
 		"https://shop.example/blog/2026/how-to-cache-with-http2?page=2&utm_source=newsletter",
-		"/assets/main-4f3a2b1c9d8e7f6a5b4c.css", "/wiki/Gr%C3%BCner_Tee_aus_Japan",
+		"/assets/main-4f3a2b1c9d8e7f6a5b4c.css", "/wiki/Gr%C3%BCner_Tee_aus_Japan", "/blog/how-to-deploy-on-k8s",
 	} {
 		if got := URL(url); got != url {
 			t.Errorf("URL(%q) = %q, want it unchanged", url, got)
@@ -95,10 +96,28 @@ func TestOrdinaryNamesAreUnchanged(t *testing.T) {
 	}
 }
 
+// Few session IDs have the shape of camel case, so TestSessionIDsNeverShow does not meet one.
+func TestRandomLettersRarelyPassForCamelCase(t *testing.T) {
+	r, shown := rand.New(rand.NewPCG(1, 2)), 0
+	for range 1000 {
+		id := []byte("aaaaAaaAaaaaAaaaAaaAaa")
+		for i := range id {
+			id[i] += byte(r.IntN(26))
+		}
+		if Name(string(id)) == string(id) {
+			shown++
+		}
+	}
+	if shown > 1 {
+		t.Errorf("%d of 1000 random IDs are shown, want at most 1", shown)
+	}
+}
+
 func TestLabelsMaskShortSecrets(t *testing.T) {
 	for got, want := range map[string]string{
 		Name("sess:abc"): "sess:", Name("app:Token_1"): "app:Token_", Name("otp:123456"): "otp:",
 		URL("/a?b=1&sid=7&c"): "/a?b=1&sid=", URL("/callback?code=x"): "/callback?code=",
+		URL("/?pwd=hunter2"): "/?pwd=", URL("/?pass=x"): "/?pass=",
 	} {
 		if !strings.HasPrefix(got, want+Ellipsis) {
 			t.Errorf("got %q, want %q and a fingerprint", got, want+Ellipsis)
