@@ -148,14 +148,25 @@ func (c *nodeClient) open(
 		return nil, fmt.Errorf("the node at %s rejected the token: use another with --token-file or %s, "+
 			"or add its line to the node's token file", c.base, tokenFileEnv)
 	}
-	var document struct{ Type, Title, Detail string }
+	var document apiError
 	if json.Unmarshal(text, &document) != nil || document.Title == "" {
 		return nil, c.notNode(response.Status, text)
 	}
-	if document.Type == "urn:klatch:error:not-found" { // also returned by the application API
+	if isProblem(document, "not-found") { // also returned by the application API
 		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address?", c.base, path)
 	}
-	return nil, fmt.Errorf("%s: %s", document.Title, document.Detail)
+	return nil, document
+}
+
+// apiError is a problem document from a node.
+type apiError struct{ Type, Title, Detail string }
+
+func (e apiError) Error() string { return e.Title + ": " + e.Detail }
+
+// isProblem reports whether err is a problem document with the given name.
+func isProblem(err error, name string) bool {
+	document, _ := errors.AsType[apiError](err)
+	return document.Type == "urn:klatch:error:"+name
 }
 
 // refused returns the error for a refused connection. It suggests the demo's address if a demo is running.

@@ -16,7 +16,8 @@ import (
 	"klatch/session"
 )
 
-func TestListCommands(t *testing.T) {
+// openAdmin opens a node, and returns it with the address of its admin listener.
+func openAdmin(t *testing.T) (*klatch.Node, string) {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: "memory:", Servers: servers, Zap: zap.NewNop(),
@@ -25,8 +26,12 @@ func TestListCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer node.Close()
-	admin := servers.Hooks().Address("admin")
+	t.Cleanup(func() { node.Close() })
+	return node, servers.Hooks().Address("admin")
+}
+
+func TestListCommands(t *testing.T) {
+	node, admin := openAdmin(t)
 	output := func(command string) string {
 		t.Helper()
 		out, err := run(t, append(strings.Fields(command), "--admin", admin)...)

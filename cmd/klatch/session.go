@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -34,15 +33,6 @@ func idsLast(args []string) []string {
 	return append(append(others, "--"), ids...)
 }
 
-// sessionID converts a cookie value to its session ID, to keep the secret out of URLs. Other arguments are returned
-// unchanged.
-func sessionID(arg string) string {
-	if token, ok := session.ParseToken(arg[strings.Index(arg, "=")+1:]); ok && strings.Contains(arg, "~") {
-		return token.Secret.ID()
-	}
-	return arg
-}
-
 func newSession() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:   "session",
@@ -54,11 +44,23 @@ func newSession() *cobra.Command {
 	}, newSessionList(), newSessionGet(), newSessionWatch(), newSessionDelete())
 }
 
-func sessionPath(arg string) string { return "/v1/sessions/" + url.PathEscape(sessionID(arg)) }
-
-// session reads a session from the store, without extending it. arg is its ID or its cookie.
-func (c *nodeClient) session(ctx context.Context, arg string) ([]byte, error) {
-	return c.get(ctx, sessionPath(arg)+"?consistency=latest&passive=true", nil)
+// session reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A
+// secret looks like an ID, and is tried first to keep it out of URLs. id is empty only if arg is malformed.
+func (c *nodeClient) session(ctx context.Context, arg string) (id string, text []byte, err error) {
+	value := arg[strings.Index(arg, "=")+1:]
+	ids := []string{session.Secret(value).ID(), value}
+	if token, ok := session.ParseToken(value); !ok {
+		return "", nil, usagef("use a cookie value, or a whole session ID as klatch session list prints it")
+	} else if !session.ValidID(value) {
+		ids = []string{token.Secret.ID()}
+	}
+	for _, id = range ids {
+		text, err = c.get(ctx, "/v1/sessions/"+id+"?consistency=latest&passive=true", nil)
+		if !isProblem(err, "session-gone") {
+			break
+		}
+	}
+	return id, text, err
 }
 
 func newSessionList() *cobra.Command {
@@ -96,7 +98,7 @@ func newSessionGet() *cobra.Command {
 		Example: "  klatch session get Zk3J…",
 		Args:    arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		text, err := client.session(ctx, args[0])
+		_, text, err := client.session(ctx, args[0])
 		if err != nil {
 			return err
 		}
@@ -116,8 +118,17 @@ func newSessionDelete() *cobra.Command {
 		Example: "  klatch session delete Zk3J…",
 		Args:    arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		if _, err := client.call(ctx, http.MethodDelete, sessionPath(args[0]), nil, nil); err != nil {
+		id, _, err := client.session(ctx, args[0])
+		gone := isProblem(err, "session-gone")
+		if err != nil && !gone && !isProblem(err, "session-corrupt") {
 			return err
+		}
+		// Even if it is gone: an earlier attempt may have failed before its delete was durable.
+		if _, err := client.call(ctx, http.MethodDelete, "/v1/sessions/"+id, nil, nil); err != nil {
+			return err
+		}
+		if gone {
+			return client.printf([]byte(`{"deleted":false}`), "this tenant has no such session; nothing to do\n")
 		}
 		return client.printf([]byte(`{"deleted":true}`), "deleted\n")
 	})

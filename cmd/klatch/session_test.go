@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"klatch/session"
 )
 
 func TestSessionGetAcceptsLeadingHyphen(t *testing.T) {
@@ -11,6 +13,31 @@ func TestSessionGetAcceptsLeadingHyphen(t *testing.T) {
 		_, err := run(t, append([]string{"session", "get", "--admin", "http://127.0.0.1:1"}, args...)...)
 		if err == nil || !strings.Contains(err.Error(), "no node is listening") {
 			t.Errorf("session get %v = %v, want a connection error", args, err)
+		}
+	}
+}
+
+func TestSessionDeleteReportsWhatItDid(t *testing.T) {
+	node, admin := openAdmin(t)
+	for _, form := range []string{"ID", "cookie", "named cookie", "secret", "short ID", "user"} {
+		s, cookie, err := node.Sessions().Create(t.Context(), session.Draft{User: "ann"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		secret, _, _ := strings.Cut(cookie, "~")
+		arg := map[string]string{
+			"ID": s.ID(), "cookie": cookie, "named cookie": "sid=" + cookie, "secret": secret,
+			"short ID": s.ID()[:12], "user": "ann",
+		}[form]
+		valid := form != "short ID" && form != "user"
+		for _, want := range []string{"deleted\n", "no such session"} {
+			out, err := run(t, "session", "delete", "--admin", admin, "--", arg)
+			if (err == nil) != valid || strings.Contains(out, want) != valid {
+				t.Errorf("session delete by %s = %q, %v, want success and %q: %t", form, out, err, want, valid)
+			}
+		}
+		if _, err := run(t, "session", "get", "--admin", admin, "--", s.ID()); isProblem(err, "session-gone") != valid {
+			t.Errorf("session get after a delete by %s = %v, want gone: %t", form, err, valid)
 		}
 	}
 }

@@ -34,10 +34,11 @@ attributes.`,
 			return usagef("name a session or --user, not both")
 		case len(args) == 1:
 			// Fail early: with a mistyped ID, the command would wait forever.
-			if _, err := client.session(ctx, args[0]); err != nil {
+			id, _, err := client.session(ctx, args[0])
+			if err != nil {
 				return err
 			}
-			topic = "session:" + sessionID(args[0])
+			topic = "session:" + id
 		case user != "":
 			topic = "principal:" + user
 		}
