@@ -262,8 +262,8 @@ func browseKeys(o *operator) {
 
 	o.page("GET /keys", ">greeting<", "in 10 minutes")
 	o.page("GET /keys?prefix=sess:" + cookie)
-	found := o.send("POST /keys/find prefix="+cookie+":lock", 303, "text/html").Header().Get("Location")
-	detail := o.link(o.page("GET "+found), "/keys/detail")
+	o.page("GET /keys?prefix=sess:k", "matches only a whole name")
+	detail := o.send("POST /keys/find prefix="+cookie+":lock", 303, "text/html").Header().Get("Location")
 	remove := o.link(o.page("GET "+detail), "/keys/delete")
 	o.page("POST "+detail, "hidden value")
 	o.expectAudit("values revealed in the console", "in database 0")
@@ -371,7 +371,9 @@ func browseAccess(o *operator) {
 	for _, path := range []string{"/sessions", "/users", "/documents", "/keys", "/cache", "/top"} {
 		o.send("GET "+path+"?tenant=blog", 404, "text/html")
 	}
-	o.page("GET /sessions/end?id=x&user=Calm+Seal", `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
+	var created struct{ ID string }
+	o.api(`POST /v1/sessions {"principal":"Calm\u0020Seal"}`, 201, &created)
+	o.page("GET /sessions/end?id="+created.ID, `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	_, keys := o.list("/v1/keys?")
 	_, pages := o.list("/v1/cache/pages?")

@@ -56,7 +56,7 @@ func summarize(id string, v *Value) Summary {
 
 // Filter selects keys. The zero value selects all.
 type Filter struct {
-	Prefix    string // of the masked name; see [redact.Filter]
+	Prefix    string // of the masked name, or a whole name; see [redact.Filter]
 	Type      string // see TypeName
 	Databases []int  // each below MaxDatabases; nil for all
 }
@@ -101,7 +101,8 @@ const (
 // browser finds the keys that match a filter. Record IDs hold only a name's [Prefix], so they narrow the search if the
 // filter includes one. If it does not, the IDs that begin with it are read before all others.
 type browser struct {
-	Filter
+	Filter         // with a masked prefix
+	name    string // the prefix as given
 	manager *Manager
 	ranges  []idRange
 	flushed map[int]proto.Version // by database
@@ -118,7 +119,10 @@ func newBrowser(m *Manager, f Filter) *browser {
 			f.Databases = append(f.Databases, database)
 		}
 	}
-	b := &browser{Filter: f, manager: m, flushed: map[int]proto.Version{}}
+	b := &browser{Filter: f, name: f.Prefix, manager: m, flushed: map[int]proto.Version{}}
+	if b.Prefix = redact.Filter(f.Prefix, redact.Name); b.Prefix != b.name {
+		return b // only the whole name can match
+	}
 	shown, fingerprint, _ := strings.Cut(f.Prefix, redact.Ellipsis) // which is the beginning of the hash in the ID
 	prefix := string(Prefix([]byte(shown)))
 	likely := cmp.Or(prefix+fingerprint, shown)
@@ -156,7 +160,7 @@ func (b *browser) read(ctx context.Context, step int, paging record.Paging) (pag
 		failed error
 	)
 	pick := func(found record.Listed[*revision]) (s Summary, ok bool) {
-		id, exact := found.Key.ID, b.Prefix != "" && found.Value.record.Name == b.Prefix
+		id, exact := found.Key.ID, b.Prefix != "" && found.Value.record.Name == b.name
 		if failed == nil && exact == (step == exactStep) && (r.skip == "" || !strings.HasPrefix(id, r.skip)) {
 			s, ok, failed = b.match(ctx, id, found.Value)
 		}
@@ -168,7 +172,7 @@ func (b *browser) read(ctx context.Context, step int, paging record.Paging) (pag
 	if step == exactStep {
 		var ids []string
 		for i := 0; b.Prefix != "" && i < len(b.Databases); i++ {
-			ids = append(ids, m.keyOf(b.Databases[i], []byte(b.Prefix)).ID)
+			ids = append(ids, m.keyOf(b.Databases[i], []byte(b.name)).ID)
 		}
 		page, err = record.ListIDs(ctx, m.table, m.key(""), ids, paging, pick)
 	} else {

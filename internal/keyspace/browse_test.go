@@ -90,6 +90,12 @@ func TestBrowseFindsNamesAmongManyOnTheFirstPage(t *testing.T) {
 				t.Errorf("Browse(%q) = %+v, %v, want %s after a bounded search", prefix, page, err, name)
 			}
 		}
+		const masked = "0f3c9d1e7b5a2c4d6e8f:lock" // even its index prefix is masked
+		n.set(0, masked, text("v"))
+		page, err := n.all[1].Browse(t.Context(), Filter{Prefix: masked}, record.Paging{})
+		if err != nil || len(page.Items) != 1 || page.Next != "" || page.Examined > MaxDatabases {
+			t.Errorf("Browse(%q) = %+v, %v, want the key without a scan", masked, page, err)
+		}
 	})
 }
 

@@ -79,6 +79,31 @@ func TestConsoleBrowsesData(t *testing.T) {
 	}
 }
 
+// The index ends at the first colon, so this filter must examine all keys, over several pages.
+func TestConsoleSearchContinuesAcrossEmptyPages(t *testing.T) {
+	t.Parallel()
+	all, redis := newNodes(t, 1), testkit.ReserveAddress(t)
+	all[0].start(all[0].gossip, newStore(t), "--redis", redis)
+	t.Cleanup(all.stop)
+	all.waitWhole()
+	conn := dialRedis(t, redis)[0]
+	for batch := range 10 {
+		pairs := []any{"app:cart:ann", 1}
+		for i := range 800 {
+			pairs = append(pairs, fmt.Sprintf("app:item:%d:%d", batch, i), 1)
+		}
+		if _, err := conn.Do("MSET", pairs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	o := newOperator(openBrowser(t)("http://"+all[0].admin), all[0].admin, all)
+	o.open("/keys")
+	o.submit("prefix", "app:order:")
+	o.waitFor("#list", "No more Redis keys match.")
+	o.submit("prefix", "app:cart:")
+	o.waitFor("#list tbody", "app:cart:ann")
+}
+
 // startShop starts two nodes and a Go program, and fills them with data of every kind. It returns the nodes and the URL
 // of their proxy.
 func startShop(t *testing.T) (all nodes, site string) {

@@ -42,7 +42,7 @@ func ParseURL(text string) (*url.URL, error) {
 		target.Host, err = authority.Parse(target.Host)
 	}
 	if err != nil || target.Host == "" || target.User != nil || target.Scheme != "http" && target.Scheme != "https" {
-		return nil, errors.New("give a URL such as http://shop.example/tea, without a user")
+		return nil, errors.New("give a URL such as http://shop.example/tea, with http:// or https:// and no user name")
 	}
 	return target, nil
 }

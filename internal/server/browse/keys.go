@@ -12,7 +12,6 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/sys/redact"
 	"klatch/internal/sys/secret"
 )
 
@@ -36,7 +35,7 @@ type KeyFilter struct{ Prefix, Type, Database string }
 func (b *Browser) Keys(
 	ctx context.Context, values *keyspace.Manager, filter KeyFilter, paging record.Paging,
 ) (page record.Page[Key], err error) {
-	f := keyspace.Filter{Prefix: redact.Filter(filter.Prefix, redact.Name), Type: filter.Type}
+	f := keyspace.Filter{Prefix: filter.Prefix, Type: filter.Type}
 	if f.Type != "" && !keyspace.IsType(f.Type) {
 		return page, fmt.Errorf("%w: the type must be string, hash, list, set or zset", ErrInvalidFilter)
 	}

@@ -35,6 +35,7 @@ type listing struct {
 	Missing    []string // nodes that did not reply
 	Partial    bool     // see record.Page
 	PostTo     string   // if set, the filter form is posted to this path, because its input may be secret
+	Masked     bool     // a part of the prefix filter is masked
 }
 
 // filter is a field of a list's filter form.

@@ -178,3 +178,41 @@ func TestCacheListReportsPartialSearch(t *testing.T) {
 		}
 	}
 }
+
+func TestEndSessionTrustsOnlyTheStore(t *testing.T) {
+	f, server, logs := start(t, "")
+	s, err := f.sessions.Create(t.Context(), session.Draft{User: "ann"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := open(t, server)
+	for _, id := range []string{string(s.Token().Secret), s.ID()[:shortIDChars], ""} {
+		_, body := b.send(http.MethodPost, "/sessions/end?user=ann&id="+id, nil)
+		if !strings.Contains(body, "no session with this ID") || logs.Len() > 0 {
+			t.Errorf("ending session %q = %s and logged %v, want an error and no log", id, body, logs.All())
+		}
+	}
+	forged := "/sessions/end?user=bob&id=" + s.ID()
+	b.expect(forged, "End one session of &#34;ann&#34;")
+	b.send(http.MethodPost, forged, nil)
+	if got := fmt.Sprint(logs.All()); !strings.Contains(got, s.ID()+` of "ann"`) {
+		t.Errorf("logged %s, want the session and its user ann", got)
+	}
+}
+
+func TestPagesEscapeInvisibleCharacters(t *testing.T) {
+	const name = "a\u202eevil"
+	f, server, _ := start(t, "")
+	s, err := f.sessions.Create(t.Context(), session.Draft{User: name})
+	if err == nil {
+		_, _, err = f.documents.Put(t.Context(), name, document.Draft{ContentType: "text/plain"}, document.Condition{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{
+		"/sessions", "/sessions/detail?id=" + s.ID(), "/users", "/documents", "/documents/detail?id=a%E2%80%AEevil",
+	} {
+		open(t, server).expect(path, `>a\u202eevil<`)
+	}
+}

@@ -94,7 +94,7 @@ func (c *Console) Routes() map[string]http.Handler {
 		"POST /logout":        c.handle(request.logOut),
 		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
 
-		"POST /keys/find":      c.with(forTenant(access.Admin), find("/keys", redact.Name)),
+		"POST /keys/find":      c.with(forTenant(access.Admin), request.findKeys),
 		"POST /cache/find":     c.with(forTenant(access.Admin), find("/cache", redact.URL)),
 		"POST /go-caches/find": c.with(forCluster(access.Admin), find("/go-caches", redact.Name)),
 	}

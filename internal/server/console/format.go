@@ -7,9 +7,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
+
+	"klatch/internal/sys/terminal"
 )
 
 // functions are available in all page templates.
@@ -24,8 +27,18 @@ var functions = template.FuncMap{
 	"sentence": sentence,
 	"join":     strings.Join,
 	"clock":    clock,
+	"name":     shortName,
 
 	"rankedLink": rankedLink,
+}
+
+// shortName formats a name that a client has chosen. It escapes characters that are invisible or reverse the text.
+func shortName(name string) string {
+	const maxChars = 200
+	if utf8.RuneCountInString(name) > maxChars {
+		name = fmt.Sprintf("%.*s …", maxChars, name)
+	}
+	return terminal.Escape(name)
 }
 
 // number converts a value of any numeric type.

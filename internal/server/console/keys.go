@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -30,12 +31,29 @@ func find(path string, mask func(string) string) func(request) {
 	}
 }
 
+// findKeys is like [find], but opens the key if the prefix is its whole name and would be masked. The list might need a
+// scan to find it by its masked name.
+func (r request) findKeys() {
+	f := keyFilter(r.PostForm)
+	if tenant, err := r.Tenants.ByName(r.tenant); err == nil && redact.Filter(f.Prefix, redact.Name) != f.Prefix {
+		if page, err := r.Browser.Keys(r.ctx, tenant.Values, f, record.Paging{}); err == nil && len(page.Items) == 1 {
+			r.redirect("/keys/detail?" + url.Values{"id": {page.Items[0].ID}, "tenant": {tenant.Name}}.Encode())
+			return
+		}
+	}
+	find("/keys", redact.Name)(r) // the list reports any error
+}
+
+func keyFilter(form url.Values) browse.KeyFilter {
+	return browse.KeyFilter{Prefix: form.Get("prefix"), Type: form.Get("type"), Database: form.Get("database")}
+}
+
 // maskedList is like list, for filters that include a prefix and are posted to [find].
 func (r request) maskedList(noun string, mask func(string) string, filters ...filter) (*listing, error) {
 	r.query.Set("prefix", redact.Filter(r.query.Get("prefix"), mask))
 	l, err := r.list(noun, filters...)
 	if err == nil {
-		l.PostTo = r.URL.Path + "/find"
+		l.PostTo, l.Masked = r.URL.Path+"/find", strings.Contains(r.query.Get("prefix"), redact.Ellipsis)
 	}
 	return l, err
 }
@@ -55,8 +73,7 @@ func (r request) keys() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := browse.KeyFilter{Prefix: r.query.Get("prefix"), Type: r.query.Get("type"), Database: r.query.Get("database")}
-	page, err := r.Browser.Keys(r.ctx, tenant.Values, f, l.Paging)
+	page, err := r.Browser.Keys(r.ctx, tenant.Values, keyFilter(r.query), l.Paging)
 	return fill(l, page), err
 }
 

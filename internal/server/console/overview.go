@@ -61,7 +61,7 @@ func charts(all []total) []chart {
 		one("Errors", "per second", 1, curve(all, func(t total) float64 { return t.errors }), amount),
 		times("Latency", "of requests", all, func(t total) vitals.Times { return t.requests }),
 		one("Hit rate", "read from memory", 100, hits, percent),
-		one("Sessions", "alive", 10, sessions, amount),
+		one("Sessions", "stored", 10, sessions, amount),
 		times("Store", "latency", all, func(t total) vitals.Times { return t.store }),
 		one("CPU", "cores", 1, curve(all, func(t total) float64 { return t.cores }), amount),
 		one("Memory", "of all nodes", 1e6, curve(all, func(t total) float64 { return float64(t.memory) }), memorySize),

@@ -20,6 +20,9 @@ import (
 // shortIDChars is the length of a session ID in pages/sessions.html. That is 72 random bits, so it is unique too.
 const shortIDChars = 12
 
+// errUnreadable replaces a store error that may quote a secret from the request.
+var errUnreadable = errors.New("the store cannot be read: try again")
+
 // sessionsPage is the data of the Sessions page.
 type sessionsPage struct {
 	List    *listing
@@ -74,8 +77,7 @@ func (r request) findSessions() {
 	}
 	switch to, err := r.match(tenant, strings.TrimSpace(r.PostFormValue("user")), l.query); {
 	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
-		// Do not show err, which may quote the secret.
-		r.fail(http.StatusBadGateway, errors.New("the store cannot be read: try again"))
+		r.fail(http.StatusBadGateway, errUnreadable)
 	case to == "":
 		r.write(http.StatusOK, "sessions",
 			frame{Title: "Sessions", Path: "/sessions", Data: sessionsPage{List: l, NoMatch: true}})
@@ -142,30 +144,43 @@ func (r request) sessionIn(tenant *api.Tenant, text string) (string, error) {
 
 // endSessions ends the session in the query, or else all sessions of the user in the query.
 func (r request) endSessions() (plan, error) {
-	user, id := r.query.Get("user"), r.query.Get("id")
-	p := plan{Do: "End the session", run: func() (string, error) {
-		tenant, err := r.Tenants.ByName(r.tenant)
-		switch {
-		case err != nil:
-			return "", err
-		case id != "":
-			return r.receipt(tenant.Sessions.Delete(r.ctx, id))
-		default:
-			return r.receipt(tenant.Sessions.Users().RevokeAll(r.ctx, user))
-		}
-	}}
+	tenant, err := r.Tenants.ByName(r.tenant)
+	user := r.query.Get("user")
 	switch {
-	case user == "" && id == "":
-		return p, errors.New("specify a user")
+	case err != nil:
+		return plan{}, err
+	case r.query.Has("id"):
+		return r.endSession(tenant, r.query.Get("id"))
 	case user == "":
-		p.Title, p.Text = "End this session?", "It ends on all nodes, and its attributes are lost."
-	case id == "":
-		p.Title, p.Do = fmt.Sprintf("Log out %.64q everywhere?", user), "Log out everywhere"
-		p.Text = "All sessions of this user end on all nodes. Changes that were not saved are lost."
-	default:
-		p.Title = fmt.Sprintf("End one session of %.64q?", user)
+		return plan{}, errors.New("specify a user")
+	}
+	return plan{
+		Title:   fmt.Sprintf("Log out %.64q everywhere?", user),
+		Text:    "All sessions of this user end on all nodes. Changes that were not saved are lost.",
+		Do:      "Log out everywhere",
+		subject: fmt.Sprintf("all sessions of %.256q", user),
+		run:     func() (string, error) { return r.receipt(tenant.Sessions.Users().RevokeAll(r.ctx, user)) },
+	}, nil
+}
+
+// endSession ends a stored session. An unknown ID is neither logged nor shown, because it may be a secret.
+func (r request) endSession(tenant *api.Tenant, id string) (plan, error) {
+	p := plan{
+		Title: "End this session?", Text: "It ends on all nodes, and its attributes are lost.", Do: "End the session",
+		subject: "session " + id,
+		run:     func() (string, error) { return r.receipt(tenant.Sessions.Delete(r.ctx, id)) },
+	}
+	switch s, err := tenant.Sessions.Load(r.ctx, id, session.LoadOptions{Level: session.Latest, Passive: true}); {
+	case errors.Is(err, session.ErrCorrupt):
+	case errors.Is(err, session.ErrNotFound):
+		return plan{}, errors.New("this tenant has no session with this ID: it may have ended, or have a new ID")
+	case err != nil:
+		return plan{}, errUnreadable
+	case s.User() != "":
+		p.Title = fmt.Sprintf("End one session of %.64q?", s.User())
 		p.Text = "The user is logged out on this device. Changes that were not saved are lost."
-		p.back = "/sessions?" + url.Values{"user": {user}, "tenant": {r.Tenant()}}.Encode()
+		p.subject += fmt.Sprintf(" of %.256q", s.User())
+		p.back = "/sessions?" + url.Values{"user": {s.User()}, "tenant": {r.Tenant()}}.Encode()
 	}
 	return p, nil
 }
