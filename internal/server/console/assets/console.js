@@ -40,10 +40,14 @@ async function search(list) {
   for (let pages = 2; list && 'unfinished' in list.dataset; pages++) {
     const began = performance.now()
     next = list.querySelector('[rel=next]').href
-    list.querySelector('[role=status]').textContent = `No matches so far. Searching page ${pages}…`
+    const status = list.querySelector('[role=status]')
+    status.textContent = `No matches so far. Searching page ${pages}…`
     const text = await fetch(next, { headers: { Accept: 'text/html' } }).then(r => r.text()).catch(() => '')
     const found = new DOMParser().parseFromString(text, 'text/html').getElementById('list')
-    if (!found) return location.assign(next) // shows the error
+    if (!found) {
+      status.textContent = 'No matches so far. The search was interrupted; the next page continues it.'
+      return
+    }
     await new Promise(resolve => setTimeout(resolve, performance.now() - began))
     update(list, found)
   }
