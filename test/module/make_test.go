@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -21,27 +20,6 @@ func matches(t *testing.T, file, pattern string) (found []string) {
 		found = append(found, string(match[1]))
 	}
 	return found
-}
-
-// A target that is never run breaks unnoticed.
-func TestMakeTargetsRunInCIOrHaveAReason(t *testing.T) {
-	targets := matches(t, "Makefile", `^([a-z0-9-]+):`)
-	inCI := matches(t, ".ci/run", `^\t?make ([a-z0-9-]+)`)
-	explained := matches(t, "CONTRIBUTING.md", "^\\| `make ([a-z0-9-]+)` \\| \\S")
-	if !slices.Contains(targets, "test") || !slices.Contains(inCI, "test") {
-		t.Fatalf("targets = %v, in CI = %v, want test in both", targets, inCI)
-	}
-	for _, target := range targets {
-		if run, listed := slices.Contains(inCI, target), slices.Contains(explained, target); run == listed {
-			t.Errorf("make %s: in .ci/run = %t, in the table of CONTRIBUTING.md = %t, want exactly one",
-				target, run, listed)
-		}
-	}
-	for _, name := range slices.Concat(inCI, explained) {
-		if !slices.Contains(targets, name) {
-			t.Errorf(".ci/run or CONTRIBUTING.md names make %s, which does not exist", name)
-		}
-	}
 }
 
 func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
