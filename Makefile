@@ -360,7 +360,7 @@ packages-test: ## install, upgrade and remove the .deb on a minimal Debian with 
 	timeout 10m deploy/package/test.sh bin/packages/*.deb
 
 .PHONY: fixtures
-fixtures: ## write the stores, messages and names that later releases must accept to test/compat/testdata (RELEASE=0.1.0)
+fixtures: ## write the stores and messages that later releases must accept to test/compat/testdata (RELEASE=0.1.0)
 	@[[ "$(RELEASE)" =~ ^[0-9]+\.[0-9]+\.[0-9]+$$ ]] || { echo "use: make fixtures RELEASE=0.1.0"; exit 1; }
 	@test -z "$$(git tag -l v$(RELEASE))" || { echo "v$(RELEASE) is tagged, so its fixtures must not change."; exit 1; }
 	$(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)

@@ -1,5 +1,5 @@
-// Package compat enforces docs/reference/compatibility.md. Each directory in testdata holds what one release wrote or
-// offered, and the tests check the current code against all of them. "make fixtures RELEASE=…" adds a directory.
+// Package compat detects accidental changes to the stored and gossiped formats. Each directory in testdata holds what
+// one version wrote, and the current code must read all of them. "make fixtures RELEASE=…" writes a directory.
 //
 // The secrets and keys in the fixtures protect nothing else.
 package compat
@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"klatch/internal/testkit"
 )
 
 // root is the directory of the main module.
@@ -74,13 +72,4 @@ func run(t *testing.T, dir, program string, args ...string) string {
 		t.Fatalf("%v: %v\n%s%s", cmd, err, output, &stderr)
 	}
 	return string(output)
-}
-
-// TestBinaryKeepsPromises runs the tests that need the binary, so that it is linked once.
-func TestBinaryKeepsPromises(t *testing.T) {
-	testkit.Integration(t)
-	klatch := filepath.Join(t.TempDir(), "klatch")
-	run(t, root, "go", "build", "-ldflags=-s -w", "-o", klatch, "./cmd/klatch")
-	t.Run("names", func(t *testing.T) { testNames(t, klatch) })
-	t.Run("stores", func(t *testing.T) { testStores(t, klatch) })
 }

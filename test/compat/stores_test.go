@@ -40,8 +40,12 @@ type exchange struct {
 	Want    []string
 }
 
-// testStores starts a node on each store of each release, and on a store that is restored from the release's backup.
-func testStores(t *testing.T, klatch string) {
+// TestStoresOfReleasesOpen starts a node on each store of each release, and on a store that is restored from the
+// release's backup.
+func TestStoresOfReleasesOpen(t *testing.T) {
+	testkit.Integration(t)
+	klatch := filepath.Join(t.TempDir(), "klatch")
+	run(t, root, "go", "build", "-ldflags=-s -w", "-o", klatch, "./cmd/klatch")
 	forEachRelease(t, func(t *testing.T, dir string) { writeStores(t, klatch, dir) }, func(t *testing.T, dir string) {
 		var want contents
 		check(t, json.Unmarshal([]byte(read(t, dir, "contents.json")), &want))
