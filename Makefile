@@ -102,7 +102,7 @@ lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs s
 	@git rev-parse --git-dir >/dev/null
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	for module in . examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
-	$(GO) vet -tags clockoffset,nogossip,smalllimits ./internal/node ./store/embedded
+	$(GO) vet -tags clockoffset,smalllimits ./internal/node ./store/embedded
 	for module in session/{gin,echo,echov4} test/{redis,caches,deploy,routers}; do (cd $$module && $(GO) vet ./...) || exit 1; done
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
@@ -272,19 +272,6 @@ compare-proxies: build ## put klatch, Varnish and nginx in front of misbehaving 
 	$(call need,varnishd nginx)
 	@$(GO) test -C test -tags e2e -count=1 -timeout 3m -v ./proxies
 
-.PHONY: situations
-situations: e2e-build ## benchmark sessions on the in-memory store, SQLite and the Couchbase test server (ARGS for klatch bench sessions)
-	@internal/bench/sessions/situations.sh $(ARGS)
-
-.PHONY: visitors
-visitors: e2e-build ## measure many visitors, node loss and a store outage, with and without replication (ROUNDS=5, RUN=Load/postgres/3)
-	$(GO) test -C test -tags e2e -count=1 -timeout 90m -run '^TestVisitors$(RUN)' -v ./e2e -args -visitor-rounds $(or $(ROUNDS),5) $(ARGS)
-
-.PHONY: gossip-cost
-gossip-cost: e2e-build ## measure the throughput of three nodes with and without gossip (PAIRS=60)
-	$(GO) build -tags nogossip -o bin/klatch-nogossip ./cmd/klatch
-	$(GO) test -C test -tags e2e,gossipcost -count=1 -timeout 60m -run '^TestGossipCost$$' -v ./e2e -pairs $(or $(PAIRS),60)
-
 .PHONY: visibility
 visibility: e2e-build ## count reads that miss an acknowledged write, with and without near.confirm-writes (ROUNDS=150)
 	$(E2E) -timeout 20m -run '^TestVisibility$$' -v ./e2e -args -visibility-rounds $(or $(ROUNDS),150)
@@ -313,19 +300,6 @@ replication-cost: ## measure the CPU time and traffic per write at 3 to 64 nodes
 sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/reference/sizing.md
 	$(call need,ab curl nft ip)
 	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
-
-# Each load generator has a timeout (47 minutes in total). If one fails, the others still run.
-.PHONY: reports
-reports: e2e-build ## run all load generators, and write reports with charts to bin/reports (45 minutes)
-	$(call need,nginx varnishd traffic_server bin/pouchdb/node_modules)
-	@mkdir -p bin/reports; failed=0; run() { timeout "$$1" "$${@:3}" --report "bin/reports/$$2.html" >/dev/null || failed=1; }; \
-		run 12m sessions internal/bench/sessions/situations.sh; \
-		run 8m cache bin/klatch bench cache; \
-		run 6m proxy bin/klatch bench proxy --clients 10,50,250; \
-		run 3m tenants bin/klatch bench tenants; \
-		run 9m house bin/klatch bench house; \
-		run 9m house-crash bin/klatch bench house --crash; \
-		exit $$failed
 
 ##@ Packaging and deployment
 

@@ -207,9 +207,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	e.services.pushFunc(e.checker.Close)
 	e.registerHandlers()
 	e.joined.Store(true)
-	if gossip {
-		e.publisher.attach(e.cluster)
-	}
+	e.publisher.attach(e.cluster)
 	e.cluster.Start()
 	e.records.Start(e.publisher)
 	return nil

@@ -47,7 +47,7 @@ func (p *publisher) send(item proto.Notification) {
 // clusterOrHold returns the cluster. If there is none yet, it keeps items for attach and returns nil. They must not be
 // dropped, because peers raise no staleness barrier for a node that has published nothing.
 func (p *publisher) clusterOrHold(items ...proto.Notification) *cluster.Cluster {
-	if c := p.cluster.Load(); c != nil || !gossip {
+	if c := p.cluster.Load(); c != nil {
 		return c
 	}
 	p.mu.Lock()
@@ -111,7 +111,7 @@ func (p *publisher) InSync(now time.Time) bool {
 		return false
 	}
 	c := p.cluster.Load()
-	return !gossip || c != nil && c.InSync(now)
+	return c != nil && c.InSync(now)
 }
 
 // Gone reports whether an incarnation has definitely exited: the cluster must know that it is gone, and the store must

@@ -14,7 +14,7 @@ import (
 // The record engine decides what to replicate and what to accept. This file connects it to the cluster's streams. See
 // docs/design/decisions/0026-replica-streams.md.
 
-func (e *engine) replicates() bool { return gossip && e.config.Replication != config.ReplicateOff }
+func (e *engine) replicates() bool { return e.config.Replication != config.ReplicateOff }
 
 // replicator returns the value of record.Options.Replicate.
 func (e *engine) replicator() func(proto.Replica, time.Time) {
@@ -35,7 +35,7 @@ func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
 	if e.replicates() {
 		channels[proto.ChannelReplicas] = e.receiveReplica
 	}
-	if gossip && e.config.Redis != "" {
+	if e.config.Redis != "" {
 		channels[proto.ChannelMessages] = e.messages.Receive
 	}
 	return channels

@@ -45,7 +45,7 @@ func measureSituations(ctx context.Context, o options, with withCluster) (table,
 		{"SQLite, non-sticky", 3, "", false},
 	}
 	if o.couchbase == "" {
-		t.Missing = "Couchbase: pass --couchbase URL, or run make situations, which starts a test server"
+		t.Missing = "Couchbase: pass --couchbase URL"
 	} else {
 		situations = append(situations,
 			situation{"Couchbase, sticky", 3, o.couchbase, true},
