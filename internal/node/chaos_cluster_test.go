@@ -39,6 +39,8 @@ type rig struct {
 	onReplica func(*chaosEngine, proto.Sender, proto.Replica, time.Time)
 	// onPut is called after the store has accepted a single write; may be nil.
 	onPut func(proto.Key, []byte)
+	// onStart is called with each new incarnation; may be nil.
+	onStart func(*chaosEngine)
 
 	startedMu sync.Mutex     // guards started while nodes are starting
 	started   []*chaosEngine // all incarnations
@@ -51,6 +53,7 @@ type chaosNode struct {
 	addr   netip.AddrPort
 	faults storeFaults
 	clock  time.Duration // clock skew; positive is ahead
+	drift  float64       // seconds that the clock gains per second
 	file   secret.File   // if empty, the node uses simSecret and persists nothing
 	down   func() bool   // reports whether the store is down; may be nil
 
@@ -124,7 +127,6 @@ func (c *chaosNode) start() {
 		c.rig.configure(&config)
 	}
 	config.Transport = transport
-	clock := c.clock // a test may change c.clock for the next incarnation
 	e := &chaosEngine{store: &faultyStore{store: c.rig.store, node: c}}
 	e.engine = engine{
 		config:      &config,
@@ -137,7 +139,7 @@ func (c *chaosNode) start() {
 		down:        c.down,
 		voters:      c.rig.voters,
 		problems:    health.New(zap.NewNop()),
-		now:         func() time.Time { return time.Now().Add(clock) },
+		now:         skewedClock(c.clock, c.drift),
 		logger:      zap.NewNop(),
 	}
 	if on := c.rig.onReplica; on != nil {
@@ -149,9 +151,18 @@ func (c *chaosNode) start() {
 	c.rig.startedMu.Lock()
 	c.rig.started = append(c.rig.started, e)
 	c.rig.startedMu.Unlock()
+	if c.rig.onStart != nil {
+		c.rig.onStart(e)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.engine = e
+}
+
+// skewedClock returns a clock that is skew ahead now, and gains drift seconds per second.
+func skewedClock(skew time.Duration, drift float64) func() time.Time {
+	start := time.Now()
+	return func() time.Time { return time.Now().Add(skew + time.Duration(drift*float64(time.Since(start)))) }
 }
 
 // running returns the current incarnation, or nil while the node is down.
@@ -174,7 +185,13 @@ func (c *chaosNode) crash() {
 	e := c.take()
 	e.store.dead.Store(true)
 	c.rig.network.Crash(c.addr)
-	c.rig.ending.Go(func() { _ = e.close() }) // errors are irrelevant after a crash
+	c.rig.discard(e)
+}
+
+// discard ends an incarnation that has lost its transport.
+func (r *rig) discard(e *chaosEngine) {
+	e.store.dead.Store(true)
+	r.ending.Go(func() { _ = e.close() }) // errors are irrelevant after a crash
 }
 
 // leave shuts the node down gracefully.
@@ -227,7 +244,7 @@ func (r *rig) awaitWhole(within time.Duration) time.Duration {
 	})
 }
 
-func (c *chaosNode) trusts() bool { return c.running().cluster.InSync(time.Now().Add(c.clock)) }
+func (c *chaosNode) trusts() bool { return c.running().cluster.InSync(c.running().now()) }
 
 func (c *chaosNode) alive() (n int) {
 	for _, m := range c.running().cluster.Members() {

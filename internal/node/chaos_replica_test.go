@@ -48,18 +48,15 @@ func (r *rig) disturbReplicas(seed uint64) {
 	}
 }
 
-// wantReplicasUsed adds a run's replicas to total. It fails the test unless, with replication, some have served
-// requests and some were rejected, and without it, none has arrived.
-func (r *rig) wantReplicasUsed(total *chaosTotals) {
-	before := *total
+// wantReplicasUsed fails the test unless, with replication, some replicas have served requests and some were rejected,
+// and without it, none has arrived.
+func (r *rig) wantReplicasUsed() {
+	var used, dropped uint64
 	for _, e := range r.started {
 		stats := e.records.Stats()
-		total.accepted += stats.ReplicasAccepted
-		total.used += stats.ReplicasUsed
-		total.dropped += stats.ReplicasDropped
-		total.revalidated += stats.Revalidated
+		used += stats.ReplicasUsed
+		dropped += stats.ReplicasDropped
 	}
-	used, dropped := total.used-before.used, total.dropped-before.dropped
 	if on := r.started[0].replicates(); (used > 0) != on || (dropped > 0) != on {
 		r.t.Errorf("%d replicas were used and %d dropped, with replication on = %t", used, dropped, on)
 	}

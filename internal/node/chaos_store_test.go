@@ -16,16 +16,18 @@ import (
 
 // storeFaults configures the faults injected between one node and its store. Tests may change them at any time.
 type storeFaults struct {
-	seed uint64
+	seed     uint64
+	distance time.Duration // the least value of slow; set before the node starts
 
-	mu    sync.Mutex               // guards the fields below
-	slow  time.Duration            // maximum latency in each direction
-	lose  float64                  // probability that a write's reply is lost; the write may also arrive late
-	down  bool                     // the store is unreachable
-	hang  bool                     // while down, operations hang instead of failing fast
-	count map[proto.Key]int        // operations so far
-	hold  map[string]chan struct{} // by ID; reads block until the channel is closed
-	reads map[string]int           // read counts by ID
+	mu     sync.Mutex               // guards the fields below
+	slow   time.Duration            // maximum latency in each direction
+	lose   float64                  // probability that a write's reply is lost; the write may also arrive late
+	down   bool                     // the store is unreachable
+	hang   bool                     // while down, operations hang instead of failing fast
+	resume time.Time                // no reply arrives earlier
+	count  map[proto.Key]int        // operations so far
+	hold   map[string]chan struct{} // by ID; reads block until the channel is closed
+	reads  map[string]int           // read counts by ID
 }
 
 // fate is the set of faults injected into one operation.
@@ -48,9 +50,10 @@ func (f *storeFaults) fate(key proto.Key, node string) fate {
 	fmt.Fprint(h, node, key.Kind, f.count[key])
 	random := rand.New(rand.NewPCG(f.seed, h.Sum64()))
 	is := fate{lost: random.Float64() < f.lose, down: f.down, hang: f.hang}
-	if f.slow > 0 {
-		is.there, is.back = time.Duration(random.Int64N(int64(f.slow))), time.Duration(random.Int64N(int64(f.slow)))
+	if slow := max(f.slow, f.distance); slow > 0 {
+		is.there, is.back = upTo(random, slow), upTo(random, slow)
 	}
+	is.back = max(is.back, time.Until(f.resume))
 	if is.lost && random.IntN(2) == 0 {
 		is.late = time.Duration(random.Int64N(int64(100 * time.Millisecond)))
 	}
@@ -61,6 +64,13 @@ func (f *storeFaults) set(slow time.Duration, lose float64, down bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.slow, f.lose, f.down = slow, lose, down
+}
+
+// pause holds back all replies for the duration d.
+func (f *storeFaults) pause(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.resume = time.Now().Add(d)
 }
 
 // disconnect makes all operations fail: immediately or, if hang is set, by timing out.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch/internal/cache/purge"
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -104,80 +104,40 @@ func (o *origin) check(t *testing.T, node, scope string, content int, requested 
 			due = due.Add(lag)
 		}
 		if p.scope == scope && content < p.content && requested.After(due) {
-			t.Errorf("%s served content %d of %s %v after %d was purged (unconfirmed: %v)",
+			t.Errorf("found by the origin: %s served content %d of %s %v after %d was purged (unconfirmed: %v)",
 				node, content, scope, requested.Sub(p.acknowledged), p.content, p.unconfirmed)
 		}
 	}
 }
 
-// TestPurgeUnderFaults issues purges under random faults and verifies every cache response with origin.check.
-func TestPurgeUnderFaults(t *testing.T) {
-	testkit.Integration(t)
-	t.Parallel()
-	gets, purges, unconfirmed := 0, 0, 0
-	for seed := *chaosSeed; seed < *chaosSeed+uint64(max(*chaosRuns/2, 1)); seed++ {
-		if !t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n, o := purgeUnderFaults(t, seed)
-				gets += n
-				purges += len(o.purges)
-				for _, p := range o.purges {
-					unconfirmed += min(len(p.unconfirmed), 1)
-				}
-			})
-		}) {
-			t.Fatalf("seed %d broke the promise", seed)
-		}
-	}
-	t.Logf("%d responses checked against %d purges, %d of which were not confirmed by all", gets, purges, unconfirmed)
-}
-
-func purgeUnderFaults(t *testing.T, seed uint64) (gets int, o *origin) {
-	random := rand.New(rand.NewPCG(seed, 0))
-	conditions := someConditions(random)
-	r := newRig(t, 3+random.IntN(3), netsim.Options{
-		Seed: seed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond},
-	})
-	r.network.SetConditions(conditions)
-	var log strings.Builder
-	fmt.Fprintf(&log, "seed %d: %d nodes, %+v\n", seed, len(r.nodes), conditions)
-
-	o = &origin{content: map[string]int{}}
+// purgeWorkload fetches and purges objects, and verifies every response with origin.check.
+func purgeWorkload(s *simulation) {
+	s.begin()
+	o := &origin{content: map[string]int{}}
 	e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
-	until := time.Now().Add(chaosTime)
-	counts := make([]int, 8)
-	var clients sync.WaitGroup
-	for i := range counts {
-		random := rand.New(rand.NewPCG(seed, uint64(i+1)))
-		clients.Go(func() {
-			for time.Now().Before(until) {
-				node := r.nodes[random.IntN(len(r.nodes))]
+	var responses atomic.Int64
+	for i := range 8 {
+		random := rand.New(rand.NewPCG(s.seed, uint64(i+1)))
+		s.clients.Go(func() {
+			for time.Now().Before(s.until) {
+				node := s.nodes[random.IntN(len(s.nodes))]
 				scope, purgeOneIn := fmt.Sprint("tag:", random.IntN(4)), 20
 				if i >= 6 { // URLs that few nodes have fetched, or none, so that some purges are skipped
 					scope, purgeOneIn = fmt.Sprint("url:/", random.IntN(100)), 2
 				}
 				if random.IntN(purgeOneIn) == 0 {
 					o.purge(node, scope)
-				} else if e.fetchAndVerify(t, node, scope, time.Duration(random.Int64N(int64(50*time.Millisecond)))) {
-					counts[i]++
+				} else if e.fetchAndVerify(s.t, node, scope, upTo(random, 50*time.Millisecond)) {
+					responses.Add(1)
 				}
-				time.Sleep(time.Duration(random.Int64N(int64(40 * time.Millisecond))))
+				time.Sleep(upTo(random, 40*time.Millisecond))
 			}
 		})
 	}
-	for time.Now().Before(until) {
-		r.fault(random, &log)
-		time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
+	s.inject(commonFaults...)
+	if responses.Load() == 0 || len(o.purges) == 0 {
+		s.t.Errorf("checked %d responses against %d purges, want some of each", responses.Load(), len(o.purges))
 	}
-	clients.Wait()
-	r.network.SetConditions(netsim.Conditions{})
-	if t.Failed() {
-		t.Log(log.String())
-	}
-	for _, n := range counts {
-		gets += n
-	}
-	return gets, o
 }
 
 func (o *origin) purge(at *chaosNode, scope string) {

@@ -1,0 +1,145 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/internal/session"
+	"klatch/internal/testkit/history"
+	"klatch/proto"
+)
+
+// recordWorkload uses sessions, locks, documents and Redis keys, and checks the history against every guarantee.
+func recordWorkload(s *simulation) {
+	s.sticky = s.random.IntN(2) == 0
+	s.disturbReplicas(s.seed)
+	redis := &redisWrites{}
+	s.onPut = redis.noteStored
+	s.begin()
+
+	recorder := history.NewRecorder(time.Now)
+	keys := &keys{ids: map[string]string{}}
+	client := func(name string, number int) *chaosClient {
+		return &chaosClient{
+			rig: s.rig, name: fmt.Sprint(name, number), rand: rand.New(rand.NewPCG(s.seed, uint64(number+1))),
+			recorder: recorder, keys: keys, tokens: map[string]proto.Version{},
+		}
+	}
+	for i := range 6 {
+		c := client("c", i)
+		c.create(s.nodes[0])
+		s.clients.Go(func() { c.run(s.until) })
+	}
+	for i := range 3 {
+		c := &documentClient{client("d", 6+i), map[string]proto.Version{}}
+		if i == 0 {
+			c.create()
+		}
+		s.clients.Go(func() { c.run(s.until) })
+	}
+	for i := range 2 {
+		c := &redisClient{client("r", 9+i), redis}
+		s.clients.Go(func() { c.run(s.until) })
+	}
+	s.inject(commonFaults...)
+	s.awaitWhole(time.Minute)
+	time.Sleep(2 * time.Second)
+
+	h := recorder.History()
+	s.wantReplicasUsed()
+	s.check(h, keys)
+	if s.t.Failed() {
+		dump(s.t, h)
+	}
+}
+
+// check compares the caches with the store, and the history with the guarantees.
+func (r *rig) check(h history.History, keys *keys) {
+	t, givenUp := r.t, writesGivenUp(h)
+	r.agree(keys, givenUp)
+	final, err := keys.final(r.nodes[0])
+	if err := errors.Join(err, r.finalDocuments(final, givenUp), r.finalRedisKeys(final, givenUp)); err != nil {
+		t.Fatal(err)
+	}
+	var broken history.Violations
+	if err := history.Check(h, chaosCheckers(final)...); errors.As(err, &broken) {
+		for _, v := range broken {
+			t.Errorf("found by %s", v)
+		}
+	}
+}
+
+func chaosCheckers(final map[string]history.Final) []history.Checker {
+	return []history.Checker{
+		history.Linearizable{},
+		history.ReadYourWrites{}, history.MonotonicReads{}, history.TokenHonoured{},
+		history.NoResurrection{Grace: lag},
+		history.BoundedStaleness{Bound: lag},
+		history.NothingLost{Final: final},
+		history.MutualExclusion{},
+	}
+}
+
+// writesGivenUp returns the keys that had a write with an unknown outcome. If such a write lands late, no node
+// publishes an invalidation, so cache entries for these keys may be stale until they reach their maximum age.
+func writesGivenUp(h history.History) map[string]bool {
+	givenUp := map[string]bool{}
+	for _, o := range h {
+		givenUp[o.Key] = givenUp[o.Key] || o.Kind != history.Read && o.Outcome == history.Unknown && o.End > 0
+	}
+	return givenUp
+}
+
+// agree fails the test if a node would serve a session version that differs from the store's. It skips the sessions in
+// givenUp.
+func (r *rig) agree(keys *keys, givenUp map[string]bool) {
+	r.t.Helper()
+	for key, id := range keys.ids {
+		if givenUp[key] {
+			continue
+		}
+		for _, n := range r.nodes {
+			load := func(level record.Level) (proto.Version, error) {
+				s, err := n.running().sessions.Load(context.Background(), id,
+					session.LoadOptions{Level: level, Passive: true})
+				if errors.Is(err, session.ErrNotFound) {
+					return 0, nil
+				}
+				if err != nil {
+					return 0, err
+				}
+				return s.Version(), nil
+			}
+			copy, err := load(record.Local)
+			truth, err2 := load(record.Latest)
+			if err := errors.Join(err, err2); err != nil {
+				r.t.Fatal(err)
+			}
+			if copy != truth {
+				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
+					n.name, copy, key, truth)
+			}
+		}
+	}
+}
+
+func dump(t *testing.T, h history.History) {
+	if *chaosDump == "" {
+		return
+	}
+	file, err := os.Create(*chaosDump)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	defer file.Close()
+	if err := h.Dump(file); err != nil {
+		t.Error(err)
+	}
+}
