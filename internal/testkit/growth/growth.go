@@ -1,8 +1,8 @@
 // Package growth checks that the cost of an operation grows no faster than declared. It runs the operation at sizes n
-// and 10n and compares allocations, store traffic and CPU time. Only ratios count, so the speed of the machine does not
-// matter.
+// and 10n and compares allocations and store traffic. These are counts, so neither the speed of the machine nor its load
+// matters, and each case runs once. Work that neither allocates nor uses the store is left to the benchmarks.
 //
-// Allocations and CPU time are those of the whole process, so a test that uses this package must not be parallel.
+// Allocations are those of the whole process, so a test that uses this package must not be parallel.
 package growth
 
 import (
@@ -16,7 +16,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"klatch/internal/sys/platform"
 	"klatch/internal/testkit/fake"
 	"klatch/store/memory"
 )
@@ -50,14 +49,9 @@ var measures = [...]struct {
 	{"allocations", 3, 50},
 	{"allocated bytes", 3, 16 << 10},
 	{"store bytes", 2, 256},
-	{"CPU microseconds", 4, 100},
 }
 
 type cost [len(measures)]float64
-
-// attempts bounds the repetitions of a case. Scheduling can make either size cost more or less, so a measure fails only
-// if it is excessive in every attempt.
-const attempts = 20
 
 // Check runs a case as a subtest.
 func Check(t *testing.T, c Case) {
@@ -72,21 +66,16 @@ func Check(t *testing.T, c Case) {
 // excess describes the measures that grow faster than c.Want. It returns "" if there are none.
 func (c Case) excess(t *testing.T) string {
 	n := c.N * *scale
-	var passed [len(measures)]bool
-	for attempt := 1; ; attempt++ {
-		small, large := c.measure(t, n), c.measure(t, 10*n)
-		var found []string
-		for i, m := range measures {
-			most := math.Pow10(int(c.Want)) * m.tolerance * max(small[i], m.floor)
-			if passed[i] = passed[i] || large[i] <= most; !passed[i] {
-				found = append(found, fmt.Sprintf("%s = %.0f at size %d and %.0f at size %d, want at most %.0f",
-					m.name, small[i], n, large[i], 10*n, most))
-			}
-		}
-		if len(found) == 0 || attempt == attempts || t.Failed() {
-			return strings.Join(found, "\n")
+	small, large := c.measure(t, n), c.measure(t, 10*n)
+	var found []string
+	for i, m := range measures {
+		limit := math.Pow10(int(c.Want)) * m.tolerance * max(small[i], m.floor)
+		if large[i] > limit {
+			found = append(found, fmt.Sprintf("%s = %.0f at size %d and %.0f at size %d, want at most %.0f",
+				m.name, small[i], n, large[i], 10*n, limit))
 		}
 	}
+	return strings.Join(found, "\n")
 }
 
 // measure returns the cost of the operation at size n, including the background work that it starts.
@@ -100,14 +89,13 @@ func (c Case) measure(t *testing.T, n int) (spent cost) {
 		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // also waits for a running collection
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		moved, cpu := s.Bytes(), platform.CPUTime()
+		moved := s.Bytes()
 		operation()
 		synctest.Wait()
-		moved, cpu = s.Bytes()-moved, platform.CPUTime()-cpu
+		moved = s.Bytes() - moved
 		runtime.ReadMemStats(&after)
 		spent = cost{
-			float64(after.Mallocs - before.Mallocs), float64(after.TotalAlloc - before.TotalAlloc),
-			float64(moved), float64(cpu.Microseconds()),
+			float64(after.Mallocs - before.Mallocs), float64(after.TotalAlloc - before.TotalAlloc), float64(moved),
 		}
 	})
 	return spent
