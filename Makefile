@@ -1,5 +1,4 @@
 # Run "make" to list the targets. Only "make tools" installs anything; other targets report what is missing.
-# Every target either runs in .ci/run or has an exemption in CONTRIBUTING.md. A test enforces this.
 # The redirection forces make 4.2 to use a shell; otherwise it looks for an executable named "command".
 SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
 # Fail a pipeline if any of its commands fails.
@@ -16,6 +15,7 @@ export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 # make lint runs go vet.
 GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false -vet=off"
 GO := $(GOENV) go
+MODULES := $(dir $(wildcard go.mod examples/go.mod session/*/go.mod test/go.mod test/*/go.mod))
 
 # $(call need,…) fails the target unless the programs are in PATH. An argument with a slash is a path that must exist.
 need = @missing=; for tool in $(1); do \
@@ -56,13 +56,22 @@ clean: ## remove bin, including the programs installed by make tools
 
 ##@ Tests that need only Go
 
+# gotestsum prints a line per package, and repeats the failures at the end.
+GOTESTSUM = $$($(GO) tool -C $(CURDIR)/test -n gotestsum) --format-hide-empty-pkg
+
 .PHONY: test
 test: ## run the fast tests, and list what was skipped
-	@go run ./internal/testkit/runtests
+	@mkdir -p bin
+	@$(GOENV) $(GOTESTSUM) --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
+	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
 
-.PHONY: integration
-integration: ## run the tests that use real time, start many processes or write a lot of data
-	@go run ./internal/testkit/runtests -integration
+# Without atexit_sleep_ms, each process that a test starts would sleep for a second before it exits.
+.PHONY: test-all
+test-all: ## run the fast and the integration tests of all Go modules, with the race detector (needs a C compiler)
+	@export GORACE='atexit_sleep_ms=0 suppressions="$(CURDIR)/test/couchbase/gocb.race"'; \
+	for module in $(MODULES); do \
+		(cd $$module && $(GOENV) CGO_ENABLED=1 $(GOTESTSUM) -- -race -count=1 -timeout 20m ./...) || failed=1; \
+	done; exit $$failed
 
 # The tests mostly wait for records to expire, so many run in parallel.
 .PHONY: test-couchbase
@@ -197,10 +206,9 @@ lifecycle: build ## run random operator actions against aged clusters under load
 	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 12h -v ./lifecycle \
 		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
 
-.PHONY: lifecycle-faults
-lifecycle-faults: ## revert each fix that the lifecycle test guards, and check that the test fails (FAULTS=no-handover)
-	$(call need,nft ip fsfreeze mkfs.ext4)
-	$(GOENV) test/lifecycle/faults.sh $(FAULTS)
+.PHONY: mutants
+mutants: ## inject known bugs one at a time, and check that the fault drivers find each (RUN=no-handover)
+	@$(GOENV) test/mutants.sh '$(RUN)'
 
 # The release that make chaos upgrades from.
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)

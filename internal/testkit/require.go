@@ -11,12 +11,11 @@ import (
 )
 
 // Integration marks a test that waits on real time, starts many processes or writes a lot of data. It skips the test
-// under -short. "make test" uses -short; "make integration" runs the top-level tests that call Integration themselves,
-// so do not call it from a helper.
+// under -short, which "make test" uses.
 func Integration(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("NOT TESTED: integration tests; run make integration")
+		t.Skip("NOT TESTED: integration tests; run make test-all")
 	}
 }
 

@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# Injects one known bug at a time into a copy of the source, and requires that its fault driver reports a violation.
+# Run it with make mutants. The argument is a regular expression that selects patches by path (default: all).
+#
+# The text before a patch's diff says how to find the bug. For the simulated driver, "Workload:" names a workload other
+# than records. For real processes, "Seeds:" lists the seeds to try, in order, and "Actions:" what they choose from.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+patches=$(git ls-files '*/testdata/faults/*.patch' | grep -E "${1:-.}") || { echo "No patch matches $1." >&2; exit 1; }
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+chmod 755 "$work" # PostgreSQL runs as another user
+mkdir "$work/tree"
+git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$work/tree"
+cd "$work/tree"
+
+header() { sed -n "s/^$1: //p" "$patch"; }
+
+# The two functions below set found to the first violation, and leave the driver's output in the file log.
+
+run_simulated() {
+	local workload
+	workload=$(header Workload)
+	go test -count=1 -run "^TestChaos$/${workload:-records}" ./internal/node -chaos.runs 300 >log 2>&1 && return
+	found=$(awk '/--- FAIL.*seed/ { seed = $3 } sub(/.*found by/, "found by") { print seed ": " $0; exit }' log)
+}
+
+run_processes() {
+	local seed
+	go build -ldflags '-s -w' -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
+	# A patch may make the application import packages whose dependencies test/go.mod does not list.
+	cat go.sum >>test/go.sum
+	go build -C test -mod=mod -ldflags '-s -w' -o ../bin/lifecycle-application ./lifecycle/application
+	for seed in $(header Seeds | tr , ' '); do
+		TMPDIR=$work go test -C test -tags e2e -count=1 -run '^TestLifecycle$' ./lifecycle \
+			-args -seeds "$seed" -actions 3 -only "$(header Actions)" >log 2>&1 && continue
+		# Violations before the first action have some other cause.
+		found=$(sed -n "/ action 1:/,\$s/.*VIOLATION: /seed $seed: /p" log | sed -n 1p)
+		[ -z "$found" ] || return 0
+	done
+}
+
+status=0
+for patch in $patches; do
+	found=
+	git apply --whitespace=nowarn "$patch"
+	case $patch in
+	internal/node/*) run_simulated ;;
+	*) run_processes ;;
+	esac
+	git apply --whitespace=nowarn -R "$patch"
+	printf '%s: %.200s\n' "$(basename "$patch" .patch)" "${found:-NOT FOUND}"
+	if [ -z "$found" ]; then
+		tail -n 20 log
+		status=1
+	fi
+done
+exit $status
