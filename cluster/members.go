@@ -239,7 +239,7 @@ func (m *members) removeFailed(name string) (missed bool, err error) {
 	defer m.mu.Unlock()
 	if sender, known := m.current[name]; known {
 		if !m.health.isSilent(sender) {
-			return false, fmt.Errorf("%w: %s is alive; use klatch leave to shut it down", ErrAlive, name)
+			return false, fmt.Errorf("%w: %s is alive; use klatch drain to shut it down", ErrAlive, name)
 		}
 		m.removed[sender] = true
 		return true, nil

@@ -6,7 +6,7 @@ info:
   description: |
     Distributed sessions and small documents for load-balanced web applications.
 
-    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/coherence`, `/v1/keyring`, `/v1/stamps`, `/metrics` and the paged
+    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/v1/stamps`, `/metrics` and the paged
     listings are served only on the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener
     and need no token. All other paths are served on both the public listener (`--http`) and the admin listener.
 
@@ -667,13 +667,14 @@ paths:
       operationId: drainNode
       security: [{ token: [admin] }]
       summary: Drain the node from load balancers, then shut it down
-      responses: { "202": { description: The node is shutting down. } }
-  /v1/cluster/leave:
-    post:
-      operationId: leaveCluster
-      security: [{ token: [admin] }]
-      summary: Shut the node down once in-flight requests complete
-      responses: { "202": { description: The node is shutting down. } }
+      parameters:
+        - name: now
+          in: query
+          schema: { type: boolean }
+          description: Wait only for the requests in flight, not for load balancers.
+      responses:
+        "202": { description: The node is shutting down. }
+        "400": { $ref: "#/components/responses/Problem" }
   /v1/cluster/forget:
     post:
       operationId: forgetNode
@@ -694,58 +695,11 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/top:
-    get:
-      operationId: getTop
-      security: [{ token: [admin] }]
-      summary: Get the largest, hottest and most contended keys, and usage against quotas
-      description: |
-        Admin listener only. Covers the whole cluster, and all tenants unless the `Klatch-Tenant` header names one.
-        Hottest and contended keys are estimates for the last one to two minutes.
-      parameters:
-        - name: limit
-          in: query
-          schema: { type: integer, minimum: 1, maximum: 100, default: 10 }
-          description: The length of each list.
-      responses:
-        "200":
-          description: The rankings, each with its highest item first.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [largest, scan, hottest, contended, quotas]
-                properties:
-                  largest: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
-                  scan:
-                    type: object
-                    description: The scan of the store that found `largest`. A request starts one if it is outdated.
-                    properties:
-                      node: { type: string }
-                      finished: { type: string, format: date-time, description: Absent before the first scan ends. }
-                      examined: { type: integer, description: The number of records read. }
-                      pending: { type: boolean, description: Repeat the request to get a newer result. }
-                      fromMemory: { type: boolean, description: The store cannot list; only cached records count. }
-                      error: { type: string, description: Why the result is incomplete. }
-                  hottest: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
-                  contended: { type: array, items: { $ref: "#/components/schemas/Ranked" } }
-                  quotas:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        tenant: { type: string }
-                        class: { type: string, description: As in `klatch_store_usage_bytes`. }
-                        bytes: { type: integer }
-                        limit: { type: integer, description: In bytes. Absent if there is none. }
-                  missing: { type: array, items: { type: string }, description: The nodes that did not reply. }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
   /v1/overview:
     get:
       operationId: getOverview
       security: [{ token: [read] }]
-      summary: Get the cluster overview shown by the console and `klatch top`
+      summary: Get the cluster health that `klatch status` shows
       responses:
         "200":
           description: |
@@ -774,77 +728,6 @@ paths:
                         name: { type: string }
                         nodes: { type: array, items: { type: string } }
                         text: { type: string, description: The problem and its remedy. }
-                  charts:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        title: { type: string }
-                        unit: { type: string }
-                        now: { type: string }
-                        p99: { type: string, description: "The 99th percentile, if `now` is a median." }
-                        values:
-                          type: array
-                          items: {}
-                          description: |
-                            One number or null per 5 s interval over the last 15 minutes, oldest first. Durations are in
-                            seconds.
-                  nodes:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        name: { type: string }
-                        state:
-                          type: string
-                          description: "The member's state, `silent`, or the name of its first problem."
-                        look: { type: string, enum: [well, moving, wrong] }
-                        load:
-                          type: object
-                          properties:
-                            requests: { type: number, description: Requests per second. }
-                            latency: { type: number, description: p99 request latency in seconds. }
-                            store: { type: number, description: p99 store latency in seconds. }
-                            processors: { type: number }
-                            memory: { type: integer, description: Bytes. }
-  /v1/logs:
-    get:
-      operationId: getLogs
-      security: [{ token: [admin] }]
-      summary: Get recent log lines from all nodes
-      parameters:
-        - name: after
-          in: query
-          schema: { type: array, items: { type: string } }
-          description: To fetch only new lines, send `POSITION@NODE` for each entry in the previous response's `next`.
-      responses:
-        "200":
-          description: Log lines sorted by time. Each node retains 200 KiB.
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  lines:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        time: { type: string, format: date-time }
-                        node: { type: string }
-                        level: { type: string }
-                        logger: { type: string }
-                        message: { type: string }
-                        fields: { type: object }
-                  next:
-                    type: object
-                    additionalProperties: { type: integer }
-                    description: Each node's log position.
-                  lost:
-                    type: integer
-                    description: The number of lines after the given positions that have already been discarded.
-                  silent: { type: array, items: { type: string }, description: Nodes that did not respond. }
-        "400": { $ref: "#/components/responses/Problem" }
   /v1/store/backup:
     get:
       operationId: getBackup
@@ -878,78 +761,6 @@ paths:
           content: { application/octet-stream: { schema: { type: string } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
-  /v1/coherence:
-    post:
-      operationId: startCoherenceCheck
-      security: [{ token: [admin] }]
-      summary: Start checking all nodes for stale cache entries
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                samples:
-                  type: integer
-                  minimum: 1
-                  maximum: 100000
-                  default: 1000
-                  description: The number of cache entries to sample on each node.
-                after:
-                  type: array
-                  maxItems: 8
-                  items: { $ref: "#/components/schemas/Duration" }
-                  description: |
-                    Delays after which to compare the samples with the store, at most 10m. Default: 1s, followed by 10s
-                    and 40s if any entry was stale.
-      responses:
-        "202":
-          description: The check has started on all live nodes.
-          content:
-            application/json:
-              schema:
-                type: object
-                properties: { id: { type: string }, lasts: { $ref: "#/components/schemas/Duration" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/coherence/{id}:
-    parameters: [{ name: id, in: path, required: true, schema: { type: string } }]
-    get:
-      operationId: getCoherenceCheck
-      security: [{ token: [read] }]
-      summary: Get the current results of a check, retained for ten minutes
-      responses:
-        "200":
-          description: Results by node. `bound` is the maximum permitted staleness.
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  done: { type: boolean }
-                  bound: { $ref: "#/components/schemas/Duration" }
-                  nodes:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        node: { type: string }
-                        sampled: { type: integer }
-                        looks:
-                          type: array
-                          items:
-                            type: object
-                            properties:
-                              after: { $ref: "#/components/schemas/Duration" }
-                              served: { type: integer, description: Entries that the node would serve. }
-                              stale:
-                                type: integer
-                                description: |
-                                  Served entries that are still older than the store's version at the start of the
-                                  check.
-                        done: { type: boolean }
-                        error: { type: string, description: Why the node stopped checking. }
   /v1/keyring:
     get:
       operationId: getKeyring
@@ -1228,140 +1039,11 @@ paths:
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/cache/pages:
-    get:
-      operationId: listPages
-      security: [{ token: [admin] }]
-      summary: List the cached pages in the nodes' memory
-      description: Admin listener only. A prefix that begins with a slash applies to the path.
-      parameters:
-        - $ref: "#/components/parameters/Prefix"
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/Cursor"
-      responses:
-        "200":
-          description: One page.
-          content:
-            application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/Page"
-                  - type: object
-                    required: [pages]
-                    properties:
-                      pages: { type: array, items: { $ref: "#/components/schemas/CacheEntry" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/cache/pages/{id}:
-    parameters:
-      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
-    get:
-      operationId: getPage
-      security: [{ token: [admin] }]
-      summary: Describe a cached page, or reveal its headers and body
-      description: Admin listener only.
-      parameters:
-        - $ref: "#/components/parameters/Reveal"
-      responses:
-        "200":
-          description: The newest variant of the page.
-          content: { application/json: { schema: { $ref: "#/components/schemas/CacheEntry" } } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-    delete:
-      operationId: purgePage
-      security: [{ token: [admin] }]
-      summary: Purge a cached page on all nodes
-      description: Admin listener only.
-      responses:
-        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/go-caches:
-    get:
-      operationId: listGoCaches
-      security: [{ token: [admin] }]
-      summary: List the caches of Go programs
-      description: Admin listener only. Requires the scope on all tenants.
-      parameters:
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/Cursor"
-      responses:
-        "200":
-          description: One page.
-          content:
-            application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/Page"
-                  - type: object
-                    required: [caches]
-                    properties:
-                      caches: { type: array, items: { $ref: "#/components/schemas/GoCache" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/go-caches/entries:
-    get:
-      operationId: listGoCacheEntries
-      security: [{ token: [admin] }]
-      summary: List a Go cache's entries in the nodes' memory
-      description: Admin listener only. Requires the scope on all tenants.
-      parameters:
-        - $ref: "#/components/parameters/GoCache"
-        - $ref: "#/components/parameters/Prefix"
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/Cursor"
-      responses:
-        "200":
-          description: One page.
-          content:
-            application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/Page"
-                  - type: object
-                    required: [entries]
-                    properties:
-                      entries: { type: array, items: { $ref: "#/components/schemas/CacheEntry" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
     delete:
       operationId: invalidateGoCache
       security: [{ token: [admin] }]
       summary: Invalidate all entries of a Go cache
-      description: Admin listener only. Requires the scope on all tenants.
-      parameters:
-        - $ref: "#/components/parameters/GoCache"
-      responses:
-        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/go-caches/entries/{id}:
-    parameters:
-      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
-    get:
-      operationId: getGoCacheEntry
-      security: [{ token: [admin] }]
-      summary: Describe an entry of a Go cache, or reveal its value as JSON
-      description: Admin listener only. Requires the scope on all tenants.
-      parameters:
-        - $ref: "#/components/parameters/GoCache"
-        - $ref: "#/components/parameters/Reveal"
-      responses:
-        "200":
-          description: The entry.
-          content: { application/json: { schema: { $ref: "#/components/schemas/CacheEntry" } } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-    delete:
-      operationId: invalidateGoCacheEntry
-      security: [{ token: [admin] }]
-      summary: Invalidate an entry of a Go cache
       description: Admin listener only. Requires the scope on all tenants.
       parameters:
         - $ref: "#/components/parameters/GoCache"
@@ -1704,20 +1386,6 @@ components:
       description: An error. `detail` suggests a remedy.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
-    Ranked:
-      type: object
-      description: An item of a ranking. Figures that are zero, or belong to another ranking, are absent.
-      required: [tenant, kind, id, name]
-      properties:
-        tenant: { type: string }
-        kind: { type: string, description: "`session`, `user`, `document`, or `key` for a Redis key." }
-        id: { type: string, description: As in the listing of the kind. Empty for a session that no node has cached. }
-        name: { type: string, description: "For a Redis key, its masked name; otherwise the ID, if there is one." }
-        bytes: { type: integer }
-        reads: { type: number, description: Per second. }
-        writes: { type: number, description: Per second. }
-        waits: { type: integer, description: Times that a client found it locked. }
-        conflicts: { type: integer, description: Writes that lost a compare-and-swap. }
     CacheReport:
       type: object
       properties:
@@ -1768,7 +1436,6 @@ components:
         next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
         fromMemory: { type: boolean, description: "The store cannot list, so only cached records are included." }
         missing: { type: array, items: { type: string }, description: Nodes that did not report their cached records. }
-        partial: { type: boolean, description: A node ran out of time before it had examined all of its cache. }
     RedisKey:
       type: object
       required: [id, name, database, type, bytes]
@@ -1781,18 +1448,6 @@ components:
         expires: { type: string, format: date-time }
         length: { type: integer, description: The number of elements. Absent in a listing. }
         values: { $ref: "#/components/schemas/Revealed" }
-    CacheEntry:
-      type: object
-      required: [id, name, state, bytes, loaded, expires, nodes]
-      properties:
-        id: { type: string }
-        name: { type: string, description: "The URL or the key, masked like the name of a Redis key." }
-        state: { enum: [fresh, stale, not found, error] }
-        bytes: { type: integer }
-        loaded: { type: string, format: date-time }
-        expires: { type: string, format: date-time, description: When it becomes stale. }
-        nodes: { type: array, items: { type: string }, description: The nodes that have it in memory. }
-        values: { $ref: "#/components/schemas/Revealed" }
     Revealed:
       type: array
       items:
@@ -1801,17 +1456,6 @@ components:
           name: { type: string, description: "A field's or a header's name, a list index, a score, or `body`." }
           text: { type: string, description: Absent if the value is empty or not UTF-8. }
           base64: { type: string, description: A value that is not UTF-8. }
-    GoCache:
-      type: object
-      description: The numbers are sums over the nodes.
-      required: [name, entries, bytes, hits, misses, nodes]
-      properties:
-        name: { type: string }
-        entries: { type: integer, description: Includes invalidated entries that have not been evicted yet. }
-        bytes: { type: integer }
-        hits: { type: integer }
-        misses: { type: integer }
-        nodes: { type: array, items: { type: string } }
     SessionSummary:
       type: object
       required: [id, user, route, created, lastAccess, bytes]

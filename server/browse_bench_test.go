@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,10 +24,7 @@ import (
 	"klatch/store/sqlite"
 )
 
-var (
-	browseSessions = flag.Int("browse.sessions", 500, "number of stored sessions in BenchmarkBrowse")
-	browseEntries  = flag.Int("browse.entries", 500, "number of entries of each cache in BenchmarkCacheLists")
-)
+var browseSessions = flag.Int("browse.sessions", 500, "number of stored sessions in BenchmarkBrowse")
 
 // BenchmarkBrowse measures the console's session list on a node with SQLite, over loopback, and its effect on the
 // latency of session reads:
@@ -96,49 +92,10 @@ func BenchmarkBrowse(b *testing.B) {
 	})
 }
 
-// BenchmarkCacheLists measures the console's lists of cached pages and of a Go cache, which visit every entry:
-//
-//	go test ./server -run '^$' -bench CacheLists -benchtime 20x -browse.entries 1000000
-func BenchmarkCacheLists(b *testing.B) {
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=3600")
-		io.WriteString(w, "page")
-	}))
-	defer origin.Close()
-	servers := New(Options{})
-	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "memory:", Servers: servers, Origin: origin.URL, Zap: zap.NewNop(),
-		Settings: map[string]string{
-			"admin": "127.0.0.1:0", "proxy": "127.0.0.1:0", "memory": "16GiB", "cache.max-bytes": "6GiB",
-		},
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer node.Close()
-	defer http.DefaultClient.CloseIdleConnections()
-	values := klatch.NewCache(node, "c", func(context.Context, string) (int, error) { return 1, nil },
-		klatch.CacheOptions[string, int]{TTL: time.Hour, MaxBytes: 4 << 30})
-	proxy, admin := servers.host.handler("proxy"), "http://"+servers.Hooks().Address("admin")
-	for i := range *browseEntries {
-		path, w := fmt.Sprint("/products/", i), httptest.NewRecorder()
-		proxy.ServeHTTP(w, httptest.NewRequestWithContext(b.Context(), http.MethodGet, path, nil))
-		if _, err := values.Get(b.Context(), path); err != nil || w.Code != http.StatusOK {
-			b.Fatalf("Get(%s) = %v, and the proxy's status = %d; want nil and 200", path, err, w.Code)
-		}
-	}
-	for _, list := range []string{"cache", "go-caches"} {
-		url, row := admin+"/"+list, "/"+list+"/detail?"
-		benchmarkPage(b, list+"/first", url, row, true)
-		benchmarkPage(b, list+"/without-match", url+"?prefix=/other", row, false)
-	}
-}
-
 // benchmarkPage times a console page. wantRows is whether it must contain row.
 func benchmarkPage(b *testing.B, name, url, row string, wantRows bool) {
 	b.Run(name, func(b *testing.B) {
 		var slowest time.Duration
-		partial := 0
 		for b.Loop() {
 			body, took := timedGet(b, url, "text/html")
 			if slowest = max(slowest, took); strings.Contains(body, row) != wantRows {
@@ -147,11 +104,9 @@ func benchmarkPage(b *testing.B, name, url, row string, wantRows bool) {
 			if strings.Contains(body, "no reply from") {
 				b.Fatalf("GET %s = %.2000s, want a reply from the node", url, body)
 			}
-			partial += strings.Count(body, "too large to search")
 		}
 		b.ReportMetric(milliseconds(b.Elapsed())/float64(b.N), "mean-ms")
 		b.ReportMetric(milliseconds(slowest), "max-ms")
-		b.ReportMetric(float64(partial)/float64(b.N), "partial/op")
 	})
 }
 

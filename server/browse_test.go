@@ -24,7 +24,6 @@ import (
 
 	"klatch"
 	"klatch/internal/server/access"
-	"klatch/internal/server/browse"
 	"klatch/internal/testkit"
 	_ "klatch/store/sqlite"
 )
@@ -278,36 +277,18 @@ func browseKeys(o *operator) {
 
 func browsePages(o *operator) {
 	const site = "http://shop.test"
-	o.page("GET /cache", "No cached pages yet", "see the settings <code>proxy</code>")
 	o.send("GET /cache?url=/tea", 400, "text/html")
-	for _, path := range []string{"/tea", "/tea/green", "/reset?t=" + cookie, "/account"} {
+	for _, path := range []string{"/tea", "/reset?t=" + cookie, "/account"} {
 		o.visit(site + path)
 	}
-	ids := o.expect("/v1/cache/pages?", site+"/reset?t=*", site+"/tea", site+"/tea/green")
-	o.expect("/v1/cache/pages?prefix=/tea/", site+"/tea/green")
-	o.expect("/v1/cache/pages?prefix="+site+"/r", site+"/reset?t=*")
-	o.expect("/v1/cache/pages?prefix=" + url.QueryEscape("/reset?t="+cookie[:1]))
-	var tea browse.Entry
-	if o.api("GET /v1/cache/pages/"+ids[site+"/tea"], 200, &tea); len(tea.Nodes) != 2 || tea.Values != nil {
-		o.t.Errorf("page = %+v, want it on two nodes, without values", tea)
-	}
-	o.api("DELETE /v1/cache/pages/"+tea.ID, 204, nil)
-	o.api("GET /v1/cache/pages/"+tea.ID, 404, nil)
-	o.expectAudit("API: DELETE /v1/cache/pages/{id}", site+"/tea")
-
 	o.page("GET /cache?url="+site+"/account", "Not cached", "Cache-Control: max-age")
-	detail := o.link(o.page("GET /cache", "/tea/green", "/reset?t=…"), "/cache/detail")
-	purge := o.link(o.page("GET "+detail, "Cached on 2 of 2 nodes"), "/cache/purge")
-	o.page("POST "+detail, "hidden value", "max-age=600")
-	o.page("GET "+purge, "Purge "+site+"/reset?t=…")
-	o.page("POST "+purge, "Confirmed by n1, n2")
+	o.page("GET /cache?url="+site+"/tea", "Cached on 2 of 2 nodes")
+	o.page("POST /cache/purge?what="+url.QueryEscape("/reset?t="+cookie), "Confirmed by n1, n2")
 	o.expectAudit("console action", "/reset?t=…")
-	o.expect("/v1/cache/pages?", site+"/tea/green")
 	before := o.fetches.Load()
 	if o.visit(site + "/reset?t=" + cookie); o.fetches.Load() == before {
 		o.t.Error("the purged page was served from a cache")
 	}
-	o.page("POST /cache/purge?what=" + url.QueryEscape("/reset?t="+cookie)) // checks the audit line
 }
 
 func browseGoCaches(o *operator) {
@@ -326,49 +307,43 @@ func browseGoCaches(o *operator) {
 		}
 	}
 	expectLoads(3)
-	if got := o.api("GET /v1/go-caches", 200, nil); !strings.Contains(got, `"name":"prices","entries":3`) {
-		o.t.Errorf("caches = %s, want prices with 3 entries", got)
-	}
-	ids := o.expect("/v1/go-caches/entries?cache=prices", "*", "milk", "tea")
-	o.expect("/v1/go-caches/entries?cache=prices&prefix=" + cookie[:1])
-	o.api("DELETE /v1/go-caches/entries/"+ids["*"]+"?cache=prices", 204, nil)
-	o.expect("/v1/go-caches/entries?cache=prices", "milk", "tea")
-	expectLoads(1)
+	invalidate := o.link(o.page("GET /go-caches", "prices", `"Entries" class="number">3<`), "/go-caches/invalidate")
 	o.api("DELETE /v1/go-caches/entries", 400, nil)
 	o.api("DELETE /v1/go-caches/entries?cache=typo", 404, nil)
-	o.api("GET /v1/go-caches/entries?cache=typo", 404, nil)
-	o.send("GET /go-caches?cache=typo", 404, "text/html")
 	o.api("DELETE /v1/go-caches/entries?cache=prices", 204, nil)
 	expectLoads(3)
 
-	detail := o.link(o.page("GET /go-caches?prefix=te", "prices"), "/go-caches/detail")
-	invalidate := o.link(o.page("GET "+detail), "/go-caches/invalidate")
-	o.page("POST "+detail, `"hidden value"`)
-	o.page("GET "+invalidate, "Invalidate tea?")
+	o.page("GET "+invalidate, "Invalidate the whole cache")
 	expectLoads(0)
 	o.page("POST " + invalidate)
-	o.expectAudit("console action", `tea in the Go cache "prices"`)
-	expectLoads(1)
-	o.page("POST /go-caches/invalidate?cache=prices")
+	o.expectAudit("console action", "prices")
 	expectLoads(3)
 }
 
 // auditDocuments checks the log for a document ID with a secret. Responses show such an ID in full.
 func auditDocuments(o *operator) {
 	const id = "reset:" + cookie
-	n := topNode{o.nodes[0], o.t, &o.servers[0].host}
-	n.admin(http.StatusCreated, "PUT", "/v1/documents/"+id, "ann")
-	n.admin(http.StatusOK, "POST", "/documents/detail?id="+id, "")
+	send := func(status int, method, target, body string) {
+		o.t.Helper()
+		r := httptest.NewRequestWithContext(o.t.Context(), method, "http://localhost"+target, strings.NewReader(body))
+		w := httptest.NewRecorder()
+		o.servers[0].host.handler("admin").ServeHTTP(w, r)
+		if w.Code != status {
+			o.t.Fatalf("%s %s = %d %s, want %d", method, target, w.Code, w.Body, status)
+		}
+	}
+	send(http.StatusCreated, "PUT", "/v1/documents/"+id, "ann")
+	send(http.StatusOK, "POST", "/documents/detail?id="+id, "")
 	o.expectAudit("values revealed in the console", "reset:…")
-	n.admin(http.StatusOK, "POST", "/documents/delete?id="+id, "")
+	send(http.StatusOK, "POST", "/documents/delete?id="+id, "")
 	o.expectAudit("console action", "reset:…")
-	n.admin(http.StatusNoContent, "DELETE", "/v1/documents/"+id, "")
+	send(http.StatusNoContent, "DELETE", "/v1/documents/"+id, "")
 	o.expectAudit("API: DELETE /v1/documents/{id}", "reset:…")
 }
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.
 func browseAccess(o *operator) {
-	for _, path := range []string{"/sessions", "/users", "/documents", "/keys", "/cache", "/top"} {
+	for _, path := range []string{"/sessions", "/users", "/documents", "/keys"} {
 		o.send("GET "+path+"?tenant=blog", 404, "text/html")
 	}
 	var created struct{ ID string }
@@ -376,8 +351,7 @@ func browseAccess(o *operator) {
 	o.page("GET /sessions/end?id="+created.ID, `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	_, keys := o.list("/v1/keys?")
-	_, pages := o.list("/v1/cache/pages?")
-	key, page := keys["greeting"], pages["http://shop.test/tea/green"]
+	key := keys["greeting"]
 	var first struct{ Next string }
 	o.api("GET /v1/keys?limit=1", 200, &first)
 	logIn := func(scope, tenant string) {
@@ -393,29 +367,23 @@ func browseAccess(o *operator) {
 	for _, scope := range []string{"write", "admin:blog"} {
 		logIn(scope, "default")
 		for _, request := range []string{
-			"GET /v1/keys", "GET /v1/keys/" + key, "DELETE /v1/keys/" + key, "GET /v1/cache/pages",
-			"GET /v1/cache/pages/" + page, "DELETE /v1/cache/pages/" + page, "GET /v1/go-caches",
-			"GET /v1/go-caches/entries?cache=prices", "DELETE /v1/go-caches/entries?cache=prices",
+			"GET /v1/keys", "GET /v1/keys/" + key, "DELETE /v1/keys/" + key,
+			"DELETE /v1/go-caches/entries?cache=prices",
 		} {
 			o.api(request, 403, nil)
 		}
 		for _, request := range []string{
-			"GET /keys?", "POST /keys/detail?id=" + key, "POST /keys/delete?id=" + key, "GET /cache/detail?id=" + page,
-			"POST /cache/purge?id=" + page, "GET /go-caches?", "POST /go-caches/invalidate?cache=prices",
+			"GET /keys?", "POST /keys/detail?id=" + key, "POST /keys/delete?id=" + key,
+			"POST /cache/purge?what=/tea", "GET /go-caches?", "POST /go-caches/invalidate?cache=prices",
 		} {
 			o.send(request+"&tenant=default", 403, "text/html")
 		}
 	}
 	logIn("admin:blog", "blog")
 	o.expect("/v1/keys?")
-	o.expect("/v1/cache/pages?")
 	o.api("GET /v1/keys?cursor="+first.Next, 400, nil)
 	o.api("DELETE /v1/keys/"+key, 404, nil)
-	o.api("DELETE /v1/cache/pages/"+page, 404, nil)
 	o.send("POST /keys/detail?id="+key, 404, "text/html")
-	o.send("POST /cache/detail?id="+page, 404, "text/html")
 	logIn("read", "default")
-	if strings.Contains(o.page("GET /cache", "Explain"), "/tea/green") {
-		o.t.Error("the Cache page lists pages without the admin scope")
-	}
+	o.page("GET /cache", "Explain")
 }

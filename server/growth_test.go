@@ -28,17 +28,13 @@ type routeSample struct {
 	records growth.Order // the complexity in the number of sessions, documents and tenants
 }
 
-// keyID is the ID of the Redis key "greeting". noEntry is that of no cached page or Go cache entry.
-const keyID, noEntry = "MC9HUGF3SUF0djB5ems2RnRzaEI5eUpB", "00000000000000000000000000000000"
+// keyID is the ID of the Redis key "greeting".
+const keyID = "MC9HUGF3SUF0djB5ems2RnRzaEI5eUpB"
 
 // operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
-	{`GET /v1/top`, 200, growth.Linear}, // may scan the store
-	{`GET /v1/logs?<after=1@n#&>`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
-	{`POST /v1/coherence {"samples":5,"after":[<"1s",>"1s"]}`, 202, growth.Constant},
-	{`GET /v1/coherence/<#>`, 200, growth.Constant},
 	{`GET /v1/keyring`, 200, growth.Constant},
 	{`POST /v1/keyring/install {"secret":"<#>"}`, 400, growth.Constant},
 	{`POST /v1/keyring/use {"fingerprint":"<#>"}`, 409, growth.Constant},
@@ -50,15 +46,7 @@ var operatorSamples = []routeSample{
 	{`GET /v1/keys?limit=5&prefix=<r>`, 200, growth.Constant},
 	{`GET /v1/keys/` + keyID + `?reveal`, 200, growth.Constant},
 	{`DELETE /v1/keys/` + keyID, 204, growth.Constant},
-	{`GET /v1/go-caches`, 200, growth.Constant},
 	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
-	// These visit the entries in the nodes' memory, which have no order.
-	{`GET /v1/cache/pages?prefix=</#>`, 200, growth.Linear},
-	{`GET /v1/cache/pages/` + noEntry, 404, growth.Linear},
-	{`DELETE /v1/cache/pages/` + noEntry, 404, growth.Linear},
-	{`GET /v1/go-caches/entries?cache=c&limit=5`, 200, growth.Linear},
-	{`GET /v1/go-caches/entries/` + noEntry + `?cache=c`, 404, growth.Linear},
-	{`DELETE /v1/go-caches/entries/` + noEntry + `?cache=c`, 404, growth.Linear},
 	// These read the log of recently changed tenants.
 	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
 	{`PUT /v1/tenants/default/rules [<{"match":{"path":"/#"},"bypass":true},>]`, 200, growth.Linear},
@@ -100,23 +88,16 @@ var consoleSamples = []routeSample{
 	{`POST /cache?url=http://shop.test/ method=GET&fetch&headers=<A#:1%0A>`, 200, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
-	{`GET /cache`, 200, growth.Linear},
-	{`POST /cache/find prefix=</#>`, 303, growth.Constant},
-	{`GET /cache/detail?id=` + noEntry, 404, growth.Linear},
-	{`POST /cache/detail?id=` + noEntry, 404, growth.Linear},
+	{`GET /cache`, 200, growth.Constant},
 	{`GET /keys?limit=5`, 200, growth.Constant},
 	{`POST /keys/find prefix=<#:>`, 303, growth.Constant},
 	{`GET /keys/detail?id=` + keyID, 200, growth.Constant},
 	{`POST /keys/detail?id=` + keyID, 200, growth.Constant},
 	{`GET /keys/delete?id=` + keyID, 200, growth.Constant},
 	{`POST /keys/delete?id=` + keyID, 303, growth.Constant},
-	{`GET /go-caches?limit=5`, 200, growth.Linear},
-	{`POST /go-caches/find prefix=<#>`, 303, growth.Constant},
-	{`GET /go-caches/detail?cache=c&id=` + noEntry, 404, growth.Linear},
-	{`POST /go-caches/detail?cache=c&id=` + noEntry, 404, growth.Linear},
+	{`GET /go-caches`, 200, growth.Constant},
 	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
-	{`GET /top`, 200, growth.Linear}, // may scan the store
 	{`GET /requests`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions

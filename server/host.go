@@ -20,7 +20,6 @@ import (
 	"klatch/internal/server/pace"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
-	"klatch/internal/server/readable"
 	"klatch/internal/server/redis"
 	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/metrics/prometheus"
@@ -139,7 +138,7 @@ func (h *host) Shutdown(ctx context.Context) error {
 
 func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
-		Node: h.node, Membership: members, Keys: members.Keys, Checker: members.Checker, Peers: members.Cluster,
+		Node: h.node, Membership: members, Keys: members.Keys, Peers: members.Cluster,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
 		Problems: h.Problems, Guard: h.guard, Buffers: h.buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
@@ -159,9 +158,7 @@ func (h *host) newConsole(members node.Membership) *console.Console {
 }
 
 func (h *host) browser(members node.Membership) *browse.Browser {
-	return &browse.Browser{
-		Peers: members.Cluster, Purges: h.Purges, Secrets: members.Keys.Secrets, Announce: h.announce,
-	}
+	return &browse.Browser{Peers: members.Cluster, Purges: h.Purges, Secrets: members.Keys.Secrets}
 }
 
 func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }
@@ -188,9 +185,9 @@ func (h *host) handler(key string) http.Handler {
 
 // application returns the test application, combined with Options.Site if that is set.
 func (h *host) application() http.Handler {
-	test := readable.Handler(app.New(app.Options{
+	test := app.New(app.Options{
 		Middleware: h.node.SessionHandler, Node: h.config.Name, Buffers: h.buffers,
-	}))
+	})
 	if h.opts.Site == nil {
 		return test
 	}

@@ -22,8 +22,8 @@ func newCache() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:     "cache",
 		Short:   "Inspect the HTTP cache and manage its rules",
-		Example: "  klatch cache list\n  klatch cache explain https://shop.example/tea\n  klatch cache rules get",
-	}, newCacheList(), newCacheExplain(), newCacheRules())
+		Example: "  klatch cache explain https://shop.example/tea\n  klatch cache rules get",
+	}, newCacheExplain(), newCacheRules())
 }
 
 func newCacheRules() *cobra.Command {

@@ -32,7 +32,6 @@ type listing[T any] struct {
 type listPosition struct {
 	Next       string
 	FromMemory bool
-	Partial    bool
 	Missing    []string
 }
 
@@ -75,7 +74,7 @@ func (l listing[T]) fetch(
 			return nil, end, err
 		}
 		var page []json.RawMessage
-		end = listPosition{Partial: end.Partial} // one partial page makes the list partial
+		end = listPosition{}
 		if err := cmp.Or(c.decode(fields[l.field], &page), c.decode(text, &end)); err != nil {
 			return nil, end, err
 		}
@@ -106,10 +105,6 @@ func (l listing[T]) print(c *nodeClient, items []json.RawMessage, end listPositi
 	if end.FromMemory {
 		result["fromMemory"] = true
 		notes += "The store cannot list its records. This shows only what the nodes have in memory.\n"
-	}
-	if end.Partial {
-		result["partial"] = true
-		notes += "The cache is too large to search in time. This covers only a part of it.\n"
 	}
 	if len(end.Missing) > 0 {
 		result["missing"] = end.Missing

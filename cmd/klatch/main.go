@@ -114,12 +114,11 @@ Start with: klatch demo`,
 	})
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
-	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}))
-	addGroup(root, "Monitor a cluster", newStatus(), newTop(), newLogs(), newHealth(), newCheck())
-	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain(), newLeave())
+	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}), newCheck())
+	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
+	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	addGroup(root, "Manage data",
-		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newGoCache(), newStore(),
-		newRedis())
+		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore(), newRedis())
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
 	root.SetHelpCommandGroupID(other)

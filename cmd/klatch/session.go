@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/server/readable"
 	"klatch/internal/session"
 	"klatch/internal/sys/terminal"
 )
@@ -103,7 +102,7 @@ func newSessionGet() *cobra.Command {
 			return err
 		}
 		return client.print(text, func(w io.Writer) {
-			for line := range strings.SplitSeq(string(readable.Indent(bytes.TrimSpace(text))), "\n") {
+			for line := range strings.SplitSeq(string(indentJSON(bytes.TrimSpace(text))), "\n") {
 				fmt.Fprintln(w, terminal.Escape(line))
 			}
 		})

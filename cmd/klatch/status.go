@@ -39,7 +39,11 @@ func newStatus() *cobra.Command {
 }
 
 func statusLines(summary console.Summary, result clusterResponse) []terminal.Line {
-	lines := []terminal.Line{summary.Headline()}
+	headline := terminal.Line{Style: terminal.Red, Text: summary.Sentence}
+	if summary.Well {
+		headline.Style = terminal.Green
+	}
+	lines := []terminal.Line{headline}
 	for _, t := range summary.Troubles {
 		if !slices.Contains(t.Nodes, result.Node) { // this node's problems are listed below
 			lines = append(lines, terminal.Line{Text: "  " + t.String()})

@@ -13,7 +13,6 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache/purge"
-	"klatch/internal/membership/inspect"
 )
 
 // maxLogged limits how often each message of each cache is logged per minute.
@@ -40,7 +39,6 @@ type anyCache interface {
 	pull(context.Context, loadRequest) error
 	renew(epoch uint64)
 	measure() measurement
-	entries(context.Context, inspect.EntryQuery) (inspect.Entries, error)
 }
 
 // NewHub returns a hub for the node named self.

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"fmt"
 	"reflect"
 	"time"
 
@@ -31,8 +30,6 @@ func identity(v reflect.Value) any {
 		return v.Float()
 	case kind == reflect.Interface:
 		return identity(v.Elem())
-	case kind == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8:
-		return byteArray(identities(v.Len(), v.Index))
 	case kind == reflect.Array:
 		return identities(v.Len(), v.Index)
 	case kind != reflect.Struct:
@@ -44,18 +41,6 @@ func identity(v reflect.Value) any {
 	default:
 		return nil // unexported time: its fields depend on the process's monotonic clock
 	}
-}
-
-// byteArray is the identity of an array of bytes, such as a UUID. It prints in hex, because package redact would not
-// recognize a secret in a list of small numbers.
-type byteArray []any
-
-func (a byteArray) String() string {
-	var text []byte
-	for _, b := range a {
-		text = fmt.Appendf(text, "%02x", b)
-	}
-	return string(text)
 }
 
 var timeType = reflect.TypeFor[time.Time]()

@@ -2,16 +2,11 @@ package cache
 
 import (
 	"context"
-	"crypto/sha256"
 	"math"
 	"net/netip"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"klatch/internal/membership/inspect"
-	"klatch/internal/sys/redact"
 )
 
 func TestInvalidateDropsOnlyEqualKeys(t *testing.T) {
@@ -55,26 +50,5 @@ func TestInvalidateDropsOnlyEqualKeys(t *testing.T) {
 			expect(keys.read, 1)
 			expect(keys.other, 0)
 		})
-	}
-}
-
-func TestEntriesMaskByteArraysInKeys(t *testing.T) {
-	t.Parallel()
-	type key struct {
-		shop  string
-		token [32]byte
-	}
-	hub := newHubs(t, 1)[0]
-	c := New(hub, "logins", func(context.Context, key) (int, error) { return 1, nil }, Options[key, int]{})
-	if _, err := c.Get(t.Context(), key{"tea", sha256.Sum256(nil)}); err != nil {
-		t.Fatal(err)
-	}
-	got, err := hub.Entries(t.Context(), inspect.EntryQuery{Space: "logins", Limit: 1})
-	if want := "[tea " + redact.Ellipsis; err != nil || len(got.List) != 1 ||
-		!strings.HasPrefix(got.List[0].Name, want) {
-		t.Errorf("Entries = %+v, %v, want one named %s", got, err, want)
-	}
-	if keyScope([2]byte{1, 200}) != keyScope([2]uint16{1, 200}) {
-		t.Error("the way that a byte array prints changes its purge scope, which all versions must agree on")
 	}
 }

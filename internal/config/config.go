@@ -113,9 +113,8 @@ type Config struct {
 
 	Backup BackupConfig
 
-	Near          NearConfig
-	Replication   Replication
-	CoherenceRate int
+	Near        NearConfig
+	Replication Replication
 
 	// StoreReplaced is set when restarting after node.Node.StoreReplaced has fired.
 	StoreReplaced bool

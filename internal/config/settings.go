@@ -342,8 +342,6 @@ func (c *Config) groups() []Group {
 			{Key: "near.confirm-writes", Default: "false", Value: yesNo(&c.Near.ConfirmWrites),
 				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation, so that " +
 					"every later read sees it; costs a network round trip"},
-			{Key: "coherence.rate", Default: "0", Value: number(&c.CoherenceRate, 0, 1000),
-				Help: "`number` of cache entries per second to compare with the store; see klatch check"},
 		}},
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 
-	"klatch/internal/server/readable"
 	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 )
@@ -42,7 +41,7 @@ func control(s *supervisor) http.Handler {
 	})
 	// Accept only requests addressed to loopback, so that other websites cannot control the demo.
 	noOther := func(string) bool { return false }
-	return readable.Handler(inbound.Check(inbound.LocalOnly(noOther, http.NewCrossOriginProtection().Handler(mux))))
+	return inbound.Check(inbound.LocalOnly(noOther, http.NewCrossOriginProtection().Handler(mux)))
 }
 
 // respond writes body as JSON, or a problem document if err is non-nil.

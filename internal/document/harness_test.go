@@ -104,7 +104,7 @@ func (n *nodes) last() proto.Event {
 
 func (n *nodes) checkCaches() {
 	for i, m := range n.all {
-		for _, key := range m.records.Sample(100) {
+		for _, key := range m.records.Cached() {
 			served, ok := m.records.Served(key)
 			record, err := n.store.Store.Get(n.t.Context(), key)
 			if !ok || errors.Is(err, store.ErrNotFound) {

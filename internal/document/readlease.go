@@ -113,7 +113,6 @@ func (m *Manager) revoke(ctx context.Context, writes []revisionWrite) error {
 		if !leased(w) {
 			continue
 		}
-		m.table.Waited(w.Key, w.Base.Value)
 		if err := m.stopGrants(ctx, w); err != nil {
 			return err
 		}

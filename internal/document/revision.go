@@ -1,7 +1,6 @@
 package document
 
 import (
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -44,14 +43,6 @@ func weigh(r *revision) int {
 	}
 	const overhead = 128 // roughly the rest of the record
 	return overhead + len(r.ID) + len(r.ContentType) + len(r.Body)
-}
-
-// fullID implements record.Kind.Name. The key has only the hash of a long ID.
-func fullID(_ proto.Key, r *revision) (id string, visible bool) {
-	if r != nil {
-		id = strings.Clone(r.ID) // it may share memory with the body
-	}
-	return id, true
 }
 
 // Expired implements record.Value.

@@ -120,7 +120,7 @@ func newBrowser(m *Manager, f Filter) *browser {
 		}
 	}
 	b := &browser{Filter: f, name: f.Prefix, manager: m, flushed: map[int]proto.Version{}}
-	if b.Prefix = redact.Filter(f.Prefix, redact.Name); b.Prefix != b.name {
+	if b.Prefix = redact.Filter(f.Prefix); b.Prefix != b.name {
 		return b // only the whole name can match
 	}
 	shown, fingerprint, _ := strings.Cut(f.Prefix, redact.Ellipsis) // which is the beginning of the hash in the ID
@@ -184,7 +184,7 @@ func (b *browser) read(ctx context.Context, step int, paging record.Paging) (pag
 // match reports whether a record is that of a live key which the filter selects.
 func (b *browser) match(ctx context.Context, id string, r *revision) (s Summary, ok bool, err error) {
 	database, _, ok := splitID(id)
-	if !ok || !slices.Contains(b.Databases, database) || !redact.Matches(r.record.Name, b.Prefix, redact.Name) {
+	if !ok || !slices.Contains(b.Databases, database) || !redact.Matches(r.record.Name, b.Prefix) {
 		return s, false, nil
 	}
 	now := b.manager.records.Now()

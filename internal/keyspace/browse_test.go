@@ -53,7 +53,7 @@ func TestBrowseMatchesModel(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for range 200 {
-			f := Filter{Prefix: redact.Filter(name(), redact.Name)}
+			f := Filter{Prefix: redact.Filter(name())}
 			if r.IntN(3) == 0 {
 				f.Databases = []int{1}
 			}
@@ -84,7 +84,7 @@ func TestBrowseFindsNamesAmongManyOnTheFirstPage(t *testing.T) {
 		n.set(0, "greeting", text("hello"))
 		n.set(0, "user:1", text("ann"))
 		for prefix, name := range map[string]string{"greeting": "greeting", "use": "user:1", "sess:7x7": "sess:7x7"} {
-			f := Filter{Prefix: redact.Filter(prefix, redact.Name)}
+			f := Filter{Prefix: redact.Filter(prefix)}
 			page, err := n.all[1].Browse(t.Context(), f, record.Paging{})
 			if err != nil || len(page.Items) != 1 || page.Items[0].Name != redact.Name(name) || page.Examined > 3000 {
 				t.Errorf("Browse(%q) = %+v, %v, want %s after a bounded search", prefix, page, err, name)

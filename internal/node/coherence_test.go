@@ -2,54 +2,85 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/record/coherence"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// check runs a cluster-wide coherence check from this node and returns the totals by delay.
-func (c *chaosNode) check(plan coherence.Plan) map[time.Duration]coherence.Look {
-	c.rig.t.Helper()
-	id, lasts, err := c.running().checker.Begin(context.Background(), plan)
-	if err != nil {
-		c.rig.t.Fatal(err)
-	}
-	time.Sleep(lasts + time.Second)
-	sum := map[time.Duration]coherence.Look{}
-	for _, n := range c.results(id) {
-		if !n.Done || n.Error != "" {
-			c.rig.t.Fatalf("result = %+v, want done without an error", n)
-		}
-		for _, l := range n.Looks {
-			s := sum[l.After]
-			sum[l.After] = coherence.Look{After: l.After, Served: s.Served + l.Served, Stale: s.Stale + l.Stale}
+// coherence counts the cache entries that nodes would serve, and those among them that are stale.
+type coherence struct{ served, stale int }
+
+// checkCoherence reads the record of each of the nodes' cache entries from the store, waits, and then inspects the
+// entries. One that is older than the record has been stale for the entire wait. No record may be garbage-collected
+// meanwhile.
+func (r *rig) checkCoherence(wait time.Duration, nodes ...*chaosNode) coherence {
+	r.t.Helper()
+	baseline := map[proto.Key]proto.Version{}
+	for _, n := range nodes {
+		for _, key := range n.running().records.Cached() {
+			baseline[key] = r.storedVersion(key)
 		}
 	}
-	if len(sum) == 0 || len(sum) < len(plan.After) {
-		c.rig.t.Fatalf("looks = %v, want one for each delay of %+v", sum, plan)
+	time.Sleep(wait)
+
+	var total coherence
+	for _, n := range nodes {
+		for key, stored := range baseline {
+			served, ok := n.running().records.Served(key)
+			if !ok {
+				continue
+			}
+			total.served++
+			deleted := stored == 0 && served != 0
+			if deleted || served < stored {
+				total.stale++
+			}
+		}
 	}
-	return sum
+	return total
 }
 
-// results returns a check's results. It fails the test if this node's is missing.
-func (c *chaosNode) results(id string) []coherence.NodeResult {
-	c.rig.t.Helper()
-	running := c.running()
-	all := running.checker.Results(context.Background(), id)
-	name := running.self().Node
-	if !slices.ContainsFunc(all, func(r coherence.NodeResult) bool { return r.Node == name }) {
-		c.rig.t.Fatalf("Results() = %+v, want one for %s", all, name)
+// storedVersion returns the content version of a record in the store, or zero if there is none.
+func (r *rig) storedVersion(key proto.Key) proto.Version {
+	r.t.Helper()
+	stored, err := r.store.Get(r.t.Context(), key)
+	if errors.Is(err, store.ErrNotFound) {
+		return 0
 	}
-	return all
+	r.must(err)
+	if key.Kind == kindTally {
+		var value tally
+		r.must(json.Unmarshal(stored.Value, &value))
+		return value.Version
+	}
+	decoded, err := proto.Decode(key, stored.Value)
+	r.must(err)
+	switch value := decoded.(type) {
+	case *proto.Session:
+		return value.Changed
+	case *proto.Document:
+		return value.Version
+	case *proto.Value:
+		return value.Version
+	}
+	r.t.Fatalf("the coherence check does not know the type %T of %s", decoded, key)
+	return 0
+}
+
+// wantCoherence checks all nodes over one second, and asserts the totals.
+func (r *rig) wantCoherence(served, stale int) {
+	r.t.Helper()
+	if got := r.checkCoherence(time.Second, r.nodes...); got != (coherence{served, stale}) {
+		r.t.Errorf("coherence check = %+v, want %d served and %d stale", got, served, stale)
+	}
 }
 
 // writeSilently writes a newer version of a session directly to the store, simulating a node that crashes before it
@@ -97,11 +128,9 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 				}
 			}
 		}()
-		for after, look := range r.nodes[1].check(coherence.Plan{
-			After: []time.Duration{time.Second, 10 * time.Second, 50 * time.Second},
-		}) {
-			if look.Stale > 0 || look.Served < len(ids) {
-				t.Errorf("after %s: %+v, want none stale, and at least the last writers' entries", after, look)
+		for _, wait := range []time.Duration{time.Second, 10 * time.Second, 50 * time.Second} {
+			if got := r.checkCoherence(wait, r.nodes...); got.stale > 0 || got.served < len(ids) {
+				t.Errorf("after %s: %+v, want none stale, and at least the last writers' entries", wait, got)
 			}
 		}
 	})
@@ -117,15 +146,7 @@ func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 			store.Any); err != nil {
 			t.Fatal(err)
 		}
-		looks := r.nodes[0].check(coherence.Plan{})
-		if len(looks) != 3 {
-			t.Errorf("%d looks, want 3", len(looks))
-		}
-		for after, look := range looks {
-			if want := (coherence.Look{After: after, Served: 9, Stale: 6}); look != want {
-				t.Errorf("look = %+v, want %+v", look, want)
-			}
-		}
+		r.wantCoherence(9, 6)
 	})
 }
 
@@ -174,11 +195,7 @@ func TestCoherenceCheckFindsStaleDocuments(t *testing.T) {
 		}
 		r.writeDocumentSilently("changed", false)
 		r.writeDocumentSilently("ended", true)
-		for after, look := range r.nodes[0].check(coherence.Plan{}) {
-			if want := (coherence.Look{After: after, Served: 12, Stale: 6}); look != want {
-				t.Errorf("look = %+v, want %+v", look, want)
-			}
-		}
+		r.wantCoherence(12, 6)
 	})
 }
 
@@ -189,78 +206,11 @@ func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 		r.network.Partition(addrs(r.nodes[2]), addrs(r.nodes[:2]...))
 		r.await(10*time.Second, "n3 has no trust", func() bool { return !r.nodes[2].trusts() })
 		r.writeSilently(id)
-		alone := r.nodes[2].running().checker
-		id, lasts, err := alone.Begin(context.Background(), coherence.Plan{After: []time.Duration{4 * time.Second}})
-		if lasts != 4*time.Second || id == "" {
-			t.Fatalf("Begin() = %q, %s, %v, want an ID and 4s", id, lasts, err)
+		if got := r.nodes[2].running().records.Cached(); len(got) != 1 {
+			t.Fatalf("n3 has cached %v, want the session", got)
 		}
-		time.Sleep(5 * time.Second)
-		for _, n := range r.nodes[2].results(id) {
-			if n.Node == "n3" && (n.Sampled != 1 || len(n.Looks) != 1 || n.Looks[0].Served != 0) {
-				t.Errorf("result = %+v, want 1 sampled and 0 served", n)
-			}
-		}
-	})
-}
-
-func TestCoherenceCheckOfIdleClusterTakesOnePass(t *testing.T) {
-	t.Parallel()
-	inRig(t, 3, func(r *rig) {
-		r.cacheEverywhere("0")
-		checker := r.nodes[0].running().checker
-		id, _, err := checker.Begin(context.Background(), coherence.Plan{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(1500 * time.Millisecond)
-		for _, n := range r.nodes[0].results(id) {
-			if !n.Done || len(n.Looks) != 1 || n.Looks[0].Served != 1 {
-				t.Errorf("result = %+v, want one look at one entry", n)
-			}
-		}
-	})
-}
-
-func TestCoherenceCheckExplainsFailure(t *testing.T) {
-	t.Parallel()
-	inRig(t, 1, func(r *rig) {
-		r.cacheEverywhere("0")
-		checker := r.nodes[0].running().checker
-		for _, plan := range []coherence.Plan{
-			{Samples: -1}, {Samples: 1 << 30}, {After: []time.Duration{-1}}, {After: []time.Duration{time.Hour}},
-			{After: make([]time.Duration, 9)},
-		} {
-			if _, _, err := checker.Begin(context.Background(), plan); !errors.Is(err, coherence.ErrInvalid) {
-				t.Errorf("Begin(%+v) = %v, want ErrInvalid", plan, err)
-			}
-		}
-		var failed error
-		for range 5 {
-			_, _, err := checker.Begin(context.Background(), coherence.Plan{})
-			failed = errors.Join(failed, err)
-		}
-		if failed == nil {
-			t.Error("five concurrent checks started, want an error")
-		}
-		for _, n := range r.nodes[0].results("none") {
-			if !n.Done || n.Error == "" {
-				t.Errorf("result of an unknown check = %+v, want an error", n)
-			}
-		}
-	})
-}
-
-func TestCoherenceCheckRunsContinuously(t *testing.T) {
-	t.Parallel()
-	inRig(t, 2, func(r *rig) {
-		n := r.nodes[0].running()
-		always := coherence.New(coherence.Options{Records: n.records, Peers: n.cluster, Rate: 10})
-		defer always.Close()
-		id := r.cacheEverywhere("0")
-		r.writeSilently(id)
-		time.Sleep(15 * time.Second)
-		if got := always.Stats()[time.Second]; got.Served != 1 || got.Stale != 1 {
-			t.Errorf("Stats() = %+v, want 1 served and 1 stale", got)
+		if got := r.checkCoherence(4*time.Second, r.nodes[2]); got.served != 0 {
+			t.Errorf("coherence check = %+v, want none served", got)
 		}
 	})
 }

@@ -20,9 +20,9 @@ const describeTimeout = 300 * time.Millisecond
 // responder returns the handlers for the web console's RPCs.
 func (n *Node) responder() inspect.Responder {
 	return inspect.Responder{
-		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel, Top: n.top,
+		Report: n.report, Drain: func() { n.Drain(true) }, SetLogLevel: n.setLogLevel,
 		Queue: n.lockQueue, Explain: n.explainRequest, Slow: n.slowRequests, Use: n.tenantUse, Rules: n.rulesInForce,
-		Pages: n.cachedPages, GoEntries: n.caches.Entries, GoCaches: n.caches.Summaries,
+		GoCaches: n.caches.Summaries,
 	}
 }
 

@@ -20,7 +20,6 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/record"
-	"klatch/internal/record/coherence"
 	"klatch/internal/session"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
@@ -71,7 +70,6 @@ type engine struct {
 	mux       cluster.Mux
 	cluster   *cluster.Cluster
 	keys      *keyring.Rotation
-	checker   *coherence.Checker
 	liveness  *liveness.Monitor
 	listing   listing
 
@@ -197,14 +195,6 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Secrets: e.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.keeper,
 		Restarting: e.restarting,
 	})
-	e.checker = coherence.New(coherence.Options{
-		Records: e.records,
-		Peers:   e.cluster,
-		Rate:    e.config.CoherenceRate,
-		Now:     e.now,
-		Logger:  e.logger.Named("coherence"),
-	})
-	e.services.pushFunc(e.checker.Close)
 	e.registerHandlers()
 	e.joined.Store(true)
 	e.publisher.attach(e.cluster)
@@ -222,7 +212,6 @@ func (e *engine) registerHandlers() {
 	e.purges.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)
-	e.checker.Register(&e.mux)
 	if e.proxy != nil {
 		e.proxy.Register(&e.mux)
 	}

@@ -35,13 +35,6 @@ func (n *Node) explainRequest(ctx context.Context, q inspect.CacheQuery) (report
 	return report, nil
 }
 
-func (n *Node) cachedPages(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
-	if n.proxy == nil {
-		return inspect.Entries{}, nil
-	}
-	return n.proxy.Pages(ctx, q)
-}
-
 func (n *Node) slowRequests(_ context.Context, about inspect.Subject) ([]inspect.SlowRequest, error) {
 	all := n.tenants.traffic.Slow()
 	if about.Tenant == "" {

@@ -109,15 +109,6 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 	out.Counter("klatch_purge_reads_total",
 		"Reloads of a tenant's purges from the store after a possible gap.",
 		purges.Reads)
-
-	for after, looks := range n.checker.Stats() {
-		out.Counter("klatch_coherence_checked_total",
-			"Servable cache entries examined by the coherence checker, by delay after the store read.",
-			uint64(looks.Served), "after", after.String())
-		out.Counter("klatch_coherence_stale_total",
-			"Examined entries that were older than the store read. Should be zero for delays above three seconds.",
-			uint64(looks.Stale), "after", after.String())
-	}
 }
 
 func (n *Node) writeSessionMetrics(out metrics.Writer) {

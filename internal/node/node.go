@@ -14,7 +14,6 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/membership/logtail"
 	"klatch/internal/record/corruption"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
@@ -52,8 +51,7 @@ type Node struct {
 	discovery  discovery
 	warm       chan struct{} // closed when warmUp has ended
 
-	// Data for the console and klatch logs.
-	tail         *logtail.Ring // recent log lines
+	// Data for the console.
 	vitals       *vitals.Recorder
 	sessionCount atomic.Pointer[int] // stored sessions; nil if another node counts them or the store cannot
 
@@ -82,8 +80,6 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
-	tail := logtail.New()
-	logger = tail.Tee(logger)
 	n := &Node{
 		engine: engine{
 			config: &cfg, logger: logger, now: now, servers: servers, problems: health.New(logger),
@@ -91,7 +87,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 			refused:     make(chan error, 1),
 		},
 		storeWatch: storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})},
-		tail:       tail, leaving: make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
+		leaving:    make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
 	n.vitals = vitals.New(n.counts, now)
 	n.setState(proto.Joining)
@@ -159,7 +155,7 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 		Store: n.store, Tenant: proto.DefaultTenant, Incarnation: n.incarnation, Now: now,
 		Paused: n.observed.Refuses, Handle: n.handleRollback,
 	})
-	members := Membership{Cluster: n.cluster, Keys: n.keys, Checker: n.checker, store: n.store}
+	members := Membership{Cluster: n.cluster, Keys: n.keys, store: n.store}
 	if err := n.servers.Serve(members); err != nil {
 		return err
 	}
@@ -185,7 +181,6 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 	n.register = func(mux *cluster.Mux) {
 		cluster.Handle(mux, storeReportMethod, n.storeReport)
 		n.responder().Register(mux)
-		n.tail.Register(mux)
 	}
 	return n.engine.start(ctx)
 }

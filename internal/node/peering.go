@@ -9,7 +9,6 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/record/coherence"
 	"klatch/internal/sys/platform"
 	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
@@ -62,9 +61,8 @@ func (n *Node) handOver(ctx context.Context) error {
 // Membership exposes the cluster's administrative operations.
 type Membership struct {
 	*cluster.Cluster
-	Keys    *keyring.Rotation
-	Checker *coherence.Checker
-	store   store.Conn
+	Keys  *keyring.Rotation
+	store store.Conn
 }
 
 // RemoveMember implements api.Membership. It also removes the node from the embedded store, if it was a member.

@@ -14,7 +14,6 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/record/coherence"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/tenant"
@@ -28,15 +27,6 @@ func (r *rig) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
-	}
-}
-
-// wantLook runs a single-pass coherence check and asserts its cluster-wide totals.
-func (r *rig) wantLook(served, stale int) {
-	r.t.Helper()
-	got := r.nodes[0].check(coherence.Plan{After: []time.Duration{time.Second}})[time.Second]
-	if got.Served != served || got.Stale != stale {
-		r.t.Errorf("coherence check = %+v, want %d served and %d stale", got, served, stale)
 	}
 }
 
@@ -68,12 +58,12 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 			t.Errorf("Stats() = %+v, want 1 hit, 2 misses, 1 invalidation and 1 entry", got)
 		}
 
-		r.wantLook(2, 0)
+		r.wantCoherence(2, 0)
 		unannounced, err := json.Marshal(tally{node.records.Clock.Next(0), 3})
 		r.must(err)
 		_, err = r.store.Put(ctx, key, unannounced, store.PutOptions{TTL: store.Forever})
 		r.must(err)
-		r.wantLook(2, 2)
+		r.wantCoherence(2, 2)
 		node.receiver().RaiseBarrier("test")
 		expect("after a staleness barrier", 3)
 
@@ -178,7 +168,7 @@ func TestCoherenceCheckCoversRedisValues(t *testing.T) {
 	inRig(t, 1, func(r *rig) {
 		ctx := r.t.Context()
 		r.setValues(r.nodes[0].running().values, 2)
-		r.wantLook(3, 0) // includes the cached absence of the flush marker
+		r.wantCoherence(3, 0) // includes the cached absence of the flush marker
 
 		var keys []proto.Key
 		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindValue}
@@ -190,7 +180,7 @@ func TestCoherenceCheckCoversRedisValues(t *testing.T) {
 		newer.Stamp(r.nodes[0].running().records.Clock.Next(0), 99)
 		_, err := r.store.Put(ctx, keys[0], newer.Encode(), store.PutOptions{TTL: time.Hour})
 		r.must(errors.Join(err, r.store.Delete(ctx, keys[1], store.Any))) // garbage collection is not staleness
-		r.wantLook(3, 1)
+		r.wantCoherence(3, 1)
 	})
 }
 

@@ -190,7 +190,6 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	alive, _ := session.ParseToken(s.cookie)
 
 	s.expect(200, a, "http", "POST", "/v1/purge", `{"all":true}`)
-	s.expect(202, a, "admin", "POST", "/v1/coherence", `{"after":["1ms"]}`)
 	for _, n := range []*Node{a, b} {
 		s.expect(200, n, "admin", "GET", "/v1/cluster", "")
 		found.add("metrics", []byte(n.send(t, "admin", "localhost", "GET", "/metrics", "").text))

@@ -69,7 +69,6 @@ type Bus interface {
 type ResponseCache interface {
 	Register(*cluster.Mux)
 	Explain(*http.Request, *Upstream) inspect.CacheReport
-	Pages(context.Context, inspect.EntryQuery) (inspect.Entries, error)
 	RaiseEpochs(space string, epoch uint64)
 	RemoveTenant(space string)
 }

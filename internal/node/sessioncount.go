@@ -8,6 +8,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/vitals"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -41,4 +42,13 @@ func (n *Node) countAllSessions(ctx context.Context) (int, error) {
 		sum += count
 	}
 	return sum, nil
+}
+
+// spaces returns the key prefixes of all tenants.
+func (n *Node) spaces() []string {
+	all := []string{proto.DefaultTenant}
+	for _, t := range n.tenants.All() {
+		all = append(all, t.Value().Space)
+	}
+	return all
 }

@@ -1,8 +1,8 @@
 // Package record is the engine beneath every kind of versioned record: sessions, users, documents and Redis values.
 //
 // A node has one [Engine]. It owns the near cache and its memory budget, the staleness barrier, and the counters behind
-// the metrics. A service registers a [Kind] and gets a [Table]. From then on, invalidations from peers, tenants' memory
-// shares and the coherence checker cover the kind with no further wiring:
+// the metrics. A service registers a [Kind] and gets a [Table]. From then on, invalidations from peers and tenants'
+// memory shares cover the kind with no further wiring:
 //
 //	counters := record.NewTable(engine, record.Kind[*counter]{ID: 'k', Decode: decodeCounter})
 //
@@ -102,10 +102,4 @@
 //
 // [List] pages through the records of any table for operators. It reads the store directly, so browsing evicts nothing,
 // and it does a bounded amount of work per page, however selective the filter.
-//
-// # Rankings
-//
-// [Engine.Busiest] and [Engine.Contended] report this node's hottest and most contended keys, from fixed-size sketches.
-// Reads are sampled by their number in the hit counter, so most of them add no write to shared memory.
-// [Engine.Largest] scans the store on demand.
 package record

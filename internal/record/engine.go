@@ -9,7 +9,6 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record/quota"
-	"klatch/internal/record/sketch"
 	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
@@ -86,9 +85,6 @@ type Engine struct {
 	stats   counters
 	cluster atomic.Pointer[cluster.Peers] // set by Start
 
-	activity activity
-	scans    scans
-
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
 	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
@@ -110,12 +106,9 @@ type anyTable interface {
 	revalidate(ctx context.Context, keys []proto.Key, share bool, read *volume) error
 	drop(proto.Key)
 	dead(proto.Key, []byte) bool
-	cachedName(proto.Key) (string, bool)
-	scan(ctx context.Context, s *scanner, tenant string) error
 	abandonFills()
 	awaitFills()
 	served(proto.Key) (proto.Version, bool)
-	stored(context.Context, proto.Key) (proto.Version, bool, error)
 }
 
 // New returns an engine without tables. The caller must close it, after the services that use it.
@@ -141,7 +134,6 @@ func New(opts Options) *Engine {
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	e := &Engine{Options: opts, created: opts.Now()}
 	e.memory.init(opts.MaxBytes)
-	e.activity.hot, e.activity.contended = sketch.New(), sketch.New()
 	e.life, e.cancel = context.WithCancel(context.Background())
 	return e
 }

@@ -12,7 +12,7 @@ import (
 // entry is at the index of its key. For a missing record it holds Kind.Missing, or is nil without that option.
 // GetMany returns store.ErrConflict if a corrupt record was replaced during the call.
 func (t *Table[V]) GetMany(ctx context.Context, keys []proto.Key) ([]*Entry[V], error) {
-	last := t.engine.stats.misses.Add(uint64(len(keys)))
+	t.engine.stats.misses.Add(uint64(len(keys)))
 	fills, finish := t.beginFills(keys)
 	defer finish()
 	records, err := t.engine.Store.GetMany(ctx, keys)
@@ -22,7 +22,6 @@ func (t *Table[V]) GetMany(ctx context.Context, keys []proto.Key) ([]*Entry[V], 
 	entries := make([]*Entry[V], len(keys))
 	for i, record := range records {
 		began := fills[i].Began()
-		t.engine.sampleRead(last-uint64(i), keys[i], began)
 		switch {
 		case record.CAS == store.Absent:
 			if t.kind.Missing != nil {

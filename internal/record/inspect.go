@@ -1,32 +1,17 @@
 package record
 
-import (
-	"context"
-	"errors"
-	"fmt"
-	"math/rand/v2"
+import "klatch/proto"
 
-	"klatch/proto"
-	"klatch/store"
-)
-
-// Sample returns the keys of up to n random cache entries. It visits every key, but neither blocks readers nor affects
-// eviction.
-func (e *Engine) Sample(n int) []proto.Key {
-	_, entries := e.memory.size()
-	sample := make([]proto.Key, 0, min(n, entries))
-	seen := 0
+// Cached returns the keys of all cache entries, without affecting eviction. Tests use it with [Engine.Served] to
+// compare the cache with the store.
+func (e *Engine) Cached() []proto.Key {
+	var keys []proto.Key
 	for p := range e.memory.partitions() {
 		for key := range p.All() {
-			seen++
-			if len(sample) < n {
-				sample = append(sample, key)
-			} else if i := rand.IntN(seen); i < n {
-				sample[i] = key
-			}
+			keys = append(keys, key)
 		}
 	}
-	return sample
+	return keys
 }
 
 // Served returns the content version that a read at level Local would get from memory now, which is zero for a cached
@@ -63,30 +48,4 @@ func (t *Table[V]) served(key proto.Key) (content proto.Version, ok bool) {
 	}
 	_, content = entry.Value.Versions()
 	return content, true
-}
-
-// Stored returns the content version in the store, bypassing the cache, or zero if there is no record. deleted reports
-// that the absence makes every cache entry stale. That is not so for a kind with tombstones, whose records disappear
-// only by garbage collection.
-func (e *Engine) Stored(ctx context.Context, key proto.Key) (content proto.Version, deleted bool, err error) {
-	if t, ok := e.table(key.Kind); ok {
-		return t.stored(ctx, key)
-	}
-	return 0, false, fmt.Errorf("record kind %q is not registered", key.Kind)
-}
-
-func (t *Table[V]) stored(ctx context.Context, key proto.Key) (content proto.Version, deleted bool, err error) {
-	stored, err := t.engine.Store.Get(ctx, key)
-	if errors.Is(err, store.ErrNotFound) {
-		return 0, !t.kind.Tombstones, nil
-	}
-	if err != nil {
-		return 0, false, err
-	}
-	value, err := t.kind.Decode(key, stored.Value)
-	if err != nil {
-		return 0, false, err
-	}
-	_, content = value.Versions()
-	return content, false, nil
 }

@@ -1,7 +1,6 @@
 package record
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -30,14 +29,6 @@ type Kind[V Value] struct {
 	// Replicable reports whether peers could use a replica of a record. It must not block. Default: the kind is not
 	// replicated.
 	Replicable func(key proto.Key, value V) bool
-
-	// Name returns a record's name in rankings, or "" if it is unknown. value may be the zero value. The name is sent
-	// to other nodes, so secrets in it must be masked. visible is false for the kind's own bookkeeping. Default: the
-	// key's ID is the name.
-	Name func(key proto.Key, value V) (name string, visible bool)
-	// Measure returns the bytes by which [Engine.Largest] ranks a record, including those that it keeps in other
-	// records, or zero to skip it. Default: the size of the encoded record.
-	Measure func(ctx context.Context, key proto.Key, value V) (int64, error)
 
 	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
 	// updated. It must not block.

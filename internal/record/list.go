@@ -53,8 +53,6 @@ type Page[T any] struct {
 	FromMemory bool
 	// Missing names the nodes that did not report their cached records.
 	Missing []string
-	// Partial reports that a node ran out of time before it had examined all of its cache.
-	Partial bool
 }
 
 // Listed is a live record in a listing.

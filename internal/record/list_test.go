@@ -191,7 +191,7 @@ func TestListBypassesTheCache(t *testing.T) {
 	if err != nil || !slices.Equal(page.Items, []string{"stored"}) || page.Next != "" {
 		t.Errorf("List() = %+v, %v, want only stored, on the last page", page, err)
 	}
-	if got := n.tables[0].engine.Sample(10); !slices.Equal(got, []proto.Key{noteKey("cached")}) {
+	if got := n.tables[0].engine.Cached(); !slices.Equal(got, []proto.Key{noteKey("cached")}) {
 		t.Errorf("the cache has %v, want only its earlier entry", got)
 	}
 }

@@ -26,7 +26,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		t.engine.CatchUp(arrived)
 		entry, ok := t.Peek(key)
 		if ok && t.usable(entry, want, arrived) {
-			t.engine.sampleRead(t.engine.stats.hits.Add(1), key, arrived)
+			t.engine.stats.hits.Add(1)
 			entry.set(used)
 			return entry.found()
 		}
@@ -38,7 +38,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 			began, since = t.engine.Now(), arrived
 		}
 	}
-	t.engine.sampleRead(t.engine.stats.misses.Add(1), key, arrived)
+	t.engine.stats.misses.Add(1)
 	// Callers report an outage only if it was known when the request arrived, so decide before the read.
 	stale := t.engine.ServeStale()
 
@@ -76,7 +76,7 @@ func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) 
 	if !ok || !t.usable(entry, Want{}, now) {
 		return nil, false
 	}
-	t.engine.sampleRead(t.engine.stats.hits.Add(1), key, now)
+	t.engine.stats.hits.Add(1)
 	entry.set(used)
 	return entry, true
 }
@@ -118,10 +118,7 @@ func (t *Table[V]) Hits(dst []*Entry[V], keys []proto.Key, now time.Time) []*Ent
 		}
 		entry.set(used)
 	}
-	last := t.engine.stats.hits.Add(uint64(len(dst) - first))
-	for i := range dst[first:] {
-		t.engine.sampleRead(last-uint64(i), keys[i], now)
-	}
+	t.engine.stats.hits.Add(uint64(len(dst) - first))
 	return dst
 }
 

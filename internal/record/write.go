@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/record/sketch"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
@@ -74,9 +73,6 @@ func (t *Table[V]) beginFill(key proto.Key) *fill[V] {
 func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, err error) {
 	if err == nil {
 		f.entry = &Entry[V]{Value: value, CAS: cas, began: f.Began()}
-		t.engine.sampleWrite(key, f.Began())
-	} else if errors.Is(err, store.ErrConflict) {
-		t.countContention(key, value, sketch.Counts{conflictCount: 1})
 	}
 	shard := t.fills.shard(key)
 	shard.mu.Lock()

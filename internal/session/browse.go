@@ -45,15 +45,6 @@ type Summary struct {
 	userEpoch uint64
 }
 
-// knownID implements record.Kind.Name. An ID without a session gets no name: it may be a [Secret] that a client has
-// mistaken for an ID, since the two look alike.
-func knownID(key proto.Key, r *revision) (id string, visible bool) {
-	if r != nil && !r.isTombstone() {
-		id = strings.Clone(key.ID)
-	}
-	return id, true
-}
-
 // Browse returns a page of the live sessions that match filter, ordered by ID. It does not count as an access. With
 // Filter.User it reads only that user's sessions, on any store. See [record.List] for the guarantees and errors.
 func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Paging) (record.Page[Summary], error) {

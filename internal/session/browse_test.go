@@ -62,7 +62,7 @@ func TestBrowseAppliesFilters(t *testing.T) {
 				t.Errorf("Browse(%+v) = %v, want %v", f, got, want)
 			}
 		}
-		if cached := n.all[1].records.Sample(1); len(cached) > 0 {
+		if cached := n.all[1].records.Cached(); len(cached) > 0 {
 			t.Errorf("browsing has cached %v", cached)
 		}
 	})

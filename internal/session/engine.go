@@ -72,7 +72,6 @@ func New(opts Options) (*Manager, error) {
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: m.corruptSession, OnNotification: m.onNotification,
-		Name:       knownID,
 		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && m.replicates(key) },
 	})
 	m.users = record.NewTable(m.records, record.Kind[*userRecord]{

@@ -81,7 +81,6 @@ func (k Locker) acquire(
 		}
 		if waits.IsZero() {
 			waits = k.m.records.Now()
-			k.m.table.Waited(w.key, nil)
 			_, span = tracing.Start(ctx, "wait for a lock")
 		}
 		if woken, err = k.awaitRelease(ctx, w, held, woken, limit); err != nil {
@@ -96,7 +95,6 @@ func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (
 	if w = k.queues.enqueue(key); w == nil {
 		err = ErrLocked
 	} else if !w.isHead() {
-		k.m.table.Waited(key, nil)
 		_, span := tracing.Start(ctx, "wait for a lock")
 		began := k.m.records.Now()
 		defer func() {

@@ -17,7 +17,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// An operator who has nothing but the console solves three tasks, and then opens every list and detail page.
+// An operator who has nothing but the console solves two tasks, and then opens every list and detail page.
 func TestConsoleBrowsesData(t *testing.T) {
 	t.Parallel()
 	all, site := startShop(t)
@@ -34,19 +34,16 @@ func TestConsoleBrowsesData(t *testing.T) {
 		o.waitFor("main", "Confirmed by")
 	})
 	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
-	o.task("find the largest key", func() {
-		o.navigate("/top", "Top keys")
-		o.waitFor("#largest tbody tr", "report:yearly")
-	})
-	o.shoot("top")
-	o.click("#largest tbody a")
-	o.waitFor("h2", "Redis key report:yearly")
 	o.task("find why a URL is not cached", func() {
 		o.navigate("/cache", "Cache")
 		o.submit("url", site+"/account")
 		o.waitFor("#explanation", "Not cached")
 		o.waitFor("#entries", "private")
 	})
+	o.shoot("cache-explanation")
+	o.navigate("/go-caches", "Go caches")
+	o.waitFor("#caches tbody tr", "prices")
+	o.shoot("go-caches")
 
 	o.navigate("/sessions", "Sessions")
 	o.click("[rel=next]")
@@ -59,11 +56,9 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.submit("prefix", "zoe")
 	o.waitFor("#list", "No users match.")
 	o.shoot("users-empty")
-	for _, list := range []struct{ path, title, first, value, action string }{
-		{"/documents", "Documents", "orders/1000", "oolong", "Delete"},
-		{"/keys", "Redis keys", "", "", "Delete"}, // in the order of their hashes
-		{"/cache", "Cache", "/tea/", "sencha", "Purge"},
-		{"/go-caches", "Go caches", "assam", "", "Invalidate"},
+	for _, list := range []struct{ path, title, first, value string }{
+		{"/documents", "Documents", "orders/1000", "oolong"},
+		{"/keys", "Redis keys", "", ""}, // in the order of their hashes
 	} {
 		name := list.path[1:]
 		o.navigate(list.path, list.title)
@@ -74,7 +69,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 		o.waitFor("#values table", list.value)
 		o.shoot(name + "-detail")
 		o.click(".head .button")
-		o.waitFor("form.narrow button", list.action)
+		o.waitFor("form.narrow button", "Delete")
 		o.shoot(name + "-question")
 	}
 }
@@ -135,7 +130,6 @@ func startShop(t *testing.T) (all nodes, site string) {
 	for i := range 4 {
 		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].api, 1000+i),
 			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
-		send(t, http.MethodGet, fmt.Sprintf("%s/tea/%d?sort=price", site, i), "", ok)
 	}
 	conn := dialRedis(t, redis)[0]
 	for _, command := range [][]any{

@@ -223,7 +223,7 @@ func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
 	for name, why := range map[string]string{
-		"n3": "klatch leave --admin " + c.admin, "typo": "no such node to remove",
+		"n3": "klatch drain --admin " + c.admin, "typo": "no such node to remove",
 	} {
 		if code, _, stderr := a.command("members", "remove", name); code != 1 || !strings.Contains(stderr, why) {
 			t.Errorf("members remove %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)
@@ -298,50 +298,5 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	cluster[1].waitReady()
 	if got := purges(cluster[1], http.MethodGet, "?fetched=1&scope=tag:red", ""); got.Alive == nil || *got.Alive {
 		t.Errorf("after the restart, got %+v", got)
-	}
-}
-
-func TestCoherenceCheckOnRunningCluster(t *testing.T) {
-	t.Parallel()
-	cluster := startNodes(t, 3, "--coherence.rate", "50")
-	path, _ := cluster[0].create(`{"x":0}`)
-	for _, n := range cluster {
-		n.do(http.MethodGet, path, "", ok)
-	}
-	stop := cluster[1].hammer(path)
-	code, stdout, stderr := cluster[2].command("check", "coherence", "--after", "100ms,3500ms", "-o", "json")
-	requests, failures := stop()
-	if code != 0 || len(failures) > 0 || requests == 0 {
-		t.Fatalf("exit code %d: %s%s; %d requests, failures: %v", code, stdout, stderr, requests, failures)
-	}
-	var reply struct {
-		Nodes []struct {
-			Node    string
-			Sampled int
-			Looks   []struct{ Served, Stale int }
-		}
-	}
-	if err := json.Unmarshal([]byte(stdout), &reply); err != nil || len(reply.Nodes) != 3 {
-		t.Fatalf("%v: %s", err, stdout)
-	}
-	if n := reply.Nodes[1]; n.Sampled != 1 || len(n.Looks) != 2 || n.Looks[1].Served != 1 {
-		t.Errorf("the node that writes: %+v", n)
-	}
-	if code, stdout, stderr := cluster[0].command("check", "coherence", "--after", "100ms"); code != 0 ||
-		!strings.Contains(stdout, "SERVED") {
-		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
-	}
-	if code, _, stderr := cluster[0].command("check", "coherence", "--samples", "-1"); code != 1 ||
-		!strings.Contains(stderr, "samples") {
-		t.Errorf("exit code %d: %s", code, stderr)
-	}
-	testkit.Eventually(t, maxWait, func() error {
-		if n := cluster[1].counter("klatch_coherence_checked_total", `after="1s"`); n == 0 {
-			return errors.New("the permanent check has counted nothing yet")
-		}
-		return nil
-	})
-	if n := cluster[1].counter("klatch_coherence_stale_total", ""); n != 0 {
-		t.Errorf("klatch_coherence_stale_total = %d, want 0", n)
 	}
 }

@@ -102,9 +102,6 @@ func startOverloaded(t *testing.T) overloaded {
 			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin":%q}}`, name, origin.URL),
 			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
 	}
-	deep := strings.Repeat("[", 9000) + strings.Repeat("]", 9000)
-	send(t, http.MethodPut, "http://"+n.admin+"/v1/documents/deep", deep, []int{http.StatusCreated},
-		"Authorization: Bearer hog", "Klatch-Tenant: hog", "Content-Type: application/json")
 	hog, value := n.redisClient("hog"), strings.Repeat("x", 1e6)
 	for i := range hostileKeys {
 		if err := hog("+OK\r\n", "SET", fmt.Sprint(i), value); err != nil {
@@ -174,7 +171,6 @@ func (n overloaded) attacks() []attack {
 		{200, n.redis, true, func(i int) []string {
 			return []string{login, strings.Repeat(redisCommand("INCR", fmt.Sprint("counter", i)), 1000)}
 		}},
-		{20, n.api, true, repeated("GET /v1/documents/deep" + head + "Accept: text/html\r\nX-Key: %d\r\n\r\n")},
 		{20, n.api, true, post("/v1/sessions", `{"attributes":{"a":[`+strings.Repeat("{},", 300_000)+`{}]}}`)},
 		{100, n.api, true, func(i int) []string {
 			return slices.Repeat(post("/v1/sessions", `{"attributes":{"a":1}}`)(i), 100)

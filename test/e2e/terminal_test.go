@@ -58,9 +58,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 			return matchOutput(pattern, stdout+stderr)
 		})
 	}
-	logs, watch := all[0].follow("logs", "--follow"), all[0].follow("session", "watch")
-	logs(`n2 info +serving`)
-
+	watch := all[0].follow("session", "watch")
 	watch(`watching`)
 	path, created := all[1].create(`{}`)
 	watch(`created +` + created.session.ID)
@@ -69,10 +67,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 
 	all[1].kill()
 	prints("status", `(?s)n2: it crashed or is partitioned.*node n1 is`)
-	prints("top", `\nn2 +failed`)
-	logs(`no response from n2`)
 
 	all[1].restart()
-	logs(`(?s)n2 info +serving.*n2 info +serving`)
 	all.waitWhole()
 }

@@ -24,9 +24,7 @@ var (
 	UseMethod     = cluster.Method[Subject, Use]{Name: "console.use"}
 	RulesMethod   = cluster.Method[Subject, Rules]{Name: "console.rules"}
 
-	PagesMethod     = cluster.Method[EntryQuery, Entries]{Name: "console.pages"}
-	GoEntriesMethod = cluster.Method[EntryQuery, Entries]{Name: "console.go-entries"}
-	GoCachesMethod  = cluster.Method[struct{}, []GoCache]{Name: "console.go-caches"}
+	GoCachesMethod = cluster.Method[struct{}, []GoCache]{Name: "console.go-caches"}
 )
 
 // Report is a node's self-reported status.
@@ -61,12 +59,10 @@ type Responder struct {
 	Queue   func(context.Context, Subject) (Queue, error)          // for a session
 	Explain func(context.Context, CacheQuery) (CacheReport, error) // for a request
 	Slow    func(context.Context, Subject) ([]SlowRequest, error)  // for a tenant, or all if none is named
-	Top     func(context.Context, Subject) (Top, error)            // likewise
 	Use     func(context.Context, Subject) (Use, error)            // for a tenant
 	Rules   func(context.Context, Subject) (Rules, error)          // for a tenant
 
-	Pages, GoEntries func(context.Context, EntryQuery) (Entries, error)
-	GoCaches         func() []GoCache
+	GoCaches func() []GoCache
 }
 
 // Register adds the RPC handlers of r to mux.
@@ -83,12 +79,9 @@ func (r Responder) Register(mux *cluster.Mux) {
 	})
 	cluster.Handle(mux, QueueMethod, r.Queue)
 	cluster.Handle(mux, SlowMethod, r.Slow)
-	cluster.Handle(mux, TopMethod, r.Top)
 	cluster.Handle(mux, UseMethod, r.Use)
 	cluster.Handle(mux, RulesMethod, bounded(r.Rules))
 	cluster.Handle(mux, ExplainMethod, bounded(r.Explain))
-	cluster.Handle(mux, PagesMethod, bounded(r.Pages))
-	cluster.Handle(mux, GoEntriesMethod, bounded(r.GoEntries))
 	cluster.Handle(mux, GoCachesMethod, func(context.Context, struct{}) ([]GoCache, error) { return r.GoCaches(), nil })
 }
 
@@ -127,6 +120,12 @@ type Use struct {
 	Requests uint64 `json:"requests"`
 	Errors   uint64 `json:"errors"`  // 5xx responses and failed Redis commands
 	Limited  uint64 `json:"limited"` // rejected by a limit
+}
+
+// GoCache describes one node's part of a Go cache.
+type GoCache struct {
+	Name                         string
+	Entries, Bytes, Hits, Misses uint64
 }
 
 // SlowRequest describes a slow or failed request.

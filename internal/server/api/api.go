@@ -20,10 +20,8 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/record/coherence"
 	"klatch/internal/server/access"
 	"klatch/internal/server/browse"
-	"klatch/internal/server/readable"
 	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
@@ -65,7 +63,6 @@ type Options struct {
 	Events     *events.Log
 	Purges     *purge.Register
 	Keys       *keyring.Rotation
-	Checker    *coherence.Checker
 	Node       Node
 	Problems   *health.Problems
 	Membership Membership
@@ -123,7 +120,7 @@ func (a *API) front(hosts func(string) bool, find finder, served routes) http.Ha
 	mux.Handle("GET /docs/{name...}", a.handle(call.getDocumentation))
 
 	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
-	return readable.Handler(a.withHealth(a.handle(func(c call) error {
+	return a.withHealth(a.handle(func(c call) error {
 		defer c.setTimeout(requestTimeout)()
 		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
 			// IDs are substrings of the request line, and caches and timers keep them long after the request.
@@ -131,7 +128,7 @@ func (a *API) front(hosts func(string) bool, find finder, served routes) http.Ha
 		}
 		inner.ServeHTTP(c.w, c.Request)
 		return nil
-	})))
+	}))
 }
 
 // withHealth serves /healthz and /readyz without authentication and passes other requests to next. While the store is

@@ -91,7 +91,7 @@ func (c call) removeMember() error {
 	case errors.Is(err, cluster.ErrAlive):
 		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
 			"%s is a live member. To stop it, use its own admin address: "+
-				"klatch leave --admin %s, or POST /v1/cluster/leave.", body.Name, c.adminOf(body.Name))
+				"klatch drain --admin %s, or POST /v1/cluster/drain.", body.Name, c.adminOf(body.Name))
 	case errors.Is(err, cluster.ErrNotMissed):
 		return problem.New(http.StatusNotFound, "node-not-missed", "There is no such node to remove",
 			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)
@@ -116,10 +116,13 @@ func (c call) adminOf(name string) string {
 	return "URL"
 }
 
-// leave returns a handler that makes this node drain its requests, leave the cluster and exit.
-func leave(waitForBalancers bool) handler {
-	return func(c call) error {
-		c.Node.Drain(waitForBalancers)
-		return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
+// drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
+// for load balancers to stop using it.
+func (c call) drain() error {
+	now, err := flag(c.URL.Query(), "now")
+	if err != nil {
+		return err
 	}
+	c.Node.Drain(!now)
+	return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
 }

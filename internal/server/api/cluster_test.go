@@ -21,9 +21,9 @@ func TestClusterEndpoints(t *testing.T) {
 	if !<-r.node.drained {
 		t.Error("drain did not wait for the balancers")
 	}
-	r.expect(http.StatusAccepted, http.MethodPost, "/v1/cluster/leave", "")
+	r.expect(http.StatusAccepted, http.MethodPost, "/v1/cluster/drain?now=true", "")
 	if <-r.node.drained {
-		t.Error("leave waited for the balancers")
+		t.Error("drain?now=true waited for the balancers")
 	}
 }
 

@@ -56,7 +56,6 @@ var samples = map[string][]string{
 
 	"GET /v1/cluster":         {""},
 	"POST /v1/cluster/join":   {`{"addresses":[<"n#:1">]}`},
-	"POST /v1/cluster/leave":  {""},
 	"POST /v1/cluster/drain":  {""},
 	"POST /v1/cluster/forget": {`{"name":"n2"}`},
 	"GET /healthz":            {""},
@@ -65,15 +64,12 @@ var samples = map[string][]string{
 
 // needNode lists the routes that need a whole node. Each has an entry in the growth test of package server.
 var needNode = []string{
-	"GET /v1/top",
-	"GET /v1/overview", "GET /v1/logs", "GET /v1/store/backup", "POST /v1/coherence", "GET /v1/coherence/{id}",
+	"GET /v1/overview", "GET /v1/store/backup",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",
 	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",
 	"GET /v1/keys", "GET /v1/keys/{id}", "DELETE /v1/keys/{id}",
-	"GET /v1/cache/pages", "GET /v1/cache/pages/{id}", "DELETE /v1/cache/pages/{id}",
-	"GET /v1/go-caches", "GET /v1/go-caches/entries", "DELETE /v1/go-caches/entries",
-	"GET /v1/go-caches/entries/{id}", "DELETE /v1/go-caches/entries/{id}",
+	"DELETE /v1/go-caches/entries",
 }
 
 // data is the size of the stored data: the number of unrelated records of each kind, the number of attributes in the

@@ -39,9 +39,6 @@ func writePage[T, B any](c call, name string, page record.Page[T], body func(T) 
 	if page.FromMemory {
 		response["fromMemory"] = true
 	}
-	if page.Partial {
-		response["partial"] = true
-	}
 	if len(page.Missing) > 0 {
 		response["missing"] = page.Missing
 	}

@@ -72,18 +72,11 @@ func adminRoutes() routes {
 
 		"GET /v1/cluster":         ofNode(access.Read, call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   ofNode(access.Admin, call.joinCluster, anyQuery),
-		"POST /v1/cluster/leave":  ofNode(access.Admin, leave(false), anyQuery),
-		"POST /v1/cluster/drain":  ofNode(access.Admin, leave(true), anyQuery),
+		"POST /v1/cluster/drain":  ofNode(access.Admin, call.drain, "now"),
 		"POST /v1/cluster/forget": ofNode(access.Admin, call.removeMember),
 
-		"GET /v1/top": {subject: tenantInBody, scope: access.Admin, handle: call.getTop, parameters: []string{"limit"}},
-
 		"GET /v1/overview":     ofNode(access.Read, call.getOverview, anyQuery),
-		"GET /v1/logs":         ofNode(access.Admin, call.getLogs, "after"),
 		"GET /v1/store/backup": ofNode(access.Admin, call.getBackup),
-
-		"POST /v1/coherence":     ofNode(access.Admin, call.startCheck),
-		"GET /v1/coherence/{id}": ofNode(access.Read, call.getCheck),
 
 		"GET /v1/keyring":          ofNode(access.Admin, call.getKeyring),
 		"POST /v1/keyring/install": ofNode(access.Admin, call.installSecret),

@@ -1,16 +1,15 @@
 package app
 
 import (
+	_ "embed"
 	"errors"
-	"fmt"
 	"html/template"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 
-	"klatch/internal/server/readable"
 	"klatch/internal/session"
+	"klatch/internal/web/inbound"
 	"klatch/internal/web/problem"
 )
 
@@ -34,15 +33,15 @@ type homePage struct {
 	Recent  []visit `json:"recent"` // newest first
 }
 
+//go:embed home.html
+var homeHTML string
+
+// homePolicy is a Content-Security-Policy that allows only inline styles.
+const homePolicy = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; " +
+	"frame-ancestors 'none'"
+
 var homeTemplate = sync.OnceValue(func() *template.Template {
-	return template.Must(template.New("").Parse(`
-<p>Your session is <code>{{.Session}}</code>. It holds the counter and the table below.</p>
-<p><a href="/">Reload</a> this page. A round-robin load balancer sends you to another node each time, and a sticky one
-to the same node. Stop that node and reload: the count continues.</p>
-<table>
-<tr><th>Visit</th><th>Served by</th><th>Through</th></tr>
-{{range .Recent}}<tr><td>{{.Number}}</td><td>{{.Node}}</td><td>{{.Host}}</td></tr>
-{{end}}</table>`))
+	return template.Must(template.New("").Parse(homeHTML))
 })
 
 // home counts a visit, and shows the session and the nodes that served it.
@@ -57,15 +56,11 @@ func (a app) home(w http.ResponseWriter, r *http.Request) {
 	}
 	page := homePage{Node: a.Node, Session: s.ID(), Visits: now.Number, Recent: recent}
 	w.Header().Set("Cache-Control", "no-store")
-	if !readable.AcceptsHTML(r) {
+	if !inbound.AcceptsHTML(r) {
 		writeJSON(w, http.StatusOK, page)
 		return
 	}
-	var content strings.Builder
-	if err := homeTemplate().Execute(&content, page); err != nil {
-		problem.Of(err).Write(w)
-		return
-	}
-	title := fmt.Sprintf("Visit %d, served by %s", now.Number, a.Node)
-	readable.Page{Title: title, Content: template.HTML(content.String())}.Write(w, http.StatusOK)
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Content-Security-Policy", homePolicy)
+	_ = homeTemplate().Execute(w, page) // fails only if the client is gone
 }

@@ -1,4 +1,4 @@
-// Package browse lists, reads and deletes Redis keys, cached pages and the entries of Go caches, for the API and the
+// Package browse lists, reads and deletes Redis keys, and summarizes and invalidates Go caches, for the API and the
 // console. Its types are the API's JSON.
 //
 // Names may contain cookies, so nothing that this package returns contains the part of a name that package redact
@@ -19,20 +19,15 @@ import (
 // ErrInvalidFilter means that a field of a [KeyFilter] is out of range.
 var ErrInvalidFilter = errors.New("invalid filter")
 
-// ErrIncomplete means that a cache entry was not found, but not all of the cache could be searched.
-var ErrIncomplete = errors.New("the search for the entry is incomplete")
-
 // Browser is safe for concurrent use. All fields are required.
 type Browser struct {
 	Peers  cluster.Peers
 	Purges *purge.Register
 	// Secrets returns the cluster's secrets, primary first.
 	Secrets func() []secret.Secret
-	// Announce notifies the subscribers of purged URLs.
-	Announce func(space string, urls []string, user string)
 }
 
-// Value is a revealed part of a key or an entry.
+// Value is a revealed part of a key.
 type Value struct {
 	Name   string `json:"name,omitempty"`
 	Text   string `json:"text,omitempty"`

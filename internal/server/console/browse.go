@@ -22,7 +22,7 @@ const maxShown = 4000
 type listing struct {
 	// Set by request.list.
 	Noun    string // what is listed, in the plural
-	Tenant  string // empty for data of the whole cluster
+	Tenant  string
 	Filters []filter
 	record.Paging
 	path  string
@@ -33,7 +33,6 @@ type listing struct {
 	Next       string   // cursor of the next page; empty on the last one
 	MemoryOnly bool     // the store cannot list, so Rows holds only what the nodes have in memory
 	Missing    []string // nodes that did not reply
-	Partial    bool     // see record.Page
 	PostTo     string   // if set, the filter form is posted to this path, because its input may be secret
 	Masked     bool     // a part of the prefix filter is masked
 }

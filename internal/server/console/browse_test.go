@@ -102,7 +102,7 @@ func TestListsRejectBadInput(t *testing.T) {
 func TestOversizedFormIsRejected(t *testing.T) {
 	_, server, _ := start(t, "")
 	form := url.Values{"tenant": {"shop"}, "prefix": {strings.Repeat("a", maxForm)}}
-	for _, path := range []string{"/sessions/find", "/keys/find", "/go-caches/find", "/cache?url=http://shop.test/"} {
+	for _, path := range []string{"/sessions/find", "/keys/find", "/cache?url=http://shop.test/"} {
 		response, body := open(t, server).send(http.MethodPost, path, form)
 		if response.StatusCode != http.StatusBadRequest || !strings.Contains(body, "exceeds 4096 bytes") {
 			t.Errorf("POST %s = %s, want 400 with the limit: %s", path, response.Status, body)
@@ -163,18 +163,6 @@ func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 		response, _ := open(t, server).send(method, path+"?tenant=blog", nil, "Authorization: Bearer "+token)
 		if response.StatusCode != http.StatusForbidden {
 			t.Errorf("%s for another tenant = %s, want 403", pattern, response.Status)
-		}
-	}
-}
-
-func TestCacheListReportsPartialSearch(t *testing.T) {
-	f, server, _ := start(t, "")
-	f.mu.Lock()
-	f.slow = "n2"
-	f.mu.Unlock()
-	for _, path := range []string{"/cache", "/cache/detail?id=" + strings.Repeat("0", 32)} {
-		if _, body := open(t, server).send(http.MethodGet, path, nil); !strings.Contains(body, "too large to search") {
-			t.Errorf("GET %s = %s, want a notice that the search is incomplete", path, body)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"klatch/internal/cache/purge"
@@ -14,11 +13,10 @@ import (
 	"klatch/proto"
 )
 
-// cachePage is the data of the Cache page, which lists the cached pages or explains how a request is handled.
+// cachePage is the data of the Cache page, which explains how a request is handled.
 type cachePage struct {
 	Tenant, URL, Method, Headers string
 	Explanation                  *inspect.Explanation // nil without a URL
-	Pages                        *listing             // nil with a URL, or without the admin scope
 }
 
 // cache explains a request for the URL in the query. Only a POST can supply headers, which may contain cookies, or
@@ -26,11 +24,7 @@ type cachePage struct {
 func (r request) cache() (any, error) {
 	data := cachePage{Tenant: r.tenant, URL: r.query.Get("url"), Method: http.MethodGet}
 	if data.URL == "" {
-		var err error
-		if r.Admin() {
-			data.Pages, err = r.cachedPages()
-		}
-		return data, err
+		return data, nil
 	}
 	if r.Method == http.MethodPost {
 		data.Method, data.Headers = cmp.Or(r.PostForm.Get("method"), data.Method), r.PostForm.Get("headers")
@@ -47,44 +41,8 @@ func (r request) cache() (any, error) {
 	return data, err
 }
 
-func (r request) cachedPages() (*listing, error) {
-	l, err := r.maskedList("cached pages", redact.URL,
-		filter{Name: "prefix", Label: "Cached pages whose URL or path starts with", Hint: "/products/"})
-	if err != nil {
-		return nil, err
-	}
-	tenant, err := r.Tenants.ByName(r.tenant)
-	if err != nil {
-		return nil, err
-	}
-	return l, r.listEntries(l, r.Browser.Pages(tenant.Space), url.Values{"tenant": {tenant.Name}})
-}
-
-// cachedPage shows a listed page, and explains an anonymous request for it.
-func (r request) cachedPage() (any, error) {
-	tenant, err := r.Tenants.ByName(r.tenant)
-	if err != nil {
-		return nil, err
-	}
-	d, err := r.readEntry(r.Browser.Pages(tenant.Space), "Response")
-	if err != nil {
-		return nil, err
-	}
-	explanation, err := d.Explain(r.ctx, r.Explain, tenant.Name)
-	d.Explanation = &explanation
-	return d, err
-}
-
-// purge purges a listed page by its ID, or else the pages that the visitor describes.
+// purge purges the pages that the visitor describes.
 func (r request) purge() (plan, error) {
-	if r.query.Has("id") {
-		tenant, err := r.Tenants.ByName(r.tenant)
-		if err != nil {
-			return plan{}, err
-		}
-		return r.invalidateEntry(r.Browser.Pages(tenant.Space), "Purge",
-			"The page will be purged on all nodes. The next request goes to the origin.")
-	}
 	what := r.query.Get("what")
 	if what == "" {
 		return plan{}, errors.New("specify what to purge")

@@ -15,12 +15,12 @@ type line []float64
 
 // chart is a small time-series chart and its current value.
 type chart struct {
-	Title  string `json:"title"`
-	Unit   string `json:"unit"`
-	Now    string `json:"now"`           // latest value
-	Also   string `json:"p99,omitempty"` // latest p99, if Now is a median
-	Values line   `json:"values"`        // primary series
-	Top    string `json:"-"`             // maximum of the y-axis
+	Title  string
+	Unit   string
+	Now    string // latest value
+	Also   string // latest p99, if Now is a median
+	Values line   // primary series
+	Top    string // maximum of the y-axis
 
 	top    float64
 	others []line // secondary series

@@ -14,9 +14,7 @@ import (
 	"klatch/internal/server/access"
 	"klatch/internal/server/api"
 	"klatch/internal/server/browse"
-	"klatch/internal/server/readable"
 	"klatch/internal/sys/budget"
-	"klatch/internal/sys/redact"
 	"klatch/internal/tenant"
 	"klatch/internal/web/inbound"
 	"klatch/proto"
@@ -93,10 +91,7 @@ func (c *Console) Routes() map[string]http.Handler {
 		"POST " + loginPath:   c.handle(request.logIn),
 		"POST /logout":        c.handle(request.logOut),
 		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
-
-		"POST /keys/find":      c.with(forTenant(access.Admin), request.findKeys),
-		"POST /cache/find":     c.with(forTenant(access.Admin), find("/cache", redact.URL)),
-		"POST /go-caches/find": c.with(forCluster(access.Admin), find("/go-caches", redact.Name)),
+		"POST /keys/find":     c.with(forTenant(access.Admin), request.findKeys),
 	}
 	for _, p := range pages {
 		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)
@@ -121,7 +116,7 @@ func exactly(path string) string {
 // fromBrowser reports whether r is meant for the console rather than the JSON API.
 func fromBrowser(r *http.Request) bool {
 	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") ||
-		readable.AcceptsHTML(r) || isStream(r)
+		inbound.AcceptsHTML(r) || isStream(r)
 }
 
 // isStream reports whether r is the EventSource request of an open page.

@@ -40,7 +40,6 @@ import (
 type fakeCluster struct {
 	mu       sync.Mutex // guards the fields below
 	dead     string
-	slow     string // a node that cannot search its whole cache
 	problems []inspect.Problem
 	drained  []string
 	removed  []string
@@ -81,9 +80,6 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		SetLogLevel: func(string) error { return nil },
 		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
 			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
-		},
-		Pages: func(context.Context, inspect.EntryQuery) (inspect.Entries, error) {
-			return inspect.Entries{Partial: member == f.slow}, nil
 		},
 		Slow: func(context.Context, inspect.Subject) ([]inspect.SlowRequest, error) {
 			return nil, context.DeadlineExceeded

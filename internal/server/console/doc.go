@@ -4,7 +4,7 @@
 // changed, pushed to the browser as a server-sent event. One small script, assets/console.js, patches the DOM, so pages
 // need no scripts of their own and still work without JavaScript.
 //
-// The overview is also available as JSON (summary.go), which klatch top renders in a terminal (top.go).
+// The overview's verdict is also available as JSON (summary.go), for klatch status.
 //
 // # How to add a page
 //

@@ -28,8 +28,6 @@ var functions = template.FuncMap{
 	"join":     strings.Join,
 	"clock":    clock,
 	"name":     shortName,
-
-	"rankedLink": rankedLink,
 }
 
 // shortName formats a name that a client has chosen. It escapes characters that are invisible or reverse the text.

@@ -15,60 +15,47 @@ import (
 	"klatch/internal/sys/redact"
 )
 
-// find returns the handler of a filter form whose prefix may contain a cookie. It redirects to the list at path with
-// the prefix masked, which keeps the cookie out of the browser's history.
-func find(path string, mask func(string) string) func(request) {
-	return func(r request) {
-		query := url.Values{}
-		for name := range r.PostForm {
-			if text := r.PostForm.Get(name); name == "prefix" && text != "" {
-				query.Set(name, redact.Filter(text, mask))
-			} else if text != "" {
-				query.Set(name, text)
-			}
-		}
-		r.redirect(path + "?" + query.Encode())
-	}
-}
-
-// findKeys is like [find], but opens the key if the prefix is its whole name and would be masked. The list might need a
-// scan to find it by its masked name.
+// findKeys handles the filter form, whose prefix may contain a cookie. It redirects to the list with the prefix masked,
+// which keeps the cookie out of the browser's history. If a masked prefix is a key's whole name, it opens that key
+// instead, since the list might need a scan to find it.
 func (r request) findKeys() {
 	f := keyFilter(r.PostForm)
-	if tenant, err := r.Tenants.ByName(r.tenant); err == nil && redact.Filter(f.Prefix, redact.Name) != f.Prefix {
+	if tenant, err := r.Tenants.ByName(r.tenant); err == nil && redact.Filter(f.Prefix) != f.Prefix {
 		if page, err := r.Browser.Keys(r.ctx, tenant.Values, f, record.Paging{}); err == nil && len(page.Items) == 1 {
 			r.redirect("/keys/detail?" + url.Values{"id": {page.Items[0].ID}, "tenant": {tenant.Name}}.Encode())
 			return
 		}
 	}
-	find("/keys", redact.Name)(r) // the list reports any error
+	query := url.Values{}
+	for name := range r.PostForm {
+		if text := r.PostForm.Get(name); name == "prefix" && text != "" {
+			query.Set(name, redact.Filter(text))
+		} else if text != "" {
+			query.Set(name, text)
+		}
+	}
+	r.redirect("/keys?" + query.Encode()) // the list reports any error
 }
 
 func keyFilter(form url.Values) browse.KeyFilter {
 	return browse.KeyFilter{Prefix: form.Get("prefix"), Type: form.Get("type"), Database: form.Get("database")}
 }
 
-// maskedList is like list, for filters that include a prefix and are posted to [find].
-func (r request) maskedList(noun string, mask func(string) string, filters ...filter) (*listing, error) {
-	r.query.Set("prefix", redact.Filter(r.query.Get("prefix"), mask))
-	l, err := r.list(noun, filters...)
-	if err == nil {
-		l.PostTo, l.Masked = r.URL.Path+"/find", strings.Contains(r.query.Get("prefix"), redact.Ellipsis)
-	}
-	return l, err
-}
-
 func (r request) keys() (any, error) {
 	types := []choice{
 		{"string", "string"}, {"hash", "hash"}, {"list", "list"}, {"set", "set"}, {"zset", "sorted set"},
 	}
-	l, err := r.maskedList("Redis keys", redact.Name,
+	prefix := redact.Filter(r.query.Get("prefix"))
+	r.query.Set("prefix", prefix)
+	l, err := r.list("Redis keys",
 		filter{Name: "prefix", Label: "Name or prefix", Hint: "cart:"},
 		filter{Name: "type", Label: "Type", Choices: types},
 		filter{Name: "database", Label: "Database", Hint: "any", Short: true})
 	if err != nil {
 		return nil, err
 	}
+	l.PostTo = "/keys/find"
+	l.Masked = strings.Contains(prefix, redact.Ellipsis)
 	tenant, err := r.Tenants.ByName(r.tenant)
 	if err != nil {
 		return nil, err

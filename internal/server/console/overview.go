@@ -14,6 +14,7 @@ import (
 type overview struct {
 	Summary
 	Picture template.HTML
+	Charts  []chart
 
 	Ranges []chartRange
 	Range  chartRange
@@ -33,9 +34,10 @@ func (r request) overview() (any, error) {
 func newOverview(nodes []node, shown chartRange, now time.Time) overview {
 	o := overview{Summary: summarize(nodes), Picture: picture(nodes), Ranges: chartRanges, Range: shown}
 	all := shown.totals(nodes, now)
+	current := charts(chartRanges[0].totals(nodes, now))
 	for i, c := range charts(all) {
-		c.Now, c.Also = o.Charts[i].Now, o.Charts[i].Also // the current figures, whatever the range
-		o.Charts[i] = c
+		c.Now, c.Also = current[i].Now, current[i].Also // the current figures, whatever the range
+		o.Charts = append(o.Charts, c)
 	}
 	o.First = max(slices.IndexFunc(all, func(t total) bool { return t.nodes > 0 }), 0)
 	o.Shown = time.Duration(int64(len(all)-o.First)*shown.step) * vitals.Interval

@@ -63,7 +63,7 @@ var templates = sync.OnceValue(func() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	names, _ := fs.Glob(files, "pages/*.html") // fails only for a malformed pattern
 	for _, name := range names {
-		parts := []string{"pages/frame.html", "pages/browse.html", "pages/entries.html", name}
+		parts := []string{"pages/frame.html", "pages/browse.html", name}
 		all[name] = template.Must(template.New("").Funcs(functions).ParseFS(files, parts...))
 	}
 	return all

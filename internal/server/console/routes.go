@@ -33,7 +33,6 @@ var pages = []*page{
 	{Path: "/", Title: "Overview", need: forCluster(access.Read), load: request.overview},
 	{Path: "/nodes", Title: "Nodes", need: forCluster(access.Read), load: request.nodes},
 	{Path: "/requests", Title: "Requests", need: forTenant(access.Admin), static: true, load: request.requests},
-	{Path: "/top", Title: "Top", need: forTenant(access.Admin), static: true, load: request.rankings},
 	{Path: "/tenants", Title: "Tenants", need: forTenant(access.Read), static: true, load: request.tenants},
 
 	listPage("/sessions", "Sessions", request.sessions),
@@ -48,12 +47,7 @@ var pages = []*page{
 		Path: "/cache", Title: "Cache", need: forURL(access.Read, "url"), static: true, form: true, data: true,
 		load: request.cache,
 	},
-	detailPage("/cache/detail", "Cached page", request.cachedPage),
 	{Path: "/go-caches", Title: "Go caches", need: forCluster(access.Admin), static: true, load: request.goCaches},
-	{
-		Path: "/go-caches/detail", Title: "Go cache entry", need: forCluster(access.Admin), static: true, form: true,
-		load: request.goCacheEntry,
-	},
 }
 
 var actions = []action{

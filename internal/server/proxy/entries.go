@@ -1,9 +1,6 @@
 package proxy
 
 import (
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,7 +9,6 @@ import (
 	"time"
 
 	"klatch/internal/membership/inspect"
-	"klatch/internal/sys/redact"
 )
 
 // entries describes this node's unpurged responses for a key. The disk tier cannot enumerate variants, so it is checked
@@ -69,70 +65,4 @@ func (o *object) describeVariant() string {
 		fields = []string{"without " + strings.Join(o.Vary(), ", ")}
 	}
 	return fmt.Sprintf("%.300s", strings.Join(fields, "; "))
-}
-
-// Pages lists the URLs for which this node has a response in memory. A prefix that begins with a slash applies to the
-// path. It counts as no use; see [inspect.FirstEntries] for its cost.
-func (p *Proxy) Pages(ctx context.Context, q inspect.EntryQuery) (inspect.Entries, error) {
-	if _, err := p.opts.Purges.Latest(ctx, q.Space); err != nil {
-		return inspect.Entries{}, err
-	}
-	type page struct {
-		url string
-		*entry
-	}
-	all := func(yield func(string, page) bool) {
-		for key, e := range p.memory.entries.All() {
-			if key.tenant != q.Space {
-				continue
-			}
-			url, _, _ := strings.Cut(key.url, "#") // see httpcache.PartitionedKey
-			if sum := sha256.Sum256([]byte(url)); !yield(hex.EncodeToString(sum[:16]), page{url, e}) {
-				return
-			}
-		}
-	}
-	now := p.opts.Now()
-	return inspect.FirstEntries(ctx, q, all, func(e page) (inspect.Entry, bool) {
-		subject := e.url
-		if _, rest, _ := strings.Cut(e.url, "://"); strings.HasPrefix(q.Prefix, "/") {
-			subject = rest[max(strings.IndexByte(rest, '/'), 0):]
-		}
-		if !redact.Matches(subject, q.Prefix, redact.URL) {
-			return inspect.Entry{}, false
-		}
-		i := slices.IndexFunc(e.objects, func(o *object) bool { return o.hasBody() && p.alive(o) })
-		if i < 0 {
-			return inspect.Entry{}, false
-		}
-		o := e.objects[i] // the newest variant
-		found := inspect.Entry{
-			Name: redact.URL(e.url), State: "fresh", Bytes: int(o.length()),
-			Loaded: o.Received, Expires: now.Add(o.TTL(now)),
-		}
-		if o.TTL(now) <= 0 || p.softPurged(o) {
-			found.State = "stale"
-		}
-		if q.Exact {
-			found.URL = e.url
-		}
-		if q.Exact && q.Reveal {
-			found.Values = o.reveal()
-		}
-		return found, true
-	}), nil
-}
-
-// reveal returns the response's fields except cookies, and the beginning of its body if that is in memory and not
-// compressed.
-func (o *object) reveal() (values []inspect.Value) {
-	for _, name := range slices.Sorted(maps.Keys(o.Header)) {
-		if name != "Set-Cookie" {
-			values = append(values, inspect.Value{Name: name, Data: []byte(strings.Join(o.Header[name], ", "))})
-		}
-	}
-	if len(o.body) > 0 && o.Header["Content-Encoding"] == nil {
-		values = append(values, inspect.Value{Name: "body", Data: o.body[:min(len(o.body), inspect.MaxRevealed)]})
-	}
-	return values
 }

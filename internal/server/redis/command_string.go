@@ -170,9 +170,6 @@ func set(c *call) {
 		c.out.ok()
 	}
 	if skipped {
-		if !c.retriesLock {
-			c.unit.Refused(c.database, key)
-		}
 		return
 	}
 	if keepTTL && old != nil {
@@ -210,8 +207,6 @@ func setnx(c *call) {
 		next := newString(c.args[1])
 		next.Lock = true
 		c.setText(c.args[0], next)
-	} else {
-		c.unit.Refused(c.database, c.args[0])
 	}
 }
 

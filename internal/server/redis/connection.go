@@ -64,12 +64,11 @@ type connection struct {
 	watchdog watchdog
 	reading  call // reused by read-only commands to avoid allocation
 
-	info        atomic.Pointer[clientInfo]
-	began       time.Time
-	tracking    tracking
-	usage       usage
-	php         phpLock
-	retriesLock bool // in awaitLock, whose attempts count as one wait
+	info     atomic.Pointer[clientInfo]
+	began    time.Time
+	tracking tracking
+	usage    usage
+	php      phpLock
 
 	subscribed subscriptions
 	mailbox    mailbox

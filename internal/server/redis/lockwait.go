@@ -41,8 +41,6 @@ func isToken(value []byte) bool {
 // blocked. begin is the reply's offset in c.out.
 func (c *connection) awaitLock(r request, refused *keyspace.Value, begin int) {
 	r.args = copyAll(r.args) // fill may move the read buffer
-	c.retriesLock = true
-	defer func() { c.retriesLock = false }()
 	var changed atomic.Bool
 	defer c.values.Watch(c.database, r.args[0], func() {
 		changed.Store(true)

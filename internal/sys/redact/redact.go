@@ -85,22 +85,22 @@ func URL(url string) string {
 	return mask(url, safe, urlLabel)
 }
 
-// Filter masks a prefix filter with mask, unless it is masked already. The result is safe to repeat in a link. If the
+// Filter masks a prefix filter with [Name], unless it is masked already. The result is safe to repeat in a link. If the
 // filter is a whole name, the result is what a listing shows for it.
-func Filter(prefix string, mask func(string) string) string {
-	if shown, rest, ok := strings.Cut(prefix, Ellipsis); ok && mask(shown) == shown && len(rest) <= 8 {
+func Filter(prefix string) string {
+	if shown, rest, ok := strings.Cut(prefix, Ellipsis); ok && Name(shown) == shown && len(rest) <= 8 {
 		return prefix
 	}
-	return mask(prefix)
+	return Name(prefix)
 }
 
-// Matches reports whether text, masked with mask, starts with prefix. It masks only texts that could.
-func Matches(text, prefix string, mask func(string) string) bool {
+// Matches reports whether text, masked with [Name], starts with prefix. It masks only texts that could.
+func Matches(text, prefix string) bool {
 	shown, rest, masked := strings.Cut(prefix, Ellipsis)
 	if !strings.HasPrefix(text, shown) || masked && !strings.HasPrefix(fingerprint(text), rest) {
 		return false
 	}
-	return prefix == "" || strings.HasPrefix(mask(text), prefix)
+	return prefix == "" || strings.HasPrefix(Name(text), prefix)
 }
 
 // beforeSecret returns the length of the part of text that precedes the first suspect run.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf16"
-	"unicode/utf8"
 
 	"golang.org/x/term"
 )
@@ -33,16 +32,15 @@ type Line struct {
 
 // Output is a terminal, a pipe or a file.
 type Output struct {
-	w      io.Writer
-	screen *os.File // nil unless w is a terminal that supports escape sequences
-	color  bool
+	w     io.Writer
+	color bool
 }
 
 // New returns an Output that writes to w. Color is enabled if w is a terminal and NO_COLOR is not set (no-color.org).
 func New(w io.Writer) Output {
 	o := Output{w: w}
 	if file, ok := w.(*os.File); ok && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(file.Fd())) {
-		o.screen, o.color = file, os.Getenv("NO_COLOR") == ""
+		o.color = os.Getenv("NO_COLOR") == ""
 	}
 	return o
 }
@@ -78,16 +76,4 @@ func Escape(text string) string {
 		}
 	}
 	return safe.String()
-}
-
-// Wrap word-wraps text to at most width characters per line. A longer word gets its own line.
-func Wrap(style Style, text string, width int) (lines []Line) {
-	for word := range strings.FieldsSeq(text) {
-		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last].Text+word) < width {
-			lines[last].Text += " " + word
-		} else {
-			lines = append(lines, Line{style, word})
-		}
-	}
-	return lines
 }

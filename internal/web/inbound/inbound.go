@@ -82,3 +82,6 @@ func isKlatchHeader(name string) bool {
 	return len(name) > len(prefix) && (name[len(prefix)] == '-' || name[len(prefix)] == '_') &&
 		strings.EqualFold(name[:len(prefix)], prefix)
 }
+
+// AcceptsHTML reports whether r explicitly accepts HTML, as browsers do. Other clients accept only other types, or */*.
+func AcceptsHTML(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }

@@ -1,17 +1,17 @@
-package readable
+package main
 
 import (
 	"bytes"
 	"encoding/json"
 )
 
-// maxGrowth limits the indentation that Indent adds, as a multiple of its input. Indentation grows with the square of
-// the nesting depth: 18 kB of brackets would take 160 MB.
+// maxGrowth limits the indentation that indentJSON adds, as a multiple of its input. Indentation grows with the square
+// of the nesting depth: 18 kB of brackets would take 160 MB.
 const maxGrowth = 8
 
-// Indent returns JSON with one element per line. It returns text itself if that is invalid, or is nested so deeply
-// that the result would be many times as large.
-func Indent(text []byte) []byte {
+// indentJSON returns JSON with one element per line. It returns text itself if that is invalid, or is nested so
+// deeply that the result would be many times as large.
+func indentJSON(text []byte) []byte {
 	var indented bytes.Buffer
 	if indentation(text) > maxGrowth*int64(len(text))+4096 || json.Indent(&indented, text, "", "  ") != nil {
 		return text
