@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"klatch/internal/config"
 	embedded "klatch/internal/node"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 	"klatch/server"
 	"klatch/session"
 	"klatch/session/gorilla"
@@ -60,7 +60,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 	}
 	for library, program := range programs {
 		t.Run(library, func(t *testing.T) {
-			storeURL, seed := "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), testkit.ReserveAddress(t)
+			storeURL, seed := testcluster.SQLite(t), testkit.ReserveAddress(t)
 			var servers []string
 			for i, gossip := range []string{seed, testkit.ReserveAddress(t), testkit.ReserveAddress(t)} {
 				n := runNode(t, fmt.Sprint("n", i+1), storeURL, gossip, seed)

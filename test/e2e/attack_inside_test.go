@@ -50,7 +50,7 @@ func forgedGossip(t *testing.T, s *site) {
 	}
 	batch, _ := proto.PackBatch(attacker, 1, items, true, proto.MaxMessageBytes)
 	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Sender: attacker, Last: 1})} {
-		datagram, err := net.Dial("udp", n.gossip)
+		datagram, err := net.Dial("udp", n.Gossip)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func forgedGossip(t *testing.T, s *site) {
 			_, _ = datagram.Write(plainGossip(message)) // a closed port stops the attack just as well
 		}
 		datagram.Close()
-		stream, err := net.Dial("tcp", n.gossip)
+		stream, err := net.Dial("tcp", n.Gossip)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,11 +76,11 @@ func forgedGossip(t *testing.T, s *site) {
 	if after := tenants(); after != before || !strings.Contains(after, "victim") {
 		t.Errorf("forged gossip changed the tenants from %s to %s", before, after)
 	}
-	purged := send(t, http.MethodPost, "http://"+n.admin+"/v1/purge", `{"all":true}`, ok)
+	purged := send(t, http.MethodPost, "http://"+n.Admin+"/v1/purge", `{"all":true}`, ok)
 	if bytes.Contains(purged.body, []byte("1844674407370955")) {
 		t.Errorf("a forged epoch is in the store: %s", purged.body)
 	}
-	s.nodes.waitWhole()
+	s.nodes.waitHealthy()
 }
 
 // leakedSecrets searches logs, metrics, events and the store for session secrets, which would allow session hijacking.
@@ -97,9 +97,9 @@ func leakedSecrets(t *testing.T, s *site) {
 		secrets = append(secrets, secret)
 	}
 	leave()
-	places := map[string][]byte{"metrics": []byte(n.metrics()), "events": fmt.Append(nil, events.events)}
+	places := map[string][]byte{"metrics": []byte(n.Metrics()), "events": fmt.Append(nil, events.events)}
 	for _, n := range s.nodes {
-		files, err := filepath.Glob(filepath.Join(filepath.Dir(n.log), "*"))
+		files, err := filepath.Glob(filepath.Join(filepath.Dir(n.LogFile), "*"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit/testcluster"
 )
 
 // TestAttack attacks a three-node cluster from outside, both through HAProxy with the shipped configuration and
@@ -55,23 +57,18 @@ type site struct {
 	origin *origin
 	app    haproxy // in front of the test application
 	pages  haproxy // in front of the caching proxy
-	times  int     // request count multiplier; 1 unless -long is set
 }
 
 func startSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{origin: newOrigin(t), times: 1}
-	if *long {
-		s.times = 10
-	}
-	s.store = newStore(t)
-	s.nodes = launchNodes(t, 3, s.store, "--origin", s.origin.URL, "--session.locking", "exclusive",
+	s := &site{origin: newOrigin(t)}
+	s.store = testcluster.SQLite(t)
+	s.nodes = startNodesOn(t, 3, s.store, "--origin", s.origin.URL, "--session.locking", "exclusive",
 		"--session.read-only", "GET /")
-	s.nodes.waitWhole()
 	s.app = startHAProxy(t, s.nodes)
 	var proxies []string
 	for i, n := range s.nodes {
-		proxies = append(proxies, fmt.Sprintf("NODE%d=%s", i+1, n.proxy))
+		proxies = append(proxies, fmt.Sprintf("NODE%d=%s", i+1, n.Proxy))
 	}
 	s.pages = runHAProxy(t, proxies...)
 	return s
@@ -201,7 +198,7 @@ func together(n int, action func(i int) bool) int {
 }
 
 func headerAgainstLocking(t *testing.T, s *site) {
-	for name, address := range map[string]string{"HAProxy": s.app.nonsticky, "the listener": s.nodes[0].app} {
+	for name, address := range map[string]string{"HAProxy": s.app.nonsticky, "the listener": s.nodes[0].App} {
 		url := "http://" + address + "/app"
 		cookie := send(t, http.MethodPost, url+"?attributes=1", "", []int{http.StatusCreated}).cookie
 		paid := together(20, func(int) bool {
@@ -262,8 +259,8 @@ func oddRequests(t *testing.T, s *site) {
 
 func hostsWithPaths(t *testing.T, s *site) {
 	for name, address := range map[string]string{
-		"HAProxy": s.pages.nonsticky, "the proxy": s.nodes[0].proxy, "the application": s.nodes[0].app,
-		"the API": s.nodes[0].api,
+		"HAProxy": s.pages.nonsticky, "the proxy": s.nodes[0].Proxy, "the application": s.nodes[0].App,
+		"the API": s.nodes[0].API,
 	} {
 		for _, host := range []string{
 			"shop.example/dir", "shop.example?q", "a@shop.example", "shop.example:80:80", "shop example",
@@ -283,7 +280,7 @@ func pagesAgainstTheAPI(t *testing.T, s *site) {
 		"a page's form":      {"Origin: http://evil.example"},
 		"a page's own fetch": {"Sec-Fetch-Site: cross-site"},
 	} {
-		for _, address := range []string{s.nodes[0].api, s.nodes[0].admin} {
+		for _, address := range []string{s.nodes[0].API, s.nodes[0].Admin} {
 			text := "POST /v1/sessions HTTP/1.1\r\nConnection: close\r\nContent-Length: 2\r\n"
 			if !strings.HasPrefix(headers[0], "Host") {
 				text += "Host: " + address + "\r\n"
@@ -318,7 +315,7 @@ func forwardingHeaders(t *testing.T, s *site) {
 		forged = append(forged, name+": "+evil)
 	}
 	forged = append(forged, `Forwarded: for=1.2.3.4;host=evil.example`)
-	for i, address := range []string{s.pages.nonsticky, s.nodes[0].proxy} {
+	for i, address := range []string{s.pages.nonsticky, s.nodes[0].Proxy} {
 		a, err := request(t.Context(), http.MethodGet, fmt.Sprintf("http://%s/links?n=%d", address, i), "", forged...)
 		if err != nil {
 			t.Fatal(err)
@@ -332,13 +329,13 @@ func forwardingHeaders(t *testing.T, s *site) {
 }
 
 func writesToManyURLs(t *testing.T, s *site) {
-	url := "http://" + s.nodes[0].proxy
+	url := "http://" + s.nodes[0].Proxy
 	get := func(path string) reply { return send(t, http.MethodGet, url+path, "", ok) }
 	get("/kept")
 	before := s.origin.count("/kept")
 	const writers = 8
 	written := together(writers, func(writer int) bool {
-		for i := range 6000 * s.times / writers {
+		for i := range 6000 / writers {
 			a, err := request(t.Context(), http.MethodPost, fmt.Sprintf("%s/written/%d/%d", url, writer, i), "")
 			if err != nil || a.status != http.StatusOK {
 				return false
@@ -361,7 +358,7 @@ func writesToManyURLs(t *testing.T, s *site) {
 }
 
 func bypassTogether(t *testing.T, s *site) {
-	url := "http://" + s.nodes[0].proxy + "/slow"
+	url := "http://" + s.nodes[0].Proxy + "/slow"
 	send(t, http.MethodGet, url, "", ok)
 	before := s.origin.count("/slow")
 	const clients = 60
@@ -376,14 +373,14 @@ func bypassTogether(t *testing.T, s *site) {
 
 func forgedVersions(t *testing.T, s *site) {
 	n := s.nodes[0]
-	cookie := send(t, http.MethodPost, "http://"+n.app+"/app?attributes=1", "", []int{http.StatusCreated}).cookie
+	cookie := send(t, http.MethodPost, "http://"+n.App+"/app?attributes=1", "", []int{http.StatusCreated}).cookie
 	secret, _, _ := strings.Cut(cookie, "~")
 	reads := func() int { return n.counter("klatch_store_operations_total", `verb="get"`, `kind="session"`) }
 	before, began := reads(), time.Now()
 	const requests = 200
 	answered := together(requests, func(int) bool {
-		a, err := request(t.Context(), http.MethodGet, "http://"+n.app+"/app", "",
-			"Cookie: klatch="+secret+"~9000000000000000000."+n.name)
+		a, err := request(t.Context(), http.MethodGet, "http://"+n.App+"/app", "",
+			"Cookie: klatch="+secret+"~9000000000000000000."+n.Name)
 		return err == nil && a.status == http.StatusOK
 	})
 	if answered != requests {
@@ -395,7 +392,7 @@ func forgedVersions(t *testing.T, s *site) {
 }
 
 func tricklingBody(t *testing.T, s *site) {
-	conn, err := net.Dial("tcp", s.nodes[0].proxy)
+	conn, err := net.Dial("tcp", s.nodes[0].Proxy)
 	if err != nil {
 		t.Fatal(err)
 	}

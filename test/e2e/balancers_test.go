@@ -1,9 +1,8 @@
-//go:build e2e && balancers
+//go:build e2e
 
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,10 +17,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // balancerCommands holds the arguments for starting each load balancer in a copy of its deploy directory.
@@ -41,15 +40,18 @@ http {
 	include klatch.conf;
 }`
 
-// TestBalancers tests the load balancer configurations in deploy. Run it with make balancers.
 func TestBalancers(t *testing.T) {
-	for name := range balancerCommands {
-		t.Run(name, func(t *testing.T) {
-			t.Run("sticky", func(t *testing.T) { testKilledNode(t, name, "sticky") })
-			t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
-			t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
-		})
+	t.Parallel()
+	for _, name := range []string{"haproxy", "nginx", "caddy"} {
+		t.Run(name, func(t *testing.T) { testBalancer(t, name) })
 	}
+}
+
+// testBalancer tests a load balancer with its configuration in deploy.
+func testBalancer(t *testing.T, name string) {
+	t.Run("sticky", func(t *testing.T) { testKilledNode(t, name, "sticky") })
+	t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
+	t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
 }
 
 // startBalancer runs a load balancer in front of three servers and returns its URL for each session.mode. Only
@@ -80,23 +82,13 @@ func startBalancer(t *testing.T, name string, servers ...string) map[string]stri
 		}
 	}
 
-	var log bytes.Buffer
-	process := exec.Command(name, balancerCommands[name]...)
-	process.Dir, process.Env, process.Stdout, process.Stderr = dir, []string{"HOME=" + dir}, &log, &log
-	if err := process.Start(); err != nil {
-		t.Fatalf("%v: install it, or leave it out of BALANCERS", err)
-	}
-	t.Cleanup(func() {
-		http.DefaultClient.CloseIdleConnections() // some balancers wait for idle connections on shutdown
-		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait() // may report the signal as an error
-		if t.Failed() {
-			t.Logf("the log of %s:\n%.3000s", name, &log)
-		}
-	})
+	command := exec.Command(name, balancerCommands[name]...)
+	command.Dir = dir
+	command.Env = []string{"HOME=" + dir}
+	process := testcluster.Start(t, command)
 	urls := map[string]string{"sticky": "http://" + sticky, "non-sticky": "http://" + nonsticky}
 	for _, url := range urls {
-		testkit.Eventually(t, maxWait, func() error {
+		process.WaitUntil(func() error {
 			got, err := request(t.Context(), http.MethodGet, url+"/readyz", "")
 			if err != nil || got.status != http.StatusOK {
 				return fmt.Errorf("%s is not ready: status %d, %v", name, got.status, err)
@@ -137,7 +129,7 @@ func (u *balancedUser) do(method string) (node string, err error) {
 // client's connection without a response.
 func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
-	url := startBalancer(t, name, cluster[0].app, cluster[1].app, cluster[2].app)[mode]
+	url := startBalancer(t, name, cluster[0].App, cluster[1].App, cluster[2].App)[mode]
 	users := make([]balancedUser, 12)
 	var victim string // the last user's node
 	for i := range users {
@@ -183,8 +175,8 @@ func testKilledNode(t *testing.T, name, mode string) {
 	}
 	waitForRequests()
 	for _, n := range cluster {
-		if n.name == victim {
-			n.kill()
+		if n.Name == victim {
+			n.Kill()
 			dead.Store(true)
 		}
 	}

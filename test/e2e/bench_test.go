@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"os/exec"
 	"testing"
 )
 
@@ -20,14 +19,12 @@ func TestBenchRunsCacheWorkloads(t *testing.T) {
 		"proxy": {[]string{"--rounds", "1", "--changes", "10", "--requests", "300", "--clients", "5"}, 2 + 3*4 + 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			command := exec.CommandContext(t.Context(), binary,
-				append([]string{"bench", name, "-o", "json"}, c.args...)...)
-			out, err := command.Output()
-			if err != nil {
-				t.Fatalf("%v: %s", err, out)
+			code, out, stderr := klatch(t, "", nil, append([]string{"bench", name, "-o", "json"}, c.args...)...)
+			if code != 0 {
+				t.Fatalf("exit code %d: %s%s", code, out, stderr)
 			}
 			var report struct{ Rows []json.RawMessage }
-			if err := json.Unmarshal(out, &report); err != nil || len(report.Rows) != c.rows {
+			if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Rows) != c.rows {
 				t.Errorf("got %d rows, %v: %s", len(report.Rows), err, out)
 			}
 		})

@@ -5,31 +5,29 @@ package e2e
 import (
 	"testing"
 
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/cachetest"
+	"klatch/internal/testkit/testcluster"
 )
 
 // TestCachingProxies runs cachetest scenarios C1 to C10, which include killing and restarting a node, against three
 // node processes.
 func TestCachingProxies(t *testing.T) {
 	origin := cachetest.NewOrigin(t)
-	store, disk := newStore(t), t.TempDir()
+	store, disk := testcluster.SQLite(t), t.TempDir()
 	all := newNodes(t, 3)
 	var where []cachetest.Node
 	for _, n := range all {
-		proxy := testkit.ReserveAddress(t)
-		n.start(all[0].gossip, store, "--proxy", proxy, "--origin", origin.URL, "--cache.disk", disk)
-		where = append(where, cachetest.Node{Name: n.name, Proxy: proxy, Admin: n.admin})
+		n.startOn(store, "--origin", origin.URL, "--cache.disk", disk)
+		where = append(where, cachetest.Node{Name: n.Name, Proxy: n.Proxy, Admin: n.Admin})
 	}
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all.waitHealthy()
 	cachetest.Run(t, &cachetest.Cluster{
 		Origin: origin,
 		Nodes:  func() []cachetest.Node { return where },
-		Kill:   func(i int) { all[i].kill() },
+		Kill:   func(i int) { all[i].Kill() },
 		Start: func(i int) {
-			all[i].restart()
-			all.waitWhole()
+			all[i].Restart()
+			all.waitHealthy()
 		},
 	})
 }

@@ -34,7 +34,7 @@ func startDatabase(t *testing.T, name string) string {
 	go func() {
 		defer close(started)
 		_, err := bench.Run(context.Background(), t.Logf, func(r *bench.Runner, _ *any) {
-			started <- launch.Database(r, filepath.Dir(binary), name)
+			started <- launch.Database(r, filepath.Dir(binary(t)), name)
 			<-stop
 		})
 		stopped <- err
@@ -67,7 +67,7 @@ func (s *shop) watching() (holder *node) {
 	s.t.Helper()
 	testkit.Eventually(s.t, maxWait, func() error {
 		for _, n := range s.nodes {
-			if strings.Contains(n.metrics(), "\nklatch_changes_watching 1\n") {
+			if strings.Contains(n.Metrics(), "\nklatch_changes_watching 1\n") {
 				holder = n
 				return nil
 			}
@@ -99,7 +99,7 @@ func (s *shop) put(base, id string, n int) {
 // read returns the number in a document, fetched through a node's proxy.
 func (s *shop) read(n *node, id string) int {
 	s.t.Helper()
-	got := send(s.t, http.MethodGet, "http://"+n.proxy+"/shop/"+id, "", ok)
+	got := send(s.t, http.MethodGet, "http://"+n.Proxy+"/shop/"+id, "", ok)
 	var document struct{ N int }
 	if err := json.Unmarshal(got.body, &document); err != nil {
 		s.t.Fatal(err)
@@ -173,11 +173,11 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 		leave[i] = devices[i].connect(n)
 	}
 	for i := range changes {
-		s.put("http://"+s.nodes[i%3].proxy+"/shop", "ann:cart", i)
+		s.put("http://"+s.nodes[i%3].Proxy+"/shop", "ann:cart", i)
 		for j, d := range devices {
 			d.awaitChanges(i + 1)
 			if got := s.read(s.nodes[j], "ann:cart"); got != i {
-				t.Errorf("after the event for state %d, %s returned state %d", i, s.nodes[j].name, got)
+				t.Errorf("after the event for state %d, %s returned state %d", i, s.nodes[j].Name, got)
 			}
 		}
 	}
@@ -221,7 +221,7 @@ func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 		s.put(s.database, id, i)
 		want = append(want, "/shop/"+id)
 		if i == changes/3 {
-			holder.kill()
+			holder.Kill()
 		}
 	}
 	for i, d := range devices {

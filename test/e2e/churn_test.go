@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e && manual
 
 package e2e
 
@@ -19,11 +19,10 @@ import (
 	"time"
 
 	"klatch/internal/sys/clock"
-	"klatch/internal/testkit"
 )
 
 var (
-	churnFor  = flag.Duration("churn", 0, "how long TestChurn runs on each store")
+	churnFor  = flag.Duration("churn", 10*time.Minute, "how long TestChurn runs on each store")
 	churnRate = flag.Int("churn-rate", 35, "how many large sessions it rewrites per second")
 )
 
@@ -43,23 +42,20 @@ func startLocalCluster(t *testing.T, kind string, flags ...string) localCluster 
 	for i, n := range c.nodes {
 		store := "sqlite:" + filepath.Join(dir, "klatch.db")
 		if kind == "cluster" {
-			c.dirs = append(c.dirs, filepath.Join(dir, n.name))
+			c.dirs = append(c.dirs, filepath.Join(dir, n.Name))
 			store = "cluster:" + c.dirs[i]
 		} else {
 			c.dirs = []string{dir}
 		}
 		if kind == "cluster" && i == 0 {
-			if code, _, stderr := klatch(t, dir, nil, "init", "--secret-file", secretFile, c.dirs[0]); code != 0 {
-				t.Fatal(stderr)
-			}
+			n.Run("init", c.dirs[0])
 		}
-		c.redis = append(c.redis, testkit.ReserveAddress(t))
-		n.start(c.nodes[0].gossip, store, append([]string{"--redis", c.redis[i]}, flags...)...)
+		c.redis = append(c.redis, n.Redis)
+		n.startOn(store, append([]string{"--redis", c.redis[i]}, flags...)...)
 	}
-	t.Cleanup(c.stop)
-	c.waitWhole()
+	c.waitHealthy()
 	if kind == "cluster" {
-		c.waitThreeVoters()
+		c.cluster().WaitThreeVoters()
 	}
 	return c
 }
@@ -102,9 +98,9 @@ func wantLevel(t *testing.T, samples []int64) {
 func (n *node) call(method, path, body string, headers ...string) (reply, error) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), maxWait)
 	defer cancel()
-	got, err := request(ctx, method, "http://"+n.api+path, body, headers...)
+	got, err := request(ctx, method, "http://"+n.API+path, body, headers...)
 	if err == nil && got.status >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s on %s: status %d: %s", method, n.name, got.status, got.body)
+		err = fmt.Errorf("%s on %s: status %d: %s", method, n.Name, got.status, got.body)
 	}
 	return got, err
 }
@@ -112,9 +108,6 @@ func (n *node) call(method, path, body string, headers ...string) (reply, error)
 // TestChurn rewrites eight sessions of 900 KiB. Compactions, checkpoints and other maintenance of the store must not
 // pause the writes of small sessions for more than a second.
 func TestChurn(t *testing.T) {
-	if *churnFor == 0 {
-		t.Skip("NOT TESTED: make churn runs this for ten minutes on each store")
-	}
 	for _, kind := range localStores {
 		t.Run(kind, func(t *testing.T) { churn(t, startLocalCluster(t, kind)) })
 	}

@@ -4,37 +4,16 @@ package e2e
 
 import (
 	"encoding/json"
-	"errors"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/cmdline"
 )
-
-// klatch runs the binary in dir and returns its exit code and output.
-func klatch(t *testing.T, dir string, env []string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	command := exec.CommandContext(t.Context(), binary, args...)
-	command.Dir = dir
-	command.Env = append(os.Environ(), env...)
-	command.WaitDelay = time.Second
-	var out, errOut strings.Builder
-	command.Stdout, command.Stderr = &out, &errOut
-	timer := time.AfterFunc(maxWait, func() { _ = command.Process.Kill() })
-	defer timer.Stop()
-	err := command.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
-	}
-	return command.ProcessState.ExitCode(), out.String(), errOut.String()
-}
 
 func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
 	t.Parallel()
@@ -192,7 +171,7 @@ func TestServeExplainsLowFileLimit(t *testing.T) {
 	for _, limit := range []string{"12", "20", "40"} {
 		command := exec.CommandContext(t.Context(), "sh",
 			"-c", "ulimit -n "+limit+` && exec "$0" serve --http 127.0.0.1:0 --admin 127.0.0.1:0 --gossip 127.0.0.1:0`,
-			binary)
+			binary(t))
 		command.Dir = t.TempDir()
 		out, err := command.CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "LimitNOFILE") || strings.Contains(string(out), "permission") ||
@@ -206,16 +185,15 @@ func TestServeToleratesDeadSeed(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, 1, "--join", testkit.ReserveAddress(t))[0]
 	n.create(`{}`)
-	log, err := os.ReadFile(n.log)
-	if err != nil || strings.Count(string(log), "cannot join the seed") != 1 {
-		t.Errorf("%v, the log says:\n%s", err, log)
+	if log := n.Log(); strings.Count(log, "cannot join the seed") != 1 {
+		t.Errorf("want one line about the seed in the log:\n%s", log)
 	}
 }
 
 func TestCLIOperatorCommands(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 2)
-	admin := []string{"--admin", "http://" + cluster[0].admin}
+	admin := []string{"--admin", "http://" + cluster[0].Admin}
 	run := func(args ...string) string {
 		t.Helper()
 		code, stdout, stderr := klatch(t, t.TempDir(), nil, append(args, admin...)...)
@@ -232,7 +210,7 @@ func TestCLIOperatorCommands(t *testing.T) {
 		{[]string{"status"}, "members of its cluster: 2"},
 		{[]string{"members"}, "n2"},
 		{[]string{"session", "get", created.session.ID}, `"x": 1`},
-		{[]string{"join", cluster[1].gossip}, "joined"},
+		{[]string{"join", cluster[1].Gossip}, "joined"},
 		{[]string{"session", "delete", created.session.ID}, "deleted"},
 	} {
 		if out := run(c.args...); !strings.Contains(out, c.reports) {
@@ -244,10 +222,6 @@ func TestCLIOperatorCommands(t *testing.T) {
 	}
 	cluster[1].do("GET", "/v1/sessions/"+created.session.ID, "", notFound)
 	run("drain")
-	select {
-	case <-cluster[0].ended:
-	case <-time.After(maxWait):
-		t.Error("the drained node did not exit")
-	}
-	cluster[1].waitMembers(1)
+	check(t, cluster[0].Wait())
+	cluster[1].WaitMembers(1)
 }

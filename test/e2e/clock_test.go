@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // One node's clock is off by five seconds. It must report not ready, so that balancers avoid it, and must lose no
@@ -27,17 +27,17 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 			t.Parallel()
 			cluster := newNodes(t, 3)
 			wrong := cluster[2]
-			wrong.clock = off
-			storeURL := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+			wrong.Program = testcluster.Binary(t, "klatch-clockoffset")
+			wrong.Env = []string{"TEST_CLOCK_OFFSET=" + off.String()}
+			storeURL := testcluster.SQLite(t)
 			for _, n := range cluster {
-				n.start(cluster[0].gossip, storeURL)
+				n.startOn(storeURL)
 			}
-			t.Cleanup(cluster.stop)
-			cluster[0].waitReady()
-			cluster[1].waitReady()
+			cluster[0].WaitReady()
+			cluster[1].WaitReady()
 			testkit.Eventually(t, maxWait, wrong.clockOff)
 			for _, n := range cluster {
-				n.waitInSync()
+				n.WaitInSync()
 			}
 
 			const each = 20
@@ -47,7 +47,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 				writers.Go(func() {
 					for range each {
 						if err := n.increment(path); err != nil {
-							t.Errorf("%s: %v", n.name, err)
+							t.Errorf("%s: %v", n.Name, err)
 						}
 					}
 				})
@@ -56,7 +56,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 			for _, n := range cluster {
 				got := n.do(http.MethodGet, path+"?consistency=latest", "", ok).attribute("n")
 				if got != fmt.Sprint(3*each) {
-					t.Errorf("%s has counter %s, want %d", n.name, got, 3*each)
+					t.Errorf("%s has counter %s, want %d", n.Name, got, 3*each)
 				}
 			}
 
@@ -66,7 +66,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 				t.Fatal(err)
 			}
 			if ahead := time.Until(time.UnixMilli(int64(version >> 16))); ahead > time.Second {
-				t.Errorf("%s issues versions %s ahead of its clock", cluster[0].name, ahead)
+				t.Errorf("%s issues versions %s ahead of its clock", cluster[0].Name, ahead)
 			}
 		})
 	}
@@ -74,7 +74,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 
 // clockOff returns nil if the node reports that it is not ready because of clock skew.
 func (n *node) clockOff() error {
-	response, err := http.Get("http://" + n.api + "/readyz")
+	response, err := http.Get("http://" + n.API + "/readyz")
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (n *node) clockOff() error {
 		return err
 	}
 	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), "clock-off") {
-		return fmt.Errorf("/readyz of %s = %s: %s", n.name, response.Status, text)
+		return fmt.Errorf("/readyz of %s = %s: %s", n.Name, response.Status, text)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (n *node) clockOff() error {
 // increment adds one to attribute n of a session, using a conditional write that it retries on conflict.
 func (n *node) increment(path string) error {
 	for range 1000 {
-		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
+		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.API+path, "")
 		if err != nil || got.status != http.StatusOK {
 			return fmt.Errorf("read: %+v, %w", got, err)
 		}
@@ -100,7 +100,7 @@ func (n *node) increment(path string) error {
 		if err := json.Unmarshal([]byte(got.attribute("n")), &count); err != nil {
 			return err
 		}
-		got, err = request(n.t.Context(), http.MethodPatch, "http://"+n.api+path, fmt.Sprintf(`{"n":%d}`, count+1),
+		got, err = request(n.t.Context(), http.MethodPatch, "http://"+n.API+path, fmt.Sprintf(`{"n":%d}`, count+1),
 			"If-Match: "+got.etag)
 		switch {
 		case err != nil:

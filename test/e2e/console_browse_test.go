@@ -15,13 +15,14 @@ import (
 
 	library "klatch"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // An operator who has nothing but the console solves two tasks, and then opens every list and detail page.
 func TestConsoleBrowsesData(t *testing.T) {
 	t.Parallel()
 	all, site := startShop(t)
-	o := newOperator(openBrowser(t)("http://"+all[0].admin), all[0].admin, all)
+	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
 	o.task("find a user's sessions and end one", func() {
 		o.navigate("/sessions", "Sessions")
@@ -78,9 +79,8 @@ func TestConsoleBrowsesData(t *testing.T) {
 func TestConsoleSearchContinuesAcrossEmptyPages(t *testing.T) {
 	t.Parallel()
 	all, redis := newNodes(t, 1), testkit.ReserveAddress(t)
-	all[0].start(all[0].gossip, newStore(t), "--redis", redis)
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all[0].startOn(testcluster.SQLite(t), "--redis", redis)
+	all.waitHealthy()
 	conn := dialRedis(t, redis)[0]
 	for batch := range 10 {
 		pairs := []any{"app:cart:ann", 1}
@@ -91,7 +91,7 @@ func TestConsoleSearchContinuesAcrossEmptyPages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := newOperator(openBrowser(t)("http://"+all[0].admin), all[0].admin, all)
+	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 	o.open("/keys")
 	o.submit("prefix", "app:order:")
 	o.waitFor("#list", "No more Redis keys match.")
@@ -110,11 +110,10 @@ func startShop(t *testing.T) (all nodes, site string) {
 		fmt.Fprint(w, "<h1>sencha</h1>")
 	}))
 	t.Cleanup(origin.Close)
-	all, store, redis := newNodes(t, 2), newStore(t), testkit.ReserveAddress(t)
-	all[0].start(all[0].gossip, store, "--origin", origin.URL)
-	all[1].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all, store, redis := newNodes(t, 2), testcluster.SQLite(t), testkit.ReserveAddress(t)
+	all[0].startOn(store, "--origin", origin.URL)
+	all[1].startOn(store, "--origin", origin.URL, "--redis", redis)
+	all.waitHealthy()
 
 	logIn := func(user, label string) {
 		body := fmt.Sprintf(`{"principal":%q,"label":%q,"attributes":{"cart":["oolong"]}}`, user, label)
@@ -125,10 +124,10 @@ func startShop(t *testing.T) (all nodes, site string) {
 	for i := range 55 {
 		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
 	}
-	site = "http://" + all[1].proxy
+	site = "http://" + all[1].Proxy
 	send(t, http.MethodGet, site+"/account", "", ok)
 	for i := range 4 {
-		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].api, 1000+i),
+		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].API, 1000+i),
 			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
 	}
 	conn := dialRedis(t, redis)[0]
@@ -144,8 +143,8 @@ func startShop(t *testing.T) (all nodes, site string) {
 	}
 
 	program, err := library.Open(library.Config{
-		Name: "shop", Store: store, Join: []string{all[0].gossip}, Zap: zap.NewNop(),
-		Settings: map[string]string{"secret-file": secretFile},
+		Name: "shop", Store: store, Join: []string{all[0].Gossip}, Zap: zap.NewNop(),
+		Settings: map[string]string{"secret-file": all[0].SecretFile},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -155,7 +154,7 @@ func startShop(t *testing.T) (all nodes, site string) {
 			t.Error(err)
 		}
 	})
-	all[0].waitMembers(3)
+	all[0].WaitMembers(3)
 	load := func(_ context.Context, tea string) (int, error) { return 100 * len(tea), nil }
 	prices := library.NewCache(program, "prices", load, library.CacheOptions[string, int]{TTL: time.Hour})
 	if _, err := prices.GetMany(t.Context(), []string{"assam"}); err != nil {

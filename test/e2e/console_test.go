@@ -57,7 +57,7 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 	t.Cleanup(origin.Close)
 	all := startNodes(t, 3, "--origin", origin.URL, "--session.idle", "2h",
 		"--rules", "[{preset: tracking}, {name: tea, match: {path: /tea}, max-ttl: 10m}]")
-	o := newOperator(openBrowser(t)("http://"+all[0].admin+"/login"), all[0].admin, all)
+	o := newOperator(openBrowser(t)("http://"+all[0].Admin+"/login"), all[0].Admin, all)
 	o.shoot("login")
 
 	session := o.findsASessionByItsCookie()
@@ -101,7 +101,7 @@ func (o operator) findsTheHolderOfALock(session string) {
 	for _, n := range []*node{o.all[0], o.all[2], o.all[2]} {
 		waiting.Go(func() {
 			for err := error(nil); err == nil; {
-				_, err = request(ctx, http.MethodPost, "http://"+n.api+session+"/lease", `{"wait":"30s","ttl":"1s"}`)
+				_, err = request(ctx, http.MethodPost, "http://"+n.API+session+"/lease", `{"wait":"30s","ttl":"1s"}`)
 			}
 		})
 	}
@@ -120,8 +120,8 @@ func (o operator) logsOutAUser(session string) {
 	o.confirm("End one session")
 	for _, n := range o.all {
 		testkit.Eventually(o.t, maxWait, func() error {
-			if status := n.as(n.api, http.MethodGet, session); status != http.StatusNotFound {
-				return fmt.Errorf("GET session on %s = %d, want 404", n.name, status)
+			if status := n.as(n.API, http.MethodGet, session); status != http.StatusNotFound {
+				return fmt.Errorf("GET session on %s = %d, want 404", n.Name, status)
 			}
 			return nil
 		})
@@ -129,7 +129,7 @@ func (o operator) logsOutAUser(session string) {
 }
 
 func (o operator) purgesAPage(price *atomic.Int64) {
-	site := "http://" + o.all[1].proxy
+	site := "http://" + o.all[1].Proxy
 	get := func(language string) string {
 		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
 	}
@@ -162,7 +162,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 }
 
 func (o operator) looksAtATenant() {
-	send(o.t, http.MethodPut, "http://"+o.all[0].admin+"/v1/tenants/shop",
+	send(o.t, http.MethodPut, "http://"+o.all[0].Admin+"/v1/tenants/shop",
 		`{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
 	o.all[0].as("shop.example", http.MethodPost, "/v1/sessions")
 	o.open("/tenants")
@@ -185,7 +185,7 @@ func (o operator) seesANodeDie() {
 	o.do("mark the page, which a reload would undo",
 		chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
 	killed := time.Now()
-	o.all[1].kill()
+	o.all[1].Kill()
 	o.waitFor("#first h1", "n2 has failed")
 	o.t.Logf("the page showed the death after %s", time.Since(killed))
 	o.waitFor("#first main", "2 of 3 nodes are ready")

@@ -3,10 +3,9 @@
 package e2e
 
 import (
-	"bufio"
+	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -15,82 +14,17 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
-
-// couchbase is a mock Couchbase server. Tests inject faults with command.
-type couchbase struct {
-	t     *testing.T
-	url   string // value for --store
-	admin string // control URL used by command
-}
-
-func startCouchbase(t *testing.T) *couchbase {
-	t.Helper()
-	port := func() string { return strings.TrimPrefix(testkit.ReserveAddress(t), "127.0.0.1:") }
-	process := exec.Command(cbserver, "-kv", port(), "-mgmt", port(), "-admin", port())
-	out, err := process.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait() // the exit code does not matter
-	})
-	lines := bufio.NewReader(out)
-	url, err := lines.ReadString('\n')
-	if err != nil {
-		t.Fatalf("cbserver says %q: %v", url, err)
-	}
-	admin, err := lines.ReadString('\n')
-	if err != nil {
-		t.Fatalf("cbserver says %q: %v", admin, err)
-	}
-	return &couchbase{t: t, url: strings.TrimSpace(url), admin: strings.TrimSpace(strings.TrimPrefix(admin, "admin "))}
-}
-
-// command sends a control command, such as freeze or stop, to the server.
-func (c *couchbase) command(text string) {
-	c.t.Helper()
-	response, err := http.Post(c.admin, "text/plain", strings.NewReader(text))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		c.t.Fatalf("cbserver: %s: %s", text, response.Status)
-	}
-}
 
 // This test uses a third-party mock server, to catch protocol misunderstandings that klatch shares with its own mock.
 func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
 	t.Parallel()
-	server := exec.Command(caves)
-	input, err := server.StdinPipe() // the server exits when its standard input is closed
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := server.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		input.Close()
-		_ = server.Wait() // the exit code does not matter
-	})
-	url, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	cluster := launchNodes(t, 3, strings.TrimSpace(url)+"?kv-timeout=5s")
+	server := testcluster.Start(t, exec.Command(testcluster.Binary(t, "cavesserver")))
+	cluster := launchNodes(t, 3, server.WaitLog(`(.+)\n`)[1]+"?kv-timeout=5s")
 	for _, n := range cluster {
-		n.waitReady()
-		n.waitMembers(3)
+		n.WaitReady()
+		n.WaitMembers(3)
 	}
 	balancer := startHAProxy(t, cluster)
 	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
@@ -101,7 +35,7 @@ func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
 // readiness returns the status and Klatch-Degraded header of /readyz, or status 0 if the node does not respond.
 func (n *node) readiness() (status int, degraded string) {
 	n.t.Helper()
-	response, err := http.Get("http://" + n.api + "/readyz")
+	response, err := http.Get("http://" + n.API + "/readyz")
 	if err != nil {
 		return 0, ""
 	}
@@ -113,7 +47,7 @@ func (n *node) waitReadiness(status int, degraded string) {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
 		if s, d := n.readiness(); s != status || d != degraded {
-			return fmt.Errorf("/readyz of %s = %d, degraded %q; want %d, %q", n.name, s, d, status, degraded)
+			return fmt.Errorf("/readyz of %s = %d, degraded %q; want %d, %q", n.Name, s, d, status, degraded)
 		}
 		return nil
 	})
@@ -121,9 +55,9 @@ func (n *node) waitReadiness(status int, degraded string) {
 
 func TestStartWithoutStoreBecomesReadyWhenItAppears(t *testing.T) {
 	t.Parallel()
-	server := startCouchbase(t)
-	server.command("stop")
-	cluster := launchNodes(t, 3, server.url)
+	server := testcluster.StartCouchbase(t)
+	server.Control("stop")
+	cluster := launchNodes(t, 3, server.URL)
 	for _, n := range cluster {
 		n.waitReadiness(http.StatusServiceUnavailable, "store")
 	}
@@ -132,13 +66,13 @@ func TestStartWithoutStoreBecomesReadyWhenItAppears(t *testing.T) {
 	cluster[0].do(http.MethodPost, "/v1/sessions", "{}", []int{http.StatusServiceUnavailable})
 
 	appeared := time.Now()
-	server.command("start")
+	server.Control("start")
 	for _, n := range cluster {
 		n.waitReadiness(http.StatusOK, "")
-		t.Logf("%s was ready %s after the store had appeared", n.name, time.Since(appeared))
+		t.Logf("%s was ready %s after the store had appeared", n.Name, time.Since(appeared))
 	}
 	for _, n := range cluster {
-		n.waitMembers(3)
+		n.WaitMembers(3)
 	}
 	cluster[0].do(http.MethodGet, unknown, "", notFound)
 }
@@ -148,16 +82,16 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 	for _, way := range []struct{ lose, back string }{{"freeze", "thaw"}, {"stop", "start"}} {
 		t.Run(way.lose, func(t *testing.T) {
 			t.Parallel()
-			server := startCouchbase(t)
-			cluster := launchNodes(t, 3, server.url)
+			server := testcluster.StartCouchbase(t)
+			cluster := launchNodes(t, 3, server.URL)
 			for _, n := range cluster {
-				n.waitReady()
-				n.waitMembers(3)
+				n.WaitReady()
+				n.WaitMembers(3)
 			}
 			a, b := cluster[0], cluster[1]
 			path, created := a.create(`{"x":1}`)
 			cold, _ := b.create(tooLargeToReplicate)
-			server.command(way.lose)
+			server.Control(way.lose)
 			lost := time.Now()
 
 			a.waitReadiness(http.StatusOK, "store")
@@ -183,18 +117,18 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 			}
 
 			back := time.Now()
-			server.command(way.back)
+			server.Control(way.back)
 			a.waitReadiness(http.StatusOK, "")
 			t.Logf("it was noticed %s after the store was back", time.Since(back))
 			for _, n := range []*node{b, cluster[2], a} { // every node must be able to write again
 				testkit.Eventually(t, maxWait, func() error {
-					got, err := request(t.Context(), http.MethodPatch, "http://"+n.api+cold, `{"y":2}`)
+					got, err := request(t.Context(), http.MethodPatch, "http://"+n.API+cold, `{"y":2}`)
 					if err != nil || got.status != http.StatusOK {
 						return fmt.Errorf("%+v, %v", got, err)
 					}
 					return nil
 				})
-				t.Logf("the first save on %s went through %s after the store was back", n.name, time.Since(back))
+				t.Logf("the first save on %s went through %s after the store was back", n.Name, time.Since(back))
 			}
 		})
 	}
@@ -203,15 +137,15 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 // The store delays every write by 5 s. Requests must fail fast, and succeed again once the store recovers.
 func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	t.Parallel()
-	server := startCouchbase(t)
-	cluster := launchNodes(t, 1, server.url)
+	server := testcluster.StartCouchbase(t)
+	cluster := launchNodes(t, 1, server.URL)
 	a := cluster[0]
-	a.waitReady()
+	a.WaitReady()
 	path, _ := a.create(`{"x":0}`)
-	server.command("fault none 100 5s 0s")
+	server.Control("fault none 100 5s 0s")
 	slow := time.Now()
 	testkit.Eventually(t, maxWait, func() error {
-		got, err := request(t.Context(), http.MethodGet, "http://"+a.admin+"/readyz", "")
+		got, err := request(t.Context(), http.MethodGet, "http://"+a.Admin+"/readyz", "")
 		if err != nil || !strings.Contains(string(got.body), "store-read-only") {
 			return fmt.Errorf("%s, %v", got.body, err)
 		}
@@ -223,7 +157,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	var clients sync.WaitGroup
 	for range 200 {
 		clients.Go(func() {
-			got, err := request(t.Context(), http.MethodPatch, "http://"+a.api+path, `{"x":1}`)
+			got, err := request(t.Context(), http.MethodPatch, "http://"+a.API+path, `{"x":1}`)
 			if err != nil || got.status != http.StatusServiceUnavailable || got.retryAfter == "" {
 				t.Errorf("%+v, %v; want 503 with Retry-After", got, err)
 			}
@@ -238,9 +172,9 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	a.do(http.MethodGet, path+"?consistency=latest", "", ok)
 
 	fast := time.Now()
-	server.command("fault none 0")
+	server.Control("fault none 0")
 	testkit.Eventually(t, maxWait, func() error {
-		got, err := request(t.Context(), http.MethodPatch, "http://"+a.api+path, `{"x":2}`)
+		got, err := request(t.Context(), http.MethodPatch, "http://"+a.API+path, `{"x":2}`)
 		if err != nil || got.status != http.StatusOK {
 			return fmt.Errorf("%+v, %v", got, err)
 		}
@@ -251,26 +185,28 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 
 // When a node has a session's current version cached, a read costs no store operations and an update costs one write.
 func TestStoreOperationsPerRequest(t *testing.T) {
-	t.Parallel()
-	cluster := startNodes(t, 2)
-	a, b := cluster[0], cluster[1]
-	path, _ := a.create(`{"x":0}`)
-	a.expectOperations("a warm read", 20, 0, 0, func(int) { a.do(http.MethodGet, path, "", ok) })
-	a.expectOperations("a warm change", 20, 0, 1, func(i int) {
-		a.do(http.MethodPatch, path, fmt.Sprintf(`{"x":%d}`, i+1), ok)
-	})
-	cold, _ := a.create(tooLargeToReplicate)
-	b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, cold, "", ok) })
+	onBothStores(t, func(t *testing.T, store string) {
+		cluster := startNodesOn(t, 2, store)
+		a, b := cluster[0], cluster[1]
+		path, _ := a.create(`{"x":0}`)
+		a.expectOperations("a warm read", 20, 0, 0, func(int) { a.do(http.MethodGet, path, "", ok) })
+		a.expectOperations("a warm change", 20, 0, 1, func(i int) {
+			a.do(http.MethodPatch, path, fmt.Sprintf(`{"x":%d}`, i+1), ok)
+		})
+		cold, _ := a.create(tooLargeToReplicate)
+		b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, cold, "", ok) })
 
-	testkit.Eventually(t, maxWait, func() error { // a read may overtake the replica, or the stream may not be open yet
-		path, _ = a.create(`{"x":0}`)
-		time.Sleep(50 * time.Millisecond)
-		before, _ := cluster.operations()
-		b.do(http.MethodPatch, path, `{"x":1}`, ok)
-		if after, _ := cluster.operations(); after != before {
-			return fmt.Errorf("a change on another node made %d store reads, want 0", after-before)
-		}
-		return nil
+		// A read may overtake the replica, or the stream may not be open yet.
+		testkit.Eventually(t, maxWait, func() error {
+			path, _ = a.create(`{"x":0}`)
+			time.Sleep(50 * time.Millisecond)
+			before, _ := cluster.operations()
+			b.do(http.MethodPatch, path, `{"x":1}`, ok)
+			if after, _ := cluster.operations(); after != before {
+				return fmt.Errorf("a change on another node made %d store reads, want 0", after-before)
+			}
+			return nil
+		})
 	})
 }
 
@@ -296,17 +232,17 @@ func (n *node) expectOperations(what string, times, reads, writes int, do func(i
 
 func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	t.Parallel()
-	server := startCouchbase(t)
-	cluster := launchNodes(t, 2, server.url, "--session.idle", "10s")
+	server := testcluster.StartCouchbase(t)
+	cluster := launchNodes(t, 2, server.URL, "--session.idle", "10s")
 	for _, n := range cluster {
-		n.waitReady()
-		n.waitMembers(2)
-		n.waitInSync()
+		n.WaitReady()
+		n.WaitMembers(2)
+		n.WaitInSync()
 	}
 	a := cluster[0]
 	path, _ := a.create(`{"x":1}`)
 	created := time.Now()
-	server.command("stop")
+	server.Control("stop")
 	a.waitReadiness(http.StatusOK, "store")
 	// The last-access time is persisted only after a tenth of the idle timeout, here one second.
 	testkit.Eventually(t, maxWait, func() error {
@@ -318,30 +254,20 @@ func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	a.do(http.MethodGet, path, "", ok)
 
 	for _, n := range cluster {
-		n.expectedToDie = true
-		if err := n.process.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
+		n.Signal(syscall.SIGTERM)
 	}
 	for _, n := range cluster {
-		select {
-		case <-n.ended:
-		case <-time.After(maxWait):
-			t.Fatalf("%s did not exit within %s after SIGTERM", n.name, maxWait)
+		err := n.Wait()
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 {
+			t.Errorf("%s exited with %v, want exit code 1", n.Name, err)
 		}
-		if n.process.ProcessState.ExitCode() != 1 {
-			t.Errorf("%s exited with %v, want exit code 1", n.name, n.process.ProcessState)
+		log := n.Log()
+		if want := "delete the record of node " + n.Name + " from the store"; !strings.Contains(log, want) {
+			t.Errorf("the log of %s does not contain %q:\n%s", n.Name, want, log)
 		}
-		log, err := os.ReadFile(n.log)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if want := "delete the record of node " + n.name + " from the store"; !strings.Contains(string(log), want) {
-			t.Errorf("the log of %s does not contain %q:\n%s", n.name, want, log)
-		}
-		if unrecorded := strings.Contains(string(log), "1 sessions may expire early"); unrecorded != (n == a) {
+		if unrecorded := strings.Contains(log, "1 sessions may expire early"); unrecorded != (n == a) {
 			t.Errorf("%s says that an access is not recorded: %v; only %s had one:\n%s",
-				n.name, unrecorded, a.name, log)
+				n.Name, unrecorded, a.Name, log)
 		}
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // demoCluster is a running klatch demo. The exported fields come from its JSON output.
@@ -27,36 +27,28 @@ type demoCluster struct {
 		Name, API, App, Admin, Gossip, Redis string
 		PID                                  int
 	}
-	process  *exec.Cmd
+	process  *testcluster.Process
 	basePort string // start of the demo's port range
 	temp     string // the demo's TMPDIR; must be empty afterwards
 	stdout   io.ReadCloser
-	output   *bufio.Reader // reads stdout
 }
 
 func startDemo(t *testing.T, flags ...string) *demoCluster {
 	t.Helper()
 	d := &demoCluster{basePort: strconv.Itoa(testkit.ReservePorts(t, 100)), temp: t.TempDir()}
-	d.process = exec.Command(binary, append([]string{"demo", "-o", "json", "--base-port", d.basePort}, flags...)...)
-	d.process.Env = append(os.Environ(), "TMPDIR="+d.temp)
-	out, err := d.process.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var stderr bytes.Buffer
-	d.process.Stderr = &stderr
-	if err := d.process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { // both calls fail harmlessly if the test has already stopped the demo
-		_ = d.process.Process.Signal(os.Interrupt)
-		_ = d.process.Wait()
+	command := exec.Command(binary(t), append([]string{"demo", "-o", "json", "--base-port", d.basePort}, flags...)...)
+	command.Env = append(os.Environ(), "TMPDIR="+d.temp)
+	var err error
+	d.stdout, err = command.StdoutPipe()
+	check(t, err)
+	d.process = testcluster.Start(t, command)
+	t.Cleanup(func() { // the nodes must be gone before their directory is removed
+		d.process.Signal(os.Interrupt)
+		_ = d.process.Wait() // the test may have killed it
 	})
-	d.stdout, d.output = out, bufio.NewReader(out)
-	line, err := d.output.ReadString('\n')
+	line, err := bufio.NewReader(d.stdout).ReadString('\n')
 	if err != nil {
-		_ = d.process.Wait() // stderr, reported below, explains the failure
-		t.Fatalf("the demo printed %q and %q: %v", line, stderr.String(), err)
+		t.Fatalf("the demo printed %q: %v", line, err)
 	}
 	if err := json.Unmarshal([]byte(line), d); err != nil {
 		t.Fatalf("%q: %v", line, err)
@@ -67,9 +59,10 @@ func startDemo(t *testing.T, flags ...string) *demoCluster {
 // run runs a klatch demo subcommand, such as kill or add, as a user would from a second terminal.
 func (d *demoCluster) run(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := exec.Command(binary, append([]string{"demo", "--base-port", d.basePort}, args...)...).CombinedOutput()
+	args = append([]string{"demo", "--base-port", d.basePort}, args...)
+	out, err := exec.Command(binary(t), args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("demo %v: %v: %s", args, err, out)
+		t.Fatalf("%v: %v: %s", args, err, out)
 	}
 	return string(out)
 }
@@ -102,7 +95,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	status := func(want string) { // through the advertised address, which must not depend on n1
 		t.Helper()
 		testkit.Eventually(t, maxWait, func() error {
-			got, err := exec.Command(binary, "status", "--admin", d.Admin).CombinedOutput()
+			got, err := exec.Command(binary(t), "status", "--admin", d.Admin).CombinedOutput()
 			if err != nil || !strings.Contains(string(got), want) {
 				return fmt.Errorf("klatch status = %q, %v; want %q", got, err, want)
 			}
@@ -136,9 +129,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 		t.Errorf("klatch demo nodes = %s, %v; want 4 nodes", listed, err)
 	}
 
-	if err := d.process.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
+	d.process.Signal(os.Interrupt)
 	if err := d.process.Wait(); err != nil {
 		t.Errorf("the demo exited with %v", err)
 	}
@@ -151,9 +142,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 func TestDemoNodesExitWithTheirParent(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, "--nodes", "2")
-	if err := d.process.Process.Signal(syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	d.process.Signal(syscall.SIGKILL)
 	_ = d.process.Wait() // reports the kill as an error
 	d.expectAllGone(t)
 }
@@ -161,21 +150,12 @@ func TestDemoNodesExitWithTheirParent(t *testing.T) {
 func TestDemoExplainsPortConflict(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, "--nodes", "1")
-	out, err := exec.Command(binary, "demo", "--base-port", d.basePort).CombinedOutput()
+	out, err := exec.Command(binary(t), "demo", "--base-port", d.basePort).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "port "+d.basePort+" is in use") ||
 		!strings.Contains(string(out), "--base-port") {
 		t.Errorf("%v: %s", err, out)
 	}
 	send(t, http.MethodPost, d.Nonsticky+"/app", "", []int{http.StatusCreated})
-	_ = d.process.Process.Signal(os.Interrupt)
-	done := make(chan error, 1)
-	go func() { done <- d.process.Wait() }()
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Errorf("the first demo exited with %v", err)
-		}
-	case <-time.After(maxWait):
-		t.Error("the first demo did not exit")
-	}
+	d.process.Signal(os.Interrupt)
+	check(t, d.process.Wait())
 }

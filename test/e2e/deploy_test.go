@@ -25,6 +25,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // names is a DNS server for a single host name. Tests update its addresses with set, as Docker does when containers
@@ -102,28 +103,15 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	if runtime.GOOS != "linux" { // A records have no port, so each node needs its own IP address
 		testkit.Unavailable(t, "only Linux has several loopback addresses by default")
 	}
-	dir := t.TempDir()
 	_, port, _ := net.SplitHostPort(testkit.ReserveAddress(t))
 	host := func(i int) string { return fmt.Sprintf("127.0.0.%d", i+1) } // on Linux, all of 127.0.0.0/8 is loopback
-	newNode := func(i int) *node {
-		return &node{
-			t: t, name: fmt.Sprintf("n%d", i), api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t),
-			gossip: testkit.ReserveAddress(t),
-			app:    net.JoinHostPort(host(i), port), log: filepath.Join(dir, fmt.Sprintf("n%d.log", i)),
-		}
-	}
-	var cluster nodes
-	var seed string
+	cluster, store := newNodes(t, 3), testcluster.SQLite(t)
 	start := func(i int) {
-		n := newNode(i)
-		if seed == "" {
-			seed = n.gossip
-		}
-		n.start(seed, "sqlite:"+filepath.Join(dir, "klatch.db"), "--drain-grace", "2s")
-		cluster = append(cluster, n)
-		n.waitReady()
+		n := cluster[i-1]
+		n.App = net.JoinHostPort(host(i), port)
+		n.startOn(store, "--drain-grace", "2s")
+		n.WaitReady()
 	}
-	t.Cleanup(func() { cluster.stop() })
 	start(1)
 	start(2)
 	dns := startNames(t)
@@ -166,14 +154,9 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	}
 
 	// Mimic docker compose stop: send SIGTERM, then remove the address from DNS once the process has exited.
-	_ = cluster[0].process.Process.Signal(syscall.SIGTERM)
-	for drained := false; !drained; {
+	cluster[0].Signal(syscall.SIGTERM)
+	for !cluster[0].Exited() {
 		servedBy() // fails the test if a request fails
-		select {
-		case <-cluster[0].ended:
-			drained = true
-		default:
-		}
 	}
 	dns.set(host(2), host(3))
 	eventuallyServedBy("n2", "n3")
@@ -349,15 +332,9 @@ func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{
-		t: t, name: "n1", api: testkit.ReserveAddress(t), admin: testkit.ReserveAddress(t),
-		app: testkit.ReserveAddress(t), gossip: testkit.ReserveAddress(t),
-		log: filepath.Join(dir, "n1.log"),
-	}
-	n.start(n.gossip, "memory:", "--api-tokens", tokens)
-	t.Cleanup(nodes{n}.stop)
-	n.waitReady()
-	admin := "http://" + n.admin
+	n := launchNodes(t, 1, "memory:", "--api-tokens", tokens)[0]
+	n.WaitReady()
+	admin := "http://" + n.Admin
 	if code, out, stderr := klatch(t, dir, nil, "health", "--admin", admin); code != 0 ||
 		!strings.Contains(out, "n1 is ready") {
 		t.Errorf("health exits with %d: %s%s", code, out, stderr)
@@ -373,7 +350,7 @@ func TestCLIUsesSettingsOfLocalNode(t *testing.T) {
 		"--admin", admin); code != 1 || !strings.Contains(stderr, "lacks the scope admin") {
 		t.Errorf("drain with a token that may only read exits with %d: %s", code, stderr)
 	}
-	n.kill()
+	n.Kill()
 	code, _, stderr := klatch(t, dir, nil, "health", "--admin", admin)
 	if code != 1 || !strings.Contains(stderr, "no node is listening") {
 		t.Errorf("health of a dead node exits with %d: %s", code, stderr)

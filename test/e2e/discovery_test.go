@@ -5,10 +5,13 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // Nodes that have only a store URL and their own client ports form a cluster, and replace a crashed member.
@@ -21,7 +24,7 @@ func TestStoreURLIsAWholeCluster(t *testing.T) {
 			return "etcd://" + address
 		},
 		"couchbase": func(t *testing.T) string {
-			return startCouchbase(t).url + "?kv-timeout=10s&durable-timeout=10s"
+			return testcluster.StartCouchbase(t).URL + longTimeouts
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -29,18 +32,18 @@ func TestStoreURLIsAWholeCluster(t *testing.T) {
 			url := start(t)
 			all, dir := newNodes(t, 3), t.TempDir()
 			for _, n := range all {
-				n.dir = dir
-				n.start("", url, "--name=", "--gossip=auto", "--secret-file=")
+				n.Dir = dir
+				n.SecretFile = ""
+				n.startOn(url, "--join=", "--name=", "--gossip=auto")
 			}
-			t.Cleanup(all.stop)
-			all.waitWhole()
+			all.waitHealthy()
 			path, _ := all[0].create(`{"cart":"book"}`)
 			fingerprint := rotateSecret(all[1])
 
-			all[2].kill()
-			all[2].restart()
-			all[2].waitReady()
-			all[2].waitMembers(len(all))
+			all[2].Kill()
+			all[2].Restart()
+			all[2].WaitReady()
+			all[2].WaitMembers(len(all))
 			all.changedOver(path, "book")
 			testkit.Eventually(t, maxWait, func() error {
 				if _, list, _ := all[2].command("keyring", "list"); strings.Count(list, fingerprint) < len(all) {
@@ -53,4 +56,23 @@ func TestStoreURLIsAWholeCluster(t *testing.T) {
 			}
 		})
 	}
+}
+
+// rotateSecret rotates the cluster secret and returns the new fingerprint.
+func rotateSecret(n *node) string {
+	n.t.Helper()
+	file, old := secret.File(filepath.Join(n.t.TempDir(), "new.secret")), n.keyring()[0][0]
+	_, err := file.Make()
+	check(n.t, err)
+	secrets, err := file.Load()
+	check(n.t, err)
+	for _, step := range [][2]string{{"install", string(file)}, {"use", secrets[0].Fingerprint()}, {"remove", old}} {
+		testkit.Eventually(n.t, maxWait, func() error { // the docs allow retrying a step
+			if code, _, stderr := n.command("keyring", step[0], step[1]); code != 0 {
+				return fmt.Errorf("keyring %s: %s", step[0], stderr)
+			}
+			return nil
+		})
+	}
+	return secrets[0].Fingerprint()
 }

@@ -21,21 +21,22 @@ import (
 //   - documents expire on time;
 //   - documents survive a node crash.
 func TestDocumentsOnThreeNodesAgree(t *testing.T) {
-	t.Parallel()
-	cluster := startNodes(t, 3)
-	t.Run("increments", func(t *testing.T) { countTogether(t, cluster) })
-	t.Run("made anew", func(t *testing.T) { makeAnew(t, cluster) })
-	t.Run("time to live", func(t *testing.T) { endOnTime(t, cluster) })
-	t.Run("after a crash", func(t *testing.T) {
-		cluster[1].do(http.MethodPut, "/v1/documents/kept", "x", []int{http.StatusCreated})
-		cluster[1].kill()
-		cluster[1].restart()
-		cluster.waitWhole()
-		for _, n := range cluster {
-			if got := n.do(http.MethodGet, "/v1/documents/kept", "", ok); string(got.body) != "x" {
-				t.Errorf("%s has %q, want the document from before the crash", n.name, got.body)
+	onBothStores(t, func(t *testing.T, store string) {
+		cluster := startNodesOn(t, 3, store)
+		t.Run("increments", func(t *testing.T) { countTogether(t, cluster) })
+		t.Run("made anew", func(t *testing.T) { makeAnew(t, cluster) })
+		t.Run("time to live", func(t *testing.T) { endOnTime(t, cluster) })
+		t.Run("after a crash", func(t *testing.T) {
+			cluster[1].do(http.MethodPut, "/v1/documents/kept", "x", []int{http.StatusCreated})
+			cluster[1].Kill()
+			cluster[1].Restart()
+			cluster.waitHealthy()
+			for _, n := range cluster {
+				if got := n.do(http.MethodGet, "/v1/documents/kept", "", ok); string(got.body) != "x" {
+					t.Errorf("%s has %q, want the document from before the crash", n.Name, got.body)
+				}
 			}
-		}
+		})
 	})
 }
 
@@ -46,7 +47,7 @@ func countTogether(t *testing.T, cluster nodes) {
 	for i := range clients {
 		counting.Go(func() {
 			for done := 0; done < each; {
-				url := "http://" + cluster[(i+done)%3].api + path
+				url := "http://" + cluster[(i+done)%3].API + path
 				read, err := request(t.Context(), http.MethodGet, url, "")
 				if err != nil || read.status != http.StatusOK {
 					t.Errorf("reading: %+v, %v", read, err)
@@ -68,7 +69,7 @@ func countTogether(t *testing.T, cluster nodes) {
 	for _, n := range cluster {
 		got := n.do(http.MethodGet, path+"?consistency=latest", "", ok)
 		if string(got.body) != strconv.Itoa(clients*each) {
-			t.Errorf("%s has counter %s, want %d", n.name, got.body, clients*each)
+			t.Errorf("%s has counter %s, want %d", n.Name, got.body, clients*each)
 		}
 	}
 }
@@ -91,7 +92,7 @@ func makeAnew(t *testing.T, cluster nodes) {
 					return
 				default:
 				}
-				got, err := request(t.Context(), http.MethodGet, "http://"+cluster[turn%3].api+path, "",
+				got, err := request(t.Context(), http.MethodGet, "http://"+cluster[turn%3].API+path, "",
 					"Klatch-After: "+strconv.FormatUint(seen, 10))
 				if err != nil || got.status != http.StatusOK && got.status != http.StatusNotFound {
 					t.Errorf("reading: %+v, %v", got, err)
@@ -112,7 +113,7 @@ func makeAnew(t *testing.T, cluster nodes) {
 		for _, n := range cluster {
 			got := n.do(http.MethodGet, path, "", ok, "Klatch-After: "+strings.Trim(made.etag, `"`))
 			if string(got.body) != strconv.Itoa(round) {
-				t.Errorf("%s has the wrong content %q in round %d", n.name, got.body, round)
+				t.Errorf("%s has the wrong content %q in round %d", n.Name, got.body, round)
 			}
 		}
 		ended := cluster[(round+1)%3].do(http.MethodDelete, path, "", []int{http.StatusNoContent})

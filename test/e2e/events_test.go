@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -40,7 +39,7 @@ type deviceEvent struct {
 func (d *device) connect(n *node) (leave func()) {
 	d.t.Helper()
 	ctx, cancel := context.WithCancel(d.t.Context())
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.api+"/v1/events?topic="+d.topic, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.API+"/v1/events?topic="+d.topic, nil)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -49,7 +48,7 @@ func (d *device) connect(n *node) (leave func()) {
 	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil || response.StatusCode != http.StatusOK {
-		d.t.Fatalf("following through %s: %+v, %v", n.name, response, err)
+		d.t.Fatalf("following through %s: %+v, %v", n.Name, response, err)
 	}
 	var reading sync.WaitGroup
 	reading.Go(func() {
@@ -93,74 +92,75 @@ func (d *device) versions() (versions []string) {
 // order, even after switching nodes. The user's sessions are then revoked, and no node may accept the old one, even
 // after a restart.
 func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
-	t.Parallel()
-	const changes = 60
-	cluster := startNodes(t, 3)
-	created := cluster[0].do(http.MethodPost, "/v1/sessions",
-		`{"attributes":{"n":0},"principal":"ann","label":"phone"}`, []int{http.StatusCreated})
-	path := "/v1/sessions/" + created.session.ID
-	devices := make([]*device, 3)
-	leave := make([]func(), 3)
-	for i, n := range cluster {
-		devices[i] = &device{t: t, topic: "principal:ann"}
-		leave[i] = devices[i].connect(n)
-	}
-	var want []string
-	for i := range changes {
-		changed := cluster[i%3].do(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, i+1), ok)
-		want = append(want, "changed "+changed.session.Version)
-		if i%20 == 10 { // the device moves to another node
-			moving := (i / 20) % 3
-			leave[moving]()
-			leave[moving] = devices[moving].connect(cluster[(moving+1+i/20)%3])
+	onBothStores(t, func(t *testing.T, store string) {
+		const changes = 60
+		cluster := startNodesOn(t, 3, store)
+		created := cluster[0].do(http.MethodPost, "/v1/sessions",
+			`{"attributes":{"n":0},"principal":"ann","label":"phone"}`, []int{http.StatusCreated})
+		path := "/v1/sessions/" + created.session.ID
+		devices := make([]*device, 3)
+		leave := make([]func(), 3)
+		for i, n := range cluster {
+			devices[i] = &device{t: t, topic: "principal:ann"}
+			leave[i] = devices[i].connect(n)
 		}
-	}
-	for i, d := range devices {
-		var got []string
-		testkit.Eventually(t, maxWait, func() error {
-			// Ignore the creation event, which may arrive after the device has connected.
-			got = slices.DeleteFunc(d.versions(), func(s string) bool { return strings.HasPrefix(s, "created") })
-			if len(got) < changes {
-				return fmt.Errorf("device %d got %d of %d changes", i, len(got), changes)
+		var want []string
+		for i := range changes {
+			changed := cluster[i%3].do(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, i+1), ok)
+			want = append(want, "changed "+changed.session.Version)
+			if i%20 == 10 { // the device moves to another node
+				moving := (i / 20) % 3
+				leave[moving]()
+				leave[moving] = devices[moving].connect(cluster[(moving+1+i/20)%3])
 			}
-			return nil
-		})
-		if !slices.Equal(got, want) {
-			t.Errorf("device %d got\n%v, want\n%v", i, got, want)
 		}
-	}
-
-	var accepted sync.WaitGroup
-	ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent})
-	if len(ended.unconfirmed) > 0 {
-		time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
-	}
-	for i := range 10 {
-		accepted.Go(func() {
-			for j := range 100 {
-				got, err := request(t.Context(), http.MethodGet,
-					"http://"+cluster[(i+j)%3].api+path+"?consistency=local", "")
-				if err != nil || got.status != http.StatusNotFound {
-					t.Errorf("after the revocation: %+v, %v", got, err)
-					return
+		for i, d := range devices {
+			var got []string
+			testkit.Eventually(t, maxWait, func() error {
+				// Ignore the creation event, which may arrive after the device has connected.
+				got = slices.DeleteFunc(d.versions(), func(s string) bool { return strings.HasPrefix(s, "created") })
+				if len(got) < changes {
+					return fmt.Errorf("device %d got %d of %d changes", i, len(got), changes)
 				}
+				return nil
+			})
+			if !slices.Equal(got, want) {
+				t.Errorf("device %d got\n%v, want\n%v", i, got, want)
 			}
-		})
-	}
-	accepted.Wait()
-	again := cluster[2].do(http.MethodPost, "/v1/sessions", `{"principal":"ann"}`, []int{http.StatusCreated})
-	for _, n := range cluster {
-		n.kill()
-		n.restart()
-	}
-	cluster.waitWhole()
-	for _, n := range cluster {
-		n.do(http.MethodGet, path, "", notFound)
-		n.do(http.MethodGet, "/v1/sessions/"+again.session.ID, "", ok)
-	}
-	for i := range devices {
-		leave[i]()
-	}
+		}
+
+		var accepted sync.WaitGroup
+		ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent})
+		if len(ended.unconfirmed) > 0 {
+			time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
+		}
+		for i := range 10 {
+			accepted.Go(func() {
+				for j := range 100 {
+					got, err := request(t.Context(), http.MethodGet,
+						"http://"+cluster[(i+j)%3].API+path+"?consistency=local", "")
+					if err != nil || got.status != http.StatusNotFound {
+						t.Errorf("after the revocation: %+v, %v", got, err)
+						return
+					}
+				}
+			})
+		}
+		accepted.Wait()
+		again := cluster[2].do(http.MethodPost, "/v1/sessions", `{"principal":"ann"}`, []int{http.StatusCreated})
+		for _, n := range cluster {
+			n.Kill()
+			n.Restart()
+		}
+		cluster.waitHealthy()
+		for _, n := range cluster {
+			n.do(http.MethodGet, path, "", notFound)
+			n.do(http.MethodGet, "/v1/sessions/"+again.session.ID, "", ok)
+		}
+		for i := range devices {
+			leave[i]()
+		}
+	})
 }
 
 // A draining node must close its event streams immediately, so that clients reconnect elsewhere.
@@ -177,10 +177,7 @@ func TestDrainEndsStreams(t *testing.T) {
 		return nil
 	})
 	begun := time.Now()
-	if err := cluster[0].process.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	<-cluster[0].ended
+	cluster[0].Stop()
 	leave()
 	if took := time.Since(begun); took > 9*time.Second {
 		t.Errorf("with an open stream, the node took %s to exit", took)

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,7 +13,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -34,7 +32,7 @@ func startHAProxy(t *testing.T, cluster nodes) haproxy {
 	t.Helper()
 	var servers []string
 	for i, n := range cluster {
-		servers = append(servers, fmt.Sprintf("NODE%d=%s", i+1, n.app))
+		servers = append(servers, fmt.Sprintf("NODE%d=%s", i+1, n.App))
 	}
 	return runHAProxy(t, servers...)
 }
@@ -43,28 +41,16 @@ func startHAProxy(t *testing.T, cluster nodes) haproxy {
 func runHAProxy(t *testing.T, env ...string) haproxy {
 	t.Helper()
 	balancer := haproxy{sticky: testkit.ReserveAddress(t), nonsticky: testkit.ReserveAddress(t)}
-	balancer.run(t, (*exec.Cmd).Start, env...)
+	balancer.run(t, env...)
 	return balancer
 }
 
-// run launches HAProxy with start and waits until it forwards requests to a node.
-func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...string) {
+// run starts HAProxy and waits until it forwards requests to a node.
+func (balancer haproxy) run(t *testing.T, env ...string) {
 	t.Helper()
-	process := exec.Command("haproxy", "-db", "-f", cmp.Or(balancer.config, "../../deploy/haproxy/haproxy.cfg"))
-	process.Env = append(os.Environ(), "STICKY="+balancer.sticky, "NONSTICKY="+balancer.nonsticky)
-	process.Env = append(process.Env, env...)
-	var log bytes.Buffer
-	process.Stdout, process.Stderr = &log, &log
-	if err := start(process); err != nil {
-		t.Fatalf("%v (make tools installs HAProxy)", err)
-	}
-	t.Cleanup(func() {
-		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait() // reports the signal as an error
-		if t.Failed() {
-			t.Logf("HAProxy's log:\n%s", log.String())
-		}
-	})
+	env = append(env, "STICKY="+balancer.sticky, "NONSTICKY="+balancer.nonsticky)
+	config := cmp.Or(balancer.config, "../../deploy/haproxy/haproxy.cfg")
+	startProgram(t, balancer.sticky, env, "haproxy", "-db", "-f", config)
 	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
 		testkit.Eventually(t, maxWait, func() error {
 			response, err := http.Get("http://" + address + "/app")
@@ -84,50 +70,22 @@ func (balancer haproxy) run(t *testing.T, start func(*exec.Cmd) error, env ...st
 // loadReport is the output of klatch bench sessions -o json.
 type loadReport struct {
 	Errors     int
-	ErrorKinds map[string]int
-	PerSecond  float64 `json:"operationsPerSecond"`
 	Operations map[string]struct {
 		Count  int
 		MeanMs float64 `json:"mean_ms"`
 		P99Ms  float64 `json:"p99_ms"`
 	}
-
-	// Only with --visitors.
-	StoreReads map[string]float64 `json:"storeReadsPerRequest"`
-	All        struct {
-		P50Ms float64 `json:"p50_ms"`
-		P99Ms float64 `json:"p99_ms"`
-	}
 }
 
-func runLoad(t *testing.T, address string, options ...string) loadReport {
+// runLoad runs klatch bench sessions and returns its report. It fails the test if a request fails.
+func runLoad(t *testing.T, address string, options ...string) (report loadReport) {
 	t.Helper()
-	report, err := loadGenerator(t.Context(), (*exec.Cmd).Start, address, options...)
-	if err != nil {
-		t.Errorf("load through %s: %v", address, err)
+	args := append([]string{"bench", "sessions", "-b", "http://" + address, "-o", "json"}, options...)
+	code, stdout, stderr := klatch(t, "", nil, args...)
+	if err := json.Unmarshal([]byte(stdout), &report); err != nil || code != 0 || report.Errors != 0 {
+		t.Errorf("load through %s: exit code %d, %v\n%s%s", address, code, err, stdout, stderr)
 	}
 	return report
-}
-
-// loadGenerator runs klatch bench sessions and returns its report. It returns an error if a request failed.
-func loadGenerator(
-	ctx context.Context, start func(*exec.Cmd) error, address string, options ...string,
-) (report loadReport, err error) {
-	process := exec.CommandContext(ctx, binary,
-		append([]string{"bench", "sessions", "-b", "http://" + address, "-o", "json"}, options...)...)
-	var stdout, stderr bytes.Buffer
-	process.Stdout, process.Stderr = &stdout, &stderr
-	if err := start(process); err != nil {
-		return report, err
-	}
-	err = process.Wait()
-	if decodeErr := json.Unmarshal(stdout.Bytes(), &report); decodeErr != nil {
-		return report, fmt.Errorf("%w, %w\n%s%s", err, decodeErr, stdout.String(), stderr.String())
-	}
-	if err != nil || report.Errors != 0 {
-		return report, fmt.Errorf("%w\n%s%s", err, stdout.String(), stderr.String())
-	}
-	return report, nil
 }
 
 // classicLoad holds the load generator flags for the acceptance test: 16 threads, two concurrent requests per session,
@@ -135,20 +93,21 @@ func loadGenerator(
 var classicLoad = []string{"-t", "16", "-ct", "2", "-i", "5", "-ci", "20", "-a", "20", "-s", "100", "-ts", "5"}
 
 func TestHAProxyServesLoadWithoutErrors(t *testing.T) {
-	t.Parallel()
-	cluster := startNodes(t, 3)
-	balancer := startHAProxy(t, cluster)
-	sticky := runLoad(t, balancer.sticky, classicLoad...)
-	nonsticky := runLoad(t, balancer.nonsticky, classicLoad...)
-	for _, operation := range []string{"REFRESH", "UPDATE"} {
-		s, n := sticky.Operations[operation], nonsticky.Operations[operation]
-		if s.Count == 0 || n.Count == 0 {
-			t.Errorf("%s: no operations", operation)
-			continue
+	onBothStores(t, func(t *testing.T, store string) {
+		cluster := startNodesOn(t, 3, store)
+		balancer := startHAProxy(t, cluster)
+		sticky := runLoad(t, balancer.sticky, classicLoad...)
+		nonsticky := runLoad(t, balancer.nonsticky, classicLoad...)
+		for _, operation := range []string{"REFRESH", "UPDATE"} {
+			s, n := sticky.Operations[operation], nonsticky.Operations[operation]
+			if s.Count == 0 || n.Count == 0 {
+				t.Errorf("%s: no operations", operation)
+				continue
+			}
+			t.Logf("%s: sticky mean %.2f ms p99 %.2f ms, non-sticky mean %.2f ms p99 %.2f ms, ratio of means %.2f",
+				operation, s.MeanMs, s.P99Ms, n.MeanMs, n.P99Ms, n.MeanMs/s.MeanMs)
 		}
-		t.Logf("%s: sticky mean %.2f ms p99 %.2f ms, non-sticky mean %.2f ms p99 %.2f ms, ratio of means %.2f",
-			operation, s.MeanMs, s.P99Ms, n.MeanMs, n.P99Ms, n.MeanMs/s.MeanMs)
-	}
+	})
 }
 
 func TestHAProxyStickySessionFailsOver(t *testing.T) {
@@ -171,8 +130,8 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 		}
 	}
 	for _, n := range cluster {
-		if n.name == owner {
-			n.kill()
+		if n.Name == owner {
+			n.Kill()
 		}
 	}
 	var heir string
@@ -194,22 +153,18 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 // No request may fail while a node drains under load. The node first reports not ready, so HAProxy routes new requests
 // elsewhere, and HAProxy retries refused connections on another node.
 func TestHAProxyDrainFailsNoRequest(t *testing.T) {
-	t.Parallel()
-	cluster := startNodes(t, 3, "--drain-grace", "2s")
-	balancer := startHAProxy(t, cluster)
-	stop := time.AfterFunc(time.Second, func() {
-		_ = cluster[2].process.Process.Signal(syscall.SIGTERM)
-	})
-	defer stop.Stop()
-	runLoad(t, balancer.nonsticky, "-t", "8", "-ct", "2", "-i", "10", "-ci", "20", "-ts", "20")
-	select {
-	case <-cluster[2].ended:
-		if cluster[2].exit != nil {
-			t.Errorf("the drained node exited with %v", cluster[2].exit)
+	onBothStores(t, func(t *testing.T, store string) {
+		cluster := startNodesOn(t, 3, store, "--drain-grace", "2s")
+		balancer := startHAProxy(t, cluster)
+		stop := time.AfterFunc(time.Second, func() {
+			cluster[2].Signal(syscall.SIGTERM)
+		})
+		defer stop.Stop()
+		runLoad(t, balancer.nonsticky, "-t", "8", "-ct", "2", "-i", "10", "-ci", "20", "-ts", "20")
+		if err := cluster[2].Wait(); err != nil {
+			t.Errorf("the drained node exited with %v", err)
 		}
-	case <-time.After(maxWait):
-		t.Error("the drained node did not exit")
-	}
+	})
 }
 
 // TestHAProxyStripsSpoofedHeaders sends headers that only a proxy or operator may set, such as X-Forwarded-For. HAProxy
@@ -226,7 +181,7 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	node := startNodes(t, 1, "--origin", origin.URL, "--trusted-proxies", "127.0.0.1")[0]
-	balancer := runHAProxy(t, "NODE1="+node.proxy, "NODE2="+node.proxy, "NODE3="+node.proxy)
+	balancer := runHAProxy(t, "NODE1="+node.Proxy, "NODE2="+node.Proxy, "NODE3="+node.Proxy)
 
 	forged := []string{
 		"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X_Forwarded_For",
@@ -304,7 +259,7 @@ func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
-	balancer.run(t, (*exec.Cmd).Start, "NODE1="+node.proxy, "NODE2="+node.proxy, "NODE3="+node.proxy)
+	balancer.run(t, "NODE1="+node.Proxy, "NODE2="+node.Proxy, "NODE3="+node.Proxy)
 
 	conn, err := net.Dial("tcp", balancer.nonsticky)
 	if err != nil {

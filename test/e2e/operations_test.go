@@ -21,12 +21,13 @@ import (
 
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // withFiles starts n nodes that read the same cluster secret from separate files.
 func withFiles(t *testing.T, n int, secret string) (all nodes, files []string) {
 	t.Helper()
-	store := newStore(t)
+	store := testcluster.SQLite(t)
 	all = newNodes(t, n)
 	for _, node := range all {
 		file := filepath.Join(t.TempDir(), "cluster.secret")
@@ -34,17 +35,10 @@ func withFiles(t *testing.T, n int, secret string) (all nodes, files []string) {
 			t.Fatal(err)
 		}
 		files = append(files, file)
-		node.start(all[0].gossip, store, "--secret-file", file)
+		node.startOn(store, "--secret-file", file)
 	}
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all.waitHealthy()
 	return all, files
-}
-
-// command runs a klatch command against this node's admin address.
-func (n *node) command(args ...string) (code int, stdout, stderr string) {
-	n.t.Helper()
-	return klatch(n.t, n.t.TempDir(), nil, append(args, "--admin", "http://"+n.admin)...)
 }
 
 // keyring returns the secret fingerprints of each node.
@@ -73,7 +67,7 @@ func (n *node) hammer(path string) (stop func() (requests int, failures []string
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ; ctx.Err() == nil; requests++ {
-			got, err := request(ctx, http.MethodPatch, "http://"+n.api+path, fmt.Sprintf(`{"x":%d}`, requests))
+			got, err := request(ctx, http.MethodPatch, "http://"+n.API+path, fmt.Sprintf(`{"x":%d}`, requests))
 			if ctx.Err() == nil && (err != nil || got.status != http.StatusOK) {
 				failures = append(failures, fmt.Sprintf("%d, %v: %s", got.status, err, got.body))
 			}
@@ -117,10 +111,10 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	}
 	must("keyring", "install", file)
 	second := a.keyring()[1][1]
-	c.kill()
+	c.Kill()
 	refused("n3", "keyring", "use", second) // this step needs every node, and n3 is down
-	c.restart()
-	cluster.waitWhole()
+	c.Restart()
+	cluster.waitHealthy()
 	must("keyring", "use", second[:8])
 	refused("uses this secret", "keyring", "remove", second)
 	must("keyring", "remove", first)
@@ -148,9 +142,9 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 		t.Fatal(err)
 	}
 	begun := time.Now()
-	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", outsider.api,
-		"--admin", outsider.admin,
-		"--gossip", outsider.gossip, "--join", a.gossip, "--store", "memory:", "--secret-file", file)
+	code, _, stderr := klatch(t, t.TempDir(), nil, "serve", "--name", "n4", "--http", outsider.API,
+		"--admin", outsider.Admin,
+		"--gossip", outsider.Gossip, "--join", a.Gossip, "--store", "memory:", "--secret-file", file)
 	took := time.Since(begun)
 	if code != 1 || took > 5*time.Second || !strings.Contains(stderr, "has a different secret") ||
 		!strings.Contains(stderr, "copy the secret file") {
@@ -159,9 +153,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	if n := a.counter("klatch_bus_rejected_total", `reason="key"`); n == 0 {
 		t.Error("the refused node is not counted")
 	}
-	log, err := os.ReadFile(a.log)
-	if err != nil || strings.Count(string(log), "refused a message from a node that is not a member") != 1 {
-		t.Errorf("%v: want one log line about the refused node:\n%s", err, log)
+	if log := a.Log(); strings.Count(log, "refused a message from a node that is not a member") != 1 {
+		t.Errorf("want one log line about the refused node:\n%s", log)
 	}
 }
 
@@ -175,7 +168,7 @@ func TestSIGHUPReloadsFiles(t *testing.T) {
 	if err := os.WriteFile(files[0], append(text, secret.New().Encode()...), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all[0].signal(syscall.SIGHUP)
+	all[0].Signal(syscall.SIGHUP)
 	testkit.Eventually(t, maxWait, func() error {
 		if secrets := all[0].keyring(); len(secrets) != 1 || len(secrets[0]) != 2 {
 			return fmt.Errorf("the node has the secrets %v, want two", secrets)
@@ -187,7 +180,7 @@ func TestSIGHUPReloadsFiles(t *testing.T) {
 func TestNodeWarnsNearFileLimit(t *testing.T) {
 	t.Parallel()
 	n := startNodes(t, 1)[0]
-	if err := limitFiles(n.process.Process.Pid, 150); errors.Is(err, errors.ErrUnsupported) {
+	if err := limitFiles(n.PID(), 150); errors.Is(err, errors.ErrUnsupported) {
 		testkit.Unavailable(t, "only Linux can change the limits of a running process")
 	} else if err != nil {
 		t.Fatal(err)
@@ -195,7 +188,7 @@ func TestNodeWarnsNearFileLimit(t *testing.T) {
 	expect := func(low bool) {
 		t.Helper()
 		testkit.Eventually(t, maxWait, func() error {
-			a, err := request(t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
+			a, err := request(t.Context(), http.MethodGet, "http://"+n.Admin+"/readyz", "")
 			if err != nil || a.status != http.StatusOK || strings.Contains(string(a.body), `"files-low"`) != low {
 				return fmt.Errorf("got %+v, %v; want the problem files-low: %v", a, err, low)
 			}
@@ -205,7 +198,7 @@ func TestNodeWarnsNearFileLimit(t *testing.T) {
 	expect(false)
 	var clients []net.Conn
 	for range 110 {
-		client, err := net.Dial("tcp", n.app)
+		client, err := net.Dial("tcp", n.App)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -223,22 +216,22 @@ func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
 	for name, why := range map[string]string{
-		"n3": "klatch drain --admin " + c.admin, "typo": "no such node to remove",
+		"n3": "klatch drain --admin " + c.Admin, "typo": "no such node to remove",
 	} {
 		if code, _, stderr := a.command("members", "remove", name); code != 1 || !strings.Contains(stderr, why) {
 			t.Errorf("members remove %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)
 		}
 	}
-	c.kill()
-	a.waitMembers(2)
-	b.waitMembers(2)
+	c.Kill()
+	a.WaitMembers(2)
+	b.WaitMembers(2)
 	if code, _, stderr := a.command("members", "remove", "n3"); code != 0 {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for _, n := range []*node{a, b} {
 		code, stdout, stderr := n.command("members")
-		if code != 0 || !strings.Contains(stdout, n.name) || strings.Contains(stdout, "n3") {
-			t.Errorf("members on %s: exit status %d, want 0 and only n1 and n2:\n%s%s", n.name, code, stdout, stderr)
+		if code != 0 || !strings.Contains(stdout, n.Name) || strings.Contains(stdout, "n3") {
+			t.Errorf("members on %s: exit status %d, want 0 and only n1 and n2:\n%s%s", n.Name, code, stdout, stderr)
 		}
 	}
 }
@@ -255,12 +248,12 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 	}
 	purges := func(n *node, method, query, body string) (r receipt) {
 		t.Helper()
-		got, err := request(t.Context(), method, "http://"+n.admin+"/v1/stamps"+query, body)
+		got, err := request(t.Context(), method, "http://"+n.Admin+"/v1/stamps"+query, body)
 		if err == nil {
 			err = json.Unmarshal(got.body, &r)
 		}
 		if err != nil || got.status != http.StatusOK {
-			t.Fatalf("%s: %d, %v: %s", n.name, got.status, err, got.body)
+			t.Fatalf("%s: %d, %v: %s", n.Name, got.status, err, got.body)
 		}
 		return r
 	}
@@ -281,21 +274,21 @@ func TestPurgeReachesAllNodesBeforeAcknowledgment(t *testing.T) {
 			for scope, alive := range map[string]bool{"tag:red": false, "tag:blue": true} {
 				got := purges(n, http.MethodGet, "?fetched="+before+"&scope="+scope, "")
 				if got.Alive == nil || *got.Alive != alive {
-					t.Errorf("%s on %s after round %d: %+v, want alive %v", scope, n.name, i, got, alive)
+					t.Errorf("%s on %s after round %d: %+v, want alive %v", scope, n.Name, i, got, alive)
 				}
 			}
 			got := purges(n, http.MethodGet, "?fetched="+issued.Epoch+"&scope=tag:red", "")
 			if got.Alive == nil || !*got.Alive {
-				t.Errorf("a page fetched after the purge is invalid on %s: %+v", n.name, got)
+				t.Errorf("a page fetched after the purge is invalid on %s: %+v", n.Name, got)
 			}
 		}
 	}
 	if slow > rounds/10 {
 		t.Errorf("%d of %d purges were not confirmed by all nodes; want only a few", slow, rounds)
 	}
-	cluster[1].kill()
-	cluster[1].restart()
-	cluster[1].waitReady()
+	cluster[1].Kill()
+	cluster[1].Restart()
+	cluster[1].WaitReady()
 	if got := purges(cluster[1], http.MethodGet, "?fetched=1&scope=tag:red", ""); got.Alive == nil || *got.Alive {
 		t.Errorf("after the restart, got %+v", got)
 	}

@@ -7,10 +7,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,9 +17,10 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
-// originAddressEnv makes TestOriginProcess serve on an address.
+// originAddressEnv makes the test binary serve an origin on an address, instead of running tests.
 const originAddressEnv = "TEST_ORIGIN_ADDRESS"
 
 // originPage returns the body for a URL, which differs at every offset.
@@ -33,18 +32,9 @@ func originPage(url string) []byte {
 	return page.Bytes()
 }
 
-// TestOriginProcess is no test, but the origin that startOriginProcess runs. It pauses before each quarter of a body,
-// so that a crash interrupts requests at every stage.
-func TestOriginProcess(t *testing.T) {
-	address := os.Getenv(originAddressEnv)
-	if address == "" {
-		return
-	}
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // ends with the parent
-		os.Exit(0)
-	}()
-	t.Fatal(http.ListenAndServe(address, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// serveOrigin pauses before each quarter of a body, so that a crash interrupts requests at every stage.
+func serveOrigin(address string) error {
+	return http.ListenAndServe(address, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		page := originPage(r.RequestURI)
 		w.Header().Set("Cache-Control", r.FormValue("control"))
 		w.Header().Set("Content-Type", "text/plain")
@@ -57,40 +47,18 @@ func TestOriginProcess(t *testing.T) {
 			_, _ = w.Write(page[i*len(page)/4 : (i+1)*len(page)/4])
 			_ = http.NewResponseController(w).Flush() // a failure surfaces on the client side
 		}
-	})))
+	}))
 }
 
-// startOriginProcess starts an origin and returns a function that kills it with SIGKILL.
-func startOriginProcess(t *testing.T, address string) (kill func()) {
+func startOriginProcess(t *testing.T, address string) *testcluster.Process {
 	t.Helper()
-	process := exec.Command(os.Args[0], "-test.run=^TestOriginProcess$")
-	process.Env = append(os.Environ(), originAddressEnv+"="+address, "TMPDIR="+t.TempDir())
-	_, err := process.StdinPipe()
-	if err == nil {
-		err = process.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	kill = sync.OnceFunc(func() {
-		_ = process.Process.Kill() // fails only if it has exited
-		_ = process.Wait()         // reports the signal as an error
-	})
-	t.Cleanup(kill)
-	testkit.Eventually(t, maxWait, func() error {
-		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			conn.Close()
-		}
-		return err
-	})
-	return kill
+	return startProgram(t, address, []string{originAddressEnv + "=" + address}, os.Args[0])
 }
 
 func TestKilledOriginFailsNoGet(t *testing.T) {
 	t.Parallel()
 	victim, survivor := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
-	kill := startOriginProcess(t, victim)
+	process := startOriginProcess(t, victim)
 	startOriginProcess(t, survivor)
 	n := startNodes(t, 1, "--origin", "http://"+victim, "--origin", "http://"+survivor)[0]
 
@@ -106,11 +74,11 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 			for i := next.Add(1); i <= requests && ctx.Err() == nil; i = next.Add(1) {
 				url := fmt.Sprintf("/%s?control=%s&i=%d",
 					[]string{"sized", "chunked"}[i%2], []string{"max-age=60", "no-store"}[i/2%2], i)
-				response, err := client.Get("http://" + n.proxy + url)
+				response, err := client.Get("http://" + n.Proxy + url)
 				var body []byte
 				if err == nil {
 					if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/8 {
-						kill()
+						process.Kill()
 					}
 					body, err = io.ReadAll(response.Body)
 					response.Body.Close()
@@ -123,7 +91,7 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 		})
 	}
 	load.Wait()
-	metrics := send(t, http.MethodGet, "http://"+n.admin+"/metrics", "", []int{http.StatusOK})
+	metrics := send(t, http.MethodGet, "http://"+n.Admin+"/metrics", "", []int{http.StatusOK})
 	t.Logf("%d of %d GETs failed; %d began on the killed origin", failed.Load(), requests, fromVictim.Load())
 	for line := range strings.Lines(string(metrics.body)) {
 		if strings.HasPrefix(line, "klatch_http_cache_origin_retries") {

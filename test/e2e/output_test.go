@@ -10,6 +10,8 @@ import (
 	"os/signal"
 	"syscall"
 	"testing"
+
+	"klatch/internal/testkit/testcluster"
 )
 
 // unreadPipe returns the write end of a pipe that is either full or closed at the other end.
@@ -49,13 +51,12 @@ func TestNodeServesWhileItsLogIsBlocked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all := newNodes(t, 2)
-			all[0].output = unreadPipe(t, closed)
-			store := newStore(t)
+			all[0].Stderr = unreadPipe(t, closed)
+			store := testcluster.SQLite(t)
 			for _, n := range all {
-				n.start(all[0].gossip, store, "--log-level", "debug")
+				n.startOn(store, "--log-level", "debug")
 			}
-			t.Cleanup(all.stop) // fails if a node does not exit with 0
-			all.waitWhole()
+			all.waitHealthy()
 			path, _ := all[0].create(`{"a":1}`)
 			all[1].do(http.MethodDelete, path, "", []int{http.StatusNoContent})
 			all[0].do(http.MethodGet, path, "", []int{http.StatusNotFound})
@@ -75,9 +76,7 @@ func TestDemoCleansUpWhenTerminalCloses(t *testing.T) {
 			defer signal.Stop(handled)
 			d := startDemo(t, "--nodes", "1")
 			d.stdout.Close()
-			if err := d.process.Process.Signal(end); err != nil {
-				t.Fatal(err)
-			}
+			d.process.Signal(end)
 			if err := d.process.Wait(); err != nil {
 				t.Errorf("the demo exited with %v", err)
 			}

@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e && manual
 
 package e2e
 
@@ -24,9 +24,10 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
-var overloadFor = flag.Duration("overload", 0, "how long TestOverload runs")
+var overloadFor = flag.Duration("overload", 5*time.Minute, "how long TestOverload runs")
 
 const (
 	overloadMemory = 512 << 20
@@ -43,9 +44,6 @@ type overloaded struct {
 // TestOverload attacks every listener of a node as the tenant hog. The node must stay within its memory, and serve
 // every request of the tenant shop.
 func TestOverload(t *testing.T) {
-	if *overloadFor == 0 {
-		t.Skip("NOT TESTED: make overload runs this for five minutes")
-	}
 	n := startOverloaded(t)
 	ctx, cancel := context.WithTimeout(t.Context(), *overloadFor)
 	var clients sync.WaitGroup
@@ -94,11 +92,11 @@ func startOverloaded(t *testing.T) overloaded {
 		t.Fatal(err)
 	}
 	redis := testkit.ReserveAddress(t)
-	n := overloaded{launchNodes(t, 1, newStore(t), "--memory", fmt.Sprint(overloadMemory), "--redis", redis,
+	n := overloaded{launchNodes(t, 1, testcluster.SQLite(t), "--memory", fmt.Sprint(overloadMemory), "--redis", redis,
 		"--origin", origin.URL, "--api-tokens", tokens)[0], redis}
-	n.waitReady()
+	n.WaitReady()
 	for _, name := range []string{"hog", "shop"} {
-		send(t, http.MethodPut, "http://"+n.admin+"/v1/tenants/"+name,
+		send(t, http.MethodPut, "http://"+n.Admin+"/v1/tenants/"+name,
 			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin":%q}}`, name, origin.URL),
 			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
 	}
@@ -160,10 +158,10 @@ func (n overloaded) attacks() []attack {
 		{20, n.redis, false, command(append([]string{"MGET"}, keys[:120]...)...)},
 		{20, n.redis, true, command(append([]string{"EXISTS"}, keys...)...)},
 		{100, n.redis, false, repeated(login + "GET %d\r\n")},
-		{100, n.api, true, put(value)},
-		{100, n.api, false, put(value[1:])},
-		{100, n.api, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
-		{100, n.admin, false, put(value[1:])},
+		{100, n.API, true, put(value)},
+		{100, n.API, false, put(value[1:])},
+		{100, n.API, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
+		{100, n.Admin, false, put(value[1:])},
 		{20, n.redis, true, command("EVAL", allocate, "0")},
 		{10, n.redis, true, command("EVAL", "while true do end", "0")},
 		{5, n.redis, true, command(append([]string{"HSET", "hash"}, fields...)...)},
@@ -171,16 +169,16 @@ func (n overloaded) attacks() []attack {
 		{200, n.redis, true, func(i int) []string {
 			return []string{login, strings.Repeat(redisCommand("INCR", fmt.Sprint("counter", i)), 1000)}
 		}},
-		{20, n.api, true, post("/v1/sessions", `{"attributes":{"a":[`+strings.Repeat("{},", 300_000)+`{}]}}`)},
-		{100, n.api, true, func(i int) []string {
+		{20, n.API, true, post("/v1/sessions", `{"attributes":{"a":[`+strings.Repeat("{},", 300_000)+`{}]}}`)},
+		{100, n.API, true, func(i int) []string {
 			return slices.Repeat(post("/v1/sessions", `{"attributes":{"a":1}}`)(i), 100)
 		}},
-		{20, n.proxy, true, repeated("POST /small?%d" + head + "\r\n")},
-		{200, n.gossip, false, func(int) []string { return nil }},
-		{20, n.gossip, false, func(int) []string { return []string{value} }},
-		{20, n.app, true, repeated("POST /app?attributes=80&size=100%03d" + head + "\r\n")},
-		{20, n.proxy, true, func(i int) []string { return []string{fmt.Sprintf("GET /%d%s\r\n", i, head)} }},
-		{100, n.proxy, false, repeated("GET /%d" + head + "\r\n")},
+		{20, n.Proxy, true, repeated("POST /small?%d" + head + "\r\n")},
+		{200, n.Gossip, false, func(int) []string { return nil }},
+		{20, n.Gossip, false, func(int) []string { return []string{value} }},
+		{20, n.App, true, repeated("POST /app?attributes=80&size=100%03d" + head + "\r\n")},
+		{20, n.Proxy, true, func(i int) []string { return []string{fmt.Sprintf("GET /%d%s\r\n", i, head)} }},
+		{100, n.Proxy, false, repeated("GET /%d" + head + "\r\n")},
 	}
 }
 
@@ -227,9 +225,9 @@ func (n overloaded) wellBehaved() map[string]func() error {
 	}
 	redis, large := n.redisClient("shop"), strings.Repeat("x", 200<<10)
 	return map[string]func() error{
-		"create a session":        send(http.MethodPost, "http://"+n.api+"/v1/sessions", `{"attributes":{"a":1}}`),
-		"put a 200 KiB document":  send(http.MethodPut, "http://"+n.api+"/v1/documents/a", large),
-		"get a page":              send(http.MethodGet, "http://"+n.proxy+"/small", ""),
+		"create a session":        send(http.MethodPost, "http://"+n.API+"/v1/sessions", `{"attributes":{"a":1}}`),
+		"put a 200 KiB document":  send(http.MethodPut, "http://"+n.API+"/v1/documents/a", large),
+		"get a page":              send(http.MethodGet, "http://"+n.Proxy+"/small", ""),
 		"get a Redis key":         func() error { return redis("$-1\r\n", "GET", "none") },
 		"set a 200 KiB Redis key": func() error { return redis("+OK\r\n", "SET", "large", large) },
 	}
@@ -267,10 +265,10 @@ func redisCommand(args ...string) string {
 
 // peakMemory returns the highest resident memory of the node so far, in bytes.
 func (n *node) peakMemory() (bytes int) {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Process.Pid)) // a missing file fails to parse
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID())) // a missing file fails to parse
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")
 	if _, err := fmt.Sscan(peak, &bytes); err != nil {
-		n.t.Fatalf("cannot read the peak memory of %s, which may have exited: %v", n.name, err)
+		n.t.Fatalf("cannot read the peak memory of %s, which may have exited: %v", n.Name, err)
 	}
 	return bytes << 10
 }

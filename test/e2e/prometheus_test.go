@@ -23,6 +23,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
+	"klatch/internal/testkit/testcluster"
 )
 
 // prometheus is a Prometheus server that scrapes the nodes twice per second.
@@ -38,10 +39,6 @@ var hurried = strings.NewReplacer("[5m]", "[8s]", "[15m]", "[15s]", "[1d]", "[1m
 // scheme to admin addresses.
 func startPrometheus(t *testing.T, targets map[string][]string, flags ...string) (p *prometheus, alerts []string) {
 	t.Helper()
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Fatal("run make tools, which installs Prometheus: ", err)
-	}
 	rules, err := os.ReadFile("../../deploy/prometheus/alerts.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -67,20 +64,10 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 		}
 	}
 	p = &prometheus{t, testkit.ReserveAddress(t)}
-	process := exec.Command(program, append(flags, "--config.file", filepath.Join(dir, "prometheus.yml"),
-		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", p.address)...)
-	log := &strings.Builder{}
-	process.Stderr = log
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = process.Process.Signal(os.Interrupt) // Wait reports an earlier exit
-		if err := process.Wait(); err != nil || t.Failed() {
-			t.Logf("Prometheus: %v\n%s", err, log)
-		}
-	})
-	testkit.Eventually(t, maxWait, func() error {
+	process := testcluster.Start(t, exec.Command("prometheus", append(flags,
+		"--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"),
+		"--web.listen-address", p.address)...))
+	process.WaitUntil(func() error {
 		_, err := p.query("vector(1)")
 		return err
 	})
@@ -159,10 +146,10 @@ func startVisits(t *testing.T, all nodes) *visits {
 					page = fmt.Sprintf("%d-%d", i, turn)
 				}
 				for _, r := range [][3]string{
-					{http.MethodGet, "http://" + n.proxy + "/" + page},
-					{http.MethodGet, "http://" + n.api + path},
-					{http.MethodPatch, "http://" + n.api + path, fmt.Sprintf(`{"turn%d":%d}`, i, turn)},
-					{http.MethodPost, "http://" + n.api + "/v1/sessions", `{}`},
+					{http.MethodGet, "http://" + n.Proxy + "/" + page},
+					{http.MethodGet, "http://" + n.API + path},
+					{http.MethodPatch, "http://" + n.API + path, fmt.Sprintf(`{"turn%d":%d}`, i, turn)},
+					{http.MethodPost, "http://" + n.API + "/v1/sessions", `{}`},
 				} {
 					_, _ = request(t.Context(), r[0], r[1], r[2]) // failures are expected and show up in the metrics
 				}
@@ -197,21 +184,20 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		fmt.Fprint(w, "a page")
 	}))
-	all, store, redis := newNodes(t, 3), newStore(t), testkit.ReserveAddress(t)
-	all[0].start(all[0].gossip, store, "--origin", origin.URL, "--redis", redis)
+	all, store, redis := newNodes(t, 3), testcluster.SQLite(t), testkit.ReserveAddress(t)
+	all[0].startOn(store, "--origin", origin.URL, "--redis", redis)
 	for _, n := range all[1:] {
-		n.start(all[0].gossip, store, "--origin", origin.URL)
+		n.startOn(store, "--origin", origin.URL)
 	}
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all.waitHealthy()
 	sendCommand(t, redis)
 	alone := startDoomed(t)
 	p, alerts := startPrometheus(t,
-		map[string][]string{"http": {all[0].admin, all[1].admin, all[2].admin}, "https": {alone.admin}})
-	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].admin}}, "--enable-feature=native-histograms")
+		map[string][]string{"http": {all[0].Admin, all[1].Admin, all[2].Admin}, "https": {alone.Admin}})
+	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].Admin}}, "--enable-feature=native-histograms")
 	load := startVisits(t, all)
 	check := exec.Command("promtool", "check", "metrics")
-	check.Stdin = strings.NewReader(all[0].metrics())
+	check.Stdin = strings.NewReader(all[0].Metrics())
 	if said, err := check.CombinedOutput(); err != nil || len(said) > 0 {
 		t.Errorf("promtool check metrics: %v\n%s", err, said)
 	}
@@ -256,10 +242,10 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	faults.Go(func() { waitForLocks(all[0]) })
 	load.missing.Store(true)
 	origin.Close()
-	all[2].freezeUnlocked(all[0])
+	all[2].pauseUnlocked(all[0])
 	// Peers revalidate their cache entries from the third second until they declare the node failed.
 	time.Sleep(4 * time.Second)
-	all[2].kill()
+	all[2].Kill()
 	// These need an outage of the whole cluster. deploy/prometheus/alerts_test.yml covers them.
 	outages := []string{"KlatchAllNodesDown", "KlatchNoNodeReady", "KlatchNoQuorum"}
 	alerts = slices.DeleteFunc(alerts, func(name string) bool { return slices.Contains(outages, name) })
@@ -280,7 +266,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	faults.Wait()
 	load.stop()
-	alone.kill() // without its store, it could not exit cleanly
+	alone.Kill() // without its store, it could not exit cleanly
 	t.Logf("the alerts fired after %v", seen)
 }
 
@@ -311,9 +297,8 @@ func startDoomed(t *testing.T) *doomed {
 		t.Fatal(err)
 	}
 	f := &doomed{newNodes(t, 1)[0], filepath.Join(dir, "klatch.db")}
-	f.start(f.gossip, "sqlite:"+f.store, "--tls-cert", cert, "--tls-key", key, "--store-min-free", "1000000GiB",
+	f.startOn("sqlite:"+f.store, "--tls-cert", cert, "--tls-key", key, "--store-min-free", "1000000GiB",
 		"--backup.dir", backups, "--backup.every", "2s")
-	t.Cleanup(nodes{f.node}.stop)
 	return f
 }
 
@@ -325,30 +310,24 @@ func (f *doomed) fail() {
 	}
 	for range 2 {
 		f.waitScraped()
-		f.kill()
-		f.restart()
+		f.Kill()
+		f.Restart()
 	}
 	f.waitScraped()
 	if err := os.Rename(f.store, f.store+".away"); err != nil {
 		f.t.Error(err)
 	}
-	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", f.process.Process.Pid))
+	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", f.PID()))
 	if err != nil {
 		f.t.Error(err)
 	}
-	if err := limitFiles(f.process.Process.Pid, len(open)+2); err != nil {
+	if err := limitFiles(f.PID(), len(open)+2); err != nil {
 		f.t.Error(err)
 	}
 }
 
 // waitScraped waits until the node is ready and Prometheus has scraped the current process.
 func (f *doomed) waitScraped() {
-	testkit.Eventually(f.t, maxWait, func() error {
-		log, err := os.ReadFile(f.log)
-		if err == nil && !strings.Contains(string(log), "\tready\t") {
-			err = errors.New("the node alone is not ready")
-		}
-		return err
-	})
+	f.WaitLog(`\tready\t`)
 	time.Sleep(1200 * time.Millisecond) // two scrapes
 }

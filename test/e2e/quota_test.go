@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e && manual
 
 package e2e
 
@@ -22,16 +22,13 @@ import (
 )
 
 var (
-	quotaMiB = flag.Int("quota", 0, "the redis-maxmemory of TestQuota and TestQuotaHitRate, in MiB")
+	quotaMiB = flag.Int("quota", 256, "the redis-maxmemory of TestQuota and TestQuotaHitRate, in MiB")
 	quotaFor = flag.Duration("quota-time", 3*time.Minute, "the least time over which TestQuota spreads its writes")
 )
 
 const cacheValueBytes = 100_000
 
-func quotaFlags(t *testing.T, policy string) []string {
-	if *quotaMiB == 0 {
-		t.Skip("NOT TESTED: make quota runs this")
-	}
+func quotaFlags(policy string) []string {
 	return []string{"--redis-maxmemory", fmt.Sprint(*quotaMiB << 20), "--redis-maxmemory-policy", policy}
 }
 
@@ -42,7 +39,7 @@ func TestQuota(t *testing.T) {
 		for _, policy := range []string{"allkeys-lru", "noeviction"} {
 			t.Run(kind+"/"+policy, func(t *testing.T) {
 				// session.php has a prefix of its own.
-				c := startLocalCluster(t, kind, append(quotaFlags(t, policy), "--redis-protected", "php:*")...)
+				c := startLocalCluster(t, kind, append(quotaFlags(policy), "--redis-protected", "php:*")...)
 				overfill(t, c, policy == "noeviction")
 			})
 		}
@@ -190,7 +187,7 @@ func (r *appRun) visitOnce() error {
 
 // TestQuotaHitRate compares allkeys-lru with Redis on the same requests.
 func TestQuotaHitRate(t *testing.T) {
-	flags := quotaFlags(t, "allkeys-lru")
+	flags := quotaFlags("allkeys-lru")
 	address := testkit.ReserveAddress(t)
 	_, port, _ := strings.Cut(address, ":")
 	startProgram(t, address, nil, "redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "",

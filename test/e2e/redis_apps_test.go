@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,8 @@ import (
 
 	"klatch/internal/testkit"
 )
+
+var redisAppsFor = flag.Duration("redis-apps", 9*time.Second, "how long the Redis applications run on each server")
 
 // redisApp is an application in test/redis/apps. Each serves /login, /count, /look and /logout.
 type redisApp struct {
@@ -54,18 +57,15 @@ const (
 // Real applications run against klatch while one of three nodes is killed and restarted. For comparison, they then run
 // against a healthy Redis.
 func TestRedisApplicationsRunUnchanged(t *testing.T) {
-	lasts := 9 * time.Second
-	if *long {
-		lasts = 45 * time.Second
-	}
+	lasts := *redisAppsFor
 	cluster, address := startForRedis(t)
 	began := time.Now()
 	onKlatch := runRedisApps(t, address, lasts, func() {
 		time.Sleep(lasts / 3)
 		began = time.Now()
-		cluster[1].kill()
+		cluster[1].Kill()
 		time.Sleep(lasts / 3)
-		cluster[1].restart()
+		cluster[1].Restart()
 	})
 	for i, app := range redisApps {
 		r, excused := onKlatch[i], 0

@@ -3,24 +3,21 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // startForRedis starts three nodes whose Redis ports are behind a round-robin HAProxy.
 func startForRedis(t *testing.T) (cluster nodes, address string) {
 	t.Helper()
 	cluster, address = newNodes(t, 3), testkit.ReserveAddress(t)
-	store := newStore(t)
+	store := testcluster.SQLite(t)
 	config := fmt.Sprintf(`defaults
 	mode tcp
 	timeout connect 1s
@@ -33,12 +30,10 @@ listen redis
 	default-server check inter 200ms fall 1 on-marked-down shutdown-sessions
 `, address)
 	for _, n := range cluster {
-		redis := testkit.ReserveAddress(t)
-		n.start(cluster[0].gossip, store, "--redis", redis, "--redis-sessions", "sess:*=json")
-		config += fmt.Sprintf("\tserver %s %s\n", n.name, redis)
+		n.startOn(store, "--redis", n.Redis, "--redis-sessions", "sess:*=json")
+		config += fmt.Sprintf("\tserver %s %s\n", n.Name, n.Redis)
 	}
-	t.Cleanup(cluster.stop)
-	cluster.waitWhole()
+	cluster.waitHealthy()
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
@@ -72,31 +67,4 @@ func startRedisApps(t *testing.T, redis string) (urls map[string]string) {
 	})
 	start("go", func(_, port string) []string { return []string{"../../bin/redis-apps/apps", port, redisPort} })
 	return urls
-}
-
-// startProgram runs a program until the test ends, and waits for it to listen on address.
-func startProgram(t *testing.T, address string, env []string, command ...string) {
-	t.Helper()
-	process := exec.Command(command[0], command[1:]...)
-	process.Env = append(os.Environ(), env...)
-	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // PHP forks a process per worker
-	var log bytes.Buffer
-	process.Stdout, process.Stderr = &log, &log
-	if err := process.Start(); err != nil {
-		t.Fatalf("%v (make tools installs it)", err)
-	}
-	t.Cleanup(func() {
-		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL)
-		_ = process.Wait() // reports the signal as an error
-		if t.Failed() {
-			t.Logf("the end of the log of %s:\n%s", command[0], log.Bytes()[max(0, log.Len()-2000):])
-		}
-	})
-	testkit.Eventually(t, maxWait, func() error {
-		connection, err := net.Dial("tcp", address)
-		if err != nil {
-			return err
-		}
-		return connection.Close()
-	})
 }

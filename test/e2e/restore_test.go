@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,59 +15,38 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/embed"
-	"go.uber.org/zap"
-
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
 )
 
 // restorable has an entry for each store that supports backups. Each starts three nodes and returns them with the flags
 // that select the store.
 var restorable = map[string]func(t *testing.T) (nodes, []string){
 	"sqlite": func(t *testing.T) (nodes, []string) {
-		store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+		store := testcluster.SQLite(t)
 		return launchNodes(t, 3, store), []string{"--store", store}
 	},
 	"postgres": func(t *testing.T) (nodes, []string) {
-		pgtest.Require(t)
-		server, err := pgtest.Start()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(server.Close)
-		store, user, err := server.Database()
-		if err != nil {
-			t.Fatal(err)
-		}
+		_, store, user := startPostgres(t)
 		return launchNodes(t, 3, store, "--store-user", user), []string{"--store", store, "--store-user", user}
 	},
 	"etcd": func(t *testing.T) (nodes, []string) {
-		config := embed.NewConfig()
-		config.Dir, config.UnsafeNoFsync = t.TempDir(), true
-		config.ListenPeerUrls, config.ListenClientUrls = nil, []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
-		config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-		server, err := embed.StartEtcd(config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(server.Close)
-		<-server.Server.ReadyNotify()
-		store := "etcd://" + server.Clients[0].Addr().String()
+		address := testkit.ReserveAddress(t)
+		etcdAt(t, address)(t.TempDir())
+		store := "etcd://" + address
 		return launchNodes(t, 3, store), []string{"--store", store}
 	},
 	"cluster": func(t *testing.T) (nodes, []string) {
 		all, dir := newNodes(t, 3), t.TempDir()
-		first := filepath.Join(dir, all[0].name)
+		first := filepath.Join(dir, all[0].Name)
 		if code, _, stderr := klatch(t, dir, nil, "init", first); code != 0 {
 			t.Fatal(stderr)
 		}
 		for _, n := range all {
-			n.secret = filepath.Join(first, "secret")
-			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name))
+			n.SecretFile = filepath.Join(first, "secret")
+			n.startOn("cluster:" + filepath.Join(dir, n.Name))
 		}
-		t.Cleanup(all.stop)
-		all.waitThreeVoters()
+		all.cluster().WaitThreeVoters()
 		return all, []string{"--store", "cluster:" + first}
 	},
 }
@@ -89,8 +67,8 @@ func createDocuments(t *testing.T, all nodes) (stop func() []createdDocument) {
 	for i, n := range all {
 		running.Go(func() {
 			for count := 0; count < 2000 && !stopped.Load(); count++ {
-				d := createdDocument{path: fmt.Sprintf("/v1/documents/%s-%d", n.name, count), sent: time.Now()}
-				got, err := request(t.Context(), http.MethodPut, "http://"+n.api+d.path, `{}`)
+				d := createdDocument{path: fmt.Sprintf("/v1/documents/%s-%d", n.Name, count), sent: time.Now()}
+				got, err := request(t.Context(), http.MethodPut, "http://"+n.API+d.path, `{}`)
 				d.status, d.ended = got.status, time.Now()
 				d.unknown = err != nil || strings.Contains(string(got.body), "outcome-unknown")
 				results[i] = append(results[i], d)
@@ -118,7 +96,7 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all, flags := start(t)
-			all.waitWhole()
+			all.waitHealthy()
 			dir := t.TempDir()
 			file := filepath.Join(dir, "klatch backup")
 			path, _ := all[0].create(`{"cart":"book"}`)
@@ -133,19 +111,19 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 			if code == 0 {
 				t.Fatal("restore without --replace has succeeded")
 			}
-			all[2].freezeUnlocked(all[0])
+			all[2].pauseUnlocked(all[0])
 			began := time.Now()
 			saved, advice := interruptRestore(t, dir, stderr)
 			if out, err := adviceCommand(t, dir, advice).CombinedOutput(); err != nil {
 				t.Fatalf("the command that finishes the restore: %v: %s", err, out)
 			}
 			ended := time.Now()
-			all[2].thaw()
+			all[2].Resume()
 
 			for _, n := range []*node{all[2], all[1], all[0]} {
-				got, err := request(t.Context(), http.MethodGet, "http://"+n.api+path, "")
+				got, err := request(t.Context(), http.MethodGet, "http://"+n.API+path, "")
 				if err == nil && got.status != http.StatusServiceUnavailable && got.attribute("cart") != `"book"` {
-					t.Errorf("first read on %s = %d %s, want the restored session or 503", n.name, got.status, got.body)
+					t.Errorf("first read on %s = %d %s, want the restored session or 503", n.Name, got.status, got.body)
 				}
 			}
 			t.Logf("all nodes serve the restored session after %v", all.changedOver(path, "book"))
@@ -179,9 +157,9 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 }
 
 func (n *node) expectStatus(method, path string, want int) error {
-	got, err := request(n.t.Context(), method, "http://"+n.api+path, `{}`)
+	got, err := request(n.t.Context(), method, "http://"+n.API+path, `{}`)
 	if err == nil && got.status != want {
-		err = &statusError{n.name, got.status}
+		err = &statusError{n.Name, got.status}
 	}
 	return err
 }
@@ -193,7 +171,7 @@ func adviceCommand(t *testing.T, dir, message string) *exec.Cmd {
 	if found == nil {
 		t.Fatalf("message = %q, want a command", message)
 	}
-	command := exec.CommandContext(t.Context(), "sh", "-c", `exec "$0" `+found[1], binary)
+	command := exec.CommandContext(t.Context(), "sh", "-c", `exec "$0" `+found[1], binary(t))
 	command.Dir = dir
 	return command
 }
@@ -201,29 +179,11 @@ func adviceCommand(t *testing.T, dir, message string) *exec.Cmd {
 // interruptRestore runs the command suggested in message and interrupts it once it has backed up the existing records.
 func interruptRestore(t *testing.T, dir, message string) (saved, stderr string) {
 	t.Helper()
-	log, err := os.Create(filepath.Join(dir, "stderr"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	command := adviceCommand(t, dir, message)
-	command.Stderr = log
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, maxWait, func() error {
-		text, _ := os.ReadFile(log.Name())
-		found := regexp.MustCompile(`are saved in (.*)\n`).FindSubmatch(text)
-		if found == nil {
-			return fmt.Errorf("output = %q, want the name of the saved file", text)
-		}
-		saved = string(found[1])
-		return nil
-	})
-	_ = command.Process.Signal(os.Interrupt) // Wait reports an earlier exit
-	if err := command.Wait(); err == nil {
+	process := testcluster.Start(t, adviceCommand(t, dir, message))
+	saved = process.WaitLog(`are saved in (.*)\n`)[1]
+	process.Signal(os.Interrupt)
+	if err := process.Wait(); err == nil {
 		return saved, message // the signal came too late, as can happen on a slow machine
 	}
-	text, _ := os.ReadFile(log.Name())
-	return saved, string(text)
+	return saved, process.Log()
 }

@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e && manual
 
 package e2e
 
@@ -26,9 +26,6 @@ const (
 
 // TestOverloadKeepsThroughput throttles the link to PostgreSQL, and offers ten times the rate that the node sustains.
 func TestOverloadKeepsThroughput(t *testing.T) {
-	if *overloadFor < time.Minute {
-		t.Skip("NOT TESTED: make overload runs this on an idle machine")
-	}
 	loads := map[string]func(session string) (method, path, body string){
 		"create sessions": func(string) (_, _, _ string) { return http.MethodPost, "/v1/sessions", kilobyteSession },
 		"save sessions": func(session string) (_, _, _ string) {
@@ -42,7 +39,7 @@ func TestOverloadKeepsThroughput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n, sessions := startThrottled(t)
 			g := &generator{
-				url:    "http://" + n.api,
+				url:    "http://" + n.API,
 				next:   func() (_, _, _ string) { return loads[name](sessions[rand.N(len(sessions))]) },
 				client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
 			}
@@ -61,7 +58,7 @@ func startThrottled(t *testing.T) (n *node, sessions []string) {
 	check(t, err)
 	t.Cleanup(link.Close)
 	n = launchNodes(t, 1, link.URL(database), "--store-user", database)[0]
-	n.waitReady()
+	n.WaitReady()
 	for range 2000 {
 		created := n.do(http.MethodPost, "/v1/sessions", kilobyteSession, []int{http.StatusCreated})
 		sessions = append(sessions, "/v1/sessions/"+created.session.ID)
@@ -89,7 +86,7 @@ type exchange struct {
 func (g *generator) checkOverload(t *testing.T) {
 	peak := max(g.sustain(16), g.sustain(64), g.sustain(128))
 	began := time.Now()
-	g.offer(10*peak, *overloadFor/15)
+	g.offer(10*peak, 20*time.Second)
 	ended := time.Now()
 	g.offer(peak/2, 4*time.Second)
 	g.clients.Wait()

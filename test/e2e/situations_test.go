@@ -9,20 +9,20 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"klatch/internal/testkit/testcluster"
 )
 
 func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
 	args := []string{
-		"bench", "sessions", "--situations", "--couchbase", startCouchbase(t).url, "-t", "2", "-i", "1", "-ci", "5",
-		"-ts", "0", "-o", "json",
+		"bench", "sessions", "--situations", "--couchbase", testcluster.StartCouchbase(t).URL,
+		"-t", "2", "-i", "1", "-ci", "5", "-ts", "0", "-o", "json",
 	}
-	tool := exec.Command(binary, args...)
-	tool.Env = append(os.Environ(), "TMPDIR="+temp, "KLATCH_STORE_USER=Administrator", "KLATCH_STORE_PASSWORD=password")
-	out, err := tool.Output()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+	code, out, stderr := klatch(t, "", append(testcluster.CouchbaseEnv(), "TMPDIR="+temp), args...)
+	if code != 0 {
+		t.Fatalf("exit code %d: %s%s", code, out, stderr)
 	}
 	var table struct {
 		Situations []struct {
@@ -30,7 +30,7 @@ func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 			Errors    int
 		}
 	}
-	if err := json.Unmarshal(out, &table); err != nil || len(table.Situations) != 20 {
+	if err := json.Unmarshal([]byte(out), &table); err != nil || len(table.Situations) != 20 {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for _, s := range table.Situations {
@@ -46,26 +46,16 @@ func TestBenchSituationsSucceedAndCleanUp(t *testing.T) {
 func TestBenchInterruptStopsItsNodes(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
-	tool := exec.Command(binary, "bench", "sessions", "--situations")
+	tool := exec.Command(binary(t), "bench", "sessions", "--situations")
 	tool.Env = append(os.Environ(), "TMPDIR="+temp)
-	said, err := tool.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := tool.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := said.Read(make([]byte, 1)); err != nil { // the first output means that the nodes are up
-		t.Fatal(err)
-	}
-	nodes, err := exec.Command("pgrep", "-P", strconv.Itoa(tool.Process.Pid)).Output()
+	process := testcluster.Start(t, tool)
+	process.WaitLog(`.`) // the first output means that the nodes are up
+	nodes, err := exec.Command("pgrep", "-P", strconv.Itoa(process.PID())).Output()
 	if err != nil {
 		t.Fatalf("the tool has started no node: %v", err)
 	}
-	if err := tool.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	_ = tool.Wait() // the exit code is checked below
+	process.Signal(os.Interrupt)
+	_ = process.Wait() // the exit code is checked below
 	if tool.ProcessState.ExitCode() != 1 {
 		t.Errorf("the tool ended with %s", tool.ProcessState)
 	}

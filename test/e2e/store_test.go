@@ -20,13 +20,13 @@ func (all nodes) changedOver(path, attribute string) time.Duration {
 	began := time.Now()
 	for _, n := range all {
 		testkit.Eventually(n.t, maxWait, func() error {
-			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
+			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.API+path, "")
 			if err == nil && got.attribute("cart") != `"`+attribute+`"` {
-				err = &statusError{n.name, got.status}
+				err = &statusError{n.Name, got.status}
 			}
 			return err
 		})
-		n.waitReady()
+		n.WaitReady()
 	}
 	return time.Since(began)
 }
@@ -43,12 +43,8 @@ func (e *statusError) Error() string { return e.node + " responded with " + http
 // restore a backup.
 func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	t.Parallel()
-	if *onCouchbase {
-		t.Skip("NOT TESTED with -couchbase: the test moves the file of a SQLite store")
-	}
 	file, saved := filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(t.TempDir(), "klatch.backup")
-	all := launchNodes(t, 3, "sqlite:"+file)
-	all.waitWhole()
+	all := startNodesOn(t, 3, "sqlite:"+file)
 	path, first := all[0].create(`{"cart":"book"}`)
 	if code, stdout, stderr := all[0].command("store", "backup", saved); code != 0 ||
 		!strings.Contains(stdout, "records are in "+saved) {
@@ -62,8 +58,8 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	all[2].kill()
-	all[2].restart()
+	all[2].Kill()
+	all[2].Restart()
 	all.waitLost()
 	if code, _, stderr := klatch(t, t.TempDir(), nil, "store", "accept", "--store", "sqlite:"+file); code != 0 {
 		t.Fatalf("store accept: exit code %d: %s", code, stderr)
@@ -73,7 +69,7 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	t.Logf("after store accept, all nodes use it within %v", all.changedOver(empty, "pen"))
 	for _, n := range all {
 		n.do(http.MethodGet, path, "", []int{http.StatusNotFound})
-		n.do(http.MethodPatch, empty, `{"by":"`+n.name+`"}`, []int{http.StatusOK})
+		n.do(http.MethodPatch, empty, `{"by":"`+n.Name+`"}`, []int{http.StatusOK})
 	}
 
 	if code, _, stderr := klatch(t, t.TempDir(), nil, "store", "restore", "--store", "sqlite:"+file,
@@ -92,11 +88,11 @@ func TestNodesFollowTheirStoreToANewFileAndToABackup(t *testing.T) {
 	cookie := "Cookie: klatch=" + first.session.Secret + "~" + newer.session.Version
 	for _, n := range all {
 		for range 3 {
-			got := send(t, http.MethodGet, "http://"+n.app+"/app?name=cart", "", []int{http.StatusOK}, cookie)
+			got := send(t, http.MethodGet, "http://"+n.App+"/app?name=cart", "", []int{http.StatusOK}, cookie)
 			if got.cookie != "" && !strings.HasPrefix(got.cookie, first.session.Secret) {
-				t.Errorf("%s gives the browser a new session", n.name)
+				t.Errorf("%s gives the browser a new session", n.Name)
 			}
 		}
 	}
-	all.waitWhole()
+	all.waitHealthy()
 }

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -20,14 +19,8 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
 )
-
-func check(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // losable is a store that a test can swap for an empty one and then put back.
 type losable struct {
@@ -36,8 +29,8 @@ type losable struct {
 	remembered    bool // the nodes have a data directory
 }
 
-func startOn(all nodes, store string, flags ...string) func(*node) {
-	return func(n *node) { n.start(all[0].gossip, store, flags...) }
+func startOn(store string, flags ...string) func(*node) {
+	return func(n *node) { n.startOn(store, flags...) }
 }
 
 func startPostgres(t *testing.T, settings ...string) (server *pgtest.Server, store, database string) {
@@ -59,7 +52,7 @@ func losablePostgres(lose, putBack string) func(*testing.T, nodes) losable {
 				check(t, err)
 			}
 		}
-		return losable{start: startOn(all, store, "--store-user", database), lose: run(lose), putBack: run(putBack)}
+		return losable{start: startOn(store, "--store-user", database), lose: run(lose), putBack: run(putBack)}
 	}
 }
 
@@ -84,7 +77,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 	"sqlite": func(t *testing.T, all nodes) losable {
 		file, away := filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(t.TempDir(), "klatch.db")
 		return losable{
-			start: startOn(all, "sqlite:"+file), remembered: true,
+			start: startOn("sqlite:" + file), remembered: true,
 			lose:    func() { check(t, os.Rename(file, away)) },
 			putBack: func() { check(t, os.Rename(away, file)) },
 		}
@@ -92,7 +85,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 	"sqlite directory": func(t *testing.T, all nodes) losable {
 		dir, away := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		return losable{
-			start:   startOn(all, "sqlite:"+filepath.Join(dir, "klatch.db")),
+			start:   startOn("sqlite:" + filepath.Join(dir, "klatch.db")),
 			lose:    func() { check(t, os.RemoveAll(away), os.Rename(dir, away)) },
 			putBack: func() { check(t, os.Rename(dir, away+".empty"), os.Rename(away, dir)) },
 		}
@@ -110,32 +103,30 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 		run := etcdAt(t, address)
 		run(first)
 		return losable{
-			start: startOn(all, "etcd://"+address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) },
+			start: startOn("etcd://" + address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) },
 		}
 	},
 	"couchbase": func(t *testing.T, all nodes) losable {
-		server := startCouchbase(t)
+		server := testcluster.StartCouchbase(t)
 		return losable{
-			start:   startOn(all, server.url+"?kv-timeout=10s&durable-timeout=10s"),
-			lose:    func() { server.command("flush") },
-			putBack: func() { server.command("unflush") },
+			start:   startOn(server.URL + longTimeouts),
+			lose:    func() { server.Control("flush") },
+			putBack: func() { server.Control("unflush") },
 		}
 	},
 	// The only node with data loses its disk, and its start script initializes a new store.
 	"cluster": func(t *testing.T, all nodes) losable {
 		dir, away := t.TempDir(), filepath.Join(t.TempDir(), "n1")
-		first := filepath.Join(dir, all[0].name)
+		first := filepath.Join(dir, all[0].Name)
 		start := func(n *node) {
 			voters := "0"
 			if n == all[0] {
 				voters = "1"
-				if code, _, stderr := klatch(t, dir, nil, "init", "--secret-file", secretFile, first); code != 0 {
-					t.Fatal(stderr)
-				}
+				n.Run("init", first)
 			}
-			n.start(all[0].gossip, "cluster:"+filepath.Join(dir, n.name), "--store.voters", voters)
+			n.startOn("cluster:"+filepath.Join(dir, n.Name), "--store.voters", voters)
 		}
-		swap := func(move func()) func() { return func() { all[0].kill(); move(); start(all[0]) } }
+		swap := func(move func()) func() { return func() { all[0].Kill(); move(); start(all[0]) } }
 		return losable{
 			start:   start,
 			lose:    swap(func() { check(t, os.RemoveAll(away), os.Rename(first, away)) }),
@@ -148,11 +139,11 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 func (all nodes) waitLost() (text string) {
 	for _, n := range all {
 		testkit.Eventually(n.t, maxWait, func() error {
-			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.admin+"/readyz", "")
+			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.Admin+"/readyz", "")
 			found := regexp.MustCompile(`"store-lost","text":"(.*?)","since`).FindSubmatch(got.body)
 			if err != nil || got.status != http.StatusServiceUnavailable || found == nil {
 				return fmt.Errorf("/readyz of %s = %d %s, %v, want 503 with store-lost",
-					n.name, got.status, got.body, err)
+					n.Name, got.status, got.body, err)
 			}
 			if n == all[0] {
 				text = strings.ReplaceAll(string(found[1]), `\u0026`, "&")
@@ -167,13 +158,13 @@ func (all nodes) waitLost() (text string) {
 func (n *node) changedOverTo(status int, path string) {
 	n.t.Helper()
 	testkit.Eventually(n.t, maxWait, func() error {
-		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.api+path, "")
+		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.API+path, "")
 		if err == nil && got.status != status {
-			err = &statusError{n.name, got.status}
+			err = &statusError{n.Name, got.status}
 		}
 		return err
 	})
-	n.waitReady()
+	n.WaitReady()
 }
 
 // runAdvice runs the command in text that starts with prefix, substituting file for FILE.
@@ -182,7 +173,7 @@ func runAdvice(t *testing.T, text, prefix, file string) {
 	line := regexp.MustCompile(prefix + `[^;]*`).FindString(text)
 	command := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(line, "FILE", file, 1))
 	command.Dir = t.TempDir()
-	command.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"),
+	command.Env = append(os.Environ(), "PATH="+filepath.Dir(binary(t))+":"+os.Getenv("PATH"),
 		"KLATCH_STORE_PASSWORD=password")
 	if out, err := command.CombinedOutput(); err != nil || line == "" {
 		t.Fatalf("%q from %q: %v: %s", line, text, err, out)
@@ -197,11 +188,10 @@ func TestNodesRefuseAnEmptyStore(t *testing.T) {
 			t.Parallel()
 			all := newNodes(t, 3)
 			store, running := prepare(t, all), all[:2]
-			t.Cleanup(func() { running.stop() })
 			for _, n := range running {
 				store.start(n)
 			}
-			running.waitWhole()
+			running.waitHealthy()
 			path, _ := all[0].create(`{"cart":"book"}`)
 			lost := func() string {
 				text := running.waitLost()
@@ -236,11 +226,11 @@ func TestNodesRefuseAnEmptyStore(t *testing.T) {
 			store.lose()
 			if store.remembered {
 				for _, n := range all {
-					n.signal(syscall.SIGTERM)
+					n.Signal(syscall.SIGTERM)
 				}
 				for _, n := range all {
-					<-n.ended
-					n.restart()
+					_ = n.Wait() // without its store, a node cannot exit cleanly
+					n.Restart()
 				}
 			}
 			runAdvice(t, lost(), "klatch store accept", "")

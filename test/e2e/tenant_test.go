@@ -15,7 +15,7 @@ import (
 // as sends an API request with the given Host header and returns the response status.
 func (n *node) as(host, method, path string) int {
 	n.t.Helper()
-	request, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.api+path, strings.NewReader("{}"))
+	request, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.API+path, strings.NewReader("{}"))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 		for i := range 1000 {
 			drafts = append(drafts, fmt.Sprintf(`{"name":"t%d-%d","hosts":["t%d-%d.example"]}`, batch, i, batch, i))
 		}
-		response, err := request(t.Context(), http.MethodPut, "http://"+all[batch].admin+"/v1/tenants",
+		response, err := request(t.Context(), http.MethodPut, "http://"+all[batch].Admin+"/v1/tenants",
 			`{"tenants":[`+strings.Join(drafts, ",")+`]}`)
 		if err != nil || response.status != http.StatusOK {
 			t.Fatalf("PUT /v1/tenants: %v, status %d; want 200", err, response.status)
@@ -57,7 +57,7 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 		for _, n := range all {
 			for n.as(host, http.MethodPost, "/v1/sessions") != http.StatusCreated {
 				if time.Since(added) > maxWait {
-					t.Fatalf("%s does not serve %s", n.name, host)
+					t.Fatalf("%s does not serve %s", n.Name, host)
 				}
 			}
 		}
@@ -67,9 +67,9 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 	t.Logf("all nodes served a new tenant %v after the command had ended (median; the last %v)",
 		took[len(took)/2], took[len(took)-1])
 
-	all[2].kill()
-	all[2].restart()
-	all.waitWhole()
+	all[2].Kill()
+	all[2].Restart()
+	all.waitHealthy()
 	if status := all[2].as("shop-7.example", http.MethodPost, "/v1/sessions"); status != http.StatusCreated {
 		t.Errorf("after a restart: %d", status)
 	}
@@ -81,7 +81,7 @@ func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
 	}
 	for _, n := range all {
 		if status := n.as("shop-7.example", http.MethodPost, "/v1/sessions"); status != http.StatusMisdirectedRequest {
-			t.Errorf("%s serves a removed tenant: %d", n.name, status)
+			t.Errorf("%s serves a removed tenant: %d", n.Name, status)
 		}
 	}
 }

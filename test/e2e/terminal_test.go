@@ -5,40 +5,23 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // follow runs a command against the node until the test ends. expect waits for its output to match a pattern.
 func (n *node) follow(args ...string) (expect func(pattern string)) {
-	t := n.t
-	out, err := os.Create(filepath.Join(t.TempDir(), "output"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	command := exec.Command(binary, append(args, "--admin", n.admin)...)
-	command.Stdout, command.Stderr = out, out
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = command.Process.Signal(os.Interrupt)
-		if err := command.Wait(); err != nil {
-			t.Errorf("%v after Ctrl-C: %v", args, err)
+	process := testcluster.Start(n.t, n.Command(append(args, "--admin", n.Admin)...))
+	n.t.Cleanup(func() {
+		process.Signal(os.Interrupt)
+		if err := process.Wait(); err != nil {
+			n.t.Errorf("%v after Ctrl-C: %v", args, err)
 		}
 	})
-	return func(pattern string) {
-		t.Helper()
-		testkit.Eventually(t, maxWait, func() error {
-			text, _ := os.ReadFile(out.Name())
-			return matchOutput(pattern, string(text))
-		})
-	}
+	return func(pattern string) { process.WaitLog(pattern) }
 }
 
 func matchOutput(pattern, text string) error {
@@ -54,7 +37,7 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 	prints := func(command, pattern string) {
 		t.Helper()
 		testkit.Eventually(t, maxWait, func() error {
-			_, stdout, stderr := klatch(t, "", nil, command, "--admin", all[0].admin)
+			_, stdout, stderr := klatch(t, "", nil, command, "--admin", all[0].Admin)
 			return matchOutput(pattern, stdout+stderr)
 		})
 	}
@@ -65,9 +48,9 @@ func TestTerminalShowsActivityOfAnotherNode(t *testing.T) {
 	all[1].do("DELETE", path, "", []int{204})
 	watch(`destroyed +` + created.session.ID)
 
-	all[1].kill()
+	all[1].Kill()
 	prints("status", `(?s)n2: it crashed or is partitioned.*node n1 is`)
 
-	all[1].restart()
-	all.waitWhole()
+	all[1].Restart()
+	all.waitHealthy()
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // spans is a fake OpenTelemetry collector.
@@ -63,18 +64,21 @@ func (s *spans) trace(id string) (tree, ids map[string]string) {
 }
 
 func TestTracesPropagateFromClientToOrigin(t *testing.T) {
+	t.Parallel()
 	var found spans
 	endpoint := httptest.NewServer(&found)
-	defer endpoint.Close()
-	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.URL)
-	t.Setenv("OTEL_SERVICE_NAME", "shop")
-	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
+	t.Cleanup(endpoint.Close)
 	parents := make(chan string, 1)
 	origin := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		parents <- r.Header.Get("Traceparent") + r.Header.Get("X-Request-Id")
 	}))
 	defer origin.Close()
-	n := startNodes(t, 1, "--origin", origin.URL)[0]
+	n := newNodes(t, 1)[0]
+	n.Env = []string{
+		"OTEL_EXPORTER_OTLP_ENDPOINT=" + endpoint.URL, "OTEL_SERVICE_NAME=shop", "OTEL_BSP_SCHEDULE_DELAY=100",
+	}
+	n.startOn(testcluster.SQLite(t), "--origin", origin.URL)
+	n.WaitReady()
 	path, _ := n.create(`{}`)
 
 	expect := func(number int, do func(header string), want map[string]string) (id string, ids map[string]string) {
@@ -94,7 +98,7 @@ func TestTracesPropagateFromClientToOrigin(t *testing.T) {
 		return id, ids
 	}
 	id, ids := expect(1, func(header string) {
-		send(t, http.MethodGet, "http://"+n.proxy+"/", "", []int{http.StatusOK}, header, "X-Request-Id: r1")
+		send(t, http.MethodGet, "http://"+n.Proxy+"/", "", []int{http.StatusOK}, header, "X-Request-Id: r1")
 	},
 		map[string]string{"GET": "", "origin": "GET"})
 	if parent := <-parents; parent != "00-"+id+"-"+ids["origin"]+"-01r1" {

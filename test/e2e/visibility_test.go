@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e && manual
 
 package e2e
 
@@ -57,9 +57,9 @@ func (all nodes) changeAndRead(changes int) (complete bool, writing time.Duratio
 	t := all[0].t
 	path, _ := all[0].create(`{}`)
 	call := func(n *node, method, body string) reply {
-		got, err := request(t.Context(), method, "http://"+n.api+path, body)
+		got, err := request(t.Context(), method, "http://"+n.API+path, body)
 		if err != nil || got.status != http.StatusOK {
-			t.Errorf("%s on %s: status %d, %v, want 200", method, n.name, got.status, err)
+			t.Errorf("%s on %s: status %d, %v, want 200", method, n.Name, got.status, err)
 		}
 		return got
 	}

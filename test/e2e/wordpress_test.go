@@ -1,4 +1,4 @@
-//go:build e2e && apps
+//go:build e2e && manual
 
 package e2e
 
@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // blog is Debian's WordPress behind three nodes and a round-robin load balancer.
@@ -35,7 +36,7 @@ func startBlog(t *testing.T) blog {
 	all, database, origin := newNodes(t, 3), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
 	var turn atomic.Uint32
 	balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL.Scheme, r.Out.URL.Host = "http", all[turn.Add(1)%3].proxy
+		r.Out.URL.Scheme, r.Out.URL.Host = "http", all[turn.Add(1)%3].Proxy
 		r.SetXForwarded()
 	}})
 	t.Cleanup(balancer.Close)
@@ -68,20 +69,19 @@ func startBlog(t *testing.T) blog {
 		t.Fatalf("setup.php = %s", got)
 	}
 
-	store := newStore(t)
+	store := testcluster.SQLite(t)
 	for _, n := range all {
-		n.start(all[0].gossip, store, "--origin", "http://"+origin, "--rules", "[preset: tracking, preset: wordpress]",
+		n.startOn(store, "--origin", "http://"+origin, "--rules", "[preset: tracking, preset: wordpress]",
 			"--purge-from", "127.0.0.1", "--trusted-proxies", "127.0.0.1", "--cache.details")
 	}
-	t.Cleanup(all.stop)
-	all.waitWhole()
+	all.waitHealthy()
 	return blog{t, balancer.URL, all}
 }
 
 // get requests a page from one node, without cookies.
 func (b blog) get(n *node, path string) (cacheStatus, body string) {
 	b.t.Helper()
-	r, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://"+n.proxy+path, nil)
+	r, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://"+n.Proxy+path, nil)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -104,16 +104,16 @@ func (b blog) expect(path, want string) {
 	for _, n := range b.nodes {
 		status, body := b.get(n, path)
 		if !strings.Contains(body, want) {
-			b.t.Fatalf("%s on %s (%s) lacks %q", path, n.name, status, want)
+			b.t.Fatalf("%s on %s (%s) lacks %q", path, n.Name, status, want)
 		}
 		for _, private := range []string{"wpadminbar", "awaiting moderation", "carl@example.com"} {
 			if strings.Contains(body, private) {
-				b.t.Fatalf("%s on %s (%s) shows %q to visitors", path, n.name, status, private)
+				b.t.Fatalf("%s on %s (%s) shows %q to visitors", path, n.Name, status, private)
 			}
 		}
 		testkit.Eventually(b.t, maxWait, func() error {
 			if status, _ := b.get(n, path); !isHit(status) {
-				return fmt.Errorf("%s on %s: Cache-Status = %q, want a hit", path, n.name, status)
+				return fmt.Errorf("%s on %s: Cache-Status = %q, want a hit", path, n.Name, status)
 			}
 			return nil
 		})
@@ -125,7 +125,7 @@ func (b blog) expectCached(path, after string) {
 	b.t.Helper()
 	for _, n := range b.nodes {
 		if status, _ := b.get(n, path); !isHit(status) {
-			b.t.Errorf("%s on %s after %s: Cache-Status = %q, want a hit", path, n.name, after, status)
+			b.t.Errorf("%s on %s after %s: Cache-Status = %q, want a hit", path, n.Name, after, status)
 			b.expect(path, "")
 			return
 		}
@@ -264,7 +264,7 @@ func (b blog) attack() {
 	defer elsewhere.CloseIdleConnections()
 	for _, method := range []string{"PURGE", "BAN"} {
 		send(b.t, method, b.url+"/*", "", forbidden)
-		got, err := requestWith(b.t.Context(), elsewhere, method, "http://"+b.nodes[0].proxy+"/*", "")
+		got, err := requestWith(b.t.Context(), elsewhere, method, "http://"+b.nodes[0].Proxy+"/*", "")
 		if err != nil || got.status != http.StatusForbidden {
 			b.t.Errorf("%s from another address = %d, %v, want 403", method, got.status, err)
 		}

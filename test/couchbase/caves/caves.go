@@ -2,12 +2,11 @@
 package caves
 
 import (
-	"bufio"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
+
+	"klatch/internal/testkit/testcluster"
 )
 
 // Start builds gocaves, starts a two-node cluster for the duration of the test, and returns its store URL. The
@@ -19,28 +18,5 @@ func Start(t testing.TB) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("caves: build: %v\n%s", err, out)
 	}
-	server := exec.Command(binary)
-	server.Stderr = os.Stderr
-	input, err := server.StdinPipe() // the server exits on EOF, even if the test process is killed
-	if err != nil {
-		t.Fatal(err)
-	}
-	output, err := server.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Start(); err != nil {
-		t.Fatalf("caves: start: %v", err)
-	}
-	t.Cleanup(func() {
-		input.Close()
-		if err := server.Wait(); err != nil {
-			t.Errorf("caves: stop: %v", err)
-		}
-	})
-	url, err := bufio.NewReader(output).ReadString('\n')
-	if err != nil {
-		t.Fatalf("caves: the server did not print its URL: %v", err)
-	}
-	return strings.TrimSpace(url)
+	return testcluster.Start(t, exec.Command(binary)).WaitLog(`(.+)\n`)[1]
 }

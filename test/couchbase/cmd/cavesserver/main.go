@@ -4,7 +4,7 @@
 // records everything that happens, so use it only for short tests.
 //
 // The first line of output is the store URL. The credentials are Administrator and password. The process runs until
-// SIGTERM, SIGINT or EOF on standard input.
+// SIGTERM or SIGINT.
 package main
 
 import (
@@ -29,9 +29,5 @@ func main() {
 	fmt.Println(cluster.ConnectionString() + "/default")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		stop()
-	}()
 	<-ctx.Done()
 }

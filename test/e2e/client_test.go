@@ -1,0 +1,148 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+)
+
+var (
+	ok       = []int{http.StatusOK}
+	notFound = []int{http.StatusNotFound}
+)
+
+func TestMain(m *testing.M) {
+	if address := os.Getenv(originAddressEnv); address != "" {
+		log.Fatal(serveOrigin(address))
+	}
+	http.DefaultTransport.(*http.Transport).MaxIdleConnsPerHost = 64 // concurrent clients reuse their connections
+	m.Run()
+}
+
+func getJSON(url string, v any) error {
+	response, err := http.Get(url)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", url, response.Status)
+	}
+	return json.NewDecoder(response.Body).Decode(v)
+}
+
+// reply is a parsed HTTP response.
+type reply struct {
+	status               int
+	node                 string // the serving node
+	degraded, retryAfter string
+	etag                 string
+	after                string // Klatch-After header: the version of a deleted document
+	cookie               string // new session cookie from Set-Cookie or Klatch-Set-Cookie, if any
+	unconfirmed          []string
+	body                 []byte
+	session              struct {
+		ID         string
+		Secret     string // set only on creation
+		Version    string
+		Attributes json.RawMessage
+	}
+	app struct {
+		Node, Session, Version string
+	}
+	problem struct {
+		Type, CurrentVersion string
+	}
+}
+
+// attribute returns an attribute's value as JSON, or its decoded bytes if it is binary.
+func (a reply) attribute(name string) string {
+	var all map[string]json.RawMessage
+	_ = json.Unmarshal(a.session.Attributes, &all) // no attributes yields an empty result
+	var opaque struct {
+		Base64 []byte `json:"$base64"`
+	}
+	if json.Unmarshal(all[name], &opaque) == nil && opaque.Base64 != nil {
+		return string(opaque.Base64)
+	}
+	return string(all[name])
+}
+
+// request sends an HTTP request and returns the response. Each header has the form "Name: value".
+func request(ctx context.Context, method, url, body string, headers ...string) (reply, error) {
+	return requestWith(ctx, http.DefaultClient, method, url, body, headers...)
+}
+
+func requestWith(ctx context.Context, client *http.Client, method, url, body string, headers ...string) (reply, error) {
+	var a reply
+	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		return a, err
+	}
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Set(name, value)
+	}
+	response, err := client.Do(r)
+	if err != nil {
+		return a, err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		return a, err
+	}
+	a.body = text
+	a.status, a.node, a.etag = response.StatusCode, response.Header.Get("Klatch-Node"), response.Header.Get("ETag")
+	a.after = response.Header.Get("Klatch-After")
+	a.degraded, a.retryAfter = response.Header.Get("Klatch-Degraded"), response.Header.Get("Retry-After")
+	if names := response.Header.Get("Klatch-Unconfirmed"); names != "" {
+		a.unconfirmed = strings.Split(names, ", ")
+	}
+	response.Header["Set-Cookie"] = append(response.Header["Set-Cookie"],
+		response.Header.Values("Klatch-Set-Cookie")...)
+	for _, cookie := range response.Cookies() {
+		if cookie.Name == "klatch" {
+			a.cookie = cookie.Value
+		}
+	}
+	for _, form := range []any{&a.session, &a.app, &a.problem} {
+		_ = json.Unmarshal(text, form) // the body may have another shape, or not be JSON
+	}
+	return a, nil
+}
+
+// do sends a request to the node's API and fails the test unless the response status is in statuses.
+func (n *node) do(method, path, body string, statuses []int, headers ...string) reply {
+	n.t.Helper()
+	return send(n.t, method, "http://"+n.API+path, body, statuses, headers...)
+}
+
+func send(t *testing.T, method, url, body string, statuses []int, headers ...string) reply {
+	t.Helper()
+	a, err := request(t.Context(), method, url, body, headers...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, status := range statuses {
+		if a.status == status {
+			return a
+		}
+	}
+	t.Fatalf("%s %s: status %d, want one of %v: %+v", method, url, a.status, statuses, a)
+	return a
+}
+
+func (n *node) create(attributes string) (path string, created reply) {
+	n.t.Helper()
+	created = n.do(http.MethodPost, "/v1/sessions", `{"attributes":`+attributes+`}`, []int{http.StatusCreated})
+	return "/v1/sessions/" + created.session.ID, created
+}
