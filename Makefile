@@ -120,13 +120,16 @@ lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs s
 CLUSTERS ?= 4
 E2E = $(GO) test -C test -tags e2e -count=1 -parallel $(CLUSTERS)
 
-# Binaries used by the end-to-end tests.
-.PHONY: e2e-build
-e2e-build: build
-	$(GO) build -tags clockoffset -o bin/klatch-clockoffset ./cmd/klatch
-	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/...
-	mkdir -p bin/redis-apps && cp test/redis/apps/express.mjs bin/redis-apps
-	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps
+# Programs that tests start. Depending on build makes their rules always run; Go's cache decides what to compile.
+bin/klatch-%: build
+	$(GO) build -tags $* -ldflags "-s -w" -o $@ ./cmd/klatch
+
+bin/cbserver bin/cavesserver: build
+	$(GO) build -C test/couchbase -o ../../$@ ./cmd/$(@F)
+
+bin/redis-apps/apps: build
+	$(GO) build -C test/redis -o ../../$@ ./apps
+	cp test/redis/apps/express.mjs $(@D)
 
 # Fills the build cache without writing to bin, so that it can run beside other targets.
 .PHONY: precompile
@@ -135,28 +138,19 @@ precompile:
 	for module in couchbase redis; do $(GO) list -C test/$$module -export ./... >/dev/null || exit 1; done
 	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... ./proxies >/dev/null
 
+# RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
+# test, since the others would reject that test's flags in ARGS.
 .PHONY: e2e
-e2e: e2e-build ## test real clusters on SQLite and the Couchbase test server (RUN=TestAttack ARGS=-long: one test, extended run)
-	$(call need,haproxy curl nft ip chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
+e2e: bin/klatch-clockoffset bin/cbserver bin/cavesserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
 ifdef RUN
-	$(E2E) -timeout 60m -run '$(RUN)' -v ./e2e -args $(ARGS)
+	@packages=$$(cd test && grep -rEo '^func Test\w+' ./e2e | \
+		awk -F '/[^/]*:func ' '$$2 ~ /$(firstword $(subst /, ,$(value RUN)))/ { print $$1 }' | sort -u); \
+	test -n "$$packages" || { echo 'No test in test/e2e matches $(value RUN).'; exit 1; }; \
+	$(E2E) -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
-	$(E2E) -timeout 15m ./e2e/...
-	$(E2E) -timeout 15m -run '^Test(Session|Lease|Documents|StoreOperations)|HAProxy' ./e2e -args -couchbase
+	$(call need,haproxy nginx caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
+	$(E2E) -timeout 15m ./e2e/... $(ARGS)
 endif
-
-# Debian packages neither Traefik nor Envoy. If they are in PATH, use BALANCERS="traefik envoy".
-BALANCERS ?= haproxy nginx caddy
-
-.PHONY: balancers
-balancers: e2e-build ## kill a node behind each load balancer, sticky and non-sticky (BALANCERS="haproxy nginx caddy")
-	$(call need,$(BALANCERS))
-	$(GO) test -C test -tags e2e,balancers -count=1 -timeout 15m -run "^TestBalancers$$/($$(echo $(BALANCERS) | tr ' ' '|'))" -v ./e2e
-
-.PHONY: wordpress
-wordpress: e2e-build ## use WordPress behind three nodes in Chromium (ARGS="-screenshots /tmp")
-	$(call need,chromium php mariadb-install-db /usr/share/wordpress)
-	$(GO) test -C test -tags e2e,apps -count=1 -timeout 15m -run '^TestWordPress$$' -v ./e2e -args $(ARGS)
 
 .PHONY: quickstarts
 quickstarts: build ## run the commands and programs in the README and docs/getting-started
@@ -214,7 +208,7 @@ mutants: ## inject known bugs one at a time, and check that the fault drivers fi
 OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
 
 .PHONY: chaos
-chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
+chaos: bin/cbserver ## run extended chaos tests (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
 	$(call need,haproxy nft ip)
 	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|PurgeUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
 	$(GOENV) internal/node/chaos-faults.sh
@@ -225,23 +219,10 @@ chaos: e2e-build ## run extended chaos tests (RUNS=1000 seeds), with injected bu
 CHARTS ?= docs/images
 
 .PHONY: soak
-soak: e2e-build ## run mixed clients and random faults on embedded storage (SOAK=1h, SEED), and check that resource use levels off: docs/images/soak.svg
+soak: bin/cbserver ## run mixed clients and random faults on embedded storage (SOAK=1h, SEED), and check that resource use levels off: docs/images/soak.svg
 	$(call need,nft ip gnuplot)
 	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h) -soak-seed $(or $(SEED),$$(date +%s%N))
 	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
-
-.PHONY: overload
-overload: e2e-build ## attack every listener of a node that has 512 MiB, then offer ten times its capacity (OVERLOAD=5m)
-	$(E2E) -timeout 60m -run '^TestOverload' -v ./e2e -args -overload $(or $(OVERLOAD),5m)
-
-.PHONY: churn
-churn: e2e-build ## rewrite large sessions on embedded storage and SQLite, and check that small ones never pause (CHURN=10m)
-	$(E2E) -timeout 120m -run '^TestChurn$$' -v ./e2e -args -churn $(or $(CHURN),10m) $(ARGS)
-
-.PHONY: quota
-quota: e2e-build ## write five times redis-maxmemory, and check logins, locks, disk use and the hit rate (QUOTA=256, in MiB)
-	$(call need,php redis-server)
-	$(E2E) -timeout 120m -run '^TestQuota' -v ./e2e -args -quota $(or $(QUOTA),256) $(ARGS)
 
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
@@ -279,10 +260,6 @@ compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Ol
 compare-proxies: build ## put klatch, Varnish and nginx in front of misbehaving origins: docs/reference/conformance.md
 	$(call need,varnishd nginx)
 	@$(GO) test -C test -tags e2e -count=1 -timeout 3m -v ./proxies
-
-.PHONY: visibility
-visibility: e2e-build ## count reads that miss an acknowledged write, with and without near.confirm-writes (ROUNDS=150)
-	$(E2E) -timeout 20m -run '^TestVisibility$$' -v ./e2e -args -visibility-rounds $(or $(ROUNDS),150)
 
 NODES ?= 3,10,20,50,100
 

@@ -9,7 +9,7 @@ all=${1:-}
 
 packages=(
 	gcc libc6-dev postgresql pgbouncer                                    # make test, make integration
-	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e, make balancers
+	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e
 	e2fsprogs mount util-linux                                            # make lifecycle
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
@@ -20,7 +20,7 @@ packages=(
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )
 [ -z "$all" ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
-[ -z "$all" ] || packages+=(wordpress wordpress-theme-twentytwentyone mariadb-server php-mysql php-xml) # make wordpress
+[ -z "$all" ] || packages+=(wordpress wordpress-theme-twentytwentyone mariadb-server php-mysql php-xml) # make e2e RUN=WordPress
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {

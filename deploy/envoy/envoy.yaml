@@ -2,7 +2,7 @@
 # /etc/envoy, and add Envoy's address to the nodes' --trusted-proxies. See docs/how-to/high-availability.md for a
 # comparison of load balancers.
 #
-# This file has never been run. Test it first with: make balancers BALANCERS=envoy
+# This file has never been run. Test it first with: make e2e RUN=Envoy
 static_resources:
   listeners:
     - name: sticky

@@ -174,7 +174,7 @@ func (p player) picture(name string) {
 	}
 }
 
-// TestWordPress tests the WordPress preset. Run it with make wordpress.
+// TestWordPress tests the WordPress preset. Run it with make e2e RUN=WordPress.
 func TestWordPress(t *testing.T) {
 	b := startBlog(t)
 	visit := openBrowser(t)

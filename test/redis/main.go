@@ -186,7 +186,7 @@ func countKept(urls []string) (int, error) {
 		}
 	}
 	// Responses can arrive out of order and leave the browser with an older cookie. Without near.confirm-writes, only
-	// the last writer's process is then certain to serve the latest version; make visibility measures the other.
+	// the last writer's process is then certain to serve the latest version; TestVisibility measures the other.
 	kept := 0
 	for _, url := range urls {
 		body, err := visitor.get(url + "/count")
