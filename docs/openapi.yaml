@@ -6,8 +6,8 @@ info:
   description: |
     Distributed sessions and small documents for load-balanced web applications.
 
-    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/v1/stamps`, `/metrics` and the paged
-    listings are served only on the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener
+    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/metrics` and the paged listings are served only on
+    the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener
     and need no token. All other paths are served on both the public listener (`--http`) and the admin listener.
 
     **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
@@ -1089,57 +1089,6 @@ paths:
                       header: { type: object, description: Cookies are hidden. }
         "400": { $ref: "#/components/responses/Problem" }
         "421": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/stamps:
-    get:
-      operationId: getStamps
-      security: [{ token: [read] }]
-      summary: Get the current epoch, and check an object against the purge generations
-      description: A write through the proxy is recorded here only if a node's proxy may have cached its URL.
-      parameters:
-        - name: fetched
-          in: query
-          description: The epoch at the start of the object's fetch.
-          schema: { $ref: "#/components/schemas/Version" }
-        - name: scope
-          in: query
-          description: "The object's scopes, such as `tag:red`."
-          schema: { type: array, items: { type: string } }
-      responses:
-        "200":
-          description: This node's view, which reflects a purge within three seconds of its acknowledgment.
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  epoch: { $ref: "#/components/schemas/Version" }
-                  alive: { type: boolean, description: Present only if `fetched` is given. }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-    post:
-      operationId: raiseStamps
-      security: [{ token: [write] }]
-      summary: Invalidate all previously fetched objects in the given scopes, on all nodes
-      parameters:
-        - $ref: "#/components/parameters/IdempotencyKey"
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              description: Send either `scopes` or `all`.
-              properties:
-                scopes:
-                  type: array
-                  minItems: 1
-                  maxItems: 1024
-                  items: { type: string, minLength: 1, maxLength: 128 }
-                all: { type: boolean }
-      responses:
-        "200": { $ref: "#/components/responses/Receipt" }
-        "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/purge:
     post:

@@ -103,12 +103,12 @@ func fillDocuments(n *node) []exchange {
 			Want: []string{"201 Created"}})
 	}
 	n.send(exchange{Request: "DELETE /v1/documents/deleted"})
-	n.send(exchange{Request: "POST /v1/stamps", Body: `{"scopes":["tag:red"]}`, Want: ok()})
+	n.send(exchange{Request: "POST /v1/purge", Body: `{"tags":["red"]}`, Want: ok()})
 	return []exchange{
 		{Request: "GET /v1/documents/prices", Want: ok("text/csv", "tea,3")},
 		{Request: "GET " + hashed, Want: ok("tea,3")},
 		{Request: "GET /v1/documents/deleted", Want: []string{"404 Not Found"}},
-		{Request: "GET /v1/stamps?scope=tag:red&fetched=0", Want: ok(`"alive":false`)},
+		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(`"epoch":"2"`)}, // follows the stored purge
 	}
 }
 

@@ -160,7 +160,7 @@ func (n *node) send(e exchange) string {
 func (n *node) request(e exchange) (string, error) {
 	method, path, _ := strings.Cut(e.Request, " ")
 	address := n.api
-	if strings.HasPrefix(path, "/v1/tenants") || strings.HasPrefix(path, "/v1/stamps") {
+	if strings.HasPrefix(path, "/v1/tenants") {
 		address = n.admin
 	}
 	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+address+path, strings.NewReader(e.Body))

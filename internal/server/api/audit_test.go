@@ -67,7 +67,6 @@ func TestAuditNamesSubjectsWithoutSecrets(t *testing.T) {
 		{"POST /v1/purge", `{"tags":["a","b","c","d","e","f","g","h","i","j","k","l"]}`, "j and 2 more]"},
 		{"POST /v1/purge", `{"prefix":"/shop"}`, "prefix:/shop"},
 		{"POST /v1/purge", `{"all":true}`, "all:true"},
-		{"POST /v1/stamps", `{"scopes":["tag:red"]}`, "scopes:[tag:red]"},
 		{"POST /v1/cluster/join", `{"addresses":["10.0.0.7:7946"]}`, "addresses:[10.0.0.7:7946]"},
 		{"POST /v1/cluster/forget", `{"name":"n2"}`, "member:n2"},
 		{"POST /v1/keyring/install", `{"SECRET":1}`, "error:bad-request"},

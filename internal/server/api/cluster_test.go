@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -27,29 +26,6 @@ func TestClusterEndpoints(t *testing.T) {
 	}
 }
 
-func TestPurgeScopesInvalidatesEarlierFetches(t *testing.T) {
-	r := newRig(t)
-	before := r.expect(http.StatusOK, http.MethodGet, "/v1/stamps", "").body["epoch"]
-	object := fmt.Sprintf("/v1/stamps?fetched=%v&scope=url:/a&scope=tag:red", before)
-	alive := func(path string) any { return r.expect(http.StatusOK, http.MethodGet, path, "").body["alive"] }
-	if alive(object) != true {
-		t.Error("the object is invalid before the purge")
-	}
-	receipt := r.expect(http.StatusOK, http.MethodPost, "/v1/stamps", `{"scopes":["tag:red"]}`)
-	want := `{"epoch":"1","acknowledged":["n1"],"unconfirmed":[],"bound":"3s"}`
-	if strings.TrimSpace(receipt.text) != want {
-		t.Errorf("receipt %s, want %s", receipt.text, want)
-	}
-	if alive(object) != false || alive("/v1/stamps?fetched=1&scope=tag:red") != true ||
-		alive("/v1/stamps?fetched=0&scope=tag:blue") != true {
-		t.Error("the purge invalidated the wrong objects")
-	}
-	r.expect(http.StatusOK, http.MethodPost, "/v1/stamps", `{"all":true}`)
-	if alive("/v1/stamps?fetched=1&scope=tag:blue") != false {
-		t.Error("purging everything did not invalidate the object")
-	}
-}
-
 func TestPublicListenerOmitsAdminEndpoints(t *testing.T) {
 	r := newRig(t)
 	public := httptest.NewServer(r.api.Public())
@@ -57,5 +33,4 @@ func TestPublicListenerOmitsAdminEndpoints(t *testing.T) {
 	r.server.Config.Handler, public.Config.Handler = public.Config.Handler, r.server.Config.Handler
 	r.expectProblem(http.StatusNotFound, "not-found", http.MethodGet, "/v1/cluster", "")
 	r.expectProblem(http.StatusNotFound, "not-found", http.MethodPost, "/v1/cluster/drain", "")
-	r.expectProblem(http.StatusNotFound, "not-found", http.MethodPost, "/v1/stamps", `{"all":true}`)
 }

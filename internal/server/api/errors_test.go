@@ -62,16 +62,10 @@ func TestBadRequestsHaveNoEffect(t *testing.T) {
 		{405, "method-not-allowed", "PUT", "/v1/sessions", ``, ""},
 		{405, "method-not-allowed", "DELETE", "/readyz", ``, ""},
 		{400, "bad-request", "POST", "/v1/cluster/join", `{"addresses":[]}`, ""},
-		{400, "bad-request", "POST", "/v1/stamps", `{}`, ""},
-		{400, "bad-request", "POST", "/v1/stamps", `{"scopes":["a"],"all":true}`, ""},
-		{400, "bad-request", "POST", "/v1/stamps", `{"scopes":["a",""]}`, ""},
-		{400, "bad-request", "POST", "/v1/stamps", `{"scopes":["` + strings.Repeat("a", 129) + `"]}`, ""},
-		{400, "bad-request", "GET", "/v1/stamps?fetched=yesterday", ``, ""},
 		{400, "bad-request", "POST", "/v1/purge", `{}`, ""},
 		{400, "bad-request", "POST", "/v1/purge", `{"soft":true}`, ""},
 		{400, "bad-request", "POST", "/v1/purge", `{"urls":["no/path"]}`, ""},
 		{400, "bad-request", "POST", "/v1/purge", `{"tag":"a"}`, ""},
-		{400, "bad-request", "GET", "/v1/stamps?scope=a", ``, ""},
 		{502, "join-failed", "POST", "/v1/cluster/join", `{"addresses":["dead:1"]}`, ""},
 		{400, "bad-request", "POST", "/v1/cluster/forget", `{}`, ""},
 		{409, "node-alive", "POST", "/v1/cluster/forget", `{"name":"n1"}`, ""},
@@ -123,9 +117,8 @@ func TestStoreFailureReturns503WithRetryAfter(t *testing.T) {
 	}
 	unknown := "/v1/sessions/" + strings.Repeat("a", 27)
 	for _, a := range []testResponse{
-		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/stamps",
+		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/purge",
 			`{"all":true}`),
-		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodGet, "/v1/stamps", ""),
 		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodPost, "/v1/sessions", `{}`),
 		r.expectProblem(http.StatusServiceUnavailable, "store-unavailable", http.MethodGet, unknown, ""),
 	} {

@@ -43,10 +43,8 @@ var samples = map[string][]string{
 		`{"writes":[<{"document":"d#","json":1}>]}`, `{"writes":[{"document":"d","json":[<"#">]}]}`,
 	},
 
-	"GET /v1/events":  {""},
-	"POST /v1/purge":  {`{"urls":[<"/#">]}`, `{"tags":[<"#">]}`},
-	"GET /v1/stamps":  {""},
-	"POST /v1/stamps": {`{"scopes":[<"tag:#">]}`},
+	"GET /v1/events": {""},
+	"POST /v1/purge": {`{"urls":[<"/#">]}`, `{"tags":[<"#">]}`},
 
 	"GET /v1/tenants":           {""},
 	"PUT /v1/tenants":           {`{"tenants":[<{"name":"n#","hosts":["n#.test"]}>]}`},

@@ -148,10 +148,8 @@ func TestOnlyTheAdminListenerListsAndAudits(t *testing.T) {
 			t.Errorf("DELETE %s logged %v, want one audit line without the secret", path, lines)
 		}
 	}
-	for path, body := range map[string]string{"/v1/purge": `{"all":true}`, "/v1/stamps": `{"scopes":["tag:red"]}`} {
-		r.expect(http.StatusOK, "POST", path, body)
-		if lines := logs.TakeAll(); len(lines) != 1 {
-			t.Errorf("POST %s logged %v, want one audit line", path, lines)
-		}
+	r.expect(http.StatusOK, "POST", "/v1/purge", `{"all":true}`)
+	if lines := logs.TakeAll(); len(lines) != 1 {
+		t.Errorf("POST /v1/purge logged %v, want one audit line", lines)
 	}
 }

@@ -9,9 +9,29 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/cache/purge"
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/proto"
 )
+
+func TestPurgeInvalidatesEarlierFetches(t *testing.T) {
+	r := newRig(t)
+	alive := func(fetched uint64, tag string) bool {
+		return r.api.Purges.Alive(proto.DefaultTenant, fetched, purge.ScopeOfTag(tag))
+	}
+	receipt := r.expect(http.StatusOK, http.MethodPost, "/v1/purge", `{"tags":["red"]}`)
+	want := `{"epoch":"1","acknowledged":["n1"],"unconfirmed":[],"bound":"3s"}`
+	if strings.TrimSpace(receipt.text) != want {
+		t.Errorf("receipt %s, want %s", receipt.text, want)
+	}
+	if alive(0, "red") || !alive(1, "red") || !alive(0, "blue") {
+		t.Error("the purge invalidated the wrong objects")
+	}
+	r.expect(http.StatusOK, http.MethodPost, "/v1/purge", `{"all":true}`)
+	if alive(1, "blue") {
+		t.Error("purging everything did not invalidate the object")
+	}
+}
 
 func TestPurgeNotifiesSubscribers(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -55,9 +55,6 @@ func adminRoutes() routes {
 		"GET /v1/users":     listing(call.listUsers, "prefix"),
 		"GET /v1/documents": listing(call.listDocuments, "prefix"),
 
-		"GET /v1/stamps":  ofTenant(access.Read, call.getEpoch, "scope", "fetched"),
-		"POST /v1/stamps": repeatable(call.postScopes),
-
 		"POST /v1/cache/explain": {subject: tenantInBody, scope: access.Read, handle: call.explain},
 
 		"GET /v1/tenants":           ofNode(access.Read, call.getTenants, "after", "limit"),
