@@ -277,7 +277,6 @@ func (s *broadcaster) sendHeartbeat(m outgoing) {
 	if !s.health.complete(&m, s.now()) {
 		return
 	}
-	s.stats.add(&s.stats.HeartbeatsSent, 1)
 	message := proto.EncodeMessage(m.heartbeat)
 	if m.stream {
 		s.streams.send(m.to, message, nil)

@@ -191,7 +191,6 @@ func (r *receiver) raiseBarrier(reason string) {
 		gaps = r.senders.closeGaps()
 	}
 	r.health.progress(r.senders.contiguous)
-	r.stats.add(&r.stats.Gaps, gaps)
 	r.stats.addReason(r.stats.Barriers, reason)
 	r.log.Debug("staleness barrier raised", zap.String("reason", reason), zap.Int("gaps", gaps))
 }

@@ -14,11 +14,9 @@ type Stats struct {
 	BatchesSent, ItemsSent         uint64 // counted once, not per peer
 	BatchesReceived, ItemsReceived uint64
 
-	HeartbeatsSent uint64            // over UDP and TCP
 	SendErrors     uint64            // failed sends
 	SendDrops      uint64            // notifications dropped from a full queue; peers detect a gap
 	ReceiveDrops   uint64            // arrivals dropped from a full inbox
-	Gaps           uint64            // unrepaired gaps, covered by a staleness barrier instead
 	RepairRequests uint64            // requests for missing batches
 	Repairs        uint64            // missing batches that arrived after a request
 	Duplicates     uint64            // batches received more than once

@@ -83,11 +83,6 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 	out.Counters("klatch_near_reads_total",
 		"Near-cache reads by result: hit, miss, or joined (shared an in-flight store read).",
 		"result", metrics.Counts{"hit": near.Hits, "miss": near.Misses - near.Joins, "joined": near.Joins})
-	out.Counter("klatch_near_invalidated_total", "Near-cache entries invalidated by peers.", near.Invalidated)
-	out.Counter("klatch_near_discarded_fills_total",
-		"Store reads that were not cached because a newer invalidation had arrived.",
-		near.Discarded)
-	out.Counter("klatch_near_barriers_total", "Staleness barriers raised in the near cache.", near.Barriers)
 	out.Counter("klatch_near_revalidated_total", "Records read in the background, ahead of requests.", near.Revalidated)
 	out.Counters("klatch_near_replicas_total",
 		"Replicas withheld because the peers use too few; and those from peers that were accepted, "+
@@ -106,9 +101,6 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 			"issued": purges.Purged, "skipped": purges.Skipped, "applied": purges.Applied,
 			"compacted": purges.Compactions,
 		})
-	out.Counter("klatch_purge_reads_total",
-		"Reloads of a tenant's purges from the store after a possible gap.",
-		purges.Reads)
 }
 
 func (n *Node) writeSessionMetrics(out metrics.Writer) {
@@ -177,10 +169,6 @@ func (n *Node) writeClusterMetrics(out metrics.Writer) {
 	out.Counters("klatch_bus_rejected_total",
 		"Rejected messages, by reason: wrong cluster, key, name or release, or malformed.",
 		"reason", bus.Rejected)
-	out.Counter("klatch_bus_heartbeats_total",
-		"Heartbeats sent. Peers use them to detect missed notifications and to bound staleness.",
-		bus.HeartbeatsSent)
-	out.Counter("klatch_bus_gaps_total", "Sequence gaps covered by a staleness barrier.", bus.Gaps)
 	out.Gauge("klatch_bus_staleness_bound_seconds",
 		"Upper bound on the staleness of served cache entries, set by the most lagging peer.",
 		bus.Staleness.Seconds())

@@ -3,7 +3,7 @@ package record
 import "sync/atomic"
 
 type counters struct {
-	hits, misses, joins, discarded, invalidated, barriers, revalidated atomic.Uint64
+	hits, misses, joins, invalidated, barriers, revalidated atomic.Uint64
 
 	replicasWithheld, replicasAccepted, replicasDropped, replicasUsed atomic.Uint64
 }
@@ -13,7 +13,6 @@ type Stats struct {
 	Hits        uint64 // reads served from memory
 	Misses      uint64 // reads that needed the store
 	Joins       uint64 // misses that shared another caller's read
-	Discarded   uint64 // results not cached because they were already invalidated or expired
 	Invalidated uint64 // entries dropped by invalidations
 	Barriers    uint64 // times the staleness barrier was raised
 	Revalidated uint64 // records read in the background
@@ -33,7 +32,6 @@ func (e *Engine) Stats() Stats {
 		Hits:        e.stats.hits.Load(),
 		Misses:      e.stats.misses.Load(),
 		Joins:       e.stats.joins.Load(),
-		Discarded:   e.stats.discarded.Load(),
 		Invalidated: e.stats.invalidated.Load(),
 		Barriers:    e.stats.barriers.Load(),
 		Revalidated: e.stats.revalidated.Load(),

@@ -293,6 +293,5 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 		keep(t.engine, key, f.entry)
 	default:
 		t.evict(key) // the entry is older than this result, which may not be cached
-		t.engine.stats.discarded.Add(1)
 	}
 }
