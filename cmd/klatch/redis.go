@@ -14,7 +14,6 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"klatch/cmd/klatch/internal/redisimport"
 	"klatch/internal/sys/secret"
@@ -27,27 +26,23 @@ func newRedis() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:     "redis",
 		Short:   "List Redis keys, or migrate from Redis",
-		Example: "  klatch redis keys\n  klatch redis check 127.0.0.1:6379\n  klatch redis import 127.0.0.1:6379",
-	}, newRedisKeys(), newRedisCheck(), newRedisImport())
+		Example: "  klatch redis keys\n  klatch redis import 127.0.0.1:6379",
+	}, newRedisKeys(), newRedisImport())
 }
 
-// redisClient holds the flags for connecting to a Redis server.
-type redisClient struct {
-	passwordFile string
-	tls          tlsFiles
-}
-
-func (c *redisClient) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&c.passwordFile, "password-file", "",
-		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
-	c.tls.addFlags(flags)
+// redisImport holds the flags of klatch redis import.
+type redisImport struct {
+	to, tokenFile string
+	passwordFile  string
+	replace       bool
+	tls           tlsFiles
 }
 
 // source returns the URL of the Redis server at address, with its password.
-func (c *redisClient) source(address string) (*url.URL, error) {
+func (i *redisImport) source(address string) (*url.URL, error) {
 	password := os.Getenv(redisPasswordEnv)
-	if c.passwordFile != "" {
-		text, err := secret.ReadFile(c.passwordFile)
+	if i.passwordFile != "" {
+		text, err := secret.ReadFile(i.passwordFile)
 		if err != nil {
 			return nil, fmt.Errorf("--password-file: %w", err)
 		}
@@ -58,13 +53,6 @@ func (c *redisClient) source(address string) (*url.URL, error) {
 		return nil, usageError{err}
 	}
 	return source, nil
-}
-
-// redisImport holds the flags of klatch redis import.
-type redisImport struct {
-	redisClient
-	to, tokenFile string
-	replace       bool
 }
 
 func newRedisImport() *cobra.Command {
@@ -91,7 +79,9 @@ Existing keys are kept, so an interrupted import can be run again. With --replac
 	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "Redis `address` of a node (klatch serve --redis)")
 	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: $"+tokenFileEnv+")")
 	flags.BoolVar(&i.replace, "replace", false, "overwrite existing keys")
-	i.addFlags(flags)
+	flags.StringVar(&i.passwordFile, "password-file", "",
+		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
+	i.tls.addFlags(flags)
 	return cmd
 }
 
@@ -169,8 +159,8 @@ func parseRedis(address, password string) (*url.URL, error) {
 	return u, nil
 }
 
-func (c *redisClient) connect(ctx context.Context, server *url.URL) (redis.Conn, error) {
-	config, err := c.tls.config()
+func (i *redisImport) connect(ctx context.Context, server *url.URL) (redis.Conn, error) {
+	config, err := i.tls.config()
 	if err != nil {
 		return nil, err
 	}

@@ -25,18 +25,15 @@ type trackers struct {
 	count  atomic.Int64 // lets writes skip the lock when there are no trackers
 	memory *budget.Budget
 
-	mu         sync.Mutex // guards the fields below, and those of every Tracker and TrackedKey
-	keys       map[proto.Key]*TrackedKey
-	all        map[*Tracker]bool
-	broadcasts map[*Tracker]bool  // those that have prefixes
-	unresolved map[proto.Key]bool // see resolveLater; true if the change has been reported
-	resolving  bool
+	mu   sync.Mutex // guards the fields below, and those of every Tracker and TrackedKey
+	keys map[proto.Key]*TrackedKey
+	all  map[*Tracker]bool
 }
 
 func newTrackers(nearCacheBytes int64) *trackers {
 	return &trackers{
 		memory: budget.New(nearCacheBytes / trackedPart), keys: map[proto.Key]*TrackedKey{},
-		all: map[*Tracker]bool{}, broadcasts: map[*Tracker]bool{}, unresolved: map[proto.Key]bool{},
+		all: map[*Tracker]bool{},
 	}
 }
 
@@ -55,10 +52,9 @@ type Tracker struct {
 	manager    *Manager
 	invalidate func(names []string)
 
-	prefixes []string
-	keys     map[*TrackedKey]bool
-	bytes    int
-	held     budget.Reservation
+	keys  map[*TrackedKey]bool
+	bytes int
+	held  budget.Reservation
 }
 
 // NewTracker returns a Tracker, which the caller must close. It calls invalidate with the names of stale keys, or with
@@ -84,7 +80,6 @@ func (t *Tracker) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.all, t)
-	delete(s.broadcasts, t)
 	t.forgetAll()
 }
 
@@ -94,9 +89,6 @@ func (t *Tracker) Track(database int, name []byte) (k *TrackedKey, added bool) {
 	s, key, text := t.manager.trackers, t.manager.keyOf(database, name), string(name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t.prefixes != nil && !t.covers(text) {
-		return nil, false
-	}
 	added = !t.keys[s.keys[key]]
 	return t.remember(key, text), added
 }
@@ -209,11 +201,9 @@ func (m *Manager) reportKey(key proto.Key) {
 		s.reportTenant(key.Tenant, (*Tracker).reportTracked) // a flush, or only a new setting for events
 		return
 	}
-	k := s.keys[key]
-	if k != nil {
+	if k := s.keys[key]; k != nil {
 		k.report(nil)
 	}
-	m.broadcastKey(key, k)
 }
 
 // reportTenant calls report for each of a tenant's trackers. The caller holds the lock.
@@ -225,22 +215,21 @@ func (s *trackers) reportTenant(tenant string, report func(*Tracker)) {
 	}
 }
 
-// report invalidates k for those that track it by key. Its author keeps tracking it, because the author may have read
+// report invalidates k for those that track it. Its author keeps tracking it, because the author may have read
 // the new value in the same transaction. The caller holds the lock.
 func (k *TrackedKey) report(author *Tracker) {
 	for t := range k.trackers {
-		if t.prefixes == nil && t != author {
+		if t != author {
 			t.invalidate([]string{k.name})
 			t.forget(k)
 		}
 	}
 }
 
-// reportTracked is like reportAll, but names the keys if it knows them all. Clients expect an invalidation without
-// names only after a flush: rueidisaside gives up its locks on one, and can deadlock. The caller holds the lock.
+// reportTracked is like reportAll, but names the keys. Clients expect an invalidation without names only after a
+// flush: rueidisaside gives up its locks on one, and can deadlock. The caller holds the lock.
 func (t *Tracker) reportTracked() {
-	if t.prefixes != nil || len(t.keys) == 0 {
-		t.reportAll()
+	if len(t.keys) == 0 {
 		return
 	}
 	names := make([]string, 0, len(t.keys))
@@ -253,9 +242,7 @@ func (t *Tracker) reportTracked() {
 
 // reportAll invalidates the client's whole cache. The caller holds the lock.
 func (t *Tracker) reportAll() {
-	if t.prefixes != nil {
-		t.invalidate(nil)
-	} else if len(t.keys) > 0 {
+	if len(t.keys) > 0 {
 		t.invalidate(nil)
 		t.forgetAll()
 	}
@@ -287,7 +274,6 @@ func (u *Txn) reportWrites() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var written []*usedValue
 	for _, v := range u.order {
 		switch {
 		case !v.written:
@@ -296,16 +282,10 @@ func (u *Txn) reportWrites() {
 		case v.database < 0:
 			m.reportKey(v.key)
 		default:
-			written = append(written, v)
 			if k := s.keys[v.key]; k != nil {
 				k.report(u.author)
 				m.reportExpiry(k, v.now)
 			}
-		}
-	}
-	for t := range s.broadcasts {
-		if t.manager.opts.Tenant == m.opts.Tenant {
-			t.broadcastWrites(written, t != u.author)
 		}
 	}
 }

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 klatch=$PWD/bin/klatch dir=$PWD/bin/redis-suites list=$PWD/test/redis/suites.txt port=${PORT:-27380}
 mkdir -p "$dir" && cd "$dir" || exit 1
 
-redis='string incr hash set zset list sort bitops expire keyspace multi scan protocol scripting pubsub tracking quit other'
+redis='string incr hash set zset list expire keyspace multi scan protocol scripting pubsub tracking quit other'
 modules='github.com/alexedwards/scs/redisstore@v0.0.0-20251002162104-209de6e426de github.com/boj/redistore@v1.4.1 github.com/bsm/redislock@v0.9.4'
 [ $# -gt 0 ] || set -- $redis phpredis django redisstore redistore redislock
 

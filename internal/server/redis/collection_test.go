@@ -51,8 +51,6 @@ func TestKeyCommandsOnPagedCollections(t *testing.T) {
 				strings.Repeat("+QUEUED ", 4) + "*4 :1 +OK :3 :1"},
 			{"watch h; hset h x 2; multi; exec", ":0 +OK *-1"},
 			{"set h text; select 1; hlen r; hget r f000299", "+OK :302 $7 v000299"},
-			{"rpush l 000001; hset w000001 " + growth.Repeat("f# v#", " ", 200), ":1 :200"},
-			{"sort_ro l by nosort get w*->f000005", "*1 $7 v000005"},
 			{"select 1; hlen r; hmget r f000000 none y", ":302 *3 $7 v000000 $-1 $1 3"},
 		} {
 			got := strings.Join(strings.Fields(converse(server, encode(step[0]))), " ")

@@ -41,7 +41,7 @@ var commands = map[string]*command{}
 
 func init() { // init avoids an initialization cycle: scripts can call any command
 	for _, c := range slices.Concat(
-		stringCommands, bitCommands, keyCommands, hashCommands, scriptCommands, connectionCommands,
+		stringCommands, keyCommands, hashCommands, scriptCommands, connectionCommands,
 		setCommands, sortedSetCommands, listCommands,
 		pubsubCommands,
 	) {

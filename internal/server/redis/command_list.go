@@ -27,8 +27,6 @@ var listCommands = []command{
 	{"lmove", 5, lmove, writes | isolated},
 	{"rpoplpush", 3, lmove, writes | isolated},
 	{"lmpop", -4, popFirst(proto.ListValue, "left", "right"), writes | isolated},
-	{"sort", -2, sortCommand, writes | isolated},
-	{"sort_ro", -2, sortCommand, reads},
 }
 
 // The ends of a list, as values of interval.reverse.

@@ -270,6 +270,8 @@ func fromScript(l *lua.LState) lua.LValue {
 	c.out.buf = c.out.buf[:0]
 	c.noteUnknown(args[0], r)
 	switch {
+	case r.command == nil && omitted[string(args[0])]:
+		inner.fail(errUnsupported(string(args[0])))
 	case r.command == nil:
 		inner.failf("ERR Unknown Redis command called from script: '%.128s'", args[0])
 	case r.name == "select" && r.fits(r.arity): // applies to the rest of the script

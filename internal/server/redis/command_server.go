@@ -82,7 +82,7 @@ func commandCommand(c *call) {
 var lastKeys = map[string][2]int64{
 	"del": {-1, 1}, "unlink": {-1, 1}, "exists": {-1, 1}, "touch": {-1, 1},
 	"mget": {-1, 1}, "mset": {-1, 2}, "msetnx": {-1, 2},
-	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1}, "lcs": {2, 1},
+	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1},
 	"sunion": {-1, 1}, "sinter": {-1, 1}, "sdiff": {-1, 1},
 	"sunionstore": {-1, 1}, "sinterstore": {-1, 1}, "sdiffstore": {-1, 1},
 	"smove": {2, 1}, "zrangestore": {2, 1}, "lmove": {2, 1}, "rpoplpush": {2, 1},
@@ -92,7 +92,7 @@ var lastKeys = map[string][2]int64{
 // the one key that has a fixed position, or zero.
 var movableKeys = map[string]int{
 	"sintercard": 0, "zunion": 0, "zinter": 0, "zdiff": 0, "zintercard": 0, "zmpop": 0, "lmpop": 0,
-	"zunionstore": 1, "zinterstore": 1, "zdiffstore": 1, "sort": 1, "sort_ro": 1,
+	"zunionstore": 1, "zinterstore": 1, "zdiffstore": 1,
 }
 
 // describe writes a command's entry in the reply to COMMAND. Standalone commands have none.

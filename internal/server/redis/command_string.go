@@ -19,7 +19,6 @@ var stringCommands = []command{
 	{"getrange", 4, getRange, reads},
 	{"substr", 4, getRange, reads},
 	{"mget", -2, mget, reads},
-	{"lcs", -3, lcs, reads},
 	{"set", -3, set, writes},
 	{"setex", 4, setWithExpiry(seconds), writes},
 	{"psetex", 4, setWithExpiry(milliseconds), writes},

@@ -231,6 +231,9 @@ func (c *connection) admit(name []byte, r request) error {
 		c.noteUnknown(name, r)
 	}
 	if r.command == nil {
+		if omitted[string(name)] {
+			return errUnsupported(string(name))
+		}
 		return errUnknown(name, r.args)
 	}
 	if err := r.check(); err != nil {

@@ -59,6 +59,11 @@ func errExpireTime(command string) errorReply {
 	return errorf("ERR invalid expire time in '%s' command", command)
 }
 
+// errUnsupported reports a command or option of Redis that klatch does not implement.
+func errUnsupported(name string) errorReply {
+	return errorf("ERR unsupported command: klatch does not implement %s", strings.ToUpper(name))
+}
+
 // errUnknown reports an unknown command and its first arguments, as Redis does.
 func errUnknown(name []byte, arguments [][]byte) errorReply {
 	const most = 128 // byte limit for the name, and for all arguments combined

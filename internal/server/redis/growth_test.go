@@ -27,12 +27,10 @@ import (
 // A group in brackets can repeat, with # standing for its number. The keys str, num, key:# and fixtures exist.
 // Commands before a semicolon are needed to make the last one valid.
 var samples = []string{
-	"get str", "strlen str", "getrange str 0 1", "substr str 0 1", "mget [key:#]", "lcs str num [len]",
+	"get str", "strlen str", "getrange str 0 1", "substr str 0 1", "mget [key:#]",
 	"set new v [get]", "setex new 9 v", "psetex new 9 v", "setnx new v", "getset num v", "getdel num",
 	"getex str [persist]", "mset [new:# v]", "msetnx [new:# v]", "append str v", "setrange str 1 v",
 	"incr num", "decr num", "incrby num 1", "decrby num 1", "incrbyfloat num 1",
-
-	"getbit str 1", "bitcount str", "bitpos str 1", "setbit str 1 1", "bitop or new [key:#]",
 
 	"ping v", "echo v", "time", "object encoding str", "object refcount str", "object idletime str",
 	"memory usage str", "exists [key:#]", "touch [key:#]", "type str", "ttl str", "pttl str", "expiretime str",
@@ -62,7 +60,7 @@ var samples = []string{
 	"llen list", "lindex list 1", "lrange list 0 1", "lpos list none [rank 1]", "lpush list [n#]", "rpush list [n#]",
 	"lpushx list [n#]", "rpushx list [n#]", "lpop list", "rpop list 1", "linsert list after m000001 n", "lset list 1 n",
 	"lrem list 0 m000001", "ltrim list 1 -1", "lmove list new left right", "rpoplpush list list",
-	"lmpop 2 new list left", "sort list [alpha] store new", "sort_ro list by key:* [alpha]",
+	"lmpop 2 new list left",
 
 	"eval return 0 [v]", "eval_ro return 0 [v]", "script load return", "script exists [#]", "script flush",
 	"script load return; evalsha " + hashOf([]byte("return")) + " 0 [v]", "script kill",
@@ -81,7 +79,7 @@ var samples = []string{
 	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
 	"client info", "client list", "client no-evict on", "client no-touch on",
 	"client tracking on optin; client caching yes",
-	"client tracking on bcast [noloop]", "client getredir", "client trackinginfo",
+	"client tracking on [noloop]", "client getredir", "client trackinginfo",
 }
 
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.
@@ -89,11 +87,11 @@ var (
 	// Nodes share no index or count of the keys, because every write would contend for it.
 	linearInKeys = strings.Fields("keys dbsize flushdb flushall")
 	// A string is one record, so a command that changes any part of it rewrites all of it.
-	linearInValue = strings.Fields("get getex lcs append setrange bitcount setbit persist expire pexpire " +
+	linearInValue = strings.Fields("get getex append setrange persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals " +
 		// These commands read or search a whole collection.
 		"smembers sunion sdiff sunionstore sinterstore sdiffstore zunion zinter zdiff " +
-		"zunionstore zinterstore zdiffstore lpos lrem sort sort_ro")
+		"zunionstore zinterstore zdiffstore lpos lrem")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
 )

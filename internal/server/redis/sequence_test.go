@@ -49,18 +49,16 @@ func TestSequenceReplies(t *testing.T) {
 			":3 :5 :4 :6 :2 *4 x y b c"},
 		{"lset l -1 d; ltrim l 1 -1; lmove l m right left; lmpop 1 l right count 5; lpop l 1",
 			"+OK +OK d *2 l *2 b y *-1"},
-		{"rpush n 10 2 1; mset w1 3 w2 2; hset h2 f v; sort n; sort n by w* desc limit 0 2 get # get h*->f",
-			":3 +OK :1 *3 1 2 10 *4 1 $-1 2 v"},
 
 		// A change keeps the TTL, even that of a single element. A STORE form replaces it.
 		{"expireat m 4102444800; rpoplpush m m; expiretime m", ":1 d :4102444800"},
 		{"expireat x 4102444800; zadd x 1 a; expiretime x; zunionstore x 1 x; ttl x", ":1 :0 :4102444800 :1 :-1"},
 
 		// An error changes nothing.
+		{"set w1 3", "+OK"},
 		{"zadd x 2 a nan b; zscore x a", "-" + string(errNotFloat) + " 1"},
 		{"smove t w1 a; lmove m w1 left left; sunionstore t t w1; scard t; llen m",
 			strings.Repeat(wrongType+" ", 3) + ":3 :1"},
-		{"sort t store m; lindex m 0", "-ERR One or more scores can't be converted into double d"},
 
 		{"command info zunionstore", "*1 *6 zunionstore :-4 *2 +write +movablekeys :1 :1 :1"},
 	} {
@@ -76,7 +74,6 @@ func TestSequenceReplies(t *testing.T) {
 
 // Wherever a command is stopped, it must report that and change nothing.
 func TestStoppedSequenceCommandsChangeNothing(t *testing.T) {
-	const read = "sort_ro k alpha; sort_ro other alpha; sort_ro new alpha; zrange k 0 -1 withscores"
 	for _, w := range sequenceWrites {
 		for _, command := range w.examples {
 			synctest.Test(t, func(t *testing.T) {
@@ -84,7 +81,7 @@ func TestStoppedSequenceCommandsChangeNothing(t *testing.T) {
 				t.Cleanup(func() { st.Close() })
 				server := newGrowthServer(t, st)
 				converse(server, encode(w.states[1]))
-				before := converse(server, encode(read))
+				before := converse(server, encode(readSequences))
 				for checks := 0; ; checks++ {
 					c := newConnection(server, &scriptedConn{})
 					c.ctx, c.reader.buf = &stopAfter{t.Context(), checks}, encode(command)
@@ -93,7 +90,7 @@ func TestStoppedSequenceCommandsChangeNothing(t *testing.T) {
 					if c.out.buf[0] != '-' {
 						return
 					}
-					if after := converse(server, encode(read)); after != before || checks > 1000 {
+					if after := converse(server, encode(readSequences)); after != before || checks > 1000 {
 						t.Fatalf("%s, check %d: %q left %q, want %q", command, checks, c.out.buf, after, before)
 					}
 				}
@@ -177,5 +174,5 @@ func TestLargeSequencesMatchModel(t *testing.T) {
 	popped := strings.Fields(do("spop s2 500"))[1:]
 	slices.Sort(popped)
 	do("sdiffstore s2 s s2")
-	expect("sort s2 alpha", popped)
+	expect("zunion 1 s2", popped)
 }

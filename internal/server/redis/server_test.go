@@ -132,16 +132,6 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 				"hrandfield none 1; hrandfield h -9223372036854775808; del h",
 				":1 | $1 | a | *6 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | *1 | $1 | a | $-1 | *0 | " +
 					"-ERR value is out of range | :1"},
-			{"setbit s 7 1; setbit s 17 1; getbit s 7; bitcount s; bitcount s 1 -1; bitpos s 1 1; " +
-				"bitpos s 1 8 -1 bit; strlen s; setbit s 0 2",
-				":0 | :0 | :1 | :2 | :1 | :17 | :17 | :3 | -ERR bit is not an integer or out of range"},
-			{"watch s; setbit s 7 1; multi; exec", "+OK | :1 | +OK | *0"},
-			{"bitop not s s; bitpos s 0; bitpos s 1; bitop and s s none; bitop or s none; exists s",
-				":3 | :7 | :0 | :3 | :0 | :0"},
-			{"set s ohmytext; set s2 mynewtext; lcs s s2; lcs s s2 len; lcs s s2 idx minmatchlen 4 withmatchlen; " +
-				"del s s2",
-				"+OK | +OK | $6 | mytext | :6 | *4 | $7 | matches | *1 | *3 | *2 | :4 | :7 | *2 | :5 | :8 | :4 | " +
-					"$3 | len | :6 | :2"},
 			{"set m 1; move m 0; move m 1; move m 1; select 1; getdel m; select 0",
 				"+OK | -ERR source and destination objects are the same | :1 | :0 | +OK | $1 | 1 | +OK"},
 			{"set e 1 exat 1; getdel e; incr e; getex e persist; del e", "+OK | $-1 | :1 | $1 | 1 | :1"},

@@ -33,9 +33,8 @@ var writeCommands = map[string][]string{
 	"getdel": {"getdel k"}, "getex": {"getex k persist", "getex k ex 1001"}, "mset": {"mset k 1 other 1"},
 	"msetnx": {"msetnx new 2 k 2"}, "append": {"append k x"}, "setrange": {"setrange k 0 x", `setrange k 0 ""`},
 	"incr": {"incr k"}, "decr": {"decr k"}, "incrby": {"incrby k 0"}, "decrby": {"decrby k 2"},
-	"incrbyfloat": {"incrbyfloat k 0.5"}, "setbit": {"setbit k 7 1", "setbit k 7 0"},
-	"bitop": {"bitop or new k", "bitop or k none"},
-	"hset":  {"hset k f 1"}, "hmset": {"hmset k f 1"}, "hsetnx": {"hsetnx k f 2"}, "hdel": {"hdel k g"},
+	"incrbyfloat": {"incrbyfloat k 0.5"},
+	"hset":        {"hset k f 1"}, "hmset": {"hmset k f 1"}, "hsetnx": {"hsetnx k f 2"}, "hdel": {"hdel k g"},
 	"hincrby": {"hincrby k f 1"}, "hincrbyfloat": {"hincrbyfloat k f 1"},
 	"del":    {"del k", "del other k", "set new 1; del k", "multi; del k; exec", "multi; set new 1; del k; exec"},
 	"unlink": {"unlink k"}, "persist": {"persist k"},
@@ -62,9 +61,12 @@ var sequenceWrites = []struct{ states, examples []string }{
 	{[]string{"rpush k a", "rpush k b c; rpush other a"}, []string{
 		"lpush k a", "rpush k a", "lpushx k a", "rpushx k a", "lpop k", "rpop k 2", "linsert k after b a", "lset k 1 a",
 		"lrem k 0 b", "ltrim k 0 0", "lmove k new left left", "rpoplpush k k", "lmpop 2 other k left",
-		"sort k alpha store new", "sort k alpha",
 	}},
 }
+
+// readSequences reads the keys that sequenceWrites use, whatever their type. ZUNION returns a set in order.
+const readSequences = "zunion 1 k withscores; zunion 1 other withscores; zunion 1 new withscores; " +
+	"lrange k 0 -1; lrange other 0 -1; lrange new 0 -1"
 
 // pipeline sends commands in one batch and returns all their replies.
 func (c *testClient) pipeline(commands string) string {
@@ -116,7 +118,7 @@ func outcomes(
 		time.Sleep(time.Second)
 		for i, example := range examples {
 			all = append(all, send(client, i, example)+
-				send(reader, i, "get k; hgetall k; ttl k; get other; get new; sort_ro k alpha; sort_ro new alpha"))
+				send(reader, i, "get k; hgetall k; ttl k; get other; get new; "+readSequences))
 		}
 	})
 	return all

@@ -1,21 +1,15 @@
 package redis
 
 import (
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"klatch/internal/keyspace"
 )
 
-// maxPrefixes limits the prefixes of one client, which every write is compared with, and maxPrefixBytes their length.
-const maxPrefixes, maxPrefixBytes = 256, 256
-
 // trackingOptions are those of CLIENT TRACKING.
 type trackingOptions struct {
-	broadcast, optIn, optOut, noLoop bool
-	prefixes                         []string
-	redirect                         *connection // receives the invalidations, if not nil
+	optIn, optOut, noLoop bool
+	redirect              *connection // receives the invalidations, if not nil
 }
 
 // tracking is a connection's state for client-side caching.
@@ -31,19 +25,12 @@ type tracking struct {
 // setTracking implements CLIENT TRACKING.
 func (c *call) setTracking(mode []byte, args [][]byte) {
 	next, t := c.parseTracking(args), &c.tracking
-	switch on := t.tracker != nil; {
+	switch {
 	case c.err != nil:
 	case is(mode, "off"):
 		c.endTracking()
 	case !is(mode, "on"):
 		c.fail(errSyntax)
-	case !next.broadcast && next.prefixes != nil:
-		c.failf("ERR PREFIX option requires BCAST mode to be enabled")
-	case on && next.broadcast != t.broadcast:
-		c.failf("ERR You can't switch BCAST mode on/off before disabling tracking for this client, " +
-			"and then re-enabling it with a different mode.")
-	case next.broadcast && (next.optIn || next.optOut):
-		c.failf("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	case next.optIn && next.optOut:
 		c.failf("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	case next.optIn && t.optOut || next.optOut && t.optIn:
@@ -61,17 +48,15 @@ func (c *call) setTracking(mode []byte, args [][]byte) {
 func (c *call) parseTracking(args [][]byte) (o trackingOptions) {
 	for ; len(args) > 0 && c.err == nil; args = args[1:] {
 		switch option := args[0]; {
-		case is(option, "bcast"):
-			o.broadcast = true
+		case is(option, "bcast"), is(option, "prefix"): // PREFIX requires BCAST
+			c.unsupported("client|tracking-bcast")
+			c.fail(errUnsupported("client tracking bcast"))
 		case is(option, "optin"):
 			o.optIn = true
 		case is(option, "optout"):
 			o.optOut = true
 		case is(option, "noloop"):
 			o.noLoop = true
-		case is(option, "prefix") && len(args) > 1:
-			args = args[1:]
-			o.prefixes = append(o.prefixes, string(args[0]))
 		case is(option, "redirect") && len(args) > 1:
 			if args = args[1:]; o.redirect != nil {
 				c.failf("ERR A client can only redirect to a single other client")
@@ -100,49 +85,12 @@ func (s *Server) client(space string, id int64) *connection {
 
 func (c *call) startTracking(o trackingOptions) {
 	t := &c.tracking
-	if o.broadcast {
-		if o.prefixes = c.addPrefixes(t.prefixes, o.prefixes); c.err != nil {
-			return
-		}
-	}
-	first := t.tracker == nil
-	if first {
-		t.target.Store(o.redirect)
-		t.tracker = c.values.NewTracker(c.invalidate)
-	}
-	if o.broadcast && !t.tracker.TrackPrefixes(o.prefixes) {
-		if first {
-			c.endTracking()
-		}
-		c.failf("ERR a tenant's clients can track at most %d prefixes on one node", keyspace.MaxTenantPrefixes)
-		return
-	}
 	t.trackingOptions = o
 	t.target.Store(o.redirect)
 	t.broken.Store(false)
-}
-
-// addPrefixes returns the sorted union of the prefixes. It fails the call if they overlap.
-func (c *call) addPrefixes(old, added []string) []string {
-	if added == nil {
-		return []string{""} // which covers the old ones
+	if t.tracker == nil {
+		t.tracker = c.values.NewTracker(c.invalidate)
 	}
-	if len(old)+len(added) > maxPrefixes {
-		c.failf("ERR a client can track at most %d prefixes", maxPrefixes)
-		return nil
-	}
-	const overlap = "ERR Prefix '%s' overlaps with %s prefix '%s'. Prefixes for a single client must not overlap."
-	for i, p := range added {
-		overlaps := func(other string) bool { return strings.HasPrefix(p, other) || strings.HasPrefix(other, p) }
-		if len(p) > maxPrefixBytes {
-			c.failf("ERR a prefix cannot be longer than %d bytes", maxPrefixBytes)
-		} else if j := slices.IndexFunc(old, overlaps); j >= 0 {
-			c.failf(overlap, p, "an existing", old[j])
-		} else if j := slices.IndexFunc(added[i+1:], overlaps); j >= 0 {
-			c.failf(overlap, p, "another provided", added[i+1+j])
-		}
-	}
-	return slices.Sorted(slices.Values(slices.Concat(old, added)))
 }
 
 func (c *connection) endTracking() {
@@ -202,7 +150,6 @@ func (c *call) trackingInfo() {
 	}
 	add("off", t.tracker == nil)
 	add("on", t.tracker != nil)
-	add("bcast", t.broadcast)
 	add("optin", t.optIn)
 	add("caching-yes", t.optIn && t.caching)
 	add("optout", t.optOut)
@@ -215,7 +162,7 @@ func (c *call) trackingInfo() {
 	for _, flag := range flags {
 		c.out.text(flag)
 	}
-	c.out.values("redirect", t.redirectID(), "prefixes", t.prefixes)
+	c.out.values("redirect", t.redirectID(), "prefixes", []string{})
 }
 
 // author returns the tracker that must not report the connection's own writes, or nil.

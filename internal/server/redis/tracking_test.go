@@ -78,16 +78,12 @@ func TestTrackingNeverLeavesAStaleEntry(t *testing.T) {
 		"set %q v", "set %q w px 250", "append %q x", "del %q", "pexpire %q 150", "rename %q a:1", "persist %q",
 		"getdel %q", `eval "redis.call('del',KEYS[1])" 1 %q`,
 	}
-	for i, mode := range []string{"", "optin", "noloop", "bcast", "bcast prefix a prefix b: prefix pla", "listen"} {
+	for i, mode := range []string{"", "optin", "noloop"} {
 		synctest.Test(t, func(t *testing.T) {
 			random, nodes := rand.New(rand.NewPCG(uint64(i), 1)), startNodes(t, 0)
 			c := newCachingClient(connect(t, nodes[0].listener))
 			writers := []*cachingClient{
 				newCachingClient(connect(t, nodes[0].listener)), newCachingClient(connect(t, nodes[1].listener)),
-			}
-			reader := c
-			if mode == "listen" { // the client reads through a connection that is not tracked
-				mode, reader = "bcast", writers[1]
 			}
 			c.expect("client tracking on "+mode, "+OK")
 			hits := 0
@@ -104,7 +100,7 @@ func TestTrackingNeverLeavesAStaleEntry(t *testing.T) {
 					if mode == "optin" {
 						c.do("client caching yes")
 					}
-					c.cache[key] = reader.do("get %q", key)
+					c.cache[key] = c.do("get %q", key)
 				}
 				synctest.Wait()
 				c.do("ping")
@@ -139,12 +135,6 @@ func TestTrackingOptions(t *testing.T) {
 		c.expect("ping", "+PONG")
 		other.expect("set b 3", "+OK")
 		c.expect("client tracking off", invalidation("b")+" | +OK")
-
-		c.expect("client tracking on bcast prefix p:", "+OK")
-		other.expect("set q:1 1; del q:1; set p:1 1", "+OK | :1 | +OK")
-		c.expect("", invalidation("p:1"))
-		other.expect("del p:1", ":1")
-		c.expect("", invalidation("p:1"))
 	})
 }
 
@@ -225,22 +215,5 @@ func TestTransactionCannotChangeTenant(t *testing.T) {
 				"+OK | -ERR Command not allowed inside a transaction | -"+string(errAborted))
 		}
 		c.expect("multi; hello 2 setname auth; discard", "+OK | +QUEUED | +OK")
-	})
-}
-
-func TestTrackingLimitsATenantsPrefixes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const refused = "-ERR a tenant's clients can track at most 8192 prefixes on one node"
-		node := startNodes(t, 0)[0]
-		others := node.values.NewTracker(func([]string) {})
-		defer others.Close()
-		others.TrackPrefixes(strings.Fields(growth.Repeat("p#:", " ", 8191)))
-		c, late := connect(t, node.listener), connect(t, node.listener)
-		c.expect("client tracking on bcast prefix a; client tracking on bcast prefix b; client getredir",
-			"+OK | "+refused+" | :0")
-		late.expect("client tracking on bcast; client getredir; auth other; client tracking on bcast; reset",
-			refused+" | :-1 | +OK | +OK | +RESET")
-		c.expect("client tracking off", "+OK")
-		late.expect("client tracking on bcast", "+OK")
 	})
 }

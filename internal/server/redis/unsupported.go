@@ -2,11 +2,9 @@ package redis
 
 import (
 	"regexp"
-	"strings"
 
 	"go.uber.org/zap"
 
-	"klatch/internal/keyspace"
 	"klatch/internal/web/traffic"
 )
 
@@ -16,26 +14,20 @@ var probes = map[string]bool{
 	"latency": true, "commandlog": true,
 }
 
-// Serves reports whether a client that sends a command works with klatch. name is in lowercase, and has the form
-// "client|kill" for a subcommand, as in Redis's commandstats.
-func Serves(name string) bool {
-	parent, sub, hasSub := strings.Cut(name, "|")
-	if probes[name] || probes[parent] {
-		return true
-	}
-	c := commands[parent]
-	return c != nil && (!hasSub || !c.has(container) || subcommands[parent][sub] != 0)
+// omitted are the commands that klatch lacks although it has their data types. Their error says so, because "unknown
+// command" would suggest a typo or an old server.
+var omitted = map[string]bool{
+	"setbit": true, "getbit": true, "bitcount": true, "bitpos": true, "bitop": true,
+	"bitfield": true, "bitfield_ro": true, "lcs": true, "sort": true, "sort_ro": true,
 }
-
-// StoresType reports whether klatch has the type for which TYPE replies with name.
-func StoresType(name string) bool { return keyspace.IsType(name) }
 
 // commandName matches the names that are safe to log. A client that has lost its place in the protocol can send a key
 // or a password as a command, and secrets rarely consist of a few letters.
 var commandName = regexp.MustCompile(`^[a-z][a-z._-]{0,23}(\|[a-z._-]{1,24})?( in a (script|transaction))?$`)
 
 // unsupported counts a command that klatch cannot execute, and logs the first call. Many client libraries turn the
-// error reply into false, so this may be the only trace of the failure. name is as for Serves.
+// error reply into false, so this may be the only trace of the failure. name is in lowercase, and has the form
+// "client|kill" for a subcommand, as in Redis's commandstats.
 func (c *connection) unsupported(name string) {
 	if probes[name] {
 		return

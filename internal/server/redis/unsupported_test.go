@@ -58,3 +58,26 @@ func TestUnsupportedCommandsAreCountedAndLoggedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const prefix = "-ERR unsupported command: klatch does not implement "
+		var counter traffic.Unsupported
+		c := connect(t, start(t, "", func(o *Options) { o.Unsupported = &counter }))
+		want := map[string]uint64{"client|tracking-bcast": 3}
+		for _, name := range strings.Fields("SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD LCS SORT SORT_RO") {
+			c.expect(name+" k", prefix+name)
+			c.expect("multi; set k v; "+name+" k; exec; exists k",
+				"+OK | +QUEUED | "+prefix+name+" | -"+string(errAborted)+" | :0")
+			c.expect(`eval "return redis.pcall('`+name+`','k')" 0`, prefix+name)
+			want[strings.ToLower(name)] = 3
+		}
+
+		const bcast = prefix + "CLIENT TRACKING BCAST"
+		c.expect("client tracking on bcast; client tracking on prefix a bcast", bcast+" | "+bcast)
+		c.expect("multi; client tracking on bcast; exec; client getredir", "+OK | +QUEUED | *1 | "+bcast+" | :-1")
+		if got := counter.Counts(); !maps.Equal(got, want) {
+			t.Errorf("Counts() = %v, want %v", got, want)
+		}
+	})
+}

@@ -27,7 +27,7 @@ func slowServer(t *testing.T, clientsLeft bool) (*Server, *fake.Store) {
 func TestSlowCommandsStopWithoutWriting(t *testing.T) {
 	keys := growth.Repeat("key:#", " ", 1000)
 	for _, command := range []string{
-		"mget " + keys, "watch " + keys, "del " + keys, "bitop or new " + keys,
+		"mget " + keys, "watch " + keys, "del " + keys, "sunionstore new " + keys,
 		"msetnx " + growth.Repeat("key:# v", " ", 1000),
 		"multi; set new v; " + growth.Repeat("incr key:#;", " ", 1000) + " exec",
 		"eval redis.call('set','new',1)redis.pcall('mget',unpack(ARGV)) 0 " + keys,
@@ -104,7 +104,6 @@ func TestComputingCommandsObserveDeadline(t *testing.T) {
 			"keys *" + long[:50] + "b":                              20,
 			"scan 0 match *" + long[:50] + "b":                      20,
 			"hscan h 0 match *" + long[:50] + "b":                   20,
-			"bitop or new" + strings.Repeat(" s", 50):               70,
 			"set sess:a {" + growth.Repeat(`"#":1`, ",", 100) + "}": 20,
 		} {
 			c := newConnection(server, &scriptedConn{})

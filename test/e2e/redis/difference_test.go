@@ -45,17 +45,6 @@ var onPurpose = []struct {
 		return command[0] == "spop" && !redis.sorted().equal(klatch.sorted()) && redis.kind == klatch.kind &&
 			redis.kind != '-' && len(redis.parts) == len(klatch.parts)
 	}},
-	{ends: true, reason: "SORT BY with ALPHA leaves the order of equal values undefined",
-		is: func(command []string, redis, klatch reply) bool {
-			return command[0] == "sort" && len(command) > 3 && command[3] == "*" &&
-				slices.Contains(command, "alpha") && redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
-		}},
-	{ends: true, reason: "SORT with ALPHA compares all bytes, whereas Redis stops at a zero byte",
-		is: func(command []string, redis, klatch reply) bool {
-			return strings.HasPrefix(command[0], "sort") && slices.Contains(command, "alpha") &&
-				!redis.equal(klatch) && redis.sorted().equal(klatch.sorted()) &&
-				slices.ContainsFunc(redis.parts, func(r reply) bool { return strings.Contains(r.text, "\x00") })
-		}},
 	{ends: true, reason: "a flush is not reported to a client that tracks no key yet",
 		is: func(_ []string, redis, klatch reply) bool {
 			return redis.kind == '>' && klatch.kind != '>' && len(redis.parts) == 2 &&
@@ -94,11 +83,6 @@ var onPurpose = []struct {
 		is: func(_ []string, redis, klatch reply) bool {
 			return strings.Contains(redis.text, "Unknown Redis command called from script") &&
 				strings.Contains(klatch.text, "Unknown Redis command called from script: ")
-		}},
-	{reason: "an empty range of bits has no bit, and all words of a range are checked in their order",
-		is: func(command []string, redis, klatch reply) bool {
-			return slices.Contains([]string{"bitcount", "bitpos"}, command[0]) &&
-				(strings.HasPrefix(command[len(command)-2], "-") || redis.kind == '-' && klatch.kind == '-')
 		}},
 	{ends: true,
 		reason: "a pipeline that meets a conflict runs again, and then knows the scripts of its later commands",

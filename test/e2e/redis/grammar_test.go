@@ -27,9 +27,7 @@ var grammar = map[string][]string{
 		"msetnx <key-value>+",
 		"append <key> <value>", "setrange <key> <index> <value>", "incr <key>", "decr <key>", "incrby <key> <integer>",
 		"decrby <key> <integer>",
-		"incrbyfloat <key> <float>", "lcs <key> <key> <lcs-option>*",
-		"getbit <key> <index>", "setbit <key> <index> <bit>", "bitcount <key> <range>", "bitpos <key> <bit> <range>",
-		"bitop <bit-operation> <key> <key>+",
+		"incrbyfloat <key> <float>",
 
 		"hget <key> <field>", "hmget <key> <field>+", "hgetall <key>", "hkeys <key>", "hvals <key>", "hlen <key>",
 		"hexists <key> <field>",
@@ -59,8 +57,8 @@ var grammar = map[string][]string{
 
 		"publish <key> <value>", "spublish <key> <value>", "pubsub numsub <key>*", "pubsub channels <pattern>*",
 		"pubsub numpat", "pubsub shardnumsub <key>*", "pubsub nosuchcommand", "client caching <field>",
-		"client getredir", "client trackinginfo", "client tracking on prefix <field>",
-		"client tracking on optin optout", "client tracking on bcast prefix a prefix ab",
+		"client getredir", "client trackinginfo",
+		"client tracking on optin optout",
 		"config set notify-keyspace-events ?",
 	},
 	"set-command": {
@@ -70,7 +68,7 @@ var grammar = map[string][]string{
 		"sscan <set> 0 count 1000 <scan-option>*",
 		"sunion <set>+", "sinter <set>+", "sdiff <set>+", "sunionstore <set> <set>+",
 		"sinterstore <set> <set>+", "sdiffstore <set> <set>+", "sintercard 2 <set> <set> <limit-option>*",
-		"sintercard <count> <set>+", "sort <set> alpha <sort-option>*", "expire <set> 10000", "ttl <set>", "type <set>",
+		"sintercard <count> <set>+", "expire <set> 10000", "ttl <set>", "type <set>",
 	},
 	"zset-command": {
 		"zadd <zset> <score-member>+", "zadd <zset> <score-member>+", "zadd <zset> <score-member>+ <score-member>+",
@@ -95,7 +93,6 @@ var grammar = map[string][]string{
 		"zadd lex 0 <member> 0 <member>", "zlexcount lex <lex-range>", "zremrangebylex lex <lex-range>",
 		"zrangebylex lex <lex-range> <range-option>*", "zrevrangebylex lex <lex-range> <range-option>*",
 		"zrange lex <lex-range> bylex <range-option>*", "zrangestore <zset> lex <lex-range> bylex <range-option>*",
-		"sort lex by nosort <sort-option>*",
 	},
 	"list-command": {
 		"lpush <list> <member>+", "rpush <list> <member>+", "rpush <list> <member>+ <member>+", "llen <list>",
@@ -104,8 +101,7 @@ var grammar = map[string][]string{
 		"lset <list> <index> <member>", "linsert <list> <side> <member> <member>", "lrem <list> <count> <member>",
 		"lpos <list> <member> <position-option>*", "lmove <list> <list> <list-end> <list-end>",
 		"rpoplpush <list> <list>", "lmpop 2 <list> <list> <list-end> <pop-option>*", "lmpop <count> <list>+ <list-end>",
-		"sort <list> <sort-option>*", "sort_ro <list> alpha <sort-option>*", "sort <list> by * <sort-option>*",
-		"sort <list> by nosort <sort-option>*", "expire <list> 10000", "ttl <list>", "copy <list> <key> replace",
+		"expire <list> 10000", "ttl <list>", "copy <list> <key> replace",
 	},
 	"set":    {"s", "s", "s", "t", "t", "<key>"},
 	"zset":   {"y", "y", "y", "z", "z", "<key>"},
@@ -134,9 +130,6 @@ var grammar = map[string][]string{
 	"limit-option":    {"limit <count>", "limit <count>", "limit", "x"},
 	"pop-option":      {"count <count>", "count <count>", "count", "x"},
 	"position-option": {"rank <count>", "count <count>", "maxlen <count>", "count 0", "x"},
-	"sort-option": {
-		"asc", "desc", "alpha", "limit <count> <count>", "get #", "get *", "get *->f", "get x", "store <list>", "x",
-	},
 
 	"key": {"a", "a", "b", "b", "c", "h", "h", "sess:1", "", "\x00\xff\r\n"},
 	"field": {
@@ -151,7 +144,6 @@ var grammar = map[string][]string{
 		"nan", "inf", "-0", "0.1", "<float>", "<integer>",
 	},
 	"count": {"0", "1", "2", "-1", "-5", "100", "x"},
-	"bit":   {"0", "1", "2", "-1", "x"}, "bit-operation": {"and", "or", "xor", "not", "x"},
 	"index": {"0", "1", "2", "3", "5", "-1", "-2", "-5", "100", "-100", "<integer>"},
 	"integer": {
 		"1", "2", "-1", "10", "0", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "-0", "01",
@@ -175,7 +167,6 @@ var grammar = map[string][]string{
 	"getex-option": {
 		"persist", "ex <seconds>", "px <milliseconds>", "exat <time>", "pxat <time-milliseconds>", "ex", "keepttl", "x",
 	},
-	"lcs-option":     {"len", "idx", "withmatchlen", "minmatchlen <integer>", "x"},
 	"random-option":  {"withvalues", "withvalues", "x"},
 	"expire-option":  {"nx", "xx", "x"},
 	"compare-option": {"nx", "xx", "gt", "lt", "gt", "lt", "x"},
@@ -191,7 +182,6 @@ var grammar = map[string][]string{
 	"database": {"0", "0", "0", "1", "1", "16", "-1", "x"},
 	"protocol": {"2", "3", "3", "4", "x"},
 
-	"range": {"0 -1", "<index>", "<index> <index>", "<index> <index> byte", "<index> <index> bit", "<index> <index> x"},
 	"keys": {
 		"0", "1 <key>", "1 <key> <value>", "2 <key> <key>", "1 <key> <value>+", "2 <key>", "-1", "x", "<integer> <key>",
 	},

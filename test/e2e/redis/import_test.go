@@ -167,7 +167,7 @@ func TestImportCollections(t *testing.T) {
 		t.Errorf("import output = %q, want 6 keys copied", printed)
 	}
 	for _, n := range sizes {
-		for _, read := range []string{"SORT set%d ALPHA", "ZRANGE zset%d 0 -1 WITHSCORES", "LRANGE list%d 0 -1"} {
+		for _, read := range []string{"ZUNION 1 set%d", "ZRANGE zset%d 0 -1 WITHSCORES", "LRANGE list%d 0 -1"} {
 			got, want := fmt.Sprintf("%s", do(t, target, read, n)), fmt.Sprintf("%s", do(t, source, read, n))
 			if got != want {
 				t.Errorf("%s = %.300s, want %.300s", fmt.Sprintf(read, n), got, want)
