@@ -26,7 +26,8 @@ type CacheOptions[K comparable, V any] struct {
 	Tags func(key K, value V) []string
 
 	// LoadMany, if set, loads up to 500 keys at once, for [Cache.GetMany] and for refreshes. Keys missing from the
-	// result are treated as not found. If it is nil, load is called for each key.
+	// result are treated as not found. The map must not be modified afterwards. If LoadMany is nil, load is called for
+	// each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
 	// MaxLoads limits the concurrent calls of load and LoadMany on each node, including refreshes and loads for other
 	// nodes. The default is 16.
@@ -46,7 +47,9 @@ type CacheOptions[K comparable, V any] struct {
 	OnError func(key K, err error)
 
 	// Marshal and Unmarshal encode the values that nodes exchange. Marshal receives a V and Unmarshal a *V. Set both or
-	// neither; the default is msgpack. If either fails, each node loads the value itself.
+	// neither. Without them, nodes exchange only self-contained values whose fields are all exported; see [NewCache].
+	// If either fails, each node loads the value itself. Marshal can run at any time while a value is cached, so it
+	// must lock or omit any data that may be changing.
 	//
 	// The codec must be lossless: json.Marshal, for example, drops unexported fields unless the type implements its own
 	// marshaling. A codec can be added or removed in a running cluster, but two different custom codecs must not be in
@@ -54,15 +57,13 @@ type CacheOptions[K comparable, V any] struct {
 	Marshal   func(value any) ([]byte, error)
 	Unmarshal func(data []byte, value any) error
 
-	// MaxBytes limits the cache's memory on each node. The default is 64 MiB.
+	// MaxBytes limits the cache's memory on each node. It needs the sizes of the entries, which are known if K and V
+	// are self-contained (see [NewCache]) or Weigher is set. The default is then 64 MiB.
 	MaxBytes uint64
-	// MaxEntries, if positive, also limits the number of entries on each node: each takes up at least
-	// MaxBytes/MaxEntries of the limit.
+	// MaxEntries, if positive, limits the number of entries on each node. If their sizes are unknown, it is the only
+	// limit, and the default is 10,000. Otherwise each entry takes up at least MaxBytes/MaxEntries of MaxBytes.
 	MaxEntries int
-	// Weigher, if set, returns the memory in bytes that a key and its value reference. By default the cache reads
-	// everything that they reference, exported or not, except the unexported contents of structs with a lock, an atomic
-	// or a channel. Set Weigher if values keep their data there, reference other data that is being modified, or share
-	// large data, which would otherwise be read and counted for each of them.
+	// Weigher, if set, returns the memory in bytes that a key and its value reference.
 	Weigher func(key K, value V) int
 }
 
@@ -77,7 +78,7 @@ type CacheStats struct {
 
 	Evictions uint64 // entries removed to stay within MaxBytes and MaxEntries
 	Entries   uint64 // including expired and invalidated ones that have not been replaced or evicted
-	Bytes     uint64 // estimated memory of those entries
+	Bytes     uint64 // estimated memory of those entries; a lower bound if their sizes are unknown
 }
 
 // Cache is a read-through cache in the memory of every node, so a hit needs no network. It loads each value once for
@@ -88,13 +89,18 @@ type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
 // on different nodes are shared. load should return [ErrNotFound] if the key has no value. It may be called on behalf
 // of another node, so its result must depend only on the key and not on values in ctx.
 //
-// Cached values are shared by all readers and must not be modified. Nodes exchange values as msgpack, which encodes
-// only exported fields. If K or V has unexported fields, contains interfaces or is recursive, each node loads its own
-// values; for such a V, set [CacheOptions.Marshal]. Nodes share at most 200 KiB per call, and share nothing with a
-// build of the program whose K or V differs.
+// Cached values are shared by all readers and must not be modified. They may refer to data that changes under its own
+// lock, because the cache never follows references. For the same reason, it can measure and encode only self-contained
+// types: booleans, numbers, strings, byte slices, [time.Time], and structs and arrays of those. For any other V:
 //
-// NewCache panics if the node already has a cache with this name, if only one of Marshal and Unmarshal is set, or if a
-// limit or timeout is negative.
+//   - The cache is limited by the number of entries, unless you set [CacheOptions.Weigher].
+//   - Each node loads its own values, unless you set [CacheOptions.Marshal]. So it does if V has unexported fields.
+//
+// Nodes share values only if K is self-contained and has no unexported fields. They share at most 200 KiB per call, and
+// nothing with a build of the program whose K or V differs.
+//
+// NewCache panics if the node already has a cache with this name, if only one of Marshal and Unmarshal is set, if a
+// limit or timeout is negative, or if MaxBytes is set without the Weigher that it needs.
 func NewCache[K comparable, V any](
 	node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V],
 ) *Cache[K, V] {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	_ "embed"
+	"encoding/json"
 	"errors"
 	"html/template"
 	"log"
@@ -33,7 +34,11 @@ type shop struct {
 func newShop(node *klatch.Node, db database) http.Handler {
 	load := func(ctx context.Context, _ string) ([]product, error) { return db.Products(ctx) }
 	// The TTL covers an instance that crashes between changing a price and invalidating it.
-	s := shop{db, klatch.NewCache(node, "catalog", load, klatch.CacheOptions[string, []product]{TTL: time.Minute})}
+	s := shop{db, klatch.NewCache(node, "catalog", load, klatch.CacheOptions[string, []product]{
+		TTL: time.Minute,
+		// With a codec, one instance loads the catalog for all of them.
+		Marshal: json.Marshal, Unmarshal: json.Unmarshal,
+	})}
 
 	router := gin.New()
 	router.SetHTMLTemplate(template.Must(template.New("page").Parse(pageHTML)))

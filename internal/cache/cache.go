@@ -48,14 +48,29 @@ type Options[K comparable, V any] struct {
 	Weigher      func(key K, value V) int
 }
 
+// A cache is limited by memory if it knows the sizes of its entries, and otherwise by their number.
+const (
+	defaultMaxBytes   = 64 << 20
+	defaultMaxEntries = 10_000
+)
+
 // withDefaults returns o with its defaults and limits applied.
 func (o Options[K, V]) withDefaults() Options[K, V] {
 	o.StaleIfError = min(max(cmp.Or(o.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
 	o.MaxLoads = cmp.Or(o.MaxLoads, 16)
 	o.SoftTimeout = cmp.Or(o.SoftTimeout, 3*time.Second)
 	o.LoadTimeout = min(cmp.Or(o.LoadTimeout, 10*time.Second), maxLoadTimeout)
-	o.MaxBytes = cmp.Or(o.MaxBytes, 64<<20)
+	if o.knowsSizes() {
+		o.MaxBytes = cmp.Or(o.MaxBytes, defaultMaxBytes)
+	} else {
+		o.MaxEntries = cmp.Or(o.MaxEntries, defaultMaxEntries)
+	}
 	return o
+}
+
+// knowsSizes reports whether the memory of an entry can be determined.
+func (o Options[K, V]) knowsSizes() bool {
+	return o.Weigher != nil || selfContained(reflect.TypeFor[K]()) && selfContained(reflect.TypeFor[V]())
 }
 
 func (o Options[K, V]) validate() error {
@@ -64,6 +79,9 @@ func (o Options[K, V]) validate() error {
 	}
 	if o.MaxLoads < 0 || o.MaxEntries < 0 || o.SoftTimeout < 0 || o.LoadTimeout < 0 {
 		return errors.New("has a negative MaxLoads, MaxEntries, SoftTimeout or LoadTimeout")
+	}
+	if o.MaxBytes > 0 && !o.knowsSizes() {
+		return errors.New("cannot measure its key or value type for MaxBytes: set Weigher, or use MaxEntries instead")
 	}
 	return nil
 }
@@ -82,7 +100,6 @@ type Cache[K comparable, V any] struct {
 	format      string // fingerprint of K, V and the codec; peers share values only if it matches
 	values      *otter.Cache[K, *entry[V]]
 	stats       *counters
-	sizes       sizer
 
 	slots     chan struct{} // has an element for each call that counts toward MaxLoads
 	abandoned chan struct{} // has an element for each call that has outlived LoadTimeout
@@ -118,7 +135,6 @@ func New[K comparable, V any](
 		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, stats: new(counters),
 		slots: make(chan struct{}, opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
 		reporting: make(chan struct{}, maxReporting), flights: map[K][]*flight[V]{},
-		sizes: sizer{limit: opts.MaxBytes},
 	}
 	c.values = c.newValues()
 	if !hub.add(name, c) {
@@ -153,7 +169,7 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 		if c.countStale(found); found.err == nil {
 			values[key] = found.value
 		} else if found.failed() {
-			failures = append(failures, fmt.Errorf("%v: %w", key, found.err))
+			failures = append(failures, fmt.Errorf("%v: %w", printable(key), found.err))
 		}
 	}
 	for _, key := range keys {

@@ -3,6 +3,7 @@ package cache
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime/debug"
 
 	"go.uber.org/zap"
@@ -70,7 +71,7 @@ func (c *Cache[K, V]) log(callback string, err error, fields ...zap.Field) {
 func guard(call func() error) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
-			err = fmt.Errorf("%w: %v\n%s", errPanic, reason, debug.Stack())
+			err = fmt.Errorf("%w: %v\n%s", errPanic, printable(reason), debug.Stack())
 		}
 	}()
 	if err = call(); err != nil {
@@ -78,6 +79,19 @@ func guard(call func() error) (err error) {
 		_, _ = err.Error(), crashed(err)
 	}
 	return err
+}
+
+// printable returns what to pass to package fmt for a value of the application. That is only its type if fmt would
+// otherwise follow its references; see size.go.
+func printable(value any) any {
+	switch value.(type) {
+	case nil, error, fmt.Stringer:
+		return value
+	}
+	if t := reflect.TypeOf(value); !selfContained(t) {
+		return t
+	}
+	return value
 }
 
 // isolate is like guard, but runs call in a new goroutine, and so also survives runtime.Goexit.

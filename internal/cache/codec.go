@@ -3,11 +3,9 @@ package cache
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding"
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"sync"
 	"time"
 
@@ -53,47 +51,29 @@ func partsOf(t reflect.Type) (parts []reflect.Type) {
 	return parts
 }
 
-// portable reports whether marshalValue round-trips values of type t. outer lists the enclosing types.
-func portable(t reflect.Type, outer ...reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer,
-		reflect.Complex64, reflect.Complex128, reflect.Uintptr:
-		return false
-	}
-	if isOpaque(t) {
-		p := reflect.PointerTo(t)
-		encodesItself := p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) ||
-			p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-		// A method promoted from an embedded field would omit the other fields.
-		return encodesItself && !hasField(t, func(f reflect.StructField) bool { return f.Anonymous })
-	}
-	if slices.Contains(outer, t) {
-		return false // the value may be cyclic
-	}
-	return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool {
-		return !portable(part, append(outer, t)...)
-	})
-}
+var errNotPortable = errors.New("the default codec does not support this type")
 
-// isOpaque reports whether t is a struct that only its own methods can encode.
-func isOpaque(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hasField(t, func(f reflect.StructField) bool {
-		return !f.IsExported() || f.Tag.Get("msgpack") == "-"
-	})
-}
-
-func hasField(t reflect.Type, match func(reflect.StructField) bool) bool {
-	for i := range t.NumField() {
-		if match(t.Field(i)) {
-			return true
+// portable reports whether marshalValue round-trips values of type t. All such types are self-contained.
+func portable(t reflect.Type) bool {
+	switch kind := t.Kind(); {
+	case t == timeType, isBytes(t):
+		return true
+	case kind == reflect.Array:
+		return portable(t.Elem())
+	case kind == reflect.Struct:
+		for field := range t.Fields() {
+			if !field.IsExported() || field.Tag.Get("msgpack") == "-" || !portable(field.Type) {
+				return false
+			}
 		}
+		return true
+	default:
+		return basicTypes[kind] != nil
 	}
-	return false
 }
 
 // marshalValue is the default codec. It writes a value's components positionally as msgpack, so the decoder needs the
-// same type. msgpack.Marshal is lossy: it drops time zones, confuses the fields of embedded structs and fills in nil
-// pointers.
+// same type. msgpack.Marshal is lossy: it drops time zones and confuses the fields of embedded structs.
 func marshalValue(value any) ([]byte, error) {
 	var packed bytes.Buffer
 	err := guard(func() error { return encodeValue(msgpack.NewEncoder(&packed), reflect.ValueOf(value)) })
@@ -106,14 +86,12 @@ func unmarshalValue(packed []byte, into any) error {
 	})
 }
 
-func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
+func encodeValue(e *msgpack.Encoder, v reflect.Value) error {
 	encode := func(part reflect.Value) error { return encodeValue(e, part) }
 	switch t, kind := v.Type(), v.Kind(); {
 	case t == timeType:
 		at, _ := reflect.TypeAssert[time.Time](v)
 		return encodeTime(e, at)
-	case isOpaque(t):
-		return encodeOpaque(e, v)
 	case kind == reflect.Struct:
 		return forEach(v.NumField(), v.Field, encode)
 	case kind == reflect.Array:
@@ -122,18 +100,9 @@ func encodeValue(e *msgpack.Encoder, v reflect.Value) (err error) {
 		return e.EncodeBytes(v.Bytes())
 	case basicTypes[kind] != nil:
 		return e.EncodeValue(v.Convert(basicTypes[kind]))
-	case v.IsNil():
-		return e.EncodeInt(-1)
-	case kind == reflect.Pointer:
-		return errors.Join(e.EncodeInt(1), encode(v.Elem()))
-	case kind == reflect.Slice:
-		return errors.Join(e.Encode(v.Len()), forEach(v.Len(), v.Index, encode))
+	default:
+		return errNotPortable
 	}
-	err = e.Encode(v.Len())
-	for iter := v.MapRange(); err == nil && iter.Next(); {
-		err = errors.Join(encode(iter.Key()), encode(iter.Value()))
-	}
-	return err
 }
 
 func decodeValue(d *msgpack.Decoder, v reflect.Value) error {
@@ -144,8 +113,6 @@ func decodeValue(d *msgpack.Decoder, v reflect.Value) error {
 		at, err := decodeTime(d)
 		v.Set(reflect.ValueOf(at))
 		return err
-	case isOpaque(t):
-		return d.DecodeValue(v)
 	case kind == reflect.Struct:
 		return forEach(v.NumField(), v.Field, decode)
 	case kind == reflect.Array:
@@ -159,27 +126,9 @@ func decodeValue(d *msgpack.Decoder, v reflect.Value) error {
 		err := d.DecodeValue(basic)
 		v.Set(basic.Convert(t))
 		return err
+	default:
+		return errNotPortable
 	}
-	count, err := d.DecodeInt()
-	switch {
-	case err != nil || count < 0:
-		return err
-	case count > maxReplyBytes:
-		return fmt.Errorf("%d elements do not fit into a reply", count)
-	case kind == reflect.Pointer:
-		v.Set(reflect.New(t.Elem()))
-		return decode(v.Elem())
-	case kind == reflect.Slice:
-		v.Set(reflect.MakeSlice(t, count, count))
-		return forEach(count, v.Index, decode)
-	}
-	v.Set(reflect.MakeMap(t))
-	for ; err == nil && count > 0; count-- {
-		key, element := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
-		err = errors.Join(decode(key), decode(element))
-		v.SetMapIndex(key, element)
-	}
-	return err
 }
 
 func forEach(count int, part func(int) reflect.Value, do func(reflect.Value) error) (err error) {
@@ -205,17 +154,6 @@ var basicTypes = func() map[reflect.Kind]reflect.Type {
 	}
 	return types
 }()
-
-// encodeOpaque encodes a struct with its own marshaler. It fails if the value does not round-trip, as with big.Float.
-func encodeOpaque(e *msgpack.Encoder, v reflect.Value) error {
-	own, arrives := reflect.New(v.Type()), reflect.New(v.Type()).Interface() // the methods may have pointer receivers
-	own.Elem().Set(v)
-	packed, err := msgpack.Marshal(own.Interface())
-	if err != nil || msgpack.Unmarshal(packed, arrives) != nil || !reflect.DeepEqual(own.Interface(), arrives) {
-		return fmt.Errorf("the encoding of %s does not keep this value", v.Type())
-	}
-	return e.Encode(msgpack.RawMessage(packed))
-}
 
 func encodeTime(e *msgpack.Encoder, at time.Time) error {
 	short, offset := at.Zone()

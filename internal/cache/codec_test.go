@@ -3,8 +3,6 @@ package cache
 import (
 	"context"
 	"database/sql"
-	"math/big"
-	"net/netip"
 	"reflect"
 	"sync/atomic"
 	"testing"
@@ -42,10 +40,9 @@ func TestCodecPreservesValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type Base struct{ ID int }
 		type row struct {
-			*Base
+			Base
 			time.Time
-			ID    uint8
-			Notes []string `msgpack:",omitempty"`
+			ID uint8
 		}
 		tokyo, err := time.LoadLocation("Asia/Tokyo")
 		if err != nil {
@@ -53,16 +50,15 @@ func TestCodecPreservesValues(t *testing.T) {
 		}
 		all, day := newHubs(t, 2), time.Date(2026, 3, 1, 0, 0, 0, 5, time.UTC)
 
-		expectShared(t, all, "zones", []time.Time{{}, day, day.Local(), day.In(tokyo), day.In(time.FixedZone("", 7200)),
-			day.In(time.FixedZone("CET", 3600))})
-		expectShared(t, all, "time in a map", map[string]*sql.NullTime{"a": {Time: day, Valid: true}, "b": nil})
-		expectShared(t, all, "embedded", []row{{&Base{-1}, day, 2, nil}, {nil, day, 3, []string{}}})
-		expectShared(t, all, "nil and empty", [3]*[]byte{new([]byte), {}, {1}})
-		expectShared(t, all, "maps", []map[int]float32{nil, {}, {1: 0.1, 2: 0}})
-		expectShared(t, all, "nil", (*price)(nil))
+		expectShared(t, all, "zones", [6]time.Time{{}, day, day.Local(), day.In(tokyo),
+			day.In(time.FixedZone("", 7200)), day.In(time.FixedZone("CET", 3600))})
+		expectShared(t, all, "nullable time", sql.NullTime{Time: day, Valid: true})
+		expectShared(t, all, "embedded", row{Base{-1}, day, 2})
+		expectShared(t, all, "nil and empty", [3][]byte{nil, {}, {1}})
 		expectShared(t, all, "text for logs", password("secret"))
-		expectShared(t, all, "own encoding", map[netip.Addr]*big.Int{netip.MustParseAddr("::1"): big.NewInt(7)})
-		expectLoads(t, all, "own encoding that rounds", big.NewFloat(0.1), 2)
+		expectLoads(t, all, "pointer", &price{1}, 2)
+		expectLoads(t, all, "slice", []price{{1}}, 2)
+		expectLoads(t, all, "map", map[int]price{1: {1}}, 2)
 	})
 }
 

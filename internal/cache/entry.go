@@ -49,19 +49,30 @@ func (e *entry[V]) failed() bool { return e.err != nil && !errors.Is(e.err, ErrN
 
 func (e *entry[V]) age() time.Duration { return clock.At(time.Now()).Since(e.asOf) }
 
-// newValues returns the table of entries. otter has a single limit, so MaxEntries becomes a minimum weight.
-func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {
+// weights returns the limit for the total weight of the entries, and the weight of one. otter has a single limit, so
+// together with MaxBytes, MaxEntries becomes a minimum weight.
+func (c *Cache[K, V]) weights() (limit uint64, weigh func(K, *entry[V]) uint32) {
+	entries := uint64(c.opts.MaxEntries)
+	if c.opts.MaxBytes == 0 {
+		return entries, func(K, *entry[V]) uint32 { return 1 }
+	}
 	unit := c.opts.MaxBytes>>31 + 1 // bytes per unit of weight, which has 32 bits
 	limit, least := c.opts.MaxBytes/unit, uint64(1)
-	if entries := uint64(c.opts.MaxEntries); entries > 0 && entries < limit {
+	if entries > 0 && entries < limit {
 		least = limit / entries
 		limit = least * entries
 	}
+	return limit, func(_ K, e *entry[V]) uint32 {
+		return uint32(min(max((uint64(e.size)+unit-1)/unit, least), math.MaxUint32))
+	}
+}
+
+// newValues returns the table of entries.
+func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {
+	limit, weigh := c.weights()
 	return otter.Must(&otter.Options[K, *entry[V]]{
 		MaximumWeight: limit,
-		Weigher: func(_ K, e *entry[V]) uint32 {
-			return uint32(min(max((uint64(e.size)+unit-1)/unit, least), math.MaxUint32))
-		},
+		Weigher:       weigh,
 		OnAtomicDeletion: func(event otter.DeletionEvent[K, *entry[V]]) {
 			if c.stats.bytes.Add(-int64(event.Value.size)); event.WasEvicted() {
 				c.stats.evictions.Add(1)
@@ -102,12 +113,8 @@ func (c *Cache[K, V]) complete(key K, e *entry[V], refreshAt float64) {
 		e.value, e.scopes = none, append(e.scopes, errorScope)
 		// Older purge generations are not retained.
 		e.ttl = min(max(c.opts.ErrorTTL, 0), purge.DefaultLifetime-maxLoadTimeout)
-		e.refresh, e.size = e.ttl, len(e.err.Error())
-		if e.ttl > 0 && c.opts.Weigher == nil {
-			e.size += c.sizes.referenced(&key)
-		} else { // Weigher needs a value
-			e.size += c.sizes.immutable(&key)
-		}
+		e.refresh = e.ttl
+		e.size = len(e.err.Error()) + sizeOf(&key) // Weigher needs a value
 	}
 	e.expires = e.ttl
 	e.size += int(unsafe.Sizeof(key)+unsafe.Sizeof(*e)) + entryOverhead + len(e.scopes)*scopeBytes
@@ -123,7 +130,7 @@ func (c *Cache[K, V]) describe(key K, e *entry[V]) {
 	if c.opts.Weigher != nil {
 		e.size = min(max(c.opts.Weigher(key, e.value), 0), math.MaxInt/2)
 	} else {
-		e.size = c.sizes.referenced(&key) + c.sizes.referenced(&e.value)
+		e.size = sizeOf(&key) + sizeOf(&e.value)
 	}
 	e.ttl = c.maxTTL()
 	if c.opts.TTLFor != nil {

@@ -20,16 +20,16 @@ func liveHeap() int {
 
 func TestMaxBytesBoundsTheHeap(t *testing.T) {
 	const limit = 1 << 20
-	type value struct{ attributes map[int]string }
+	type value struct{ attributes [4]string }
 	for name, c := range map[string]struct {
 		keys int
 		load func() (value, error)
 		tags int
 	}{
-		"unexported map": {keys: 400, load: func() (value, error) {
-			v := value{map[int]string{}}
-			for i := range 100 {
-				v.attributes[i] = strings.Repeat("x", 300)
+		"strings": {keys: 400, load: func() (value, error) {
+			var v value
+			for i := range v.attributes {
+				v.attributes[i] = strings.Repeat("x", 8<<10)
 			}
 			return v, nil
 		}},

@@ -59,7 +59,7 @@ func (c *Cache[K, V]) owner(nodes []string, key K) string {
 	}
 	var arrives K
 	packed, err := marshalValue(key)
-	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // e.g. the key contains a pointer
+	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // e.g. a time with a monotonic clock
 		return c.hub.self
 	}
 	return cluster.Owner(nodes, c.space+string(packed))
