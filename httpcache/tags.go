@@ -11,9 +11,8 @@ func TagFields() []string {
 		"Surrogate-Key",                  // Fastly
 		"Cache-Tag",                      // Cloudflare
 		"Cache-Tags", "Purge-Cache-Tags", // Drupal, API Platform
-		"X-Cache-Tags",   // FOSHttpCache, WordPress plugins
-		"X-Magento-Tags", // Magento
-		"Xkey",           // Varnish
+		"X-Cache-Tags", // FOSHttpCache, WordPress plugins
+		"Xkey",         // Varnish
 	}
 }
 

@@ -28,8 +28,8 @@ var situations = []struct {
 	{"`Set-Cookie` with `max-age` and `no-cache=\"Set-Cookie\"`", "not cached", func(c *trial) string {
 		return c.serving(lasting+`, no-cache="Set-Cookie"`, "Set-Cookie: user=ann").reuse()
 	}},
-	{"`PURGE /` with `X-Magento-Tags-Pattern`", "200, purged", func(c *trial) string {
-		return c.serving(lasting, "X-Magento-Tags: p_1").purge("", "/", "X-Magento-Tags-Pattern: ((^|,)p_1(,|$))")
+	{"`PURGE /` with `X-Cache-Tags-Pattern`", "200, purged", func(c *trial) string {
+		return c.serving(lasting, "X-Cache-Tags: p_1").purge("", "/", "X-Cache-Tags-Pattern: ((^|,)p_1(,|$))")
 	}},
 	{"`PURGE /shop/.*`", "200, purged", func(c *trial) string {
 		return c.serving(lasting).purge("", "/"+c.id+"/.*")

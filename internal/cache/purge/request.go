@@ -86,8 +86,7 @@ func (f *fields) add(name, value string) error {
 	switch name {
 	case "Surrogate-Key", "Cache-Tag", "Xkey", "Xkey-Purge", "Xkey-Softpurge", "Key":
 		f.tagged = append(f.tagged, Selector{Tags: []string{value}, Soft: name == "Xkey-Softpurge"})
-	case "X-Magento-Tags-Pattern", "X-Cache-Tags-Pattern", "X-Cache-Tags", "Cache-Tags", "Purge-Cache-Tags",
-		"Apiplatform-Ban-Regex":
+	case "X-Cache-Tags-Pattern", "X-Cache-Tags", "Cache-Tags", "Purge-Cache-Tags", "Apiplatform-Ban-Regex":
 		one, err := selectTagPattern(value)
 		f.tagged = append(f.tagged, one)
 		return err

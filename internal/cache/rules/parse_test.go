@@ -60,7 +60,7 @@ var invalidLists = map[string]string{
 	`[{match: {type: html}, bypass: true}]`:               "rule 1: match: type:",
 	`[{tags: &a [x]}, {tags: *a}]`:                        "rule 2: tags: YAML aliases",
 	`[{tags: "a b"}]`:                                     "rule 1: tags:",
-	`[{preset: drupal}]`:                                  "use one of magento, nextjs, tracking, wordpress",
+	`[{preset: drupal}]`:                                  "use one of nextjs, tracking, wordpress",
 	`[{preset: tracking, ttl: 1h}]`:                       "a tenant of its own",
 	`[{origin: "http://a:secret@b"}]`:                     "rule 1: origin: use URLs",
 	`[{set-request-headers: {A: "b\r\nC: d"}}]`:           "set-request-headers: A: use only printable",
@@ -71,7 +71,7 @@ var invalidLists = map[string]string{
 
 	`[{remove-response-headers: vary}]`:                         "use the action vary",
 	`[{set-response-headers: {Vary: Accept}}]`:                  "use the action vary",
-	`[{remove-response-headers: X-Magento-Tags}]`:               "use the action tags",
+	`[{remove-response-headers: X-Cache-Tags}]`:                 "use the action tags",
 	`[{set-response-headers: {xkey: a}}]`:                       "use the action tags",
 	`[{remove-response-headers: Cache-Groups}]`:                 "purges depend",
 	`[{remove-response-headers: Age}]`:                          "use the action ttl",

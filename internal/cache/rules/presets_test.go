@@ -17,8 +17,6 @@ func TestPresetsBypassPersonalRequests(t *testing.T) {
 		{"wordpress", "/wp-admin", "Accept: */*", true},
 		{"wordpress", "/wp-login.php/x", "Accept: */*", true},
 		{"wordpress", "/?add-to-cart=7", "Accept: */*", true},
-		{"magento", "/tea.html", "Cookie: PHPSESSID=1", false},
-		{"magento", "/customer/section/load/", "Accept: */*", true},
 		{"nextjs", "/blog", "Cookie: __prerender_bypass=1", true},
 		{"tracking", "/?gclid=1", "Cookie: _ga=1", false},
 	} {

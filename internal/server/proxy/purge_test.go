@@ -47,8 +47,8 @@ func taggedSite(t *testing.T, pages map[string]string) (
 }
 
 var shopPages = map[string]string{
-	"/": "", "/a*": "", "/shop/tea": "X-Magento-Tags: store,cat_p_1", "/shop/tea?x=1": "Xkey: p1 /books/1",
-	"/shop/teapot": "X-Magento-Tags: store,cat_p_10", "/shopping": "Cache-Tags: node:1 config:system.site",
+	"/": "", "/a*": "", "/shop/tea": "X-Cache-Tags: store,cat_p_1", "/shop/tea?x=1": "Xkey: p1 /books/1",
+	"/shop/teapot": "X-Cache-Tags: store,cat_p_10", "/shopping": "Cache-Tags: node:1 config:system.site",
 }
 
 func TestPurgeRequestSelectsWhatPluginsMean(t *testing.T) {
@@ -83,8 +83,8 @@ func TestPurgeRequestSelectsWhatPluginsMean(t *testing.T) {
 		{"PURGE /shop/te*", nil, shop},
 		{"PURGE /shop/tea?*", nil, "/shop/tea /shop/tea?x=1"},
 		{"BAN /shop/", nil, shop},
-		{"PURGE /", []string{"X-Magento-Tags-Pattern: .*"}, all},
-		{"PURGE /", []string{"X-Magento-Tags-Pattern: ((^|,)cat_p_1(,|$))|((^|,)cat_c_3(,|$))"}, "/shop/tea"},
+		{"PURGE /", []string{"X-Cache-Tags-Pattern: .*"}, all},
+		{"PURGE /", []string{"X-Cache-Tags-Pattern: ((^|,)cat_p_1(,|$))|((^|,)cat_c_3(,|$))"}, "/shop/tea"},
 		{"PURGE /", []string{"X-Purge-Method: tags", "X-Cache-Tags-Pattern: cat_p_10|x"}, "/shop/teapot"},
 		{"BAN /", []string{"Cache-Tags: config:system.site"}, "/shopping"},
 		{"BAN /", []string{"Purge-Cache-Tags: p1 node:1"}, "/shop/tea?x=1 /shopping"},
@@ -120,14 +120,14 @@ func TestPurgeRequestRefusesWhatItCannotDo(t *testing.T) {
 		{"PURGEKEYS /", "", "no tags"},
 		{"PURGE /", "Surrogate-Key: ", "not a tag"},
 		{"PURGE /", "Surrogate-Key: p1 cat_*", "not a tag"},
-		{"PURGE /", "X-Magento-Tags-Pattern: store|cat_p_.*", "whole tags"},
-		{"PURGE /", `X-Magento-Tags-Pattern: cat_p_\d+`, "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: (store", "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: store|", "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: .", "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: (?i)store", "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: p[^2]", "whole tags"},
-		{"PURGE /", "X-Magento-Tags-Pattern: " + strings.Repeat("[0-9]", 50), "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: store|cat_p_.*", "whole tags"},
+		{"PURGE /", `X-Cache-Tags-Pattern: cat_p_\d+`, "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: (store", "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: store|", "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: .", "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: (?i)store", "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: p[^2]", "whole tags"},
+		{"PURGE /", "X-Cache-Tags-Pattern: " + strings.Repeat("[0-9]", 50), "whole tags"},
 		{"BAN /", `X-Url: \.png$`, "X-Url"},
 		{"BAN /", "X-Url: /tea", "X-Url"},
 		{"BAN /", "X-Url: ^/shop/.*/x", "X-Url"},

@@ -49,7 +49,8 @@ func TestRulesMatchOriginalFieldsAfter304(t *testing.T) {
 			"X-Page: 1", "2"},
 		{"[{unless: {response-header: X-Page}, set-response-headers: {X-Page: 2}, tags: t, ttl: 1h}]", "A: b", "2"},
 		{"[{remove-response-headers: Cache-Control, tags: t}]", anHour, ""},
-		{"[{preset: magento}, {tags: t}]", "Cache-Control: public, max-age=3600", "no-cache"},
+		{"[{match: {response-header: Cache-Control=*public*}, set-response-headers: {Cache-Control: no-cache}}, " +
+			"{tags: t}]", "Cache-Control: public, max-age=3600", "no-cache"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newRuledSite(t, test.list, test.field, `Etag: "1"`, "Content-Type: text/html")

@@ -22,8 +22,8 @@ sub vcl_recv {
   if (req.url ~ "^/down/") { set req.backend_hint = with_down.backend(); }
   set req.url = regsub(regsuball(req.url, "(?<=[?&])(gclid|utm_[a-z]+)=[^&]*&?", ""), "[?&]$", "");
   if (req.method == "PURGE") {
-    if (req.http.X-Magento-Tags-Pattern) {
-      ban("obj.http.X-Magento-Tags ~ " + req.http.X-Magento-Tags-Pattern);
+    if (req.http.X-Cache-Tags-Pattern) {
+      ban("obj.http.X-Cache-Tags ~ " + req.http.X-Cache-Tags-Pattern);
       return (synth(200));
     }
     return (purge);
