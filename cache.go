@@ -139,8 +139,7 @@ func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
 // Keys that differ from the given ones only in pointers, or in times held in unexported fields, are invalidated as
 // well.
 //
-// Every 1024 keys cost one store write, of up to about 150 KB, unless no node has loaded any of them. For thousands of
-// keys, prefer a tag.
+// Every 1024 keys cost one store write, of up to about 150 KB. For thousands of keys, prefer a tag.
 func (c *Cache[K, V]) Invalidate(ctx context.Context, keys ...K) error {
 	return c.cache.Invalidate(ctx, keys)
 }

@@ -18,15 +18,6 @@ type PurgeRecord struct {
 	Generations []Generation
 	// Older refers to the record with the earlier generations. It is zero if there are none.
 	Older PurgeLink
-	// Holders lists the nodes that may have cached the tenant's objects. If it is empty, any node may. It is set only
-	// at level 0.
-	Holders []Holder
-}
-
-// Holder is a node that must be queried before a purge is skipped.
-type Holder struct {
-	Sender
-	AbsentSince time.Time // when it was first missed among the members; zero while it is one
 }
 
 // PurgeLink refers to the next [PurgeRecord] of a chain.
@@ -46,8 +37,7 @@ type Generation struct {
 const (
 	purgeRecordFields = 4
 	generationFields  = 3
-	holderFields      = 3
-	// A record with a link or holders has schema 2, because a release that ignored them would miss purges.
+	// A record with a link has schema 2, because a release that ignored it would miss purges.
 	purgeSchema, linkedPurgeSchema = 1, 2
 )
 
@@ -71,9 +61,7 @@ func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
 
 func (r *PurgeRecord) wire(c *codec) {
 	switch {
-	case c.decoding || len(r.Holders) > 0:
-		c.record(linkedPurgeSchema, purgeRecordFields, 3)
-	case r.Older != (PurgeLink{}):
+	case c.decoding || r.Older != (PurgeLink{}):
 		c.record(linkedPurgeSchema, purgeRecordFields, 2)
 	default:
 		c.record(purgeSchema, purgeRecordFields, 0)
@@ -88,11 +76,5 @@ func (r *PurgeRecord) wire(c *codec) {
 	if c.appended(2) {
 		clamped(c, &r.Older.Level, math.MaxInt)
 		c.uint(&r.Older.Epoch)
-		if c.appended(1) {
-			tuples(c, &r.Holders, holderFields, func(c *codec, h *Holder) {
-				c.sender(&h.Sender)
-				c.deadline(&h.AbsentSince)
-			})
-		}
 	}
 }

@@ -17,7 +17,6 @@ func samplePurges() PurgeRecord {
 func TestPurgeRecordRoundTrip(t *testing.T) {
 	for _, want := range []PurgeRecord{
 		samplePurges(), {Generations: []Generation{}}, {Epoch: 9, Generations: []Generation{}, Older: PurgeLink{2, 8}},
-		{Generations: []Generation{}, Holders: []Holder{{}, {Sender{"n2", 2}, time.UnixMilli(3)}}},
 	} {
 		got, err := DecodePurgeRecord(want.Encode())
 		if err != nil || !reflect.DeepEqual(got, want) {

@@ -18,15 +18,7 @@ func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
 	}
-	return c.change(ctx, "invalidate", func(ctx context.Context) ([]string, error) {
-		var needed []string
-		for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
-			if len(needed) > 0 || c.purges.MayBeCached(ctx, c.space, chunk...) { // pay for one failed poll at most
-				needed = append(needed, chunk...)
-			}
-		}
-		return c.purge(ctx, needed)
-	})
+	return c.change(ctx, "invalidate", func(ctx context.Context) ([]string, error) { return c.purge(ctx, scopes) })
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
@@ -55,17 +47,13 @@ func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
 	e := &entry[V]{result: result[V]{value: value, asOf: clock.At(time.Now()), serial: c.serial.Add(1)}}
 	c.complete(key, e, refreshPoint())
 	return c.change(ctx, "set", func(ctx context.Context) ([]string, error) {
-		// Like a load, become a holder of the key first, so that no later invalidation is skipped.
-		scope := keyScope(key)
-		c.purges.Track(c.space, scope)
-		_, viewErr := c.purges.View(ctx, c.space)
-		receipt, err := c.purges.PurgeWait(ctx, c.space, scope)
+		receipt, err := c.purges.PurgeWait(ctx, c.space, keyScope(key))
 		switch {
 		case err != nil:
 			return nil, err
 		case e.err != nil:
 			c.log("Set", e.err)
-		case viewErr == nil && !receipt.Tied: // two values under one epoch would both stay valid
+		case !receipt.Tied: // two values under one epoch would both stay valid
 			c.install(ctx, key, e, receipt)
 		}
 		return receipt.Unconfirmed, nil

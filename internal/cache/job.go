@@ -28,7 +28,6 @@ func (j *job[K, V]) run(ctx context.Context, nodes []string, keys []K) {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
-		j.purges.Track(j.space, scopes[i])
 	}
 	_, err := j.purges.View(ctx, j.space)
 	if j.inSync = err == nil; j.inSync {

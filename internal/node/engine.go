@@ -150,7 +150,6 @@ func (e *engine) startRecords(context.Context) (err error) {
 func (e *engine) startPurging(context.Context) error {
 	e.purges = purge.New(e.records, purge.Options{
 		Renew: e.raiseEpochs, Down: e.down, Peers: e.publisher, Node: e.config.Name,
-		Gone: e.publisher.Gone, Persistent: e.config.Cache.Disk != "",
 	})
 	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges, e.logger.Named("cache"))
 	e.services.pushFunc(e.purges.Close)

@@ -96,10 +96,9 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 
 	purges := n.purges.Stats()
 	out.Counters("klatch_purges_total",
-		"Purges issued here, skipped because no node had fetched the object, applied from peers, or compacted.",
+		"Purges issued here, applied from peers, or compacted.",
 		"event", metrics.Counts{
-			"issued": purges.Purged, "skipped": purges.Skipped, "applied": purges.Applied,
-			"compacted": purges.Compactions,
+			"issued": purges.Purged, "applied": purges.Applied, "compacted": purges.Compactions,
 		})
 }
 

@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/cache/purge"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -86,7 +84,6 @@ func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.
 	if err != nil {
 		return 0, err
 	}
-	at.purges.Track("shop", scope)
 	o := object{epoch, e.origin.get(scope)}
 	time.Sleep(way)
 	e.keep(at, scope, o)
@@ -122,7 +119,7 @@ func purgeWorkload(s *simulation) {
 			for time.Now().Before(s.until) {
 				node := s.nodes[random.IntN(len(s.nodes))]
 				scope, purgeOneIn := fmt.Sprint("tag:", random.IntN(4)), 20
-				if i >= 6 { // URLs that few nodes have fetched, or none, so that some purges are skipped
+				if i >= 6 { // URLs that few nodes have fetched, or none
 					scope, purgeOneIn = fmt.Sprint("url:/", random.IntN(100)), 2
 				}
 				if random.IntN(purgeOneIn) == 0 {
@@ -146,11 +143,7 @@ func (o *origin) purge(at *chaosNode, scope string) {
 		return
 	}
 	content := o.change(scope)
-	var receipt purge.Receipt
-	var err error
-	if !strings.HasPrefix(scope, "url:") || engine.purges.MayBeCached(context.Background(), "shop", scope) {
-		receipt, err = engine.purges.Purge(context.Background(), "shop", scope)
-	}
+	receipt, err := engine.purges.Purge(context.Background(), "shop", scope)
 	if err != nil || engine.store.dead.Load() {
 		return // a failed purge guarantees nothing
 	}
@@ -202,33 +195,6 @@ func TestPurgeBurstsOnAllNodes(t *testing.T) {
 		purgers.Wait()
 		if len(o.purges) != clients*each {
 			t.Errorf("%d purges succeeded, want %d", len(o.purges), clients*each)
-		}
-	})
-}
-
-// Purges of URLs that no node has fetched are skipped, also after a node has restarted.
-func TestPurgeOfUnfetchedURLIsSkipped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
-		o := &origin{content: map[string]int{}}
-		e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
-		for round := range 2 {
-			const urls = 50
-			purges := r.nodes[0].running().purges
-			before := purges.Stats().Purged
-			e.fetchAndVerify(t, r.nodes[2], "url:/", 0)
-			for n := range urls {
-				o.purge(r.nodes[0], fmt.Sprint("url:/", round*urls+n))
-			}
-			if got := purges.Stats().Purged - before; got > 1 {
-				t.Errorf("round %d: %d of %d purges were written, want at most 1", round, got, urls)
-			}
-			o.purge(r.nodes[0], "url:/")
-			time.Sleep(time.Nanosecond) // origin.check covers requests that begin after the purge
-			e.fetchAndVerify(t, r.nodes[2], "url:/", 0)
-			r.nodes[2].leave()
-			r.nodes[2].start()
-			r.awaitWhole(30 * time.Second)
 		}
 	})
 }

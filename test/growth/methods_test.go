@@ -217,9 +217,6 @@ func TestInvalidateGrowth(t *testing.T) {
 				Prepare: func(t *testing.T, _ *fake.Store, n int) func() {
 					f := newFixture(t, 1, 0)
 					f.keys = strings.Fields(growth.Repeat("k#", " ", n))
-					if err := errorOf(f.cache.Get(f.ctx, f.keys[0])); err != nil { // so that no purge is skipped
-						t.Fatal(err)
-					}
 					return func() {
 						if err := uses[name](f); err != nil {
 							t.Error(err)

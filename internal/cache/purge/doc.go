@@ -15,6 +15,4 @@
 // generations from the store if it may have missed a notification or its last read is too old. New objects take their
 // epoch only from the store, never from a notification. Epochs and generations are monotonic, so delayed or duplicated
 // store replies are resolved by keeping the higher value.
-//
-// The purge of an object that no node has ever fetched can be skipped: see holders.go.
 package purge

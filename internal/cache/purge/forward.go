@@ -28,18 +28,17 @@ var writeMethod = cluster.Method[writeRequest, outcome]{
 
 type writeRequest struct {
 	Tenant string
-	Change change
+	Scopes []string
 }
 
-// Register adds the RPC handlers of r to mux.
+// Register adds the RPC handler of r to mux.
 func (r *Register) Register(mux *cluster.Mux) {
-	cluster.Handle(mux, pollMethod, r.servePoll)
 	cluster.Handle(mux, writeMethod, func(ctx context.Context, req writeRequest) (outcome, error) {
 		if err := cluster.Detach(ctx); err != nil {
 			return outcome{}, err
 		}
-		one := &request{change: req.Change, forwarded: true}
-		if err := validate(one.Scopes); err != nil && (len(one.Scopes) > 0 || len(one.Join) == 0) {
+		one := &request{scopes: req.Scopes, forwarded: true}
+		if err := validate(one.scopes); err != nil {
 			return outcome{}, err
 		}
 		if err := r.enqueue(ctx, r.tenant(req.Tenant), one); err != nil {
@@ -55,18 +54,17 @@ var errForward = errors.New("the purge is contended")
 // writeOrForward stores a batch of purges, through the tenant's owner if possible. A failed attempt may have stored it
 // too, which is harmless.
 func (r *Register) writeOrForward(t *tenant, group []*request) (outcome, error) {
-	c := merge(group)
-	c.Enroll = t.enroll.Swap(false) || c.Enroll
+	scopes := scopesOf(group)
 	// Nodes can disagree about the owner, so a purge is forwarded only once.
 	mayForward := !slices.ContainsFunc(group, func(one *request) bool { return one.forwarded })
 	for {
 		if owner := r.forwardTo(t); mayForward && owner != "" {
-			if written, ok := r.forward(owner, t, c); ok {
+			if written, ok := r.forward(owner, t, scopes); ok {
 				return written, nil
 			}
 			t.forwardFailedAt, mayForward = r.engine.Now(), false
 		}
-		written, err := r.write(t, c, func() bool { return mayForward && r.forwardTo(t) != "" })
+		written, err := r.write(t, scopes, func() bool { return mayForward && r.forwardTo(t) != "" })
 		if !errors.Is(err, errForward) {
 			return written, err
 		}
@@ -101,15 +99,15 @@ func (r *Register) writers() (names []string) {
 }
 
 // forward has owner write a purge, and applies it locally.
-func (r *Register) forward(owner string, t *tenant, c change) (_ outcome, ok bool) {
+func (r *Register) forward(owner string, t *tenant, scopes []string) (_ outcome, ok bool) {
 	ctx, cancel := context.WithTimeout(r.life, forwardTimeout)
 	defer cancel()
 	used := max(t.known(), r.floor.Load()) // the owner reuses one of these epochs if it is unaware of a rollback
-	written, err := cluster.Call(ctx, r.opts.Peers, owner, writeMethod, writeRequest{t.name, c})
+	written, err := cluster.Call(ctx, r.opts.Peers, owner, writeMethod, writeRequest{t.name, scopes})
 	if err != nil || written.Epoch <= used {
 		return outcome{}, false
 	}
-	for _, item := range written.notifications(t.name, c.Scopes) {
+	for _, item := range written.notifications(t.name, scopes) {
 		r.Apply(item)
 	}
 	return written, true

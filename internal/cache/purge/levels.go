@@ -140,8 +140,7 @@ func (l levels) Put(
 		return t.last, err
 	}
 	link := proto.PurgeLink{Level: level, Epoch: rec.Epoch}
-	head := proto.PurgeRecord{Epoch: rec.Epoch, Floor: rec.Floor, Older: link, Holders: w.Value.Holders}
-	rec.Holders = nil
+	head := proto.PurgeRecord{Epoch: rec.Epoch, Floor: rec.Floor, Older: link}
 	options := store.PutOptions{CAS: store.Any, TTL: store.Forever, Durable: true}
 	changes := []store.Change{
 		{Verb: store.Put, Key: w.Key, Value: head.Encode(), PutOptions: options},

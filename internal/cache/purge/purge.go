@@ -39,17 +39,10 @@ type Receipt struct {
 	Tied bool
 }
 
-// change is what a write does to a tenant's head.
-type change struct {
-	Scopes []string       // to purge
-	Join   []proto.Sender // to add to the holders, if there are any
-	Enroll bool           // list all members as holders, if there are none
-}
-
-// request is a queued call, usually of Purge, which waits to be committed and acknowledged by peers.
+// request is a queued call of Purge, which waits to be committed and acknowledged by peers.
 type request struct {
 	batch.Request
-	change
+	scopes    []string
 	forwarded bool // by a peer, which announces the purge itself
 	paced     bool
 	waits     bool // for room in the queue
@@ -65,22 +58,22 @@ type request struct {
 // It fails with ErrInvalid, ErrBusy, ErrClosed or a store error. After store.ErrAmbiguous, the purge may have been
 // applied or may still be. Retrying is safe.
 func (r *Register) Purge(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
-	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}})
+	return r.purge(ctx, tenant, &request{scopes: scopes})
 }
 
 // PurgePaced is like [Register.Purge], for purges that anonymous clients cause. However many there are, this node makes
 // at most one write per paceInterval for them, after a burst. Each write serves all calls that are waiting.
 func (r *Register) PurgePaced(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
-	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}, paced: true})
+	return r.purge(ctx, tenant, &request{scopes: scopes, paced: true})
 }
 
 // PurgeWait is like [Register.Purge], but waits for room in the queue. It fails with ErrBusy only if ctx ends first.
 func (r *Register) PurgeWait(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
-	return r.purge(ctx, tenant, &request{change: change{Scopes: scopes}, waits: true})
+	return r.purge(ctx, tenant, &request{scopes: scopes, waits: true})
 }
 
 func (r *Register) purge(ctx context.Context, tenant string, one *request) (Receipt, error) {
-	if err := validate(one.Scopes); err != nil {
+	if err := validate(one.scopes); err != nil {
 		return Receipt{}, err
 	}
 	if err := r.enqueue(ctx, r.tenant(tenant), one); err != nil {
@@ -103,22 +96,17 @@ func validate(scopes []string) error {
 
 // enqueue queues a request for the tenant's next write, and waits until it is finished.
 func (r *Register) enqueue(ctx context.Context, t *tenant, one *request) error {
-	return r.submit(ctx, t.queue, one, func() { r.commit(t) })
-}
-
-// submit queues a request, starts the worker if the queue was idle, and waits until the request is finished.
-func (r *Register) submit(ctx context.Context, queue *batch.Queue[*request], one *request, worker func()) error {
-	idle, err := queue.Add(one)
+	idle, err := t.queue.Add(one)
 	if one.waits && errors.Is(err, batch.ErrFull) {
-		idle, err = queue.AddWait(ctx, one)
+		idle, err = t.queue.AddWait(ctx, one)
 	}
 	if errors.Is(err, batch.ErrFull) {
 		return ErrBusy
 	} else if err != nil {
 		return err
 	}
-	if idle && !r.tasks.Go(worker) {
-		queue.Close(ErrClosed)
+	if idle && !r.tasks.Go(func() { r.commit(t) }) {
+		t.queue.Close(ErrClosed)
 	}
 	select {
 	case err := <-one.Done():
@@ -132,7 +120,7 @@ func (r *Register) submit(ctx context.Context, queue *batch.Queue[*request], one
 func nextBatch(queue *batch.Queue[*request]) []*request {
 	scopes := 0
 	return queue.Take(nil, func(one *request) bool {
-		scopes += len(one.Scopes)
+		scopes += len(one.scopes)
 		return scopes <= MaxScopes
 	})
 }
@@ -148,7 +136,8 @@ func (r *Register) commit(t *tenant) {
 		written.Tied = written.Tied || tied(group)
 		var own []*request
 		for _, one := range group {
-			if one.outcome = written; one.forwarded || err != nil || len(one.Scopes) == 0 && written.Floor == 0 {
+			one.outcome = written
+			if one.forwarded || err != nil {
 				one.Finish(err)
 			} else {
 				own = append(own, one)
@@ -171,29 +160,27 @@ func (r *Register) pace(t *tenant) {
 	}
 }
 
-// merge combines the changes of the requests. Its scopes are sorted and distinct.
-func merge(group []*request) (all change) {
+// scopesOf returns the sorted, distinct scopes of the requests.
+func scopesOf(group []*request) (scopes []string) {
 	for _, one := range group {
-		all.Scopes, all.Join = append(all.Scopes, one.Scopes...), append(all.Join, one.Join...)
-		all.Enroll = all.Enroll || one.Enroll
+		scopes = append(scopes, one.scopes...)
 	}
-	slices.Sort(all.Scopes)
-	all.Scopes = slices.Compact(all.Scopes)
-	return all
+	slices.Sort(scopes)
+	return slices.Compact(scopes)
 }
 
 // tied reports whether the requests name a scope more than once.
 func tied(group []*request) bool {
 	scopes := 0
 	for _, one := range group {
-		scopes += len(one.Scopes)
+		scopes += len(one.scopes)
 	}
-	return len(group) > 1 && scopes > len(merge(group).Scopes)
+	return len(group) > 1 && scopes > len(scopesOf(group))
 }
 
 // announce notifies the peers of written purges, and finishes the requests in the background once they have confirmed.
 func (r *Register) announce(t *tenant, written outcome, group []*request) {
-	scopes := merge(group).Scopes
+	scopes := scopesOf(group)
 	items := written.notifications(t.name, scopes)
 	r.stats.purged.Add(uint64(len(scopes)))
 	r.recent.add(items)
@@ -212,7 +199,7 @@ func (r *Register) announce(t *tenant, written outcome, group []*request) {
 // write records the purge in the store and locally. If the store's reply is lost, it retries with a higher epoch, which
 // is harmless. It returns only an epoch known to be stored, since any other may later be reused for different scopes.
 // Before each attempt it calls yield, and fails with errForward if that returns true.
-func (r *Register) write(t *tenant, c change, yield func() bool) (outcome, error) {
+func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome, error) {
 	ctx, cancel := context.WithTimeout(r.life, storeTimeout)
 	defer cancel()
 	var before proto.PurgeRecord
@@ -221,7 +208,7 @@ func (r *Register) write(t *tenant, c change, yield func() bool) (outcome, error
 			return nil, errForward
 		}
 		before = old
-		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, c)}, nil
+		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, scopes)}, nil
 	}
 	next, err := record.Update(ctx, levels{r.records, r, t}, proto.PurgesKey(t.name), update)
 	if err != nil {
@@ -236,16 +223,15 @@ func (r *Register) write(t *tenant, c change, yield func() bool) (outcome, error
 	return written, nil
 }
 
-// nextHead returns head after a change, whose scopes must be sorted.
-func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, c change) proto.PurgeRecord {
-	known, scopes := t.known(), c.Scopes
+// nextHead returns head after a purge of scopes, which must be sorted.
+func (r *Register) nextHead(head proto.PurgeRecord, t *tenant, scopes []string) proto.PurgeRecord {
+	known := t.known()
 	epoch := max(head.Epoch, known, r.floor.Load()) + 1
 	_, all := slices.BinarySearch(scopes, whole)
 	if all || r.lostPurges(head, known) {
 		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}
 	}
 	next := proto.PurgeRecord{Epoch: epoch, Floor: head.Floor, Older: head.Older}
-	next.Holders = r.nextHolders(head.Holders, c)
 	for _, g := range head.Generations {
 		if _, again := slices.BinarySearch(scopes, g.Scope); !again {
 			next.Generations = append(next.Generations, g)

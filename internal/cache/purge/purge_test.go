@@ -269,3 +269,32 @@ func TestPurgeQueueIsBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestPurgePacedBoundsWrites(t *testing.T) {
+	const anyWrite = fake.Put | fake.Transact
+	for _, clients := range []int{1, 20} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPeers(t, 1)
+			p.store.Inject(anyWrite, fake.Delay(time.Millisecond))
+			const duration = 3 * time.Second
+			until := time.Now().Add(duration)
+			var visitors sync.WaitGroup
+			for c := range clients {
+				visitors.Go(func() {
+					for sent := time.Now(); sent.Before(until); sent = time.Now() {
+						_, err := p.registers[0].PurgePaced(t.Context(), shop, page(c))
+						if took := time.Since(sent); err != nil || took > 2*paceInterval {
+							t.Errorf("PurgePaced = %v after %v, want success within two intervals", err, took)
+							return
+						}
+					}
+				})
+			}
+			visitors.Wait()
+			got, want := p.store.Calls(anyWrite), paceBurst+int64(duration/paceInterval)+3
+			if t.Logf("%d clients: %d writes in %v", clients, got, duration); got > want {
+				t.Errorf("want at most %d", want)
+			}
+		})
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"hash/maphash"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,14 +32,10 @@ type Options struct {
 	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that the
 	// engine's StaleIfError allows instead of waiting for the store. Default: always false.
 	Down func() bool
-	// Peers lets this node, named Node, forward purges to avoid write conflicts, and skip needless ones. The peers must
-	// have called [Register.Register]. Default: each node writes all of its own purges.
+	// Peers lets this node, named Node, forward purges to avoid write conflicts. The peers must have called
+	// [Register.Register]. Default: each node writes all of its own purges.
 	Peers cluster.Peers
 	Node  string
-	// Gone reports whether an incarnation of a peer is known to have exited. Default: always false.
-	Gone func(proto.Sender) bool
-	// Persistent must be set if this node's objects can outlive the process. No purge is skipped while it is a member.
-	Persistent bool
 }
 
 // DefaultLifetime is the default for Options.Lifetime.
@@ -63,7 +58,6 @@ type Register struct {
 	records record.Uncached[proto.PurgeRecord]
 	barrier atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
-	fetched *fetched
 	stats   counters
 
 	life   context.Context // canceled by Close
@@ -85,12 +79,7 @@ func New(engine *record.Engine, opts Options) *Register {
 	if opts.Down == nil {
 		opts.Down = func() bool { return false }
 	}
-	if opts.Gone == nil {
-		opts.Gone = func(proto.Sender) bool { return false }
-	}
-	r := &Register{
-		opts: opts, engine: engine, tenants: map[string]*tenant{}, fetched: &fetched{seed: maphash.MakeSeed()},
-	}
+	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}}
 	r.records = record.Uncached[proto.PurgeRecord]{Store: engine.Store, Decode: proto.DecodePurgeRecord, Corrupt: r.all}
 	r.life, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -270,7 +259,6 @@ func (r *Register) tenant(name string) *tenant {
 	if t = r.tenants[name]; t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}, announced: map[string]announced{}}
 		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting, NotApplied: ErrBusy})
-		t.polls = batch.New[*request](batch.Options{Capacity: maxWaiting})
 		t.view.Store(&View{})
 		r.tenants[name] = t
 	}
@@ -298,10 +286,10 @@ func (r *Register) read(t *tenant, l *read) error {
 	defer cancel()
 	r.stats.reads.Add(1)
 	known := t.known()
-	record, err := r.loadAsHolder(ctx, t)
+	record, err := r.load(ctx, t)
 	if err == nil && record.Floor < r.floor.Load() {
 		if _, err = r.Purge(ctx, t.name, whole); err == nil {
-			record, err = r.loadAsHolder(ctx, t)
+			record, err = r.load(ctx, t)
 		}
 	}
 	if err != nil {
@@ -341,9 +329,7 @@ func (r *Register) load(ctx context.Context, t *tenant) (proto.PurgeRecord, erro
 	if err != nil {
 		return proto.PurgeRecord{}, err
 	}
-	all, err := r.gather(ctx, t, entry.Value)
-	all.Holders = entry.Value.Holders
-	return all, err
+	return r.gather(ctx, t, entry.Value)
 }
 
 // all returns a record that purges everything, as the replacement for a corrupt one. Its epoch, the time in

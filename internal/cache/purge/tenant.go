@@ -38,10 +38,7 @@ type tenant struct {
 	droppedAt    uint64               // value of received when a notification was last dropped
 	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
-	queue  *batch.Queue[*request] // pending purges
-	polls  *batch.Queue[*request] // pending calls of MayBeCached
-	used   atomic.Bool            // a read has succeeded, so this node may have objects
-	enroll atomic.Bool            // a poll found no holders, so the next write should list them
+	queue *batch.Queue[*request] // pending purges
 
 	// The queue worker owns these fields.
 	last            *record.Entry[proto.PurgeRecord] // this node's last write

@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
 )
 
 var (
@@ -74,7 +73,6 @@ func (p *Proxy) recoverFlight(f *flight) {
 
 // fetch tries memory, the disk, peers and finally the origin.
 func (p *Proxy) fetch(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
-	p.opts.Purges.Track(m.key.tenant, purge.ScopeOfURL("", m.key.parse()))
 	if m.needsOrigin() {
 		return p.fetchFromOrigin(ctx, m, f, out)
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -28,8 +27,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakePurges implements Purges for a single node, without a store.
 type fakePurges struct {
-	tracked sync.Map
-
 	mu     sync.Mutex // guards all fields below
 	epoch  uint64
 	scopes map[string]uint64 // epoch of each scope's last purge
@@ -69,16 +66,6 @@ func (s *fakePurges) Purge(_ context.Context, _ string, scopes ...string) (purge
 
 func (s *fakePurges) PurgePaced(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error) {
 	return s.Purge(ctx, tenant, scopes...)
-}
-
-func (s *fakePurges) Track(_, scope string) { s.tracked.Store(scope, nil) }
-
-// MayBeCached skips all that it may, so that every test of a purge also tests the tracking.
-func (s *fakePurges) MayBeCached(_ context.Context, _ string, scopes ...string) bool {
-	return s.slow != nil || slices.ContainsFunc(scopes, func(scope string) bool {
-		_, tracked := s.tracked.Load(scope)
-		return tracked
-	})
 }
 
 // testProxy serves all requests for one site, unless a test sets siteOf.
@@ -198,12 +185,6 @@ func (s tenantPurges) Purge(ctx context.Context, tenant string, scopes ...string
 
 func (s tenantPurges) PurgePaced(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error) {
 	return s[tenant].Purge(ctx, tenant, scopes...)
-}
-
-func (s tenantPurges) Track(tenant, scope string) { s[tenant].Track(tenant, scope) }
-
-func (s tenantPurges) MayBeCached(ctx context.Context, tenant string, scopes ...string) bool {
-	return s[tenant].MayBeCached(ctx, tenant, scopes...)
 }
 
 // set adds header fields, given as "Name: value".

@@ -26,8 +26,6 @@ var (
 const (
 	// ackTimeout is how long a peer may take to respond before the request goes to the origin instead.
 	ackTimeout = 250 * time.Millisecond
-	// catchUpTime bounds the wait for the purge generations before a reply to a peer.
-	catchUpTime = ackTimeout / 2
 	// maxWait bounds the wait for an object that a peer is fetching.
 	maxWait = 3 * time.Second
 	// maxPeerObject is the largest object, in bytes, transferred between peers. Each node fetches larger ones from the
@@ -159,11 +157,7 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 		p.flights.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}),
 		p.flights.Get(flightKey{cacheKey: q.cacheKey()}),
 	)
-	e := p.memory.get(q.cacheKey())
-	if f == nil && e == nil || !p.catchUp(ctx, q.Tenant) {
-		return peerReply{Kind: replyNothing}, nil
-	}
-	stored := p.storedForPeer(e, q)
+	stored := p.storedForPeer(q)
 	if f == nil || stored.Kind == replyObject || p.isPurged(f) {
 		return stored, nil
 	}
@@ -178,17 +172,9 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 	return p.fetchedForPeer(f, q), nil
 }
 
-// catchUp brings a tenant's purge generations up to date, and reports whether it succeeded. A peer cannot validate this
-// node's objects by itself: a purge that was skipped while this node was absent has left no generation.
-func (p *Proxy) catchUp(ctx context.Context, tenant string) bool {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
-	defer cancel()
-	_, err := p.opts.Purges.Latest(ctx, tenant)
-	return err == nil
-}
-
-// storedForPeer builds a reply from an entry in memory, which may be nil.
-func (p *Proxy) storedForPeer(e *entry, q peerRequest) peerReply {
+// storedForPeer builds a reply from what is in memory. The peer checks it against its own purge generations.
+func (p *Proxy) storedForPeer(q peerRequest) peerReply {
+	e := p.memory.get(q.cacheKey())
 	reply, now := peerReply{Kind: replyNothing}, p.opts.Now()
 	if e == nil {
 		return reply

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -51,57 +50,6 @@ func TestPeersServeCachedObject(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// laggingPurges is the Purges of a node that has been absent. Latest calls catchUp.
-type laggingPurges struct {
-	*fakePurges
-	catchUp func(context.Context, *fakePurges) error
-}
-
-func (s *laggingPurges) Latest(ctx context.Context, tenant string) (uint64, error) {
-	if s.catchUp != nil {
-		if err := s.catchUp(ctx, s.fakePurges); err != nil {
-			return 0, err
-		}
-	}
-	return s.fakePurges.Latest(ctx, tenant)
-}
-
-// A node that may have missed a skipped purge gives its peers neither stored objects nor those that it is fetching.
-func TestPeersGetNothingFromLaggingNode(t *testing.T) {
-	for name, catchUp := range map[string]func(context.Context, *fakePurges) error{
-		"is no longer a holder": func(ctx context.Context, s *fakePurges) error {
-			_, err := s.Purge(ctx, "shop", "")
-			return err
-		},
-		"gets no reply from the store": func(ctx context.Context, _ *fakePurges) error {
-			<-ctx.Done()
-			return ctx.Err()
-		},
-	} {
-		for _, fetchTime := range []time.Duration{0, time.Second} {
-			synctest.Test(t, func(t *testing.T) {
-				purges := &laggingPurges{fakePurges: &fakePurges{scopes: map[string]uint64{}}}
-				p := newLocalProxy(t, func(*http.Request) *http.Response {
-					time.Sleep(fetchTime)
-					return localResponse(http.StatusOK, []byte("old"), "Cache-Control: max-age=3600")
-				}, func(o *Options) { o.Purges = purges })
-				const target = "http://shop.example/"
-				var requests sync.WaitGroup
-				defer requests.Wait()
-				requests.Go(func() { send(p, http.MethodGet, target) })
-				synctest.Wait()
-				purges.catchUp = catchUp
-				began := time.Now()
-				reply, err := p.serveToPeer(t.Context(), peerRequest{Tenant: "shop", Key: target})
-				if took := time.Since(began); err != nil || reply.Kind != replyNothing || took >= ackTimeout {
-					t.Errorf("a node that %s, fetch time %v: serveToPeer = kind %d, %v after %v; want nothing in time",
-						name, fetchTime, reply.Kind, err, took)
-				}
-			})
-		}
 	}
 }
 

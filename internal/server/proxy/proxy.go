@@ -30,8 +30,6 @@ type Purges interface {
 	Alive(tenant string, epoch uint64, scopes ...string) bool
 	Purge(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error)
 	PurgePaced(ctx context.Context, tenant string, scopes ...string) (purge.Receipt, error)
-	Track(tenant, scope string)
-	MayBeCached(ctx context.Context, tenant string, scopes ...string) bool
 }
 
 // Options configure a [Proxy]. All fields are required, except where a comment gives a default.

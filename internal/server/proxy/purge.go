@@ -86,10 +86,6 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 	scopes = scopes[:min(len(scopes), purge.MaxScopes)]
 	// The write has been applied, so the purge must survive a client disconnect.
 	ctx := context.WithoutCancel(client.Context())
-	if len(labels) == 0 && !p.opts.Purges.MayBeCached(ctx, tenant, scopes...) { // only URLs are tracked
-		p.announceChange(tenant, paths)
-		return ""
-	}
 	receipt, err := p.opts.Purges.PurgePaced(ctx, tenant, scopes...)
 	if err == nil {
 		p.announceChange(tenant, paths)

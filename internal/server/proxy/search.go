@@ -66,10 +66,6 @@ func (p *Proxy) searchPeers(ctx context.Context, m *miss, q peerRequest, members
 }
 
 // searchForPeer serves searchMethod.
-func (p *Proxy) searchForPeer(ctx context.Context, q peerRequest) (peerReply, error) {
-	e := p.memory.get(q.cacheKey())
-	if e == nil || !p.catchUp(ctx, q.Tenant) {
-		return peerReply{Kind: replyNothing}, nil
-	}
-	return p.storedForPeer(e, q), nil
+func (p *Proxy) searchForPeer(_ context.Context, q peerRequest) (peerReply, error) {
+	return p.storedForPeer(q), nil
 }
