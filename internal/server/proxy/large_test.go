@@ -113,7 +113,7 @@ func TestLargeObjectIsNeverEmpty(t *testing.T) {
 		if files := len(largeFiles(t, p.opts.Disk.Dir)); files != 1 {
 			t.Errorf("%d bodies on disk, want 1", files)
 		}
-		if reply := p.storedForPeer(p.memory.get(cacheKey{"shop", videoURL}), peerRequest{}); reply.Record != nil {
+		if reply := p.storedForPeer(peerRequest{Tenant: "shop", Key: videoURL}); reply.Record != nil {
 			t.Errorf("a peer gets a record of %d bytes, want none", len(reply.Record))
 		}
 	})

@@ -88,3 +88,22 @@ func TestPeersDoNotWaitForLargeObjects(t *testing.T) {
 		})
 	}
 }
+
+// A peer that has missed a purge still offers its objects, so the requesting node must reject them.
+func TestPurgedObjectFromLaggingPeerIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		content := "old"
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) { cacheable(content)(w, r) })
+		nodes["n2"].opts.Purges = &fakePurges{} // receives no purges
+		send(nodes["n2"], http.MethodGet, "http://shop.example/kept")
+		send(nodes["n2"], http.MethodGet, "http://shop.example/purged")
+		synctest.Wait()
+		content = "new"
+		send(nodes["n1"], "PURGE", "http://shop.example/purged")
+		for path, want := range map[string]string{"/kept": "old", "/purged": "new"} {
+			if got := send(nodes["n1"], http.MethodGet, "http://shop.example"+path).Body.String(); got != want {
+				t.Errorf("GET %s = %q, want %q", path, got, want)
+			}
+		}
+	})
+}
