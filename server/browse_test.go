@@ -137,7 +137,7 @@ func (o *operator) page(request string, wanted ...string) string {
 // link returns the first link on a page to the given path.
 func (o *operator) link(page, path string) string {
 	o.t.Helper()
-	found := regexp.MustCompile(`href="(` + path + `\?[^"]*\bid=[^"]*)"`).FindStringSubmatch(page)
+	found := regexp.MustCompile(`href="(` + path + `\?[^"]*\b(?:id|cache)=[^"]*)"`).FindStringSubmatch(page)
 	if found == nil {
 		o.t.Fatalf("no link to %s in:\n%s", path, page)
 	}

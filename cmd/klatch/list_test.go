@@ -96,7 +96,7 @@ func TestListCommands(t *testing.T) {
 
 func TestListFollowsEmptyPages(t *testing.T) {
 	pages := map[string]string{
-		"":  `{"users":[],"next":"a","fromMemory":true,"missing":["n2"],"partial":true}`,
+		"":  `{"users":[],"next":"a","fromMemory":true,"missing":["n2"]}`,
 		"a": `{"users":[{"name":"ann"}],"next":"b","fromMemory":true}`,
 		"b": `{"users":[{"name":"bob"}],"fromMemory":true}`,
 	}
@@ -104,7 +104,7 @@ func TestListFollowsEmptyPages(t *testing.T) {
 		fmt.Fprint(w, pages[r.URL.Query().Get("cursor")])
 	}))
 	defer node.Close()
-	const want = `{"fromMemory":true,"missing":["n2"],"partial":true,"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
+	const want = `{"fromMemory":true,"missing":["n2"],"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
 	if got, err := run(t, "user", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
 		t.Errorf("klatch user list = %s, %v, want %s", got, err, want)
 	}

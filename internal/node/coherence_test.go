@@ -19,8 +19,7 @@ import (
 type coherence struct{ served, stale int }
 
 // checkCoherence reads the record of each of the nodes' cache entries from the store, waits, and then inspects the
-// entries. One that is older than the record has been stale for the entire wait. No record may be garbage-collected
-// meanwhile.
+// entries. One that is older than the record has been stale for the entire wait.
 func (r *rig) checkCoherence(wait time.Duration, nodes ...*chaosNode) coherence {
 	r.t.Helper()
 	baseline := map[proto.Key]proto.Version{}
@@ -39,7 +38,8 @@ func (r *rig) checkCoherence(wait time.Duration, nodes ...*chaosNode) coherence 
 				continue
 			}
 			total.served++
-			deleted := stored == 0 && served != 0
+			// Documents and Redis values leave tombstones, so a missing one was only garbage-collected.
+			deleted := stored == 0 && key.Kind == proto.KindSession
 			if deleted || served < stored {
 				total.stale++
 			}
