@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"os"
@@ -14,11 +13,11 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 func TestExamples(t *testing.T) {
@@ -206,27 +205,14 @@ func workingDirectory(t *testing.T) string {
 // start runs an example in its own directory until the test ends.
 func start(t *testing.T, binary, name, address string) {
 	t.Helper()
-	process := exec.Command(binary, name)
-	process.Dir = t.TempDir()
-	process.Env = append(os.Environ(), "SESSION_KEY=0123456789abcdef0123456789abcdef")
-	process.Stdout, process.Stderr = t.Output(), t.Output()
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
+	command := exec.Command(binary, name)
+	command.Dir = t.TempDir()
+	command.Env = append(os.Environ(), "SESSION_KEY=0123456789abcdef0123456789abcdef")
+	process := testcluster.Start(t, command)
+	if name == "chi" { // this example shuts down gracefully
+		t.Cleanup(process.Stop)
 	}
-	t.Cleanup(func() {
-		_ = process.Process.Signal(syscall.SIGTERM)
-		_ = process.Wait()
-		if name == "chi" && !process.ProcessState.Success() {
-			t.Errorf("exit after SIGTERM = %v, want success", process.ProcessState)
-		}
-	})
-	testkit.Eventually(t, 30*time.Second, func() error {
-		connection, err := net.Dial("tcp", address)
-		if err != nil {
-			return err
-		}
-		return connection.Close()
-	})
+	process.WaitListening(address)
 }
 
 type browser struct {

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -25,6 +23,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
 )
 
 const maxWait = time.Minute
@@ -55,7 +54,7 @@ func TestClusterSurvivesKillAndRedeployment(t *testing.T) {
 	l := startLoad(t, startHAProxy(t, instances))
 	l.awaitProgress()
 
-	instances[0].kill()
+	instances[0].process.Kill()
 	l.awaitProgress()
 	instances[0].start()
 	instances[0].awaitReady()
@@ -63,7 +62,7 @@ func TestClusterSurvivesKillAndRedeployment(t *testing.T) {
 	failedByKill := l.failed.Load()
 
 	for _, in := range instances {
-		in.stop()
+		in.process.Stop()
 		in.start()
 		in.awaitReady()
 		l.awaitProgress()
@@ -240,7 +239,7 @@ func (v visitor) send(method, path, fields string, wantStatus int) ([]byte, erro
 type instance struct {
 	t            *testing.T
 	url, address string
-	process      *exec.Cmd
+	process      *testcluster.Process
 }
 
 func (in *instance) start() {
@@ -249,10 +248,10 @@ func (in *instance) start() {
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	in.process = exec.Command(binary)
-	in.process.Dir = in.t.TempDir()
-	in.process.Env = append(os.Environ(), "SHOP_INSTANCE=1", "DATABASE_URL="+in.url, "LISTEN="+in.address)
-	startProcess(in.t, in.process)
+	command := exec.Command(binary)
+	command.Dir = in.t.TempDir()
+	command.Env = append(os.Environ(), "SHOP_INSTANCE=1", "DATABASE_URL="+in.url, "LISTEN="+in.address)
+	in.process = testcluster.Start(in.t, command)
 }
 
 func (in *instance) awaitReady() {
@@ -260,36 +259,11 @@ func (in *instance) awaitReady() {
 	awaitReady(in.t, in.address)
 }
 
-func (in *instance) kill() {
-	_ = in.process.Process.Kill()
-	_ = in.process.Wait() // reports the signal as an error
-}
-
-func (in *instance) stop() {
-	in.t.Helper()
-	if err := errors.Join(in.process.Process.Signal(syscall.SIGTERM), in.process.Wait()); err != nil {
-		in.t.Errorf("exit after SIGTERM: %v, want success", err)
-	}
-}
-
 func awaitReady(t *testing.T, address string) {
 	t.Helper()
 	testkit.Eventually(t, maxWait, func() error {
 		_, err := newVisitor(t, address).send(http.MethodGet, "/readyz", "", http.StatusOK)
 		return err
-	})
-}
-
-func startProcess(t *testing.T, process *exec.Cmd) {
-	t.Helper()
-	process.Stdout = t.Output()
-	process.Stderr = process.Stdout
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = process.Process.Kill() // both fail if the process has already been stopped
-		_ = process.Wait()
 	})
 }
 
@@ -332,7 +306,7 @@ listen shop
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	startProcess(t, exec.Command(haproxy, "-db", "-f", file))
+	testcluster.Start(t, exec.Command(haproxy, "-db", "-f", file))
 	awaitReady(t, address)
 	return address
 }

@@ -9,6 +9,7 @@ import (
 
 // klatch bench cache and klatch bench proxy start their own servers. Both must succeed and print a complete report.
 func TestBenchRunsCacheWorkloads(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		args []string
 		rows int

@@ -164,6 +164,7 @@ func (d *device) missed(changes []string) (missing, twice string) {
 // A user's three devices subscribe on different nodes. Each must receive every change exactly once and in order, even
 // after switching nodes. A read that follows an event must be at least as new as that event.
 func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
+	t.Parallel()
 	const changes = 30
 	s := openShop(t)
 	devices := make([]*device, 3)
@@ -204,6 +205,7 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 // The feed's owner is killed while clients write to the database, and another node must take over. Every device on a
 // surviving node must receive each change exactly once, or a reset event if changes were lost.
 func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
+	t.Parallel()
 	const changes = 300
 	s := openShop(t)
 	holder := s.watching()

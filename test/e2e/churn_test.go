@@ -3,22 +3,18 @@
 package e2e
 
 import (
-	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/bench"
 )
 
 var (
@@ -94,17 +90,6 @@ func wantLevel(t *testing.T, samples []int64) {
 	}
 }
 
-// call sends a request to the node's API, and returns an error unless it succeeds.
-func (n *node) call(method, path, body string, headers ...string) (reply, error) {
-	ctx, cancel := context.WithTimeout(n.t.Context(), maxWait)
-	defer cancel()
-	got, err := request(ctx, method, "http://"+n.API+path, body, headers...)
-	if err == nil && got.status >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s on %s: status %d: %s", method, n.Name, got.status, got.body)
-	}
-	return got, err
-}
-
 // TestChurn rewrites eight sessions of 900 KiB. Compactions, checkpoints and other maintenance of the store must not
 // pause the writes of small sessions for more than a second.
 func TestChurn(t *testing.T) {
@@ -115,66 +100,39 @@ func TestChurn(t *testing.T) {
 
 func churn(t *testing.T, c localCluster) {
 	const sessions, sessionBytes, reportInterval = 8, 900 << 10, 5 * time.Second
-	var (
-		clients  sync.WaitGroup
-		rewrites atomic.Int64
-		failures atomic.Int64
-		mu       sync.Mutex
-		took     []time.Duration // of each small write; guarded by mu
-	)
-	ctx, cancel := context.WithTimeout(t.Context(), *churnFor)
-	defer clients.Wait()
-	defer cancel()
-	var writers []func()
-	// rewrite adds a writer that changes one attribute, which stores the whole session again.
-	rewrite := func(n *node, attributes string, interval time.Duration, done func(time.Duration)) {
-		path, _ := n.create(attributes)
-		writers = append(writers, func() {
-			tick := time.NewTicker(interval)
-			defer tick.Stop()
-			for i := 0; ctx.Err() == nil; i++ {
-				began := time.Now()
-				_, err := n.call(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, i))
-				if err != nil && failures.Add(1) <= 3 {
-					t.Error(err)
-				}
-				done(time.Since(began))
-				<-tick.C
-			}
-		})
-	}
+	var largePaths, smallPaths []string
 	for i := range sessions {
-		rewrite(c.nodes[i%len(c.nodes)], fmt.Sprintf(`{"cart":%q}`, randomText(sessionBytes)),
-			sessions*time.Second/time.Duration(*churnRate), func(time.Duration) { rewrites.Add(1) })
+		path, _ := c.nodes[i%len(c.nodes)].create(fmt.Sprintf(`{"cart":%q}`, randomText(sessionBytes)))
+		largePaths = append(largePaths, path)
 	}
 	for _, n := range c.nodes {
-		rewrite(n, `{}`, 50*time.Millisecond, func(d time.Duration) {
-			mu.Lock()
-			defer mu.Unlock()
-			took = append(took, d)
-		})
+		path, _ := n.create(`{}`)
+		smallPaths = append(smallPaths, path)
 	}
-	for _, write := range writers {
-		clients.Go(write)
+	// Changing one attribute stores the whole session again.
+	rewrite := func(paths []string, period time.Duration, recorder *bench.Recorder) (stop func()) {
+		return startLoad(t, bench.Workload{Clients: len(paths), Period: period, Do: func(client, i int) {
+			c.nodes[client%len(c.nodes)].update(paths[client], i, recorder)
+		}})
 	}
+	var large, small bench.Recorder
+	began := time.Now()
+	stopLarge := rewrite(largePaths, sessions*time.Second/time.Duration(*churnRate), &large)
+	stopSmall := rewrite(smallPaths, 50*time.Millisecond, &small)
 	var disk []int64
-	for reported := 0; clock.Sleep(ctx, reportInterval) == nil; {
+	for time.Since(began) < *churnFor {
+		time.Sleep(reportInterval)
 		disk = append(disk, c.diskUse())
-		mu.Lock()
-		longest := slices.Max(append([]time.Duration{0}, took[reported:]...))
-		reported = len(took)
-		mu.Unlock()
-		t.Logf("%s: %d rewrites, %d MiB on disk, longest small write %s", time.Duration(len(disk))*reportInterval,
-			rewrites.Load(), disk[len(disk)-1], longest.Round(time.Millisecond))
+		t.Logf("%s: %d rewrites, %d MiB on disk, longest small write so far %.0f ms",
+			time.Since(began).Round(time.Second), large.Stats().Count, disk[len(disk)-1], small.Stats().Max)
 	}
-	clients.Wait()
-	slices.Sort(took)
-	rate, longest := float64(rewrites.Load())/churnFor.Seconds(), took[len(took)-1]
-	t.Logf("%.1f rewrites per second; %d failures; %d small writes: median %s, p99 %s, longest %s",
-		rate, failures.Load(), len(took), took[len(took)/2], took[len(took)*99/100], longest)
-	if longest > time.Second {
-		t.Errorf("the longest small write took %s, want at most 1s", longest)
+	stopLarge()
+	stopSmall()
+
+	if longest := wantNoFailures(t, "small write", &small).Max; longest > 1000 {
+		t.Errorf("the longest small write took %.0f ms, want at most 1000", longest)
 	}
+	rate := float64(wantNoFailures(t, "rewrite", &large).Count) / time.Since(began).Seconds()
 	if rate < 0.9*float64(*churnRate) {
 		t.Errorf("%.1f rewrites per second, want %d: the disk may be too slow for three nodes", rate, *churnRate)
 	}

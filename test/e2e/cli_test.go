@@ -4,165 +4,58 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/cmdline"
+
+	"github.com/rogpeppe/go-internal/testscript"
 )
 
-func TestCLIReportsErrorsWithOneLineAndExitCode(t *testing.T) {
+// TestCLIScripts runs the scripts in testdata/script.
+func TestCLIScripts(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	write := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
+	inUse, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { inUse.Close() })
+	vars := []string{
+		"PATH=" + filepath.Dir(binary(t)) + ":" + os.Getenv("PATH"),
+		"IN_USE=" + inUse.Addr().String(),
+		"CLOSED_PORT=" + strconv.Itoa(testkit.ReservePorts(t, 1)),
 	}
-	write("file", "")
-	write("junk.db", strings.Repeat("junk", 1000))
-	typo := write("typo.yaml", "session:\n  idel: 5m\n")
-	broken := write("broken.yaml", "a: [")
-	badSecret := write("badsecret", "c2hvcnQ=\n")
-	exposed := write("exposed", "x\n")
-	if err := os.Chmod(exposed, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	badToken := write("badtoken", "short\n")
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer taken.Close()
-	free := testkit.ReserveAddress(t)
-	serve := func(args ...string) []string {
-		return cmdline.Override(append([]string{"serve", "--name", "n1", "--http", testkit.ReserveAddress(t),
-			"--admin", testkit.ReserveAddress(t), "--gossip", testkit.ReserveAddress(t), "--store", "memory:"},
-			args...))
-	}
+	testscript.Run(t, testscript.Params{
+		Dir:  "testdata/script",
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"status": scriptStatus, "fails": scriptFails},
+		Setup: func(env *testscript.Env) error {
+			env.Vars = append(env.Vars, vars...)
+			return nil
+		},
+	})
+}
 
-	for name, c := range map[string]struct {
-		args    []string
-		env     []string
-		code    int
-		reports []string
-	}{
-		"unknown command":  {args: []string{"serv"}, code: 2, reports: []string{`unknown command "serv"`, "serve"}},
-		"unknown flag":     {args: serve("--nme", "x"), code: 2, reports: []string{"--nme", "--help"}},
-		"surplus argument": {args: serve("x"), code: 2, reports: []string{"no arguments"}},
-		"missing argument": {args: []string{"session", "get"}, code: 2, reports: []string{"usage:"}},
-		"unknown output":   {args: []string{"members", "-o", "yaml"}, code: 2, reports: []string{"text or json"}},
-		"bad name":         {args: serve("--name", "A B"), code: 2, reports: []string{"a-z"}},
-		"bad address":      {args: serve("--http", "nowhere"), code: 2, reports: []string{"host:port"}},
-		"bad duration": {
-			args: serve("--session.idle", "soon"), code: 2, reports: []string{"session.idle", "30m"},
-		},
-		"too short":         {args: serve("--session.idle", "1ms"), code: 2, reports: []string{"1s"}},
-		"bad conflict mode": {args: serve("--session.conflict", "x"), code: 2, reports: []string{"merge or strict"}},
-		"unknown store": {
-			args: serve("--store", "redis://x"), code: 2, reports: []string{"redis", "sqlite:PATH"},
-		},
-		"key mistyped in file": {
-			args: serve("--config", typo), code: 2, reports: []string{`"session.idel"`, `"session.idle"`},
-		},
-		"file is not YAML": {args: serve("--config", broken), code: 2, reports: []string{broken}},
-		"no such file": {
-			args: serve("--config", filepath.Join(dir, "none")), code: 2, reports: []string{"no such file"},
-		},
-		"key mistyped in env": {
-			args: serve(), env: []string{"KLATCH_NAEM=x"}, code: 2, reports: []string{"KLATCH_NAEM", "KLATCH_NAME"},
-		},
-		"exposed http": {
-			args: serve("--http", "0.0.0.0:0"), code: 2, reports: []string{"--tls-cert", "--insecure"},
-		},
-		"secret too short": {
-			args: serve("--secret-file", badSecret), code: 2, reports: []string{badSecret, "/dev/urandom"},
-		},
-		"secret for all": {
-			args: serve("--secret-file", exposed), code: 2, reports: []string{"chmod 600 " + exposed},
-		},
-		"secret in clear text": {
-			args: []string{"keyring", "install", badSecret, "--admin", "http://192.0.2.1:7071"}, code: 2,
-			reports: []string{"clear text", "https"},
-		},
-		"no secret to join": {
-			args: serve("--join", "klatch.example:7946", "--store", "sqlite:new/klatch.db"), code: 2,
-			reports: []string{"scp klatch.example:new/secret new/secret"},
-		},
-		"no token in the file": {
-			args: serve("--api-tokens", badToken), code: 2,
-			reports: []string{"api-tokens", "line 1", "klatch token new"},
-		},
-		"lone certificate": {args: serve("--tls-cert", "x"), code: 2, reports: []string{"tls-key"}},
-		"port in use": {
-			args: serve("--http", taken.Addr().String()), code: 1,
-			reports: []string{"--http " + taken.Addr().String(), "in use"},
-		},
-		"gossip port in use": {
-			args: serve("--gossip", taken.Addr().String()), code: 1, reports: []string{taken.Addr().String(), "in use"},
-		},
-		"directory is a file": {
-			args: serve("--store", "sqlite:file/klatch.db"), code: 1,
-			reports: []string{"file/klatch.db", "not writable"},
-		},
-		"not a database": {
-			args: serve("--store", "sqlite:junk.db"), code: 1, reports: []string{"junk.db", "not a klatch store"},
-		},
-		"seed is no address": {args: serve("--join", "nowhere:x"), code: 2, reports: []string{"host:port"}},
-		"no node there": {
-			args: []string{"status", "--admin", "http://" + free}, code: 1,
-			reports: []string{"no node is listening", "--admin"},
-		},
-		"no demo there": {args: []string{
-			"demo", "kill", "n1", "--base-port", strings.TrimPrefix(free, "127.0.0.1:"),
-		}, code: 1, reports: []string{"no demo is running", "klatch demo"}},
-		"demo of no nodes":     {args: []string{"demo", "--nodes", "0"}, code: 2, reports: []string{"--nodes 0"}},
-		"bench: bad option":    {args: []string{"bench", "sessions", "-t", "0"}, code: 2, reports: []string{"-t 0"}},
-		"bench: no node there": {args: []string{"bench", "sessions", "-b", "http://" + free}, code: 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			code, _, stderr := klatch(t, dir, c.env, c.args...)
-			if code != c.code {
-				t.Errorf("exit code %d, want %d: %s", code, c.code, stderr)
-			}
-			for _, text := range c.reports {
-				if !strings.Contains(stderr, text) {
-					t.Errorf("the message does not contain %q: %s", text, stderr)
-				}
-			}
-			if c.reports != nil && strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "goroutine") {
-				t.Errorf("got more than one line: %s", stderr)
-			}
-		})
+// scriptStatus implements "status STATUS COMMAND...": the command must fail with that exit status.
+func scriptStatus(script *testscript.TestScript, _ bool, args []string) {
+	err := script.Exec(args[1], args[2:]...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || strconv.Itoa(exit.ExitCode()) != args[0] {
+		script.Fatalf("got %v, want exit status %s", err, args[0])
 	}
 }
 
-func TestSettingsPreferFlagThenEnvironmentThenFile(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	config := filepath.Join(dir, "klatch.yaml")
-	err := os.WriteFile(config, []byte("name: file\ncluster: file\nsession:\n  idle: 1h\njoin: [a:1, b:2]\n"), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	code, stdout, stderr := klatch(t, dir, []string{
-		"KLATCH_NAME=env", "KLATCH_CLUSTER=env", "KLATCH_SESSION_MAX_BYTES=5000",
-	}, "serve", "--config", config, "--name", "flag", "--print-config")
-	if code != 0 {
-		t.Fatalf("exit code %d: %s", code, stderr)
-	}
-	for _, line := range []string{
-		"name: flag", "cluster: env", "idle: 1h", "max-bytes: 5000", "absolute: never", "- a:1",
-	} {
-		if !strings.Contains(stdout, line) {
-			t.Errorf("the configuration does not contain %q:\n%s", line, stdout)
-		}
+// scriptFails implements "fails STATUS PATTERN COMMAND...": the command must fail with that exit status, and with a
+// one-line message that matches the pattern.
+func scriptFails(script *testscript.TestScript, _ bool, args []string) {
+	status, pattern, command := args[0], args[1], args[2:]
+	scriptStatus(script, false, append([]string{status}, command...))
+	got := script.ReadFile("stderr")
+	if strings.Count(got, "\n") != 1 || !regexp.MustCompile(pattern).MatchString(got) {
+		script.Fatalf("stderr = %q, want one line that matches %q", got, pattern)
 	}
 }
 

@@ -11,7 +11,11 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"klatch/internal/bench"
 )
 
 var (
@@ -145,4 +149,48 @@ func (n *node) create(attributes string) (path string, created reply) {
 	n.t.Helper()
 	created = n.do(http.MethodPost, "/v1/sessions", `{"attributes":`+attributes+`}`, []int{http.StatusCreated})
 	return "/v1/sessions/" + created.session.ID, created
+}
+
+// call sends a request to the node's API, and returns an error unless it succeeds.
+func (n *node) call(method, path, body string, headers ...string) (reply, error) {
+	ctx, cancel := context.WithTimeout(n.t.Context(), maxWait)
+	defer cancel()
+	got, err := request(ctx, method, "http://"+n.API+path, body, headers...)
+	if err == nil && got.status >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s on %s: status %d: %s", method, n.Name, got.status, got.body)
+	}
+	return got, err
+}
+
+// startLoad runs a workload until stop is called or the test ends. stop waits for the requests in flight.
+func startLoad(t *testing.T, workload bench.Workload) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { workload.Run(ctx) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// wantNoFailures logs the statistics of a load, and fails the test unless it had requests and all of them succeeded.
+func wantNoFailures(t *testing.T, what string, recorder *bench.Recorder) bench.Stats {
+	t.Helper()
+	stats := recorder.Stats()
+	t.Logf("%s: %d times, median %.1f ms, p99 %.1f ms, longest %.1f ms",
+		what, stats.Count, stats.P50, stats.P99, stats.Max)
+	if stats.Count == 0 || stats.Errors > 0 {
+		t.Errorf("%s: %d succeeded and %d failed, want only successes: %q",
+			what, stats.Count, stats.Errors, stats.Samples)
+	}
+	return stats
+}
+
+// update sets an attribute of a session to value, and records the outcome.
+func (n *node) update(path string, value int, recorder *bench.Recorder) {
+	began := time.Now()
+	_, err := n.call(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, value))
+	recorder.Add(time.Since(began), err)
 }

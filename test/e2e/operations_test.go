@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -14,11 +13,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
@@ -57,31 +56,6 @@ func (n *node) keyring() (secrets [][]string) {
 	return secrets
 }
 
-// hammer updates a session through the node in a loop until stop is called. stop returns the request count and the
-// errors.
-func (n *node) hammer(path string) (stop func() (requests int, failures []string)) {
-	n.t.Helper()
-	ctx, cancel := context.WithCancel(n.t.Context())
-	var requests int
-	var failures []string
-	var running sync.WaitGroup
-	running.Go(func() {
-		for ; ctx.Err() == nil; requests++ {
-			got, err := request(ctx, http.MethodPatch, "http://"+n.API+path, fmt.Sprintf(`{"x":%d}`, requests))
-			if ctx.Err() == nil && (err != nil || got.status != http.StatusOK) {
-				failures = append(failures, fmt.Sprintf("%d, %v: %s", got.status, err, got.body))
-			}
-		}
-	})
-	stop = func() (int, []string) {
-		cancel()
-		running.Wait()
-		return requests, failures
-	}
-	n.t.Cleanup(func() { stop() })
-	return stop
-}
-
 func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	t.Parallel()
 	secret := func(digit string) string { return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(digit, 32))) }
@@ -103,7 +77,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	}
 
 	path, _ := a.create(`{"x":0}`)
-	stop := b.hammer(path)
+	var updates bench.Recorder
+	stop := startLoad(t, bench.Workload{Clients: 1, Do: func(_, i int) { b.update(path, i, &updates) }})
 	first := a.keyring()[0][0]
 	file := filepath.Join(t.TempDir(), "new.secret")
 	if err := os.WriteFile(file, []byte(fresh+"\n"), 0o600); err != nil {
@@ -129,11 +104,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 			t.Errorf("%v: %s", err, text)
 		}
 	}
-	requests, failures := stop()
-	if len(failures) > 0 {
-		t.Errorf("%d of %d requests failed: %s", len(failures), requests, failures[0])
-	}
-	t.Logf("%d requests on n2 during the rotation, none failed", requests)
+	stop()
+	wantNoFailures(t, "update during the rotation", &updates)
 
 	// A node with the old secret must exit within 5 s with a clear error. Its peers must count the rejected messages
 	// but log only one line.

@@ -4,18 +4,17 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -65,32 +64,24 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 	const clients, requests = 32, 1600
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: maxWait}
 	defer client.CloseIdleConnections()
-	var next, failed, fromVictim atomic.Int64
-	var load sync.WaitGroup
-	ctx, cancel := context.WithTimeout(t.Context(), 2*maxWait)
-	defer cancel()
-	for range clients {
-		load.Go(func() {
-			for i := next.Add(1); i <= requests && ctx.Err() == nil; i = next.Add(1) {
-				url := fmt.Sprintf("/%s?control=%s&i=%d",
-					[]string{"sized", "chunked"}[i%2], []string{"max-age=60", "no-store"}[i/2%2], i)
-				response, err := client.Get("http://" + n.Proxy + url)
-				var body []byte
-				if err == nil {
-					if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/8 {
-						process.Kill()
-					}
-					body, err = io.ReadAll(response.Body)
-					response.Body.Close()
-				}
-				if err != nil || !bytes.Equal(body, originPage(url)) {
-					failed.Add(1)
-					t.Errorf("GET %s = %d bytes, %v: %.100s; want the page", url, len(body), err, body)
-				}
+	var failed, fromVictim atomic.Int64
+	bench.Workload{Clients: clients, Total: requests, Duration: 2 * maxWait, Do: func(_, i int) {
+		url := fmt.Sprintf("/%s?control=%s&i=%d",
+			[]string{"sized", "chunked"}[i%2], []string{"max-age=60", "no-store"}[i/2%2], i)
+		response, err := client.Get("http://" + n.Proxy + url)
+		var body []byte
+		if err == nil {
+			if response.Header.Get("X-Origin") == victim && fromVictim.Add(1) == requests/8 {
+				process.Kill()
 			}
-		})
-	}
-	load.Wait()
+			body, err = io.ReadAll(response.Body)
+			response.Body.Close()
+		}
+		if err != nil || !bytes.Equal(body, originPage(url)) {
+			failed.Add(1)
+			t.Errorf("GET %s = %d bytes, %v: %.100s; want the page", url, len(body), err, body)
+		}
+	}}.Run(t.Context())
 	metrics := send(t, http.MethodGet, "http://"+n.Admin+"/metrics", "", []int{http.StatusOK})
 	t.Logf("%d of %d GETs failed; %d began on the killed origin", failed.Load(), requests, fromVictim.Load())
 	for line := range strings.Lines(string(metrics.body)) {

@@ -18,12 +18,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/testkit"
+	"klatch/internal/bench"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -36,37 +34,27 @@ const (
 )
 
 // overloaded is a node with two tenants, hog and shop. Each has the host NAME.example and a token whose secret is NAME.
-type overloaded struct {
-	*node
-	redis string
-}
+type overloaded struct{ *node }
 
 // TestOverload attacks every listener of a node as the tenant hog. The node must stay within its memory, and serve
 // every request of the tenant shop.
 func TestOverload(t *testing.T) {
 	n := startOverloaded(t)
-	ctx, cancel := context.WithTimeout(t.Context(), *overloadFor)
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	defer cancel()
 	for _, a := range n.attacks() {
-		for range a.clients {
-			clients.Go(func() { a.run(ctx) })
-		}
+		startLoad(t, bench.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t.Context()) }})
 	}
-	requests, took := n.wellBehaved(), map[string][]time.Duration{}
-	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
-		for name, send := range requests {
+	requests := n.wellBehaved()
+	names := slices.Sorted(maps.Keys(requests))
+	recorders := make([]bench.Recorder, len(names))
+	bench.Workload{Clients: 1, Duration: *overloadFor, Pause: 10 * time.Millisecond, Do: func(_, _ int) {
+		for i, name := range names {
 			began := time.Now()
-			if err := send(); err != nil {
-				t.Errorf("%s failed after %s: %v", name, time.Since(began), err)
-			}
-			took[name] = append(took[name], time.Since(began))
+			err := requests[name]()
+			recorders[i].Add(time.Since(began), err)
 		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(took)) {
-		all := slices.Sorted(slices.Values(took[name]))
-		t.Logf("%s: %d times, median %s, p99 %s", name, len(all), all[len(all)/2], all[len(all)*99/100])
+	}}.Run(t.Context())
+	for i, name := range names {
+		wantNoFailures(t, name, &recorders[i])
 	}
 	peak := n.peakMemory()
 	t.Logf("peak resident memory: %d MiB", peak>>20)
@@ -91,9 +79,9 @@ func startOverloaded(t *testing.T) overloaded {
 	if err := os.WriteFile(tokens, []byte(lines), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	redis := testkit.ReserveAddress(t)
-	n := overloaded{launchNodes(t, 1, testcluster.SQLite(t), "--memory", fmt.Sprint(overloadMemory), "--redis", redis,
-		"--origin", origin.URL, "--api-tokens", tokens)[0], redis}
+	n := overloaded{newNodes(t, 1)[0]}
+	n.startOn(testcluster.SQLite(t), "--memory", fmt.Sprint(overloadMemory), "--redis", n.Redis,
+		"--origin", origin.URL, "--api-tokens", tokens)
 	n.WaitReady()
 	for _, name := range []string{"hog", "shop"} {
 		send(t, http.MethodPut, "http://"+n.Admin+"/v1/tenants/"+name,
@@ -150,23 +138,23 @@ func (n overloaded) attacks() []attack {
 		fields[i] = fmt.Sprint(i)
 	}
 	return []attack{
-		{600, n.redis, true, set},
-		{50, n.redis, false, func(i int) []string { return set(i)[:3] }},
-		{20, n.redis, false, func(i int) []string {
+		{600, n.Redis, true, set},
+		{50, n.Redis, false, func(i int) []string { return set(i)[:3] }},
+		{20, n.Redis, false, func(i int) []string {
 			return append([]string{login, "MULTI\r\n"}, slices.Repeat(set(i)[1:], 30)...)
 		}},
-		{20, n.redis, false, command(append([]string{"MGET"}, keys[:120]...)...)},
-		{20, n.redis, true, command(append([]string{"EXISTS"}, keys...)...)},
-		{100, n.redis, false, repeated(login + "GET %d\r\n")},
+		{20, n.Redis, false, command(append([]string{"MGET"}, keys[:120]...)...)},
+		{20, n.Redis, true, command(append([]string{"EXISTS"}, keys...)...)},
+		{100, n.Redis, false, repeated(login + "GET %d\r\n")},
 		{100, n.API, true, put(value)},
 		{100, n.API, false, put(value[1:])},
 		{100, n.API, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
 		{100, n.Admin, false, put(value[1:])},
-		{20, n.redis, true, command("EVAL", allocate, "0")},
-		{10, n.redis, true, command("EVAL", "while true do end", "0")},
-		{5, n.redis, true, command(append([]string{"HSET", "hash"}, fields...)...)},
-		{10, n.redis, true, command("KEYS", "*")},
-		{200, n.redis, true, func(i int) []string {
+		{20, n.Redis, true, command("EVAL", allocate, "0")},
+		{10, n.Redis, true, command("EVAL", "while true do end", "0")},
+		{5, n.Redis, true, command(append([]string{"HSET", "hash"}, fields...)...)},
+		{10, n.Redis, true, command("KEYS", "*")},
+		{200, n.Redis, true, func(i int) []string {
 			return []string{login, strings.Repeat(redisCommand("INCR", fmt.Sprint("counter", i)), 1000)}
 		}},
 		{20, n.API, true, post("/v1/sessions", `{"attributes":{"a":[`+strings.Repeat("{},", 300_000)+`{}]}}`)},
@@ -182,22 +170,20 @@ func (n overloaded) attacks() []attack {
 	}
 }
 
-// run is one client. It sends a request on a new connection every ten seconds on average, until ctx is done.
-func (a attack) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		round, cancel := context.WithTimeout(ctx, rand.N(20*time.Second))
-		if conn, err := new(net.Dialer).DialContext(round, "tcp", a.address); err == nil {
-			context.AfterFunc(round, func() { conn.Close() })
-			for _, part := range a.request(rand.N(hostileKeys)) {
-				_, _ = io.WriteString(conn, part) // the node may hang up
-			}
-			if a.reads {
-				_, _ = io.Copy(io.Discard, conn) // until the round ends
-			}
+// send sends a request on a new connection, which it keeps for ten seconds on average.
+func (a attack) send(ctx context.Context) {
+	round, cancel := context.WithTimeout(ctx, rand.N(20*time.Second))
+	defer cancel()
+	if conn, err := new(net.Dialer).DialContext(round, "tcp", a.address); err == nil {
+		context.AfterFunc(round, func() { conn.Close() })
+		for _, part := range a.request(rand.N(hostileKeys)) {
+			_, _ = io.WriteString(conn, part) // the node may hang up
 		}
-		<-round.Done()
-		cancel()
+		if a.reads {
+			_, _ = io.Copy(io.Discard, conn) // until the round ends
+		}
 	}
+	<-round.Done()
 }
 
 // wellBehaved returns the requests of the tenant shop, by name.
@@ -235,7 +221,7 @@ func (n overloaded) wellBehaved() map[string]func() error {
 
 // redisClient connects as a tenant, and returns a function that sends a command and checks its one-line reply.
 func (n overloaded) redisClient(tenant string) func(want string, args ...string) error {
-	conn, err := net.Dial("tcp", n.redis)
+	conn, err := net.Dial("tcp", n.Redis)
 	if err != nil {
 		n.t.Fatal(err)
 	}

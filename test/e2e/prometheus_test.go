@@ -21,6 +21,7 @@ import (
 
 	redigo "github.com/gomodule/redigo/redis"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"
@@ -133,34 +134,23 @@ type visits struct {
 }
 
 func startVisits(t *testing.T, all nodes) *visits {
-	v, ended := &visits{}, make(chan struct{})
-	var running sync.WaitGroup
-	v.stop = sync.OnceFunc(func() { close(ended); running.Wait() })
-	t.Cleanup(v.stop)
+	v := &visits{}
 	path, _ := all[0].create(`{"cart":"book"}`)
-	for i, n := range all {
-		running.Go(func() {
-			for turn := 0; ; turn++ {
-				page := fmt.Sprint(turn % 4)
-				if v.missing.Load() || turn%5 == 0 {
-					page = fmt.Sprintf("%d-%d", i, turn)
-				}
-				for _, r := range [][3]string{
-					{http.MethodGet, "http://" + n.Proxy + "/" + page},
-					{http.MethodGet, "http://" + n.API + path},
-					{http.MethodPatch, "http://" + n.API + path, fmt.Sprintf(`{"turn%d":%d}`, i, turn)},
-					{http.MethodPost, "http://" + n.API + "/v1/sessions", `{}`},
-				} {
-					_, _ = request(t.Context(), r[0], r[1], r[2]) // failures are expected and show up in the metrics
-				}
-				select {
-				case <-ended:
-					return
-				case <-time.After(50 * time.Millisecond):
-				}
-			}
-		})
-	}
+	v.stop = startLoad(t, bench.Workload{Clients: len(all), Pause: 50 * time.Millisecond, Do: func(i, turn int) {
+		n := all[i]
+		page := fmt.Sprint(turn % 4)
+		if v.missing.Load() || turn%5 == 0 {
+			page = fmt.Sprintf("%d-%d", i, turn)
+		}
+		for _, r := range [][3]string{
+			{http.MethodGet, "http://" + n.Proxy + "/" + page},
+			{http.MethodGet, "http://" + n.API + path},
+			{http.MethodPatch, "http://" + n.API + path, fmt.Sprintf(`{"turn%d":%d}`, i, turn)},
+			{http.MethodPost, "http://" + n.API + "/v1/sessions", `{}`},
+		} {
+			_, _ = request(t.Context(), r[0], r[1], r[2]) // failures are expected and show up in the metrics
+		}
+	}})
 	return v
 }
 

@@ -11,13 +11,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 )
 
@@ -56,7 +55,6 @@ func overfill(t *testing.T, c localCluster, refuses bool) {
 		}
 	}
 	stopVisitors := c.startVisitors(t)
-	defer stopVisitors()
 	quota := *quotaMiB << 20 / cacheValueBytes // in values
 	tick := time.NewTicker(max(1, *quotaFor/time.Duration(5*quota)))
 	defer tick.Stop()
@@ -123,33 +121,23 @@ func dialRedis(t *testing.T, addresses ...string) (conns []redis.Conn) {
 
 // startVisitors logs in and out on every node, natively and through PHP, until stop is called.
 func (c localCluster) startVisitors(t *testing.T) (stop func()) {
-	var (
-		visitors sync.WaitGroup
-		stopped  atomic.Bool
-		visits   atomic.Int64
-		all      []func() error
-	)
+	var all []func() error
 	for i, n := range c.nodes {
 		address := testkit.ReserveAddress(t)
 		_, port, _ := strings.Cut(c.redis[i], ":")
 		startProgram(t, address, []string{"REDIS=" + port}, "php", "-S", address, "../redis/apps/session.php")
 		all = append(all, n.visitOnce, (&appRun{t: t, url: "http://" + address + "/locked"}).visitOnce)
 	}
-	for _, visit := range all {
-		visitors.Go(func() {
-			for ; !stopped.Load(); time.Sleep(250 * time.Millisecond) {
-				if err := visit(); err != nil {
-					t.Errorf("a visit failed: %v", err)
-				}
-				visits.Add(1)
-			}
-		})
+	var visits bench.Recorder
+	stopLoad := startLoad(t, bench.Workload{Clients: len(all), Pause: 250 * time.Millisecond, Do: func(client, _ int) {
+		began := time.Now()
+		err := all[client]()
+		visits.Add(time.Since(began), err)
+	}})
+	return func() {
+		stopLoad()
+		wantNoFailures(t, "visit", &visits)
 	}
-	return sync.OnceFunc(func() {
-		stopped.Store(true)
-		visitors.Wait()
-		t.Logf("%d visits", visits.Load())
-	})
 }
 
 // visitOnce creates a session, logs in and logs out.

@@ -9,12 +9,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -61,31 +61,22 @@ type createdDocument struct {
 
 // createDocuments creates documents through each node until stop is called.
 func createDocuments(t *testing.T, all nodes) (stop func() []createdDocument) {
-	var running sync.WaitGroup
-	var stopped atomic.Bool
 	results := make([][]createdDocument, len(all))
-	for i, n := range all {
-		running.Go(func() {
-			for count := 0; count < 2000 && !stopped.Load(); count++ {
-				d := createdDocument{path: fmt.Sprintf("/v1/documents/%s-%d", n.Name, count), sent: time.Now()}
-				got, err := request(t.Context(), http.MethodPut, "http://"+n.API+d.path, `{}`)
-				d.status, d.ended = got.status, time.Now()
-				d.unknown = err != nil || strings.Contains(string(got.body), "outcome-unknown")
-				results[i] = append(results[i], d)
-				time.Sleep(25 * time.Millisecond)
-			}
-		})
+	create := func(client, i int) {
+		n := all[client]
+		d := createdDocument{path: fmt.Sprintf("/v1/documents/%s-%d", n.Name, i), sent: time.Now()}
+		got, err := request(t.Context(), http.MethodPut, "http://"+n.API+d.path, `{}`)
+		d.status, d.ended = got.status, time.Now()
+		d.unknown = err != nil || strings.Contains(string(got.body), "outcome-unknown")
+		results[client] = append(results[client], d)
 	}
-	stop = sync.OnceValue(func() (created []createdDocument) {
-		stopped.Store(true)
-		running.Wait()
-		for _, of := range results {
-			created = append(created, of...)
-		}
-		return created
+	stopLoad := startLoad(t, bench.Workload{
+		Clients: len(all), Requests: 2000, Pause: 25 * time.Millisecond, Do: create,
 	})
-	t.Cleanup(func() { stop() })
-	return stop
+	return func() []createdDocument {
+		stopLoad()
+		return slices.Concat(results...)
+	}
 }
 
 // A restore under load is interrupted and then completed with the command suggested in its error message, all while one

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 )
 
@@ -200,40 +201,37 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 		const clients = 24
 		cluster := startNodesOn(t, 3, store)
 		balancer := startHAProxy(t, cluster)
-		deadline := time.Now().Add(6 * time.Second)
 
 		type client struct {
 			id       string
+			cookie   string
 			acked    int
 			failures []failedRequest
 			requests int
 		}
 		all := make([]client, clients)
-		var running sync.WaitGroup
 		for i := range all {
-			c := &all[i]
 			_, created := cluster[i%3].create(`{"n":0}`)
-			c.id = created.session.ID
-			running.Go(func() {
-				cookie := created.session.Secret + "~" + created.session.Version
-				for n := 1; time.Now().Before(deadline); n++ {
-					c.requests++
-					got, err := request(t.Context(), http.MethodPut,
-						fmt.Sprintf("http://%s/app?name=n&value=%d", balancer.nonsticky, n),
-						"", "Cookie: klatch="+cookie)
-					if err != nil || got.status != http.StatusOK {
-						what := fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)
-						c.failures = append(c.failures, failedRequest{time.Now(), got.node, what})
-						continue
-					}
-					c.acked, cookie = n, got.cookie
-				}
-			})
+			all[i] = client{id: created.session.ID, cookie: created.session.Secret + "~" + created.session.Version}
 		}
+		stop := startLoad(t, bench.Workload{Clients: clients, Do: func(i, _ int) {
+			c := &all[i]
+			c.requests++
+			url := fmt.Sprintf("http://%s/app?name=n&value=%d", balancer.nonsticky, c.requests)
+			got, err := request(t.Context(), http.MethodPut, url, "", "Cookie: klatch="+c.cookie)
+			if err != nil || got.status != http.StatusOK {
+				what := fmt.Sprintf("%d %s %v", got.status, got.problem.Type, err)
+				c.failures = append(c.failures, failedRequest{time.Now(), got.node, what})
+				return
+			}
+			c.acked = c.requests
+			c.cookie = got.cookie
+		}})
 		time.Sleep(2 * time.Second)
 		killed := time.Now()
 		cluster[1].Kill()
-		running.Wait()
+		time.Sleep(4 * time.Second)
+		stop()
 
 		failures, requests := 0, 0
 		for _, c := range all {

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit/pgtest"
 )
 
@@ -84,7 +86,7 @@ type exchange struct {
 }
 
 func (g *generator) checkOverload(t *testing.T) {
-	peak := max(g.sustain(16), g.sustain(64), g.sustain(128))
+	peak := max(g.sustain(t.Context(), 16), g.sustain(t.Context(), 64), g.sustain(t.Context(), 128))
 	began := time.Now()
 	g.offer(10*peak, 20*time.Second)
 	ended := time.Now()
@@ -119,17 +121,10 @@ func (g *generator) checkOverload(t *testing.T) {
 }
 
 // sustain returns the throughput of clients that each wait for their response.
-func (g *generator) sustain(clients int) float64 {
+func (g *generator) sustain(ctx context.Context, clients int) float64 {
 	from := time.Now().Add(warmUp)
 	to := from.Add(3 * time.Second)
-	for range clients {
-		g.clients.Go(func() {
-			for time.Now().Before(to) {
-				g.send()
-			}
-		})
-	}
-	g.clients.Wait()
+	bench.Workload{Clients: clients, Duration: time.Until(to), Do: func(_, _ int) { g.send() }}.Run(ctx)
 	return g.throughput(from, to)
 }
 

@@ -34,6 +34,7 @@ func (n *node) as(host, method, path string) int {
 // TestTenantAmongManyIsServedByAllNodes adds tenants to a cluster that already has 2,000. Every node must serve each
 // new tenant, and none may serve a removed one.
 func TestTenantAmongManyIsServedByAllNodes(t *testing.T) {
+	t.Parallel()
 	all := startNodes(t, 3, "--host", "localhost")
 	for batch := range 2 {
 		var drafts []string

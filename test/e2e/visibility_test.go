@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,24 +13,25 @@ import (
 	"time"
 )
 
-var visibilityRounds = flag.Int("visibility-rounds", 5, "rounds of each workload of TestVisibility")
-
 // TestVisibility counts the rounds in which a read misses an acknowledged write. A round changes a new session, waits
 // for all responses, and reads the session on both nodes at once, without a version token.
+//
+// It needs an idle machine, because a writer stops waiting for a peer that has stalled.
 func TestVisibility(t *testing.T) {
-	t.Parallel()
+	const rounds = 150
 	for _, mode := range []struct {
 		name  string
 		flags []string
 	}{{"default", nil}, {"confirmed", []string{"--near.confirm-writes=true"}}} {
 		t.Run(mode.name, func(t *testing.T) {
-			cluster, rounds := startNodes(t, 2, mode.flags...), *visibilityRounds
+			cluster := startNodes(t, 2, mode.flags...)
 			for _, changes := range []int{20, 1} {
 				var missed int
 				var took []time.Duration
 				for range rounds {
 					complete, writing := cluster.changeAndRead(changes)
-					if took = append(took, writing); !complete {
+					took = append(took, writing)
+					if !complete {
 						missed++
 					}
 				}
@@ -39,11 +39,9 @@ func TestVisibility(t *testing.T) {
 				t.Logf("%2d parallel changes: %d of %d rounds missed one; median time to write %v",
 					changes, missed, rounds, took[rounds/2].Round(time.Microsecond))
 				switch {
-				case slices.Max(took) >= 500*time.Millisecond:
-					t.Log("not judged: a node stalled, so its peer may have stopped waiting for it")
 				case mode.flags != nil && missed > 0:
 					t.Errorf("%d rounds missed a confirmed change, want none", missed)
-				case rounds >= 150 && missed*50 >= rounds:
+				case missed*50 >= rounds:
 					t.Errorf("%d of %d rounds missed a change, want under 2 %%", missed, rounds)
 				}
 			}
