@@ -25,15 +25,15 @@ func writeStores(t *testing.T, klatch, dir string) {
 	}
 	n.start()
 	want := contents{Exchanges: slices.Concat(fillSessions(n), fillDocuments(n), fillRedis(n))}
-	n.stop()
+	n.Stop()
 	addLastingRecords(t, "sqlite:"+filepath.Join(n.dir, "sqlite/klatch.db"))
 
 	const backup = "backup/klatch.backup"
 	n.start()
 	write(backup, "")
-	run(t, n.dir, klatch, "store", "backup", "--admin", "http://"+n.admin, backup)
+	run(t, n.dir, klatch, "store", "backup", "--admin", "http://"+n.Admin, backup)
 	want.Kinds = n.kinds()
-	n.stop()
+	n.Stop()
 	for kind := proto.Kind('a'); kind <= 'z'; kind++ {
 		if name := kind.String(); len(name) > 1 && !slices.Contains(want.Kinds, name) {
 			t.Fatalf("the store has records of the kinds %v, want also %s: add one", want.Kinds, name)
@@ -47,14 +47,14 @@ func writeStores(t *testing.T, klatch, dir string) {
 	n.command("store", "restore", backup)
 	write("encrypted/store.key", key)
 	n.start()
-	n.stop()
+	n.Stop()
 
 	n.store = stores["cluster"]
 	run(t, n.dir, klatch, "init", "cluster")
 	n.start()
 	n.command("store", "restore", "--replace", "--save-to", "replaced.backup", backup)
-	n.awaitReady()
-	n.stop()
+	n.WaitReady()
+	n.Stop()
 
 	for _, name := range []string{"sqlite", "encrypted", "cluster", "backup"} {
 		run(t, n.dir, "tar", "-czf", filepath.Join(dir, name+".tar.gz"), "--exclude=*.tmp", name)

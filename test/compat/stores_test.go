@@ -5,17 +5,16 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // stores has the flags that select each store. The directory of the same name is archived in NAME.tar.gz.
@@ -61,7 +60,7 @@ func TestStoresOfReleasesOpen(t *testing.T) {
 				n.start()
 				if name == "cluster" { // commands find the node through this file
 					testkit.WaitFor(t, time.Minute, "the node's new address in cluster/members", func() bool {
-						return strings.Contains(read(t, n.dir, "cluster/members"), n.gossip)
+						return strings.Contains(read(t, n.dir, "cluster/members"), n.Gossip)
 					})
 				}
 				n.command("store", "check")
@@ -74,7 +73,7 @@ func TestStoresOfReleasesOpen(t *testing.T) {
 				for _, e := range want.Exchanges {
 					n.send(e)
 				}
-				n.stop()
+				n.Stop()
 			})
 		}
 	})
@@ -86,8 +85,7 @@ type node struct {
 	klatch, dir string
 	store       []string // flags
 
-	admin, api, redis, gossip string // addresses
-	process                   *exec.Cmd
+	*testcluster.Node // set by start
 }
 
 // command runs a klatch command on the node's store.
@@ -96,36 +94,15 @@ func (n *node) command(args ...string) string {
 	return run(n.t, n.dir, n.klatch, slices.Concat(args, n.store)...)
 }
 
+// start starts the node at new addresses, with the secret in its directory.
 func (n *node) start() {
-	t := n.t
-	t.Helper()
-	n.admin, n.api, n.redis = testkit.ReserveAddress(t), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
-	n.gossip = testkit.ReserveAddress(t)
-	process := exec.CommandContext(t.Context(), n.klatch, append([]string{
-		"serve", "--name", "n1", "--drain-grace", "0s", "--log-level", "warn", "--gossip", n.gossip,
-		"--admin", n.admin, "--http", n.api, "--redis", n.redis,
-	}, n.store...)...)
-	process.Dir, process.Stderr, n.process = n.dir, t.Output(), process
-	check(t, process.Start())
-	t.Cleanup(func() { _ = process.Wait() }) // if the test fails before stop, its context kills the process
-	n.awaitReady()
-}
-
-func (n *node) awaitReady() {
 	n.t.Helper()
-	testkit.Eventually(n.t, time.Minute, func() error {
-		response, err := n.request(exchange{Request: "GET /readyz"})
-		if err == nil && !strings.HasPrefix(response, "200") {
-			return fmt.Errorf("GET /readyz = %s, want 200", response)
-		}
-		return err
-	})
-}
-
-func (n *node) stop() {
-	n.t.Helper()
-	check(n.t, n.process.Process.Signal(syscall.SIGTERM))
-	check(n.t, n.process.Wait())
+	n.Node = testcluster.New(n.t, 1)[0]
+	n.Program = n.klatch
+	n.Dir = n.dir
+	n.SecretFile = ""
+	n.Start(append([]string{"--join=", "--redis", n.Redis}, n.store...)...)
+	n.WaitReady()
 }
 
 // kinds returns the kinds of record in the store.
@@ -159,9 +136,9 @@ func (n *node) send(e exchange) string {
 // request returns the status line, the media type and the body of the response.
 func (n *node) request(e exchange) (string, error) {
 	method, path, _ := strings.Cut(e.Request, " ")
-	address := n.api
+	address := n.API
 	if strings.HasPrefix(path, "/v1/tenants") {
-		address = n.admin
+		address = n.Admin
 	}
 	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+address+path, strings.NewReader(e.Body))
 	if err != nil {
@@ -182,7 +159,7 @@ func (n *node) request(e exchange) (string, error) {
 
 // redisCommand returns the reply in angle brackets, such as <3> or <[a b]>.
 func (n *node) redisCommand(e exchange) (string, error) {
-	conn, err := redis.Dial("tcp", n.redis, redis.DialReadTimeout(time.Minute))
+	conn, err := redis.Dial("tcp", n.Redis, redis.DialReadTimeout(time.Minute))
 	if err != nil {
 		return "", err
 	}

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,10 +14,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -144,26 +143,20 @@ func testKilledNode(t *testing.T, name, mode string) {
 
 	var answered, failed atomic.Int64
 	var dead atomic.Bool
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	for _, user := range users {
-		running.Go(func() {
-			for late := 0; ctx.Err() == nil; answered.Add(1) {
-				if dead.Load() {
-					late++
-				}
-				if _, err := user.do(http.MethodPut); err != nil {
-					failed.Add(1)
-					pooled := name == "haproxy" && late == 1 && errors.Is(err, io.EOF)
-					if late > 0 && !pooled {
-						t.Errorf("a request that began after the kill failed: %v", err)
-					}
-				}
+	late := make([]int, len(users)) // requests of each user that began after the kill
+	stop := startLoad(t, bench.Workload{Clients: len(users), Do: func(i, _ int) {
+		defer answered.Add(1)
+		if dead.Load() {
+			late[i]++
+		}
+		if _, err := users[i].do(http.MethodPut); err != nil {
+			failed.Add(1)
+			pooled := name == "haproxy" && late[i] == 1 && errors.Is(err, io.EOF)
+			if late[i] > 0 && !pooled {
+				t.Errorf("a request that began after the kill failed: %v", err)
 			}
-		})
-	}
+		}
+	}})
 	waitForRequests := func() {
 		want := answered.Load() + 500
 		testkit.Eventually(t, maxWait, func() error {
@@ -182,7 +175,6 @@ func testKilledNode(t *testing.T, name, mode string) {
 	}
 	waitForRequests()
 	stop()
-	running.Wait()
 	checkStickiness(t, users, mode)
 	t.Logf("%d of %d requests failed", failed.Load(), answered.Load())
 }

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomodule/redigo/redis"
+
 	"klatch/internal/bench"
 )
 
@@ -193,4 +195,16 @@ func (n *node) update(path string, value int, recorder *bench.Recorder) {
 	began := time.Now()
 	_, err := n.call(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, value))
 	recorder.Add(time.Since(began), err)
+}
+
+func dialRedis(t *testing.T, addresses ...string) (conns []redis.Conn) {
+	for _, address := range addresses {
+		conn, err := redis.Dial("tcp", address, redis.DialReadTimeout(maxWait), redis.DialWriteTimeout(maxWait))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+		conns = append(conns, conn)
+	}
+	return conns
 }

@@ -107,18 +107,6 @@ func overfill(t *testing.T, c localCluster, refuses bool) {
 
 func isOOM(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "OOM ") }
 
-func dialRedis(t *testing.T, addresses ...string) (conns []redis.Conn) {
-	for _, address := range addresses {
-		conn, err := redis.Dial("tcp", address, redis.DialReadTimeout(maxWait), redis.DialWriteTimeout(maxWait))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { conn.Close() })
-		conns = append(conns, conn)
-	}
-	return conns
-}
-
 // startVisitors logs in and out on every node, natively and through PHP, until stop is called.
 func (c localCluster) startVisitors(t *testing.T) (stop func()) {
 	var all []func() error
