@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [e2e, manual, apps]
+  build-tags: [e2e, manual]
 
 linters:
   default: none

@@ -112,7 +112,7 @@ lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs s
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	for module in . examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
 	$(GO) vet -tags clockoffset,smalllimits ./internal/node ./store/embedded
-	for module in session/{gin,echo,echov4} test/{redis,caches,deploy,routers}; do (cd $$module && $(GO) vet ./...) || exit 1; done
+	for module in session/{gin,echo,echov4} test/{deploy,routers}; do (cd $$module && $(GO) vet ./...) || exit 1; done
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
@@ -128,7 +128,7 @@ bin/cbserver bin/cavesserver: build
 	$(GO) build -C test/couchbase -o ../../$@ ./cmd/$(@F)
 
 bin/redis-apps/apps: build
-	$(GO) build -C test/redis -o ../../$@ ./apps
+	$(GO) build -C test/redis -o ../../$(@D)/ ./apps/...
 	cp test/redis/apps/express.mjs $(@D)
 
 # Fills the build cache without writing to bin, so that it can run beside other targets.
@@ -136,7 +136,7 @@ bin/redis-apps/apps: build
 precompile:
 	for tag in clockoffset smalllimits; do $(GO) list -export -tags $$tag ./cmd/klatch >/dev/null || exit 1; done
 	for module in couchbase redis; do $(GO) list -C test/$$module -export ./... >/dev/null || exit 1; done
-	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... ./proxies >/dev/null
+	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... >/dev/null
 
 # RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
 # test, since the others would reject that test's flags in ARGS.
@@ -149,46 +149,9 @@ ifdef RUN
 	$(E2E) -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
 	$(call need,haproxy nginx caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
+	$(call need,varnishd tclsh ip java /usr/bin/flask bin/{conformance,openapi,quickstart}/node_modules bin/redis-suites/php-redis)
 	$(E2E) -timeout 15m ./e2e/... $(ARGS)
 endif
-
-.PHONY: quickstarts
-quickstarts: build ## run the commands and programs in the README and docs/getting-started
-	$(call need,curl ip java node php /usr/bin/flask test/redis/node_modules)
-	$(E2E) -timeout 15m ./quickstarts $(ARGS)
-
-.PHONY: openapi
-openapi: build ## lint docs/openapi.yaml, and run a client generated from it against a node
-	$(call need,node bin/openapi/node_modules)
-	cp test/openapi/client.mts bin/openapi
-	cd bin/openapi/node_modules/.bin && ./redocly lint --format stylish --skip-rule operation-4xx-response $(CURDIR)/docs/openapi.yaml && \
-		./openapi-typescript $(CURDIR)/docs/openapi.yaml -o ../../schema.d.ts && \
-		./tsc --strict --skipLibCheck --module nodenext --target es2022 ../../client.mts
-	node test/openapi/run.mjs bin/klatch bin/openapi/client.mjs
-
-.PHONY: conformance
-conformance: build ## run the public test suite for HTTP caches on one node and on three: docs/reference/conformance.md
-	$(call need,node bin/conformance/node_modules)
-	@for run in 1 '1 --cache.share-cookies --cache.error-ttl 1h' 3; do \
-		node --no-warnings test/conformance/run.mjs bin/conformance/node_modules/http-cache-tests bin/klatch $$run || exit 1; \
-	done
-
-.PHONY: redis-suites
-redis-suites: build ## run the test suites of Redis and its client libraries against a node (SUITES="hash multi"): docs/reference/redis.md
-	$(call need,tclsh php)
-	@test/redis/suites.sh $(SUITES)
-
-.PHONY: redis-diff
-redis-diff: build ## send random commands and Lua programs to klatch and to Redis, and compare the replies (COMMANDS=1000000, PROGRAMS=20000, SEED)
-	$(call need,redis-server)
-	$(E2E) -timeout 120m -run '^Test(Replies|Scripts)MatchRedis$$' -v ./e2e/redis -args -programs $(or $(PROGRAMS),20000) -commands $(or $(COMMANDS),1000000) -seed $(or $(SEED),$$(date +%s%N))
-
-.PHONY: redis-compat
-redis-compat: build ## run Laravel, Symfony, socket.io and others against Redis, and against three nodes with one killed (ARGS=-test.short)
-	$(call need,haproxy redis-server php node /usr/share/php/Illuminate/Cache bin/redis-apps/node_modules/socket.io)
-	cp test/redis/apps/scenarios/*.{mjs,php,py,rb} bin/redis-apps
-	cd test/redis && $(GO) build -o ../../bin/redis-apps/ ./apps/scenarios
-	$(GO) test -C test -tags e2e,apps -count=1 -timeout 15m -run '^TestApplications$$' -v ./e2e/redis -args $(ARGS)
 
 # The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
 .PHONY: lifecycle
@@ -215,7 +178,7 @@ chaos: bin/cbserver ## run extended chaos tests (RUNS=1000 seeds), with injected
 	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
 	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
 
-# Output directory for the charts from make soak, make scaling and make replication-cost.
+# Output directory for the charts from make soak.
 CHARTS ?= docs/images
 
 .PHONY: soak
@@ -227,64 +190,8 @@ soak: bin/cbserver ## run mixed clients and random faults on embedded storage (S
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
-bench: ## run the Go benchmarks (BENCH=regexp, BENCHTIME=3s)
-	$(GO) test -timeout 60m -run '^$$' -bench '$(or $(BENCH),.)' -benchtime $(or $(BENCHTIME),3s) \
-		$$(grep -rl --include='*_test.go' --exclude-dir=test --exclude-dir=bin '^func Benchmark' . | xargs -n1 dirname | sort -u)
-
-.PHONY: speed
-speed: build ## benchmark cache hits against nginx, and session reads and writes (BEFORE=another binary, ROUNDS=15, NODES=3)
-	$(call need,nginx wrk curl)
-	@timeout 20m test/speed.sh $(BEFORE) bin/klatch
-
-.PHONY: compare-redis
-compare-redis: ## compare sessions on klatch and on Redis, from Go and Node.js
-	$(call need,redis-server wrk node test/redis/node_modules)
-	@cd test/redis && $(GO) run . $(ARGS)
-
-.PHONY: compare-stores
-compare-stores: ## compare sessions on each store, and with scs on Redis
-	$(call need,redis-server)
-	@cd test/redis && $(GO) run . $(ARGS) stores
-
-.PHONY: compare-commands
-compare-commands: build ## compare GET and SET with Redis, on one node and on three (BEFORE=another binary)
-	$(call need,redis-server redis-benchmark)
-	@cd test/redis && $(GO) run . $(ARGS) commands $(abspath $(BEFORE) bin/klatch)
-
-.PHONY: compare-caches
-compare-caches: ## compare klatch.NewCache with otter, ristretto, groupcache, Olric and Redis
-	$(call need,redis-server)
-	@cd test/caches && $(GO) run . $(ARGS)
-
-.PHONY: compare-proxies
-compare-proxies: build ## put klatch, Varnish and nginx in front of misbehaving origins: docs/reference/conformance.md
-	$(call need,varnishd nginx)
-	@$(GO) test -C test -tags e2e -count=1 -timeout 3m -v ./proxies
-
-NODES ?= 3,10,20,50,100
-
-.PHONY: scaling
-scaling: ## simulate clusters in virtual time (NODES=3,10,20,50,100; 15 minutes): docs/design/scaling.md
-	$(call need,gnuplot)
-	@mkdir -p bin
-	$(GO) test -count=1 -timeout 180m -run '^TestScaling$$' -v ./internal/testkit/netsim -scaling.table $(CURDIR)/bin/scaling.md \
-		-scaling.nodes $(NODES) -scaling.rates 0,100,1000,10000 $(ARGS)
-	gnuplot -e 'chart = "$(CHARTS)/scaling.svg"' internal/testkit/netsim/scaling.gnuplot
-
-.PHONY: replication-cost
-replication-cost: ## measure the CPU time and traffic per write at 3 to 64 nodes (3 minutes; Linux): docs/design/scaling.md
-	$(call need,gnuplot)
-	@mkdir -p bin
-	$(GO) test -run '^$$' -bench '^BenchmarkGet$$' ./store/postgres > bin/replication.txt
-	$(GO) test -run '^$$' -bench '^BenchmarkReplication$$' -benchtime 2s ./internal/record \
-		-replication.nodes 3,8,20,64 -replication.idle 3s >> bin/replication.txt
-	cat bin/replication.txt
-	gnuplot -e 'chart = "$(CHARTS)/replication.svg"' internal/record/replication.gnuplot
-
-.PHONY: sizes
-sizes: build ## measure memory, disk and network use (STORE=cluster or sqlite, SESSIONS=10000; as root): docs/reference/sizing.md
-	$(call need,ab curl nft ip)
-	timeout 30m deploy/sizes.sh $(or $(STORE),cluster) $(or $(SESSIONS),10000)
+bench: $(if $(NAME),build) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
+	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment
 
@@ -334,7 +241,7 @@ release: ## build archives and packages for Linux and macOS in bin/release, with
 .PHONY: profile
 profile: build ## record cmd/klatch/release.pgo, the CPU profile for profile-guided optimization
 	$(call need,nginx wrk curl)
-	dir=$$(mktemp -d) && cp bin/klatch $$dir && PROFILES=$$dir timeout 20m test/speed.sh $$dir/klatch && \
+	dir=$$(mktemp -d) && $(GOENV) test/bench/run.sh Speed -profiles $$dir && \
 		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
 
 # The PATH argument shadows the shell's PATH. All text files are searched, since comments and docs mention import paths.

@@ -14,8 +14,8 @@ packages=(
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
-	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # make redis-suites
-	openjdk-17-jdk-headless                                               # make quickstarts
+	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # upstream suites
+	openjdk-17-jdk-headless                                               # quick starts
 	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 )
@@ -98,7 +98,7 @@ npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
-npm_install test/redis
+npm_install bin/quickstart express@5 express-session@1 connect-redis@9 redis@5
 
 # Debian 12 lacks Helm and golangci-lint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
@@ -117,7 +117,7 @@ if command -v apt-get >/dev/null && [ -n "$(mirror)" ]; then
 	[ -z "$all" ] || fetch_source python-django trixie
 	[ -z "$all" ] || bootstrap_debian
 else
-	echo "No Debian package lists were found (run apt-get update). make redis-suites and make packages-test need them." >&2
+	echo "No Debian package lists were found (run apt-get update). make e2e and make packages-test need them." >&2
 	status=1
 fi
 exit $status

@@ -21,7 +21,6 @@ import (
 )
 
 // The pool is the ports from firstPort to firstPort+poolSize-1. The lock of port p is the UDP port p+poolSize.
-// test/conformance/cluster.mjs follows the same protocol.
 const (
 	firstPort = 20_000
 	poolSize  = 6_000

@@ -136,6 +136,7 @@ func judge(command []string, redis, klatch reply) (same, ends bool) {
 
 // klatch and Redis must reply identically to random commands.
 func TestRepliesMatchRedis(t *testing.T) {
+	t.Parallel()
 	p := pair{startRedis(t), startKlatch(t)}
 	t.Logf("-seed %d", *seed)
 	began, found, known := time.Now(), 0, map[string]bool{}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,18 +18,19 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
+	"klatch/internal/testkit/testcluster"
 )
 
-// runImport runs klatch redis import and returns its output.
+// runImport runs klatch redis import and returns its output, without the progress lines of a slow run.
 func runImport(t *testing.T, args ...string) string {
 	t.Helper()
-	command := exec.Command(klatch(t), append([]string{"redis", "import"}, args...)...)
+	command := exec.Command(testcluster.Binary(t, "klatch"), append([]string{"redis", "import"}, args...)...)
 	command.Env = append(command.Environ(), "REDISCLI_AUTH=secret word")
 	printed, err := command.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, printed)
 	}
-	return string(printed)
+	return regexp.MustCompile(`(?m)^\d+ of \d+ keys read\n`).ReplaceAllString(string(printed), "")
 }
 
 func dial(t *testing.T, address string, options ...redis.DialOption) redis.Conn {
@@ -87,7 +89,9 @@ func readAll(t *testing.T, c redis.Conn, keys int) []stored {
 
 // klatch redis import copies strings and hashes with their TTLs. A second run changes nothing.
 func TestImportFromRedis(t *testing.T) {
+	t.Parallel()
 	const keys = 5000
+	const maxDrift = 30 * time.Second // between TTLs that are read at different times
 	from, to := startRedis(t, "--requirepass", "secret word"), startKlatch(t)
 	source, target := dial(t, from, redis.DialPassword("secret word"), redis.DialDatabase(2)),
 		dial(t, to, redis.DialDatabase(2))
@@ -111,7 +115,7 @@ func TestImportFromRedis(t *testing.T) {
 	}
 	expected, got := readAll(t, source, keys), readAll(t, target, keys)
 	for i, e := range expected {
-		if g := got[i]; g.value != e.value || max(g.ttl-e.ttl, e.ttl-g.ttl) > maxStart || (g.ttl < 0) != (e.ttl < 0) {
+		if g := got[i]; g.value != e.value || max(g.ttl-e.ttl, e.ttl-g.ttl) > maxDrift || (g.ttl < 0) != (e.ttl < 0) {
 			t.Fatalf("key %d is %v in Redis and %v in klatch", i, e, g)
 		}
 	}
@@ -136,12 +140,13 @@ func TestImportFromRedis(t *testing.T) {
 }
 
 func TestImportFailsIfKeysAreEvicted(t *testing.T) {
+	t.Parallel()
 	from, to := startRedis(t), startKlatch(t, "--redis-maxmemory", "1MiB", "--redis-maxmemory-policy", "allkeys-lru")
 	source := dial(t, from)
 	for i := range 1000 {
 		do(t, source, "SETRANGE key:%d 4000 x", i)
 	}
-	printed, err := exec.Command(klatch(t), "redis", "import", from, "--to", to).CombinedOutput()
+	printed, err := exec.Command(testcluster.Binary(t, "klatch"), "redis", "import", from, "--to", to).CombinedOutput()
 	if want := "raise redis-maxmemory"; err == nil || !strings.Contains(string(printed), want) {
 		t.Errorf("import = %v, %s, want a failure with %q", err, printed, want)
 	}
@@ -149,6 +154,7 @@ func TestImportFailsIfKeysAreEvicted(t *testing.T) {
 
 // klatch redis import copies small and large sets, sorted sets and lists.
 func TestImportCollections(t *testing.T) {
+	t.Parallel()
 	from, to := startRedis(t, "--requirepass", "secret word"), startKlatch(t)
 	source, target := dial(t, from, redis.DialPassword("secret word")), dial(t, to)
 	const fill = `for i = 1, ARGV[1] do
@@ -181,11 +187,12 @@ func TestImportCollections(t *testing.T) {
 
 // The source may require TLS and a username, and the node a token.
 func TestImportWithTLSAndAToken(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	authority := testcert.New(t)
 	authority.Issue(t, file("cert"), file("key"), time.Now().Add(time.Hour), "redis", "localhost")
-	token, err := exec.Command(klatch(t), "token", "new", "shop", "--scope", "write",
+	token, err := exec.Command(testcluster.Binary(t, "klatch"), "token", "new", "shop", "--scope", "write",
 		"--append-to", file("tokens")).Output()
 	if err := errors.Join(err, os.WriteFile(file("token"), token, 0o600)); err != nil {
 		t.Fatal(err)

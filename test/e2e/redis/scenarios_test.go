@@ -1,4 +1,4 @@
-//go:build e2e && apps
+//go:build e2e
 
 package redis
 
@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // A scenario is a program in test/redis/apps/scenarios that uses a library as an application would. For each line
@@ -27,7 +27,7 @@ import (
 // $SENTINELS lists the Sentinel ports.
 type scenario struct {
 	name, command string
-	long          bool // skipped with -short; may need make tools ALL=1
+	long          bool // runs only with -long; may need make tools ALL=1
 }
 
 var scenarios = []scenario{
@@ -56,7 +56,7 @@ var scenarios = []scenario{
 	{"redis-semaphore", "node scenarios.mjs semaphore", true},
 }
 
-var only = flag.String("only", "", "a regular expression that selects the scenarios of TestApplications")
+var only = flag.String("only", "", "a regular expression that selects the scenarios of TestRedisScenarios")
 
 // maxWait bounds a round, and the recovery from a kill. It is generous because test machines may be slow.
 const maxWait = 60 * time.Second
@@ -69,24 +69,27 @@ var connectionLost = regexp.MustCompile(`(?i)connection (closed|lost|refused|res
 // if a pipelined write fails.
 var storeFailover = regexp.MustCompile(`store unavailable|Failed to save key`)
 
-// TestApplications runs all scenarios at once: against Redis as the control, and against three nodes, of which one is
-// killed. Only rounds that end after the kill may fail, and never with a wrong result.
-func TestApplications(t *testing.T) {
+// TestRedisScenarios runs all scenarios at once: against Redis as the control, and against three nodes, of which one
+// is killed. Only rounds that end after the kill may fail, and never with a wrong result.
+//
+// The test is not parallel, because nodes that are starved of CPU time shed load.
+func TestRedisScenarios(t *testing.T) {
 	t.Run("Redis", func(t *testing.T) {
 		address, sentinel := startRedis(t), testkit.ReserveAddress(t)
-		startServer(t, sentinel, "redis-server", writeFile(t, "bind 127.0.0.1\nport %s\n"+
-			"sentinel monitor mymaster 127.0.0.1 %s 1\n", port(sentinel), port(address)), "--sentinel")
+		config := writeFile(t, "bind 127.0.0.1\nport %s\nsentinel monitor mymaster 127.0.0.1 %s 1\n",
+			testcluster.Port(sentinel), testcluster.Port(address))
+		testcluster.Start(t, exec.Command("redis-server", config, "--sentinel")).WaitListening(sentinel)
 		// Some scenarios keep a client for each port, so Redis needs two as well.
 		programs := startScenarios(t, startProxy(t, []string{address}, []string{address}), []string{sentinel})
 		each(programs, (*program).pass)
 	})
 	stores := []string{"sqlite", "cluster"}
-	if testing.Short() {
+	if !*long {
 		stores = stores[:1]
 	}
 	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
-			addresses, processes := startCluster(t, store)
+			cluster, addresses := startCluster(t, store)
 			// The first node will be killed. It serves one of the two ports, and as the first Sentinel it names itself.
 			programs := startScenarios(t, startProxy(t, addresses[:2], addresses[2:]), addresses)
 			each(programs, (*program).pass)
@@ -101,9 +104,7 @@ func TestApplications(t *testing.T) {
 			finished.Go(func() { each(programs, func(p *program) { p.survive(running.Done, killed, tolerated) }) })
 			running.Wait()
 			close(killed)
-			if err := processes[0].Kill(); err != nil {
-				t.Error(err)
-			}
+			cluster[0].Kill()
 			finished.Wait()
 			for _, p := range programs {
 				t.Logf("%s: %d rounds of at most %v, interrupted by %q", p.name, p.rounds, p.slowest, p.interruptions)
@@ -197,87 +198,49 @@ func (p *program) survive(running func(), killed <-chan struct{}, tolerated *reg
 
 // startScenarios starts the selected scenarios, which run until the test ends.
 func startScenarios(t *testing.T, addresses, sentinels []string) (programs []*program) {
-	var sentinelPorts []string
-	for _, address := range sentinels {
-		sentinelPorts = append(sentinelPorts, port(address))
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS("../../redis/apps/scenarios")))
+	for _, name := range []string{"node_modules", "scenarios"} {
+		check(t, os.Symlink(testcluster.Binary(t, "redis-apps/"+name), filepath.Join(dir, name)))
 	}
 	for _, s := range scenarios {
-		if s.long && testing.Short() || !regexp.MustCompile(*only).MatchString(s.name) {
+		if s.long && !*long || !regexp.MustCompile(*only).MatchString(s.name) {
 			continue
 		}
-		p := &program{scenario: s, t: t, ports: []string{port(addresses[0]), port(addresses[1])}}
-		words, log := strings.Fields(s.command), &strings.Builder{}
-		process := exec.Command(words[0], words[1:]...)
-		process.Dir, process.Stderr = "../../../bin/redis-apps", log
-		process.Env = append(process.Environ(), "SENTINELS="+strings.Join(sentinelPorts, " "))
-		input, err := process.StdinPipe()
-		if err != nil {
-			t.Fatal(err)
+		words := strings.Fields(s.command)
+		cmd := exec.Command(words[0], words[1:]...)
+		cmd.Dir = dir
+		cmd.Env = append(cmd.Environ(), "SENTINELS="+strings.Join(ports(sentinels), " "))
+		input, err := cmd.StdinPipe()
+		check(t, err)
+		output, err := cmd.StdoutPipe()
+		check(t, err)
+		testcluster.StartWith(t, cmd, testcluster.Options{Name: s.name})
+		p := &program{
+			scenario: s, t: t, ports: ports(addresses),
+			input: input, output: output.(*os.File), results: bufio.NewReader(output),
 		}
-		output, err := process.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		p.input, p.output, p.results = input, output.(*os.File), bufio.NewReader(output)
-		if err := process.Start(); err != nil {
-			t.Fatalf("%v (run make redis-compat)", err)
-		}
-		t.Cleanup(func() {
-			_ = process.Process.Kill()
-			_ = process.Wait() // reports the signal as an error
-			if p.failed && log.Len() > 0 {
-				t.Logf("the end of the log of %s:\n%s", s.name, log.String()[max(0, log.Len()-2000):])
-			}
-		})
 		programs = append(programs, p)
 	}
 	return programs
 }
 
 // startCluster starts three nodes, waits until one may fail, and returns their Redis addresses.
-func startCluster(t *testing.T, store string) (addresses []string, processes []*os.Process) {
-	dir, seed := t.TempDir(), testkit.ReserveAddress(t)
-	if out, err := exec.Command(klatch(t), "init", filepath.Join(dir, "n0")).CombinedOutput(); err != nil {
-		t.Fatalf("klatch init: %v: %s", err, out)
-	}
-	var admins []string
-	for i, gossip := range []string{seed, testkit.ReserveAddress(t), testkit.ReserveAddress(t)} {
-		name, address, admin := fmt.Sprint("n", i), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
-		path := map[string]string{"sqlite": "klatch.db", "cluster": name}[store]
-		processes = append(processes, startServer(t, address, klatch(t), "serve", "--name", name,
-			"--secret-file", filepath.Join(dir, "n0", "secret"), "--store", store+":"+filepath.Join(dir, path),
-			"--gossip", gossip, "--join", seed, "--http", "127.0.0.1:0", "--admin", admin, "--redis", address))
-		addresses, admins = append(addresses, address), append(admins, admin)
-	}
-	for _, admin := range admins {
-		testkit.Eventually(t, maxWait, func() error { return checkNode(t, admin, store) })
-	}
-	return addresses, processes
-}
-
-// checkNode returns an error unless the node is in sync with two ready peers, and its store tolerates a failure.
-func checkNode(t *testing.T, admin, store string) error {
-	var state []byte
-	for _, path := range []string{"/v1/cluster", "/metrics"} {
-		response, err := http.Get("http://" + admin + path)
-		if err != nil {
-			return err
-		}
-		body, _ := io.ReadAll(response.Body) // a truncated body fails the check below
-		response.Body.Close()
-		state = append(state, body...)
-	}
-	ready := len(regexp.MustCompile(`"state": ?"ready"`).FindAll(state, -1))
-	if inSync := strings.Contains(string(state), "\nklatch_bus_in_sync 1\n"); ready < 3 || !inSync {
-		return fmt.Errorf("%d ready members, in sync: %t, want 3 and true", ready, inSync)
-	}
+func startCluster(t *testing.T, store string) (cluster testcluster.Cluster, addresses []string) {
+	cluster = testcluster.New(t, 3)
+	url := testcluster.SQLite(t)
 	if store == "cluster" {
-		status, err := exec.Command(klatch(t), "status", "--admin", admin).CombinedOutput()
-		if !strings.Contains(string(status), "any one of them may fail") {
-			return fmt.Errorf("status = %s, %v, want three voters", status, err)
-		}
+		url = cluster.InitEmbedded()
 	}
-	return nil
+	for _, n := range cluster {
+		n.Start("--store", url, "--redis", n.Redis)
+		addresses = append(addresses, n.Redis)
+	}
+	cluster.WaitHealthy()
+	if store == "cluster" {
+		cluster.WaitThreeVoters()
+	}
+	return cluster, addresses
 }
 
 // startProxy starts HAProxy and returns an address for each list of servers. It leads to the first server that is up.
@@ -294,7 +257,8 @@ func startProxy(t *testing.T, lists ...[]string) (addresses []string) {
 				servers[0], servers[1])
 		}
 	}
-	startServer(t, addresses[len(addresses)-1], "haproxy", "-db", "-f", writeFile(t, "%s", config))
+	haproxy := testcluster.Start(t, exec.Command("haproxy", "-db", "-f", writeFile(t, "%s", config)))
+	haproxy.WaitListening(addresses[len(addresses)-1])
 	return addresses
 }
 
@@ -306,4 +270,9 @@ func writeFile(t *testing.T, format string, args ...any) (path string) {
 	return path
 }
 
-func port(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
+func ports(addresses []string) (ports []string) {
+	for _, address := range addresses {
+		ports = append(ports, testcluster.Port(address))
+	}
+	return ports
+}

@@ -12,7 +12,7 @@ var programs = flag.Int("programs", 300, "how many random Lua programs TestScrip
 
 // Random Lua programs must give the same results on klatch and Redis, in RESP2 and RESP3.
 func TestScriptsMatchRedis(t *testing.T) {
-	t.Setenv("LC_ALL", "C") // Redis compares strings by its locale
+	t.Parallel()
 	var servers [2]server
 	for i, address := range []string{startRedis(t), startKlatch(t)} {
 		s, err := connect(address)

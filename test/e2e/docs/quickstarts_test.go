@@ -1,6 +1,6 @@
 //go:build e2e && linux
 
-package quickstarts
+package docs
 
 import (
 	"errors"
@@ -18,19 +18,19 @@ import (
 func TestEveryQuickStartHasATest(t *testing.T) {
 	source, err := os.ReadFile("quickstarts_test.go")
 	check(t, err)
-	paths, err := filepath.Glob("../../docs/getting-started/*.md")
+	paths, err := filepath.Glob("../../../docs/getting-started/*.md")
 	if len(paths) == 0 {
 		t.Fatalf("Glob() = %v, %v, want some pages", paths, err)
 	}
 	for _, path := range paths {
-		call := fmt.Sprintf("open(t, %q)", strings.TrimPrefix(path, "../../"))
+		call := fmt.Sprintf("open(t, %q)", strings.TrimPrefix(path, "../../../"))
 		if !strings.Contains(string(source), call) {
 			t.Errorf("no test calls %s", call)
 		}
 	}
 }
 
-func TestReadme(t *testing.T) {
+func TestQuickStartReadme(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
@@ -40,23 +40,23 @@ func TestReadme(t *testing.T) {
 	p.address = p.find(p.text, `console at <http://(.+?)>`)
 	p.serve(p.next("sh"))
 	p.await(func() error {
-		if !strings.Contains(p.log(), p.address) {
+		if !strings.Contains(p.shell.Log(), p.address) {
 			return errors.New("the demo has not printed its URLs")
 		}
 		return nil
 	})
 	const browse = "curl -fsSL -H 'Accept: text/html' http://"
-	p.wantContains(p.sh(browse+p.find(p.log(), `http://([\d.:]+)`)), "Pull the plug")
+	p.wantContains(p.sh(browse+p.find(p.shell.Log(), `http://([\d.:]+)`)), "Pull the plug")
 	p.wantContains(p.sh(browse+p.address), "Overview")
 	p.sh("kill -INT %1; wait") // Ctrl-C
 
 	p.skip("make test", "it is a step of CI")
-	p.wantContains(p.read(p.root+"/.ci/run"), "\nmake test ")
+	p.wantContains(readFile(t, p.root+"/.ci/run"), "\nmake test ")
 
 	// The Go snippet is the body of the program that TestQuickStartGo runs.
 	body := strings.ReplaceAll("\n"+p.next("go"), "\n", "\n\t")
 	body = strings.ReplaceAll(strings.TrimSuffix(body, "\t"), "\n\t\n", "\n\n")
-	p.wantContains(p.read(p.root+"/docs/getting-started/go.md"), "func main() {"+body+"}\n")
+	p.wantContains(readFile(t, p.root+"/docs/getting-started/go.md"), "func main() {"+body+"}\n")
 
 	// The commands in the table of use cases. One that starts with a flag extends the previous command.
 	p.sh("export PATH=$PWD/bin:$PATH")
@@ -149,7 +149,7 @@ func TestQuickStartNodeJS(t *testing.T) {
 	p.serve(p.next("sh"))
 	p.enter("app")
 	// Instead of downloading the packages, check that make tools has installed the same major versions.
-	p.sh(fmt.Sprintf("ln -s '%s/test/redis/node_modules' .", p.root))
+	p.sh(fmt.Sprintf("ln -s '%s/bin/quickstart/node_modules' .", p.root))
 	for dependency := range strings.FieldsSeq(p.find(p.next("sh"), `^npm install (.+)\n$`)) {
 		name, major, _ := strings.Cut(dependency, "@")
 		p.wantContains(p.sh("cat node_modules/"+name+"/package.json"), `"version": "`+major+".")

@@ -1,6 +1,6 @@
-//go:build e2e
+//go:build e2e && linux
 
-package proxies
+package docs
 
 import (
 	"bytes"

@@ -1,6 +1,6 @@
 //go:build e2e && linux
 
-package quickstarts
+package docs
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // maxWait bounds every command and every wait. It is generous because some commands compile a program.
@@ -36,8 +37,9 @@ type page struct {
 	blocks   []block // those not yet accounted for
 	root     string  // of the repository
 	temp     string
-	address  string   // of the application
-	servers  []server // in the order in which they were started
+	address  string               // of the application
+	servers  []server             // in the order in which they were started
+	shell    *testcluster.Process // its log has the output of the servers, and the standard error of all commands
 	commands io.Writer
 	statuses *os.File // the exit status of each command
 }
@@ -61,16 +63,16 @@ func isolated(t *testing.T) bool {
 // open reads a page, and starts a shell in a stand-in for the repository root, so that nodes keep their data out of the
 // real one. At the end of the test, it checks that no block was left out.
 func open(t *testing.T, path string) *page {
-	root, err := filepath.Abs("../..")
-	check(t, err)
+	root := testcluster.Root(t)
 	p := &page{T: t, root: root, temp: t.TempDir(), address: "127.0.0.1:8080"}
-	p.text = p.read(filepath.Join(root, path))
+	p.text = readFile(p.T, filepath.Join(root, path))
 	for _, match := range codeBlock.FindAllStringSubmatch(p.text, -1) {
 		p.blocks = append(p.blocks, block{match[1], match[2]})
 	}
 	p.startShell()
 	p.enter("checkout")
-	p.write("Makefile", fmt.Sprintf("build run:\n\t@$(MAKE) -C '%s' $@\n", root))
+	// Other tests are running bin/klatch, so -o keeps make from replacing it.
+	p.write("Makefile", fmt.Sprintf("build run:\n\t@$(MAKE) -C '%s' -o build $@\n", root))
 	p.sh(fmt.Sprintf("ln -s '%s/bin' bin", root))
 	t.Cleanup(func() {
 		if !t.Failed() && len(p.blocks) > 0 {
@@ -82,26 +84,21 @@ func open(t *testing.T, path string) *page {
 
 // startShell starts bash with job control, so that each background job has a process group, which is killed on exit.
 func (p *page) startShell() {
-	log, err := os.Create(filepath.Join(p.temp, "log"))
-	check(p.T, err)
 	statuses, stdout, err := os.Pipe()
 	check(p.T, err)
 	shell := exec.Command("bash")
-	shell.Stdout, shell.Stderr = stdout, log
+	shell.Stdout = stdout
 	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "KLATCH_") }
 	shell.Env = append(slices.DeleteFunc(os.Environ(), isSetting), "TMPDIR="+p.temp)
 	p.commands, err = shell.StdinPipe()
 	check(p.T, err)
-	check(p.T, shell.Start())
+	p.shell = testcluster.Start(p.T, shell)
 	check(p.T, stdout.Close())
 	p.statuses = statuses
 	p.Cleanup(func() {
-		_ = shell.Process.Signal(syscall.SIGTERM)
-		_ = shell.Wait() // reports the signal
-		_, _ = statuses.Close(), log.Close()
-		if p.Failed() {
-			p.Logf("output of the servers, and errors:\n%s", p.log())
-		}
+		p.shell.Signal(syscall.SIGTERM)
+		_ = p.shell.Wait() // reports the signal
+		_ = statuses.Close()
 	})
 	p.sh(`set -m; stop() { for job in $(jobs -p); do kill -9 -- -$job; done; wait; }; trap stop EXIT`)
 }
@@ -114,9 +111,9 @@ func (p *page) sh(command string) string {
 	check(p.T, err)
 	check(p.T, p.statuses.SetReadDeadline(time.Now().Add(maxWait)))
 	if status, err := bufio.NewReader(p.statuses).ReadString('\n'); status != "0\n" {
-		p.Fatalf("%s: exit status %q, %v, want 0; output: %s", command, status, err, p.read(output))
+		p.Fatalf("%s: exit status %q, %v, want 0; output: %s", command, status, err, readFile(p.T, output))
 	}
-	return p.read(output)
+	return readFile(p.T, output)
 }
 
 // next consumes the next block, which must be in the given language.
@@ -246,15 +243,6 @@ func (p *page) write(name, text string) {
 	check(p.T, os.WriteFile(filepath.Join(strings.TrimSpace(p.sh("pwd")), name), []byte(text), 0o600))
 }
 
-// log returns the output of the servers, and the standard error of all commands.
-func (p *page) log() string { return p.read(filepath.Join(p.temp, "log")) }
-
-func (p *page) read(path string) string {
-	text, err := os.ReadFile(path)
-	check(p.T, err)
-	return string(text)
-}
-
 // replace substitutes something that differs on the reader's machine. It must occur in text.
 func (p *page) replace(text, old, with string) string {
 	p.Helper()
@@ -286,4 +274,11 @@ func check(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	check(t, err)
+	return string(text)
 }

@@ -1,9 +1,8 @@
-//go:build e2e
+//go:build e2e && linux
 
-package proxies
+package docs
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -16,17 +15,17 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
-// patience is how long a client waits before it reports that a request hangs.
-const patience = 10 * time.Second
+// clientTimeout is how long a client waits before it reports that a request hangs.
+const clientTimeout = 10 * time.Second
 
-// contenders lists the table's columns. The commands and the files in testdata may contain placeholders; see start.
+// contenders lists the table's columns. The commands and the files in testdata may contain placeholders.
 var contenders = []struct{ name, command string }{
 	{"klatch", `{klatch} serve --config klatch.yaml --http {http} --admin {admin} --gossip off
 		--store sqlite:klatch.db --store-min-free 1MiB`},
@@ -34,15 +33,17 @@ var contenders = []struct{ name, command string }{
 	{"nginx", "nginx -p {dir} -c nginx.conf -e stderr"},
 }
 
-// TestSituations runs all situations against all contenders at once, checks klatch's results, and prints the table.
-func TestSituations(t *testing.T) {
+// TestProxiesWithMisbehavingOrigins runs all situations against all contenders at once, checks klatch's results, and
+// prints the table in docs/reference/conformance.md.
+func TestProxiesWithMisbehavingOrigins(t *testing.T) {
+	t.Parallel()
 	results := make([][]string, len(situations))
 	for row := range results {
 		results[row] = make([]string, len(contenders))
 	}
 	var proxies []*proxy
 	for _, c := range contenders {
-		proxies = append(proxies, start(t, c.name, c.command))
+		proxies = append(proxies, startProxy(t, c.name, c.command))
 	}
 	for _, p := range proxies {
 		p.await(t)
@@ -72,8 +73,8 @@ type proxy struct {
 	trials        sync.Map // ID -> *trial
 }
 
-// start starts a contender, and stops it when the test ends.
-func start(t *testing.T, name, command string) *proxy {
+// startProxy starts a contender, and stops it when the test ends.
+func startProxy(t *testing.T, name, command string) *proxy {
 	t.Helper()
 	p, dir := &proxy{name: name, address: testkit.ReserveAddress(t)}, t.TempDir()
 	serve := func(handler http.HandlerFunc) string {
@@ -81,43 +82,23 @@ func start(t *testing.T, name, command string) *proxy {
 		t.Cleanup(server.Close)
 		return server.Listener.Addr().String()
 	}
-	klatch, err := filepath.Abs("../../bin/klatch")
-	if err != nil {
-		t.Fatal(err)
-	}
 	expand := strings.NewReplacer(
-		"{klatch}", klatch, "{dir}", dir, "{address}", p.address,
+		"{klatch}", testcluster.Binary(t, "klatch"), "{dir}", dir, "{address}", p.address,
 		"{http}", testkit.ReserveAddress(t), "{admin}", testkit.ReserveAddress(t),
 		"{origin}", serve(p.serveOrigin), "{idle}", serve(p.serveOrigin), "{down}", testkit.ReserveAddress(t),
 		"{busy}", serve(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }),
 	).Replace
 	for _, file := range []string{"klatch.yaml", "default.vcl", "nginx.conf"} {
-		text, err := os.ReadFile(filepath.Join("testdata", file))
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, file), []byte(expand(string(text))), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := expand(readFile(t, filepath.Join("testdata", file)))
+		check(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 	}
 	args := strings.Fields(command)
 	for i := range args {
 		args[i] = expand(args[i])
 	}
-	var log bytes.Buffer
-	process := exec.Command(args[0], args[1:]...)
-	process.Dir, process.Stdout, process.Stderr = dir, &log, &log
-	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = syscall.Kill(-process.Process.Pid, syscall.SIGKILL) // also its children; fails only if all have exited
-		_ = process.Wait()                                      // reports the signal
-		if t.Failed() {
-			t.Logf("the log of %s:\n%.3000s", name, &log)
-		}
-	})
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = dir
+	testcluster.Start(t, cmd)
 	return p
 }
 
@@ -221,7 +202,7 @@ func (c *trial) send(method, target, body string, fields ...string) reply {
 	}
 	set(request.Header, append(fields, "Trial: "+c.id)...)
 	client := http.Client{
-		Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true},
+		Timeout: clientTimeout, Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true},
 	}
 	response, err := client.Do(request)
 	var text []byte

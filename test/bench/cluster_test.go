@@ -1,0 +1,65 @@
+//go:build e2e && linux
+
+package bench
+
+import (
+	"flag"
+	"testing"
+
+	"klatch/internal/testkit/testcluster"
+)
+
+var (
+	before = flag.String("before", "", "absolute `path` of another klatch binary, for Speed and RedisCommands")
+	nodes  = flag.Int("nodes", 1, "cluster size for Speed and Sizes: 1 on SQLite, or at least 3 on embedded storage")
+)
+
+// build is a klatch binary.
+type build struct{ name, path string }
+
+// builds returns the binaries to compare.
+func builds(b *testing.B) []build {
+	current := build{"klatch", testcluster.Binary(b, "klatch")}
+	if *before == "" {
+		return []build{current}
+	}
+	return []build{{"before", *before}, current}
+}
+
+// embedded selects embedded storage in place of a store URL.
+const embedded = "cluster:"
+
+// defaultStore returns SQLite for a single node, and embedded storage for several.
+func defaultStore(b *testing.B, size int) string {
+	if size == 1 {
+		return testcluster.SQLite(b)
+	}
+	return embedded
+}
+
+// startCluster starts a cluster and waits until it has formed. configure may change a node, and returns its flags.
+func startCluster(
+	b *testing.B, size int, store string, configure func(*testcluster.Node) []string,
+) testcluster.Cluster {
+	cluster := testcluster.New(b, size)
+	url := store
+	if store == embedded {
+		url = cluster.InitEmbedded()
+	}
+	for _, n := range cluster {
+		n.Start(append(configure(n), "--store", url)...)
+		n.Program = "" // WaitThreeVoters needs the CLI
+	}
+	cluster.WaitHealthy()
+	if store == embedded && size > 1 {
+		cluster.WaitThreeVoters()
+	}
+	return cluster
+}
+
+func pids(cluster testcluster.Cluster) (pids []int) {
+	for _, n := range cluster {
+		pids = append(pids, n.PID())
+	}
+	return pids
+}
