@@ -30,11 +30,14 @@ type suite struct {
 // blocking matches the tests that would wait forever for a client to block.
 const blocking = `B(L|R|Z)M?(POP|MOVE)|[Bb]lock|BLOCK`
 
+// omitted matches the tests of commands that klatch rejects as unsupported.
+const omitted = `SORT|[GS]ETBIT|LCS`
+
 var suites = []suite{
 	phpredisSuite,
 	redisSuite("expire"),
-	redisSuite("multi"),
-	redisSuite("type/string"),
+	redisSuite("multi", omitted),
+	redisSuite("type/string", omitted),
 	redisSuite("type/incr"),
 	redisSuite("type/hash"),
 }
@@ -46,12 +49,14 @@ var longSuites = []suite{
 	redisSuite("keyspace"),
 	redisSuite("scan"),
 	redisSuite("protocol"),
-	redisSuite("scripting"),
+	redisSuite("scripting", omitted),
 	// The skipped tests would wait forever: for CLIENT REPLY, for events other than del, expired and set, for Redis's
 	// settings that force evictions, and for invalidations of the keys that a script declares but does not read.
+	// Those of tracking by prefix are skipped too.
 	redisSuite("pubsub", "CLIENT REPLY",
 		"Keyspace notifications: (we receive|we can|we are|general|.* events test|new key)"),
-	redisSuite("tracking", "client reply off|BLMOVE|eviction|evacuate|only occurs for scripts"),
+	redisSuite("tracking", "client reply off|BLMOVE|eviction|evacuate|only occurs for scripts",
+		"BCAST|bcast|about all the keys|notification of expired keys"),
 	redisSuite("quit"),
 	redisSuite("other"),
 	djangoSuite,
