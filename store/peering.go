@@ -32,8 +32,6 @@ type Peering struct {
 	Voters int
 	// ReplaceAfter is how long a voter may be unreachable before another node replaces it.
 	ReplaceAfter time.Duration
-	// Reopening is set if this process was using the store until a moment ago, so that its data cannot be stale.
-	Reopening bool
 	// Problems receives the conditions that need an operator's attention. It may be nil.
 	Problems *health.Problems
 }

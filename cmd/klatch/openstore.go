@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,11 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/node"
-	"klatch/store"
 )
 
 // addStoreFlags adds the flags of a command that opens a store directly. It locates the store as klatch serve does.
@@ -35,42 +31,4 @@ func nodesConfig(cmd *cobra.Command) (config.Config, error) {
 			"add the --store or the --config of the nodes", cfg.Store)
 	}
 	return cfg, nil
-}
-
-// twoStores holds the flags of a command that opens two stores, given by URL as arguments.
-type twoStores struct {
-	user, passwordFile string // for the second store
-}
-
-func (t *twoStores) addFlags(cmd *cobra.Command) {
-	flags := addStoreFlags(cmd).Flags()
-	_ = flags.MarkHidden("store") // the arguments name the stores
-	flags.StringVar(&t.user, "to-user", "", "`user` of TO, if it differs from --store-user")
-	flags.StringVar(&t.passwordFile, "to-password-file", "",
-		"`file` with the password of TO, if it differs from the one of FROM")
-}
-
-// open opens both stores. The first one must exist.
-func (t *twoStores) open(
-	cmd *cobra.Command, urls []string, second func(context.Context, config.Config, *zap.Logger) (store.Conn, error),
-) (from, to store.Conn, err error) {
-	cfg, err := readConfig(cmd)
-	if err != nil {
-		return nil, nil, err
-	}
-	cfg.Store = urls[0]
-	if from, err = node.OpenExistingStore(cmd.Context(), cfg, zap.NewNop()); err != nil {
-		return nil, nil, err
-	}
-	cfg.Store = urls[1]
-	if t.user != "" {
-		cfg.StoreUser = t.user
-	}
-	if t.passwordFile != "" {
-		cfg.StorePassword, cfg.StorePasswordFile = "", t.passwordFile
-	}
-	if to, err = second(cmd.Context(), cfg, zap.NewNop()); err != nil {
-		return nil, nil, errors.Join(err, from.Close())
-	}
-	return from, to, nil
 }

@@ -15,11 +15,10 @@ import (
 func newStore() *cobra.Command {
 	return parent(&cobra.Command{
 		Use:   "store",
-		Short: "Back up, restore, recover, move, encrypt, check and measure the store",
+		Short: "Back up, restore, recover, encrypt, check and measure the store",
 		Example: `  klatch store backup klatch.backup
-  klatch store stat
-  klatch store copy sqlite:klatch-data/klatch.db postgres://klatch@db1/klatch`,
-	}, newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCopy(), newStoreCheck(),
+  klatch store stat`,
+	}, newStoreBackup(), newStoreRestore(), newStoreAccept(), newStoreCheck(),
 		newStoreStat(), newStoreRecover(), newStoreEncrypt())
 }
 

@@ -24,8 +24,6 @@ import (
 	"klatch/store"
 )
 
-const skipCorruptHelp = "leave out encrypted records that fail authentication, instead of failing"
-
 func newStoreRestore() *cobra.Command {
 	var restorer backup.Restorer
 	cmd := &cobra.Command{
@@ -76,7 +74,8 @@ time of the backup: users who have logged out since then are logged in again, un
 	cmd.Flags().BoolVar(&restorer.Replace, "replace", false,
 		"save the records of the store to a file, and replace them")
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
-	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false, skipCorruptHelp)
+	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false,
+		"leave out encrypted records that fail authentication, instead of failing")
 	return cmd
 }
 

@@ -60,16 +60,14 @@ func (c *Config) StoreDir() (dir string, local bool) {
 const DefaultDir = "klatch-data"
 
 // SecretPath returns the path of the cluster secret file. It is empty if the node has none, because it is standalone or
-// the store holds the secret.
+// the store holds the secret. With a network store there is no default file, because a leftover one would separate the
+// node from its peers.
 func (c *Config) SecretPath() secret.File {
-	return cmp.Or(secret.File(c.SecretFile), c.DefaultSecretPath())
-}
-
-// DefaultSecretPath returns where the node looks for a secret file if none is configured, or "" if it does not. With a
-// network store it never does, because a leftover file would separate the node from its peers.
-func (c *Config) DefaultSecretPath() secret.File {
+	if c.SecretFile != "" {
+		return secret.File(c.SecretFile)
+	}
 	dir, local := c.StoreDir()
-	if c.SecretFile != "" || StoreServers(c.Store) != nil || local && dir == "" && len(c.Others()) == 0 {
+	if StoreServers(c.Store) != nil || local && dir == "" && len(c.Others()) == 0 {
 		return ""
 	}
 	return secret.File(filepath.Join(cmp.Or(dir, DefaultDir), secret.FileName))

@@ -385,7 +385,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 	})
 }
 
-func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
+func TestStoredSecretAndAddressesStayOutOfBackups(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		ctx, nodes := t.Context(), s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
@@ -404,11 +404,9 @@ func TestStoredSecretAndAddressesStayOutOfBackupsAndCopies(t *testing.T) {
 		}
 		restored := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
 		restore(restored, "empty.backup")
-		copied := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
-		noError(t, (&backup.Copier{From: s.db, To: copied.db, Read: func() {}, Say: func(string) {}}).Copy(ctx))
 		for _, text := range []string{shared.Encode(), publicKey, netsim.Addr(1).String()} {
-			if !strings.Contains(s.dump(), text) || strings.Contains(restored.dump()+copied.dump(), text) {
-				t.Errorf("%.6s… is missing in the store, or is in its backup or copy", text)
+			if !strings.Contains(s.dump(), text) || strings.Contains(restored.dump(), text) {
+				t.Errorf("%.6s… is missing in the store, or is in its backup", text)
 			}
 		}
 

@@ -73,7 +73,6 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	if servers == nil {
 		servers = noServers{}
 	}
-	inheritMissingSecret(ctx, &cfg, logger)
 	if err := Check(&cfg, servers); err != nil {
 		return nil, err
 	}
@@ -132,9 +131,6 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	}
 	n.resources.pushCloser(n.store.Close)
 	if n.secrets == nil {
-		if err := inheritSecret(ctx, n.config, n.store, n.logger); err != nil {
-			return err
-		}
 		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
 			return err
 		}

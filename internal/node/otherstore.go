@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"klatch/cluster"
+	"klatch/internal/storage/backup"
 	"klatch/proto"
 )
 
@@ -20,8 +21,8 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 // ready and the established nodes keep serving.
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining || outOfService(m.Meta.StoreID) ||
-			strings.HasPrefix(m.Meta.StoreID, lostPrefix)
+		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining ||
+			backup.Restoring(m.Meta.StoreID) || strings.HasPrefix(m.Meta.StoreID, lostPrefix)
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
 	if self < 0 {
@@ -58,5 +59,5 @@ func sameStoreAdvice(other proto.NodeMeta) string {
 		file = "sqlite:PATH" // an in-memory store cannot be shared
 	}
 	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init bootstraps it, "+
-		"and klatch store copy migrates the data), or on one machine with --store=%s", sharedStore, file)
+		"and klatch store restore loads a backup), or on one machine with --store=%s", sharedStore, file)
 }

@@ -11,7 +11,6 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/sys/platform"
 	"klatch/internal/sys/secret"
-	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
 
@@ -48,9 +47,6 @@ const handoverTimeout = 30 * time.Second
 func (n *Node) handOver(ctx context.Context) error {
 	leaver, ok := n.store.(store.Leaver)
 	if !ok || !n.Draining() { // a failed start is not a planned departure
-		return nil
-	}
-	if n.problems.Has(health.StoreMoved) { // nothing to hand over, and the peers may already run another store
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
@@ -98,7 +94,6 @@ func (n *Node) peering() *store.Peering {
 		},
 		Voters:       n.config.StoreVoters,
 		ReplaceAfter: n.config.StoreReplaceAfter,
-		Reopening:    n.config.StoreReplaced,
 		Problems:     n.problems,
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 // An older backup is restored after a node has cached a session and a client has seen its latest version.
@@ -129,53 +128,6 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 }
 
-// Step 3 of klatch store copy: the nodes leave the old store, and a node waiting on the new one sees all sessions.
-func TestNodesChangeOverToACopyOfTheirStore(t *testing.T) {
-	secretFile, dir := filepath.Join(t.TempDir(), "secret"), t.TempDir()
-	old := startWithStore(t, secretFile, "n1", filepath.Join(dir, "old.db"))
-	awaitState(t, old, "ready")
-	made, err := old.Sessions().Create(t.Context(), session.Draft{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	open := func(name string) store.Conn {
-		config := valid()
-		config.Store = "sqlite:" + filepath.Join(dir, name)
-		s, err := OpenStore(t.Context(), config, zap.NewNop())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = s.Close() })
-		return s
-	}
-	c := backup.Copier{From: open("old.db"), To: open("new.db"), Read: func() {}, Say: func(string) {}}
-	if err := c.Copy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	waiting := startWithStore(t, secretFile, "n2", filepath.Join(dir, "new.db"))
-	awaitState(t, waiting, "store-restoring")
-	finished := make(chan error, 1)
-	go func() { finished <- c.Finish(t.Context()) }()
-
-	<-old.StoreReplaced()
-	if err := old.stop(t.Context()); err != nil {
-		t.Error(err)
-	}
-	old = startWithStore(t, secretFile, "n1", filepath.Join(dir, "old.db")) // as klatch serve does
-	awaitState(t, old, "store-moved")
-	if _, err := old.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
-		store.ErrUnavailable) {
-		t.Errorf("Load() from the old store = %v, want ErrUnavailable", err)
-	}
-	if err := <-finished; err != nil {
-		t.Fatal(err)
-	}
-	awaitState(t, waiting, "ready")
-	if _, err := waiting.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); err != nil {
-		t.Error(err)
-	}
-}
-
 // The restore completes before the node notices it, as happens when the process is paused.
 func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	config := valid()
@@ -228,25 +180,6 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 }
 
-// A Go program cannot restart its node, and a paused one misses the request to leave.
-func TestNodeThatMissesAMoveRefusesReads(t *testing.T) {
-	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "klatch.db"))
-	awaitState(t, n, "ready")
-	made, err := n.Sessions().Create(t.Context(), session.Draft{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	opts := store.PutOptions{TTL: store.Forever}
-	if _, err := n.store.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte("moved-1"), opts); err != nil {
-		t.Fatal(err)
-	}
-	awaitProblem(t, n, health.StoreMoved, true)
-	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
-		store.ErrUnavailable) {
-		t.Errorf("Load() = %v, want %v", err, store.ErrUnavailable)
-	}
-}
-
 func TestStorePinStopsServingAfterAPause(t *testing.T) {
 	var pin storePin
 	checked := time.Now()
@@ -257,27 +190,5 @@ func TestStorePinStopsServingAfterAPause(t *testing.T) {
 		if got := pin.holds(checked.Add(pause)); got != want {
 			t.Errorf("holds() after %v = %v, want %v", pause, got, want)
 		}
-	}
-}
-
-// With an embedded store, the nodes are already running when a copy into it begins.
-func TestNodeOnTheTargetOfACopyReportsNoRollback(t *testing.T) {
-	n := startWithStore(t, filepath.Join(t.TempDir(), "secret"), "n1", filepath.Join(t.TempDir(), "new.db"))
-	awaitState(t, n, "ready")
-	from := memory.New(memory.Options{})
-	if _, err := from.Put(t.Context(), idKey, []byte("old"), store.PutOptions{TTL: store.Forever}); err != nil {
-		t.Fatal(err)
-	}
-	c := backup.Copier{From: from, To: n.store, Read: func() {}, Say: func(string) {}}
-	if err := c.Copy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	awaitState(t, n, "store-restoring")
-	if err := c.Finish(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	awaitState(t, n, "ready")
-	if n.problems.Has(health.StoreRolledBack) {
-		t.Error("the node reports a rollback, want none: a copy loses no write")
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/record"
-	"klatch/internal/storage/backup"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -118,9 +117,6 @@ func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize 
 	found.id = id + found.id
 	return found, nil
 }
-
-// outOfService reports whether the store with this ID is being restored, or its records have moved to another store.
-func outOfService(storeID string) bool { return backup.Restoring(storeID) || backup.Moved(storeID) }
 
 // isFile reports whether storeID belongs to a store that is local to one host.
 func isFile(storeID string) bool { return strings.Contains(storeID, fileMark) }

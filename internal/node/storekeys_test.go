@@ -21,7 +21,6 @@ import (
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 // keyed is a node with a key file and one session.
@@ -177,22 +176,6 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	})
 	n2.storeKeys.Store(&keys)
 	k.until(func() error { return errors.Join(n2.checkStoreKeys(t.Context()), k.checkStoreKeys(t.Context())) })
-}
-
-func TestStoreCopyNeedsTheSameKey(t *testing.T) {
-	k := startKeyed(t, t.TempDir(), secret.New().Encode())
-	k.must(k.stop(t.Context()))
-	from, err := OpenStore(t.Context(), *k.config, zap.NewNop())
-	k.must(err)
-	defer from.Close()
-	to := memory.New(memory.Options{})
-	defer to.Close()
-	k.must((&backup.Copier{
-		From: from, To: to, Read: func() {}, Say: func(string) {},
-	}).Finish(t.Context()))
-	if err := keyregistry.Register(t.Context(), to, encryption.Off(), "n1"); !errors.Is(err, encryption.ErrNoKey) {
-		t.Errorf("Register() without the key = %v, want ErrNoKey", err)
-	}
 }
 
 func TestBackupNeedsItsKey(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"klatch/store"
 )
 
-// storePin ties a node's writes and cached state to one store ID. A restore or migration changes the ID; the store then
-// rejects the node's writes, and the node stops serving from memory within [backup.NoticeTime].
+// storePin ties a node's writes and cached state to one store ID. A restore changes the ID; the store then rejects the
+// node's writes, and the node stops serving from memory within [backup.NoticeTime].
 type storePin struct {
 	id      atomic.Pointer[string]    // the ID that writes require; nil until the node has read it
 	checked atomic.Pointer[time.Time] // when the last check of the ID began; nil before the first one
@@ -41,7 +41,7 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 	if err != nil {
 		return pin, fmt.Errorf("%w: read the ID of the store: %v", store.ErrUnavailable, err)
 	}
-	if pin.ID = string(record.Value); outOfService(pin.ID) {
+	if pin.ID = string(record.Value); backup.Restoring(pin.ID) {
 		return pin, store.ErrReplaced
 	}
 	return pin, nil
@@ -49,7 +49,7 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 
 // restoredInPlace reports whether the store's contents were replaced behind the node's open connection.
 func restoredInPlace(known, found identity) bool {
-	return !outOfService(found.id) && found.file() == known.file()
+	return !backup.Restoring(found.id) && found.file() == known.file()
 }
 
 // adoptRestoredStore switches to a restored store without a restart. Writes stay pinned to the old ID until all state
@@ -65,13 +65,9 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 		return err
 	}
 	n.sessions.DiscardUnsaved()
-	switch {
-	case outOfService(w.known.id):
+	if backup.Restoring(w.known.id) {
 		n.dropCachedRecords() // this node served nothing, so it observed no lost write
-	case backup.Copied(found.id): // no writes were lost, but the purge generations come from another store
-		n.purges.PurgeBefore(now())
-		n.dropCachedRecords()
-	default:
+	} else {
 		n.rollbacks.Report() // drops all cached state before it returns; peers follow within two seconds
 	}
 	w.former, w.known = w.known.id, found

@@ -87,7 +87,7 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 		}
 		return true
 	}
-	if !outOfService(found.id) {
+	if !backup.Restoring(found.id) {
 		n.storePin.set(found)
 	}
 	n.storePin.foreign.Store(false)
@@ -103,16 +103,14 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 // followStore handles a change of store ID. It reports whether the store is usable now.
 func (n *Node) followStore(ctx context.Context, found identity) bool {
 	w := &n.storeWatch
-	if backup.Leaving(found.id) {
-		n.storePin.set(found) // klatch store copy waits for the node to flush its last writes
-	} else if !n.storePin.foreign.Swap(true) && restoredInPlace(w.known, found) {
+	if !n.storePin.foreign.Swap(true) && restoredInPlace(w.known, found) {
 		// The node missed the restore. Pause for one interval so that in-flight operations fail.
 		n.observed.Refuse(errRestoring)
 		n.problems.Set(health.StoreRestoring, "the store was restored: this node becomes ready in a moment")
 		return false
 	}
 	switch {
-	case backup.Restoring(found.id), backup.Moved(found.id) && !backup.Leaving(found.id): // a restart would not help
+	case backup.Restoring(found.id): // a restart would not help
 		n.cluster.SetStore(found.id, found.url)
 		_ = n.checkUsable(ctx, found.id)
 	case restoredInPlace(w.known, found):
@@ -156,25 +154,17 @@ func (n *Node) checkUsableAtStart(ctx context.Context, id string) error {
 // checkUsable returns an error, and blocks all store operations, if this node must not use the store with the given ID.
 // Failing readiness is not enough, because local clients may never check it.
 func (n *Node) checkUsable(ctx context.Context, id string) error {
-	restoring, moved, key := "", "", ""
+	var restoring, key string
 	var refusal *store.RefusedError
-	switch {
-	case backup.Restoring(id):
+	if backup.Restoring(id) {
 		restoring = "records are being copied into the store: this node becomes ready when that has ended. If it was " +
-			"interrupted, run it again: klatch store restore --replace FILE, or klatch store copy --finish FROM TO"
+			"interrupted, run it again: klatch store restore --replace FILE"
 		refusal = errRestoring
-	case backup.Moved(id):
-		moved = "the records of this store are in another one now, by klatch store copy: " +
-			"start this node with --store set to the new one"
-		refusal = &store.RefusedError{Reason: "the records are in another store now", Cause: errUnusable}
-	default:
-		if err := n.checkStoreKeys(ctx); err != nil {
-			key, refusal = err.Error(), encryption.Refusal(err)
-		}
+	} else if err := n.checkStoreKeys(ctx); err != nil {
+		key, refusal = err.Error(), encryption.Refusal(err)
 	}
 	n.observed.Refuse(refusal)
 	n.problems.Set(health.StoreRestoring, restoring)
-	n.problems.Set(health.StoreMoved, moved)
 	n.problems.Set(health.StoreKey, key)
 	if refusal != nil {
 		return refusal.Cause

@@ -57,8 +57,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 		if serving || len(replies) == len(others) {
 			return nil
 		}
-		// A node reopens the store while klatch store copy waits for it. The others may have moved already.
-		if same = same || s.peering.Reopening; same {
+		if same {
 			limit = min(limit, time.Since(begun)+othersTimeout)
 		}
 		if time.Since(begun) >= limit {

@@ -70,22 +70,6 @@ func TestLostVoterJoinsRecoveredStore(t *testing.T) {
 	learner.awaitText("The data is on n1 and n2. If n2 fails")
 }
 
-// The wait for the other nodes would prolong the cutover to another store, during which clients get errors.
-func TestSoleVoterTrustsItsDataWhenReopening(t *testing.T) {
-	testkit.Integration(t)
-	embedded.ParallelIdle(t)
-	voter, learner := pair(t)
-	voter.close()
-	learner.close()
-	voter.peering.Reopening = true
-	voter.open()
-	voter.awaitPut("a", "2")
-	time.Sleep(2 * time.Second) // two polls of the members, each of which would report the problem
-	if voter.peering.Problems.Has(health.StoreUnconfirmed) {
-		t.Error("the node has waited for the others in vain, want it to serve without them")
-	}
-}
-
 func TestSoleVoterServesAfterRestart(t *testing.T) {
 	testkit.Integration(t)
 	embedded.ParallelIdle(t)

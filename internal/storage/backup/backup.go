@@ -1,5 +1,4 @@
-// Package backup backs up a store to a file, restores it from one, and copies one store into another. The stores may
-// use different drivers.
+// Package backup backs up a store to a file, and restores it from one. The two stores may use different drivers.
 //
 // A backup file is in JSON Lines format: a header, the records, and a trailer with the record count and a checksum.
 //
@@ -68,7 +67,7 @@ func (s *Summary) add(key proto.Key, value []byte) {
 
 // errPartial is returned instead of a backup that would look complete.
 var errPartial error = &store.RefusedError{
-	Reason: "the store is incomplete until klatch store restore or klatch store copy --finish completes",
+	Reason: "the store is incomplete until klatch store restore completes",
 	Cause:  errors.New("no backup was made"),
 }
 
@@ -165,4 +164,23 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 			return summary, err
 		}
 	}
+}
+
+// scan visits a snapshot of the records in s, except those for node bookkeeping. Its results are those of split.
+func scan(ctx context.Context, s store.Store, visit func(record) error) (skipped, err error) {
+	return split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+		if key.Kind == proto.KindNode {
+			return nil
+		}
+		return visit(record{key, value, expires})
+	}))
+}
+
+// split classifies failure as corruption or a fatal error. Corruption is not fatal, because the snapshot skips only the
+// corrupt records.
+func split(failure error) (skipped, err error) {
+	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
+		return failure, nil
+	}
+	return nil, failure
 }

@@ -17,36 +17,24 @@ import (
 // ErrInUse is returned for a target that is not empty.
 var ErrInUse = errors.New("the store is not empty")
 
-// These store ID prefixes signal a restore or move to the nodes. Nodes watch the ID and pin their writes to it (see
+// These store ID prefixes signal a restore to the nodes. Nodes watch the ID and pin their writes to it (see
 // [store.Pin]), so a new ID fences their writes immediately.
 const (
 	restoring = "restoring-"          // nodes must not use the store; it may be incomplete
 	frozen    = restoring + "frozen-" // like restoring, but the original records are intact
-	restored  = "restored-"           // a restore or a copy has finished
-	copied    = restored + "copy-"    // like restored, after a copy, which loses no writes
-	moved     = "moved-"              // the records have moved to another store
-	leaving   = moved + "leaving-"    // like moved, but final writes will still be copied
+	restored  = "restored-"           // a restore has finished
 )
 
-// Restoring reports whether records are being restored or copied into a store with this ID.
+// Restoring reports whether records are being restored into a store with this ID.
 func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restoring) }
 
-// Copied reports whether the ID was assigned by a completed copy.
-func Copied(storeID string) bool { return strings.HasPrefix(storeID, copied) }
-
-// Moved reports whether the ID marks a store whose records have moved elsewhere.
-func Moved(storeID string) bool { return strings.HasPrefix(storeID, moved) }
-
-// Leaving reports whether the ID marks a [Moved] store to which nodes may still flush their last writes.
-func Leaving(storeID string) bool { return strings.HasPrefix(storeID, leaving) }
-
-// partial reports whether the ID marks a partially restored or copied store.
+// partial reports whether the ID marks a partially restored store.
 func partial(storeID string) bool { return Restoring(storeID) && !strings.HasPrefix(storeID, frozen) }
 
 var idKey = proto.StoreIDKey(proto.DefaultTenant)
 
 const (
-	// maxFailing is how long a restore or copy tolerates an unavailable store. It is long enough for nodes that hold
+	// maxFailing is how long a restore tolerates an unavailable store. It is long enough for nodes that hold
 	// data to restart.
 	maxFailing = time.Minute
 	retryEvery = 500 * time.Millisecond

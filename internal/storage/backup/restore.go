@@ -69,7 +69,7 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 	}
 	if err := r.replace(ctx, to, content, in); err != nil {
 		if errors.Is(err, store.ErrReplaced) {
-			return 0, fmt.Errorf("another restore or copy has taken over the store: %w", err)
+			return 0, fmt.Errorf("another restore has taken over the store: %w", err)
 		}
 		if Restoring(to.id) || errors.Is(err, store.ErrAmbiguous) {
 			err = fmt.Errorf("%w: %w", ErrUnfinished, err)

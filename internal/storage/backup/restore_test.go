@@ -24,6 +24,15 @@ import (
 	"klatch/store/memory"
 )
 
+var ofStore = proto.StoreIDKey("default")
+
+// used returns a store that already has a store ID.
+func used(t *testing.T) *memory.Store {
+	s := memory.New(memory.Options{})
+	put(t, s, ofStore, []byte("the old store"), store.Forever)
+	return s
+}
+
 // lasting is a store that stays open after a restore. Each write first calls the before hook, if set.
 type lasting struct {
 	*memory.Store
@@ -330,12 +339,6 @@ func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 			if got := recordsOf(t, restored); !errors.Is(err, want) || len(got) != records || got["bad"] != "" {
 				t.Errorf("Restore of %x = %v with %d records, want %v with %d", forged, err, len(got), want, records)
 			}
-			copied := memory.New(memory.Options{})
-			c := copier(from, copied, new([]string))
-			c.Keys, c.SkipCorrupt = keys, skip
-			if err := c.Copy(t.Context()); !errors.Is(err, want) || recordsOf(t, copied)["bad"] != "" {
-				t.Errorf("Copy of %x = %v, want %v without the record", forged, err, want)
-			}
 		}
 		_, err := backup.Encrypt(t.Context(), from, keys, func() {})
 		if got := get(t, from, operation("bad")); !errors.Is(err, backup.ErrCorrupt) || !bytes.Equal(got, forged) {
@@ -381,26 +384,4 @@ func TestWriteWarnsOfUnencryptedRedisKeys(t *testing.T) {
 			t.Errorf("backup of %s: warning %q, %v, want %q, also in the last line", c.key, got.Warning, err, c.want)
 		}
 	}
-}
-
-// The node is paused until its liveness record expires.
-func TestFinishStopsWritesOfPausedNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		from, to := used(t), memory.New(memory.Options{})
-		put(t, from, ofNode, nil, 10*time.Second)
-		finished := make(chan error)
-		go func() { finished <- copier(from, to, new([]string)).Finish(t.Context()) }()
-		synctest.Wait()
-		seen := []string{"the old store", string(get(t, from, ofStore))}
-		if err := <-finished; err != nil {
-			t.Fatal(err)
-		}
-		for _, id := range seen {
-			ctx := store.WithPin(t.Context(), store.Pin{Tenant: "default", ID: id})
-			_, err := from.Put(ctx, ofUser, nil, store.PutOptions{TTL: time.Hour})
-			if !errors.Is(err, store.ErrReplaced) {
-				t.Errorf("write to the old store with the ID %q = %v, want %v", id, err, store.ErrReplaced)
-			}
-		}
-	})
 }

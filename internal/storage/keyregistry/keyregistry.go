@@ -77,11 +77,6 @@ func RetireOthers(ctx context.Context, s store.Store, keys encryption.Keys) erro
 	return updateList(ctx, s, inUse, func([]string) ([]string, error) { return keys.IDs()[:1], nil })
 }
 
-// CopyInUse copies the list of keys in use from one store to another.
-func CopyInUse(ctx context.Context, from, to store.Store) error {
-	return updateList(ctx, to, inUse, func([]string) ([]string, error) { return readList(ctx, from, inUse) })
-}
-
 // eachNode calls visit with the keys of each live node. A node that has just started may not have announced any.
 func eachNode(ctx context.Context, s store.Store, visit func(node string, ids []string) error) error {
 	record, err := s.Get(ctx, proto.NodeIndexKey(proto.DefaultTenant))

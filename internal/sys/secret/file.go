@@ -50,14 +50,6 @@ func (f File) Make() (made bool, err error) {
 	return err == nil, err
 }
 
-// Replace creates or replaces the file, and creates its directory if needed.
-func (f File) Replace(secrets []Secret) error {
-	if err := f.prepareDir(); err != nil {
-		return err
-	}
-	return atomicfile.WriteFile(string(f), encodeFile(secrets), 0o600)
-}
-
 // prepareDir creates the file's directory and adds the file to .gitignore.
 func (f File) prepareDir() error {
 	dir, name := filepath.Split(string(f))

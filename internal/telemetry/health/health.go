@@ -56,16 +56,15 @@ var (
 
 	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
 
-	StoreRestoring = Kind{"store-restoring", true} // a backup or another store is being copied into the store
+	StoreRestoring = Kind{"store-restoring", true} // a backup is being restored
 	StoreLost      = Kind{"store-lost", true}      // the cluster's store is missing or empty
-	StoreMoved     = Kind{"store-moved", true}     // the records have moved to another store
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
 // Kinds lists all kinds.
 var Kinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
-	StoreRestoring, StoreMoved, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
+	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile, SettingsDiffer, OriginDown,
 }

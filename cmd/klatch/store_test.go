@@ -34,31 +34,6 @@ func fill(t *testing.T, name string, documents ...string) string {
 	return "sqlite:" + path
 }
 
-func TestStoreCopyAndCompare(t *testing.T) {
-	from, to := fill(t, "old", "a", "b"), "sqlite:"+filepath.Join(t.TempDir(), "new")
-	if _, err := run(t, "store", "check", from, to); err == nil || !strings.Contains(err.Error(), "no store") {
-		t.Errorf("check against a missing store = %v, want no store", err)
-	}
-	if out, err := run(t, "store", "copy", from, to); err != nil || !strings.Contains(out, "--finish") {
-		t.Errorf("copy = %s, %v, want a hint at --finish", out, err)
-	}
-	if out, err := run(t, "store", "copy", "--finish", from, to); err != nil ||
-		!strings.Contains(out, "Start all nodes with --store="+to) {
-		t.Errorf("copy --finish = %s, %v, want a hint at the new store", out, err)
-	}
-	if out, err := run(t, "store", "check", from, to); err != nil ||
-		!strings.Contains(out, "2 records compared, 0 differ") {
-		t.Errorf("check = %s, %v, want no differences", out, err)
-	}
-	if out, err := run(t, "store", "check", fill(t, "other", "b", "c", "d"), to); err == nil ||
-		!strings.Contains(out, "shop/d/a  extra") || !strings.Contains(out, "shop/d/c  missing") {
-		t.Errorf("check = %s, %v, want a extra and c missing", out, err)
-	}
-	if _, err := run(t, "store", "copy", from+"x", to); err == nil || !strings.Contains(err.Error(), "no store") {
-		t.Errorf("copy of a missing store = %v, want no store", err)
-	}
-}
-
 func TestStoreStatShowsGrowth(t *testing.T) {
 	before := filepath.Join(t.TempDir(), "monday.json")
 	out, err := run(t, "store", "stat", "--store", fill(t, "old", "a", "b"), "-o", "json")
