@@ -68,8 +68,6 @@ type Config struct {
 
 	// Logger receives the node's logs. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
-	// Zap, if set, is used instead of Logger.
-	Zap *zap.Logger
 }
 
 // Servers is implemented by the Server type in package klatch/server.
@@ -160,14 +158,10 @@ func (e openError) Unwrap() error { return e.cause }
 
 // logger returns the logger that c selects.
 func (c *Config) logger() *zap.Logger {
-	switch {
-	case c.Zap != nil:
-		return c.Zap
-	case c.Logger != nil:
+	if c.Logger != nil {
 		return zap.New(slogCore{handler: c.Logger.Handler()})
-	default:
-		return zap.New(slogCore{handler: slog.Default().Handler()}, zap.IncreaseLevel(zap.WarnLevel))
 	}
+	return zap.New(slogCore{handler: slog.Default().Handler()}, zap.IncreaseLevel(zap.WarnLevel))
 }
 
 // slogCore adapts a slog.Handler to zapcore.Core.

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
@@ -14,8 +15,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/internal/session"
@@ -35,7 +34,7 @@ func BenchmarkBrowse(b *testing.B) {
 	seedSessions(b, path, count)
 	servers := New(Options{})
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "sqlite:" + path, Servers: servers, Zap: zap.NewNop(),
+		Name: "n1", Store: "sqlite:" + path, Servers: servers, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"http": "127.0.0.1:0", "admin": "127.0.0.1:0"},
 	})
 	if err != nil {

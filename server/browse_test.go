@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -19,8 +20,6 @@ import (
 	"time"
 
 	"github.com/gomodule/redigo/redis"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"klatch"
 	"klatch/internal/server/access"
@@ -36,7 +35,7 @@ type operator struct {
 	t        *testing.T
 	servers  [2]*Server
 	nodes    [2]*klatch.Node
-	logs     *observer.ObservedLogs
+	logs     testkit.Log
 	fetches  atomic.Int32 // from the origin
 	header   http.Header
 	requests int
@@ -52,13 +51,12 @@ func newOperator(t *testing.T) *operator {
 		io.WriteString(w, "hidden value")
 	}))
 	t.Cleanup(origin.Close)
-	core, logs := observer.New(zap.DebugLevel)
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	for i := range o.nodes {
-		o.servers[i], o.logs = New(Options{}), logs
+		o.servers[i] = New(Options{})
 		node, err := klatch.Open(klatch.Config{
 			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i], Origin: origin.URL,
-			Zap: zap.New(core), Settings: map[string]string{"redis": "127.0.0.1:0"},
+			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis": "127.0.0.1:0"},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -70,8 +68,8 @@ func newOperator(t *testing.T) *operator {
 		return strings.Count(o.api("GET /v1/cluster", 200, nil), `"state":"ready"`) == 3
 	})
 	t.Cleanup(func() {
-		for _, line := range logs.All() {
-			o.check("the log", fmt.Sprint(line.Message, line.ContextMap()))
+		for _, line := range o.logs.Lines("") {
+			o.check("the log", line)
 		}
 	})
 	return o
@@ -175,9 +173,8 @@ func (o *operator) expect(target string, want ...string) map[string]string {
 
 func (o *operator) expectAudit(message, subject string) {
 	o.t.Helper()
-	if lines := o.logs.FilterMessage(message).All(); !slices.ContainsFunc(lines, func(e observer.LoggedEntry) bool {
-		return strings.Contains(fmt.Sprint(e.ContextMap()), subject)
-	}) {
+	lines := o.logs.Lines(`msg="klatch: ` + message + `"`)
+	if !strings.Contains(strings.Join(lines, ""), subject) {
 		o.t.Errorf("audit lines %q = %v, want one about %q", message, lines, subject)
 	}
 }

@@ -3,14 +3,13 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/internal/keyspace"
@@ -211,7 +210,7 @@ func addKeys(t *testing.T, servers *Server, node *klatch.Node, names []string) {
 func openNode(t *testing.T, store string) (*Server, *klatch.Node) {
 	servers := New(Options{})
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: store, Servers: servers, Origin: "http://127.0.0.1:1", Zap: zap.NewNop(),
+		Name: "n1", Store: store, Servers: servers, Origin: "http://127.0.0.1:1", Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

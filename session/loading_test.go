@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -13,10 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
-
 	"klatch"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/session"
 	"klatch/store"
@@ -49,7 +48,8 @@ var uncached = strings.Repeat("0", 27)
 func onSite(t *testing.T, config klatch.Config, test func(*testing.T, site)) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty.store = fake.NewStore(memory.New(memory.Options{}))
-		config.Store, config.Zap = "faulty:", cmp.Or(config.Zap, zap.NewNop())
+		config.Store = "faulty:"
+		config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 		node, err := klatch.Open(config)
 		if err != nil {
 			t.Fatal(err)
@@ -229,7 +229,7 @@ func TestStartDuringOutageServesUnusedSessions(t *testing.T) {
 		faulty.store = fake.NewStore(memory.New(memory.Options{}))
 		faulty.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, fake.Fail(store.ErrUnavailable))
 		node, err := klatch.Open(klatch.Config{
-			Store: "faulty:", Zap: zap.NewNop(),
+			Store: "faulty:", Logger: slog.New(slog.DiscardHandler),
 			OnError: func(w http.ResponseWriter, _ *http.Request, _ error) { _, _ = io.WriteString(w, "sorry") },
 		})
 		if err != nil {
@@ -258,13 +258,13 @@ func TestStartDuringOutageServesUnusedSessions(t *testing.T) {
 }
 
 func TestUnencodableValueIsLogged(t *testing.T) {
-	core, logs := observer.New(zap.WarnLevel)
-	onSite(t, klatch.Config{Zap: zap.New(core)}, func(t *testing.T, s site) {
+	var logs testkit.Log
+	onSite(t, klatch.Config{Logger: logs.Logger(slog.LevelWarn)}, func(t *testing.T, s site) {
 		s.visit(s.cookie, func(_ http.ResponseWriter, r *http.Request) {
 			_, _ = session.From(r).Set("x", t.Name), session.From(r).Append("y", t.Name)
 		})
-		if n := logs.FilterMessageSnippet("refused").Len(); n != 2 {
-			t.Errorf("got %d warnings about refused changes in %v, want 2", n, logs.All())
+		if n := len(logs.Lines("refused")); n != 2 {
+			t.Errorf("got %d warnings about refused changes in %v, want 2", n, logs.Lines(""))
 		}
 	})
 }

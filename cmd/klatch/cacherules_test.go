@@ -1,12 +1,11 @@
 package main
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/server"
@@ -27,7 +26,7 @@ func fileWith(t *testing.T, text string) string {
 func startCache(t *testing.T, origin, rules string) func(want string, args ...string) string {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "memory:", Servers: servers, Origin: origin, Zap: zap.NewNop(),
+		Name: "n1", Store: "memory:", Servers: servers, Origin: origin, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{
 			"rules": rules, "host": "shop.example", "proxy": "127.0.0.1:0", "admin": "127.0.0.1:0",
 		},

@@ -3,13 +3,12 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/server"
@@ -20,7 +19,7 @@ import (
 func openAdmin(t *testing.T) (*klatch.Node, string) {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "memory:", Servers: servers, Zap: zap.NewNop(),
+		Name: "n1", Store: "memory:", Servers: servers, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"admin": "127.0.0.1:0"},
 	})
 	if err != nil {

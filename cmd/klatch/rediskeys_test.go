@@ -1,11 +1,11 @@
 package main
 
 import (
+	"log/slog"
 	"regexp"
 	"testing"
 
 	"github.com/gomodule/redigo/redis"
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/internal/testkit"
@@ -15,7 +15,7 @@ import (
 func TestRedisKeysAreListed(t *testing.T) {
 	servers, admin, port := server.New(server.Options{}), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "memory:", Servers: servers, Zap: zap.NewNop(),
+		Name: "n1", Store: "memory:", Servers: servers, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"admin": admin, "redis": port},
 	})
 	if err != nil {

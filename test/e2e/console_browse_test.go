@@ -5,13 +5,12 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
-
-	"go.uber.org/zap"
 
 	library "klatch"
 	"klatch/internal/testkit"
@@ -143,7 +142,7 @@ func startShop(t *testing.T) (all nodes, site string) {
 	}
 
 	program, err := library.Open(library.Config{
-		Name: "shop", Store: store, Join: []string{all[0].Gossip}, Zap: zap.NewNop(),
+		Name: "shop", Store: store, Join: []string{all[0].Gossip}, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"secret-file": all[0].SecretFile},
 	})
 	if err != nil {

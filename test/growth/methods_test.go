@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -13,8 +14,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/internal/testkit/fake"
@@ -234,7 +233,7 @@ func newFixture(t *testing.T, size, records int) *fixture {
 			t.Fatal(err)
 		}
 	}
-	node := open(t, klatch.Config{Store: growth.StoreURL, Zap: zap.NewNop()})
+	node := open(t, klatch.Config{Store: growth.StoreURL, Logger: slog.New(slog.DiscardHandler)})
 	f := &fixture{
 		ctx: t.Context(), node: node, sessions: node.Sessions(), documents: node.Documents(),
 		keys: strings.Fields(growth.Repeat("k#", " ", size)), values: map[string]any{},

@@ -2,13 +2,12 @@ package tenants
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"time"
-
-	"go.uber.org/zap"
 
 	"klatch"
 	"klatch/internal/bench"
@@ -48,7 +47,7 @@ func startSite(r *bench.Runner, store string, join []string, handlers ...int) *s
 	}
 	node, err := klatch.Open(klatch.Config{
 		Store: store, Join: join, Gossip: gossip, Idle: time.Hour, Settings: settings,
-		Servers: server.New(server.Options{}), Zap: zap.NewNop(),
+		Servers: server.New(server.Options{}), Logger: slog.New(slog.DiscardHandler),
 	})
 	r.Check(err)
 	r.Cleanup(func() { r.Check(node.Close()) })
