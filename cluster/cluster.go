@@ -117,7 +117,7 @@ func (c *Cluster) Start() {
 // newCluster creates the components and wires them together.
 func newCluster(opts Options) *Cluster {
 	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
-	health, stats := newPeerHealth(self, opts.Records, opts.Now()), newCounters()
+	health, stats := newPeerHealth(self, opts.Now()), newCounters()
 	parts := &shared{
 		self:    self,
 		now:     opts.Now,
@@ -246,12 +246,13 @@ func AwaitUnconfirmed(ctx context.Context, unconfirmed []string) error {
 }
 
 // InSync reports whether cached records may be served without checking the store. It is true while this node has
-// received every notification published more than three seconds ago. With [Options.Records], the set of nodes must also
-// be known; see [Cluster.StoreDown]. A call takes a few nanoseconds.
+// received every notification published more than three seconds ago, and knows the set of nodes; see
+// [Cluster.StoreDown]. A call takes a few nanoseconds.
 func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 
-// Present supplies the nodes that have an unexpired record in the store, as of a read that began at the given time. If
-// [Options.Records] is set, InSync is false until Present is first called.
+// Present supplies the nodes that have an unexpired record in the store, as of a read that began at the given time.
+// A failed member counts as dead only once its record has expired. InSync is false unless such a read began less than
+// [MaxLag] ago, or the store is down for all nodes.
 func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }

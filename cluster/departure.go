@@ -23,7 +23,6 @@ func (r *receiver) depart(sender proto.Sender, at time.Time) {
 		if !silent { // otherwise already logged by silence
 			r.log.Warn("member failed without leaving", zap.String("member", sender.Node))
 		}
-		r.barrierForFailure()
 	case left:
 		r.members.stopRejoining(sender)
 		r.log.Info("member left", zap.String("member", sender.Node))
@@ -35,6 +34,10 @@ func (r *receiver) depart(sender proto.Sender, at time.Time) {
 // silence marks a peer as failed when its process has exited or it has stopped responding, without waiting up to 14
 // seconds for memberlist to remove it. If the peer is in fact alive, its next reply restores it, and the false positive
 // costs only store reads.
+//
+// No barrier is raised until the node records show that the peer is dead. Until then, its last heartbeat bounds how
+// long this node stays in sync; see syncState. Cached reads thus continue for a few seconds, even if the store stalls
+// because it lost the same node.
 func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	if !r.health.silence(peer, at) {
 		return
@@ -42,16 +45,6 @@ func (r *receiver) silence(peer proto.Sender, at time.Time) {
 	r.members.silence()
 	if !r.health.ended(peer) { // not superseded by a later incarnation
 		r.log.Warn("member failed without leaving", zap.String("member", peer.Node))
-		r.barrierForFailure()
-	}
-}
-
-// barrierForFailure raises the staleness barrier for a failed node, unless the node records will later show whether it
-// is dead. Until then, its last heartbeat bounds how long this node stays in sync; see syncState. Cached reads thus
-// continue for a few seconds, even if the store stalls because it lost the same node.
-func (r *receiver) barrierForFailure() {
-	if !r.health.records {
-		r.raiseBarrier(BarrierNodeFailed)
 	}
 }
 

@@ -19,12 +19,13 @@
 //	c.Start()
 //	defer c.Leave(ctx)
 //
-// The caller has three duties:
+// The caller has four duties:
 //
 //  1. Call [Cluster.Publish] only after the store has committed the write, also for writes that preceded [New].
 //  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
 //     older cache entries before their next use.
-//  3. Check [Cluster.InSync] before serving from the cache.
+//  3. Keep a record of this node in the store, and pass those of all nodes to [Cluster.Present] every second.
+//  4. Check [Cluster.InSync] before serving from the cache.
 //
 // # Membership
 //

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log"
 	"os"
@@ -19,6 +20,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/noderecords"
 	"klatch/proto"
 )
 
@@ -92,9 +94,11 @@ func (r *recorder) allBarriers() []string {
 type testNode struct {
 	*Cluster
 	*recorder
+	t      testing.TB
 	name   string
 	logs   *observer.ObservedLogs
-	faults *faultyTransport // nil on the real network
+	faults *faultyTransport    // nil on the real network
+	record *noderecords.Record // nil before Start
 }
 
 func (n *testNode) address() string {
@@ -124,7 +128,7 @@ func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 func newNode(t testing.TB, name string, change func(*Options)) *testNode {
 	t.Helper()
 	core, logs := observer.New(zap.InfoLevel)
-	n := &testNode{recorder: &recorder{applied: map[string]int{}}, name: name, logs: logs}
+	n := &testNode{recorder: &recorder{applied: map[string]int{}}, t: t, name: name, logs: logs}
 	opts := Options{
 		Name:           name,
 		Incarnation:    uint64(time.Now().UnixNano()),
@@ -163,8 +167,25 @@ func listenOn(t testing.TB, bind, advertise string) func(*Options) {
 	return func(o *Options) { o.Socket = socket }
 }
 
+// Start starts the cluster and registers the node.
+func (n *testNode) Start() {
+	n.Cluster.Start()
+	n.record = noderecords.Start(n.t, proto.Sender{Node: n.name, Incarnation: n.opts.Incarnation}, n.Present)
+}
+
+// Leave deregisters the node and leaves the cluster.
+func (n *testNode) Leave(ctx context.Context) error {
+	if n.record != nil {
+		n.record.Delete()
+	}
+	return n.Cluster.Leave(ctx)
+}
+
 // Close closes the cluster and its socket, as the exit of a process would.
 func (n *testNode) Close() {
+	if n.record != nil {
+		n.record.Stop()
+	}
 	n.Cluster.Close()
 	if n.opts.Socket != nil {
 		n.opts.Socket.Close()

@@ -83,7 +83,7 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 		{application: true, recorded: false, listed: false},
 	} {
 		now := start
-		m := newMembers(self, newPeerHealth(self, true, now), func() time.Time { return now })
+		m := newMembers(self, newPeerHealth(self, now), func() time.Time { return now })
 		p := &peer{
 			sender: alice, meta: proto.NodeMeta{Application: c.application},
 			node: &memberlist.Node{Addr: net.IPv4(10, 0, 0, 1), Port: 7946},

@@ -60,9 +60,6 @@ type Options struct {
 	// Meta describes this node to other members. A zero State means [proto.Joining]. New sets Started and
 	// Channels.
 	Meta proto.NodeMeta
-	// Records must be set if the caller passes the store's node records to [Cluster.Present]. A failed member is then
-	// considered dead only once its record has expired.
-	Records bool
 	// Recent optionally returns notifications that every node must receive, however old. Up to 1024 of them are
 	// included in each push/pull sync. It must not block.
 	Recent func() []proto.Notification

@@ -16,11 +16,9 @@ import (
 // MaxLag ago. It keeps a link per live peer, which records how far the peer's notifications are known to be complete.
 // members decides which peers are live and calls track on every change.
 type peerHealth struct {
-	self    proto.Sender
-	records bool // see Options.Records
+	self proto.Sender
 
-	// checked is closed after the first read of the node records, or immediately if they are not used. Until then,
-	// other nodes may exist unnoticed.
+	// checked is closed after the first read of the node records. Until then, other nodes may exist unnoticed.
 	checked chan struct{}
 
 	syncState atomic.Pointer[syncState] // nil if out of sync
@@ -47,28 +45,22 @@ type unreachable struct {
 	knownUntil time.Time // from the failed member's link; zero if there was none
 }
 
-// syncState holds the lowest knownUntil of all links, including the links to failed members. With node records, it is
-// also limited by the time up to which the set of nodes is known; see outage. alone is set only without node records.
+// syncState holds the lowest knownUntil of all links, including the links to failed members. It is also limited by
+// the time up to which the set of nodes is known; see outage.
 type syncState struct {
 	knownUntil time.Time
-	alone      bool
 }
 
 func (t *syncState) holds(now time.Time) bool {
-	return t != nil && (t.alone || clock.Elapsed(t.knownUntil, now) < MaxLag)
+	return t != nil && clock.Elapsed(t.knownUntil, now) < MaxLag
 }
 
-func newPeerHealth(self proto.Sender, records bool, now time.Time) *peerHealth {
-	h := &peerHealth{
-		self: self, records: records, accounted: now, checked: make(chan struct{}),
+func newPeerHealth(self proto.Sender, now time.Time) *peerHealth {
+	return &peerHealth{
+		self: self, accounted: now, checked: make(chan struct{}),
 		known: map[proto.Sender]*link{}, incomplete: map[proto.Sender]*link{},
 		unreachable: map[proto.Sender]unreachable{},
 	}
-	if !records {
-		close(h.checked)
-	}
-	h.refresh()
-	return h
 }
 
 // inSync reports whether the cache may be used without checking the store.
@@ -83,11 +75,11 @@ func (h *peerHealth) dependsOn(knownUntil time.Time) bool {
 
 // refresh recomputes syncState. The caller holds the lock.
 func (h *peerHealth) refresh() {
-	if h.records && h.lastRead.IsZero() {
+	if h.lastRead.IsZero() {
 		h.syncState.Store(nil)
 		return
 	}
-	limits := make([]time.Time, 0, len(h.known)+len(h.unreachable))
+	limits := make([]time.Time, 0, len(h.known)+len(h.unreachable)+1)
 	for sender, link := range h.known {
 		if link.replaced.IsZero() && !h.joinedInOutage(sender, link) {
 			limits = append(limits, link.knownUntil)
@@ -96,13 +88,7 @@ func (h *peerHealth) refresh() {
 	for _, node := range h.unreachable {
 		limits = append(limits, node.knownUntil)
 	}
-	if h.records {
-		limits = append(limits, h.nodesKnownUntil())
-	}
-	if len(limits) == 0 {
-		h.syncState.Store(&syncState{alone: true})
-		return
-	}
+	limits = append(limits, h.nodesKnownUntil())
 	lowest := slices.MinFunc(limits, time.Time.Compare)
 	if lowest.IsZero() {
 		h.syncState.Store(nil)
@@ -149,7 +135,7 @@ func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed
 	delete(h.known, peer)
 	delete(h.incomplete, peer)
 	failed = !left && link.replaced.IsZero()
-	if failed && h.records {
+	if failed {
 		h.unreachable[peer] = unreachable{now, link.knownUntil}
 	}
 	if !failed {

@@ -18,9 +18,11 @@ type pair struct {
 
 func newPair() *pair {
 	p := &pair{now: start, selfOf: &peer{sender: self}, peerOf: &peer{sender: alice}}
-	p.self, p.peer = newPeerHealth(self, false, p.now), newPeerHealth(alice, false, p.now)
+	p.self, p.peer = newPeerHealth(self, p.now), newPeerHealth(alice, p.now)
 	p.self.track(live(alice), p.now)
 	p.peer.track(live(self), p.now)
+	// The node records stay current throughout, so that only the link limits how long this node is in sync.
+	p.self.present(records{at: start.Add(24 * time.Hour)}, nil)
 	return p
 }
 
@@ -103,6 +105,7 @@ func TestInSyncRequiresAllBatches(t *testing.T) {
 func TestInSyncExpiresAfterSuspend(t *testing.T) {
 	p := newPair()
 	p.now = time.Now()
+	p.self.present(records{at: p.now}, nil)
 	p.receive(p.send(true, 0), 0)
 	p.receive(p.send(false, 0), 0)
 	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as during system suspend
@@ -151,7 +154,7 @@ func TestClockIsComparedWithTheMedian(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l := newPeerHealth(self, false, start)
+			l := newPeerHealth(self, start)
 			for i, offset := range tt.offsets {
 				l.known[proto.Sender{Node: "n", Incarnation: uint64(i + 1)}] =
 					&link{rtt: time.Millisecond, offset: offset}
@@ -230,7 +233,7 @@ func TestInSyncWithUnreachableNodes(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l := newPeerHealth(self, true, start)
+			l := newPeerHealth(self, start)
 			tt.happens(l)
 			if got := l.inSync(start.Add(time.Second)); got != tt.inSync {
 				t.Errorf("inSync() = %v, want %v", got, tt.inSync)
@@ -315,7 +318,7 @@ func TestWaiterSkipsAndReportsSuspectedPeer(t *testing.T) {
 }
 
 func TestPeerHealthCountsTimeOutOfSync(t *testing.T) {
-	l := newPeerHealth(self, true, start)
+	l := newPeerHealth(self, start)
 	l.account(start.Add(2 * time.Second))
 	l.present(records{at: start.Add(4 * time.Second)}, nil)
 	l.account(start.Add(5 * time.Second))

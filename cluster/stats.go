@@ -71,9 +71,7 @@ func (c *Cluster) Stats() Stats {
 	stats.Barriers, stats.Rejected = maps.Clone(stats.Barriers), maps.Clone(stats.Rejected)
 	if state := c.health.syncState.Load(); state != nil {
 		stats.InSync = state.holds(now)
-		if !state.alone {
-			stats.Staleness = clock.Elapsed(state.knownUntil, now)
-		}
+		stats.Staleness = clock.Elapsed(state.knownUntil, now)
 	}
 	stats.Bypassed, stats.Propagation = c.health.measured()
 	stats.Streams = c.peerStreams.stats()

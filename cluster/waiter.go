@@ -87,7 +87,7 @@ func (h *peerHealth) alone() bool {
 func (h *peerHealth) orUnknown(unconfirmed []string, now time.Time) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(unconfirmed) == 0 && h.records && clock.Elapsed(h.lastRead, now) >= MaxLag {
+	if len(unconfirmed) == 0 && clock.Elapsed(h.lastRead, now) >= MaxLag {
 		return []string{UnknownNodes}
 	}
 	return unconfirmed

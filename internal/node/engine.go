@@ -172,7 +172,6 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Keys:        secret.GossipKeys(e.secrets),
 		Incarnation: e.incarnation,
 		Meta:        e.meta,
-		Records:     true,
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
 		Mux:         &e.mux,

@@ -12,6 +12,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/noderecords"
 	"klatch/proto"
 )
 
@@ -45,8 +46,9 @@ var testKey = []byte("the key of clusters in all tests")
 type member struct {
 	*cluster.Cluster
 	*listener
-	name string
-	addr netip.AddrPort
+	name   string
+	addr   netip.AddrPort
+	record *noderecords.Record
 }
 
 func start(t testing.TB, network *netsim.Network, i int) *member {
@@ -69,6 +71,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 		t.Fatal(err)
 	}
 	m.Start()
+	m.record = noderecords.Start(t, proto.Sender{Node: m.name, Incarnation: uint64(i)}, m.Present)
 	return m
 }
 
@@ -76,6 +79,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 // timeout.
 func stop(members ...*member) {
 	for _, m := range members {
+		m.record.Stop()
 		m.Close()
 	}
 	time.Sleep(time.Minute)
@@ -282,6 +286,7 @@ func TestLeaveConcurrently(t *testing.T) {
 			var left sync.WaitGroup
 			for _, m := range all[:leaving] {
 				left.Go(func() {
+					m.record.Delete()
 					if err := m.Leave(t.Context()); err != nil {
 						t.Errorf("%s: Leave() = %v", m.name, err)
 					}

@@ -15,6 +15,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/noderecords"
 	"klatch/proto"
 )
 
@@ -193,6 +194,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		}
 		w.cluster = c
 		c.Start()
+		noderecords.Start(t, proto.Sender{Node: fmt.Sprint("n", i+1), Incarnation: uint64(i + 1)}, c.Present)
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
 	}
