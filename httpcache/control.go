@@ -27,10 +27,10 @@ func newControl() control {
 	return control{maxAge: absent, staleWhileRevalidate: absent, staleIfError: absent}
 }
 
-// control returns the directives that govern this cache: those of the first valid, non-empty field in [Options].Targets
+// control returns the directives that govern this cache: those of the first valid, non-empty field in targetedFields
 // (RFC 9213, section 2.2), falling back to Surrogate-Control and then to Cache-Control.
 func (p *Policy) control(header http.Header) control {
-	for _, name := range p.opts.Targets {
+	for _, name := range targetedFields {
 		if c, ok := parseTargeted(header[name]); ok {
 			return c
 		}

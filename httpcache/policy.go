@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"net/http"
-	"net/textproto"
 	"slices"
 	"strings"
 	"time"
@@ -12,17 +11,10 @@ import (
 
 // Options configures a [Policy]. The zero value follows the RFCs and treats cookies conservatively.
 type Options struct {
-	// Targets lists the targeted cache-control fields, which override Cache-Control, in priority order. The first valid
-	// one wins (RFC 9213, section 2.2). Default: Klatch-Cache-Control, then CDN-Cache-Control.
-	Targets []string
 	// Surrogate is this cache's device token in the legacy Surrogate-Control field (W3C Edge Architecture), as in
-	// max-age=60;NAME. If set, Surrogate-Control overrides Cache-Control but not Targets. Default: Surrogate-Control is
-	// ignored.
+	// max-age=60;NAME. If set, Surrogate-Control overrides Cache-Control but not the targeted fields of RFC 9213.
+	// Default: Surrogate-Control is ignored.
 	Surrogate string
-	// ShareCookies stores Set-Cookie like any other field, as RFC 9111, section 7.3, permits. By default Set-Cookie
-	// goes only to the client that triggered the fetch, and the rest of the response is stored only if it has public,
-	// s-maxage or a targeted field, because many frameworks set session cookies on pages that look cacheable.
-	ShareCookies bool
 	// MaxLifetime bounds how long a response is used, fresh or stale, measured from the start of its fetch. Purges must
 	// be retained for longer than this, or a purged response could be served again. Default: 29 days.
 	MaxLifetime time.Duration
@@ -48,13 +40,6 @@ type Policy struct {
 
 // New returns a Policy with the given options.
 func New(opts Options) *Policy {
-	if opts.Targets == nil {
-		opts.Targets = []string{"Klatch-Cache-Control", "CDN-Cache-Control"}
-	}
-	opts.Targets = slices.Clone(opts.Targets)
-	for i, name := range opts.Targets {
-		opts.Targets[i] = textproto.CanonicalMIMEHeaderKey(name)
-	}
 	if opts.MaxLifetime <= 0 {
 		opts.MaxLifetime = 29 * 24 * time.Hour
 	}

@@ -39,12 +39,10 @@ func (p *Policy) Store(x Exchange) Storage {
 	if reason := p.forbidden(c, x); reason != "" {
 		return Storage{HitForMiss: !AboutRequest(x.Status), Reason: reason}
 	}
-	withheld := c.withheld
-	if !p.opts.ShareCookies {
-		withheld = append(withheld, "Set-Cookie")
-	}
+	// RFC 9111, section 7.3, permits storing Set-Cookie, but many frameworks set session cookies on cacheable pages.
+	withheld := append(c.withheld, "Set-Cookie")
 	r := p.stored(x.Status, storable(x.Header, withheld), x)
-	if p.losesControl(x.Header, r.Header) {
+	if losesControl(x.Header, r.Header) {
 		return Storage{HitForMiss: true, Reason: "private"}
 	}
 	if r.once {
@@ -111,7 +109,7 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 		return "no-store"
 	case c.private:
 		return "private"
-	case x.Header["Set-Cookie"] != nil && !p.sharesCookies(c):
+	case x.Header["Set-Cookie"] != nil && !c.sharesCookies():
 		return "set-cookie"
 	case !explicit && !override.AnyStatus && !heuristic(x.Status):
 		return "status"
@@ -122,15 +120,15 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 // sharesCookies reports whether a response with Set-Cookie may be stored, which requires a directive aimed at shared
 // caches. no-cache="Set-Cookie" and private="Set-Cookie" are not enough: servlet containers add them to every response
 // that starts a session, whatever its body.
-func (p *Policy) sharesCookies(c control) bool {
-	return p.opts.ShareCookies || c.public || c.sharedMaxAge || c.targeted
+func (c control) sharesCookies() bool {
+	return c.public || c.sharedMaxAge || c.targeted
 }
 
 // losesControl reports whether kept lacks a field of header that restricts reuse, as after private="Vary" or
 // Connection: Cache-Control.
-func (p *Policy) losesControl(header, kept http.Header) bool {
+func losesControl(header, kept http.Header) bool {
 	lost := func(name string) bool { return original(header, name) != nil && original(kept, name) == nil }
-	return lost("Vary") || lost("Cache-Control") || lost("Expires") || slices.ContainsFunc(p.opts.Targets, lost)
+	return lost("Vary") || lost("Cache-Control") || lost("Expires") || slices.ContainsFunc(targetedFields, lost)
 }
 
 // stored returns the response to store for an exchange.

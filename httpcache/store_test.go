@@ -157,13 +157,6 @@ func TestStoreHonorsErrorLifetime(t *testing.T) {
 	}
 }
 
-func TestStoreWithShareCookies(t *testing.T) {
-	r := mustStore(t, New(Options{ShareCookies: true}), "Cache-Control: max-age=60", "Set-Cookie: a=b")
-	if r.Header.Get("Set-Cookie") != "a=b" {
-		t.Error("the cookie was not stored") // RFC 9111, section 3.1
-	}
-}
-
 // See RFC 9111, section 3.1.
 func TestStoreStripsFields(t *testing.T) {
 	x := got(200,

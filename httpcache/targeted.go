@@ -7,6 +7,9 @@ import (
 	"github.com/dunglas/httpsfv"
 )
 
+// targetedFields override Cache-Control. The first valid one wins (RFC 9213, section 2.2).
+var targetedFields = []string{"Klatch-Cache-Control", "Cdn-Cache-Control"}
+
 // parseTargeted parses a targeted field, which unlike Cache-Control is a structured dictionary. It returns false if the
 // field is missing, empty or invalid (RFC 9213, section 2.1).
 func parseTargeted(lines []string) (control, bool) {

@@ -37,7 +37,7 @@ func TestTargetedFields(t *testing.T) {
 		{"not on the list", []string{"Other-Cache-Control: no-store"}, 3600},
 	} {
 		t.Run(test.about, func(t *testing.T) {
-			p := New(Options{Targets: []string{"klatch-cache-control", "CDN-Cache-Control"}})
+			p := New(Options{})
 			storage := p.Store(got(200, append(test.lines, "Cache-Control: max-age=3600", "Expires: {+3600}")...))
 			if test.ttl < 0 {
 				if storage.Response != nil && p.Reuse("GET", nil, storage.Response, noon).Action == Use {

@@ -3,6 +3,7 @@ package server
 import (
 	"net/http"
 	"path/filepath"
+	"time"
 
 	"klatch/httpcache"
 	"klatch/internal/config"
@@ -13,6 +14,10 @@ import (
 	"klatch/internal/web/traffic"
 )
 
+// originIdleTimeout is below the keep-alive timeout of common servers, such as Gunicorn's 2 s, so that an origin does
+// not close a connection just as a write is sent on it.
+const originIdleTimeout = time.Second
+
 // startProxy creates the caching proxy, if the node has a proxy listener or an origin.
 func (h *host) startProxy() (err error) {
 	if h.config.Proxy == "" && h.config.Origin == nil {
@@ -22,7 +27,7 @@ func (h *host) startProxy() (err error) {
 		Purges: h.Purges, Peers: h.Bus, Node: h.config.Name, Now: h.Now, Logger: h.requestLogger(),
 		Trusted: h.config.TrustedProxies, Purgers: h.config.PurgeFrom,
 		Timeout: h.config.OriginTimeout, MaxConnections: h.config.OriginConnections,
-		IdleTimeout: h.config.OriginIdle, Problems: h.Problems,
+		IdleTimeout: originIdleTimeout, Problems: h.Problems,
 		Policy: httpcache.New(h.config.Cache.Policy), MaxBytes: h.config.Cache.MaxBytes,
 		MaxObject: h.config.Cache.MaxObjectBytes, Buffers: h.buffers,
 		Details: h.config.Cache.Details, Disk: cacheDisk(h.config), Counts: h.cacheCounts,

@@ -19,8 +19,8 @@ func (h *host) serveRedis(socket net.Listener) {
 		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions,
 		Logger:  h.requestLogger(),
 		Buffers: h.buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
-		Topology: h.redisTopology, MasterNames: h.config.RedisMasterNames,
-		Hub: h.Messages, IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
+		Topology: h.redisTopology,
+		Hub:      h.Messages, IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
 	}
 	if h.config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values

@@ -180,6 +180,6 @@ func printImport(out io.Writer, r redisimport.Result) error {
 	for _, kind := range slices.Sorted(maps.Keys(r.LeftOut)) {
 		line(r.LeftOut[kind], "left out: klatch has no type "+kind)
 	}
-	line(r.TooLarge, "left out: larger than the node allows (redis-max-bytes)")
+	line(r.TooLarge, "left out: larger than the node allows")
 	return err
 }

@@ -45,11 +45,9 @@ type Config struct {
 	Admin            string
 	Redis            string
 	RedisAdvertise   string
-	RedisMasterNames []string
 	RedisSessions    []string // patterns of keys that hold JSON sessions
 	RedisConsistency []keyspace.Rule
 	RedisProtected   []string // patterns of keys that hold sessions or locks
-	RedisMaxBytes    int
 	App              string
 	DrainGrace       time.Duration
 	LogLevel         zapcore.Level    // minimum log level; the caller of Start applies it to the logger
@@ -68,7 +66,6 @@ type Config struct {
 	StoreKeyFile      string
 	StoreMinFree      int64
 	StoreVoters       int
-	StoreReplaceAfter time.Duration
 	Gossip            string
 	Advertise         string
 	Join              []string
@@ -88,9 +85,8 @@ type Config struct {
 	Quota   quota.Limits
 
 	Proxy             string
-	Origin            *origins.List // nil if there is none
-	OriginHealth      string        // path; empty for no active health checks
-	OriginIdle        time.Duration
+	Origin            *origins.List          // nil if there is none
+	OriginHealth      string                 // path; empty for no active health checks
 	Rules             *rules.List            // of the default tenant; see RulesFor
 	TenantRules       map[string]*rules.List // by tenant name
 	OriginTimeout     time.Duration
@@ -154,7 +150,6 @@ type NearConfig struct {
 	MaxBytes     uint64        // derived from Config.Memory
 	MaxAge       time.Duration // see record.Options
 	StaleIfError time.Duration // see record.Options
-	Share        uint64        // bytes reserved per tenant, in addition to MaxBytes
 	// PreferAvailability serves cache entries during a store outage even if other nodes may still write to the store.
 	PreferAvailability bool
 	ConfirmWrites      bool // see record.Options

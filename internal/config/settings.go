@@ -19,9 +19,6 @@ import (
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
 
-// MaxRedisBytes is the highest value of redis-max-bytes.
-const MaxRedisBytes = 16 << 20
-
 // protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
 // sessions, and common names of locks.
 const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
@@ -82,9 +79,6 @@ func (c *Config) groups() []Group {
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
 				Help: "maximum `number` of Raft voters in embedded storage (1, 3 or 5). The same number of " +
 					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
-			{Key: "store.replace-after", Default: "10m",
-				Value: duration(&c.StoreReplaceAfter, time.Second, year),
-				Help:  "`time` after which a failed embedded storage member is replaced"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Value: gossipAddress(&c.Gossip),
 				Help: "listen `address` for peer traffic, TCP and UDP, or off. With PostgreSQL, etcd or Couchbase " +
 					"and no seeds, the default is auto: the address that reaches the store, and the first free " +
@@ -133,10 +127,6 @@ func (c *Config) groups() []Group {
 			{Key: "redis-advertise", Needs: []string{"redis"}, Value: dialable(&c.RedisAdvertise),
 				Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 					"NAT or need a host name for TLS (default: the address that the client connected to)"},
-			{Key: "redis-master-names", Default: "mymaster",
-				Value: words(&c.RedisMasterNames, "names without spaces, such as mymaster", isWord),
-				Help: "master `names` that SENTINEL MASTERS lists. Only redis-py needs this; other queries accept " +
-					"any name"},
 			{Key: "redis-sessions", Needs: []string{"redis"},
 				Value: listOf(&c.RedisSessions,
 					"patterns of keys with their form, such as sess:*=json", sessionPattern),
@@ -147,9 +137,6 @@ func (c *Config) groups() []Group {
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
-			{Key: "redis-max-bytes", Default: "16MiB", PerTenant: true,
-				Value: size(&c.RedisMaxBytes, 1<<10, MaxRedisBytes),
-				Help:  "maximum size of a Redis value, and of a key, in `bytes`"},
 			{Key: "redis-maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
 				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 					"unlimited"},
@@ -236,9 +223,6 @@ func (c *Config) groups() []Group {
 			{Key: "origin-health", Needs: proxy, PerTenant: true, Value: requestTarget(&c.OriginHealth),
 				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
 					"mark an origin as down)"},
-			{Key: "origin-idle", Default: "1s", Needs: proxy,
-				Value: duration(&c.OriginIdle, time.Millisecond, time.Hour),
-				Help:  "`time` to keep an idle connection to an origin; must be below the origin's keep-alive timeout"},
 			{Key: "origin-timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
@@ -276,14 +260,8 @@ func (c *Config) groups() []Group {
 				Value: duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
 					"poisoning: an error triggered by one client is served to others"},
-			{Key: "cache.share-cookies", Default: "false", Needs: proxy,
-				Value: yesNo(&cache.Policy.ShareCookies),
-				Help:  "cache responses with Set-Cookie even without the origin's permission"},
 			{Key: "cache.compress", Default: "true", Needs: proxy, Value: yesNo(&cache.Policy.Compress),
 				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
-			{Key: "cache.targets", Default: "Klatch-Cache-Control,CDN-Cache-Control", Needs: proxy,
-				Value: words(&cache.Policy.Targets, "names of header fields", isText),
-				Help:  "targeted header `fields` that override Cache-Control, in order of precedence"},
 			{Key: "cache.surrogate", Needs: proxy, Value: text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
 			{Key: "cache.details", Default: "false", Needs: proxy, Value: yesNo(&cache.Details),
@@ -319,15 +297,11 @@ func (c *Config) groups() []Group {
 			{Key: "quota.idempotency", Default: "0", PerTenant: true, Value: size(&c.Quota.Idempotency, 0, unbounded),
 				Help: "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
-				Help: "maximum `requests` per second, per tenant and node; 0 means unlimited"},
-			{Key: "limits.burst", Default: "0", PerTenant: true, Value: number(&c.Limits.Burst, 0, unbounded),
-				Help: "burst size in `requests`; 0 means one second at the full rate"},
+				Help: "maximum `requests` per second, per tenant and node, and the largest burst; 0 means unlimited"},
 			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: number(&c.Limits.Concurrent, 0, unbounded),
 				Help: "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
 		{"Near cache", []Setting{
-			{Key: "near.share", Default: "0", PerTenant: true, Value: size(&c.Near.Share, 0, unbounded),
-				Help: "`bytes` of the near cache reserved for each tenant; all shares together get at most half"},
 			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
 			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.StaleIfError, 0, 24*time.Hour),

@@ -78,7 +78,7 @@ func (m *Manager) collectSoon(tree uint64) {
 				return
 			}
 			for t := range trees {
-				_ = m.Tenant(t.tenant, 0).collectTree(m.life, t.id) // the next pass tries again
+				_ = m.Tenant(t.tenant).collectTree(m.life, t.id) // the next pass tries again
 			}
 		}
 	})
@@ -98,7 +98,7 @@ func (m *Manager) StartCollector(tenants iter.Seq[string], report func(error)) {
 			}
 			began := time.Now()
 			for tenant := range tenants {
-				err := m.Tenant(tenant, 0).collect(m.life)
+				err := m.Tenant(tenant).collect(m.life)
 				if m.life.Err() != nil || errors.Is(err, store.ErrUnavailable) { // outages are reported elsewhere
 					break
 				}

@@ -26,7 +26,7 @@ type Value = proto.Value
 type Options struct {
 	Records  *record.Engine
 	Tenant   string
-	MaxBytes int    // size limit of a value, and of a key. Default 1 MiB
+	MaxBytes int    // size limit of a value, and of a key. Default 16 MiB
 	Rules    []Rule // see Mode
 
 	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
@@ -66,7 +66,7 @@ func New(opts Options) (*Manager, error) {
 	if opts.Records == nil || opts.Tenant == "" {
 		return nil, errors.New("keyspace: Records and Tenant are required")
 	}
-	opts.MaxBytes = cmp.Or(opts.MaxBytes, 1<<20)
+	opts.MaxBytes = cmp.Or(opts.MaxBytes, 16<<20)
 	if opts.ClockTrusted == nil {
 		opts.ClockTrusted = func() bool { return true }
 	}
@@ -102,11 +102,10 @@ func New(opts Options) (*Manager, error) {
 	return m, nil
 }
 
-// Tenant returns a manager for the tenant with storage space name. It shares its cache with m and is closed with it. If
-// maxBytes is zero, it inherits the size limit of m.
-func (m *Manager) Tenant(name string, maxBytes int) *Manager {
+// Tenant returns a manager for the tenant with storage space name. It shares its cache with m and is closed with it.
+func (m *Manager) Tenant(name string) *Manager {
 	other := *m
-	other.opts.Tenant, other.opts.MaxBytes = name, cmp.Or(maxBytes, m.opts.MaxBytes)
+	other.opts.Tenant = name
 	return &other
 }
 

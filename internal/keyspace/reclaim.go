@@ -125,7 +125,7 @@ type reclaimer struct {
 // returns the usage after that. Every replacement is a compare-and-swap, so a key that is written meanwhile survives.
 func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (quota.Usage, error) {
 	p := reclaimer{
-		Manager: m.Tenant(r.Tenant, 0), source: s, request: r, now: m.records.Now(),
+		Manager: m.Tenant(r.Tenant), source: s, request: r, now: m.records.Now(),
 		headers: map[int]header{}, unswept: map[int]bool{},
 	}
 	var expired []victim

@@ -120,7 +120,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 	})
 	e.services.pushFunc(e.records.Close)
 	e.values, err = keyspace.New(keyspace.Options{
-		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.RedisMaxBytes, Rules: cfg.RedisConsistency,
+		Records: e.records, Tenant: proto.DefaultTenant, Rules: cfg.RedisConsistency,
 		Protected: slices.Concat(cfg.RedisSessions, cfg.RedisProtected), Peers: e.publisher,
 		ClockTrusted: e.clockTrusted, Publish: e.publishEvent,
 	})

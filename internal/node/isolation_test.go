@@ -305,13 +305,16 @@ func TestTenantHasItsOwnSettings(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Limits.Rate = 1000 })
 	settings := map[string]string{
 		"session.idle": "7m", "session.per-user": "1", "session.over-limit": "refuse", "cookie.name": "sid",
-		"cookie.same-site": "strict", "limits.rate": "0.001", "limits.burst": "4",
+		"cookie.same-site": "strict",
 	}
-	if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
-		Name: "a", Hosts: []string{"a.example"}, Settings: settings,
-	}); err != nil {
-		t.Fatal(err)
+	put := func() {
+		t.Helper()
+		draft := tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}
+		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, draft); err != nil {
+			t.Fatal(err)
+		}
 	}
+	put()
 	if got := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
 		`{"principal":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
 		t.Errorf("session.idle: %s", got.text)
@@ -324,6 +327,8 @@ func TestTenantHasItsOwnSettings(t *testing.T) {
 		"").header.Get("Set-Cookie"); !strings.HasPrefix(got, "sid=") || !strings.HasSuffix(got, "SameSite=Strict") {
 		t.Errorf("cookie.*: %s", got)
 	}
+	settings = map[string]string{"limits.rate": "0.001"}
+	put()
 	n.send(t, "http", "a.example", http.MethodGet, "/v1/documents/x", "")
 	if got := n.send(t, "http", "a.example", http.MethodGet, "/v1/documents/x",
 		""); got.status != http.StatusTooManyRequests || got.header.Get("Retry-After") == "" {

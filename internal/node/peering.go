@@ -43,6 +43,10 @@ func (n *Node) openSocket() (err error) {
 // shutdownTimeout, it fits in the 60 s that the Compose file, the chart and the systemd unit allow.
 const handoverTimeout = 30 * time.Second
 
+// replaceVoterAfter is how long a voter of an embedded store may be down before a spare replaces it. It allows for a
+// reboot.
+const replaceVoterAfter = 10 * time.Minute
+
 // handOver blocks until the store no longer depends on this node. It must be called after the node's last write.
 func (n *Node) handOver(ctx context.Context) error {
 	leaver, ok := n.store.(store.Leaver)
@@ -93,7 +97,7 @@ func (n *Node) peering() *store.Peering {
 			return n.secrets // the node is still starting
 		},
 		Voters:       n.config.StoreVoters,
-		ReplaceAfter: n.config.StoreReplaceAfter,
+		ReplaceAfter: replaceVoterAfter,
 		Problems:     n.problems,
 	}
 }

@@ -16,7 +16,6 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
@@ -80,17 +79,6 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 		if got, err := restored.Get(ctx, key); err != nil || !bytes.Equal(got.Value, unannounced) {
 			t.Errorf("after a restore: Get() = %q, %v, want %q", got.Value, err, unannounced)
 		}
-
-		const share = 8 << 10
-		node.records.SetShare("small", share)
-		before := node.records.Stats().Bytes
-		for i := range 200 {
-			r.must(here.increment(ctx, proto.NewKey("small", kindTally, fmt.Sprint(i))))
-		}
-		synctest.Wait()
-		if got := node.records.Stats().Bytes - before; got > share {
-			t.Errorf("the tenant's entries take %d bytes, want at most %d", got, share)
-		}
 	})
 }
 
@@ -142,23 +130,6 @@ func TestRedisValuesCannotEvictAllOtherKinds(t *testing.T) {
 		}
 		if misses := node.records.Stats().Misses - before.Misses; misses > 0 || before.Bytes > budget {
 			t.Errorf("got %d misses with %d bytes cached, want none with at most %d", misses, before.Bytes, budget)
-		}
-	})
-}
-
-func TestRedisValuesCountAgainstTheTenantShare(t *testing.T) {
-	t.Parallel()
-	inRig(t, 1, func(r *rig) {
-		node := r.nodes[0].running()
-		_, err := node.tenants.Put(r.t.Context(), tenant.Condition{}, tenant.Draft{
-			Name: "shop", Hosts: []string{"shop.example"}, Settings: map[string]string{"near.share": "1MiB"},
-		})
-		r.must(err)
-		shop, err := node.tenants.ByName("shop")
-		r.must(err)
-		r.setValues(shop.Values, 200)
-		if got := node.records.Stats().Bytes; got == 0 || got > 1<<20 {
-			r.t.Errorf("the near cache holds %d bytes, want at most the share of 1 MiB", got)
 		}
 	})
 }

@@ -242,7 +242,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
 		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
-		Values:   e.values.Tenant(space, config.RedisMaxBytes),
+		Values:   e.values.Tenant(space),
 		Upstream: newUpstream(space, &config),
 	}
 	e.setRules(&made, t.Tenant)
@@ -253,7 +253,6 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
-	e.records.SetShare(space, config.Near.Share)
 	e.records.Quotas.SetLimits(space, t.Name, config.Quota)
 	return made
 }
@@ -267,7 +266,6 @@ func (e *engine) closeTenant(t *Tenant) {
 		p.RemoveTenant(t.Space)
 	}
 	t.Sessions.Unregister()
-	e.records.SetShare(t.Space, 0)
 	e.records.Quotas.Remove(t.Space)
 }
 

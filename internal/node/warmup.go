@@ -84,14 +84,14 @@ func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
 	return keys
 }
 
-// awaitSync waits briefly until the node has its tenants and is in sync. Earlier entries would be wasted: a tenant's
-// memory share discards them, and so does the staleness barrier that each peer's first message raises. If a peer is
-// unresponsive, prefetching is still worthwhile, because the engine reads the entries again when that is over.
+// awaitSync waits briefly until the node is in sync. Earlier entries would be wasted, because each peer's first message
+// raises the staleness barrier. If a peer is unresponsive, prefetching is still worthwhile, because the engine reads
+// the entries again when that is over.
 func (n *Node) awaitSync(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
 	defer cancel()
 	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
-		if closed(n.tenants.Loaded()) && n.publisher.InSync(n.now()) {
+		if n.publisher.InSync(n.now()) {
 			return
 		}
 	}

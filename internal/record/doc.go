@@ -65,8 +65,8 @@
 //   - advances a horizon to the present, if it has no version to compare: a deletion, a missing record, a failed write.
 //
 // A key that displaces another's mark advances the horizon of that place to when the other was last seen. A barrier,
-// which includes the node's first contact with a peer, a reset and the creation or removal of a tenant's share
-// advance a horizon for all keys. There are no marks, and no replica is accepted, before the first barrier.
+// which includes the node's first contact with a peer, and a reset advance a horizon for all keys. There are no marks,
+// and no replica is accepted, before the first barrier.
 //
 // A replica is accepted only if began is after both horizons, and its version is not below its key's mark. Suppose that
 // this node has seen a later revision or a deletion, at time s. It was committed before s, and after the moment when
@@ -82,8 +82,8 @@
 //   - All nodes use one history of the store. After a rollback, [Engine.Reset] rejects what began before it, and
 //     whatever begins later sees the new history. That holds only if a failover fences the old primary.
 //
-// A replica stays encoded until its first use. It counts against the memory budget and its tenant's share, and competes
-// for them like an entry that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
+// A replica stays encoded until its first use. It counts against the memory budget, and competes for it like an entry
+// that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
 //
 // A replica grants nothing but a cached read and a CAS to try. A kind whose entries mean more must exclude those
 // records with [Kind.Replicable], as documents do for read leases.

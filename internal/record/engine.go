@@ -33,8 +33,7 @@ type Options struct {
 	Node   string // the name of this node
 	Writer uint64 // the incarnation of this node, which identifies its writes
 
-	// MaxBytes is the memory budget for the cache entries of all kinds. Tenants with a share of their own do not count
-	// against it. Default 256 MiB.
+	// MaxBytes is the memory budget for the cache entries of all kinds. Default 256 MiB.
 	MaxBytes uint64
 	// MaxTimers limits the expiry timers that a service keeps for its kind. Zero selects the default of
 	// clock.Deadlines.
@@ -107,7 +106,6 @@ type anyTable interface {
 	drop(proto.Key)
 	dead(proto.Key, []byte) bool
 	abandonFills()
-	awaitFills()
 	served(proto.Key) (proto.Version, bool)
 }
 
@@ -142,7 +140,7 @@ func New(opts Options) *Engine {
 func (e *Engine) Close() {
 	e.cancel()
 	e.reads.Close()
-	for p := range e.memory.partitions() {
+	for _, p := range e.memory.partitions() {
 		p.StopAllGoroutines()
 	}
 }
@@ -228,7 +226,7 @@ func (e *Engine) Reset() {
 	e.rejectReplicasInFlight()
 	advance(&e.reset, e.Now())
 	e.eachTable(anyTable.abandonFills)
-	for p := range e.memory.partitions() {
+	for _, p := range e.memory.partitions() {
 		p.InvalidateAll()
 	}
 }

@@ -83,11 +83,3 @@ func (s *shard[V]) note(key proto.Key, version proto.Version, dead bool, except 
 		}
 	}
 }
-
-// awaitFills waits for the changes to the cache that have already begun.
-func (t *Table[V]) awaitFills() {
-	for i := range t.fills.shards {
-		t.fills.shards[i].mu.Lock()
-		t.fills.shards[i].mu.Unlock() //nolint:staticcheck // SA2001: only waits for the current holder
-	}
-}

@@ -6,7 +6,7 @@ import "klatch/proto"
 // compare the cache with the store.
 func (e *Engine) Cached() []proto.Key {
 	var keys []proto.Key
-	for p := range e.memory.partitions() {
+	for _, p := range e.memory.partitions() {
 		for key := range p.All() {
 			keys = append(keys, key)
 		}

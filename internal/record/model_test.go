@@ -191,22 +191,18 @@ func (m *model) deliver() {
 }
 
 func (m *model) disturb() {
-	switch dice := m.random.IntN(3); dice {
-	case 0, 1:
-		m.logf("lose all invalidations; reset %t", dice == 1)
-		m.messages = slices.DeleteFunc(m.messages, func(message modelMessage) bool { return !message.replica })
-		if dice == 0 {
-			m.engine.RaiseBarrier()
-		} else {
-			m.engine.Reset()
-		}
-		for _, k := range m.keys {
-			k.seen = k.commit
-		}
-	default:
-		m.logf("change the share")
-		m.engine.SetShare("t", uint64(m.random.IntN(2))<<18)
+	reset := m.random.IntN(2) == 1
+	m.logf("lose all invalidations; reset %t", reset)
+	m.messages = slices.DeleteFunc(m.messages, func(message modelMessage) bool { return !message.replica })
+	if reset {
+		m.engine.Reset()
+	} else {
+		m.engine.RaiseBarrier()
 	}
+	for _, k := range m.keys {
+		k.seen = k.commit
+	}
+
 }
 
 // whileOpen runs an operation of the node, and calls applied when the store has applied it. Other steps follow before

@@ -107,7 +107,6 @@ func TestReplicaIsServedOnlyWhereAFillWouldBe(t *testing.T) {
 		"out of sync": func(f *replicaFixture) { f.outOfSync.Store(true) },
 		"barrier":     func(f *replicaFixture) { f.engine.RaiseBarrier() },
 		"reset":       func(f *replicaFixture) { f.engine.Reset() },
-		"share":       func(f *replicaFixture) { f.engine.SetShare(f.key.Tenant, 1<<16) },
 		"max age":     func(f *replicaFixture) { time.Sleep(f.engine.MaxAge) },
 		"deletion":    func(f *replicaFixture) { f.engine.Apply(peer, proto.Invalidate{Key: f.key, Dead: true}) },
 	} {
@@ -439,18 +438,17 @@ func TestPrefetchBoundsTheBytesRead(t *testing.T) {
 
 func TestCollectGivesEachPartitionItsTurn(t *testing.T) {
 	runReplicated(t, func(t *testing.T, f *replicaFixture) {
-		f.engine.SetShare("small", 1<<20)
-		for tenant, entries := range map[string]int{"large": 100, "small": 3} {
+		for kind, entries := range map[proto.Kind]int{proto.KindDocument: 100, proto.KindValue: 3} {
 			for i := range entries {
-				keep(f.engine, proto.NewKey(tenant, proto.KindDocument, fmt.Sprint(i)), &Entry[*note]{Value: at(1, "")})
+				keep(f.engine, proto.NewKey("t", kind, fmt.Sprint(i)), &Entry[*note]{Value: at(1, "")})
 			}
 		}
-		got := map[string]int{}
+		got := map[proto.Kind]int{}
 		for _, key := range f.engine.collect(10, func(*slot) bool { return true }) {
-			got[key.Tenant]++
+			got[key.Kind]++
 		}
-		if got["large"] != 7 || got["small"] != 3 {
-			t.Errorf("collected %v keys by tenant, want 7 and 3", got)
+		if got[proto.KindDocument] != 7 || got[proto.KindValue] != 3 {
+			t.Errorf("collected %v keys by kind, want 7 and 3", got)
 		}
 	})
 }

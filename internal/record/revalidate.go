@@ -102,7 +102,7 @@ func (e *Engine) due(now time.Time, interval time.Duration) []proto.Key {
 // others. It neither blocks readers nor affects eviction.
 func (e *Engine) collect(limit int, wanted func(*slot) bool) (keys []proto.Key) {
 	var queues [][]proto.Key
-	for p := range e.memory.partitions() {
+	for _, p := range e.memory.partitions() {
 		var queue []proto.Key
 		for key, s := range p.All() {
 			if s.size > maxRevalidatedBytes || !wanted(s) {

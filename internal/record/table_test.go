@@ -428,33 +428,16 @@ func TestCloseCancelsReadsInFlight(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	const limit, share = 1 << 20, 1 << 18
+	const limit = 1 << 20
 	backing := memory.New(memory.Options{})
 	cache := newNotes(Options{Store: backing, Publisher: fake.Publisher{}, MaxBytes: limit})
-	cache.engine.SetShare("noisy", share)
 	value := at(1, strings.Repeat("x", 1000))
-	fill := func(tenant string, records int) {
-		for i := range records {
-			key := proto.NewKey(tenant, proto.KindDocument, fmt.Sprint(i))
-			if _, err := cache.Put(t.Context(), value.write(key, store.Any)); err != nil {
-				t.Fatal(err)
-			}
+	for i := range 10_000 {
+		key := proto.NewKey("t", proto.KindDocument, fmt.Sprint(i))
+		if _, err := cache.Put(t.Context(), value.write(key, store.Any)); err != nil {
+			t.Fatal(err)
 		}
 	}
-	fill("quiet", 10)
-	fill("noisy", 10_000)
-	for p := range cache.engine.memory.partitions() {
-		p.(*otterCache).CleanUp()
-	}
-	if bytes := cache.engine.memory.share("noisy").WeightedSize(); bytes > share {
-		t.Errorf("%d bytes of a tenant are kept, its share is %d", bytes, share)
-	}
-	for i := range 10 {
-		if _, ok := cache.Peek(proto.NewKey("quiet", proto.KindDocument, fmt.Sprint(i))); !ok {
-			t.Errorf("entry %d of another tenant was evicted", i)
-		}
-	}
-	fill("quiet", 10_000)
 	cache.engine.memory.common.(*otterCache).CleanUp()
 	if bytes := cache.engine.memory.common.WeightedSize(); bytes > limit {
 		t.Errorf("%d bytes are kept, the limit is %d", bytes, limit)
@@ -463,55 +446,6 @@ func TestMemoryIsBounded(t *testing.T) {
 	if err := backing.Close(); err != nil {
 		t.Error(err)
 	}
-}
-
-func TestSharesArePartOfTheMemoryLimit(t *testing.T) {
-	const limit, tenants = 1 << 20, 10
-	backing := memory.New(memory.Options{})
-	defer backing.Close()
-	cache := newNotes(Options{Store: backing, Publisher: fake.Publisher{}, MaxBytes: limit})
-	defer cache.engine.Close()
-	for i := range tenants {
-		cache.engine.SetShare(fmt.Sprint(i), limit/4)
-	}
-	value := at(1, strings.Repeat("x", 4000))
-	for tenant := range tenants + 1 { // the last has no share
-		for i := range 300 {
-			key := proto.NewKey(fmt.Sprint(tenant), proto.KindDocument, fmt.Sprint(i))
-			if _, err := cache.Put(t.Context(), value.write(key, store.Any)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	for p := range cache.engine.memory.partitions() {
-		p.(*otterCache).CleanUp()
-	}
-	if bytes, _ := cache.engine.memory.size(); bytes > limit {
-		t.Errorf("%d bytes are kept, want at most %d", bytes, limit)
-	}
-	for i := 1; i < tenants; i++ {
-		cache.engine.SetShare(fmt.Sprint(i), 0)
-	}
-	if got := cache.engine.memory.share("0").(*otterCache).GetMaximum(); got != limit/4 {
-		t.Errorf("the last share has %d bytes, want %d", got, limit/4)
-	}
-}
-
-// A tenant's record is written while the tenant temporarily has its own share.
-func TestSetShareDropsStaleCommonEntries(t *testing.T) {
-	run(t, func(f *fixture) {
-		f.get(Want{})
-		for _, share := range []uint64{1 << 20, 1 << 19, 0} {
-			f.cache.engine.SetShare(f.key.Tenant, share)
-			if share == 1<<20 {
-				f.storeWrite(at(2, "two"))
-				f.cache.Invalidate(proto.Invalidate{Key: f.key, Version: 2})
-			}
-			if got := f.get(Want{}); got != "two" {
-				t.Errorf("with a share of %d: Get() = %q, want two", share, got)
-			}
-		}
-	})
 }
 
 func TestResetDropsEntriesFromBeforeRollback(t *testing.T) {

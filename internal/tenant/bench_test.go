@@ -73,7 +73,7 @@ func BenchmarkTableApply(b *testing.B) {
 }
 
 func BenchmarkLimiterAcquire(b *testing.B) {
-	for name, limits := range map[string]Limits{"without limits": {}, "refused": {Rate: 1, Burst: 1}} {
+	for name, limits := range map[string]Limits{"without limits": {}, "refused": {Rate: 1}} {
 		b.Run(name, func(b *testing.B) {
 			limiter := &Limiter{}
 			limiter.SetLimits(limits)

@@ -10,9 +10,11 @@ import (
 // Limits are a tenant's per-node request limits, which keep it from starving other tenants. Zero means unlimited.
 type Limits struct {
 	Rate       float64 // requests per second
-	Burst      int     // token bucket size; defaults to one second's worth
 	Concurrent int     // maximum requests in flight
 }
+
+// Burst returns the size of the token bucket, which is one second's worth of requests.
+func (l Limits) Burst() int { return max(int(l.Rate), 1) }
 
 // Limiter applies [Limits] to the requests of one tenant. The zero value has no limits.
 type Limiter struct {
@@ -45,15 +47,12 @@ func (l *Limiter) SetLimits(limits Limits) {
 		l.rate.Store(nil)
 		return
 	}
-	if limits.Burst == 0 {
-		limits.Burst = max(int(limits.Rate), 1)
-	}
 	if known := l.rate.Load(); known != nil {
 		known.SetLimit(rate.Limit(limits.Rate))
-		known.SetBurst(limits.Burst)
+		known.SetBurst(limits.Burst())
 		return
 	}
-	l.rate.Store(rate.NewLimiter(rate.Limit(limits.Rate), limits.Burst))
+	l.rate.Store(rate.NewLimiter(rate.Limit(limits.Rate), limits.Burst()))
 }
 
 // Acquire admits a request or returns a [LimitError]. The caller must call Release when an admitted request completes.
@@ -84,8 +83,8 @@ func (l *Limiter) Release() {
 func (l *Limiter) Usage(now time.Time) (limits Limits, running, burstUsed int) {
 	limits.Concurrent = int(l.concurrent.Load())
 	if bucket := l.rate.Load(); bucket != nil {
-		limits.Rate, limits.Burst = float64(bucket.Limit()), bucket.Burst()
-		burstUsed = limits.Burst - int(bucket.TokensAt(now))
+		limits.Rate = float64(bucket.Limit())
+		burstUsed = limits.Burst() - int(bucket.TokensAt(now))
 	}
 	return limits, int(l.active.Load()), burstUsed
 }

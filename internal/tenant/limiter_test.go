@@ -11,7 +11,7 @@ func TestLimiterEnforcesLimits(t *testing.T) {
 	if limiter.Acquire(now) != nil {
 		t.Error("Acquire() without limits failed, want nil")
 	}
-	limiter.SetLimits(Limits{Rate: 10, Burst: 3, Concurrent: 2})
+	limiter.SetLimits(Limits{Rate: 3, Concurrent: 2})
 	steps := []struct {
 		after time.Duration
 		leave bool
@@ -22,8 +22,8 @@ func TestLimiterEnforcesLimits(t *testing.T) {
 		{0, true, nil},
 		{0, true, nil}, // the third request of the burst
 		{0, true, RateExceeded},
-		{99 * time.Millisecond, false, RateExceeded},
-		{time.Millisecond, false, nil}, // a token is added every 100 ms
+		{333 * time.Millisecond, false, RateExceeded},
+		{time.Millisecond, false, nil}, // a token is added three times a second
 		{10 * time.Second, true, nil},
 	}
 	for i, step := range steps {

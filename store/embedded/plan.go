@@ -12,7 +12,7 @@ const (
 	// pairGrace is how long two voters wait for a third. Two voters are worse than one: losing either loses the quorum.
 	pairGrace = 10 * time.Second
 	// restartGrace is how long a gracefully stopped node remains a member. A restart within it moves no data. It is
-	// much shorter than store.replace-after, because a node that was stopped on purpose often never returns.
+	// much shorter than Peering.ReplaceAfter, because a node that was stopped on purpose often never returns.
 	restartGrace = 15 * time.Second
 	// maxSpares limits the learners beyond store.voters. The leader sends every write to each of them.
 	maxSpares = 3

@@ -11,7 +11,7 @@ import (
 
 var _ store.Peered = (*Store)(nil)
 
-// RemoveMember implements store.Peered. The leader then promotes a spare without waiting for store.replace-after.
+// RemoveMember implements store.Peered. The leader then promotes a spare without waiting for Peering.ReplaceAfter.
 func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
 	peers := s.KnownPeers()
 	replies := s.Network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet

@@ -33,7 +33,7 @@ func withTenants(revoked *atomic.Bool) func(*Options) {
 				if revoked.Load() {
 					return nil
 				}
-				return all.Tenant(name, 0)
+				return all.Tenant(name)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func TestLargeOffsetIsRefusedBeforeAllocating(t *testing.T) {
 		const command = "setrange k 60000000 x"
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		c.refused(command, "redis-max-bytes")
+		c.refused(command, "maximum allowed size")
 		runtime.ReadMemStats(&after)
 		if got, most := after.TotalAlloc-before.TotalAlloc, uint64(30<<20); got > most {
 			t.Errorf("%s allocated %d bytes, want at most %d", command, got, most)

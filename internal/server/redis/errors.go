@@ -92,7 +92,7 @@ func replyOf(err error) errorReply {
 	case errors.As(err, &own):
 		return own
 	case errors.Is(err, keyspace.ErrTooLarge):
-		return "ERR string exceeds maximum allowed size (redis-max-bytes)"
+		return "ERR string exceeds maximum allowed size"
 	case errors.Is(err, store.ErrOverQuota):
 		return errorf("OOM command not allowed when used memory > 'maxmemory': %s", refused.Reason)
 	case errors.Is(err, store.ErrFull) && refused != nil:

@@ -17,6 +17,8 @@ const (
 	// peerDelay postpones announcing a peer until the clients that noticed its failure themselves have reconnected.
 	// ioredis 5 closes for good if +switch-master arrives while it is looking for a master.
 	peerDelay = time.Second
+	// listedMaster is the name that SENTINEL MASTERS lists. The other queries accept any name.
+	listedMaster = "mymaster"
 	// A server remembers maxMasterNames names for each tenant, of at most maxMasterName bytes.
 	maxMasterNames = 16
 	maxMasterName  = 128
@@ -84,7 +86,7 @@ func (s *Server) announceFailovers() {
 		if info.subscriptions[pubsub.Channel]+info.subscriptions[pubsub.Pattern] == 0 {
 			continue
 		}
-		names := slices.Concat(s.MasterNames, f.names[info.space])
+		names := append([]string{listedMaster}, f.names[info.space]...)
 		slices.Sort(names)
 		names = slices.Compact(names)
 		for _, old := range lost {

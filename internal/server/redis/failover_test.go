@@ -28,7 +28,7 @@ func startSentinel(t *testing.T, nodes *testTopology) (listener *netsim.Listener
 	}
 	options := Options{Values: values, Logger: zaptest.NewLogger(t)}
 	options.Login = func(_ context.Context, _, _, space string) Grant {
-		return func() *keyspace.Manager { return values.Tenant(space, 0) }
+		return func() *keyspace.Manager { return values.Tenant(space) }
 	}
 	nodes.attach(&options)
 	server, listener := New(options), netsim.Listen(t)

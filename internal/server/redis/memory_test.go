@@ -8,8 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/sys/budget"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/store/memory"
 )
 
 const overloadedReply = "-TRYAGAIN node overloaded: not enough memory for the command or its reply; command not applied"
@@ -116,9 +120,17 @@ func TestScriptsShareTheBudget(t *testing.T) {
 // The library's default memory has a budget of 32 MiB.
 func TestLargestValueFitsDefaultBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
+		defer engine.Close()
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer values.Close()
 		c := connect(t, start(t, "", func(o *Options) {
 			o.Buffers = budget.New(32 << 20)
-			o.Values = o.Values.Tenant("t", 16<<20)
+			o.Values = values
 		}))
 		bulk := fmt.Sprintf("$%d\r\n%s\r\n", 16<<20, strings.Repeat("x", 16<<20))
 		for _, step := range [][2]string{{"*3\r\n$3\r\nSET\r\n$1\r\na\r\n" + bulk, "+OK\r\n"}, {"get a\r\n", bulk}} {

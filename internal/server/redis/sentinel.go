@@ -71,10 +71,8 @@ func sentinel(c *call) {
 	case "master":
 		describe(string(c.args[1]))
 	case "masters":
-		c.out.array(len(c.server.MasterNames))
-		for _, name := range c.server.MasterNames {
-			describe(name)
-		}
+		c.out.array(1)
+		describe(listedMaster)
 	case "replicas", "slaves": // clients would check that ROLE says "slave"
 		c.out.array(0)
 	case "sentinels":

@@ -23,7 +23,6 @@ func newTestTopology() *testTopology {
 }
 
 func (tt *testTopology) attach(o *Options) {
-	o.MasterNames = []string{"mymaster"}
 	o.Topology = func() (Node, []Node) {
 		tt.mu.Lock()
 		defer tt.mu.Unlock()

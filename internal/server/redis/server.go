@@ -42,8 +42,6 @@ type Options struct {
 	Buffers *budget.Budget
 	// Topology is the cluster that the server describes as a Sentinel. Default: only this node, which is ready.
 	Topology Topology
-	// MasterNames are listed by SENTINEL MASTERS. The other queries accept any name.
-	MasterNames []string
 	// Unsupported counts the commands that klatch lacks. Default: a private counter.
 	Unsupported *traffic.Unsupported
 	Logger      *zap.Logger

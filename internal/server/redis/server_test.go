@@ -47,7 +47,7 @@ func startOn(t *testing.T, s store.Store, writer uint64, password string, change
 	t.Helper()
 	listener := netsim.Listen(t)
 	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: writer})
-	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
+	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t", MaxBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -387,7 +387,7 @@ func TestDelBeyondTransactionLimit(t *testing.T) {
 
 func TestOversizedCommandFailsInIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tooLarge = "-ERR string exceeds maximum allowed size (redis-max-bytes)"
+		const tooLarge = "-ERR string exceeds maximum allowed size"
 		c := connect(t, start(t, ""))
 		c.expect(encoded("mset a 1 b "+strings.Repeat("x", 1<<20+1))+"exists a", tooLarge+" | :0")
 		c.expect(encoded("set full "+strings.Repeat("x", 1<<20)), "+OK")

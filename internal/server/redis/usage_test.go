@@ -25,9 +25,9 @@ func TestUsageIsPerTenant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counts := map[string]*traffic.Commands{"t": {}, "shop": {}}
 		limiters := map[string]*tenant.Limiter{"shop": {}}
-		limiters["shop"].SetLimits(tenant.Limits{Rate: 1e-6, Burst: 2})
+		limiters["shop"].SetLimits(tenant.Limits{Rate: 2})
 		c := connect(t, start(t, "", func(o *Options) {
-			shop := o.Values.Tenant("shop", 1000)
+			shop := o.Values.Tenant("shop")
 			o.Login = func(context.Context, string, string, string) Grant {
 				return func() *keyspace.Manager { return shop }
 			}

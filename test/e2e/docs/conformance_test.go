@@ -34,7 +34,7 @@ func TestCacheConformance(t *testing.T) {
 		failures func(*testing.T, []cacheTest) []cacheTest
 	}{
 		{"default", 1, nil, nodeFailures},
-		{"permissive", 1, []string{"--cache.share-cookies", "--cache.error-ttl", "1h"}, nodeFailures},
+		{"permissive", 1, []string{"--cache.error-ttl", "1h"}, nodeFailures},
 		{"three nodes", 3, nil, clusterFailures},
 	} {
 		t.Run(c.name, func(t *testing.T) {
