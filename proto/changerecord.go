@@ -21,7 +21,7 @@ type OriginChange struct {
 }
 
 const (
-	changeRecordFields = 6 // without Created, which older releases do not write
+	changeRecordFields = 7
 	originChangeFields = 3
 	changeSchema       = 1
 )
@@ -40,7 +40,7 @@ func DecodeChangeRecord(p []byte) (ChangeRecord, error) {
 }
 
 func (r *ChangeRecord) wire(c *codec) {
-	c.record(changeSchema, changeRecordFields, 1)
+	c.record(changeSchema, changeRecordFields, 0)
 	c.sender(&r.Holder)
 	c.uint(&r.Term)
 	c.string(&r.Sequence)
@@ -50,7 +50,5 @@ func (r *ChangeRecord) wire(c *codec) {
 		c.bool(&change.Deleted)
 		c.version(&change.Version)
 	})
-	if c.appended(1) {
-		c.string(&r.Created)
-	}
+	c.string(&r.Created)
 }

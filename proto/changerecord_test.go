@@ -38,14 +38,3 @@ func TestChangeRecordRoundTrip(t *testing.T) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 }
-
-func TestChangeRecordDecodesOlderFormat(t *testing.T) {
-	want := sampleChanges()
-	want.Created = ""
-	older := want.Encode()
-	older = older[:len(older)-1] // drop the trailing empty string
-	older[0]--                   // fix the array length
-	if got, err := DecodeChangeRecord(older); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v, want %+v", got, err, want)
-	}
-}

@@ -28,11 +28,10 @@ type codec struct {
 	enc *msgpack.Encoder
 
 	// For decoding.
-	input  []byte
-	src    bytes.Reader // reads input
-	dec    msgpack.Decoder
-	err    error
-	absent int // trailing message fields that an older release omitted; see more
+	input []byte
+	src   bytes.Reader // reads input
+	dec   msgpack.Decoder
+	err   error
 }
 
 var encoders = sync.Pool{New: func() any {

@@ -7,9 +7,7 @@ import (
 
 const (
 	documentSchema = 1
-	documentFields = 9
-	// readLeaseFields are appended to the others, and are absent from records written by older releases.
-	readLeaseFields = 2
+	documentFields = 11
 )
 
 // Document is a document record or its tombstone. Clients choose IDs and may reuse that of a deleted document, so the
@@ -55,7 +53,7 @@ func DecodeDocument(p []byte) (*Document, error) {
 }
 
 func (d *Document) wire(c *codec) {
-	c.record(documentSchema, documentFields, readLeaseFields+d.newer.len())
+	c.record(documentSchema, documentFields, d.newer.len())
 	c.version(&d.Version)
 	c.uint(&d.Writer)
 	c.writes(&d.Writes)
@@ -64,12 +62,10 @@ func (d *Document) wire(c *codec) {
 	c.deadline(&d.Expires)
 	c.string(&d.ContentType)
 	c.bytes(&d.Body)
-	if c.appended(readLeaseFields) {
-		list(c, &d.Readers, 2, (*codec).sender)
-		c.deadline(&d.Revoked)
-	}
+	list(c, &d.Readers, 2, (*codec).sender)
+	c.deadline(&d.Revoked)
 	if len(d.Readers) == 0 {
-		set(c, &d.Readers, nil) // the same in both formats
+		set(c, &d.Readers, nil) // as after Stamp
 	}
 	c.newer(&d.newer)
 }

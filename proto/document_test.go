@@ -80,11 +80,11 @@ func FuzzDecodeDocument(f *testing.F) {
 	})
 }
 
-func TestDocumentDecodesWithoutReadLeases(t *testing.T) {
-	old := (&Document{Body: []byte("tea")}).Encode()
-	old = old[:len(old)-readLeaseFields] // each empty field is one byte
-	old[0] -= readLeaseFields
-	if got, err := DecodeDocument(old); err != nil || string(got.Body) != "tea" {
-		t.Errorf("DecodeDocument() = %+v, %v, want the body tea", got, err)
+func TestDocumentWithoutLastFieldIsRefused(t *testing.T) {
+	encoded := (&Document{Body: []byte("tea")}).Encode()
+	encoded = encoded[:len(encoded)-1] // an empty field takes one byte
+	encoded[0]--                       // the length of the array
+	if got, err := DecodeDocument(encoded); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("DecodeDocument() = %+v, %v, want ErrCorrupt", got, err)
 	}
 }

@@ -47,12 +47,8 @@ func (h Heartbeat) wire(c *codec) Message {
 	c.micros(&h.Held)
 	c.uint(&h.Applied)
 	clamped(c, &h.Reply, ReplyStream)
-	if c.more() {
-		c.micros(&h.StoreDownFor)
-	}
-	if c.more() {
-		c.bool(&h.Expedite)
-	}
+	c.micros(&h.StoreDownFor)
+	c.bool(&h.Expedite)
 	return result[Message](c, h)
 }
 

@@ -35,7 +35,7 @@ type CommitChange struct {
 }
 
 const (
-	// intentSchema is a magic number that no other record starts with. Older releases reject such a record instead of
+	// intentSchema is a magic number that no other record starts with. Other decoders reject such a record instead of
 	// repairing it.
 	intentSchema = 0x6b_6c_61_74_63_68_54_78
 

@@ -196,18 +196,12 @@ func TestDecodeMessageReportsNewerFormats(t *testing.T) {
 	}
 }
 
-func TestHeartbeatDecodesWithoutOptionalFields(t *testing.T) {
-	const required = 9
-	want := Heartbeat{Sender: sender, Last: 7, Reply: ReplyStream}
-	_, fields := want.kind()
-	encoded := EncodeMessage(want)
-	encoded = encoded[:len(encoded)-(fields-required)] // a zero takes one byte
-	if _, err := DecodeMessage(encoded); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("decoding a truncated heartbeat: got %v, want ErrCorrupt", err)
-	}
-	encoded[1] -= byte(fields - required) // the length of the array
-	if got, err := DecodeMessage(encoded); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v, want %+v", got, err, want)
+func TestHeartbeatWithoutLastFieldIsRefused(t *testing.T) {
+	encoded := EncodeMessage(Heartbeat{Sender: sender, Last: 7, Reply: ReplyStream})
+	encoded = encoded[:len(encoded)-1] // false takes one byte
+	encoded[1]--                       // the length of the array
+	if got, err := DecodeMessage(encoded); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("DecodeMessage() = %+v, %v, want ErrCorrupt", got, err)
 	}
 }
 
@@ -240,20 +234,6 @@ func TestNodeMetaRoundTripWithinLimit(t *testing.T) {
 		t.Errorf("len(Encode()) = %d, want at most %d", len(encoded), MaxNodeMetaBytes)
 	}
 	if got, err := DecodeNodeMeta(encoded); err != nil || got != want {
-		t.Errorf("DecodeNodeMeta() = %+v, %v, want %+v", got, err, want)
-	}
-}
-
-func TestNodeMetaDecodesOlderFormat(t *testing.T) {
-	e := newEncoder()
-	e.record(WireVersion, nodeMetaFields, 0)
-	e.string(new("v1"))
-	e.string(new("127.0.0.1:7070"))
-	e.string(new("127.0.0.1:7071"))
-	e.uint(new(uint64(Ready)))
-	e.uint(new(uint64(42)))
-	want := NodeMeta{Release: "v1", HTTP: "127.0.0.1:7070", Admin: "127.0.0.1:7071", State: Ready, Started: 42}
-	if got, err := DecodeNodeMeta(e.finish()); err != nil || got != want {
 		t.Errorf("DecodeNodeMeta() = %+v, %v, want %+v", got, err, want)
 	}
 }

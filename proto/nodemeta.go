@@ -41,8 +41,7 @@ type NodeMeta struct {
 	// Started is the incarnation's start time in Unix milliseconds, by its own clock. If two live nodes share a name,
 	// the later one does not become ready.
 	Started uint64
-	// StoreID identifies the node's store; nodes share a store only if their IDs match. It is empty if not yet known,
-	// and for older releases.
+	// StoreID identifies the node's store; nodes share a store only if their IDs match. It is empty if not yet known.
 	StoreID string
 	// Store is the store's URL without the password. It is for display only; a file URL may be abbreviated.
 	Store string
@@ -50,8 +49,7 @@ type NodeMeta struct {
 	Application bool
 	// Channels are those that the node receives. Peers open a stream to it only if there are any.
 	Channels Channels
-	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces. It is
-	// empty for older releases.
+	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces.
 	Settings string
 	// Redis is the advertised or bound address of the Redis port, or empty. It has at most MaxRedisAddress bytes.
 	Redis string
@@ -60,8 +58,7 @@ type NodeMeta struct {
 // MaxRedisAddress limits NodeMeta.Redis, so that the encoded form stays below MaxNodeMetaBytes.
 const MaxRedisAddress = 80
 
-// nodeMetaFields is the number of elements that every release sends. Older ones end with Started.
-const nodeMetaFields = 6
+const nodeMetaFields = 12
 
 // maxStoreBytes limits NodeMeta.Store, so that the encoded form stays below MaxNodeMetaBytes.
 const maxStoreBytes = 160
@@ -85,29 +82,18 @@ func DecodeNodeMeta(p []byte) (NodeMeta, error) {
 }
 
 func (m *NodeMeta) wire(c *codec) {
-	c.record(WireVersion, nodeMetaFields, 6)
+	c.record(WireVersion, nodeMetaFields, 0)
 	c.string(&m.Release)
 	c.string(&m.HTTP)
 	c.string(&m.Admin)
 	set(c, &m.State, NodeState(c.bounded("node state", uint64(m.State), math.MaxUint8)))
 	c.uint(&m.Started)
-	if !c.appended(2) {
-		return
-	}
 	c.string(&m.StoreID)
 	store := shortened(m.Store, maxStoreBytes)
 	c.string(&store)
 	set(c, &m.Store, shortened(store, maxStoreBytes))
-	if c.appended(1) {
-		c.bool(&m.Application)
-	}
-	if c.appended(1) {
-		c.uint((*uint64)(&m.Channels))
-	}
-	if c.appended(1) {
-		c.string(&m.Settings)
-	}
-	if c.appended(1) {
-		c.string(&m.Redis)
-	}
+	c.bool(&m.Application)
+	c.uint((*uint64)(&m.Channels))
+	c.string(&m.Settings)
+	c.string(&m.Redis)
 }

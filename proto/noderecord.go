@@ -4,8 +4,7 @@ package proto
 type NodeRecord struct {
 	Incarnation uint64
 	Address     string // advertised IP:port; encrypted if the store is
-	// PublicKey is the Ed25519 key that authenticates this incarnation's streams; encrypted if the store is. Older
-	// releases do not write it.
+	// PublicKey is the Ed25519 key that authenticates this incarnation's streams; encrypted if the store is.
 	PublicKey string
 }
 
@@ -19,8 +18,8 @@ type NodeIndex struct {
 }
 
 const (
-	nodeRecordFields = 3 // without PublicKey
-	nodeIndexFields  = 2 // without Registrations and Recent, which older releases do not write
+	nodeRecordFields = 4
+	nodeIndexFields  = 4
 	nodeSchema       = 1
 )
 
@@ -46,12 +45,10 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 }
 
 func (r *NodeRecord) wire(c *codec) {
-	c.record(nodeSchema, nodeRecordFields, 1)
+	c.record(nodeSchema, nodeRecordFields, 0)
 	c.uint(&r.Incarnation)
 	c.string(&r.Address)
-	if c.appended(1) {
-		c.string(&r.PublicKey)
-	}
+	c.string(&r.PublicKey)
 }
 
 // Encode returns the msgpack encoding.
@@ -63,11 +60,8 @@ func DecodeNodeIndex(p []byte) (NodeIndex, error) {
 }
 
 func (i *NodeIndex) wire(c *codec) {
-	c.record(nodeSchema, nodeIndexFields, 2)
+	c.record(nodeSchema, nodeIndexFields, 0)
 	c.strings(&i.Names)
-	set(c, &i.Recent, []Sender{})
-	if c.appended(2) {
-		c.uint(&i.Registrations)
-		tuples(c, &i.Recent, 2, (*codec).sender)
-	}
+	c.uint(&i.Registrations)
+	tuples(c, &i.Recent, 2, (*codec).sender)
 }

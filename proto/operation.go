@@ -9,7 +9,7 @@ import (
 
 const (
 	operationSchema = 1
-	operationFields = 5
+	operationFields = 6
 )
 
 // Operation is an idempotency record, committed atomically with the operation's writes. Its fields are zero if there is
@@ -37,12 +37,10 @@ func DecodeOperation(p []byte) (*Operation, error) {
 }
 
 func (o *Operation) wire(c *codec) {
-	c.record(operationSchema, operationFields, 1)
+	c.record(operationSchema, operationFields, 0)
 	c.bytes(&o.Content)
 	clamped(c, &o.Status, math.MaxInt)
 	c.strings(&o.Header)
 	c.bytes(&o.Body)
-	if c.appended(1) {
-		list(c, &o.Versions, 1, (*codec).version)
-	}
+	list(c, &o.Versions, 1, (*codec).version)
 }

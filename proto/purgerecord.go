@@ -35,10 +35,9 @@ type Generation struct {
 }
 
 const (
-	purgeRecordFields = 4
+	purgeRecordFields = 6
 	generationFields  = 3
-	// A record with a link has schema 2, because a release that ignored it would miss purges.
-	purgeSchema, linkedPurgeSchema = 1, 2
+	purgeSchema       = 2
 )
 
 // PurgesKey returns the key of a tenant's [PurgeRecord] at level 0.
@@ -60,12 +59,7 @@ func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
 }
 
 func (r *PurgeRecord) wire(c *codec) {
-	switch {
-	case c.decoding || r.Older != (PurgeLink{}):
-		c.record(linkedPurgeSchema, purgeRecordFields, 2)
-	default:
-		c.record(purgeSchema, purgeRecordFields, 0)
-	}
+	c.record(purgeSchema, purgeRecordFields, 0)
 	c.uint(&r.Epoch)
 	c.uint(&r.Floor)
 	tuples(c, &r.Generations, generationFields, func(c *codec, g *Generation) {
@@ -73,8 +67,6 @@ func (r *PurgeRecord) wire(c *codec) {
 		c.uint(&g.Epoch)
 		c.time(&g.Time)
 	})
-	if c.appended(2) {
-		clamped(c, &r.Older.Level, math.MaxInt)
-		c.uint(&r.Older.Epoch)
-	}
+	clamped(c, &r.Older.Level, math.MaxInt)
+	c.uint(&r.Older.Epoch)
 }

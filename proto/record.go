@@ -40,27 +40,17 @@ func byValue[T any](record *T, err error) (T, error) {
 	return *record, nil
 }
 
-// record codes the start of a record. required is the number of elements that every release writes, including the
-// schema number. extra is the number that an encoder adds to these; see appended and newer.
+// record codes the start of a record. required is the number of elements that this release knows, including the
+// schema number. extra is the number that an encoder adds to these; see newer.
 func (c *codec) record(schema uint64, required, extra int) {
 	elements, found := c.array(required+extra, 1), schema
 	switch c.uint(&found); {
-	case found == 0 || found > schema:
-		c.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, found, schema))
+	case found != schema:
+		c.fail(fmt.Errorf("%w: schema %d, this release reads %d", ErrSchema, found, schema))
 	case elements < required:
 		c.corrupt("record of %d elements, at least %d expected", elements, required)
 	}
 	c.extra = elements - required
-}
-
-// appended reports whether the record continues with n fields that older releases do not write. If so, the caller must
-// code them.
-func (c *codec) appended(n int) bool {
-	if c.extra < n {
-		return false
-	}
-	c.extra -= n
-	return true
 }
 
 // newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim. Few

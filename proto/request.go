@@ -46,8 +46,6 @@ func (r Reply) wire(c *codec) Message {
 	c.uint(&r.ID)
 	c.bytes(&r.Body)
 	c.string(&r.Error)
-	if c.more() {
-		clamped(c, &r.Status, ReplyBusy)
-	}
+	clamped(c, &r.Status, ReplyBusy)
 	return result[Message](c, r)
 }

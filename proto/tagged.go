@@ -30,7 +30,7 @@ func decodeTagged[I tagged[I]](c *codec, types []I) (value I, number uint64, unr
 	for _, t := range types {
 		if own, fields := t.kind(); uint64(own) == number {
 			value = t.wire(c)
-			known := 1 + fields - c.absent
+			known := 1 + fields
 			if elements < known {
 				c.corrupt("%d elements, at least %d expected", elements, known)
 			}
@@ -39,13 +39,4 @@ func decodeTagged[I tagged[I]](c *codec, types []I) (value I, number uint64, unr
 		}
 	}
 	return value, number, elements - 1
-}
-
-// more reports whether a message continues with a field that older releases do not send.
-func (c *codec) more() bool {
-	if c.decoding && c.src.Len() == 0 {
-		c.absent++
-		return false
-	}
-	return true
 }

@@ -62,7 +62,7 @@ const (
 	PageValue ValueType = 'p'
 )
 
-// pagedBit encodes [Value.Paged] in the type, so that a node that does not know pages sees an unknown type.
+// pagedBit encodes [Value.Paged] in the type.
 const pagedBit ValueType = 0x80
 
 // Clone returns a copy of v. Members is shared and must not be modified.

@@ -57,8 +57,8 @@ var (
 	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.
 	ErrNoStandby = errors.New("no synchronous standby")
 
-	// ErrSchema is returned when the store was written by a newer release in an incompatible format. Upgrade this node.
-	ErrSchema = errors.New("store was written by a newer release")
+	// ErrSchema is returned when the store was written in a format that this release cannot read.
+	ErrSchema = errors.New("store was written by an incompatible release")
 )
 
 // RefusedError is returned when the store rejects a write but may still serve reads, for example because its disk is

@@ -42,9 +42,13 @@ func TestStoreCheckListsCorruptRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	// The first record fails its checksum. The second predates checksums and does not decode as a session.
-	err = raw.Exec(`UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key = 'default/s/7';
-		UPDATE records SET value = zeroblob(9), sum = NULL WHERE key = 'default/s/2400'`)
+	// The first record fails its checksum. The second does not decode as a session.
+	err = raw.Exec(`UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key = 'default/s/7'`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Put(t.Context(), proto.NewKey("default", proto.KindSession, "2400"), make([]byte, 9),
+		store.PutOptions{TTL: store.Forever})
 	if err != nil {
 		t.Fatal(err)
 	}

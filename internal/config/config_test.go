@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/proto"
 	_ "klatch/store/sqlite" // the driver of the default store
 )
 
@@ -98,40 +97,5 @@ func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
 			c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
 			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
 		}
-	}
-}
-
-func TestTenantKeepsSettingsStoredUnderOldKeys(t *testing.T) {
-	node, err := Parse(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stored := map[string]string{
-		"session.per-principal": "3", "session.saving": "async",
-		"changes.feed": "http://127.0.0.1:5984/books", "changes.principal": "$0",
-	}
-	got, unknown, err := node.ForTenant(stored)
-	if err != nil || len(unknown) > 0 {
-		t.Fatalf("ForTenant() returned unknown keys %v and error %v, want neither", unknown, err)
-	}
-	if got.Session.MaxSessions != 3 || !got.Session.WriteBehind || got.Changes.User != "$0" {
-		t.Errorf("ForTenant() has MaxSessions %d, WriteBehind %t, User %q; want 3, true, $0",
-			got.Session.MaxSessions, got.Session.WriteBehind, got.Changes.User)
-	}
-	for _, s := range node.Explain(&proto.Tenant{Settings: stored}) {
-		if s.Key == "session.per-user" && s.Value != "3" {
-			t.Errorf("Explain() has session.per-user = %q, want 3", s.Value)
-		}
-	}
-	if err := node.CheckTenant(stored, stored); err != nil {
-		t.Errorf("CheckTenant(unchanged old keys) = %v, want nil", err)
-	}
-	if err := node.CheckTenant(stored, nil); err == nil {
-		t.Error("CheckTenant(newly set old keys) = nil, want an error")
-	}
-
-	stored["session.per-user"] = "5"
-	if got, _, _ := node.ForTenant(stored); got.Session.MaxSessions != 5 {
-		t.Errorf("ForTenant(both keys) has MaxSessions %d, want 5", got.Session.MaxSessions)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"klatch/internal/tenant"
@@ -151,40 +150,13 @@ func Invalid(problems ...error) error {
 	}
 }
 
-// renamedTenantKeys maps the keys under which older builds stored tenant settings to the current keys.
-var renamedTenantKeys = map[string]string{
-	"session.per-principal": "session.per-user",
-	"session.saving":        "session.write-behind",
-	"changes.principal":     "changes.user",
-}
-
-// withCurrentKeys returns a copy of a tenant's stored settings, with renamed keys translated. If a setting is stored
-// under both keys, the current one wins.
-func withCurrentKeys(texts map[string]string) map[string]string {
-	current := maps.Clone(texts)
-	for old, key := range renamedTenantKeys {
-		text, stored := current[old]
-		if !stored {
-			continue
-		}
-		delete(current, old)
-		if old == "session.saving" { // was sync or async
-			text = strconv.FormatBool(strings.TrimSpace(text) == "async")
-		}
-		if _, both := current[key]; !both {
-			current[key] = text
-		}
-	}
-	return current
-}
-
 // ForTenant returns c with a tenant's overrides applied. The change feed and the rules are not inherited, because they
 // belong to the default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants
 // cannot set in this release.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
 	config.Changes, config.Rules = ChangesConfig{}, nil
-	rest := withCurrentKeys(texts)
+	rest := maps.Clone(texts)
 	var problems problemList
 	for _, s := range config.settings() {
 		text, given := rest[s.Key]
@@ -200,7 +172,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 }
 
 // CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
-// newer release may have set it. The same applies to a renamed setting under its old key.
+// newer release may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
@@ -210,12 +182,6 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		problems.addf("changes.* does nothing without changes.feed: set that too, " +
 			"or leave out the others")
 	}
-	for old := range renamedTenantKeys {
-		if _, given := texts[old]; given {
-			unknown = append(unknown, old)
-		}
-	}
-	slices.Sort(unknown)
 	for _, key := range unknown {
 		if text, had := before[key]; !had || text != texts[key] {
 			problems.addf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key)
@@ -235,7 +201,7 @@ type Effective struct {
 func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 	var overrides map[string]string
 	if t != nil {
-		overrides = withCurrentKeys(t.Settings)
+		overrides = t.Settings
 	}
 	for _, s := range Settings() {
 		if !s.PerTenant || s.Key == tenant.RulesKey {

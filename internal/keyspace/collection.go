@@ -27,7 +27,6 @@ type Collection struct {
 	expires   time.Time
 	members   [][]byte // if tree is nil
 	tree      *tree
-	fields    fieldIndex
 	err       error
 }
 
@@ -99,7 +98,7 @@ func (c *Collection) Splice(from, to int, items ...Item) {
 	case c.tree != nil:
 		c.spliceTree(from, to, added)
 	default:
-		c.members, c.fields = slices.Concat(c.members[:2*from], added, c.members[2*to:]), fieldIndex{}
+		c.members = slices.Concat(c.members[:2*from], added, c.members[2*to:])
 		if n := c.Len(); n > maxLeafItems || n > 1 && totalBytes(c.members) > maxInlineBytes {
 			c.plantTree()
 		}

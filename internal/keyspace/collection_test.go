@@ -327,32 +327,6 @@ func TestMissingPageIsReportedAsCorruption(t *testing.T) {
 	})
 }
 
-// A large hash from before pages is readable, and its first write splits it without changing its size.
-func TestLargeUnpagedHash(t *testing.T) {
-	withCollections(t, func(t *testing.T, n *nodes) {
-		old := &Value{Type: proto.HashValue}
-		for i := range 500 {
-			old.Members = append(old.Members, fmt.Appendf(nil, "f%03d", i), fmt.Appendf(nil, "v%03d", i))
-		}
-		n.set(0, "h", old)
-		for node := range 2 {
-			n.mustDo(node, func(u *Txn) error {
-				return useCollection(u, "h", proto.HashValue, func(c *Collection) {
-					for pair := range slices.Chunk(old.Members, 2) {
-						if got := c.Field(pair[0]); !bytes.Equal(got, pair[1]) {
-							t.Errorf("Field(%s) = %q, want %s", pair[0], got, pair[1])
-						}
-					}
-					c.SetField(old.Members[0], old.Members[1])
-				})
-			})
-		}
-		if v, err := n.all[2].Get(t.Context(), 0, []byte("h")); err != nil || !v.Paged || Size(v) != Size(old) {
-			t.Errorf("Get = %+v, %v, want a paged value of %d bytes", v, err, Size(old))
-		}
-	})
-}
-
 func TestScanSurvivesChanges(t *testing.T) {
 	withCollections(t, func(t *testing.T, n *nodes) {
 		seen, cursor := map[string]int{}, uint64(0)

@@ -60,7 +60,7 @@ func (c *Collection) findField(name []byte) (rank int, item Item, found bool) {
 	if !c.unsorted() {
 		key = MemberKey(nil, name)
 		rank, item, found = c.Search(key)
-	} else if rank, found = c.fields.find(c.members, name); found {
+	} else if rank, found = findUnsorted(c.members, name); found {
 		item.Data = c.members[2*rank+1]
 	}
 	if item.Key = key; found && item.Data == nil {
@@ -69,34 +69,13 @@ func (c *Collection) findField(name []byte) (rank int, item Item, found bool) {
 	return rank, item, found
 }
 
-// maxLinearSearches is the number of searches up to which scanning the fields is cheaper than indexing them.
-const maxLinearSearches = 16
-
-// fieldIndex speeds up repeated searches in an unsorted hash. One that predates pages may be of any size.
-type fieldIndex struct {
-	searches int
-	ranks    map[string]int
-}
-
-// find returns the rank of a field, or the number of fields.
-func (x *fieldIndex) find(members [][]byte, name []byte) (rank int, found bool) {
+// findUnsorted returns the rank of a field in an unsorted hash, or the number of fields, which is at most maxLeafItems.
+func findUnsorted(members [][]byte, name []byte) (rank int, found bool) {
 	n := len(members) / 2
-	if x.searches++; x.searches <= maxLinearSearches {
-		for rank < n && !bytes.Equal(members[2*rank], name) {
-			rank++
-		}
-		return rank, rank < n
+	for rank < n && !bytes.Equal(members[2*rank], name) {
+		rank++
 	}
-	if x.ranks == nil {
-		x.ranks = make(map[string]int, n)
-		for i := range n {
-			x.ranks[string(members[2*i])] = i
-		}
-	}
-	if rank, found = x.ranks[string(name)]; !found {
-		rank = n
-	}
-	return rank, found
+	return rank, rank < n
 }
 
 // sortFields converts the members of an unsorted hash to those of a tree.

@@ -47,11 +47,8 @@ func treeHeaderOf(v *Value) (h treeHeader) {
 }
 
 func (t *tree) header() treeHeader {
-	size := t.top.bytes
-	if t.of == proto.HashValue {
-		size -= positionBytes * t.top.count // or deleting a field of a hash that predates pages could make it grow
-	}
-	return treeHeader{t.id, t.next, uint64(t.top.node.height), uint64(max(size, t.top.count)), uint64(t.draft)}
+	size := max(t.top.bytes, t.top.count)
+	return treeHeader{t.id, t.next, uint64(t.top.node.height), uint64(size), uint64(t.draft)}
 }
 
 func appendVarints(dst []byte, numbers ...uint64) []byte {
@@ -123,7 +120,7 @@ func (u *Txn) openTree(v *Value) (*tree, error) {
 	}
 	if h.height > 0 {
 		if top := decodeNode(v.Members[1:], int(h.height)); top != nil {
-			return &tree{id: h.tree, next: h.next, top: top.describe(), of: v.Type}, nil
+			return &tree{id: h.tree, next: h.next, top: top.describe()}, nil
 		}
 	}
 	return nil, errBrokenTree

@@ -32,7 +32,6 @@ type tree struct {
 	id   uint64 // zero until the first commit
 	next uint64 // as in treeHeader
 	top  child  // its node is stored in the key's record
-	of   proto.ValueType
 
 	draft int      // its position in Txn.drafts, from 1; zero if unmodified
 	epoch int      // in which it was modified
@@ -135,7 +134,7 @@ func (c *Collection) plantTree() {
 	if c.unsorted() {
 		members = sortFields(members)
 	}
-	c.members, c.tree = nil, &tree{of: c.valueType, added: totalBytes(members)}
+	c.members, c.tree = nil, &tree{added: totalBytes(members)}
 	c.editTree()
 	c.txn.keyBytes += c.tree.added + memberBytes*len(members)
 	c.setTop(c.raise(c.split(nil, c.draftNode(node{members: members}))))

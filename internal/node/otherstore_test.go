@@ -103,7 +103,7 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, "",
 		},
 		"the other node has failed": {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
-		"the release before": {
+		"the other store is not known": {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, "",
 		},
 		"the own store is not known": {

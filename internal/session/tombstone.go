@@ -11,7 +11,7 @@ import (
 )
 
 // A tombstone is a record without a session. It occupies an abandoned ID, so that an ambiguous first write cannot be
-// applied after the session has moved to a new one. Older releases treat a tombstone as an expired session.
+// applied after the session has moved to a new one.
 
 // tombstoneTTL is the store TTL of a tombstone. It exceeds the duration of any write.
 const tombstoneTTL = time.Minute

@@ -95,10 +95,9 @@ func (d *dialer) dial(pragmas string) (*sqlite3.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.Config(sqlite3.DBCONFIG_ENABLE_TRIGGER, false) // the only trigger is for older releases: see addSum
 	// Closing the last connection checkpoints the log and deletes it by name. See closeConns.
 	_, noCheckpoint := c.Config(sqlite3.DBCONFIG_NO_CKPT_ON_CLOSE, true)
-	if err := errors.Join(err, noCheckpoint, c.BusyHandler(d.busyWait.handler()), c.Exec(pragmas)); err != nil {
+	if err := errors.Join(noCheckpoint, c.BusyHandler(d.busyWait.handler()), c.Exec(pragmas)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ncruces/go-sqlite3"
-
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
@@ -113,50 +111,6 @@ func TestCorruptPageIsIsolated(t *testing.T) {
 		})
 	}
 	writers.Wait()
-}
-
-// The SQL used by the release without checksums.
-const (
-	oldSchema = `PRAGMA journal_mode = WAL; PRAGMA application_id = 0x6b6c6174; PRAGMA user_version = 1;
-		CREATE TABLE records (key TEXT NOT NULL UNIQUE, cas INTEGER NOT NULL, expires INTEGER, value BLOB NOT NULL);
-		CREATE TABLE sequence (last INTEGER NOT NULL); INSERT INTO sequence VALUES (1000);`
-	oldPut = `INSERT INTO records (key, cas, expires, value) VALUES ('t/s/a', ?1, NULL, ?2)
-		ON CONFLICT (key) DO UPDATE SET cas = excluded.cas, expires = excluded.expires, value = excluded.value`
-)
-
-func TestFileSharedWithPreChecksumRelease(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "klatch.db")
-	old, err := sqlite3.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer old.Close()
-	if err := old.Exec(oldSchema); err != nil {
-		t.Fatal(err)
-	}
-	oldWrite, _, err := old.Prepare(oldPut)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer oldWrite.Close()
-	var s *sqlite.Store
-	for i := range int64(4) {
-		value := fmt.Sprintf("old %d", i)
-		err := errors.Join(oldWrite.BindInt64(1, 100+i), oldWrite.BindBlob(2, []byte(value)), oldWrite.Exec())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if s == nil {
-			s = open(t, sqlite.Options{Path: path})
-		}
-		if record, err := s.Get(t.Context(), key("a")); err != nil || string(record.Value) != value {
-			t.Errorf("Get = %q, %v, want %q", record.Value, err, value)
-		}
-		put(t, s, "a", "new", store.PutOptions{})
-		if record, err := s.Get(t.Context(), key("a")); err != nil || string(record.Value) != "new" {
-			t.Errorf("Get = %q, %v, want the new value", record.Value, err)
-		}
-	}
 }
 
 func TestListSkipsCorruptPage(t *testing.T) {

@@ -88,7 +88,7 @@ func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
 	value := make([]byte, len(raw)) // never nil, even if the value is empty
 	copy(value, raw)
 	record := store.Record{Value: value, CAS: store.CAS(row.ColumnInt64(column))}
-	if sum := row.ColumnInt64(column + 1); sum != checksum(key, value) && row.ColumnType(column+1) != sqlite3.NULL {
+	if row.ColumnInt64(column+1) != checksum(key, value) {
 		return record, errChecksum
 	}
 	return record, nil

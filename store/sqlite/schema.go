@@ -15,7 +15,7 @@ const (
 	applicationID = 0x6b6c6174
 
 	// schemaVersion must be incremented for every schema change that older releases cannot read.
-	schemaVersion = 1
+	schemaVersion = 2
 )
 
 // schema creates the tables.
@@ -24,19 +24,20 @@ const (
 //   - The key has a separate unique index, which updates do not touch.
 //   - The value is the last column, so reading the others never loads a large value's overflow pages.
 //   - There is no index on expires, because every session save would change it. The sweeper scans the table instead.
-//   - sum is the checksum of key and value. It is NULL for records written by a release without checksums.
+//
+// sum is the checksum of key and value. For mark, see lineage.go.
 const schema = `
 CREATE TABLE records (
 	key     TEXT    NOT NULL UNIQUE,
 	cas     INTEGER NOT NULL,
 	expires INTEGER,
-	sum     INTEGER,
+	sum     INTEGER NOT NULL,
 	value   BLOB    NOT NULL
 );
-CREATE TABLE sequence (last INTEGER NOT NULL);
-` + sumTrigger
+CREATE TABLE sequence (last INTEGER NOT NULL, mark BLOB NOT NULL);
+`
 
-// prepareFile creates the tables in an empty file. It returns an error if the file is not a klatch store or has a newer
+// prepareFile creates the tables in an empty file. It returns an error if the file is not a klatch store or has another
 // schema. Several processes may call it concurrently. firstCAS is the initial CAS counter for a new file.
 func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 	fresh, err := inspect(c)
@@ -52,50 +53,10 @@ func prepareFile(c *sqlite3.Conn, firstCAS int64) error {
 		return fmt.Errorf("%w: the file system cannot share memory, which write-ahead logging needs "+
 			"(journal mode is %q): put the file on a local disk", ErrNoAccess, mode)
 	}
-	// create and addColumn check again under the write lock, because another process may be doing the same.
-	if fresh {
-		err = create(c, firstCAS)
-	} else {
-		err = addColumn(c, "records", "sum", func() error { return c.Exec(addSum) })
+	if !fresh {
+		return nil
 	}
-	if err != nil {
-		return err
-	}
-	return addColumn(c, "sequence", "mark", func() error { return addMark(c) })
-}
-
-// addColumn calls add in a transaction, unless the table already has the column.
-func addColumn(c *sqlite3.Conn, table, column string, add func() error) (err error) {
-	has := false
-	check := func() error {
-		const sql = "SELECT 1 FROM pragma_table_info(?1) WHERE name = ?2"
-		return query(c, sql, func(*sqlite3.Stmt) { has = true }, table, column)
-	}
-	if err := check(); has || err != nil {
-		return err
-	}
-	tx, err := c.BeginImmediate()
-	if err != nil {
-		return err
-	}
-	defer tx.End(&err)
-	if err := check(); has || err != nil {
-		return err
-	}
-	return add()
-}
-
-// addMark adds the column sequence.mark. See lineage.go.
-func addMark(c *sqlite3.Conn) error {
-	if err := c.Exec("ALTER TABLE sequence ADD COLUMN mark BLOB"); err != nil {
-		return err
-	}
-	first := mark{Database: rand.Uint64(), Current: commit{Epoch: rand.Uint64(), Count: 1}}
-	err := query(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
-	if err != nil {
-		return err
-	}
-	return c.Exec(fmt.Sprintf("UPDATE sequence SET mark = x'%x'", first.encode()))
+	return create(c, firstCAS)
 }
 
 // create creates the tables. It does nothing if another process has created them in the meantime.
@@ -108,12 +69,19 @@ func create(c *sqlite3.Conn, firstCAS int64) (err error) {
 	if fresh, err := inspect(c); err != nil || !fresh {
 		return err
 	}
-	return c.Exec(fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d; "+
-		"%s INSERT INTO sequence VALUES (%d);",
-		applicationID, schemaVersion, schema, firstCAS))
+	header := fmt.Sprintf("PRAGMA application_id = %d; PRAGMA user_version = %d;", applicationID, schemaVersion)
+	if err := c.Exec(header + schema); err != nil {
+		return err
+	}
+	first := mark{Database: rand.Uint64(), Current: commit{Epoch: rand.Uint64(), Count: 1}}
+	err = query(c, "PRAGMA schema_version", func(row *sqlite3.Stmt) { first.Cookie = uint32(row.ColumnInt64(0)) })
+	if err != nil {
+		return err
+	}
+	return c.Exec(fmt.Sprintf("INSERT INTO sequence VALUES (%d, x'%x')", firstCAS, first.encode()))
 }
 
-// inspect reports whether the file is empty. It returns an error if the file belongs to another program or has a newer
+// inspect reports whether the file is empty. It returns an error if the file belongs to another program or has another
 // schema. It uses a single statement, because another process could create the tables between two.
 func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	var application, version, objects int64
@@ -131,6 +99,9 @@ func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	case version > schemaVersion:
 		return false, fmt.Errorf("%w: its schema is %d, this release knows up to %d: upgrade this node",
 			store.ErrSchema, version, schemaVersion)
+	case version < schemaVersion:
+		return false, fmt.Errorf("%w: its schema %d is no longer supported: move the file aside, or choose another",
+			store.ErrSchema, version)
 	}
 	return false, nil
 }

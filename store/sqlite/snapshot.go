@@ -113,7 +113,7 @@ func (c *snapshot) readOn() error {
 func (c *snapshot) visitRow(row *sqlite3.Stmt) error {
 	wire, value := row.ColumnRawText(1), row.ColumnBlob(4, nil)
 	key, err := proto.ParseKey(string(wire))
-	if err != nil || row.ColumnType(3) != sqlite3.NULL && row.ColumnInt64(3) != checksum(wire, value) {
+	if err != nil || row.ColumnInt64(3) != checksum(wire, value) {
 		c.corrupt++
 		return nil
 	}

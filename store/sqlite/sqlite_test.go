@@ -162,6 +162,8 @@ func TestOpenRefuses(t *testing.T) {
 	edit("foreign.db", "CREATE TABLE t (x)")
 	closeStore(t, open(t, sqlite.Options{Path: path("newer.db")}))
 	edit("newer.db", "PRAGMA user_version = 1000")
+	closeStore(t, open(t, sqlite.Options{Path: path("older.db")}))
+	edit("older.db", "PRAGMA user_version = 1")
 
 	for name, test := range map[string]struct {
 		opts sqlite.Options
@@ -171,6 +173,7 @@ func TestOpenRefuses(t *testing.T) {
 		"a negative number":             {sqlite.Options{Path: path("x.db"), BusyTimeout: -1}, store.ErrInvalid},
 		"a text file":                   {sqlite.Options{Path: path("text")}, sqlite.ErrForeignFile},
 		"a database of another program": {sqlite.Options{Path: path("foreign.db")}, sqlite.ErrForeignFile},
+		"an older schema":               {sqlite.Options{Path: path("older.db")}, store.ErrSchema},
 		"a newer schema":                {sqlite.Options{Path: path("newer.db")}, store.ErrSchema},
 		"a directory that is a file":    {sqlite.Options{Path: path("text/klatch.db")}, sqlite.ErrNoAccess},
 		"a file that is a directory":    {sqlite.Options{Path: dir}, sqlite.ErrNoAccess},

@@ -103,12 +103,15 @@ func fillDocuments(n *node) []exchange {
 			Want: []string{"201 Created"}})
 	}
 	n.send(exchange{Request: "DELETE /v1/documents/deleted"})
-	n.send(exchange{Request: "POST /v1/purge", Body: `{"tags":["red"]}`, Want: ok()})
+	for range 30 {
+		n.send(exchange{Request: "POST /v1/purge", Body: `{"tags":["red"]}`, Want: ok()})
+	}
 	return []exchange{
 		{Request: "GET /v1/documents/prices", Want: ok("text/csv", "tea,3")},
 		{Request: "GET " + hashed, Want: ok("tea,3")},
 		{Request: "GET /v1/documents/deleted", Want: []string{"404 Not Found"}},
-		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(`"epoch":"2"`)}, // follows the stored purge
+		// The epoch follows those of the stored purges. It is 31, or 32 after a restore, which purges too.
+		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(`"epoch":"3`)},
 	}
 }
 

@@ -43,7 +43,8 @@ func scope(kind, name string) string {
 // ScopesOf returns the scopes whose purge affects a response. Pass SoftPrefix as soft for soft purges, and "" for hard
 // ones.
 func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []string {
-	scopes := appendURLScopes(make([]string, 0, 8+len(response.Tags)+len(response.Groups)), soft, target)
+	scopes := make([]string, 0, 8+len(response.Tags)+len(response.Groups))
+	scopes = append(scopes, ScopeOfURL(soft, target))
 	for _, prefix := range prefixes(target.Path) {
 		scopes = append(scopes, scope(soft+prefixScope, prefix))
 	}
@@ -59,20 +60,10 @@ func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []stri
 	return scopes
 }
 
-// ScopeOfURL returns the scope of a URL's path and query, regardless of how the path is escaped.
+// ScopeOfURL returns the scope of a URL's path and query, regardless of how they are escaped.
 func ScopeOfURL(soft string, target *url.URL) string {
-	plain := url.URL{Path: target.Path, RawQuery: target.RawQuery}
+	plain := url.URL{Path: target.Path, RawQuery: normalizeQuery(target.RawQuery)}
 	return scope(soft+urlScope, plain.RequestURI())
-}
-
-// appendURLScopes appends the scope of a URL and, if it differs, the scope that all encodings of its query share. A
-// write through the proxy purges only the first.
-func appendURLScopes(scopes []string, soft string, target *url.URL) []string {
-	scopes = append(scopes, ScopeOfURL(soft, target))
-	if query := normalizeQuery(target.RawQuery); query != target.RawQuery {
-		scopes = append(scopes, ScopeOfURL(soft, &url.URL{Path: target.Path, RawQuery: query}))
-	}
-	return scopes
 }
 
 // normalizeQuery returns query with + for a space, and with only control and non-ASCII bytes percent-encoded. Queries
@@ -166,7 +157,7 @@ func (s Selector) Scopes() ([]string, error) {
 		if strings.HasSuffix(target.RawQuery, "*") {
 			return nil, invalid("%.100q looks like a pattern; purge its path as a prefix, which covers any query", text)
 		}
-		scopes = appendURLScopes(scopes, soft, target)
+		scopes = append(scopes, ScopeOfURL(soft, target))
 	}
 	for _, list := range s.Tags {
 		tags := httpcache.SplitTags(list)

@@ -159,15 +159,6 @@ func TestPurgeIgnoresEncodingOfQuery(t *testing.T) {
 			t.Errorf("PURGE %s purged %q, want %q", page, got, spellings)
 		}
 	}
-	// Earlier releases wrote and checked only the exact spelling.
-	exact := "url:" + spellings[0]
-	if scopes, _ := (purge.Selector{URLs: spellings[:1]}).Scopes(); !slices.Contains(scopes, exact) {
-		t.Errorf("Scopes() = %q, want %q among them", scopes, exact)
-	}
-	target, _ := url.Parse(spellings[0])
-	if scopes := purge.ScopesOf("", target, &httpcache.Response{}); !slices.Contains(scopes, exact) {
-		t.Errorf("ScopesOf() = %q, want %q among them", scopes, exact)
-	}
 }
 
 func TestPurgeRequestRefusesBody(t *testing.T) {

@@ -26,8 +26,7 @@ import (
 var ErrMalformed = errors.New("the file is not a valid backup")
 
 // format is the file format version. Increment it for any change that older releases cannot read.
-// A release that reads only format 1 would change the versions of the pages of large collections.
-const format = 2
+const format = 3
 
 // header is the first line.
 type header struct {
@@ -129,9 +128,9 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	if err != nil || json.Unmarshal(first, &h) != nil || h.Format == 0 {
 		return summary, fmt.Errorf("%w: it has no backup header", ErrMalformed)
 	}
-	if h.Format > format {
-		return summary, fmt.Errorf("the backup was made by a newer release: its format is %d, "+
-			"this release reads up to %d", h.Format, format)
+	if h.Format != format {
+		return summary, fmt.Errorf("the backup was made by another release: its format is %d, this release reads %d",
+			h.Format, format)
 	}
 	sum.Write(first)
 	for {

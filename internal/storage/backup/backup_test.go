@@ -129,7 +129,7 @@ func TestRestoreMalformedBackupChangesNothing(t *testing.T) {
 		"no end":      whole[:bytes.LastIndexByte(whole[:len(whole)-1], '\n')+1],
 		"one changed": bytes.Replace(whole, []byte("default/d/7"), []byte("default/d/8"), 1),
 		"two backups": bytes.Repeat(whole, 2),
-		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":2`), []byte(`"klatchBackup":3`), 1),
+		"newer":       bytes.Replace(whole, []byte(`"klatchBackup":3`), []byte(`"klatchBackup":4`), 1),
 	} {
 		to := memory.New(memory.Options{})
 		if _, err := restore(t.Context(), to, file); err == nil {
@@ -227,6 +227,15 @@ func TestRestoreRejectsNodeRecords(t *testing.T) {
 					t.Errorf("Restore of %s = %v, want ErrMalformed for an internal record", key, err)
 				}
 			}
+		}
+	}
+}
+
+func TestCheckRefusesOtherFormats(t *testing.T) {
+	for _, format := range []string{"2", "1000"} {
+		_, err := backup.Check(strings.NewReader(`{"klatchBackup":` + format + "}\n"))
+		if want := "its format is " + format; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Check() = %v, want an error that says %q", err, want)
 		}
 	}
 }

@@ -28,8 +28,8 @@ var ErrNoKey = errors.New("a key of the store is missing")
 
 const (
 	none = "none"
-	// marker looks like the start of a record with a very high schema number, so that older releases do not replace the
-	// record as corrupt.
+	// marker looks like the start of a record with a very high schema number, so that a reader that does not decrypt
+	// refuses the record instead of replacing it as corrupt.
 	marker      = "\x91\xceenc1"
 	idBytes     = 8
 	nonceAt     = len(marker) + idBytes
