@@ -23,8 +23,7 @@ type Member struct {
 	Self    bool
 	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
 
-	Incarnation uint64    // see [proto.Sender]
-	FailedAt    time.Time // when gossip last declared the member failed; zero if it is alive or only silent
+	Incarnation uint64 // see [proto.Sender]
 }
 
 // StateName returns the state for the API and metrics: the name of the member's NodeState, or "vanished" if it failed.
@@ -347,9 +346,7 @@ func (m *members) list() []Member {
 		}
 	}
 	for _, v := range m.failed {
-		member := m.member(v.peer, false)
-		member.FailedAt = v.at
-		members = append(members, member)
+		members = append(members, m.member(v.peer, false))
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	return members

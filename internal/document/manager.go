@@ -51,7 +51,7 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{opts, &shared{records: opts.Records, working: make(chan struct{}, maxWorking)}}
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
-		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Tombstones: true, Weigh: weigh,
+		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Weigh: weigh,
 		// A read lease must rest on the reader's own store operation, never on a replica.
 		Replicable: func(_ proto.Key, r *revision) bool { return len(r.Readers) == 0 },
 	})

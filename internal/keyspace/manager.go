@@ -86,7 +86,7 @@ func New(opts Options) (*Manager, error) {
 	m.expiries.deadlines.Limit = m.records.MaxTimers
 	m.life, m.end = context.WithCancel(context.Background())
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
-		ID: proto.KindValue, Decode: decode, Missing: absent, Tombstones: true,
+		ID: proto.KindValue, Decode: decode, Missing: absent,
 		// A client cannot repair a corrupt value, but it can set the key again.
 		Corrupt: func(error) (*revision, error) { return absent(), nil },
 		OnNotification: func(_ proto.Sender, n proto.Notification) {

@@ -234,8 +234,8 @@ func (e *Engine) Reset() {
 // retentionMargin covers delayed writes and clock skew.
 const retentionMargin = 10 * time.Minute
 
-// Retention returns the store TTL for a record of a kind with [Kind.Tombstones] that expires at deadline. For a
-// tombstone, deadline is zero.
+// Retention returns the store TTL for a record that expires at deadline, if its kind reuses keys and therefore deletes
+// by writing tombstones. For a tombstone, deadline is zero.
 //
 // The record must outlive every older cache entry, including those served during an outage. If a wrong clock has put
 // its version in the future, it must also outlive that time, so that the next record with its key gets a higher

@@ -20,9 +20,6 @@ type Kind[V Value] struct {
 	// Missing enables negative caching. It returns the value to cache for a key without a record, which must have
 	// version zero. [Table.Hit] returns that value; [Table.Get] returns store.ErrNotFound.
 	Missing func() V
-	// Tombstones declares that keys are reused, so that a delete writes a tombstone with [Engine.Retention] instead of
-	// removing the record.
-	Tombstones bool
 	// Weigh returns roughly how many bytes a value counts against its tenant's quota. It must return zero for a
 	// tombstone, so that a delete is never refused. Default: [Value.Size].
 	Weigh func(V) int
