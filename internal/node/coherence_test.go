@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -112,9 +113,11 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 		for i := range ids {
 			ids[i] = r.cacheEverywhere("0")
 		}
+		var traffic sync.WaitGroup
+		defer traffic.Wait()
 		stop := make(chan struct{})
 		defer close(stop)
-		go func() {
+		traffic.Go(func() {
 			for i := 0; ; i++ {
 				select {
 				case <-stop:
@@ -127,7 +130,7 @@ func TestCoherenceCheckPassesUnderTraffic(t *testing.T) {
 					n.read(id, record.Local)
 				}
 			}
-		}()
+		})
 		for _, wait := range []time.Duration{time.Second, 10 * time.Second, 50 * time.Second} {
 			if got := r.checkCoherence(wait, r.nodes...); got.stale > 0 || got.served < len(ids) {
 				t.Errorf("after %s: %+v, want none stale, and at least the last writers' entries", wait, got)
