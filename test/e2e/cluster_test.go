@@ -48,7 +48,8 @@ func launchNodes(t *testing.T, size int, store string, flags ...string) nodes {
 // startNodesOn starts nodes and waits until they are healthy.
 func startNodesOn(t *testing.T, size int, store string, flags ...string) nodes {
 	t.Helper()
-	all := startNodesOn(t, size, store, flags...)
+	all := launchNodes(t, size, store, flags...)
+	all.waitHealthy()
 	return all
 }
 
