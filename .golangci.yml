@@ -1,8 +1,8 @@
-# make lint runs golangci-lint with this file in each module. The import rules are a test: test/module/layers_test.go.
+# make lint runs golangci-lint with this file on all modules. The import rules are a test: test/module/layers_test.go.
 version: "2"
 
 run:
-  build-tags: [e2e, manual]
+  build-tags: [e2e, manual, lint]
 
 linters:
   default: none

@@ -65,13 +65,18 @@ test: ## run the fast tests, and list what was skipped
 	@$(GOENV) $(GOTESTSUM) --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
 	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
 
-# Without atexit_sleep_ms, each process that a test starts would sleep for a second before it exits.
+# A workspace of all modules lets one command test them in parallel, and compile each package once.
+WORKSPACE := GOWORK=$(CURDIR)/bin/go.work
+
+bin/go.work: $(MODULES:=go.mod)
+	@mkdir -p bin && rm -f $@ && $(WORKSPACE) go work init $(abspath $(MODULES))
+
+# The stores take longest, so they start first. Without atexit_sleep_ms, each process that a test starts would sleep for
+# a second before it exits.
 .PHONY: test-all
-test-all: ## run the fast and the integration tests of all Go modules, with the race detector (needs a C compiler)
-	@export GORACE='atexit_sleep_ms=0 suppressions="$(CURDIR)/test/couchbase/gocb.race"'; \
-	for module in $(MODULES); do \
-		(cd $$module && $(GOENV) CGO_ENABLED=1 $(GOTESTSUM) -- -race -count=1 -timeout 20m ./...) || failed=1; \
-	done; exit $$failed
+test-all: bin/go.work ## run the fast and the integration tests of all Go modules with the race detector, which needs a C compiler
+	@GORACE='atexit_sleep_ms=0 suppressions="$(CURDIR)/test/couchbase/gocb.race"' $(GOENV) CGO_ENABLED=1 $(WORKSPACE) \
+		$(GOTESTSUM) -- -race -count=1 -p 3 -timeout 20m -exec 'env GOWORK=off' ./store/... ./test/... work
 
 # The tests mostly wait for records to expire, so many run in parallel.
 .PHONY: test-couchbase
@@ -79,13 +84,6 @@ test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=co
 	@test -n "$$COUCHBASE" || { echo "use: make test-couchbase COUCHBASE=couchbase://HOST/BUCKET (or COUCHBASE=simulated)"; \
 		echo "Set KLATCH_STORE_USER and KLATCH_STORE_PASSWORD first. See docs/how-to/couchbase.md#testing-your-server."; exit 1; }
 	@$(GO) test -C test/couchbase -tags e2e -count=1 -parallel 12 -timeout 20m -run '^TestServer$$' -v . | grep --line-buffered -v '^=== '
-
-# The output is discarded, so optimization is unnecessary. The shop is left out, because Gin takes long to compile.
-.PHONY: cross
-cross: ## vet everything for macOS, and compile the library for Windows
-	for module in . examples test; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module -gcflags='all=-N -l -dwarf=false' \
-		$$(GOOS=darwin $(GO) list -C $$module ./... | grep -v /examples/shop) || exit 1; done
-	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l -dwarf=false' . ./session/... ./store/...
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target (FUZZTIME=1m)
@@ -106,13 +104,11 @@ tools: ## install the dependencies of the targets below with apt-get, npm and mi
 	test/tools.sh $(if $(ALL),all)
 
 .PHONY: lint
-lint: ## run gofmt, go vet and golangci-lint, and check that the injected bugs still apply
+lint: bin/go.work ## run golangci-lint, type-check for other platforms, and check that the injected bugs still apply
 	$(call need,golangci-lint)
-	@git rev-parse --git-dir >/dev/null
+	$(GOENV) $(WORKSPACE) golangci-lint run $(MODULES:=...)
+	$(WORKSPACE) $(GO) test -tags lint -count=1 -run TestOtherBuildsTypeCheck ./test/module
 	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
-	for module in . examples test test/couchbase; do (cd $$module && $(GOENV) golangci-lint run) || exit 1; done
-	$(GO) vet -tags clockoffset,smalllimits ./internal/node ./store/embedded
-	for module in session/{gin,echo,echov4} test/{deploy,routers}; do (cd $$module && $(GO) vet ./...) || exit 1; done
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
@@ -130,13 +126,6 @@ bin/cbserver bin/cavesserver: build
 bin/redis-apps/apps: build
 	$(GO) build -C test/redis -o ../../$(@D)/ ./apps/...
 	cp test/redis/apps/express.mjs $(@D)
-
-# Fills the build cache without writing to bin, so that it can run beside other targets.
-.PHONY: precompile
-precompile:
-	for tag in clockoffset smalllimits; do $(GO) list -export -tags $$tag ./cmd/klatch >/dev/null || exit 1; done
-	for module in couchbase redis; do $(GO) list -C test/$$module -export ./... >/dev/null || exit 1; done
-	$(GO) list -C test -export -test -tags e2e ./e2e/... ./lifecycle/... >/dev/null
 
 # RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
 # test, since the others would reject that test's flags in ARGS.
