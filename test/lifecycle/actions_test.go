@@ -150,30 +150,20 @@ func (s *site) backUpAndRestore() {
 // moveToPostgres follows docs/how-to/store-migration.md. It is not in operations, because it runs as the final action
 // for a third of the cluster: seeds.
 var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
-	applications := s.applications()
-	s.stop(applications...) // they would have to restart during the last step
-	s.discard(applications...)
-	servers, db := shuffled(s, s.servers()), startPostgres(s)
-	for _, m := range servers {
+	all, db := shuffled(s, s.nodes()), startPostgres(s)
+	for _, m := range all {
 		db.connect(m)
 	}
-	operator := servers[1]
-	args := []string{"cluster:" + operator.data(), db.url(), "--to-user=" + db.name}
-	if s.keyFile != "" {
-		args = append(args, "--store-key-file="+s.keyFile)
-	}
-	s.klatch(operator, append([]string{"store", "copy"}, args...)...)
-
-	s.kind, s.database = onPostgres, db
-	s.stop(servers[0])
-	s.start(servers[0])
-	s.klatch(operator, append([]string{"store", "copy", "--finish"}, args...)...)
-	s.awaitReady(servers[0])
-	for _, m := range servers[1:] {
-		s.stop(m)
-		s.start(m)
-		s.awaitReady(m)
-	}
+	operator := pick(s, s.servers()...)
+	file := filepath.Join(s.dir, "migration.backup")
+	s.clients.paused(func() { // writes after the backup would be lost
+		s.klatch(operator, "store", "backup", file)
+		s.stop(all...)
+		s.kind = onPostgres
+		s.database = db
+		s.klatch(operator, append([]string{"store", "restore", file}, s.storeFlags(operator)...)...)
+		s.start(all...)
+	})
 }}
 
 // rotateSecret follows docs/how-to/security.md, which says to retry a rejected step.

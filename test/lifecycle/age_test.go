@@ -40,7 +40,7 @@ type image struct {
 func agedCluster(t *testing.T) *image {
 	dir, aged := t.TempDir(), &image{}
 	ok := t.Run("aging", func(t *testing.T) {
-		s := newSite(t, onCluster, nil)
+		s := newSite(t, onCluster, 0)
 		s.boot()
 		s.ageCluster()
 		s.stop(s.servers()...)
@@ -113,7 +113,7 @@ func (s *site) writeBallast(times int) (written int64) {
 func (s *site) ageCluster() {
 	// With small limits, the writes also exceed the quota of store/embedded/limits_small.go several times.
 	snapshotEntries, wantBytes, burst, writers := int64(100), int64(turnovers*24<<20), 4, 1
-	if *realSizes {
+	if s.realSizes {
 		snapshotEntries, wantBytes, burst, writers = 1000, 500<<20, 16, 16
 	}
 	voters := s.awaitTolerance()

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // counterAPI implements a counter on one of klatch's APIs.
@@ -20,14 +21,13 @@ type counterAPI struct {
 	read       func(p *process, latest bool) (int, error)
 }
 
-// counterAPIs creates a zeroed counter for each API.
-func counterAPIs(s *site) []counterAPI {
-	p := s.servers()[0].process
-	return []counterAPI{
-		sessionCounter(s, p), lockedCounter(s, p), cookieCounter(s, p), documentCounter(s, p),
-		transactionCounter(s, p), redisCounter(s, p),
-	}
+// boundedCounters is a workload of counters that use a constant amount of space.
+func boundedCounters(c *clients) {
+	c.addCounters(lockedCounter, documentCounter, transactionCounter, redisCounter)
 }
+
+// growingCounters is a workload of counters whose every increment leaves a record or an attribute behind.
+func growingCounters(c *clients) { c.addCounters(sessionCounter, cookieCounter) }
 
 type sessionJSON struct {
 	ID         string
@@ -94,11 +94,30 @@ func lockedCounter(s *site, p *process) counterAPI {
 	return api
 }
 
-// cookieCounter uses the Go middleware. Its value is the number of attributes added to a session.
-func cookieCounter(s *site, p *process) counterAPI {
+// newCookie creates a session with one attribute through the Go middleware.
+func (s *site) newCookie(p *process) string {
 	created, err := p.call(requestTimeout, http.MethodPost, appPort+"/app?attributes=1&size=1", "")
 	s.check(err)
-	cookie, _, _ := strings.Cut(created.header.Get("Set-Cookie"), ";")
+	return created.cookie()
+}
+
+// addInSession adds 1 to an attribute in a request that takes at least the given time, and returns the new value.
+func addInSession(p *process, cookie string, takes time.Duration) (int, error) {
+	path := fmt.Sprint("/app?name=n&add=1&sleep=", takes.Milliseconds())
+	got, err := p.call(healLimit, http.MethodPut, appPort+path, "", "Cookie", cookie)
+	if err != nil {
+		return 0, err
+	}
+	var saved struct {
+		Value int `json:",string"`
+	}
+	err = json.Unmarshal(got.body, &saved)
+	return saved.Value, err
+}
+
+// cookieCounter uses the Go middleware. Its value is the number of attributes added to a session.
+func cookieCounter(s *site, p *process) counterAPI {
+	cookie := s.newCookie(p)
 	count := func(got response, err error) (int, error) {
 		var page struct{ Attributes int }
 		if err == nil {

@@ -6,11 +6,14 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	random "math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"klatch/internal/sys/clock"
 )
 
 // stalenessBound is how long after an acknowledged write a node may serve the old state (docs/reference/guarantees.md).
@@ -20,51 +23,109 @@ const stalenessBound = 3 * time.Second
 // would through a load balancer. Reads go to every node, because a Go application does not check its own node's
 // /readyz.
 type clients struct {
-	site     *site
-	counters []*counter
-	churns   []*churn
+	site        *site
+	counters    []*counter
+	churns      []*churn
+	finalChecks []func() // run when the clients have stopped
 
-	active  sync.RWMutex // read-locked during each client step; write-locked to pause the clients
+	active  sync.RWMutex    // read-locked during each client step; write-locked to pause the clients
+	ctx     context.Context // canceled by stop
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	acknowledged, failed, reads atomic.Int64
 }
 
-func startClients(s *site) *clients {
+// workload starts some clients, and registers their checks.
+type workload func(*clients)
+
+func newClients(s *site) *clients {
 	ctx, stop := context.WithCancel(s.t.Context())
-	c := &clients{site: s, stop: stop}
+	c := &clients{site: s, ctx: ctx, stop: stop}
 	s.t.Cleanup(c.running.Wait)
-	repeat := func(interval time.Duration, step func()) {
-		c.running.Go(func() {
-			for {
-				select {
-				case <-ctx.Done():
-					return
-				case <-time.After(interval/2 + random.N(interval)):
-				}
-				if c.active.TryRLock() {
-					step()
-					c.active.RUnlock()
-				}
+	return c
+}
+
+func (c *clients) start(workloads ...workload) {
+	for _, start := range workloads {
+		start(c)
+	}
+}
+
+// repeat calls step until the clients stop, with random pauses whose mean is interval.
+func (c *clients) repeat(interval time.Duration, step func()) {
+	c.running.Go(func() {
+		for clock.Sleep(c.ctx, interval/2+random.N(interval)) == nil {
+			if c.active.TryRLock() {
+				step()
+				c.active.RUnlock()
 			}
-		})
-	}
-	for _, api := range counterAPIs(s) {
-		k := &counter{clients: c, api: api}
+		}
+	})
+}
+
+// load repeats a step on random ready nodes. Faults may fail some of the steps, but two thirds must succeed.
+func (c *clients) load(name string, interval time.Duration, step func(*process) error) {
+	var steps, failed int
+	var lastErr error
+	c.repeat(interval, func() {
+		p := c.readyNode()
+		if p == nil {
+			return
+		}
+		steps++
+		if err := step(p); err != nil {
+			failed++
+			lastErr = err
+		}
+	})
+	c.finalChecks = append(c.finalChecks, func() {
+		c.site.logf("%s: %d steps, %d failed", name, steps, failed)
+		if 3*failed >= steps {
+			c.site.violation("%s: %d of %d steps failed, the last with: %v", name, failed, steps, lastErr)
+		}
+	})
+}
+
+// addCounters creates counters, and starts a writer and a reader for each.
+func (c *clients) addCounters(constructors ...func(*site, *process) counterAPI) {
+	for _, create := range constructors {
+		k := &counter{clients: c, api: create(c.site, c.site.servers()[0].process)}
 		c.counters = append(c.counters, k)
-		repeat(time.Second, k.increment)
-		repeat(700*time.Millisecond, func() { _ = k.read(c.anyNode(), false) }) // only the checks matter
+		c.repeat(time.Second, k.increment)
+		c.repeat(700*time.Millisecond, func() { _ = k.read(c.anyNode(), false) }) // only the checks matter
 	}
+}
+
+// deletions is a workload that deletes records that every node has cached.
+func deletions(c *clients) {
 	for _, api := range churnAPIs {
 		k := &churn{clients: c, api: api}
 		c.churns = append(c.churns, k)
-		repeat(2*time.Second, k.create)
-		repeat(2*time.Second, k.remove)
-		repeat(500*time.Millisecond, k.read)
+		c.repeat(2*time.Second, k.create)
+		c.repeat(2*time.Second, k.remove)
+		c.repeat(500*time.Millisecond, k.read)
 	}
-	repeat(500*time.Millisecond, (&toggle{clients: c}).step)
-	return c
+	c.repeat(500*time.Millisecond, (&toggle{clients: c}).step)
+}
+
+// contendedCounter is a workload in which three clients increment one attribute through the Go middleware, which must
+// lock the session. A value that is acknowledged twice means that the lock had two holders, or that a write was lost.
+func contendedCounter(c *clients) {
+	cookie := c.site.newCookie(c.anyNode())
+	var savedBy sync.Map // from value to node name
+	for i := range 3 {
+		c.load(fmt.Sprint("contender ", i+1), 300*time.Millisecond, func(p *process) error {
+			value, err := addInSession(p, cookie, 50*time.Millisecond)
+			if err != nil {
+				return err
+			}
+			if other, repeated := savedBy.LoadOrStore(value, p.name); repeated {
+				c.site.violation("%s and %s both incremented a locked attribute to %d", other, p.name, value)
+			}
+			return nil
+		})
+	}
 }
 
 // anyNode returns a random running node, or nil.
@@ -109,20 +170,23 @@ func (c *clients) verify() {
 	}
 }
 
-// finish stops the clients and fails the test if any check was vacuous.
+// finish waits until every check has had something to check, stops the clients, and runs the final checks.
 func (c *clients) finish() {
+	for _, k := range c.counters {
+		c.site.await("a write of "+k.api.name, func() error {
+			return atLeast("acknowledged value", int64(k.floor(time.Now())), 1)
+		})
+	}
+	for _, k := range c.churns {
+		c.site.await("a check of "+k.api.name, func() error {
+			return atLeast("deleted records read after the staleness bound", k.checked.Load(), 1)
+		})
+	}
 	c.stop()
 	c.running.Wait()
 	c.verify()
-	for _, k := range c.counters {
-		if k.floor(time.Now()) == 0 {
-			c.site.t.Errorf("%s: no write was acknowledged", k.api.name)
-		}
-	}
-	for _, k := range c.churns {
-		if k.checked.Load() == 0 {
-			c.site.t.Errorf("%s: no deleted record was read after the staleness bound", k.api.name)
-		}
+	for _, check := range c.finalChecks {
+		check()
 	}
 	c.site.logf("writes: %d acknowledged, %d failed or ambiguous; reads checked: %d",
 		c.acknowledged.Load(), c.failed.Load(), c.reads.Load())

@@ -48,13 +48,14 @@ func (d *disk) mount() {
 	image, err := os.CreateTemp("/dev/shm", "klatch-disk-")
 	s.check(err)
 	defer os.Remove(image.Name())
-	size := int64(768 << 20)
-	if *realSizes {
+	size, options := int64(768<<20), "loop,noinit_itable"
+	if s.realSizes {
 		size = 4 << 30
+		options += ",discard" // deleted WAL segments give their memory back
 	}
 	s.check(errors.Join(image.Truncate(size), image.Close()))
 	s.shell("mkfs.ext4", "-q", "-m0", "-O", "^has_journal", image.Name())
-	s.shell("mount", "-o", "loop,noinit_itable", image.Name(), d.dir)
+	s.shell("mount", "-o", options, image.Name(), d.dir)
 }
 
 func (s *site) shell(name string, args ...string) {

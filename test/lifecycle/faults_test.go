@@ -16,46 +16,45 @@ import (
 	"time"
 )
 
-// faultDuration is long enough for a node that neither recovers nor reports not ready to exceed grayBound.
-const faultDuration = 10 * time.Second
+// longFault is long enough for a node that neither recovers nor reports not ready to exceed grayBound.
+const longFault = 10 * time.Second
 
 // faults are failures that the store tolerates. Each is repaired before the next action.
 var faults = []action{
-	{name: "kill a server", run: func(s *site) { s.crash(func(*machine) {}) }},
-	{name: "kill a server and lose its disk", run: func(s *site) {
-		s.crash(func(m *machine) { s.check(os.RemoveAll(m.data())) })
-	}},
+	{name: "kill a server", run: func(s *site) { s.crash(s.anyVictim(), noDamage) }},
+	{name: "kill a server and lose its disk", run: func(s *site) { s.crash(s.anyVictim(), s.wipe) }},
 	{name: "kill a server and replace it", run: (*site).replaceCrashed},
 	{name: "kill all nodes", run: func(s *site) {
 		all := s.nodes()
 		s.kill(all...)
 		s.start(shuffled(s, all)...)
 	}},
-	{name: "pause a server", run: (*site).pause},
+	{name: "pause a server", run: func(s *site) {
+		resume := s.pause(s.anyVictim())
+		s.endure(s.kind != onSQLite) // the process may hold the SQLite file lock
+		resume()
+	}},
 
-	{name: "partition: isolate a server", run: partition(func(s *site, victim *machine, others []*machine) {
+	networkFault("partition: isolate a server", (*site).isolate),
+	networkFault("partition: a server receives nothing", func(s *site, victim *machine, others []*machine) {
 		s.cut(others, victim)
+	}),
+	networkFault("partition: a server sends nothing", func(s *site, victim *machine, others []*machine) {
 		s.cut([]*machine{victim}, others...)
-	})},
-	{name: "partition: a server receives nothing", run: partition(func(s *site, victim *machine, others []*machine) {
-		s.cut(others, victim)
-	})},
-	{name: "partition: a server sends nothing", run: partition(func(s *site, victim *machine, others []*machine) {
-		s.cut([]*machine{victim}, others...)
-	})},
-	{name: "partition: one link is down", run: partition(func(s *site, victim *machine, others []*machine) {
+	}),
+	networkFault("partition: one link is down", func(s *site, victim *machine, others []*machine) {
 		s.cut(others[:1], victim)
 		if pick(s, true, false) {
 			s.cut([]*machine{victim}, others[0])
 		}
-	})},
-	{name: "partition: random links of a server", run: partition(func(s *site, victim *machine, others []*machine) {
+	}),
+	networkFault("partition: random links of a server", func(s *site, victim *machine, others []*machine) {
 		s.cut(shuffled(s, others)[:1+s.random.IntN(len(others))], victim)
 		s.cut([]*machine{victim}, shuffled(s, others)[:s.random.IntN(len(others))]...)
-	})},
-	{name: "packet loss", run: partition(func(s *site, victim *machine, others []*machine) {
+	}),
+	networkFault("packet loss", func(s *site, victim *machine, others []*machine) {
 		s.drop(victim, fmt.Sprintf("ip saddr %s numgen random mod 100 < %d", addresses(others), pick(s, 10, 30, 60)))
-	})},
+	}),
 	{
 		name: "partition: a server from the database", stores: onPostgres | onCouchbase,
 		run: partition(func(s *site, victim *machine, others []*machine) {
@@ -75,6 +74,7 @@ var faults = []action{
 	{name: "full disk", stores: onCluster | onSQLite, run: func(s *site) {
 		release := s.victimDisk().fill()
 		s.endure(s.kind == onCluster)
+		s.awaitAnyProblem("disk-low", "store-read-only")
 		release()
 		for _, m := range s.servers() {
 			if strings.Contains(m.process.status(), "restart the node once its disk") { // etcd has hit ENOSPC
@@ -83,7 +83,7 @@ var faults = []action{
 			}
 		}
 	}},
-	{name: "corrupt file", stores: onCluster, run: func(s *site) { s.crash(s.corrupt) }},
+	{name: "corrupt file", stores: onCluster, run: func(s *site) { s.crash(s.anyVictim(), s.corrupt) }},
 	{name: "disk rolled back", stores: onCluster, run: (*site).rollBackDisk},
 	{name: "quorum lost for good", stores: onCluster, run: (*site).loseQuorum},
 
@@ -106,6 +106,47 @@ var faults = []action{
 	{name: "SQLite file replaced", stores: onSQLite, run: (*site).replaceFile},
 }
 
+// chaosFaults are drawn only by the chaos profile.
+var chaosFaults = []action{
+	networkFault("partition: a minority from the majority", func(s *site, _ *machine, others []*machine) {
+		// others begins with the voters, so the majority keeps its quorum.
+		majority := others[:len(s.nodes())/2+1]
+		minority := without(s.nodes(), majority...)
+		s.cut(majority, minority...)
+		s.cut(minority, majority...)
+	}),
+	networkFault("packet loss everywhere", func(s *site, _ *machine, _ []*machine) {
+		s.dropEverywhere("numgen random mod 100 < 20")
+	}),
+	networkFault("datagrams blocked", func(s *site, _ *machine, _ []*machine) { s.dropEverywhere("meta l4proto udp") }),
+	{name: "small MTU", run: func(s *site) {
+		s.setMTU(1280)
+		s.endure(true)
+		s.awaitHealthy()
+		s.setMTU(1500)
+	}},
+	{name: "fast restarts", run: func(s *site) { s.restartFast(noDamage) }},
+	{name: "fast restarts at new addresses", run: func(s *site) { s.restartFast(s.readdress) }},
+	{name: "kill two servers", run: func(s *site) {
+		victim, others := s.victim()
+		s.kill(victim, others[0])
+		s.endure(s.kind != onCluster)
+		s.start(victim, others[0])
+	}},
+}
+
+// soakFaults restart any server but the first.
+var soakFaults = []action{
+	{name: "kill a server", run: func(s *site) { s.crash(s.anyButFirst(), noDamage) }},
+	{name: "kill a server and lose its disk", run: func(s *site) { s.crash(s.anyButFirst(), s.wipe) }},
+	{name: "restart a server", run: func(s *site) {
+		m := s.anyButFirst()
+		s.stop(m)
+		s.endure(true)
+		s.start(m)
+	}},
+}
+
 // victim picks a server and returns it with the remaining nodes. On cluster: it first waits until the store can
 // tolerate a failure. The victim is then a voter, and the leader is either the victim or others[0].
 func (s *site) victim() (victim *machine, others []*machine) {
@@ -119,11 +160,23 @@ func (s *site) victim() (victim *machine, others []*machine) {
 	return victim, without(slices.Concat(candidates, without(s.nodes(), candidates...)), victim)
 }
 
+func (s *site) anyVictim() *machine {
+	s.t.Helper()
+	victim, _ := s.victim()
+	return victim
+}
+
+// anyButFirst picks a server other than the first, once the cluster: store can tolerate its failure.
+func (s *site) anyButFirst() *machine {
+	s.awaitTolerance()
+	return pick(s, s.servers()[1:]...)
+}
+
 func (s *site) victimDisk() *disk {
 	if db, ok := s.database.(*sqlite); ok {
 		return db.disk
 	}
-	victim, _ := s.victim()
+	victim := s.anyVictim()
 	s.logf("the disk of %s", victim)
 	return victim.disk
 }
@@ -131,7 +184,7 @@ func (s *site) victimDisk() *disk {
 // endure waits out a fault. If survives is set, some ready node must complete a write before the fault ends.
 func (s *site) endure(survives bool) {
 	s.t.Helper()
-	s.sleep(faultDuration)
+	s.sleep(s.faultDuration)
 	if survives {
 		s.awaitAnyWrite()
 	}
@@ -151,13 +204,41 @@ func (s *site) awaitAnyWrite() {
 	})
 }
 
+// awaitAnyProblem waits until some node reports one of the problems.
+func (s *site) awaitAnyProblem(problems ...string) {
+	s.t.Helper()
+	s.await(fmt.Sprint("a node to report one of ", problems), func() error {
+		for _, p := range s.processes() {
+			if slices.ContainsFunc(problems, func(name string) bool { return p.shows("/readyz", name) == nil }) {
+				return nil
+			}
+		}
+		return errors.New("none does")
+	})
+}
+
 // crash kills a server, calls damage while it is down, and starts it again.
-func (s *site) crash(damage func(*machine)) {
-	victim, _ := s.victim()
+func (s *site) crash(victim *machine, damage func(*machine)) {
 	s.kill(victim)
 	damage(victim)
 	s.sleep(pick(s, 0, 4*time.Second))
 	s.start(victim)
+}
+
+func noDamage(*machine) {}
+
+func (s *site) wipe(m *machine) { s.check(os.RemoveAll(m.data())) }
+
+// restartFast restarts a server five times, each as soon as it is ready, by turns with SIGKILL and SIGTERM. It calls
+// change while the server is down.
+func (s *site) restartFast(change func(*machine)) {
+	victim := s.anyVictim()
+	for _, end := range []func(...*machine){s.kill, s.stop, s.kill, s.stop, s.kill} {
+		end(victim)
+		change(victim)
+		s.start(victim)
+		s.awaitReady(victim)
+	}
 }
 
 // replaceCrashed follows docs/how-to/high-availability.md for a machine that will never come back.
@@ -169,55 +250,22 @@ func (s *site) replaceCrashed() {
 	s.repeatCommand(others[0], "members", "remove", victim.name)
 }
 
-func (s *site) pause() {
-	victim, _ := s.victim()
-	p := victim.process
-	s.logf("SIGSTOP %s", victim)
+// pause suspends a node, as a hypervisor might.
+func (s *site) pause(m *machine) (resume func()) {
+	p := m.process
+	s.logf("SIGSTOP %s", m)
 	p.pauses.Add(1)
-	s.check(p.command.Process.Signal(syscall.SIGSTOP))
-	s.endure(s.kind != onSQLite) // the process may hold the SQLite file lock
-	s.check(p.command.Process.Signal(syscall.SIGCONT))
-	p.pauses.Add(1)
-}
-
-// partition returns an action that drops packets for a while. Clients still reach every node.
-func partition(begin func(s *site, victim *machine, others []*machine)) func(*site) {
-	return func(s *site) {
-		victim, others := s.victim()
-		key := s.clients.cacheAbsence()
-		begin(s, victim, others)
-		s.clients.createAndDelete(key, others[0].process, victim.process) // before the victim detects the fault
-		s.endure(true)
-		for _, m := range s.nodes() {
-			m.net.Command(s.t, "flush chain inet faults input", "nft", "-f", "-")
-		}
+	p.Pause()
+	return func() {
+		p.Resume()
+		p.pauses.Add(1)
 	}
-}
-
-func (s *site) cut(senders []*machine, receivers ...*machine) {
-	for _, m := range receivers {
-		s.drop(m, "ip saddr "+addresses(senders))
-	}
-}
-
-// drop discards a machine's incoming packets that match an nftables expression.
-func (s *site) drop(m *machine, match string) {
-	s.logf("%s (%s) drops %s", m, m.ip, match)
-	m.net.Command(s.t, "add rule inet faults input "+match+" drop", "nft", "-f", "-")
-}
-
-func addresses(machines []*machine) string {
-	var ips []string
-	for _, m := range machines {
-		ips = append(ips, m.ip)
-	}
-	return "{ " + strings.Join(ips, ", ") + " }"
 }
 
 func (s *site) slowDisk() {
 	d, stall := s.victimDisk(), pick(s, 300*time.Millisecond, time.Second, 3*time.Second)
 	s.logf("each write takes up to %s", stall)
-	for began := time.Now(); time.Since(began) < faultDuration; {
+	for began := time.Now(); time.Since(began) < s.faultDuration; {
 		thaw := d.freeze()
 		s.sleep(stall)
 		thaw()
@@ -261,7 +309,7 @@ func (s *site) corrupt(m *machine) {
 
 // rollBackDisk reverts a server's disk to an earlier state, like restoring a VM snapshot.
 func (s *site) rollBackDisk() {
-	victim, _ := s.victim()
+	victim := s.anyVictim()
 	saved := filepath.Join(s.t.TempDir(), "data")
 	thaw := victim.disk.freeze()
 	s.shell("cp", "-a", "--sparse=always", victim.data(), saved)

@@ -3,12 +3,14 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,9 +19,17 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch/internal/testkit/netns"
+	"klatch/internal/testkit/testcluster"
 )
 
-const gossipPort, apiPort, adminPort, appPort, redisPort = ":7946", ":7070", ":7071", ":7072", ":6380"
+const (
+	gossipPort = ":7946"
+	apiPort    = ":7070"
+	adminPort  = ":7071"
+	appPort    = ":7072"
+	redisPort  = ":6380"
+	proxyPort  = ":8080"
+)
 
 const (
 	// grayBound is how long a ready node may keep failing writes that a peer completes (docs/reference/guarantees.md).
@@ -36,10 +46,8 @@ var httpClient = &http.Client{Transport: &http.Transport{DialContext: netns.Dial
 
 // process is one run of a node. It is safe for concurrent use.
 type process struct {
+	*testcluster.Process
 	name, ip string
-	command  *exec.Cmd
-	exited   chan struct{}
-	exit     error // set before exited is closed
 
 	mayExit atomic.Bool
 	pauses  atomic.Int32 // incremented at each SIGSTOP and SIGCONT, so it is odd while the process is paused
@@ -58,6 +66,17 @@ type response struct {
 
 func (r response) String() string {
 	return fmt.Sprintf("%d %s", r.status, strings.TrimSpace(string(r.body)))
+}
+
+// cookie returns the NAME=VALUE of the cookie that the response sets, if any.
+func (r response) cookie() string {
+	cookie, _, _ := strings.Cut(cmp.Or(r.header.Get("Set-Cookie"), r.header.Get("Klatch-Set-Cookie")), ";")
+	return cookie
+}
+
+// unconfirmed returns the nodes that did not confirm the invalidation for a write.
+func (r response) unconfirmed() []string {
+	return strings.Fields(strings.ReplaceAll(r.header.Get("Klatch-Unconfirmed"), ",", " "))
 }
 
 // request sends an HTTP request. headers alternates names and values.
@@ -96,16 +115,25 @@ func (p *process) call(timeout time.Duration, method, portAndPath, body string, 
 	return got, err
 }
 
-// redis sends one Redis command whose reply is a number.
-func (p *process) redis(timeout time.Duration, command string, args ...any) (int, error) {
+func (p *process) dialRedis(ctx context.Context) (redis.Conn, error) {
+	return redis.DialContext(ctx, "tcp", p.ip+redisPort, redis.DialContextFunc(netns.Dial))
+}
+
+// redisReply sends one Redis command on a new connection.
+func (p *process) redisReply(timeout time.Duration, command string, args ...any) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn, err := redis.DialContext(ctx, "tcp", p.ip+redisPort, redis.DialContextFunc(netns.Dial))
+	conn, err := p.dialRedis(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer conn.Close()
-	n, err := redis.Int(redis.DoContext(conn, ctx, command, args...))
+	return redis.DoContext(conn, ctx, command, args...)
+}
+
+// redis sends one Redis command whose reply is a number.
+func (p *process) redis(timeout time.Duration, command string, args ...any) (int, error) {
+	n, err := redis.Int(p.redisReply(timeout, command, args...))
 	if errors.Is(err, redis.ErrNil) {
 		err = fmt.Errorf("%s: %s %v: %w", p.name, command, args, errNotFound)
 	}
@@ -122,13 +150,63 @@ func (p *process) checkWrite() error {
 	return err
 }
 
-// status returns the node's view of the cluster, for messages.
+// shows returns nil if a page of the admin listener contains text, whatever its status.
+func (p *process) shows(path, text string) error {
+	got, err := request(probeTimeout, http.MethodGet, "http://"+p.ip+adminPort+path, "")
+	if err == nil && !strings.Contains(string(got.body), text) {
+		return fmt.Errorf("%s of %s = %.500s, want %q in it", path, p.name, got, text)
+	}
+	return err
+}
+
+// member is an entry in a node's view of the cluster.
+type member struct{ Name, State, Address string }
+
+// checkHealthy returns nil if the node sees exactly the given members, reports no problem and is in sync.
+func (p *process) checkHealthy(want []member) error {
+	var view struct{ Members []member }
+	status := p.status()
+	if json.Unmarshal([]byte(status), &view) != nil {
+		return errors.New(status)
+	}
+	if len(view.Members) != len(want) || len(without(want, view.Members...)) > 0 {
+		return fmt.Errorf("members = %v, want %v", view.Members, want)
+	}
+	return errors.Join(p.shows("/readyz", `"problems":[]`), p.shows("/metrics", "\nklatch_bus_in_sync 1\n"))
+}
+
+// exposition is the output of /metrics.
+type exposition string
+
+func scrape(ip string) (exposition, error) {
+	got, err := request(probeTimeout, http.MethodGet, "http://"+ip+adminPort+"/metrics", "")
+	return exposition(got.body), err
+}
+
+// sum returns the sum of the series that start with prefix. There must be at least one.
+func (e exposition) sum(prefix string) (total float64, err error) {
+	if !strings.Contains(string(e), "\n"+prefix) {
+		return 0, fmt.Errorf("no metric %s", prefix)
+	}
+	for line := range strings.SplitSeq(string(e), "\n") {
+		if strings.HasPrefix(line, prefix) {
+			value, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+			if err != nil {
+				return 0, err
+			}
+			total += value
+		}
+	}
+	return total, nil
+}
+
+// status returns the node's view of the cluster as JSON, or the text of an error.
 func (p *process) status() string {
 	got, err := p.call(probeTimeout, http.MethodGet, adminPort+"/v1/cluster", "")
 	if err != nil {
 		return err.Error()
 	}
-	return got.String()
+	return string(got.body)
 }
 
 // writesSince returns the start of the node's current streak of successful probe writes. ok reports whether one of them
@@ -200,7 +278,7 @@ func (p *process) ranSince(pauses int32) bool {
 // wait sleeps for probeInterval and reports whether the process is still running.
 func (p *process) wait() bool {
 	select {
-	case <-p.exited:
+	case <-p.Done():
 		return false
 	case <-time.After(probeInterval):
 		return true

@@ -3,71 +3,71 @@
 package lifecycle
 
 import (
-	"context"
+	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
-	"syscall"
-	"testing"
 	"time"
 
+	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
+	"klatch/internal/testkit/testcluster"
 )
 
-// TestScalingBehindHAProxy scales the cluster behind the shipped HAProxy configuration. Clients never retry, and no
-// request may fail.
-//
-// The cases run sequentially. In parallel they would have up to 20 nodes, which saturate two CPUs while joining and
-// leaving, and a starved node misses request deadlines.
-func TestScalingBehindHAProxy(t *testing.T) {
-	for name, change := range map[string]func(s *site, url string){
-		"3-7-1-3": func(s *site, url string) {
-			s.add(4)
-			s.awaitInRotation(url)
-			s.stop(s.servers()[:6]...) // all at once, like docker compose --scale
-			s.discard(s.stopped()...)
-			s.add(2)
-		},
-		"3-7-1-3,staggered": func(s *site, url string) {
-			s.add(4)
-			s.awaitInRotation(url)
-			for _, m := range s.servers()[:6] {
-				s.stop(m)
-				s.discard(m)
-			}
-			s.add(2)
-		},
-		"blue-green": func(s *site, url string) {
-			old := s.servers()
-			s.add(3)
-			s.awaitInRotation(url)
-			s.stop(old...)
-			s.discard(old...)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newSite(t, onCluster, rand.New(rand.NewPCG(0, 0)))
-			s.flags = append(s.flags, "--drain-grace=3s") // the default
-			s.boot()
+const stickyPort, nonStickyPort = ":8001", ":8002"
+
+// behindHAProxy returns a script that changes the cluster behind the shipped HAProxy configuration. The visitors never
+// retry, and no request may fail.
+func behindHAProxy(change func(*site)) func(*site) {
+	return func(s *site) {
+		s.flags = append(s.flags, "--drain-grace=3s") // the default
+		s.boot()
+		s.startHAProxy()
+		s.awaitTolerance()
+		s.visitors().While(s.t.Context(), func() {
+			change(s)
 			s.awaitTolerance()
-			url := s.startHAProxy()
-			finish := s.startVisitors(url)
-			change(s, url)
-			s.awaitTolerance()
-			finish()
 		})
 	}
 }
 
-// startHAProxy starts HAProxy in front of the first ten addresses of the site, and returns its non-sticky URL.
-func (s *site) startHAProxy() string {
+// scaleAtOnce scales from three servers to seven, one and three, like docker compose --scale.
+func (s *site) scaleAtOnce() {
+	s.addInRotation(4)
+	s.stop(s.servers()[:6]...)
+	s.discard(s.stopped()...)
+	s.add(2)
+}
+
+// scaleOneByOne is like scaleAtOnce, but stops one server at a time.
+func (s *site) scaleOneByOne() {
+	s.addInRotation(4)
+	for _, m := range s.servers()[:6] {
+		s.stop(m)
+		s.discard(m)
+	}
+	s.add(2)
+}
+
+func (s *site) replaceAtOnce() {
+	old := s.servers()
+	s.addInRotation(3)
+	s.stop(old...)
+	s.discard(old...)
+}
+
+// front returns the URL of the test application on one of HAProxy's ports.
+func (s *site) front(port string) string {
+	return "http://" + s.bridge.Address(netns.BridgeHost) + port + "/app"
+}
+
+// startHAProxy starts HAProxy in front of the first ten addresses of the site.
+func (s *site) startHAProxy() {
 	shipped, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")
 	s.check(err)
 	var servers string
@@ -78,23 +78,21 @@ func (s *site) startHAProxy() string {
 	s.write(config, regexp.MustCompile(`(  server node\d .*\n)+`).ReplaceAllString(string(shipped), servers))
 	front := s.bridge.Address(netns.BridgeHost)
 	command := exec.Command(testkit.Program(s.t, "haproxy"), "-q", "-db", "-f", config)
-	command.Env = append(os.Environ(), "STICKY="+front+":8001", "NONSTICKY="+front+":8002")
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	s.check(s.bridge.Do(command.Start))
-	s.t.Cleanup(func() { _, _ = command.Process.Kill(), command.Wait() }) // the exit status is the signal
+	command.Env = append(os.Environ(), "STICKY="+front+stickyPort, "NONSTICKY="+front+nonStickyPort)
+	testcluster.StartWith(s.t, command, testcluster.Options{Namespace: s.bridge})
 	// Let the health checks of the unused addresses time out.
 	s.sleep(3 * time.Second)
-	return "http://" + front + ":8002"
 }
 
-// awaitInRotation waits until HAProxy uses the newest node, as an operator does before stopping the old ones. A health
-// check that began before the node's machine existed takes seconds to time out.
-func (s *site) awaitInRotation(url string) {
+// addInRotation adds servers and waits until HAProxy uses the newest, as an operator does before stopping the old ones.
+// A health check that began before the node's machine existed takes seconds to time out.
+func (s *site) addInRotation(count int) {
+	s.add(count)
 	servers := s.servers()
 	newest := servers[len(servers)-1].name
 	s.await("HAProxy to use "+newest, func() error {
 		for range 2 * len(servers) {
-			got, err := request(requestTimeout, http.MethodPost, url+"/app", "")
+			got, err := request(requestTimeout, http.MethodPost, s.front(nonStickyPort), "")
 			if err == nil && strings.Contains(string(got.body), `"node":"`+newest+`"`) {
 				return nil
 			}
@@ -103,41 +101,25 @@ func (s *site) awaitInRotation(url string) {
 	})
 }
 
-// startVisitors starts visitors that each update a session ten times per second. finish stops them and logs the totals.
-func (s *site) startVisitors(url string) (finish func()) {
-	ctx, stop := context.WithCancel(s.t.Context())
-	var running sync.WaitGroup
-	s.t.Cleanup(running.Wait)
-	var mu sync.Mutex // guards the totals
-	var requests, failed int
-	var longestPause time.Duration
-	for range 4 {
-		var cookie string
+// visitors returns sticky and non-sticky visitors that each update a session ten times per second.
+func (s *site) visitors() bench.Workload {
+	urls := []string{s.front(stickyPort), s.front(stickyPort), s.front(nonStickyPort), s.front(nonStickyPort)}
+	cookies := make([]string, len(urls))
+	for i, url := range urls {
 		s.await("a new session", func() error {
-			got, err := request(requestTimeout, http.MethodPost, url+"/app", "")
-			if cookie, _, _ = strings.Cut(got.header.Get("Set-Cookie"), ";"); cookie == "" {
-				return fmt.Errorf("POST /app = %s, %v", got, err)
+			got, err := request(requestTimeout, http.MethodPost, url, "")
+			cookies[i] = got.cookie()
+			if cookies[i] == "" {
+				return fmt.Errorf("POST %s = %s, %v", url, got, err)
 			}
 			return nil
 		})
-		running.Go(func() {
-			for last := time.Now(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-				got, err := request(requestTimeout, http.MethodPut, url+"/app", "", "Cookie", cookie)
-				mu.Lock()
-				requests++
-				if err != nil || got.status != http.StatusOK {
-					failed++
-					s.violation("PUT /app = %s, %v; want 200", got, err)
-				} else {
-					longestPause, last = max(longestPause, time.Since(last)), time.Now()
-				}
-				mu.Unlock()
-			}
-		})
 	}
-	return func() {
-		stop()
-		running.Wait()
-		s.logf("%d requests, %d failed; longest write pause %s", requests, failed, longestPause.Round(time.Millisecond))
-	}
+	return bench.Workload{Clients: len(urls), Pause: 100 * time.Millisecond, Do: func(i, _ int) {
+		got, err := request(requestTimeout, http.MethodPut, urls[i], "", "Cookie", cookies[i])
+		if err != nil || got.status != http.StatusOK {
+			s.violation("PUT %s = %s, %v; want 200", urls[i], got, err)
+		}
+		cookies[i] = cmp.Or(got.cookie(), cookies[i])
+	}}
 }

@@ -23,19 +23,25 @@ import (
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit/cmdline"
 	"klatch/internal/testkit/netns"
+	"klatch/internal/testkit/testcluster"
 )
 
 // healLimit bounds the wait for the cluster to heal or a process to exit. It is only meant to detect hangs.
-const healLimit = 90 * time.Second
+const healLimit = testcluster.Timeout
 
 // site is a complete deployment. Unless noted otherwise, its methods may be called only from the test's goroutine.
 type site struct {
 	t       *testing.T
 	kind    storeKind
+	seed    uint64
+	step    int // number of the current action
 	random  *rand.Rand
 	dir     string // logs and backups; kept if the test fails
 	bridge  *netns.Bridge
 	clients *clients
+
+	realSizes     bool          // see the flag -real-sizes
+	faultDuration time.Duration // how long endure waits
 
 	flags    []string // common to all nodes
 	secret   secret.Secret
@@ -65,8 +71,12 @@ func (m *machine) data() string       { return filepath.Join(m.disk.dir, "data")
 func (m *machine) secretFile() string { return filepath.Join(m.data(), secret.FileName) }
 
 // newSite creates a site with its database, but without machines.
-func newSite(t *testing.T, kind storeKind, random *rand.Rand) *site {
-	s := &site{t: t, kind: kind, random: random, bridge: netns.NewBridge(t), secret: secret.New()}
+func newSite(t *testing.T, kind storeKind, seed uint64) *site {
+	s := &site{
+		t: t, kind: kind, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), bridge: netns.NewBridge(t),
+		realSizes: *realSizes, faultDuration: longFault, secret: secret.New(),
+	}
+	s.clients = newClients(s)
 	var err error
 	s.dir, err = os.MkdirTemp("", "klatch-lifecycle-")
 	s.check(err)
@@ -175,7 +185,7 @@ func (s *site) await(what string, condition func() error) {
 			}
 			for _, p := range s.processes() {
 				p.mayExit.Store(true)
-				_ = p.command.Process.Signal(syscall.SIGQUIT) // a node that is still starting serves no profile
+				p.Signal(syscall.SIGQUIT) // a node that is still starting serves no profile
 			}
 			time.Sleep(time.Second)
 			s.t.FailNow()
@@ -238,11 +248,12 @@ func (s *site) stopped() []*machine { return without(s.machines, s.nodes()...) }
 func (s *site) processes() []*process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.running = slices.DeleteFunc(s.running, (*process).Exited)
 	return slices.Clone(s.running)
 }
 
 func (s *site) program(name string) string {
-	if name == "klatch" && !*realSizes {
+	if name == "klatch" && !s.realSizes {
 		name = "klatch-smalllimits"
 	}
 	path, err := filepath.Abs(filepath.Join(*binDir, name))
@@ -288,40 +299,27 @@ func (s *site) logFile(m *machine) string { return filepath.Join(s.dir, m.name+"
 
 // launch starts a node's process and watches it until it exits.
 func (s *site) launch(m *machine, command *exec.Cmd) *process {
-	log, err := os.OpenFile(s.logFile(m), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	s.check(err)
-	defer log.Close()
-	command.Dir, command.Stdout, command.Stderr = s.dir, log, log
+	command.Dir = s.dir
 	command.Env = append(os.Environ(), "GOMAXPROCS=1") // idle schedulers of dozens of nodes would spin
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	s.check(m.net.Do(command.Start))
-	p := &process{name: m.name, ip: m.ip, command: command, exited: make(chan struct{})}
+	options := testcluster.Options{Name: m.name, LogFile: s.logFile(m), Namespace: m.net}
+	p := &process{Process: testcluster.StartWith(s.t, command, options), name: m.name, ip: m.ip}
 	s.mu.Lock()
 	s.running = append(s.running, p)
 	s.mu.Unlock()
 	var watchers sync.WaitGroup
 	watchers.Go(func() { p.watch(s) })
 	watchers.Go(func() {
-		p.exit = command.Wait()
-		s.mu.Lock()
-		s.running = without(s.running, p)
-		s.mu.Unlock()
+		<-p.Done()
 		if !p.mayExit.Load() {
-			s.violation("%s exited by itself: %v\n%s", p.name, p.exit, tail(s.logFile(m)))
+			s.violation("%s exited by itself: %v", p.name, p.Wait())
 		}
-		close(p.exited)
 	})
 	s.t.Cleanup(func() {
 		p.mayExit.Store(true)
-		_ = command.Process.Kill() // it may have exited
+		p.Kill()
 		watchers.Wait()
 	})
 	return p
-}
-
-func tail(path string) []byte {
-	text, _ := os.ReadFile(path) // best effort
-	return text[max(0, len(text)-1500):]
 }
 
 // stop sends SIGTERM to all machines at once, and requires that each exits with status 0.
@@ -329,9 +327,8 @@ func (s *site) stop(machines ...*machine) {
 	s.t.Helper()
 	s.logf("SIGTERM %v", machines)
 	for _, p := range s.signal(syscall.SIGTERM, machines) {
-		if p.exit != nil {
-			s.violation("%s after SIGTERM: %v, want exit status 0\n%s", p.name, p.exit,
-				tail(filepath.Join(s.dir, p.name+".log")))
+		if err := p.Wait(); err != nil {
+			s.violation("%s after SIGTERM: %v, want exit status 0", p.name, err)
 		}
 	}
 }
@@ -347,15 +344,13 @@ func (s *site) signal(signal syscall.Signal, machines []*machine) (exited []*pro
 	s.t.Helper()
 	for _, m := range machines {
 		m.process.mayExit.Store(true)
-		if err := m.process.command.Process.Signal(signal); !errors.Is(err, os.ErrProcessDone) {
-			s.check(err)
-		}
+		m.process.Signal(signal)
 	}
 	for _, m := range machines {
 		select {
-		case <-m.process.exited:
+		case <-m.process.Done():
 		case <-time.After(healLimit):
-			_ = m.process.command.Process.Signal(syscall.SIGQUIT) // for the goroutine dump in its log
+			m.process.Signal(syscall.SIGQUIT) // for the goroutine dump in its log
 			s.violation("%s is still running %s after signal %q", m, healLimit, signal)
 			s.sleep(time.Second)
 		}
@@ -406,6 +401,20 @@ func (s *site) settle() {
 		}
 		return err
 	})
+}
+
+// awaitHealthy waits until no trace of a fault is left: the cluster has settled, and every node reports no problem, is
+// in sync, and lists exactly the running nodes as ready at their current addresses.
+func (s *site) awaitHealthy() {
+	s.t.Helper()
+	s.settle()
+	var members []member
+	for _, m := range s.nodes() {
+		members = append(members, member{Name: m.name, State: "ready", Address: m.ip + gossipPort})
+	}
+	for _, p := range s.processes() {
+		s.await(p.name+" to be healthy", func() error { return p.checkHealthy(members) })
+	}
 }
 
 // awaitLog waits until each machine's log contains text past the given offset.

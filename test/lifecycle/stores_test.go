@@ -3,7 +3,6 @@
 package lifecycle
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,12 +17,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
 )
 
 // storeKind is a set of stores.
@@ -248,15 +247,8 @@ func startCouchbase(s *site) *couchbase {
 		db.addresses, db.admin = append(db.addresses, address), "http://"+address
 		args = append(args, name, strings.TrimPrefix(address, "127.0.0.1:"))
 	}
-	command := exec.Command(s.program("cbserver"), args...)
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := command.StdoutPipe()
-	s.check(err)
-	s.check(command.Start())
-	s.t.Cleanup(func() { _, _ = command.Process.Kill(), command.Wait() }) // the exit status is the signal
-	line, err := bufio.NewReader(out).ReadString('\n')
-	s.check(err)
-	db.url = strings.TrimSpace(line)
+	server := testcluster.Start(s.t, exec.Command(s.program("cbserver"), args...))
+	db.url = server.WaitLog(`(couchbase://\S+)\n`)[1]
 	return db
 }
 
