@@ -142,39 +142,21 @@ else
 	$(E2E) -timeout 15m ./e2e/... $(ARGS)
 endif
 
-# The test limits its own parallelism. ONLY is a regular expression that selects actions by name.
-.PHONY: lifecycle
-lifecycle: build ## run random operator actions against aged clusters under load (SEEDS=0-99 ACTIONS=15 ONLY=…; ARGS=-real-sizes)
-	$(call need,haproxy nft ip fsfreeze mkfs.ext4)
-	$(GO) build -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
-	$(GO) build -C test -o ../bin/lifecycle-application ./lifecycle/application
-	cd test/couchbase && $(GO) build -o ../../bin/ ./cmd/cbserver
-	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 12h -v ./lifecycle \
-		-args -seeds $(or $(SEEDS),0-99) -actions $(or $(ACTIONS),15) -only '$(ONLY)' $(ARGS)
+# The driver limits its own parallelism, and bounds each of its waits.
+.PHONY: faults
+faults: bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|chaos|soak|scripts SEEDS=0-99 ACTIONS=15 ONLY=partition)
+	$(if $(filter-out lifecycle chaos soak scripts,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, chaos, soak or scripts))
+	$(call need,haproxy curl nft ip fsfreeze mkfs.ext4 $(if $(filter soak,$(PROFILE)),gnuplot))
+	$(GO) build -C test -ldflags "-s -w" -o ../bin/lifecycle-application ./lifecycle/application
+	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 0 -v -run '(?i)^Test($(or $(PROFILE),lifecycle)|Curve)' \
+		./lifecycle $(ARGS) -seeds $(or $(SEEDS),0) -actions $(or $(ACTIONS),15) -only '$(ONLY)'
+ifeq ($(PROFILE),soak)
+	gnuplot test/lifecycle/soak.gnuplot
+endif
 
 .PHONY: mutants
 mutants: ## inject known bugs one at a time, and check that the fault drivers find each (RUN=no-handover)
 	@$(GOENV) test/mutants.sh '$(RUN)'
-
-# The release that make chaos upgrades from.
-OLD ?= $(shell git describe --tags --abbrev=0 2>/dev/null || echo HEAD~50)
-
-.PHONY: chaos
-chaos: bin/cbserver ## run extended chaos tests (RUNS=1000 seeds), with injected bugs and an upgrade from an OLD release
-	$(call need,haproxy nft ip)
-	$(GO) test -count=1 -timeout 60m -run '^Test(Chaos|PurgeUnderFaults)$$' -v ./internal/node ./internal/document -chaos.runs $(or $(RUNS),1000) | grep -v '^ *\(---\|===\)'
-	$(GOENV) internal/node/chaos-faults.sh
-	rm -rf bin/old && mkdir -p bin/old && git archive $(OLD) | tar -x -C bin/old && (cd bin/old && $(GO) build -o ../klatch-old ./cmd/klatch) && rm -rf bin/old
-	$(GO) test -C test -tags e2e -count=1 -timeout 60m -run TestChaos -v ./e2e -args -long -old $(CURDIR)/bin/klatch-old
-
-# Output directory for the charts from make soak.
-CHARTS ?= docs/images
-
-.PHONY: soak
-soak: bin/cbserver ## run mixed clients and random faults on embedded storage (SOAK=1h, SEED), and check that resource use levels off: docs/images/soak.svg
-	$(call need,nft ip gnuplot)
-	$(E2E) -timeout 180m -run '^TestSoak$$' -v ./e2e -args -soak $(or $(SOAK),1h) -soak-seed $(or $(SEED),$$(date +%s%N))
-	gnuplot -e 'chart = "$(CHARTS)/soak.svg"' test/e2e/soak.gnuplot
 
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 

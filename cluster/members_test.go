@@ -100,7 +100,7 @@ func TestMembersDropFailedApplicationNodes(t *testing.T) {
 	}
 }
 
-// Found by make lifecycle: a node crashed, restarted and left before memberlist had removed the crashed process. It
+// Found by make faults: a node crashed, restarted and left before memberlist had removed the crashed process. It
 // stayed listed as failed, which blocked secret rotation.
 func TestMembersDropCrashedPredecessorOnLeave(t *testing.T) {
 	first, second := proto.Sender{Node: "bob", Incarnation: 1}, proto.Sender{Node: "bob", Incarnation: 2}

@@ -10,7 +10,7 @@ all=${1:-}
 packages=(
 	gcc libc6-dev postgresql pgbouncer                                    # make test, make integration
 	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e
-	e2fsprogs mount util-linux                                            # make lifecycle
+	e2fsprogs mount util-linux                                            # make faults
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis

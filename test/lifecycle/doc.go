@@ -1,15 +1,18 @@
-// Package lifecycle is a seeded, model-based test that simulates years of operation on real processes, in the style of
-// Jepsen and etcd's robustness tests. Run it as root with make lifecycle.
+// Package lifecycle is the fault driver for real processes: a seeded, model-based test in the style of Jepsen and
+// etcd's robustness tests. Run it as root with make faults.
 //
 // Each seed builds a site: one kind of store, and machines that each have a network namespace and a loop-mounted disk.
-// It ages the store, starts clients, and performs a random sequence of routine operations (actions_test.go) and
-// tolerable faults (faults_test.go). Throughout, it checks that
+// The driver starts clients, and performs a random sequence of routine operations (actions_test.go) and tolerable
+// faults (faults_test.go). A profile selects the clients and the actions (profiles_test.go). All profiles check that
 //
 //   - no acknowledged write is lost or applied twice (counter, in clients_test.go);
 //   - no node, ready or not, serves an overwritten or deleted record beyond the staleness bound (counter, churn);
 //   - no ready node keeps failing writes that a peer completes, and /readyz never hangs (process.watch);
 //   - no process exits unexpectedly, and every graceful shutdown exits with status 0 (site.start, site.stop);
 //   - after each action the cluster heals, either by itself or with exactly the command it suggests (site.settle).
+//
+// The chaos profile also checks the history of concurrent clients (history_test.go), and the soak profile that resource
+// use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go).
 //
 // The seed determines the store and the sequence of actions, but not the timing, so replay a failure several times.
 package lifecycle

@@ -356,9 +356,10 @@ func (s *site) databaseOutage() {
 	switch db := s.database.(type) {
 	case *couchbase:
 		commands := pick(s, [2]string{"freeze", "thaw"}, [2]string{"stop", "start"})
-		db.command(commands[0])
+		s.logf("Couchbase: %s", commands[0])
+		db.Control(commands[0])
 		s.endure(false)
-		db.command(commands[1])
+		db.Control(commands[1])
 	case *postgres:
 		db.primary().Stop()
 		s.endure(false)

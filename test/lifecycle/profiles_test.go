@@ -58,7 +58,9 @@ func TestChaos(t *testing.T) {
 				"--session.mode="+pick(s, "non-sticky", "sticky"))
 			s.configureAtRandom()
 			s.boot()
-			s.add(pick(s, 0, 0, 2))
+			if s.seed%10 >= 5 { // half of the seeds have five servers
+				s.add(2)
+			}
 			s.awaitHealthy()
 		},
 		workloads: []workload{boundedCounters, contendedCounter},

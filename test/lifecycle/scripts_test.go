@@ -239,7 +239,8 @@ func (s *site) pausedLockHolder() {
 		}
 	}
 	work := func() int64 {
-		return s.total("klatch_store_operations_total", s.nodes()...) + s.total("klatch_bus_batches_total", s.nodes()...)
+		all := s.nodes()
+		return s.total("klatch_store_operations_total", all...) + s.total("klatch_bus_batches_total", all...)
 	}
 	wantAdd(holder, 1) // a sticky node keeps the lock
 	wait := s.beginAdd(holder, cookie, 4*time.Second, sessionLoaded)
@@ -264,7 +265,7 @@ func (s *site) pausedLockHolder() {
 // killedLockHolder kills the holder of a lock while two nodes wait for it. They are partitioned from each other, so the
 // store alone must give them the lock one at a time.
 func (s *site) killedLockHolder() {
-	s.flags = append(s.flags, "--session.locking=exclusive")
+	s.flags = append(s.flags, "--session.locking=exclusive", "--session.lease-wait=30s")
 	s.boot()
 	s.awaitHealthy()
 	holder, waiters := s.victim()

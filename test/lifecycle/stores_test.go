@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,7 +18,6 @@ import (
 	"sync/atomic"
 
 	"klatch/internal/sys/secret"
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
@@ -232,49 +230,32 @@ func (db *postgres) flags(*machine) []string {
 // couchbase is the mock Couchbase server. It advertises loopback addresses, so each machine reaches it through relays
 // on the same loopback ports.
 type couchbase struct {
+	*testcluster.Couchbase
 	site         *site
-	url, admin   string
-	addresses    []string
 	passwordFile string
 }
 
 func startCouchbase(s *site) *couchbase {
-	db := &couchbase{site: s, passwordFile: filepath.Join(s.dir, "password")}
+	db := &couchbase{Couchbase: testcluster.StartCouchbase(s.t), site: s, passwordFile: filepath.Join(s.dir, "password")}
 	s.write(db.passwordFile, "password")
-	var args []string
-	for _, name := range []string{"-kv", "-mgmt", "-admin"} {
-		address := testkit.ReserveAddress(s.t)
-		db.addresses, db.admin = append(db.addresses, address), "http://"+address
-		args = append(args, name, strings.TrimPrefix(address, "127.0.0.1:"))
-	}
-	server := testcluster.Start(s.t, exec.Command(s.program("cbserver"), args...))
-	db.url = server.WaitLog(`(couchbase://\S+)\n`)[1]
 	return db
 }
 
-func (db *couchbase) command(text string) {
-	db.site.logf("Couchbase: %s", text)
-	got, err := request(requestTimeout, http.MethodPost, db.admin, text)
-	if err != nil || got.status != http.StatusOK {
-		db.site.t.Fatalf("cbserver: %s: %s, %v", text, got, err)
-	}
-}
-
 func (db *couchbase) connect(m *machine) {
-	for _, address := range db.addresses {
+	for _, address := range db.Addresses {
 		relay(db.site, m, address, func() (net.Conn, error) { return net.Dial("tcp", address) })
 	}
 }
 
 func (db *couchbase) flags(*machine) []string {
-	return []string{"--store=" + db.url, "--store-user=Administrator", "--store-password-file=" + db.passwordFile}
+	return []string{"--store=" + db.URL, "--store-user=Administrator", "--store-password-file=" + db.passwordFile}
 }
 
 // storePorts returns the ports of the relays through which machines reach a database, as an nftables set.
 func (s *site) storePorts() string {
 	ports := []string{"5432", "5433"}
 	if db, ok := s.database.(*couchbase); ok {
-		for _, address := range db.addresses {
+		for _, address := range db.Addresses {
 			ports = append(ports, strings.TrimPrefix(address, "127.0.0.1:"))
 		}
 	}

@@ -12,7 +12,8 @@ import (
 
 // Couchbase is bin/cbserver, which speaks Couchbase's protocol and can inject faults.
 type Couchbase struct {
-	URL string // for --store
+	URL       string   // for --store
+	Addresses []string // the loopback addresses to which clients connect
 
 	t       testing.TB
 	control string // URL
@@ -27,9 +28,10 @@ func CouchbaseEnv() []string {
 func StartCouchbase(t testing.TB) *Couchbase {
 	t.Helper()
 	port := func() string { return strconv.Itoa(testkit.ReservePorts(t, 1)) }
-	server := Start(t, exec.Command(Binary(t, "cbserver"), "-kv", port(), "-mgmt", port(), "-admin", port()))
+	kv, mgmt := port(), port()
+	server := Start(t, exec.Command(Binary(t, "cbserver"), "-kv", kv, "-mgmt", mgmt, "-admin", port()))
 	urls := server.WaitLog(`(.+)\nadmin (.+)\n`)
-	return &Couchbase{URL: urls[1], t: t, control: urls[2]}
+	return &Couchbase{URL: urls[1], Addresses: []string{"127.0.0.1:" + kv, "127.0.0.1:" + mgmt}, t: t, control: urls[2]}
 }
 
 // Control sends a command, such as freeze or stop, to the server.
