@@ -68,8 +68,12 @@ test: ## run the fast tests, and list what was skipped
 # A workspace of all modules lets one command test them in parallel, and compile each package once.
 WORKSPACE := GOWORK=$(CURDIR)/bin/go.work
 
-bin/go.work: $(MODULES:=go.mod)
-	@mkdir -p bin && rm -f $@ && $(WORKSPACE) go work init $(abspath $(MODULES))
+# gocb depends on a genproto from before its split into modules. Nothing uses it, but in a workspace it would make
+# imports ambiguous, so an empty module replaces it.
+bin/go.work: Makefile $(MODULES:=go.mod)
+	@rm -f $@ && mkdir -p bin/empty && echo 'module empty' > bin/empty/go.mod
+	@$(WORKSPACE) go work init $(abspath $(MODULES))
+	@$(WORKSPACE) go work edit -replace google.golang.org/genproto=./empty
 
 # The stores take longest, so they start first. Without atexit_sleep_ms, each process that a test starts would sleep for
 # a second before it exits.
