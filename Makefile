@@ -171,12 +171,15 @@ bench: $(if $(NAME),build) ## run a benchmark, or list them (NAME=Speed ARGS="-b
 ##@ Packaging and deployment
 
 .PHONY: deploy-check
-deploy-check: build ## check the image, Compose files, Helm chart and alert rules without a Docker engine
+deploy-check: build ## check the Compose files, Helm chart, alert rules and systemd unit without running them
+	$(call need,docker-compose helm shellcheck promtool haproxy systemd-analyze)
 	$(GOENV) deploy/check.sh
 
+# The subtests mostly wait for health checks, but more than three stacks at once overload two cores.
 .PHONY: compose-test
-compose-test: ## test docker compose up with a Docker engine; prints NOT TESTED if there is none
-	@deploy/compose-test.sh
+compose-test: ## build the image and test docker compose up, on your Docker engine or, as root, on a private one
+	$(GO) test -C test -tags e2e -count=1 -parallel 3 -timeout 15m -exec "$(CURDIR)/test/deploy/engine/run.sh" \
+		-run '^TestStack$$' -v ./deploy | grep --line-buffered -v '^=== '
 
 .PHONY: kubernetes
 kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart
@@ -186,15 +189,8 @@ kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart
 .PHONY: packages
 packages: ## build a .deb and an .rpm for this architecture in bin/packages
 	$(GOENV) deploy/package/build.sh bin/packages linux/$(shell go env GOHOSTARCH)
+	! command -v dpkg-deb >/dev/null || { dpkg-deb --info bin/packages/*.deb && dpkg-deb --contents bin/packages/*.deb >/dev/null; }
 	@ls -lh bin/packages
-
-.PHONY: packages-check
-packages-check: packages ## list the contents of the .deb, and check its systemd unit
-	$(call need,dpkg-deb systemd-analyze)
-	dpkg-deb --info bin/packages/*.deb && dpkg-deb --contents bin/packages/*.deb
-	sed 's|/usr/bin/klatch|$(CURDIR)/bin/klatch|' deploy/package/klatch.service > bin/klatch.service
-	systemd-analyze verify --man=no bin/klatch.service
-	systemd-analyze security --offline=true --threshold=20 --no-pager bin/klatch.service | tail -1
 
 .PHONY: packages-test
 packages-test: ## install, upgrade and remove the .deb on a minimal Debian with systemd (as root; make tools ALL=1)

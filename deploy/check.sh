@@ -1,21 +1,11 @@
 #!/usr/bin/env bash
-# Checks the deployment files as far as possible without a container engine. It installs nothing. The tests that run
-# the Compose services as processes need root. docs/reference/platforms.md lists what is covered.
+# Checks the deployment files without running them. docs/reference/platforms.md lists what is covered.
+# make deploy-check runs this, after it has built bin/klatch and looked for the programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-PATH=$PATH:/usr/sbin:/sbin
-
-missing=
-for tool in docker-compose helm shellcheck promtool prometheus haproxy wget ip; do
-	command -v "$tool" >/dev/null || missing+=" $tool"
-done
-if [ -n "$missing" ]; then
-	echo "missing:$missing; run make tools" >&2
-	exit 1
-fi
 
 echo "== shell scripts"
-shellcheck deploy/*.sh deploy/*/*.sh test/tools.sh .ci/run
+shellcheck deploy/*.sh deploy/*/*.sh test/deploy/engine/*.sh test/tools.sh .ci/run
 
 echo "== haproxy.cfg with fixed nodes"
 STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127.0.0.1:8031 \
@@ -31,8 +21,10 @@ cmp deploy/prometheus/alerts.yml deploy/helm/klatch/alerts.yml ||
 echo "== Kubernetes manifests"
 deploy/kubernetes/generate.sh | diff deploy/kubernetes/klatch.yaml - || { echo "run: make kubernetes"; exit 1; }
 
-echo "== image, Compose files, Helm chart and packages"
-cd test/deploy
-go test -count=1 -timeout 10m -parallel 3 -v . | grep -v '^=== '
-[ "$(id -u)" = 0 ] || echo "NOT TESTED: the Compose services as processes; run this as root"
-echo "NOT TESTED: a real container engine; see make compose-test"
+echo "== systemd unit"
+sed "s|/usr/bin/klatch|$PWD/bin/klatch|" deploy/package/klatch.service >bin/klatch.service
+systemd-analyze verify --man=no bin/klatch.service
+systemd-analyze security --offline=true --threshold=20 --no-pager bin/klatch.service | tail -1
+
+echo "== Compose files, Helm chart and package dependencies"
+go test -C test -tags e2e -count=1 -skip '^TestStack$' ./deploy

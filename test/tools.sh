@@ -18,6 +18,7 @@ packages=(
 	openjdk-17-jdk-headless                                               # quick starts
 	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
+	iptables libdevmapper1.02.1 libseccomp2 ca-certificates               # make compose-test
 )
 [ -z "$all" ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
 [ -z "$all" ] || packages+=(wordpress wordpress-theme-twentytwentyone mariadb-server php-mysql php-xml) # make e2e RUN=WordPress
@@ -71,6 +72,21 @@ fetch_source() ( # PACKAGE RELEASE
 	dpkg-source -x "$1"_*.dsc "$1" >/dev/null
 )
 
+# unpack_docker unpacks the engine that make compose-test starts if none is running. Installing these packages would
+# remove those that conflict with them, such as docker-ce.
+unpack_docker() (
+	[ ! -e bin/docker/done ] || return 0
+	mkdir -p bin/docker
+	cd bin/docker
+	download=(apt-get download -q docker.io containerd runc busybox-static)
+	"${download[@]}" || { as_root apt-get update -q && "${download[@]}"; } # the package lists may be out of date
+	for package in *.deb; do
+		dpkg-deb --extract "$package" .
+		rm "$package"
+	done
+	touch ./done
+)
+
 bootstrap_debian() {
 	[ ! -e bin/debian/done ] || return 0
 	as_root rm -rf bin/debian
@@ -88,6 +104,7 @@ npm_install() { # DIRECTORY [ARGUMENT…]
 status=0
 if command -v apt-get >/dev/null; then
 	install_debian_packages
+	unpack_docker
 else
 	echo "There is no apt-get. Install the equivalents of these Debian packages yourself: ${packages[*]}" >&2
 	status=1

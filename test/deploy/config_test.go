@@ -1,4 +1,4 @@
-//go:build linux
+//go:build e2e
 
 package deploy
 
@@ -14,6 +14,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/patternmatcher"
+	"github.com/moby/patternmatcher/ignorefile"
+
 	"klatch/internal/testkit"
 )
 
@@ -22,31 +25,17 @@ type service struct {
 	Image       string
 	Build       *struct{ Args map[string]string }
 	PullPolicy  string `json:"pull_policy"`
-	Entrypoint  []string
-	Command     []string
 	Environment map[string]string
-	User        string
-	ReadOnly    bool `json:"read_only"`
-	Tmpfs       []string
-	Volumes     []struct {
-		Type, Source, Target string
-		ReadOnly             bool `json:"read_only"`
-	}
-	Ports []struct {
+	Volumes     []struct{ Type, Source string }
+	Ports       []struct {
 		HostIP    string `json:"host_ip"`
 		Published string
-		Target    int
 	}
-	NetworkMode     string `json:"network_mode"`
-	Networks        map[string]struct{ Aliases []string }
-	ExtraHosts      []string                              `json:"extra_hosts"`
-	DependsOn       map[string]struct{ Condition string } `json:"depends_on"`
-	Healthcheck     struct{ Test []string }
-	Scale           *int
-	Restart         string
-	StopGracePeriod string `json:"stop_grace_period"`
-	MemoryLimit     string `json:"mem_limit"`
-	Logging         struct{ Options map[string]string }
+	Healthcheck struct{ Test []string }
+	Scale       *int
+	Restart     string
+	MemoryLimit string `json:"mem_limit"`
+	Logging     struct{ Options map[string]string }
 }
 
 func (s service) isKlatch() bool { return strings.HasPrefix(s.Image, "klatch:") }
@@ -68,7 +57,8 @@ const (
 func composeConfig(t *testing.T, envFile string, variables ...string) map[string]service {
 	t.Helper()
 	cmd := exec.Command(testkit.Program(t, "docker-compose"), "--env-file", envFile, "config", "--format", "json")
-	cmd.Dir, cmd.Env = repository, append([]string{"HOME=" + scratch, "PATH=" + os.Getenv("PATH")}, variables...)
+	cmd.Dir = repository
+	cmd.Env = append([]string{"HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH")}, variables...)
 	out, err := output(cmd)
 	check(t, err)
 	var config struct {
@@ -113,7 +103,7 @@ func TestComposeConfigCombinations(t *testing.T) {
 				if got := strings.HasPrefix(s.Environment["KLATCH_STORE"], "couchbase:"); got != couchbase {
 					t.Errorf("%s uses Couchbase = %t, want %t", name, got, couchbase)
 				}
-				cmd := exec.Command(klatchBinary(t), "serve", "--print-config")
+				cmd := exec.Command(klatchBinary, "serve", "--print-config")
 				cmd.Env = s.environ()
 				if _, err := output(cmd); err != nil {
 					t.Errorf("%s: %v", name, err)
@@ -160,5 +150,18 @@ func TestComposeBindPublishesOnlyTheSite(t *testing.T) {
 	}
 	if want := []string{"8080", "8081"}; !slices.Equal(got, want) {
 		t.Errorf("ports beyond loopback = %v, want %v", got, want)
+	}
+}
+
+func TestDockerContextExcludesSecrets(t *testing.T) {
+	file, err := os.Open(repository + "/.dockerignore")
+	check(t, err)
+	defer file.Close()
+	patterns, err := ignorefile.ReadAll(file)
+	check(t, err)
+	for _, name := range []string{".env", ".git/config", "deploy/secrets/admin_token", "klatch-data/secret"} {
+		if ignored, err := patternmatcher.MatchesOrParentMatches(name, patterns); !ignored || err != nil {
+			t.Errorf("%s is ignored = %t, %v; want true", name, ignored, err)
+		}
 	}
 }

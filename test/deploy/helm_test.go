@@ -1,4 +1,4 @@
-//go:build linux
+//go:build e2e
 
 package deploy
 
@@ -243,7 +243,7 @@ func TestHelmSettingsAreValidForIPv4AndIPv6(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "klatch.yaml")
 	check(t, os.WriteFile(file, []byte(r.settings.Data["klatch.yaml"]), 0o600))
 	for _, podIP := range []string{"10.0.0.2", "fd00::2"} {
-		cmd := exec.Command(klatchBinary(t), "serve", "--print-config", "--config", file)
+		cmd := exec.Command(klatchBinary, "serve", "--print-config", "--config", file)
 		for _, v := range r.nodes.Spec.Template.Spec.Containers[0].Env {
 			if v.ValueFrom != nil && v.ValueFrom.FieldRef.FieldPath == "status.podIP" {
 				v.Value = podIP

@@ -1,168 +1,180 @@
-//go:build linux
+//go:build e2e
 
 package deploy
 
 import (
-	"maps"
+	"crypto/rand"
+	"fmt"
 	"os"
-	"path/filepath"
-	"reflect"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"time"
 
 	"klatch/internal/testkit"
 )
 
-// project emulates docker compose, with processes in place of containers. A container that exits fails the test instead
-// of being restarted.
+// project is docker-compose.yml on a Docker engine, with its own name and ports. It ignores .env.
 type project struct {
-	t          *testing.T
-	dir        string
-	network    *network
-	containers []*container
-	reversed   bool // start containers in reverse order, which changes their addresses
+	t      *testing.T
+	name   string
+	env    []string
+	urls   map[string]string // by the variable that sets the port
+	killed []string          // IDs of the containers that the test has killed
+	logs   strings.Builder   // output of the containers that down has removed
 }
 
-func newProject(t *testing.T) *project {
+// composeVariable matches the user's variables that would change the project.
+var composeVariable = regexp.MustCompile(`^(COMPOSE_\w+|KLATCH_\w+|ORIGIN|BIND|NODE_MEMORY)=`)
+
+// newProject returns a project that uses the image klatch:version. It is removed when the test ends.
+func newProject(t *testing.T, version string) *project {
 	t.Helper()
-	if os.Getenv(isolatedEnv) == "" {
-		testkit.Unavailable(t, "cannot create namespaces; run as root")
+	p := &project{
+		t:    t,
+		name: "klatch-" + uniqueName(),
+		env:  slices.DeleteFunc(os.Environ(), composeVariable.MatchString),
+		urls: map[string]string{},
 	}
-	for _, program := range []string{"ip", "nsenter", "haproxy", "wget"} {
-		testkit.Program(t, program)
+	p.setenv("KLATCH_VERSION=" + version)
+	for _, name := range strings.Fields("PORT STICKY_PORT CONSOLE_PORT REDIS_PORT PROMETHEUS_PORT GRAFANA_PORT") {
+		port := testkit.ReservePorts(t, 1)
+		p.setenv(fmt.Sprintf("%s=%d", name, port))
+		p.urls[name] = fmt.Sprintf("http://127.0.0.1:%d", port)
 	}
-	p := &project{t: t, dir: t.TempDir(), network: newNetwork(t)}
+	t.Cleanup(func() { p.compose("down", "--volumes", "--timeout", "0") })
 	t.Cleanup(func() {
-		for _, c := range p.containers {
-			c.kill()
-		}
 		if t.Failed() {
-			t.Log(p.logs())
+			p.logContainers()
 		}
 	})
+	p.watchExits()
 	return p
 }
 
-func (p *project) volume(name string) string { return filepath.Join(p.dir, "volumes", name) }
+func uniqueName() string { return "test-" + strings.ToLower(rand.Text()[:8]) }
 
-// logs returns the output of all containers, including removed ones.
-func (p *project) logs() string {
-	var all strings.Builder
-	paths, _ := filepath.Glob(filepath.Join(p.dir, "*.log")) // the pattern is valid
-	for _, path := range paths {
-		text, _ := os.ReadFile(path)
-		all.WriteString("\n==== " + filepath.Base(path) + "\n" + string(text))
+// setenv sets variables, given as NAME=value, for all later Compose commands.
+func (p *project) setenv(variables ...string) { p.env = append(p.env, variables...) }
+
+// logContainers logs the output of the containers and of their last health checks.
+func (p *project) logContainers() {
+	p.t.Log(p.logs.String(), p.compose("logs"))
+	for id := range strings.FieldsSeq(p.compose("ps", "--quiet")) {
+		p.t.Log(docker(p.t, "inspect", "--format", "{{.Name}} {{json .State}}", id))
 	}
-	return all.String()
 }
 
-// of returns the containers of a service.
-func (p *project) of(name string) []*container {
-	return slices.DeleteFunc(slices.Clone(p.containers), func(c *container) bool { return c.name != name })
+// watchExits fails the test if a container exits with an error, unless the test has killed it. Otherwise Docker would
+// hide a crash by restarting the container, and a shutdown that exceeds the grace period by killing it.
+func (p *project) watchExits() {
+	var exits strings.Builder
+	events := exec.CommandContext(p.t.Context(), "docker", "events",
+		"--filter", "event=die", "--filter", "label=com.docker.compose.project="+p.name,
+		"--format", "{{.Actor.ID}} {{.Actor.Attributes.name}} {{.Actor.Attributes.exitCode}}")
+	events.Stdout = &exits
+	check(p.t, events.Start())
+	p.t.Cleanup(func() {
+		_ = events.Wait() // killed by the context
+		if exits.Len() == 0 {
+			p.t.Error("docker events reported no exit, want at least that of klatch-init")
+		}
+		for line := range strings.Lines(exits.String()) {
+			var id, name, status string
+			_, err := fmt.Sscan(line, &id, &name, &status)
+			check(p.t, err)
+			if status != "0" && !slices.Contains(p.killed, id) {
+				p.t.Errorf("%s exited with status %s, want 0", name, status)
+			}
+		}
+	})
 }
 
-// up emulates docker compose up --wait.
-func (p *project) up(services map[string]service) {
+// command returns a docker compose command.
+func (p *project) command(args ...string) *exec.Cmd {
+	cmd := exec.Command("docker", "compose", "--project-name", p.name, "--env-file", os.DevNull)
+	cmd.Args = append(cmd.Args, args...)
+	cmd.Dir = repository
+	cmd.Env = p.env
+	return cmd
+}
+
+// compose runs docker compose, which must succeed, and returns its output.
+func (p *project) compose(args ...string) string {
 	p.t.Helper()
-	var obsolete []*container
-	names := slices.Sorted(maps.Keys(services))
-	if p.reversed {
-		slices.Reverse(names)
-	}
-	for _, name := range names {
-		s, scale, kept := services[name], 1, 0
-		if s.Scale != nil {
-			scale, s.Scale = *s.Scale, nil
-		}
-		for _, c := range p.of(name) {
-			if kept < scale && reflect.DeepEqual(c.service, s) {
-				kept++
-			} else {
-				obsolete = append(obsolete, c)
-			}
-		}
-		for range scale - kept {
-			p.containers = append(p.containers, p.create(name, s))
-		}
-	}
-	p.remove(obsolete)
-	started := map[string]bool{}
-	var start func(name string)
-	start = func(name string) {
-		if started[name] {
-			return
-		}
-		started[name] = true
-		for _, dependency := range names {
-			if on, ok := services[name].DependsOn[dependency]; ok {
-				start(dependency)
-				if on.Condition == "service_completed_successfully" {
-					p.of(dependency)[0].wait()
-				}
-			}
-		}
-		for _, c := range p.of(name) {
-			if !c.running() {
-				c.start()
-			}
-		}
-	}
-	for _, name := range names {
-		start(name)
-	}
-	p.awaitHealthy()
+	start := time.Now()
+	out, err := output(p.command(args...))
+	check(p.t, err)
+	p.t.Logf("docker compose %s (%.1fs)", strings.Join(args, " "), time.Since(start).Seconds())
+	return out
 }
 
-func (p *project) awaitHealthy() {
-	p.t.Helper()
-	for _, c := range p.containers {
-		if c.service.Restart == "no" {
-			c.wait()
-			continue
-		}
-		testkit.Eventually(p.t, maxWait, func() error {
-			if !c.running() {
-				p.t.Fatalf("%s has exited: %v", c.name, c.process.ProcessState)
-			}
-			_, err := output(c.command(c.service.Healthcheck.Test[1:]...))
-			return err
-		})
-	}
+// docker runs docker, which must succeed, and returns its output without the final newline.
+func docker(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := output(exec.Command("docker", args...))
+	check(t, err)
+	return strings.TrimSpace(out)
 }
 
-// restart emulates docker compose restart, which ignores depends_on and reruns one-shot containers.
-func (p *project) restart() {
-	p.t.Helper()
-	stopped := make(chan *container, len(p.containers))
-	for _, c := range p.containers {
-		go func() {
-			c.stop()
-			stopped <- c
-		}()
-	}
-	for range p.containers {
-		(<-stopped).start()
-	}
-	p.awaitHealthy()
-}
-
-// down emulates docker compose down.
-func (p *project) down() { p.remove(slices.Clone(p.containers)) }
-
-func (p *project) remove(containers []*container) {
-	var stopping sync.WaitGroup
-	for _, c := range containers {
-		stopping.Go(c.stop)
-	}
-	stopping.Wait()
-	p.containers = slices.DeleteFunc(p.containers, func(c *container) bool { return slices.Contains(containers, c) })
-}
-
-// exec emulates docker compose exec. The first word of line is the service.
+// exec runs a command in a container. The first word of line is the service.
 func (p *project) exec(line string) (string, error) {
-	words := strings.Fields(line)
-	out, err := output(p.of(words[0])[0].command(words[1:]...))
+	out, err := output(p.command(strings.Fields("exec -T " + line)...))
 	return strings.TrimSpace(out), err
+}
+
+// up starts the services and waits until they are healthy.
+func (p *project) up(args ...string) {
+	p.t.Helper()
+	p.compose(append([]string{"up", "--wait"}, args...)...)
+}
+
+// upInOrder is like up, but starts the given services first. Docker assigns addresses in that order.
+func (p *project) upInOrder(services ...string) {
+	p.t.Helper()
+	p.compose("up", "--detach", services[0])
+	for _, name := range services[1:] {
+		p.compose("up", "--detach", "--no-deps", name)
+	}
+	p.up()
+}
+
+// down removes the containers, and keeps their logs.
+func (p *project) down(args ...string) {
+	p.t.Helper()
+	p.compose("stop")
+	p.logs.WriteString(p.compose("logs"))
+	p.compose(append([]string{"down"}, args...)...)
+}
+
+// kill kills the containers of the given services, or all containers.
+func (p *project) kill(services ...string) {
+	p.t.Helper()
+	ids := strings.Fields(p.compose(append([]string{"ps", "--quiet"}, services...)...))
+	p.killed = append(p.killed, ids...)
+	docker(p.t, append([]string{"kill"}, ids...)...)
+}
+
+// container returns the name of a service's first container.
+func (p *project) container(service string) string { return p.name + "-" + service + "-1" }
+
+// endpoint returns a field of a service's network settings, such as IPAddress.
+func (p *project) endpoint(service, field string) string {
+	p.t.Helper()
+	format := "{{range .NetworkSettings.Networks}}{{." + field + "}}{{end}}"
+	return docker(p.t, "inspect", "--format", format, p.container(service))
+}
+
+// eventually is like [testkit.Eventually] with long pauses, since many attempts start a process in a container.
+func eventually(t *testing.T, attempt func() error) {
+	t.Helper()
+	testkit.Eventually(t, 2*time.Minute, func() error {
+		err := attempt()
+		if err != nil {
+			time.Sleep(500 * time.Millisecond)
+		}
+		return err
+	})
 }

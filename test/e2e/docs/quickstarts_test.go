@@ -228,7 +228,7 @@ func TestQuickStartJava(t *testing.T) {
 }
 
 func TestQuickStartDockerComposeIsNotRun(t *testing.T) {
-	const reason = "it needs a Docker engine; make deploy-check runs the services as processes"
+	const reason = "it needs a Docker engine; make compose-test takes the same steps"
 	p := open(t, "docs/getting-started/docker-compose.md")
 	p.skip("docker compose up\n", reason)
 	p.skip("docker compose exec klatch1 /klatch token show", reason)

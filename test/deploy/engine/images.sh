@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# Gives the private engine, which cannot pull images, stand-ins made of this machine's programs. Each has the name and
+# the user of the official image.
+#
+# Usage: images.sh DIRECTORY
+set -euo pipefail
+[ "$PPID" = 1 ] || { echo "This script replaces images, so only private.sh may start it." >&2; exit 1; }
+cd "$(dirname "$0")/../../.."
+umask 022
+root=$1 # the file system of the next image
+
+# add_programs adds BusyBox, and the given programs with their shared libraries.
+add_programs() {
+	local program
+	install -D "$(command -v busybox)" "$root/bin/busybox"
+	for program in cat dirname head httpd sed sh sleep wget; do
+		ln -s busybox "$root/bin/$program"
+	done
+	for program in "$@"; do
+		install "$(command -v "$program")" "$root/bin"
+		# ldd fails for a static program.
+		{ ldd "$root/bin/$program" || true; } | sed -n 's|^[^/]*\(/[^ ]*\).*|\1|p' | xargs -r cp -L --parents -t "$root"
+	done
+}
+
+# import_image turns the file system into an image, with the tag that the deployment files ask for.
+import_image() { # REPOSITORY INSTRUCTION…
+	local name base
+	name=$(sed -nE "s#^(FROM| +image:) ($1:[^ ]+).*#\2#p" Dockerfile docker-compose.yml deploy/couchbase/compose.yml)
+	base=$(tar -c -C "$root" . | docker import -)
+	printf '%s\n' "FROM $base" "${@:2}" | docker build --quiet --tag "$name" - >/dev/null
+	rm -r "$root"
+}
+
+add_programs haproxy
+import_image haproxy 'USER 99:99' 'STOPSIGNAL SIGUSR1'
+
+add_programs prometheus
+install -d -o 65534 -g 65534 "$root/prometheus"
+import_image prom/prometheus 'USER 65534:65534' 'ENTRYPOINT ["prometheus"]' \
+	'CMD ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]'
+
+# Without Couchbase, the container of couchbase-init only has to read its passwords.
+add_programs
+import_image curlimages/curl 'USER 100:101'
+
+# Debian has no Grafana. This web server only shows that the container can read its password and its dashboard.
+add_programs
+install -d -o 472 "$root/var/lib/grafana" "$root/www/api"
+cat >"$root/run.sh" <<'END'
+echo ok >/www/api/health
+cat "$GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH" >/www/api/search
+password=$(cat "$GF_SECURITY_ADMIN_PASSWORD__FILE")
+echo "/api/search:admin:$password" >/var/lib/grafana/httpd.conf
+exec httpd -f -p 3000 -h /www -c /var/lib/grafana/httpd.conf
+END
+import_image grafana/grafana 'USER 472:0' 'ENTRYPOINT ["sh", "-e", "/run.sh"]'
+
+# The Go image is nearly empty: runtime.sh mounts this machine's programs and Go's caches. The Dockerfile has the same
+# compiler flags as make build, after which it only has to link.
+goroot=$(go env GOROOT)
+modules=$(go env GOMODCACHE)
+cache=$(go env GOCACHE)
+mkdir -p "$root/tmp"
+ln -s usr/bin usr/lib usr/lib64 "$root"
+cp --parents /etc/ssl/certs/ca-certificates.crt /usr/share/doc/ca-certificates/copyright "$root"
+import_image golang "ENV PATH=$goroot/bin:/usr/bin GOMODCACHE=$modules GOCACHE=$cache GOPROXY=off" \
+	"ENV HOST_MOUNTS=/usr:ro,/etc/alternatives:ro,$goroot:ro,$modules:ro,$cache:rw"
