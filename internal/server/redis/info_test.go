@@ -71,12 +71,13 @@ func TestHumanBytes(t *testing.T) {
 // StackExchange.Redis sends SENTINEL MASTERS and INFO to every server, and believes redis_mode.
 func TestInfoModeFollowsHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := start(t, "")
+		server := start(t, "", newTestTopology().attach)
+		masters := "*1 | " + masterReply("mymaster", "master")
 		for _, handshake := range []struct{ commands, replies, mode string }{
 			{"ping", "+PONG", "standalone"},
-			{"client setname x; sentinel masters", "+OK | *0", "standalone"},
-			{"config get none; sentinel masters", "*0 | *0", "standalone"},
-			{"sentinel masters", "*0", "sentinel"},
+			{"client setname x; sentinel masters", "+OK | " + masters, "standalone"},
+			{"config get none; sentinel masters", "*0 | " + masters, "standalone"},
+			{"sentinel masters", masters, "sentinel"},
 		} {
 			c := connect(t, server)
 			c.expect(handshake.commands, handshake.replies)
