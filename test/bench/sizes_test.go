@@ -25,7 +25,7 @@ func BenchmarkSizes(b *testing.B) {
 	}
 	cluster := startCluster(b, *nodes, store, func(*testcluster.Node) []string { return nil })
 	elapsed, err := bench.Run(b.Context(), b.Logf, func(r *bench.Runner, elapsed *time.Duration) {
-		*elapsed = r.Run(bench.Workload{Clients: 128 * len(cluster), Total: *sessions, Do: func(_, i int) {
+		*elapsed = r.Run(bench.Workload{Clients: 128, Total: *sessions, Do: func(_, i int) {
 			url := "http://" + cluster[i%len(cluster)].App + "/app?attributes=10&size=100"
 			r.Send(bench.Request{Method: http.MethodPost, URL: url})
 		}})
