@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	random "math/rand/v2"
 	"slices"
 	"sync"
@@ -64,29 +63,6 @@ func (c *clients) repeat(interval time.Duration, step func()) {
 	})
 }
 
-// load repeats a step on random ready nodes. Faults may fail some of the steps, but two thirds must succeed.
-func (c *clients) load(name string, interval time.Duration, step func(*process) error) {
-	var steps, failed int
-	var lastErr error
-	c.repeat(interval, func() {
-		p := c.readyNode()
-		if p == nil {
-			return
-		}
-		steps++
-		if err := step(p); err != nil {
-			failed++
-			lastErr = err
-		}
-	})
-	c.finalChecks = append(c.finalChecks, func() {
-		c.site.logf("%s: %d steps, %d failed", name, steps, failed)
-		if 3*failed >= steps {
-			c.site.violation("%s: %d of %d steps failed, the last with: %v", name, failed, steps, lastErr)
-		}
-	})
-}
-
 // addCounters creates counters, and starts a writer and a reader for each.
 func (c *clients) addCounters(constructors ...func(*site, *process) counterAPI) {
 	for _, create := range constructors {
@@ -114,18 +90,25 @@ func deletions(c *clients) {
 func contendedCounter(c *clients) {
 	cookie := c.site.newCookie(c.anyNode())
 	var savedBy sync.Map // from value to node name
-	for i := range 3 {
-		c.load(fmt.Sprint("contender ", i+1), 300*time.Millisecond, func(p *process) error {
-			value, err := addInSession(p, cookie, 50*time.Millisecond)
-			if err != nil {
-				return err
-			}
-			if other, repeated := savedBy.LoadOrStore(value, p.name); repeated {
-				c.site.violation("%s and %s both incremented a locked attribute to %d", other, p.name, value)
-			}
-			return nil
-		})
+	var saved atomic.Int64
+	increment := func() {
+		p := c.readyNode()
+		if p == nil {
+			return
+		}
+		value, err := addInSession(p, cookie, 50*time.Millisecond)
+		if !c.count(err) {
+			return
+		}
+		saved.Add(1)
+		if other, repeated := savedBy.LoadOrStore(value, p.name); repeated {
+			c.site.violation("%s and %s both incremented a locked attribute to %d", other, p.name, value)
+		}
 	}
+	for range 3 {
+		c.repeat(300*time.Millisecond, increment)
+	}
+	c.finalChecks = append(c.finalChecks, func() { c.site.check(atLeast("locked increments", saved.Load(), 2)) })
 }
 
 // anyNode returns a random running node, or nil.

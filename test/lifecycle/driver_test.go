@@ -85,14 +85,15 @@ var (
 	freeQuarters  = semaphore.NewWeighted(totalQuarters)
 )
 
-// reserveCPU makes a test parallel, and waits until the machine has room for it.
-func reserveCPU(t *testing.T, quarters int64) {
-	t.Parallel()
+// reserveCPU waits until the machine has room. The reservation lasts until release is called or the test ends.
+func reserveCPU(t *testing.T, quarters int64) (release func()) {
 	quarters = min(quarters, totalQuarters)
 	if err := freeQuarters.Acquire(t.Context(), quarters); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { freeQuarters.Release(quarters) })
+	release = sync.OnceFunc(func() { freeQuarters.Release(quarters) })
+	t.Cleanup(release)
+	return release
 }
 
 // quarters returns the CPU time that a site on this store needs.
@@ -109,6 +110,7 @@ func (p profile) storeOf(seed uint64) storeKind { return p.stores[seed%uint64(le
 func (p profile) run(t *testing.T) {
 	for _, seed := range parseSeeds(t, *seeds) {
 		t.Run(fmt.Sprintf("seed=%d,%s", seed, p.storeOf(seed)), func(t *testing.T) {
+			t.Parallel()
 			reserveCPU(t, p.storeOf(seed).quarters())
 			t.Cleanup(func() {
 				if t.Failed() {

@@ -34,6 +34,29 @@ func mixedLoad(c *clients) {
 	c.load("event subscriber", time.Second, func(p *process) error { return c.streamEvents(p, &lastEventID) })
 }
 
+// load repeats a step on random ready nodes. Faults may fail some of the steps, but two thirds must succeed.
+func (c *clients) load(name string, interval time.Duration, step func(*process) error) {
+	var steps, failed int
+	var lastErr error
+	c.repeat(interval, func() {
+		p := c.readyNode()
+		if p == nil {
+			return
+		}
+		steps++
+		if err := step(p); err != nil {
+			failed++
+			lastErr = err
+		}
+	})
+	c.finalChecks = append(c.finalChecks, func() {
+		c.site.logf("%s: %d steps, %d failed", name, steps, failed)
+		if 3*failed >= steps {
+			c.site.violation("%s: %d of %d steps failed, the last with: %v", name, failed, steps, lastErr)
+		}
+	})
+}
+
 // payload returns random text of a random length up to maxBytes.
 func payload(maxBytes int) string {
 	text := make([]byte, 1+rand.N(maxBytes))

@@ -13,6 +13,7 @@ var soakDuration = flag.Duration("duration", time.Hour, "how long the soak profi
 
 // TestLifecycle simulates years of operation: routine operations and all tolerable faults, on an aged store.
 func TestLifecycle(t *testing.T) {
+	release := reserveCPU(t, onCluster.quarters()) // ahead of the other tests, since all seeds wait for the aging
 	t.Parallel()
 	var aged *image
 	p := profile{
@@ -42,6 +43,7 @@ func TestLifecycle(t *testing.T) {
 	if slices.ContainsFunc(parseSeeds(t, *seeds), func(seed uint64) bool { return p.storeOf(seed) == onCluster }) {
 		aged = agedCluster(t)
 	}
+	release()
 	p.run(t)
 }
 

@@ -35,6 +35,7 @@ func TestScripts(t *testing.T) {
 		{"scale one by one", onCluster, 4, behindHAProxy((*site).scaleOneByOne)},
 	} {
 		t.Run(script.name, func(t *testing.T) {
+			t.Parallel()
 			reserveCPU(t, script.quarters)
 			script.run(newSite(t, script.store, 0))
 		})
