@@ -236,7 +236,9 @@ type couchbase struct {
 }
 
 func startCouchbase(s *site) *couchbase {
-	db := &couchbase{Couchbase: testcluster.StartCouchbase(s.t), site: s, passwordFile: filepath.Join(s.dir, "password")}
+	db := &couchbase{
+		Couchbase: testcluster.StartCouchbase(s.t), site: s, passwordFile: filepath.Join(s.dir, "password"),
+	}
 	s.write(db.passwordFile, "password")
 	return db
 }
