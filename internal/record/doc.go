@@ -1,8 +1,8 @@
 // Package record is the engine beneath every kind of versioned record: sessions, users, documents and Redis values.
 //
 // A node has one [Engine]. It owns the near cache and its memory budget, the staleness barrier, and the counters behind
-// the metrics. A service registers a [Kind] and gets a [Table]. From then on, invalidations from peers and tenants'
-// memory shares cover the kind with no further wiring:
+// the metrics. A service registers a [Kind] and gets a [Table]. From then on, invalidations from peers and the memory
+// budget cover the kind with no further wiring:
 //
 //	counters := record.NewTable(engine, record.Kind[*counter]{ID: 'k', Decode: decodeCounter})
 //

@@ -14,7 +14,7 @@ import (
 func TestListingInScriptsAndTransactions(t *testing.T) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	eval := func(source string) []byte {
 		var out reply
 		out.texts([]string{"eval", source, "0"})
@@ -54,7 +54,7 @@ func TestListingInScriptsAndTransactions(t *testing.T) {
 func TestListingIsCountedAsUnsupportedIfTheStoreCannotList(t *testing.T) {
 	inner := memory.New(memory.Options{})
 	t.Cleanup(func() { inner.Close() })
-	server := newGrowthServer(t, fake.NewStore(struct{ store.Store }{inner}))
+	server := newBareServer(t, fake.NewStore(struct{ store.Store }{inner}))
 	got := converse(server, encode("scan 0; keys *; dbsize; randomkey; multi; scan 7; exec"))
 	if strings.Count(got, "-ERR this store cannot list its keys") != 5 {
 		t.Errorf("replies = %q, want 5 errors", got)
@@ -68,7 +68,7 @@ func TestListingIsCountedAsUnsupportedIfTheStoreCannotList(t *testing.T) {
 func TestScanParsesArgumentsAsRedisDoes(t *testing.T) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	converse(server, encode("sadd s m"))
 	const all, invalid = "*2 $1 0 *1 $1 s", "-ERR invalid cursor"
 	for command, want := range map[string]string{

@@ -1,23 +1,16 @@
+//go:build !race
+
 package redis
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"fmt"
-	"io"
 	"maps"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"go.uber.org/zap"
-
-	"klatch/internal/keyspace"
-	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
 	"klatch/store/memory"
@@ -128,7 +121,7 @@ type data struct{ keys, value int }
 
 // prepare stores the data that a sample uses, and returns a function that runs commands.
 func (s sample) prepare(t *testing.T, st *fake.Store, d data, commands string) func() {
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	setup := "mset num 1 " + growth.Repeat("key:# v", " ", d.keys)
 	if slices.Contains(strings.Fields(string(s)), "str") {
 		setup += "; set str " + strings.Repeat("0123456789", 10*d.value)
@@ -158,7 +151,7 @@ func TestCommandGrowthSamplesCoverAllCommands(t *testing.T) {
 		t.Cleanup(func() { st.Close() })
 		missing[s.name()] = false
 		s.prepare(t, st, data{2, 2}, "")
-		got := converse(newGrowthServer(t, st), encode(s.expand(1)))
+		got := converse(newBareServer(t, st), encode(s.expand(1)))
 		if refused := strings.Contains("\n"+got, "\n-"); refused != slices.Contains(alwaysRefused, s.name()) {
 			t.Errorf("%s = %q, want an error only if it is in alwaysRefused", s, got)
 		}
@@ -183,7 +176,12 @@ func TestCommandGrowth(t *testing.T) {
 				},
 			})
 		}
-		check("stored keys", 30, s.declared(linearInKeys), func(n int) (data, string) { return data{n, 1}, once })
+		check("stored keys", 30, s.declared(linearInKeys), func(n int) (data, string) {
+			if s.name() == "randomkey" { // the cost of a single call is random
+				return data{n, 1}, growth.Repeat(once, "; ", 200)
+			}
+			return data{n, 1}, once
+		})
 		if n := s.valueSize(); n > 0 {
 			check("stored value", n, s.declared(linearInValue), func(n int) (data, string) { return data{1, n}, once })
 		}
@@ -230,7 +228,7 @@ func (s sample) declared(linear []string) growth.Order {
 func TestConversationGrowth(t *testing.T) {
 	saveSession := func(stored, sent string) func(*testing.T, *fake.Store, int) func() {
 		return func(t *testing.T, st *fake.Store, n int) func() {
-			server := newGrowthServer(t, st)
+			server := newBareServer(t, st)
 			converse(server, encode("set sess:a {"+growth.Repeat(stored, ",", n)+"}"))
 			members := growth.Repeat(sent, ",", n)
 			if sent == "" {
@@ -250,7 +248,7 @@ func TestConversationGrowth(t *testing.T) {
 		{Name: "duplicate session members", N: 200, Prepare: saveSession(`"a":1`, "")},
 		{Name: "full scan", N: 100, Prepare: scanAll},
 		{Name: "command in small packets", N: 500, Prepare: func(t *testing.T, st *fake.Store, n int) func() {
-			server, input := newGrowthServer(t, st), encode("ping "+growth.Repeat("#", " ", n))
+			server, input := newBareServer(t, st), encode("ping "+growth.Repeat("#", " ", n))
 			return func() { newConnection(server, &scriptedConn{input: input, packet: 64}).serve() }
 		}},
 	} {
@@ -259,12 +257,11 @@ func TestConversationGrowth(t *testing.T) {
 	}
 }
 
-// Commands with many fields use an index, and must reply as they do without one.
 func TestHashCommandsWithManyFields(t *testing.T) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
 	const n = 32
-	server, names := newGrowthServer(t, st), growth.Repeat("f#", " ", n)
+	server, names := newBareServer(t, st), growth.Repeat("f#", " ", n)
 	for _, step := range [][2]string{
 		{"hset h z 1 f000001 1", ":2"},
 		{"hset h " + growth.Repeat("f# old f# v#", " ", n), fmt.Sprint(":", n-1)},
@@ -282,7 +279,7 @@ func TestHashCommandsWithManyFields(t *testing.T) {
 }
 
 func scanAll(t *testing.T, st *fake.Store, n int) func() {
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	converse(server, encode("mset "+growth.Repeat("key:# v", " ", n)))
 	return func() {
 		for cursor := ""; cursor != "0"; {
@@ -290,55 +287,3 @@ func scanAll(t *testing.T, st *fake.Store, n int) func() {
 		}
 	}
 }
-
-func newGrowthServer(t *testing.T, st *fake.Store) *Server {
-	engine := record.New(record.Options{Store: st, Publisher: fake.Publisher{}, Writer: 1})
-	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t", MaxBytes: 16 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(values.Close)
-	refuse := func(context.Context, string, string, string) Grant { return nil }
-	return New(Options{Values: values, Login: refuse, Sessions: []string{"sess:*"}, Logger: zap.NewNop()})
-}
-
-// encode converts commands, separated by semicolons, to RESP.
-func encode(commands string) []byte {
-	var out reply
-	for command := range strings.SplitSeq(commands, ";") {
-		out.texts(strings.Fields(command))
-	}
-	return out.buf
-}
-
-// converse serves a connection that sends input and closes, and returns the replies.
-func converse(s *Server, input []byte) string {
-	conn := &scriptedConn{input: input, packet: len(input)}
-	newConnection(s, conn).serve()
-	return conn.output.String()
-}
-
-// scriptedConn delivers fixed input in packets of a given size. It costs much less than a simulated network, whose
-// overhead would hide that of the commands.
-type scriptedConn struct {
-	input  []byte
-	packet int
-	output bytes.Buffer
-}
-
-func (c *scriptedConn) Read(p []byte) (int, error) {
-	if len(c.input) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(p[:min(len(p), c.packet)], c.input)
-	c.input = c.input[n:]
-	return n, nil
-}
-
-func (c *scriptedConn) Write(p []byte) (int, error)    { return c.output.Write(p) }
-func (*scriptedConn) Close() error                     { return nil }
-func (*scriptedConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
-func (*scriptedConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
-func (*scriptedConn) SetDeadline(time.Time) error      { return nil }
-func (*scriptedConn) SetReadDeadline(time.Time) error  { return nil }
-func (*scriptedConn) SetWriteDeadline(time.Time) error { return nil }

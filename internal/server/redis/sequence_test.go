@@ -22,7 +22,7 @@ import (
 func talk(t *testing.T) func(format string, args ...any) string {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	return func(format string, args ...any) string {
 		words := strings.Fields(converse(server, encode(fmt.Sprintf(format, args...))))
 		return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w[0] == '$' && w != "$-1" }), " ")
@@ -79,7 +79,7 @@ func TestStoppedSequenceCommandsChangeNothing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				st := fake.NewStore(memory.New(memory.Options{}))
 				t.Cleanup(func() { st.Close() })
-				server := newGrowthServer(t, st)
+				server := newBareServer(t, st)
 				converse(server, encode(w.states[1]))
 				before := converse(server, encode(readSequences))
 				for checks := 0; ; checks++ {

@@ -18,7 +18,7 @@ func slowServer(t *testing.T, clientsLeft bool) (*Server, *fake.Store) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
 	st.Inject(fake.Get, fake.Delay(100*time.Millisecond))
-	server := newGrowthServer(t, st)
+	server := newBareServer(t, st)
 	t.Cleanup(func() { time.Sleep(time.Second) }) // lets an abandoned read finish
 	server.peerClosed = func(net.Conn) bool { return clientsLeft }
 	return server, st

@@ -2,7 +2,8 @@
 // and 10n and compares allocations and store traffic. These are counts, so neither the speed of the machine nor its load
 // matters, and each case runs once. Work that neither allocates nor uses the store is left to the benchmarks.
 //
-// Allocations are those of the whole process, so a test that uses this package must not be parallel.
+// Allocations are those of the whole process, so a test that uses this package must not be parallel. It should have
+// the build constraint !race, because the race detector makes sync.Pool drop items at random.
 package growth
 
 import (
@@ -65,6 +66,7 @@ func Check(t *testing.T, c Case) {
 
 // excess describes the measures that grow faster than c.Want. It returns "" if there are none.
 func (c Case) excess(t *testing.T) string {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in testing.AllocsPerRun: each processor has its own pools
 	n := c.N * *scale
 	small, large := c.measure(t, n), c.measure(t, 10*n)
 	var found []string

@@ -1,5 +1,6 @@
-// Package growth_test checks how the cost of the public Go methods grows with their input and with the stored data.
-package growth_test
+//go:build !race
+
+package klatch_test
 
 import (
 	"context"
