@@ -16,7 +16,7 @@ packages=(
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # upstream suites
 	openjdk-17-jdk-headless                                               # quick starts
-	wrk apache2-utils gnuplot-nox varnish trafficserver                   # measurements
+	wrk gnuplot-nox varnish trafficserver                                 # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 	iptables libdevmapper1.02.1 libseccomp2 ca-certificates               # make compose-test
 )
