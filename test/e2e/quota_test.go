@@ -18,6 +18,7 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 var (
@@ -164,11 +165,8 @@ func (r *appRun) visitOnce() error {
 // TestQuotaHitRate compares allkeys-lru with Redis on the same requests.
 func TestQuotaHitRate(t *testing.T) {
 	flags := quotaFlags("allkeys-lru")
-	address := testkit.ReserveAddress(t)
-	_, port, _ := strings.Cut(address, ":")
-	startProgram(t, address, nil, "redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "",
-		"--maxmemory", fmt.Sprint(*quotaMiB<<20), "--maxmemory-policy", "allkeys-lru")
-	want := hitRate(t, dialRedis(t, address))
+	server := testcluster.StartRedis(t, "--maxmemory", fmt.Sprint(*quotaMiB<<20), "--maxmemory-policy", "allkeys-lru")
+	want := hitRate(t, dialRedis(t, server.Address))
 	for _, kind := range localStores {
 		t.Run(kind, func(t *testing.T) {
 			got := hitRate(t, dialRedis(t, startLocalCluster(t, kind, flags...).redis...))

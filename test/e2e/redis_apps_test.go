@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,13 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"text/tabwriter"
 	"time"
-
-	"klatch/internal/testkit"
 )
-
-var redisAppsFor = flag.Duration("redis-apps", 9*time.Second, "how long the Redis applications run on each server")
 
 // redisApp is an application in test/redis/apps. Each serves /login, /count, /look and /logout.
 type redisApp struct {
@@ -54,10 +48,13 @@ const (
 	failOver   = 3 * time.Second       // a node failure may cause errors for this long
 )
 
-// Real applications run against klatch while one of three nodes is killed and restarted. For comparison, they then run
-// against a healthy Redis.
+// This test is not parallel, because its applications need all the CPU time of a small machine.
 func TestRedisApplicationsRunUnchanged(t *testing.T) {
-	lasts := *redisAppsFor
+	checkRedisApps(t, 9*time.Second)
+}
+
+// checkRedisApps runs real applications against klatch while one of three nodes is killed and restarted.
+func checkRedisApps(t *testing.T, lasts time.Duration) []*appRun {
 	cluster, address := startForRedis(t)
 	began := time.Now()
 	onKlatch := runRedisApps(t, address, lasts, func() {
@@ -86,22 +83,7 @@ func TestRedisApplicationsRunUnchanged(t *testing.T) {
 			}
 		}
 	}
-	redis := testkit.ReserveAddress(t)
-	_, port, _ := strings.Cut(redis, ":")
-	startProgram(t, redis, nil, "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", t.TempDir())
-	onRedis := runRedisApps(t, redis, lasts, func() {})
-
-	var table strings.Builder
-	w := tabwriter.NewWriter(&table, 0, 0, 1, ' ', tabwriter.Debug)
-	fmt.Fprintln(w, "\tapplication\trequests\terrors\tlost\tlost of parallel\tof 20 at once\tback after log-out\t")
-	for i, app := range redisApps {
-		k, r := onKlatch[i], onRedis[i]
-		fmt.Fprintf(w, "\t%s\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t%d / %d\t\n", app.name, k.requests,
-			r.requests, len(k.failures), len(r.failures),
-			k.lostAlone, r.lostAlone, k.lost, r.lost, k.kept, r.kept, k.returned, r.returned)
-	}
-	_ = w.Flush()
-	t.Logf("klatch / Redis:\n%s", table.String())
+	return onKlatch
 }
 
 // appRun is a run of one application against one server.
