@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 	"klatch/proto"
 )
 
@@ -67,7 +67,7 @@ func forgedGossip(t *testing.T, s *site) {
 		_, _ = stream.Write(plainGossip(append(header, message...)))
 		stream.Close()
 	}
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if received := n.counter("klatch_bus_rejected_total"); received == rejected {
 			return fmt.Errorf("klatch_bus_rejected_total has not increased")
 		}

@@ -159,7 +159,7 @@ func testKilledNode(t *testing.T, name, mode string) {
 	}})
 	waitForRequests := func() {
 		want := answered.Load() + 500
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if got := answered.Load(); got < want {
 				return fmt.Errorf("%d of %d requests completed", got, want)
 			}

@@ -8,8 +8,8 @@ import (
 )
 
 // klatch bench cache and klatch bench proxy start their own servers. Both must succeed and print a complete report.
+// The test is not parallel, because they use all the CPU time.
 func TestBenchRunsCacheWorkloads(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct {
 		args []string
 		rows int

@@ -15,7 +15,7 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/bench/launch"
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // shop is a CouchDB-compatible database behind three nodes, which publish its change feed as events. Document IDs have
@@ -55,6 +55,7 @@ func startDatabase(t *testing.T, name string) string {
 func openShop(t *testing.T) *shop {
 	t.Helper()
 	base := "http://" + startDatabase(t, "shop")
+	t.Parallel() // only now, because PouchDB may miss its startup deadline on a busy machine
 	s := &shop{t: t, database: base + "/shop", revision: map[string]string{}}
 	s.nodes = startNodes(t, 3, "--origin", base, "--rules", "[{default-ttl: 1h}]",
 		"--changes.feed", s.database, "--changes.match", "([^:]*):.*", "--changes.user", "$1")
@@ -65,7 +66,7 @@ func openShop(t *testing.T) *shop {
 // watching waits for a node to own the change feed and returns it.
 func (s *shop) watching() (holder *node) {
 	s.t.Helper()
-	testkit.Eventually(s.t, maxWait, func() error {
+	testcluster.Eventually(s.t, func() error {
 		for _, n := range s.nodes {
 			if strings.Contains(n.Metrics(), "\nklatch_changes_watching 1\n") {
 				holder = n
@@ -120,7 +121,7 @@ func (d *device) changed() (urls []string) {
 // awaitChanges waits until the device has received want changes. It fails the test if there are more.
 func (d *device) awaitChanges(want int) {
 	d.t.Helper()
-	testkit.Eventually(d.t, maxWait, func() error {
+	testcluster.Eventually(d.t, func() error {
 		if got := len(d.changed()); got < want {
 			return fmt.Errorf("got %d of %d changes", got, want)
 		}
@@ -164,7 +165,6 @@ func (d *device) missed(changes []string) (missing, twice string) {
 // A user's three devices subscribe on different nodes. Each must receive every change exactly once and in order, even
 // after switching nodes. A read that follows an event must be at least as new as that event.
 func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
-	t.Parallel()
 	const changes = 30
 	s := openShop(t)
 	devices := make([]*device, 3)
@@ -205,7 +205,6 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 // The feed's owner is killed while clients write to the database, and another node must take over. Every device on a
 // surviving node must receive each change exactly once, or a reset event if changes were lost.
 func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
-	t.Parallel()
 	const changes = 300
 	s := openShop(t)
 	holder := s.watching()
@@ -228,7 +227,7 @@ func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 	}
 	for i, d := range devices {
 		var last time.Time
-		testkit.Eventually(t, maxWait, func() error { // keep writing until a new change is delivered
+		testcluster.Eventually(t, func() error { // keep writing until a new change is delivered
 			if slices.ContainsFunc(d.changed(), func(url string) bool { return slices.Contains(want[changes:], url) }) {
 				return nil
 			}
@@ -239,7 +238,7 @@ func TestChangeFeedSurvivesKillOfItsOwner(t *testing.T) {
 			}
 			return fmt.Errorf("device %d got %d changes, but none after the takeover", i, len(d.changed()))
 		})
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			missing, twice := d.missed(want[:changes])
 			if twice != "" {
 				t.Fatalf("device %d got the change of %s twice", i, twice)

@@ -5,7 +5,9 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +17,7 @@ import (
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 
 	"github.com/rogpeppe/go-internal/testscript"
 )
@@ -117,4 +120,26 @@ func TestCLIOperatorCommands(t *testing.T) {
 	run("drain")
 	check(t, cluster[0].Wait())
 	cluster[1].WaitMembers(1)
+}
+
+func TestCLIShowsActivityOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	all := startNodes(t, 2)
+	watch := testcluster.Start(t, all[0].Command("session", "watch", "--admin", all[0].Admin))
+	watch.WaitLog(`watching`)
+	path, created := all[1].create(`{}`)
+	watch.WaitLog(`created +` + created.session.ID)
+	all[1].do(http.MethodDelete, path, "", []int{http.StatusNoContent})
+	watch.WaitLog(`destroyed +` + created.session.ID)
+
+	all[1].Kill()
+	want := regexp.MustCompile(`(?s)n2: it crashed or is partitioned.*node n1 is`)
+	testcluster.Eventually(t, func() error {
+		if _, stdout, stderr := all[0].command("status"); !want.MatchString(stdout + stderr) {
+			return fmt.Errorf("status = %s%s, want a match for %q", stdout, stderr, want)
+		}
+		return nil
+	})
+	watch.Signal(os.Interrupt)
+	check(t, watch.Wait())
 }

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -35,7 +34,7 @@ func TestClockSkewMakesNodeUnreadyAndHarmless(t *testing.T) {
 			}
 			cluster[0].WaitReady()
 			cluster[1].WaitReady()
-			testkit.Eventually(t, maxWait, wrong.clockOff)
+			testcluster.Eventually(t, wrong.clockOff)
 			for _, n := range cluster {
 				n.WaitInSync()
 			}

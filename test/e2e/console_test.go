@@ -20,7 +20,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the pages that browser tests visit")
@@ -119,7 +119,7 @@ func (o operator) logsOutAUser(session string) {
 	o.click(`td a[href^="/sessions/end"]`)
 	o.confirm("End one session")
 	for _, n := range o.all {
-		testkit.Eventually(o.t, maxWait, func() error {
+		testcluster.Eventually(o.t, func() error {
 			if status := n.as(n.API, http.MethodGet, session); status != http.StatusNotFound {
 				return fmt.Errorf("GET session on %s = %d, want 404", n.Name, status)
 			}
@@ -142,7 +142,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	price.Store(7)
 	o.click(`[action="/cache/purge"] button`)
 	o.confirm("Purge")
-	testkit.Eventually(o.t, maxWait, func() error {
+	testcluster.Eventually(o.t, func() error {
 		if got := get("de"); got != "7" {
 			return fmt.Errorf("after the purge the price is %s", got)
 		}
@@ -203,7 +203,7 @@ func (o operator) open(page string) {
 // click waits for the page to load before clicking, because elements may shift until then.
 func (o operator) click(selector string) {
 	o.t.Helper()
-	testkit.Eventually(o.t, maxWait, func() error {
+	testcluster.Eventually(o.t, func() error {
 		if state, _ := chromedp.Run(o.tab, chromedp.Evaluate[string]("document.readyState")); state != "complete" {
 			return fmt.Errorf("the state of the page is %q", state)
 		}
@@ -234,7 +234,7 @@ func (o operator) confirm(question string) {
 func (o operator) reloadUntil(page, selector, pattern string, cause func()) {
 	o.t.Helper()
 	want := regexp.MustCompile(pattern)
-	testkit.Eventually(o.t, maxWait, func() error {
+	testcluster.Eventually(o.t, func() error {
 		cause()
 		o.open(page)
 		if !want.MatchString(o.text(selector)) {

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -45,7 +44,7 @@ func (n *node) readiness() (status int, degraded string) {
 
 func (n *node) waitReadiness(status int, degraded string) {
 	n.t.Helper()
-	testkit.Eventually(n.t, maxWait, func() error {
+	testcluster.Eventually(n.t, func() error {
 		if s, d := n.readiness(); s != status || d != degraded {
 			return fmt.Errorf("/readyz of %s = %d, degraded %q; want %d, %q", n.Name, s, d, status, degraded)
 		}
@@ -121,7 +120,7 @@ func TestStoreOutageServesCachedSessionsAndLosesNothing(t *testing.T) {
 			a.waitReadiness(http.StatusOK, "")
 			t.Logf("it was noticed %s after the store was back", time.Since(back))
 			for _, n := range []*node{b, cluster[2], a} { // every node must be able to write again
-				testkit.Eventually(t, maxWait, func() error {
+				testcluster.Eventually(t, func() error {
 					got, err := request(t.Context(), http.MethodPatch, "http://"+n.API+cold, `{"y":2}`)
 					if err != nil || got.status != http.StatusOK {
 						return fmt.Errorf("%+v, %v", got, err)
@@ -144,7 +143,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	path, _ := a.create(`{"x":0}`)
 	server.Control("fault none 100 5s 0s")
 	slow := time.Now()
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		got, err := request(t.Context(), http.MethodGet, "http://"+a.Admin+"/readyz", "")
 		if err != nil || !strings.Contains(string(got.body), "store-read-only") {
 			return fmt.Errorf("%s, %v", got.body, err)
@@ -173,7 +172,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 
 	fast := time.Now()
 	server.Control("fault none 0")
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		got, err := request(t.Context(), http.MethodPatch, "http://"+a.API+path, `{"x":2}`)
 		if err != nil || got.status != http.StatusOK {
 			return fmt.Errorf("%+v, %v", got, err)
@@ -197,7 +196,7 @@ func TestStoreOperationsPerRequest(t *testing.T) {
 		b.expectOperations("a cold read", 1, 1, 0, func(int) { b.do(http.MethodGet, cold, "", ok) })
 
 		// A read may overtake the replica, or the stream may not be open yet.
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			path, _ = a.create(`{"x":0}`)
 			time.Sleep(50 * time.Millisecond)
 			before, _ := cluster.operations()
@@ -245,7 +244,7 @@ func TestShutdownWithoutStoreReportsUnsavedWrites(t *testing.T) {
 	server.Control("stop")
 	a.waitReadiness(http.StatusOK, "store")
 	// The last-access time is persisted only after a tenth of the idle timeout, here one second.
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if left := time.Second + 100*time.Millisecond - time.Since(created); left > 0 {
 			return fmt.Errorf("%s until an access is due", left)
 		}

@@ -70,7 +70,7 @@ func (d *demoCluster) run(t *testing.T, args ...string) string {
 func (d *demoCluster) expectAllGone(t *testing.T) {
 	t.Helper()
 	for _, n := range d.Nodes {
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			// An exited process may linger in /proc as a zombie (state Z).
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
 			if err == nil && !bytes.Contains(status, []byte(") Z ")) {
@@ -94,7 +94,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	session := send(t, http.MethodPost, d.Nonsticky+"/app?attributes=3", "", []int{http.StatusCreated})
 	status := func(want string) { // through the advertised address, which must not depend on n1
 		t.Helper()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			got, err := exec.Command(binary(t), "status", "--admin", d.Admin).CombinedOutput()
 			if err != nil || !strings.Contains(string(got), want) {
 				return fmt.Errorf("klatch status = %q, %v; want %q", got, err, want)
@@ -103,7 +103,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 		})
 	}
 	d.run(t, "kill", "n1")
-	testkit.Eventually(t, maxWait, func() error { // requests may fail until the balancer detects the crash
+	testcluster.Eventually(t, func() error { // requests may fail until the balancer detects the crash
 		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "",
 			"Cookie: klatch="+session.cookie)
 		if err != nil || a.status != http.StatusOK {
@@ -116,7 +116,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	status("All is well.")
 	d.run(t, "add")
 	served := map[string]bool{}
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		a := send(t, http.MethodGet, d.Nonsticky+"/app", "", ok, "Cookie: klatch="+session.cookie)
 		served[a.app.Node] = true
 		if !served["n1"] || !served["n4"] {

@@ -131,7 +131,7 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	}
 	eventuallyServedBy := func(want ...string) {
 		t.Helper()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if got := servedBy(); !slices.Equal(got, want) {
 				return fmt.Errorf("served by %v, want %v", got, want)
 			}

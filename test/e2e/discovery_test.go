@@ -45,7 +45,7 @@ func TestStoreURLIsAWholeCluster(t *testing.T) {
 			all[2].WaitReady()
 			all[2].WaitMembers(len(all))
 			all.changedOver(path, "book")
-			testkit.Eventually(t, maxWait, func() error {
+			testcluster.Eventually(t, func() error {
 				if _, list, _ := all[2].command("keyring", "list"); strings.Count(list, fingerprint) < len(all) {
 					return fmt.Errorf("keyring list = %s, want %s on all nodes", list, fingerprint)
 				}
@@ -67,7 +67,7 @@ func rotateSecret(n *node) string {
 	secrets, err := file.Load()
 	check(n.t, err)
 	for _, step := range [][2]string{{"install", string(file)}, {"use", secrets[0].Fingerprint()}, {"remove", old}} {
-		testkit.Eventually(n.t, maxWait, func() error { // the docs allow retrying a step
+		testcluster.Eventually(n.t, func() error { // the docs allow retrying a step
 			if code, _, stderr := n.command("keyring", step[0], step[1]); code != 0 {
 				return fmt.Errorf("keyring %s: %s", step[0], stderr)
 			}

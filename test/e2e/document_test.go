@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // The subtests write documents through three nodes and check that:
@@ -126,7 +126,7 @@ func makeAnew(t *testing.T, cluster nodes) {
 	}
 	close(stop)
 	reading.Wait()
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if got := subscriber.versions(); len(got) < len(want) {
 			return fmt.Errorf("got %d of %d events", len(got), len(want))
 		}

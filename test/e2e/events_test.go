@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // device is an event subscriber that can disconnect from one node and resume on another.
@@ -116,7 +116,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 		}
 		for i, d := range devices {
 			var got []string
-			testkit.Eventually(t, maxWait, func() error {
+			testcluster.Eventually(t, func() error {
 				// Ignore the creation event, which may arrive after the device has connected.
 				got = slices.DeleteFunc(d.versions(), func(s string) bool { return strings.HasPrefix(s, "created") })
 				if len(got) < changes {
@@ -170,7 +170,7 @@ func TestDrainEndsStreams(t *testing.T) {
 	d := &device{t: t, topic: "tenant"}
 	leave := d.connect(cluster[0])
 	cluster[0].create(`{}`)
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if len(d.versions()) == 0 {
 			return errors.New("no event")
 		}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // haproxy describes an HAProxy process in front of a cluster.
@@ -52,7 +53,7 @@ func (balancer haproxy) run(t *testing.T, env ...string) {
 	config := cmp.Or(balancer.config, "../../deploy/haproxy/haproxy.cfg")
 	startProgram(t, balancer.sticky, env, "haproxy", "-db", "-f", config)
 	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			response, err := http.Get("http://" + address + "/app")
 			if err != nil {
 				return err
@@ -135,7 +136,7 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 		}
 	}
 	var heir string
-	testkit.Eventually(t, maxWait, func() error { // requests may fail until HAProxy detects the crash
+	testcluster.Eventually(t, func() error { // requests may fail until HAProxy detects the crash
 		a, err := request(t.Context(), http.MethodPut, url, "", "Cookie: klatch="+cookie)
 		if err != nil || a.status != http.StatusOK {
 			return fmt.Errorf("after the kill: %+v, %v", a, err)

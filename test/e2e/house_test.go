@@ -14,7 +14,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // player is a user's browser tab.
@@ -81,7 +81,7 @@ func (p player) text(selector string) string {
 func (p player) waitFor(selector, want string) string {
 	p.t.Helper()
 	text := ""
-	testkit.Eventually(p.t, maxWait, func() error {
+	testcluster.Eventually(p.t, func() error {
 		if text = p.text(selector); !strings.Contains(text, want) {
 			return fmt.Errorf("%s is %q, want %q", selector, text, want)
 		}
@@ -111,7 +111,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		for _, p := range players {
 			p.click("[data-do=deal]")
 		}
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if cards := ann.text("#dealer"); cards == "" || bob.text("#dealer") != cards {
 				return errors.New("the players do not see the dealer's card")
 			}
@@ -131,7 +131,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		t.Errorf("after the kill the page says %q", outcome)
 	}
 	t.Log(outcome)
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		for _, p := range players {
 			p.try("[data-do=hit]")
 		}

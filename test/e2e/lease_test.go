@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // clientLease is a lease acquired through the API.
@@ -200,7 +200,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			testkit.Eventually(t, maxWait, func() error { // queue the waiters one at a time
+			testcluster.Eventually(t, func() error { // queue the waiters one at a time
 				if i < 3 && n.leases("waited") == 0 ||
 					i >= 3 && !strings.Contains(n.Metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
 					return fmt.Errorf("waiter %d is not waiting yet", i)
@@ -261,7 +261,7 @@ func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 				t.Error("request to the killed node succeeded, want an error")
 			}
 		}()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if holder.leases("taken") == leases {
 				return errors.New("the node has not acquired the lease yet")
 			}
@@ -290,7 +290,7 @@ func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			testkit.Eventually(t, maxWait, func() error {
+			testcluster.Eventually(t, func() error {
 				if n.leases("waited") == waited {
 					return fmt.Errorf("%s has no waiting request yet", n.Name)
 				}
@@ -410,7 +410,7 @@ func TestLeaseFencesResumedOwner(t *testing.T) {
 					}
 					late <- got
 				}()
-				testkit.Eventually(t, maxWait, func() error {
+				testcluster.Eventually(t, func() error {
 					if a.nearReads() == reads {
 						return errors.New("the slow request has not begun yet")
 					}

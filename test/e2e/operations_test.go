@@ -141,7 +141,7 @@ func TestSIGHUPReloadsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	all[0].Signal(syscall.SIGHUP)
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if secrets := all[0].keyring(); len(secrets) != 1 || len(secrets[0]) != 2 {
 			return fmt.Errorf("the node has the secrets %v, want two", secrets)
 		}
@@ -159,7 +159,7 @@ func TestNodeWarnsNearFileLimit(t *testing.T) {
 	}
 	expect := func(low bool) {
 		t.Helper()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			a, err := request(t.Context(), http.MethodGet, "http://"+n.Admin+"/readyz", "")
 			if err != nil || a.status != http.StatusOK || strings.Contains(string(a.body), `"files-low"`) != low {
 				return fmt.Errorf("got %+v, %v; want the problem files-low: %v", a, err, low)

@@ -89,7 +89,7 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 			t.Log(strings.TrimSpace(line))
 		}
 	}
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if _, status, _ := n.command("status"); !strings.Contains(status, "origins are down: http://"+victim) {
 			return fmt.Errorf("status = %s, want it to name the killed origin", status)
 		}

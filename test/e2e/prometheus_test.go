@@ -195,7 +195,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	began := time.Now()
 	for title, queries := range dashboardQueries(t) {
 		for _, query := range queries {
-			testkit.Eventually(t, maxWait, func() error {
+			testcluster.Eventually(t, func() error {
 				sendCommand(t, redis)
 				if series, err := p.query(query); err != nil || len(series) == 0 {
 					return fmt.Errorf("the panel %q is empty: %s: %v", title, query, err)
@@ -204,14 +204,14 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 			})
 		}
 	}
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		found, err := native.query(`histogram_quantile(0.9, sum(rate(klatch_http_request_duration_seconds[8s])))`)
 		if err != nil || len(found) != 1 {
 			return fmt.Errorf("the native histogram has no percentile: %v, %v", found, err)
 		}
 		return nil
 	})
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		if found, err := p.query(`klatch_ready == 1`); err != nil || len(found) < len(all) {
 			return fmt.Errorf("klatch_ready == 1 returns %v, %v, want at least %d nodes", found, err, len(all))
 		}
@@ -219,7 +219,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	t.Logf("the dashboard was full after %v", time.Since(began))
 
-	testkit.Eventually(t, maxWait, func() error { // cluster startup may trigger transient alerts
+	testcluster.Eventually(t, func() error { // cluster startup may trigger transient alerts
 		firing, err := p.query(`ALERTS{alertname!~"KlatchLowDiskSpace|KlatchCertificateExpiring"}`)
 		if err != nil || len(firing) > 0 {
 			return fmt.Errorf("alerts without a fault: %v, %v", firing, err)
@@ -240,7 +240,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	outages := []string{"KlatchAllNodesDown", "KlatchNoNodeReady", "KlatchNoQuorum"}
 	alerts = slices.DeleteFunc(alerts, func(name string) bool { return slices.Contains(outages, name) })
 	seen := map[string]time.Duration{}
-	testkit.Eventually(t, maxWait, func() error {
+	testcluster.Eventually(t, func() error {
 		firing, err := p.query(fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`,
 			time.Since(began).Milliseconds()))
 		for _, one := range firing {

@@ -93,7 +93,7 @@ func overfill(t *testing.T, c localCluster, refuses bool) {
 	var longest time.Duration
 	for i := range quota / 2 {
 		sent := time.Now()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			_, err := conns[i%len(conns)].Do("SET", fmt.Sprint("after:", i), value)
 			return err
 		})

@@ -119,7 +119,7 @@ func TestRestoreReplaceInARunningCluster(t *testing.T) {
 			}
 			t.Logf("all nodes serve the restored session after %v", all.changedOver(path, "book"))
 			for _, n := range all {
-				testkit.Eventually(t, maxWait, func() error {
+				testcluster.Eventually(t, func() error {
 					return n.expectStatus(http.MethodPost, "/v1/sessions", http.StatusCreated)
 				})
 			}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // Two requests on different nodes update different attributes of the same session version. Both updates must survive.
@@ -166,7 +166,7 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 			}
 			slow <- got
 		}()
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if a.nearReads() == loads {
 				return errors.New("the slow request has not loaded its session")
 			}
@@ -287,7 +287,7 @@ func TestSessionsConvergeAfterLoad(t *testing.T) {
 			}
 		}
 		for _, n := range cluster {
-			testkit.Eventually(t, maxWait, func() error {
+			testcluster.Eventually(t, func() error {
 				got := n.do(http.MethodGet, path+"?consistency=local", "", ok)
 				if got.session.Version != truth.session.Version {
 					return fmt.Errorf("%s still has version %s, the store has %s",

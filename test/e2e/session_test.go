@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 	"klatch/proto"
 	"klatch/store"
 	couchbasestore "klatch/store/couchbase"
@@ -48,7 +48,7 @@ func TestSessionReadsExtendIdleTimeoutWithFewWrites(t *testing.T) {
 			t.Logf("%d writes for reads during %s", touches, 3*idle)
 		}
 		var ended time.Time
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			asked := time.Now()
 			got := cluster[1].do(http.MethodGet, path+"?passive", "", []int{http.StatusOK, http.StatusNotFound})
 			if got.status == http.StatusOK {
@@ -79,10 +79,11 @@ func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 		short := cluster[0].do(http.MethodPost, "/v1/sessions", `{"absolute":"2s"}`, []int{http.StatusCreated})
 		begun := time.Now()
 		for i := 0; time.Since(begun) < 1900*time.Millisecond; i++ {
+			time.Sleep(10 * time.Millisecond)
 			cluster[i%3].do(http.MethodGet, "/v1/sessions/"+short.session.ID, "",
 				[]int{http.StatusOK, http.StatusNotFound})
 		}
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			for _, n := range cluster {
 				got := n.do(http.MethodGet, "/v1/sessions/"+short.session.ID, "",
 					[]int{http.StatusOK, http.StatusNotFound})
@@ -134,7 +135,7 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 				}
 			})
 		}
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			if n := loads() - before; n < 9 {
 				return fmt.Errorf("%d requests have loaded the session", n)
 			}
@@ -162,7 +163,7 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 				}
 			}
 		}
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			for _, n := range cluster {
 				got := n.do(http.MethodGet, path, "", []int{http.StatusOK, http.StatusNotFound})
 				if got.status == http.StatusOK {
@@ -195,7 +196,7 @@ func TestSessionRouteFollowsTakeover(t *testing.T) {
 			}
 		}
 		var next string
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			got, err := request(t.Context(), http.MethodGet, "http://"+balancer.sticky+"/app", "",
 				"Cookie: klatch="+cookie)
 			if err != nil || got.status != http.StatusOK || got.cookie == "" {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 )
 
 // changedOver waits until every node serves the session at path with the given cart attribute. It returns the elapsed
@@ -19,7 +19,7 @@ func (all nodes) changedOver(path, attribute string) time.Duration {
 	all[0].t.Helper()
 	began := time.Now()
 	for _, n := range all {
-		testkit.Eventually(n.t, maxWait, func() error {
+		testcluster.Eventually(n.t, func() error {
 			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.API+path, "")
 			if err == nil && got.attribute("cart") != `"`+attribute+`"` {
 				err = &statusError{n.Name, got.status}

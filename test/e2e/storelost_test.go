@@ -138,7 +138,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 // waitLost waits until all nodes report store-lost, and returns the first node's message.
 func (all nodes) waitLost() (text string) {
 	for _, n := range all {
-		testkit.Eventually(n.t, maxWait, func() error {
+		testcluster.Eventually(n.t, func() error {
 			got, err := request(n.t.Context(), http.MethodGet, "http://"+n.Admin+"/readyz", "")
 			found := regexp.MustCompile(`"store-lost","text":"(.*?)","since`).FindSubmatch(got.body)
 			if err != nil || got.status != http.StatusServiceUnavailable || found == nil {
@@ -157,7 +157,7 @@ func (all nodes) waitLost() (text string) {
 // changedOverTo waits until the node is ready and responds to a GET of path with status.
 func (n *node) changedOverTo(status int, path string) {
 	n.t.Helper()
-	testkit.Eventually(n.t, maxWait, func() error {
+	testcluster.Eventually(n.t, func() error {
 		got, err := request(n.t.Context(), http.MethodGet, "http://"+n.API+path, "")
 		if err == nil && got.status != status {
 			err = &statusError{n.Name, got.status}

@@ -15,7 +15,6 @@ import (
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -85,7 +84,7 @@ func TestTracesPropagateFromClientToOrigin(t *testing.T) {
 		t.Helper()
 		id = fmt.Sprintf("%032x", 0xabc0+number)
 		do("Traceparent: 00-" + id + "-00f067aa0ba902b7-01")
-		testkit.Eventually(t, maxWait, func() error {
+		testcluster.Eventually(t, func() error {
 			tree, all := found.trace(id)
 			for name, parent := range want {
 				if got, ok := tree[name]; !ok || got != parent {

@@ -111,7 +111,7 @@ func (b blog) expect(path, want string) {
 				b.t.Fatalf("%s on %s (%s) shows %q to visitors", path, n.Name, status, private)
 			}
 		}
-		testkit.Eventually(b.t, maxWait, func() error {
+		testcluster.Eventually(b.t, func() error {
 			if status, _ := b.get(n, path); !isHit(status) {
 				return fmt.Errorf("%s on %s: Cache-Status = %q, want a hit", path, n.Name, status)
 			}

@@ -202,10 +202,25 @@ func (p *Process) showLogIfFailed() {
 	}
 }
 
-// WaitUntil polls check until it returns nil. It fails the test after [Timeout], or as soon as the process exits.
+// Eventually polls check until it returns nil, and fails the test after [Timeout]. It pauses longer after a costly
+// check, such as running a command, so that waiting leaves the CPU to the processes under test.
+func Eventually(t testing.TB, check func() error) {
+	t.Helper()
+	const maxPause = 250 * time.Millisecond
+	testkit.Eventually(t, Timeout, func() error {
+		began := time.Now()
+		err := check()
+		if err != nil {
+			time.Sleep(min(10*time.Since(began), maxPause))
+		}
+		return err
+	})
+}
+
+// WaitUntil is like [Eventually], but fails the test as soon as the process exits.
 func (p *Process) WaitUntil(check func() error) {
 	p.t.Helper()
-	testkit.Eventually(p.t, Timeout, func() error {
+	Eventually(p.t, func() error {
 		exited := p.Exited() // before the check, which the last output of the process may satisfy
 		err := check()
 		if err != nil && exited {
