@@ -188,6 +188,10 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	o.navigate("/keys", "Redis keys")
 	o.waitFor("#list tbody", "greeting")
 	o.open("/")
+	// The page notices the loss of its node only once its event stream is open. An update restores the heading.
+	const clearHeading = `document.querySelector("h1").textContent = ""`
+	console.do("clear the heading", chromedp.Steps(chromedp.Evaluate[chromedp.Void](clearHeading)))
+	console.waitFor("h1", "All is well")
 
 	d.run(t, "kill", "n1")
 	console.waitFor("h1", "n1 has failed")
