@@ -117,7 +117,7 @@ lint: bin/go.work ## run golangci-lint, type-check for other platforms, and chec
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
 # How many clusters the end-to-end tests run in parallel. They are mostly idle, so this may exceed the CPU count.
-CLUSTERS ?= 4
+CLUSTERS ?= 6
 E2E = $(GO) test -C test -tags e2e -count=1 -parallel $(CLUSTERS)
 
 # Programs that tests start. Depending on build makes their rules always run; Go's cache decides what to compile.
@@ -132,18 +132,18 @@ bin/redis-apps/apps: build
 	cp test/redis/apps/express.mjs $(@D)
 
 # RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
-# test, since the others would reject that test's flags in ARGS.
+# test, since the others would reject that test's flags in ARGS. Each package keeps two cores busy, so they run in turn.
 .PHONY: e2e
 e2e: bin/klatch-clockoffset bin/cbserver bin/cavesserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
 ifdef RUN
 	@packages=$$(cd test && grep -rEo '^func Test\w+' ./e2e | \
 		awk -F '/[^/]*:func ' '$$2 ~ /$(firstword $(subst /, ,$(value RUN)))/ { print $$1 }' | sort -u); \
 	test -n "$$packages" || { echo 'No test in test/e2e matches $(value RUN).'; exit 1; }; \
-	$(E2E) -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
+	$(E2E) -p 1 -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
 	$(call need,haproxy nginx caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
 	$(call need,varnishd tclsh ip java /usr/bin/flask bin/{conformance,openapi,quickstart}/node_modules bin/redis-suites/php-redis)
-	$(E2E) -timeout 15m ./e2e/... $(ARGS)
+	$(E2E) -p 1 -timeout 15m ./e2e/... $(ARGS)
 endif
 
 # The driver limits its own parallelism, and bounds each of its waits.
