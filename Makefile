@@ -22,7 +22,7 @@ need = @missing=; for tool in $(1); do \
 		case $$tool in */*) test -e $$tool;; *) command -v $$tool >/dev/null;; esac || missing="$$missing $$tool"; \
 	done; test -z "$$missing" || { echo "make $@ needs:$$missing"; echo "To install them, run: make tools"; exit 1; }
 
-##@ Build and run
+##@ Everyday
 
 .PHONY: help
 help: ## list the targets
@@ -37,33 +37,20 @@ build: ## build bin/klatch (PGO=cmd/klatch/release.pgo optimizes it like a relea
 	@echo "Building $(or $(BINARY),bin/klatch). The first build downloads and compiles all dependencies: about 3 minutes on two cores. Later builds take seconds."
 	@$(GO) build -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
 
-# Under sudo, Go may not be in PATH, so install the binary the user already built. An existing config file is kept.
-.PHONY: install
-install: $(if $(SUDO_USER),,build) ## install the binary, manual pages, shell completion and systemd unit (PREFIX, DESTDIR)
-	install -D bin/klatch $(DESTDIR)$(PREFIX)/bin/klatch
-	install -d $(addprefix $(DESTDIR)$(PREFIX)/share/,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
-	bin/klatch manual $(DESTDIR)$(PREFIX)/share/man/man1
-	bin/klatch completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/klatch
-	bin/klatch completion zsh > $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_klatch
-	bin/klatch completion fish > $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/klatch.fish
-	install -d $(DESTDIR)$(PREFIX)/lib/systemd/system
-	sed 's|/usr/bin/klatch|$(PREFIX)/bin/klatch|' deploy/package/klatch.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/klatch.service
-	test -e $(DESTDIR)/etc/klatch/klatch.yaml || install -D -m 644 deploy/package/klatch.yaml $(DESTDIR)/etc/klatch/klatch.yaml
+# gotestsum prints a line per package, and repeats the failures at the end.
+GOTESTSUM = $$(GOWORK=off $(GO) tool -C test -n gotestsum)
+
+.PHONY: test
+test: ## run the fast tests, and list what was skipped
+	@mkdir -p bin
+	@$(GOENV) "$(GOTESTSUM)" --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
+	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
 
 .PHONY: clean
 clean: ## remove bin, including the programs installed by make tools
 	rm -rf bin coverage.out
 
-##@ Tests that need only Go
-
-# gotestsum prints a line per package, and repeats the failures at the end.
-GOTESTSUM = $$($(GO) tool -C $(CURDIR)/test -n gotestsum) --format-hide-empty-pkg
-
-.PHONY: test
-test: ## run the fast tests, and list what was skipped
-	@mkdir -p bin
-	@$(GOENV) $(GOTESTSUM) --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
-	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
+##@ More tests
 
 # A workspace of all modules lets one command test them in parallel, and compile each package once.
 WORKSPACE := GOWORK=$(CURDIR)/bin/go.work
@@ -75,12 +62,9 @@ bin/go.work: Makefile $(MODULES:=go.mod)
 	@$(WORKSPACE) go work init $(abspath $(MODULES))
 	@$(WORKSPACE) go work edit -replace google.golang.org/genproto=./empty
 
-# The stores take longest, so they start first. Without atexit_sleep_ms, each process that a test starts would sleep for
-# a second before it exits.
 .PHONY: test-all
-test-all: bin/go.work ## run the fast and the integration tests of all Go modules with the race detector, which needs a C compiler
-	@GORACE='atexit_sleep_ms=0 suppressions="$(CURDIR)/test/couchbase/gocb.race"' $(GOENV) CGO_ENABLED=1 $(WORKSPACE) \
-		$(GOTESTSUM) -- -race -count=1 -p 3 -timeout 20m -exec 'env GOWORK=off' ./store/... ./test/... work
+test-all: bin/go.work ## run the integration tests, the other Go modules and the race detector (RACE=all: on every test)
+	@$(GOENV) $(WORKSPACE) GOTESTSUM="$(GOTESTSUM)" test/all.sh $(RACE)
 
 # The tests mostly wait for records to expire, so many run in parallel.
 .PHONY: test-couchbase
@@ -169,6 +153,19 @@ bench: $(if $(NAME),build) ## run a benchmark, or list them (NAME=Speed ARGS="-b
 	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment
+
+# Under sudo, Go may not be in PATH, so install the binary the user already built. An existing config file is kept.
+.PHONY: install
+install: $(if $(SUDO_USER),,build) ## install the binary, manual pages, shell completion and systemd unit (PREFIX, DESTDIR)
+	install -D bin/klatch $(DESTDIR)$(PREFIX)/bin/klatch
+	install -d $(addprefix $(DESTDIR)$(PREFIX)/share/,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
+	bin/klatch manual $(DESTDIR)$(PREFIX)/share/man/man1
+	bin/klatch completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/klatch
+	bin/klatch completion zsh > $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_klatch
+	bin/klatch completion fish > $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/klatch.fish
+	install -d $(DESTDIR)$(PREFIX)/lib/systemd/system
+	sed 's|/usr/bin/klatch|$(PREFIX)/bin/klatch|' deploy/package/klatch.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/klatch.service
+	test -e $(DESTDIR)/etc/klatch/klatch.yaml || install -D -m 644 deploy/package/klatch.yaml $(DESTDIR)/etc/klatch/klatch.yaml
 
 .PHONY: deploy-check
 deploy-check: build ## check the Compose files, Helm chart, alert rules and systemd unit without running them

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -93,6 +94,7 @@ func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
 }
 
 func TestReplicationFollowsTheUseByPeers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	inReplicatingRig(t, 3, func(c *Config) { c.Redis, c.Near.MaxBytes = "127.0.0.1:0", 16<<20 }, func(r *rig) {
 		const keys = 250 // written once per second
@@ -151,6 +153,7 @@ func TestNodesStayWarmWhenAPeerFails(t *testing.T) {
 // Logged-in visitors send each request to a random node, and one in five is a write. To save CPU time, the test runs
 // with a sixth of the default maximum age, and of a think time of one second.
 func TestVisitorsRarelyCauseStoreReads(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for _, nodes := range []int{3, 8} {
 		inReplicatingRig(t, nodes, func(c *Config) { c.Near.MaxAge = 10 * time.Second }, func(r *rig) {

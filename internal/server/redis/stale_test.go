@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
@@ -142,6 +143,7 @@ func wantNoEffectOfCache(
 func asIs(s store.Store) store.Store { return s }
 
 func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
+	testkit.Integration(t)
 	var examples []string
 	covered := map[string]bool{}
 	for _, w := range sequenceWrites {

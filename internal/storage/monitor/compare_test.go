@@ -18,6 +18,7 @@ import (
 	"klatch/internal/sys/clock"
 	"klatch/internal/sys/outlier"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -180,6 +181,7 @@ func countDegraded(nodes []*simNode) (count int) {
 }
 
 func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
+	testkit.Integration(t)
 	for name, fault := range linkFaults {
 		for seed := range uint64(6) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -216,6 +218,7 @@ func TestCompareMarksOnlyTheNodeWithTheFault(t *testing.T) {
 }
 
 func TestCompareKeepsAllReadyIfTheFaultIsCommon(t *testing.T) {
+	testkit.Integration(t)
 	for name, fault := range linkFaults {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -240,6 +243,7 @@ func TestCompareKeepsAllReadyIfTheFaultIsCommon(t *testing.T) {
 }
 
 func TestCompareNeverMarksAllNodes(t *testing.T) {
+	testkit.Integration(t)
 	faults := []*linkFault{
 		nil, nil, new(lossy(0.1)), new(lossy(0.4)), new(latency(time.Hour)), new(latency(300 * time.Millisecond)),
 		new(failing(1, errFull)), new(failing(0.1, store.ErrUnavailable)),
