@@ -10,7 +10,7 @@ import (
 // ErrReplaced is returned by a pinned write if the store has another ID, or none. Nothing was written. It wraps
 // [ErrUnavailable].
 var ErrReplaced error = &RefusedError{
-	Reason: "the store is being restored, moved or replaced",
+	Reason: "the store is being restored or replaced",
 	Cause:  errors.New("its ID has changed"),
 }
 

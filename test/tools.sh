@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 all=${1:-}
 
 packages=(
-	gcc libc6-dev postgresql pgbouncer                                    # make test, make integration
+	gcc libc6-dev postgresql pgbouncer                                    # make test, make test-all
 	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e
 	e2fsprogs mount util-linux                                            # make faults
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications

@@ -264,7 +264,7 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 		switch closing := clock.Sleep(m.writeBehind.closing, savePause) != nil; {
 		case !closing:
 		case errors.Is(err, store.ErrReplaced) && !repinned:
-			repinned = true // a node leaving a moved store may be able to write again by now
+			repinned = true // a node leaving a replaced store may be able to write again by now
 		case errors.Is(err, ErrLocked) && !evenLocked:
 			evenLocked = true
 		default:
