@@ -14,6 +14,14 @@ func samplePurges() PurgeRecord {
 	}}
 }
 
+// Nodes replace a corrupt record with one that purges everything. One that seemed newer would disable the cache.
+func TestPurgeRecordOfLowerSchemaIsCorrupt(t *testing.T) {
+	schemaOne := []byte{0x94, 1, 7, 0, 0x90}
+	if _, err := DecodePurgeRecord(schemaOne); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("DecodePurgeRecord() = %v, want ErrCorrupt", err)
+	}
+}
+
 func TestPurgeRecordRoundTrip(t *testing.T) {
 	for _, want := range []PurgeRecord{
 		samplePurges(), {Generations: []Generation{}}, {Epoch: 9, Generations: []Generation{}, Older: PurgeLink{2, 8}},

@@ -45,8 +45,8 @@ func byValue[T any](record *T, err error) (T, error) {
 func (c *codec) record(schema uint64, required, extra int) {
 	elements, found := c.array(required+extra, 1), schema
 	switch c.uint(&found); {
-	case found != schema:
-		c.fail(fmt.Errorf("%w: schema %d, this release reads %d", ErrSchema, found, schema))
+	case found == 0 || found > schema:
+		c.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, found, schema))
 	case elements < required:
 		c.corrupt("record of %d elements, at least %d expected", elements, required)
 	}
