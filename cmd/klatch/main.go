@@ -104,6 +104,9 @@ Start with: klatch demo`,
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
+			return noArguments(cmd, args) // the flag was meant for a command that does not exist
+		}
 		hint := ""
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			var known []string
