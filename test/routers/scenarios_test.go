@@ -31,7 +31,9 @@ var scenarios = []scenario{
 		c.fail(500)
 	}},
 	{name: "Unknown route", path: "/unknown", want: 404},
-	{name: "Redirect", want: 303, handle: func(_ *run, c call) { http.Redirect(c.w, c.r, "/next", 303) }},
+	{name: "Redirect", want: 303, handle: func(_ *run, c call) {
+		http.Redirect(c.w, c.r, "/next", http.StatusSeeOther)
+	}},
 	{name: "HEAD", method: "HEAD", want: 200, handle: func(_ *run, c call) { c.text(200, "text") }},
 	{name: "File", method: "GET", want: 200, handle: func(_ *run, c call) { http.ServeFile(c.w, c.r, "go.sum") }},
 	{name: "Streaming", want: 200, handle: stream},

@@ -1,5 +1,5 @@
 // Package growth checks that the cost of an operation grows no faster than declared. It runs the operation at sizes n
-// and 10n and compares allocations and store traffic. These are counts, so neither the speed of the machine nor its load
+// and 10n and compares allocations and store traffic. These are counts, so neither the machine's speed nor its load
 // matters, and each case runs once. Work that neither allocates nor uses the store is left to the benchmarks.
 //
 // Allocations are those of the whole process, so a test that uses this package must not be parallel. It should have

@@ -107,7 +107,7 @@ func aside(ctx context.Context, key string, a, b rueidisaside.CacheAsideClient) 
 				return "old", nil
 			})
 			if err == nil && value != "old" {
-				err = fmt.Errorf("Get = %q, want old", value)
+				err = fmt.Errorf("got %q, want old", value)
 			}
 			results <- err
 		}()
