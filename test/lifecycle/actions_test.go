@@ -4,9 +4,9 @@ package lifecycle
 
 import (
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -40,7 +40,7 @@ var operations = []action{
 	},
 	{name: "deploy applications", run: func(s *site) { s.deployApplications(s.stop) }},
 	{name: "deploy applications and kill the old ones", run: func(s *site) { s.deployApplications(s.kill) }},
-	{name: "cron job revokes a user", stores: onPostgres | onSQLite | onCouchbase, run: (*site).revokeFromCronJob},
+	{name: "cron jobs", stores: onPostgres | onSQLite | onCouchbase, run: (*site).runCronJobs},
 }
 
 func fewerServersThan(n int) func(*site) bool {
@@ -224,9 +224,41 @@ func (s *site) deployApplications(end func(...*machine)) {
 	s.discard(old...)
 }
 
-// revokeFromCronJob revokes a user's sessions from a short-lived program that opens the store but listens on no port.
-func (s *site) revokeFromCronJob() {
+// runCronJobs changes cached records from short-lived programs.
+func (s *site) runCronJobs() {
 	m := pick(s, s.servers()...)
+	s.writeFromCronJob(m)
+	s.revokeFromCronJob(m)
+}
+
+// cronJob runs a program of which the nodes can learn only through the store, and then waits out the staleness bound.
+func (s *site) cronJob(m *machine, verb, argument string) {
+	_, err := s.try(m, "lifecycle-application", append([]string{verb, argument, "--gossip=off"}, s.storeFlags(m)...)...)
+	s.check(err)
+	s.sleep(stalenessBound)
+}
+
+// writeFromCronJob overwrites a document. A write does not wait for the nodes, as a revocation does, so the program can
+// come and go between two of their liveness checks.
+func (s *site) writeFromCronJob(m *machine) {
+	call := func(p *process, method, body string) (got response) {
+		s.await(method+" of a document", func() (err error) {
+			got, err = p.call(requestTimeout, method, apiPort+"/v1/documents/cron", body)
+			return err
+		})
+		return got
+	}
+	call(m.process, http.MethodPut, "old")
+	for _, p := range s.processes() {
+		call(p, http.MethodGet, "")
+	}
+	s.cronJob(m, "put", "cron")
+	for _, p := range s.processes() {
+		s.wantIn("the document on "+p.name, string(call(p, http.MethodGet, "").body), "new")
+	}
+}
+
+func (s *site) revokeFromCronJob(m *machine) {
 	var id string
 	s.await("a login", func() (err error) {
 		id, err = logIn(m.process)
@@ -236,10 +268,7 @@ func (s *site) revokeFromCronJob() {
 		s.await("a read", func() error { return readSession(p, id) })
 	}
 	user, _, _ := strings.Cut(id, "/")
-	job := []string{"revoke", user, "--gossip=off"} // the nodes can learn of it only through the store
-	_, err := s.try(m, "lifecycle-application", slices.Concat(job, s.storeFlags(m))...)
-	s.check(err)
-	s.sleep(stalenessBound)
+	s.cronJob(m, "revoke", user)
 	for _, p := range s.processes() {
 		if err := readSession(p, id); !errors.Is(err, errNotFound) {
 			s.violation("read of a revoked session on %s = %v, want not found", p.name, err)

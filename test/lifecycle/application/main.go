@@ -1,6 +1,6 @@
 // Command application is a Go program with an embedded klatch node, used by the lifecycle test. It takes the flags of
 // klatch serve as --KEY=VALUE and runs until SIGTERM. Given "revoke USER" instead of "serve", it revokes the user's
-// sessions and exits, like a cron job.
+// sessions and exits, like a cron job. Given "put ID", it does the same for a write of "new" to a document.
 package main
 
 import (
@@ -34,12 +34,19 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if os.Args[1] == "revoke" {
-		if err := node.Sessions().RevokeAll(ctx, os.Args[2]); err != nil {
-			log.Fatal(err)
-		}
-	} else {
+	switch os.Args[1] {
+	case "revoke":
+		err = node.Sessions().RevokeAll(ctx, os.Args[2])
+	case "put":
+		err = node.Documents().Update(ctx, os.Args[2], func(d *klatch.Document) error {
+			d.Body = []byte("new")
+			return nil
+		})
+	default:
 		<-ctx.Done()
+	}
+	if err != nil {
+		log.Fatal(err)
 	}
 	if err := node.Close(); err != nil {
 		log.Fatal(err)
