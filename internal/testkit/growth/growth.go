@@ -66,7 +66,9 @@ func Check(t *testing.T, c Case) {
 
 // excess describes the measures that grow faster than c.Want. It returns "" if there are none.
 func (c Case) excess(t *testing.T) string {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in testing.AllocsPerRun: each processor has its own pools
+	// The larger size must not pay for refilling a sync.Pool. Each CPU has its own, and garbage collection drains them.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	n := c.N * *scale
 	small, large := c.measure(t, n), c.measure(t, 10*n)
 	var found []string
@@ -88,7 +90,6 @@ func (c Case) measure(t *testing.T, n int) (spent cost) {
 		measured.store = s
 		operation := c.Prepare(t, s, n)
 		synctest.Wait()
-		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // also waits for a running collection
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		moved := s.Bytes()
