@@ -26,7 +26,7 @@ all)
 	product=$(go list work | grep -Ev '/(docs|examples|internal/(bench|testkit)|test/(compat|module|couchbase/.*))(/|$)')
 	sample='TestChaos|TestClusterShrinksAndGrowsUnderLoad|TestSpareReplacesLostVoter|TestSecretRotationUnderLoad'
 
-	run ./store/... ./test/... ./examples/... $(printf './%s\n' $integration)
+	run ./store/... ./test/... ./test/couchbase/... ./examples/... $(printf './%s\n' $integration)
 	race -short $product | grep --line-buffered -Ev '^$|^=== (SKIP|Skipped)|NOT TESTED: integration' # they ran above
 	race -run "^($sample)\$" -skip 'TestChaos/.*/seed_[^1]' ./store/embedded ./internal/node
 	;;
