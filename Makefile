@@ -126,7 +126,7 @@ ifdef RUN
 	$(E2E) -p 1 -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
 	$(call need,haproxy nginx caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
-	$(call need,varnishd tclsh ip java /usr/bin/flask bin/{conformance,openapi,quickstart}/node_modules bin/redis-suites/php-redis)
+	$(call need,varnishd tclsh ip java /usr/bin/flask $(patsubst %,bin/%/node_modules,conformance openapi quickstart) bin/redis-suites/php-redis)
 	$(E2E) -p 1 -timeout 15m ./e2e/... $(ARGS)
 endif
 
