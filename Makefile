@@ -96,7 +96,7 @@ lint: bin/go.work ## run golangci-lint, type-check for other platforms, and chec
 	$(call need,golangci-lint)
 	$(GOENV) $(WORKSPACE) golangci-lint run $(MODULES:=...)
 	$(WORKSPACE) $(GO) test -tags lint -count=1 -run TestOtherBuildsTypeCheck ./test/module
-	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
+	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee -a /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
