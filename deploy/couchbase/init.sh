@@ -95,7 +95,7 @@ until_true "Couchbase at $url knows whether it has a cluster" cluster_known
 if [ "$status" = 404 ]; then
 	say "making the cluster"
 	until_true "the cluster is made" made POST /clusterInit --data clusterName=klatch --data services=kv \
-		--data "memoryQuota=$memory_mb" --data port=SAME --data sendStats=false \
+		--data "memoryQuota=$memory_mb" --data port=SAME \
 		--data-urlencode "username=$admin_user" --data-urlencode "password@$work/admin"
 fi
 until_true "the cluster is healthy" healthy /pools/default
@@ -104,7 +104,7 @@ call GET "/pools/default/buckets/$bucket"
 if [ "$status" != 200 ]; then
 	say "making bucket $bucket"
 	until_true "bucket $bucket is made" made POST /pools/default/buckets --data "name=$bucket" --data bucketType=couchbase \
-		--data "ramQuota=$bucket_mb" --data "replicaNumber=$replicas" --data flushEnabled=0
+		--data "ramQuota=$bucket_mb" --data "replicaNumber=$replicas" --data evictionPolicy=fullEviction --data flushEnabled=0
 fi
 until_true "bucket $bucket is healthy" healthy "/pools/default/buckets/$bucket"
 
