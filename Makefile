@@ -55,12 +55,9 @@ clean: ## remove bin, including the programs installed by make tools
 # A workspace of all modules lets one command test them in parallel, and compile each package once.
 WORKSPACE := GOWORK=$(CURDIR)/bin/go.work
 
-# gocb depends on a genproto from before its split into modules. Nothing uses it, but in a workspace it would make
-# imports ambiguous, so an empty module replaces it.
 bin/go.work: Makefile $(MODULES:=go.mod)
-	@rm -f $@ && mkdir -p bin/empty && echo 'module empty' > bin/empty/go.mod
+	@rm -f $@ && mkdir -p bin
 	@$(WORKSPACE) go work init $(abspath $(MODULES))
-	@$(WORKSPACE) go work edit -replace google.golang.org/genproto=./empty
 
 .PHONY: test-all
 test-all: bin/go.work ## run the integration tests, the other Go modules and the race detector (RACE=all: on every test)

@@ -72,12 +72,6 @@ while IFS=$'\t' read -r module root dir; do
 	'github.com/ncruces/go-sqlite3-wasm/'*)
 		[ "$dir" != "$root" ] || printf '\nThis module is a translation of SQLite, which is in the public domain.\n'
 		;;
-	'github.com/couchbase/goprotostellar v1.0.2')
-		[ "$dir" != "$root" ] || printf '\n==== %s\n\n%s\n%s\n' "$module" \
-			"This module states no license. It holds generated gRPC bindings, and Couchbase's client library," \
-			"github.com/couchbase/gocb (Apache-2.0), cannot be built without it."
-		licensed=true
-		;;
 	esac
 	[[ $dir != "$root" || $licensed ]] || refuse "$module has no license file"
 done <<<"$linked"
