@@ -10,6 +10,7 @@ package couchbase
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 
 	"klatch/internal/sys/task"
 	"klatch/store"
+	"klatch/store/couchbase/internal/direct"
 	"klatch/store/intent"
 	"klatch/store/internal/driver"
 )
@@ -31,6 +33,7 @@ type Store struct {
 	opts    Options
 	logger  *zap.Logger // names the store in each message
 	link    link
+	dialer  direct.Dialer
 	lineage lineage
 
 	// collection is nil until the first successful probe. Until then, operations fail fast.
@@ -62,6 +65,10 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	s.logger = opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))
 	if s.link, err = newLink(opts); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
+	}
+	s.dialer = direct.Dialer{User: opts.User, Password: opts.Password, Bucket: opts.Bucket}
+	if opts.TLS {
+		s.dialer.TLS = &tls.Config{RootCAs: s.link.options.SecurityConfig.TLSRootCAs}
 	}
 	s.Store = intent.New(documents{s})
 	s.status.Store(&errConnecting)
