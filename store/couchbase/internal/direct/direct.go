@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/couchbase/gocbcore/v10/memd"
-	"github.com/couchbase/gocbcore/v10/scram"
+	scram "github.com/couchbase/gocbcore/v10/scram"
 )
 
 // features are those that a connection asks for.
