@@ -53,12 +53,8 @@ type PutOptions struct {
 	// must be exact, store it in the value.
 	TTL time.Duration
 
-	// Durable makes the write survive a failover of a replicated store. Stores without replicas ignore it.
-	Durable bool
-
-	// Volatile lets the store skip the fsync. The write survives a process crash, but may be lost on power failure
-	// until a later non-volatile write flushes it.
-	Volatile bool
+	// Durability is Durable by default. See [Durability] for when a write may ask for less.
+	Durability Durability
 }
 
 // Store is an open store. Its methods are safe for concurrent use. Values are never shared with the store: once a call

@@ -4,7 +4,7 @@
 
 x-klatch: &klatch
   environment:
-    KLATCH_STORE: couchbase://couchbase/${BUCKET:-klatch}?scope=klatch&collection=records&durability=${DURABILITY:-auto}
+    KLATCH_STORE: couchbase://couchbase/${BUCKET:-klatch}?scope=klatch&collection=records&durability=${DURABILITY:-full}
     KLATCH_STORE_USER: klatch
     KLATCH_STORE_PASSWORD_FILE: /run/secrets/store_password
   depends_on:

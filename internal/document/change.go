@@ -180,18 +180,19 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	}
 	write := m.newWrite(next)
 	write.Notifications = events
+	if cause == proto.Changed && old.corrupt == nil && len(old.Readers) == 0 {
+		write.Durability = store.UpdateDurability(old.Expires, next.Expires)
+	}
 	return write
 }
 
-// newWrite returns the write that stores d, without Key and Base. Tombstones are written durably.
+// newWrite returns the write that stores d, without Key and Base.
 func (m *Manager) newWrite(d *proto.Document) *revisionWrite {
 	encoded, ttl := d.Encode(), store.Forever
 	if d.Deleted || !d.Expires.IsZero() {
 		ttl = m.records.Retention(d.Expires, d.Version)
 	}
-	return &revisionWrite{
-		Value: &revision{Document: d, size: len(encoded)}, Encoded: encoded, TTL: ttl, Durable: d.Deleted,
-	}
+	return &revisionWrite{Value: &revision{Document: d, size: len(encoded)}, Encoded: encoded, TTL: ttl}
 }
 
 func (m *Manager) check(id string, draft Draft) error {

@@ -96,7 +96,7 @@ func (m *Manager) rewrite(
 	ctx context.Context, key proto.Key, base *storedRevision, next *proto.Document,
 ) (*storedRevision, error) {
 	write := m.newWrite(next)
-	write.Key, write.Base, write.Durable = key, base, true
+	write.Key, write.Base = key, base
 	written, err := m.table.Put(ctx, *write)
 	if errors.Is(err, store.ErrAmbiguous) || errors.Is(err, store.ErrNotFound) {
 		err = store.ErrConflict // the next read resolves the outcome

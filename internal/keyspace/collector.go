@@ -229,7 +229,7 @@ func (m *Manager) owns(ctx context.Context, l *ledger, tree uint64) (bool, error
 	}
 	// Without listing, there is no sweep after a Flush.
 	_, err = m.records.Store.Transact(ctx, []store.Change{
-		{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: stored.CAS, Durable: true}},
+		{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: stored.CAS}},
 	})
 	return false, err
 }

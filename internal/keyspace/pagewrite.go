@@ -278,8 +278,8 @@ func (w *treeWrite) encode(m *Manager, stamp proto.Version) (writes pageWrites) 
 		encoded := made.record.Encode()
 		write := record.Write[*revision]{
 			Key: m.pageKey(w.tree.id, w.pages[n]), Value: made.seal(encoded), Encoded: encoded, TTL: store.Forever,
-			// A failover must not separate a page from its root, which is also charged for it.
-			Durable: true, Charge: quota.Charge{Tenant: m.opts.Tenant, Class: quota.Internal},
+			// The root is charged for its pages.
+			Charge: quota.Charge{Tenant: m.opts.Tenant, Class: quota.Internal},
 		}
 		if !w.fresh && w.pages[n] == n.page {
 			write.Base = n.base
@@ -304,7 +304,7 @@ func (u *Txn) writeAhead(root *usedValue, pages pageWrites) error {
 			}
 			changes = append(changes, store.Change{
 				Verb: store.Put, Key: pages[0].Key, Value: pages[0].Encoded,
-				PutOptions: store.PutOptions{TTL: store.Forever, Durable: true},
+				PutOptions: store.PutOptions{TTL: store.Forever},
 			})
 		}
 		if _, err := u.manager.records.Store.Transact(u.ctx, changes); errors.Is(err, store.ErrAmbiguous) {

@@ -340,12 +340,28 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		ttl = m.records.Retention(next.Expires.Add(next.Slack), next.Version)
 	}
 	encoded := next.Encode()
-	volatile := v.release && v.now == nil && v.base != nil &&
-		v.base.Value.record.Lock && !v.base.Value.record.Expires.IsZero()
 	return record.Write[*revision]{
 		Key: v.key, Base: v.base, Value: made.seal(encoded), Encoded: encoded, TTL: ttl,
-		Durable: !volatile && (next.Type == 0 || next.Lock), Volatile: volatile,
+		Durability:    v.durability(next, now),
 		Notifications: []proto.Notification{proto.Invalidate{Key: v.key, Version: next.Version}},
 		Charge:        v.charge(m, now),
 	}
 }
+
+// durability returns the durability of the write that stores next.
+func (v *usedValue) durability(next *proto.Value, now time.Time) store.Durability {
+	if v.base == nil || v.database < 0 {
+		return store.Durable
+	}
+	old := &v.base.Value.record
+	switch {
+	case v.release && v.now == nil && old.Lock && !old.Expires.IsZero():
+		return store.Volatile // if the lock comes back, it expires
+	case !plain(old), !plain(next), old.Version <= v.flushed, v.base.Value.Expired(now):
+		return store.Durable
+	}
+	return store.UpdateDurability(old.Expires.Add(old.Slack), next.Expires.Add(next.Slack))
+}
+
+// plain reports whether a record holds a whole value, and is neither a lock nor a tombstone.
+func plain(r *proto.Value) bool { return r.Type != 0 && !r.Lock && !r.Paged }

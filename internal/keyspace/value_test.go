@@ -197,7 +197,7 @@ func TestReleaseIsVolatileOnlyForExpiringLock(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		var volatile atomic.Int64
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
-			if op.Options.Volatile {
+			if op.Options.Durability == store.Volatile {
 				volatile.Add(1)
 			}
 			return op.Apply()

@@ -31,7 +31,7 @@ func storeID(ctx context.Context, s store.Store, first string) (string, error) {
 		if next == "" {
 			return nil, store.ErrNotFound
 		}
-		return &record.Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever, Durable: true}, nil
+		return &record.Write[string]{Value: next, Encoded: []byte(next), TTL: store.Forever}, nil
 	})
 	if err != nil {
 		return "", fmt.Errorf("read the store ID: %w", err)

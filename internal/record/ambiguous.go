@@ -45,8 +45,8 @@ type Write[V any] struct {
 	Value   V
 	Encoded []byte // the stored form of Value
 
-	TTL               time.Duration
-	Durable, Volatile bool // see store.PutOptions
+	TTL        time.Duration
+	Durability store.Durability
 
 	// Notifications are published to the peers. Default: an invalidation.
 	Notifications []proto.Notification
@@ -61,7 +61,7 @@ type Write[V any] struct {
 func (w *Write[V]) repeatable() bool { return w.Base != nil || !w.Once }
 
 func (w *Write[V]) options() store.PutOptions {
-	return store.PutOptions{CAS: w.Base.cas(), TTL: w.TTL, Durable: w.Durable, Volatile: w.Volatile}
+	return store.PutOptions{CAS: w.Base.cas(), TTL: w.TTL, Durability: w.Durability}
 }
 
 // commit is [Table.Commit] for one record.

@@ -188,7 +188,7 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 		key := m.key(r.binding.session.ID)
 		event := m.stampChange(key, record, r.next == nil)
 		record.FirstIdle, record.LastAccess = 0, later(record.LastAccess, m.records.Now())
-		next, err := m.write(ctx, key, r.next, record, idempotency{}, event)
+		next, err := m.write(ctx, key, r.next, record, idempotency{}, store.Durable, event)
 		if err == nil {
 			r.next = next
 			return nil

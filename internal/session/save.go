@@ -175,7 +175,7 @@ func (m *Manager) save(
 				keptOldID = true
 				m.saveUnderOldID(ctx, s.id, mutate)
 			}
-			saved, err = m.write(ctx, key, base, next, opts.once, notifications...)
+			saved, err = m.write(ctx, key, base, next, opts.once, updateDurability(base, next), notifications...)
 			return err
 		case !isNewest:
 			if !dependsOnRevision(err) {
@@ -273,11 +273,24 @@ func dependsOnRevision(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrLocked) || errors.Is(err, ErrLeaseLost)
 }
 
-// rewrite is like write for an existing record, without an idempotency record.
+// updateDurability returns the durability of a save or a touch that replaces base, which may be nil, with next. Only
+// the attributes and the access time of an unlocked session may be lost.
+func updateDurability(base *storedRevision, next *proto.Session) store.Durability {
+	if base == nil {
+		return store.Durable
+	}
+	old := base.Value
+	if old.Lease != nil || next.Lease != nil || next.Idle != old.Idle || next.Absolute != old.Absolute {
+		return store.Durable
+	}
+	return store.Relaxed
+}
+
+// rewrite is a durable write of an existing record, without an idempotency record.
 func (m *Manager) rewrite(
 	ctx context.Context, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
 ) (*storedRevision, error) {
-	return m.write(ctx, base.Value.key, base, rec, idempotency{}, notifications...)
+	return m.write(ctx, base.Value.key, base, rec, idempotency{}, store.Durable, notifications...)
 }
 
 // write stores a versioned record in place of base, or creates it if base is nil. It commits the idempotency record, if
@@ -285,7 +298,7 @@ func (m *Manager) rewrite(
 // no longer current.
 func (m *Manager) write(
 	ctx context.Context, key proto.Key, base *storedRevision, rec *proto.Session, once idempotency,
-	notifications ...proto.Notification,
+	durability store.Durability, notifications ...proto.Notification,
 ) (_ *storedRevision, err error) {
 	next := newRevision(key, rec)
 	var others []store.Change
@@ -302,8 +315,7 @@ func (m *Manager) write(
 	}
 	write := record.Write[*revision]{
 		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
-		TTL:     m.ttl(next),
-		Durable: rec.Lease != nil || base != nil && base.Value.Lease != nil,
+		TTL: m.ttl(next), Durability: durability,
 	}
 	saved, newest, err := m.table.Commit(ctx, write, others...)
 	switch {

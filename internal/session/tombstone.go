@@ -26,7 +26,7 @@ func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
 	m.stamp(tombstone)
 	_, err := m.table.Put(ctx, record.Write[*revision]{
 		Key: key, Base: &storedRevision{CAS: store.Any}, Value: newRevision(key, tombstone),
-		Encoded: tombstone.Encode(), TTL: tombstoneTTL, Durable: true,
+		Encoded: tombstone.Encode(), TTL: tombstoneTTL,
 	})
 	return err
 }

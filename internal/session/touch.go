@@ -60,7 +60,7 @@ func (m *Manager) writeTouch(
 		}
 		next := m.nextRecord(entry)
 		next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
-		_, err = m.rewrite(ctx, entry, next, proto.Touched{Key: key})
+		_, err = m.write(ctx, key, entry, next, idempotency{}, updateDurability(entry, next), proto.Touched{Key: key})
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {

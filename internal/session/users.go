@@ -361,7 +361,7 @@ func (u UserIndex) update(ctx context.Context, name string, change func(*proto.U
 		next.Version = u.m.records.Clock.Next(next.Version)
 		encoded := next.Encode()
 		return &record.Write[*userRecord]{
-			Value: &userRecord{User: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
+			Value: &userRecord{User: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever,
 		}, nil
 	})
 	if err != nil {

@@ -210,7 +210,7 @@ func (r *Registry[T]) updateLog(
 		}
 		encoded := rec.Encode()
 		return &record.Write[*log]{
-			Value: &log{rec, len(encoded)}, Encoded: encoded, TTL: store.Forever, Durable: true,
+			Value: &log{rec, len(encoded)}, Encoded: encoded, TTL: store.Forever,
 			Notifications: []proto.Notification{changed},
 		}, nil
 	})

@@ -100,7 +100,7 @@ func (r *Registry[T]) updateShard(
 		}
 		next := merged(shard, changes, through)
 		return &record.Write[*proto.TenantShard]{
-			Value: next, Encoded: next.Encode(), TTL: store.Forever, Durable: true,
+			Value: next, Encoded: next.Encode(), TTL: store.Forever,
 		}, nil
 	})
 	if err != nil {

@@ -60,7 +60,7 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 	id := documentID(key)
 	value = slices.Clone(value)          // the operation may outlive the call
 	life := expiry(opts.TTL, time.Now()) // use the real clock, as gocb does
-	cas, err := d.write(ctx, opts.Durable, func(
+	cas, err := d.write(ctx, opts.Durability, func(
 		level gocb.DurabilityLevel, timeout time.Duration,
 	) (*gocb.MutationResult, error) {
 		collection := d.collection.Load()
@@ -82,11 +82,12 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 	return cas, driver.Wrap(err, "put", key)
 }
 
-// Delete implements intent.Base. It waits for replication if Options.Durability allows, because a failover could
-// otherwise resurrect the record.
+// Delete implements intent.Base.
 func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	id := documentID(key)
-	_, err := d.write(ctx, true, func(level gocb.DurabilityLevel, timeout time.Duration) (*gocb.MutationResult, error) {
+	_, err := d.write(ctx, store.Durable, func(
+		level gocb.DurabilityLevel, timeout time.Duration,
+	) (*gocb.MutationResult, error) {
 		return d.collection.Load().Remove(id, &gocb.RemoveOptions{
 			Cas: gocb.Cas(cas), DurabilityLevel: level, Timeout: timeout,
 		})
@@ -98,18 +99,13 @@ func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 type mutation func(gocb.DurabilityLevel, time.Duration) (*gocb.MutationResult, error)
 
 // write runs do at the appropriate durability level and returns the new CAS.
-func (s *Store) write(ctx context.Context, durable bool, do mutation) (store.CAS, error) {
+func (s *Store) write(ctx context.Context, durability store.Durability, do mutation) (store.CAS, error) {
 	result, err := execute(ctx, s, func() (*gocb.MutationResult, error) {
-		level := s.opts.Durability.forWrite(durable)
+		level := s.opts.Durability.forWrite(durability)
 		if level == gocb.DurabilityLevelNone {
 			return do(level, s.opts.KVTimeout)
 		}
-		result, err := do(level, s.opts.DurableTimeout)
-		if s.opts.Durability == Auto && errors.Is(err, gocb.ErrFeatureNotAvailable) {
-			// The cluster does not support this level. gocb has sent nothing, so a retry is safe.
-			return do(gocb.DurabilityLevelNone, s.opts.KVTimeout)
-		}
-		return result, err
+		return do(level, s.opts.DurableTimeout)
 	})
 	switch {
 	case errors.Is(err, errNotBegun):

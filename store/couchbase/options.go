@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/couchbase/gocb/v2"
 	"go.uber.org/zap"
 
 	"klatch/store"
@@ -47,7 +46,7 @@ type Options struct {
 	// automatically.
 	Network string
 
-	// Durability is Auto by default.
+	// Durability is Full by default.
 	Durability Durability
 
 	// KVTimeout limits an operation, including its retries. The default is 500 ms.
@@ -80,7 +79,7 @@ func (o Options) String() string {
 	for _, p := range []struct{ name, value, usual string }{
 		{"scope", o.Scope, DefaultName},
 		{"collection", o.Collection, DefaultName},
-		{"durability", string(o.Durability), string(Auto)},
+		{"durability", string(o.Durability), string(Full)},
 	} {
 		if p.value != "" && p.value != p.usual {
 			url += separator + p.name + "=" + p.value
@@ -109,7 +108,7 @@ const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KL
 func (o Options) withDefaults() (Options, error) {
 	o.Scope = cmp.Or(o.Scope, DefaultName)
 	o.Collection = cmp.Or(o.Collection, DefaultName)
-	o.Durability = cmp.Or(o.Durability, Auto)
+	o.Durability = cmp.Or(o.Durability, Full)
 	o.KVTimeout = cmp.Or(o.KVTimeout, 500*time.Millisecond)
 	o.DurableTimeout = cmp.Or(o.DurableTimeout, 2*time.Second)
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
@@ -137,8 +136,8 @@ func (o Options) validate() error {
 		return refuse("bucket %q: use couchbase://HOST/BUCKET", o.Bucket)
 	case !validName.MatchString(o.Scope), !validName.MatchString(o.Collection):
 		return refuse("scope %q, collection %q: use letters, digits, _, - and %%, at most 251", o.Scope, o.Collection)
-	case levels[o.Durability] == gocb.DurabilityLevelUnknown:
-		return refuse("durability %q: use %s", o.Durability, durabilities)
+	case o.Durability != Full && o.Durability != Fast:
+		return refuse("durability %q: use %s or %s", o.Durability, Full, Fast)
 	case o.User == "" || o.Password == "":
 		return refuse("no user or no password given: " + whereCredentials)
 	case o.Network != "" && o.Network != "default" && o.Network != "external":

@@ -20,9 +20,9 @@ func TestParseURL(t *testing.T) {
 		"couchbases://h1,h2:11999/b":              {Hosts: []string{"h1", "h2:11999"}, Bucket: "b", TLS: true},
 		"couchbase://127.0.0.1:11210/default":     {Hosts: []string{"127.0.0.1:11210"}, Bucket: "default"},
 		"couchbase://[::1]:11210,[fe80::1]/b%2Ec": {Hosts: []string{"[::1]:11210", "[fe80::1]"}, Bucket: "b.c"},
-		"couchbase://h/b?scope=s&collection=c&durability=majority&kv-timeout=250ms": {
+		"couchbase://h/b?scope=s&collection=c&durability=fast&kv-timeout=250ms": {
 			Hosts: []string{"h"}, Bucket: "b", Scope: "s", Collection: "c",
-			Durability: Majority, KVTimeout: 250 * time.Millisecond,
+			Durability: Fast, KVTimeout: 250 * time.Millisecond,
 		},
 		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s" +
 			"&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2": {
@@ -107,7 +107,7 @@ func TestOptionsRequireCredentials(t *testing.T) {
 }
 
 func TestOptionsFormatOmitsPassword(t *testing.T) {
-	const url = "couchbases://h1,h2:1/b?scope=s&collection=c&durability=majority"
+	const url = "couchbases://h1,h2:1/b?scope=s&collection=c&durability=fast"
 	o, err := ParseURL(url)
 	if err != nil {
 		t.Fatal(err)

@@ -82,7 +82,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return found, nil
 }
 
-// Put implements store.Store. PutOptions.Durable has no effect, because etcd acknowledges a write only once a quorum
+// Put implements store.Store. PutOptions.Durability has no effect, because etcd acknowledges a write only once a quorum
 // has persisted it.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {

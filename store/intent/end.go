@@ -56,7 +56,7 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 	if !v.expires.IsZero() {
 		ttl = max(time.Until(v.expires), time.Millisecond)
 	}
-	cas, err := s.base.Put(ctx, key, value, store.PutOptions{CAS: v.stored, TTL: ttl, Durable: true})
+	cas, err := s.base.Put(ctx, key, value, store.PutOptions{CAS: v.stored, TTL: ttl})
 	if changed(err) {
 		return 0, nil
 	}

@@ -193,7 +193,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 		intent := proto.Intent{
 			Commit: t.commit.key, Exists: v.exists(), CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value,
 		}
-		opts := store.PutOptions{CAS: v.stored, TTL: t.intentTTL(i), Durable: true}
+		opts := store.PutOptions{CAS: v.stored, TTL: t.intentTTL(i)}
 		stored, err := t.base.Put(ctx, key, intent.Encode(), opts)
 		switch {
 		case err == nil:
@@ -227,7 +227,7 @@ func (t *transaction) intentTTL(i int) time.Duration {
 // decide marks the commit record as done. After ErrAmbiguous, the transaction may have committed or may still commit.
 func (t *transaction) decide(ctx context.Context) error {
 	done := t.done()
-	encoded, opts := done.Encode(), store.PutOptions{CAS: t.commit.cas, TTL: t.commitTTL(), Durable: true}
+	encoded, opts := done.Encode(), store.PutOptions{CAS: t.commit.cas, TTL: t.commitTTL()}
 	var lost error
 	for {
 		cas, err := t.base.Put(ctx, t.commit.key, encoded, opts)

@@ -94,9 +94,8 @@ func (s *Store) Describe(ctx context.Context) string {
 	case stalled, connected == 0:
 		return where + "No synchronous standby confirms changes now, so writes that need one fail."
 	case relaxed:
-		return where + "A standby confirms only logins, logouts, deletes and locks " +
-			"(synchronous_commit is off or local), " +
-			"so the loss of the server can lose other changes."
+		return where + "A standby confirms all changes except plain updates (synchronous_commit is off or local), " +
+			"so the loss of the server can lose the last of those."
 	}
 	return where + "Changes are confirmed by a standby, so one server may fail."
 }

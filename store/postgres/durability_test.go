@@ -48,7 +48,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 	if err := primary.Synchronous(); err != nil {
 		t.Fatal(err)
 	}
-	if got := setup.Describe(t.Context()); !strings.Contains(got, "confirms only logins") {
+	if got := setup.Describe(t.Context()); !strings.Contains(got, "except plain updates") {
 		t.Errorf("Describe() = %q, want the effect of synchronous_commit", got)
 	}
 	standby.Stop()
@@ -89,8 +89,8 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 
 	// A driver timeout must not expose the write, and further writes must be rejected.
 	s := connect(t, primary.URL(user)+"&timeout=1s", user)
-	durable := hourly(store.Any)
-	durable.Durable = true
+	durable, relaxed := hourly(store.Any), hourly(store.Any)
+	relaxed.Durability = store.Relaxed
 	testkit.WaitFor(t, maxWait, "refused writes", func() bool {
 		_, err := s.Put(t.Context(), key("timed out"), nil, durable)
 		if err == nil {
@@ -102,7 +102,7 @@ func TestStoreConfirmsNothingWithoutStandby(t *testing.T) {
 		t.Errorf("Get() of an unconfirmed write = %v, want ErrNotFound", err)
 	}
 	testkit.WaitFor(t, maxWait, "a write that needs no standby", func() bool {
-		_, err := s.Put(t.Context(), key("relaxed"), nil, hourly(store.Any))
+		_, err := s.Put(t.Context(), key("relaxed"), nil, relaxed)
 		return err == nil
 	})
 	if got := setup.Describe(t.Context()); !strings.Contains(got, "No synchronous standby") {

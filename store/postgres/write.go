@@ -27,7 +27,7 @@ type write struct {
 }
 
 func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
-	w := &write{key: []byte(key.Wire()), size: len(value), token: newCAS(), durable: opts.Durable}
+	w := &write{key: []byte(key.Wire()), size: len(value), token: newCAS(), durable: opts.Durability == store.Durable}
 	w.changesID = key == proto.StoreIDKey(key.Tenant)
 	value = append([]byte{}, value...) // never nil, which would be NULL
 	w.args = []any{w.key, int64(w.token), value, microseconds(opts.TTL)}

@@ -301,7 +301,10 @@ func TestVolatileWrites(t *testing.T) {
 		s := openInternal(t)
 		key := proto.NewKey("t", proto.KindValue, "lock")
 		for _, value := range []string{"before", "after"} {
-			opts := store.PutOptions{TTL: time.Hour, Volatile: volatile == (value == "after")}
+			opts := store.PutOptions{TTL: time.Hour, Durability: store.Relaxed}
+			if volatile == (value == "after") {
+				opts.Durability = store.Volatile
+			}
 			if _, err := s.Put(t.Context(), key, []byte(value), opts); err != nil {
 				t.Fatal(err)
 			}

@@ -91,7 +91,7 @@ func TestConformanceWithRealClock(t *testing.T) {
 	node := startNode(t, cbnode.Options{})
 	storetest.Run(t, storetest.Harness{
 		Open: func(t *testing.T) store.Store {
-			return open(t, options(t, node, slowMachine+"&scope=suite&collection=records&durability=majority"))
+			return open(t, options(t, node, slowMachine+"&scope=suite&collection=records&durability=fast"))
 		},
 		Rounding: rounding,
 	})

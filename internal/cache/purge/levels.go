@@ -141,7 +141,7 @@ func (l levels) Put(
 	}
 	link := proto.PurgeLink{Level: level, Epoch: rec.Epoch}
 	head := proto.PurgeRecord{Epoch: rec.Epoch, Floor: rec.Floor, Older: link}
-	options := store.PutOptions{CAS: store.Any, TTL: store.Forever, Durable: true}
+	options := store.PutOptions{CAS: store.Any, TTL: store.Forever}
 	changes := []store.Change{
 		{Verb: store.Put, Key: w.Key, Value: head.Encode(), PutOptions: options},
 		{Verb: store.Put, Key: link.Key(t.name), Value: rec.Encode(), PutOptions: options},
@@ -160,6 +160,6 @@ func newWrite(
 	key proto.Key, base *record.Entry[proto.PurgeRecord], rec proto.PurgeRecord,
 ) record.Write[proto.PurgeRecord] {
 	return record.Write[proto.PurgeRecord]{
-		Key: key, Base: base, Value: rec, Encoded: rec.Encode(), TTL: store.Forever, Durable: true,
+		Key: key, Base: base, Value: rec, Encoded: rec.Encode(), TTL: store.Forever,
 	}
 }

@@ -76,7 +76,7 @@ func (s Stored) Write(ctx context.Context, secrets []secret.Secret, cas store.CA
 	for i, one := range secrets {
 		lines[i] = one.Encode()
 	}
-	opts := store.PutOptions{CAS: cas, TTL: store.Forever, Durable: true}
+	opts := store.PutOptions{CAS: cas, TTL: store.Forever}
 	if _, err := s.Store.Put(ctx, storedKey, []byte(strings.Join(lines, "\n")), opts); err != nil {
 		return fmt.Errorf("write the cluster secret to the store: %w", err)
 	}

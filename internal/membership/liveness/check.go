@@ -169,7 +169,10 @@ func (m *Monitor) edit(ctx context.Context, change func(names []string) []string
 			} else if slices.Equal(next.Names, old.Names) {
 				return nil, nil
 			}
-			return &record.Write[proto.NodeIndex]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+			return &record.Write[proto.NodeIndex]{
+				Value: next, Encoded: next.Encode(), TTL: store.Forever,
+				Durability: store.Relaxed, // a node that is missing adds itself again
+			}, nil
 		})
 	if err != nil {
 		return fmt.Errorf("change the index of nodes: %w", err)

@@ -28,7 +28,8 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 			Address:     string(keys.Seal(key, []byte(m.opts.Address))),
 			PublicKey:   string(keys.Seal(key, m.opts.PublicKey)),
 		}
-		return m.opts.Store.Put(ctx, key, record.Encode(), store.PutOptions{CAS: cas, TTL: recordTTL})
+		opts := store.PutOptions{CAS: cas, TTL: recordTTL, Durability: store.Relaxed} // the next renewal restores it
+		return m.opts.Store.Put(ctx, key, record.Encode(), opts)
 	}
 	first := m.renewed.IsZero()
 	if !first {

@@ -50,7 +50,7 @@ func put(ctx context.Context, s store.Store, one record, cas store.CAS) error {
 			return remove(ctx, s, one.key, cas)
 		}
 	}
-	_, err := s.Put(ctx, one.key, one.value, store.PutOptions{CAS: cas, TTL: ttl, Durable: true})
+	_, err := s.Put(ctx, one.key, one.value, store.PutOptions{CAS: cas, TTL: ttl})
 	return err
 }
 

@@ -123,7 +123,7 @@ func updateList(ctx context.Context, s store.Store, key proto.Key, change func(i
 			return nil, err
 		}
 		return &record.Write[[]string]{
-			Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever, Durable: true,
+			Value: ids, Encoded: []byte(strings.Join(ids, " ")), TTL: store.Forever,
 		}, nil
 	})
 	return err

@@ -290,7 +290,7 @@ func (s *Store) probeWrite(ctx context.Context, key proto.Key) error {
 }
 
 func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) error {
-	cas, err := s.opts.Store.Put(ctx, key, value, store.PutOptions{TTL: probeTTL})
+	cas, err := s.opts.Store.Put(ctx, key, value, store.PutOptions{TTL: probeTTL, Durability: store.Relaxed})
 	if err != nil {
 		return err
 	}

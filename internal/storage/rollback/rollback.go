@@ -129,10 +129,12 @@ func (m *Monitor) check(ctx context.Context) {
 	defer cancel()
 	if known != stored {
 		value := fmt.Appendf(nil, noticeFormat, known.failover, known.loss)
-		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, store.PutOptions{CAS: shared.CAS, TTL: store.Forever})
+		// A failover may leave too few replicas for a durable write. If the notice is lost, the next check restores it.
+		opts := store.PutOptions{CAS: shared.CAS, TTL: store.Forever, Durability: store.Relaxed}
+		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, opts)
 	}
 	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as the least durable write.
-	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Volatile: true}
+	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Volatile}
 	if _, err := m.opts.Store.Put(ctx, m.markerKey, strconv.AppendUint(nil, count+1, 10), opts); err == nil {
 		m.acknowledged, m.written = count+1, began
 	}

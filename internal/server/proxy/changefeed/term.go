@@ -54,7 +54,7 @@ func (t *term) write(next proto.ChangeRecord) error {
 	return t.inStore("write", func(ctx context.Context) error {
 		// The write must be durable, or a store failover could roll back the position.
 		cas, err := t.opts.Store.Put(ctx, t.key, next.Encode(),
-			store.PutOptions{CAS: t.cas, TTL: store.Forever, Durable: true})
+			store.PutOptions{CAS: t.cas, TTL: store.Forever})
 		if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
 			return errTaken
 		}
