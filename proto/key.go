@@ -13,8 +13,8 @@ import (
 const DefaultTenant = "default"
 
 const (
-	// MaxKeyBytes is the maximum size of an encoded key, which is Couchbase's limit.
-	MaxKeyBytes = 250
+	// MaxKeyBytes is the maximum size of an encoded key. Couchbase allows 250, of which the collection takes 4.
+	MaxKeyBytes = 246
 	// MaxTenantBytes is the maximum size of a key's first segment: a tenant name of up to 63 bytes, plus a suffix. See
 	// [Tenant.Space].
 	MaxTenantBytes = 80

@@ -34,14 +34,6 @@ type Counter interface {
 	Count(ctx context.Context, prefix proto.Key) (int, error)
 }
 
-// Scanner is implemented by stores that are not a [Lister], because their listings may miss recent writes.
-type Scanner interface {
-	// Scans returns the store as a Lister and a [Counter] that may miss new records. The Lister visits them in no
-	// particular order. Their methods return errors.ErrUnsupported if the server cannot list at all, or Range.From is
-	// set.
-	Scans() Store
-}
-
 // Checker is a Connector that can scan its store for corruption.
 type Checker interface {
 	// Check reads the whole store and calls visit for each record, with a non-nil error if the record is corrupt.

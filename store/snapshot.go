@@ -22,10 +22,30 @@ type Snapshotter interface {
 func Snapshot(ctx context.Context, s Store, visit func(key proto.Key, value []byte, expires time.Time) error) error {
 	snapshotter, ok := s.(Snapshotter)
 	if !ok {
-		return fmt.Errorf("%w: klatch cannot list the records of this store, so it can neither copy nor measure it: "+
-			"use the tools of its database", errors.ErrUnsupported)
+		return fmt.Errorf("%w: this store has no snapshots: use the tools of its database", errors.ErrUnsupported)
 	}
 	return snapshotter.Snapshot(ctx, visit)
+}
+
+// Scanner is implemented by sharded stores without snapshots. Listing such a store sends requests to every shard, so
+// nodes do it only on demand. Listings that closely follow each other in key order share that cost.
+type Scanner interface {
+	// Scan is like [Snapshotter.Snapshot], but reads each record at a different instant.
+	Scan(ctx context.Context, visit func(key proto.Key, value []byte, expires time.Time) error) error
+}
+
+// Scans reports whether s is a [Scanner].
+func Scans(s Store) bool {
+	_, ok := s.(Scanner)
+	return ok
+}
+
+// Scan is like [Snapshot], but also accepts a [Scanner], and so may see concurrent writes.
+func Scan(ctx context.Context, s Store, visit func(key proto.Key, value []byte, expires time.Time) error) error {
+	if scanner, ok := s.(Scanner); ok {
+		return scanner.Scan(ctx, visit)
+	}
+	return Snapshot(ctx, s, visit)
 }
 
 // Bounded is implemented by stores that know their capacity.

@@ -1,15 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
+	"klatch/internal/node"
 	"klatch/internal/storage/backup"
+	"klatch/proto"
+	"klatch/store"
 )
 
 func newStore() *cobra.Command {
@@ -24,9 +31,9 @@ func newStore() *cobra.Command {
 
 func newStoreBackup() *cobra.Command {
 	var client nodeClient
-	return client.command(&cobra.Command{
+	cmd := addStoreFlags(&cobra.Command{
 		Use:   "backup FILE",
-		Short: "Back up the store while nodes run",
+		Short: "Back up the store",
 		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants
 and purges. Nodes keep serving. An existing FILE is replaced only if it is a backup, and only once the new one is
 complete.
@@ -36,30 +43,63 @@ If FILE is -, the backup goes to standard output, and is complete only if the ex
 If some records are corrupt, the others go to FILE.incomplete, the older backup is kept, and the exit status is 1.
 
 Without a store-key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
-so the command warns about them. For Couchbase, use its own backup tools.`,
+so the command warns about them.
+
+With --store or --config, the command reads the store itself instead of calling a node. Couchbase can be backed up
+only this way, and only while no node runs; use cbbackupmgr otherwise.`,
 		Example: `  klatch store backup klatch.backup
-  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup`,
+  klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup
+  klatch store backup --store couchbase://db1/klatch --store-user klatch klatch.backup`,
 		Args: arguments(1, 1),
-	}, func(ctx context.Context, args []string) error {
-		if args[0] == "-" {
-			return client.streamBackup(ctx)
+	})
+	return client.command(cmd, func(ctx context.Context, args []string) error {
+		write := func(out io.Writer) error { return client.downloadBackup(ctx, out) }
+		if cmd.Flags().Changed("store") || cmd.Flags().Changed("config") {
+			write = func(out io.Writer) error { return writeBackup(ctx, cmd, out) }
 		}
-		return client.backup(ctx, args[0])
+		if args[0] == "-" {
+			return client.streamBackup(write)
+		}
+		return client.saveBackup(args[0], write)
 	})
 }
 
-// backup downloads a backup from the node. The file is renamed to path only once it is complete.
-func (c *nodeClient) backup(ctx context.Context, path string) error {
+// writeBackup writes a backup of the store that the flags of cmd name.
+func writeBackup(ctx context.Context, cmd *cobra.Command, out io.Writer) error {
+	config, err := readConfig(cmd)
+	if err != nil {
+		return err
+	}
+	opened, err := node.OpenExistingStore(ctx, config, zap.NewNop())
+	if err != nil {
+		return err
+	}
+	// Like a node that has lost its store, refuse to replace a good backup with an empty one.
+	if _, err = opened.Get(ctx, proto.StoreIDKey(proto.DefaultTenant)); errors.Is(err, store.ErrNotFound) {
+		err = fmt.Errorf("no node has used the store %s: check its URL", store.Redact(config.Store))
+	} else if err == nil {
+		_, err = backup.Write(ctx, opened, time.Now(), out)
+	}
+	return errors.Join(err, opened.Close())
+}
+
+// downloadBackup copies a backup from the node to out.
+func (c *nodeClient) downloadBackup(ctx context.Context, out io.Writer) error {
+	body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	if _, err := io.Copy(out, body); err != nil {
+		return fmt.Errorf("the backup was interrupted; if the node aborted it, see its log: %w", err)
+	}
+	return nil
+}
+
+// saveBackup writes a backup to a file, which is renamed to path only once it is complete.
+func (c *nodeClient) saveBackup(path string, write func(io.Writer) error) error {
 	saved, summary, err := backup.Save(path, func(file io.Writer) error {
-		body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
-		if err != nil {
-			return err
-		}
-		defer body.Close()
-		if _, err := io.Copy(file, io.TeeReader(body, newProgress(c.notes, "MB copied", 1<<20))); err != nil {
-			return fmt.Errorf("the backup was interrupted; if the node aborted it, see its log: %w", err)
-		}
-		return nil
+		return write(io.MultiWriter(file, newProgress(c.notes, "MB copied", 1<<20)))
 	})
 	if err != nil {
 		return err
@@ -73,14 +113,17 @@ func (c *nodeClient) backup(ctx context.Context, path string) error {
 	return c.printf(result, "%d records are in %s\n", summary.Records, path)
 }
 
-// streamBackup streams a backup from the node to standard output, verifying it on the fly.
-func (c *nodeClient) streamBackup(ctx context.Context) error {
-	body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	summary, err := backup.Check(io.TeeReader(body, c.out))
+// streamBackup writes a backup to standard output, verifying it on the fly.
+func (c *nodeClient) streamBackup(write func(io.Writer) error) error {
+	reader, writer := io.Pipe()
+	var writing errgroup.Group
+	writing.Go(func() error {
+		defer writer.Close()
+		return write(writer)
+	})
+	summary, err := backup.Check(io.TeeReader(reader, c.out))
+	reader.CloseWithError(err)
+	err = cmp.Or(writing.Wait(), err)
 	c.warnAbout(summary)
 	if err == nil && summary.Corruption != "" {
 		return fmt.Errorf("%s: the output has the other %d records, and can be restored",

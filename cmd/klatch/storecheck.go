@@ -103,7 +103,7 @@ func checkStore(cmd *cobra.Command) (checkedStore, error) {
 	if err != nil {
 		return checked, err
 	}
-	err = store.Snapshot(cmd.Context(), opened, func(key proto.Key, value []byte, _ time.Time) error {
+	err = store.Scan(cmd.Context(), opened, func(key proto.Key, value []byte, _ time.Time) error {
 		visit(key, value, nil)
 		return nil
 	})

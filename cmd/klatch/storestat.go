@@ -60,7 +60,7 @@ overhead.`,
 		if err != nil {
 			return err
 		}
-		err = store.Snapshot(ctx, opened, stat.add)
+		err = store.Scan(ctx, opened, stat.add)
 		if err := errors.Join(err, opened.Close()); err != nil {
 			return err
 		}

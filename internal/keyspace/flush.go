@@ -23,7 +23,7 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 	})
 	if err == nil {
 		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
-		m.startSweep(m.records.Store, database)
+		m.startSweep(database)
 	}
 	return err
 }
@@ -39,28 +39,29 @@ type sweepKey struct {
 // sweeps allows one sweep at a time for each database.
 type sweeps struct {
 	mu sync.Mutex // guards next
-	// next has an entry for each database that is being swept: the store that its next pass will list, or nil.
-	next map[sweepKey]store.Store
+	// next has an entry for each database that is being swept: whether another pass has been requested.
+	next map[sweepKey]bool
 }
 
 // request schedules a pass that begins after the call. It reports whether the caller must run the passes.
-func (w *sweeps) request(key sweepKey, s store.Store) (first bool) {
+func (w *sweeps) request(key sweepKey) (first bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_, running := w.next[key]
-	w.next[key] = s
+	w.next[key] = true
 	return !running
 }
 
-// take returns the store for the next pass. If none has been requested, it ends the sweep and returns nil.
-func (w *sweeps) take(key sweepKey) store.Store {
+// take reports whether another pass has been requested. If not, it ends the sweep.
+func (w *sweeps) take(key sweepKey) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.next[key]
-	if w.next[key] = nil; s == nil {
+	if !w.next[key] {
 		delete(w.next, key)
+		return false
 	}
-	return s
+	w.next[key] = false
+	return true
 }
 
 // idle reports whether no database is being swept.
@@ -70,27 +71,27 @@ func (w *sweeps) idle() bool {
 	return len(w.next) == 0
 }
 
-// startSweep removes the flushed records that s lists, in the background. All calls during a pass share the next one.
+// startSweep removes the flushed records in the background. All calls during a pass share the next one.
 // [Manager.Reclaim] finds any leftovers.
-func (m *Manager) startSweep(s store.Store, database int) {
-	if key := (sweepKey{m.opts.Tenant, database}); m.sweeps.request(key, s) {
+func (m *Manager) startSweep(database int) {
+	if key := (sweepKey{m.opts.Tenant, database}); m.sweeps.request(key) {
 		m.tasks.Go(func() {
-			for s := m.sweeps.take(key); s != nil; s = m.sweeps.take(key) {
-				m.sweep(s, database)
+			for m.sweeps.take(key) {
+				m.sweep(database)
 			}
 		})
 	}
 }
 
 // sweep runs one pass. It deletes the records as they are listed, so its memory does not grow with their number.
-func (m *Manager) sweep(s store.Store, database int) {
+func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
 	defer cancel()
 	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
 		return
 	}
-	_ = store.List(ctx, s, m.key(databasePrefix(database)), func(key proto.Key, stored store.Record) error {
+	_ = store.List(ctx, m.records.Store, m.key(databasePrefix(database)), func(key proto.Key, stored store.Record) error {
 		if r, err := decode(key, stored.Value); err == nil && r.record.Version <= flushed {
 			if err := m.records.Store.Delete(ctx, key, stored.CAS); errors.Is(err, store.ErrUnavailable) {
 				return err

@@ -79,7 +79,7 @@ func New(opts Options) (*Manager, error) {
 		expiries: &expiries{pending: map[proto.Key]bool{}},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		listings: make(chan struct{}, maxListings),
-		sweeps:   &sweeps{next: map[sweepKey]store.Store{}},
+		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
 	}

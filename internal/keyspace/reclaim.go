@@ -152,7 +152,7 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 	m.stats.publish(r.Tenant, p.found)
 	if m.sweeps.idle() {
 		for database := range p.unswept {
-			p.startSweep(s, database)
+			p.startSweep(database)
 		}
 	}
 	return p.usage, nil

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -15,6 +16,13 @@ import (
 func (n *Node) WriteBackup(ctx context.Context, out io.Writer) error {
 	if n.problems.Has(health.StoreLost) || n.storeWatch.lost.absent { // an empty backup would replace a good one
 		return errStoreLost
+	}
+	if store.Scans(n.store) {
+		return &store.RefusedError{
+			Reason: "a running node cannot back up this store: use the backup tools of the database, " +
+				"or stop all nodes and run klatch store backup --store URL FILE",
+			Cause: errors.ErrUnsupported,
+		}
 	}
 	summary, err := backup.Write(ctx, n.store, now(), out)
 	if err == nil && summary.Warning != "" {
@@ -30,7 +38,7 @@ func (n *Node) scheduleBackups() error {
 		return nil
 	}
 	if _, ok := n.store.(store.Snapshotter); !ok {
-		return fmt.Errorf("%w: --backup.dir: klatch cannot list the records of %s: leave out --backup.dir, "+
+		return fmt.Errorf("%w: --backup.dir: %s has no snapshots: leave out --backup.dir, "+
 			"and use the backup tools of the database", config.ErrInvalid, store.Redact(n.config.Store))
 	}
 	n.backups = &backup.Schedule{

@@ -63,11 +63,10 @@ func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.
 	return use, nil
 }
 
-// CountSessions returns the number of stored sessions in a tenant's space.
+// CountSessions returns the number of stored sessions in a tenant's space. The count is not worth a scan.
 func (n *Node) CountSessions(ctx context.Context, space string) (int, error) {
-	counter, ok := n.store.(store.Counter)
-	if !ok || n.observed.Refuses() {
+	if store.Scans(n.store) || n.observed.Refuses() {
 		return 0, errors.ErrUnsupported
 	}
-	return counter.Count(ctx, proto.Key{Tenant: space, Kind: proto.KindSession})
+	return store.Count(ctx, n.store, proto.Key{Tenant: space, Kind: proto.KindSession})
 }

@@ -9,7 +9,6 @@ import (
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // countShare throttles counting: the pause between counts is this multiple of the last count's duration.
@@ -17,8 +16,7 @@ const countShare = 200
 
 // countSessions periodically counts the stored sessions for the web console. Only the first ready node counts.
 func (n *Node) countSessions(ctx context.Context) {
-	_, ok := n.store.(store.Counter)
-	for wait := vitals.Interval; ok && clock.Sleep(ctx, wait) == nil; {
+	for wait := vitals.Interval; clock.Sleep(ctx, wait) == nil; {
 		began := time.Now()
 		if slices.Index(cluster.Ready(n.cluster), n.config.Name) != 0 || n.observed.Refuses() {
 			n.sessionCount.Store(nil)

@@ -57,9 +57,6 @@ func (n *Node) wrapStore(ctx context.Context) error {
 	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
 	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
 	n.scanStore = &encryption.Store{Store: n.store, Keys: encrypted.Keys}
-	if scanner, ok := n.store.(store.Scanner); ok {
-		n.scanStore.Store = scanner.Scans()
-	}
 	n.corrupt = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
 	n.resources.pushFunc(n.observed.Close)
 	n.resources.pushFunc(n.corrupt.Close)

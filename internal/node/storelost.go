@@ -166,7 +166,7 @@ func (n *Node) learnFromPeers(found identity, created creation) (usedByPeer bool
 	return usedByPeer
 }
 
-// isEmpty reports whether a store has no client records. A store that cannot be listed is assumed not to be empty.
+// isEmpty reports whether a store has no client records. A store without snapshots is assumed not to be empty.
 func isEmpty(ctx context.Context, s store.Store) (bool, error) {
 	errFound := errors.New("found")
 	err := store.Snapshot(ctx, s, func(key proto.Key, _ []byte, _ time.Time) error {

@@ -169,7 +169,6 @@ func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
 // startTenants loads the tenants and watches them for changes.
 func (e *engine) startTenants(context.Context) (err error) {
 	config, logger := e.config, e.logger
-	lister, _ := e.nodeStore.(store.Lister) // if nil, removed tenants' records remain until they expire
 	limiter := &tenant.Limiter{}
 	limiter.SetLimits(config.Limits)
 	requestLog := logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
@@ -196,7 +195,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	}
 	e.setRules(e.tenants.defaultTenant, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
-		Records: e.records.Options, Lister: lister, Logger: logger.Named("tenants"),
+		Records: e.records.Options, Logger: logger.Named("tenants"),
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 	})
 	e.services.pushFunc(e.tenants.Close)

@@ -158,7 +158,9 @@ func (r *Registry[T]) Remove(ctx context.Context, name string, condition Conditi
 		if err := condition.check(site.Tenant); err != nil {
 			return nil, err
 		}
-		return []*proto.Tenant{r.ended(site.Tenant)}, nil
+		removed := *site.Tenant
+		removed.State = proto.TenantRemoved
+		return []*proto.Tenant{&removed}, nil
 	})
 	if err != nil {
 		return nil, err

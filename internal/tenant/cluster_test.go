@@ -52,8 +52,8 @@ func (n *nodes) startOn(t testing.TB, on store.Store) *Registry[string] {
 	self := len(n.all)
 	n.mu.Unlock()
 	r := New(Options[string]{
-		Records: record.Options{Store: on, Publisher: n.publisher(self), Writer: uint64(self + 1)}, Lister: n.store,
-		Make: func(s *Site[string]) string { return s.Name + " " + s.Settings["colour"] },
+		Records: record.Options{Store: on, Publisher: n.publisher(self), Writer: uint64(self + 1)},
+		Make:    func(s *Site[string]) string { return s.Name + " " + s.Settings["colour"] },
 	})
 	n.mu.Lock()
 	n.all = append(n.all, r)

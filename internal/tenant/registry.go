@@ -17,7 +17,6 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/sys/task"
 	"klatch/proto"
-	"klatch/store"
 )
 
 const (
@@ -38,7 +37,6 @@ type Options[T any] struct {
 	// Records are the options of the node's record engine. InSync and ServeStale decide whether Get and List may return
 	// the known tenants while the store is unavailable.
 	Records record.Options
-	Lister  store.Lister // lists the records of removed tenants; if nil, they are left to expire
 
 	// Make builds the node's per-tenant value. It is called on first use, and again after the tenant changes.
 	Make func(*Site[T]) T

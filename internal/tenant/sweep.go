@@ -17,20 +17,7 @@ const (
 	sweepGrace = time.Minute
 	// sweepTimeout bounds one sweep.
 	sweepTimeout = 10 * time.Minute
-	// sweepBatchSize is the number of keys listed and deleted per batch.
-	sweepBatchSize = 1000
 )
-
-// ended returns the tombstone for a removed tenant. Without a Lister its records cannot be found, so it is marked as
-// swept immediately.
-func (r *Registry[T]) ended(t *proto.Tenant) *proto.Tenant {
-	end := *t
-	end.State = proto.TenantRemoved
-	if r.opts.Lister == nil {
-		end.State = proto.TenantSwept
-	}
-	return &end
-}
 
 // sweepRemoved starts a background sweep of the tenants removed more than sweepGrace ago.
 func (r *Registry[T]) sweepRemoved() {
@@ -58,9 +45,6 @@ func (r *Registry[T]) settled(t *proto.Tenant) bool {
 // sweep deletes a removed tenant's records, which are already unreachable, to reclaim space. If sweepGrace has passed,
 // it also marks the tenant as swept in the log.
 func (r *Registry[T]) sweep(t *proto.Tenant) {
-	if r.opts.Lister == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(r.life, sweepTimeout)
 	defer cancel()
 	last := r.settled(t)
@@ -88,44 +72,23 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 }
 
 // delete deletes a tenant's records of every possible kind, including those of newer releases, and returns their count.
-// It alternates between listing a batch and deleting it, because some stores do not allow writes during a listing.
+// If the store cannot list, they are left to expire.
 func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err error) {
+	remove := func(key proto.Key, _ store.Record) error {
+		if err := r.engine.Store.Delete(ctx, key, store.Any); err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		n++
+		return nil
+	}
 	for kind := proto.Kind('a'); kind <= 'z'; kind++ {
 		if kind.Class() == proto.ClusterMetadata {
 			continue
 		}
-		for {
-			keys, err := r.listBatch(ctx, proto.Key{Tenant: space, Kind: kind})
-			if err != nil {
-				return n, err
-			}
-			if len(keys) == 0 {
-				break
-			}
-			for _, key := range keys {
-				if err := r.engine.Store.Delete(ctx, key, store.Any); err != nil && !errors.Is(err, store.ErrNotFound) {
-					return n, err
-				}
-				n++
-			}
+		err := store.List(ctx, r.engine.Store, proto.Key{Tenant: space, Kind: kind}, remove)
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			return n, err
 		}
 	}
 	return n, nil
-}
-
-var errBatchFull = errors.New("batch is full")
-
-// listBatch returns up to sweepBatchSize keys with the tenant and kind of prefix.
-func (r *Registry[T]) listBatch(ctx context.Context, prefix proto.Key) (keys []proto.Key, err error) {
-	err = r.opts.Lister.List(ctx, store.Range{Prefix: prefix}, func(key proto.Key, _ store.Record) error {
-		keys = append(keys, key)
-		if len(keys) == sweepBatchSize {
-			return errBatchFull
-		}
-		return nil
-	})
-	if errors.Is(err, errBatchFull) {
-		err = nil
-	}
-	return keys, err
 }

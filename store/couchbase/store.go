@@ -22,6 +22,7 @@ import (
 	"klatch/internal/sys/task"
 	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
+	"klatch/store/couchbase/internal/rangescan"
 	"klatch/store/intent"
 	"klatch/store/internal/driver"
 )
@@ -34,6 +35,7 @@ type Store struct {
 	logger  *zap.Logger // names the store in each message
 	link    link
 	dialer  direct.Dialer
+	scanner *rangescan.Scanner
 	lineage lineage
 
 	// collection is nil until the first successful probe. Until then, operations fail fast.
@@ -45,7 +47,6 @@ type Store struct {
 	settled bool       // whether first has been signaled; owned by the maintain goroutine
 
 	running  task.Group         // in-flight gocb operations
-	scanning task.Group         // range scans, which may end only when the connections close
 	open     context.Context    // canceled by Close
 	stop     context.CancelFunc // cancels open
 	prober   sync.WaitGroup
@@ -70,6 +71,9 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	if opts.TLS {
 		s.dialer.TLS = &tls.Config{RootCAs: s.link.options.SecurityConfig.TLSRootCAs}
 	}
+	s.scanner = rangescan.New(rangescan.Options{
+		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
+	})
 	s.Store = intent.New(documents{s})
 	s.status.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
@@ -109,7 +113,7 @@ func (s *Store) Ready() error {
 func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
-	defer s.scanning.Close()
+	s.scanner.Close()
 	s.Store.Close()
 	s.stop()
 	s.running.Close()

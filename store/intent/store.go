@@ -76,11 +76,17 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	if err != nil || !proto.IsIntent(record.Value) {
 		return record, err
 	}
+	record, _, err = s.GetExpiry(ctx, key)
+	return record, err
+}
+
+// GetExpiry is like Get for a valid key, and also returns when the record expires. The zero time means never.
+func (s *Store) GetExpiry(ctx context.Context, key proto.Key) (store.Record, time.Time, error) {
 	v, err := s.inspect(ctx, key)
 	if err == nil && !v.exists() {
-		return store.Record{}, fmt.Errorf("get %s: %w", key, store.ErrNotFound)
+		return store.Record{}, time.Time{}, fmt.Errorf("get %s: %w", key, store.ErrNotFound)
 	}
-	return v.Record, err
+	return v.Record, v.expires, err
 }
 
 // Put implements store.Store.

@@ -192,7 +192,7 @@ func (s *suite) snapshot() {
 	s.put(gone, "v", store.PutOptions{TTL: 20 * time.Millisecond})
 	s.gone(gone, 20*time.Millisecond)
 	found := map[proto.Key]string{}
-	err := store.Snapshot(s.ctx, s.store, func(key proto.Key, value []byte, expires time.Time) error {
+	err := store.Scan(s.ctx, s.store, func(key proto.Key, value []byte, expires time.Time) error {
 		if strings.HasPrefix(key.Tenant, s.tenant) {
 			found[key] = fmt.Sprintf("%s, expires: %v", value, !expires.IsZero())
 		}
@@ -203,7 +203,7 @@ func (s *suite) snapshot() {
 		s.Errorf("Snapshot = %v, %v, want %v", found, err, want)
 	}
 	stop := errors.New("stop")
-	err = store.Snapshot(s.ctx, s.store, func(proto.Key, []byte, time.Time) error { return stop })
+	err = store.Scan(s.ctx, s.store, func(proto.Key, []byte, time.Time) error { return stop })
 	if !errors.Is(err, stop) {
 		s.Errorf("Snapshot with a failing visit = %v, want %v", err, stop)
 	}

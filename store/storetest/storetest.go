@@ -90,6 +90,8 @@ func Run(t *testing.T, h Harness) {
 	if _, shows := h.Open(t).(store.Snapshotter); shows {
 		parts = append(parts, part{"Snapshot", (*suite).snapshot},
 			part{"Pins", (*suite).pins}, part{"PinsUnderLoad", (*suite).pinsUnderLoad})
+	} else if store.Scans(h.Open(t)) {
+		parts = append(parts, part{"Scan", (*suite).snapshot})
 	}
 	for _, part := range parts {
 		t.Run(part.name, func(t *testing.T) {

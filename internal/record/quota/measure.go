@@ -34,6 +34,7 @@ type gauge struct {
 	due, fresh atomic.Int64         // deadlines in Unix nanoseconds; see minInterval and minFresh
 	running    atomic.Pointer[pass] // nil if there is none; changed under mu
 	exhausted  atomic.Bool          // the last pass could not evict enough
+	wanted     atomic.Bool          // a write has found it due, and has left it to the next survey
 
 	mu       sync.Mutex // guards the fields below
 	usage    Usage
@@ -108,6 +109,7 @@ func (m *Meter) measure(a *account, g *gauge, need int64) *pass {
 		return nil
 	}
 	g.running.Store(p)
+	g.wanted.Store(false)
 	g.need, g.outdated = 0, false
 	return p
 }

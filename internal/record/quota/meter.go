@@ -44,6 +44,7 @@ type Reclaim struct {
 type Meter struct {
 	opts       Options
 	measurable bool
+	scans      bool          // the store is a [store.Scanner]
 	accounts   sync.Map      // *account by tenant
 	slots      chan struct{} // semaphore for measurements
 
@@ -73,7 +74,7 @@ func New(opts Options) *Meter {
 	if opts.Dead == nil {
 		opts.Dead = func(proto.Key, []byte) bool { return false }
 	}
-	m := &Meter{opts: opts, slots: make(chan struct{}, maxMeasuring)}
+	m := &Meter{opts: opts, scans: store.Scans(opts.Store), slots: make(chan struct{}, maxMeasuring)}
 	_, m.measurable = opts.Store.(measurable)
 	m.life, m.cancel = context.WithCancel(context.Background())
 	m.countNodes()
@@ -154,9 +155,9 @@ func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
 	return *a.limits.Load(), used
 }
 
-// Refresh starts to measure a tenant's records of one kind, if that is due. It does not wait.
+// Refresh starts to measure a tenant's records of one kind, if that is due and needs no scan. It does not wait.
 func (m *Meter) Refresh(tenant string, kind proto.Kind) {
-	if a := m.account(tenant); a != nil && !m.unsupported.Load() && a.gauges[kind].isDue(time.Now()) {
+	if a := m.account(tenant); a != nil && !m.scans && !m.unsupported.Load() && a.gauges[kind].isDue(time.Now()) {
 		m.measure(a, a.gauges[kind], 0)
 	}
 }
@@ -280,8 +281,10 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 			// If a pass could not get below the threshold, the next one would fail too.
 			above := limit / 100 * evictAbovePercent
 			evict := limits.evicts(c) && measured <= above && measured+assumed > above
-			if evict || assumed > limit/4 || g.isDue(now) {
+			if evict || assumed > limit/4 || g.isDue(now) && !m.scans {
 				m.measure(a, g, 0)
+			} else if g.isDue(now) {
+				g.wanted.Store(true)
 			}
 			return nil
 		case full && g.isFresh(now) && (!limits.evicts(c) || g.exhausted.Load()):

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -49,31 +50,59 @@ func (m *Meter) watch() {
 	}
 }
 
-// survey measures all tenants in turn if this is the first node, and keeps the alert current.
+// survey measures the tenants in rounds, and keeps the alert current.
 func (m *Meter) survey() {
+	var next time.Time
 	for clock.Sleep(m.life, surveyInterval) == nil {
 		m.alert()
-		alerted := time.Now()
-		for _, found := range m.accounts.Range {
-			if m.unsupported.Load() { // the server may have been upgraded, and one tenant is enough to find out
-				m.measureDue(found.(*account))
-				break
-			}
-			if !m.first.Load() || m.measureDue(found.(*account)) && clock.Sleep(m.life, tenantPause) != nil {
-				break
-			}
-			if time.Since(alerted) > surveyInterval { // a round over many tenants takes minutes
-				m.alert()
-				alerted = time.Now()
-			}
+		if began := time.Now(); began.After(next) && m.round() && m.scans {
+			// The next round costs another scan, however few tenants are due.
+			next = time.Now().Add(max(minInterval, time.Since(began)*time.Duration(valueShare*m.nodes.Load())))
 		}
 	}
 }
 
-// measureDue measures the kinds of a tenant that are due, and reports whether there were any.
+// round measures what is due, and reports whether there was anything. On a [store.Scanner], all tenants share one scan,
+// because they are measured in key order and without pauses.
+func (m *Meter) round() (some bool) {
+	var accounts []*account
+	for _, found := range m.accounts.Range {
+		accounts = append(accounts, found.(*account))
+	}
+	slices.SortFunc(accounts, func(a, b *account) int { return cmp.Compare(a.tenant+"/", b.tenant+"/") })
+	alerted := time.Now()
+	for _, a := range accounts {
+		measured := m.measureDue(a)
+		some = some || measured
+		if m.unsupported.Load() { // one tenant is enough to find out whether the server has been upgraded
+			break
+		}
+		if measured && !m.scans && clock.Sleep(m.life, tenantPause) != nil {
+			break
+		}
+		if time.Since(alerted) > surveyInterval { // a round over many tenants takes minutes
+			m.alert()
+			alerted = time.Now()
+		}
+	}
+	return some
+}
+
+// surveys reports whether this node measures a tenant even while it is idle. If that takes a scan, the operator must
+// have asked for it with a quota. The limit on Redis keys does not count, because it has a default.
+func (m *Meter) surveys(a *account) bool {
+	limits := a.limits.Load()
+	return m.first.Load() && (!m.scans || limits.Sessions > 0 || limits.Documents > 0 || limits.Idempotency > 0)
+}
+
+// kinds are the keys of account.gauges, in order.
+var kinds = slices.Sorted(proto.TenantKinds)
+
+// measureDue measures the kinds of a tenant that are due on this node, and reports whether there were any.
 func (m *Meter) measureDue(a *account) (some bool) {
-	for _, g := range a.gauges {
-		if g.isDue(time.Now()) {
+	all := m.surveys(a) || m.unsupported.Load()
+	for _, kind := range kinds {
+		if g := a.gauges[kind]; (all || g.wanted.Load()) && g.isDue(time.Now()) {
 			some = m.measure(a, g, 0).succeeds(m.life, nil) || some
 		}
 	}
@@ -95,7 +124,7 @@ func (m *Meter) alert() {
 		for c := range Internal {
 			g := a.gauges[classInfo[c].kind]
 			if limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
-				!m.first.Load() && g.isDue(now.Add(-alertFor)) {
+				!m.surveys(a) && g.isDue(now.Add(-alertFor)) {
 				continue
 			}
 			if percent := used[c] * 100 / limits.Of(c); percent > highest {
@@ -129,7 +158,7 @@ func (m *Meter) Tenants() (all []Tenant) {
 			t.Usage.Add(g.usage)
 			g.mu.Unlock()
 		}
-		if t.Usage.Total() > 0 {
+		if m.surveys(a) && t.Usage.Total() > 0 {
 			all = append(all, t)
 		}
 	}

@@ -70,8 +70,8 @@ var errPartial error = &store.RefusedError{
 	Cause:  errors.New("no backup was made"),
 }
 
-// Write writes a point-in-time backup of s, which must be a [store.Snapshotter]. Corrupt records are omitted and noted
-// in the backup. Write fails while the store is being restored.
+// Write writes a point-in-time backup of s. Corrupt records are omitted and noted in the backup. Write fails while the
+// store is being restored, and may return [ErrNodesRunning].
 func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (summary Summary, err error) {
 	sum := sha256.New()
 	buffered := bufio.NewWriterSize(out, 64<<10)
@@ -79,7 +79,7 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	if err := encoder.Encode(header{Format: format, Taken: now.UTC()}); err != nil {
 		return summary, err
 	}
-	skipped, err := split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+	skipped, err := split(snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
 		if key == idKey && partial(string(value)) {
 			return errPartial
 		}
@@ -165,9 +165,9 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	}
 }
 
-// scan visits a snapshot of the records in s, except those for node bookkeeping. Its results are those of split.
+// scan visits the records in s, except those for node bookkeeping. Its results are those of split.
 func scan(ctx context.Context, s store.Store, visit func(record) error) (skipped, err error) {
-	return split(store.Snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+	return split(store.Scan(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
 		if key.Kind == proto.KindNode {
 			return nil
 		}

@@ -32,7 +32,7 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func
 	for range encryptPasses {
 		w, found := newWriters(ctx), false
 		var corrupt corruption
-		_, err := split(store.Snapshot(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
+		_, err := split(store.Scan(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
 			read()
 			if keys.Current(key, stored) {
 				return nil

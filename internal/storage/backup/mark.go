@@ -125,18 +125,18 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 	return errors.Join(err, t.setID(ctx, before))
 }
 
-// claimEmpty is like claim, and returns ErrInUse for a store with records. A store that cannot list its records counts
-// as empty if no node has used it yet.
+// claimEmpty is like claim, and returns ErrInUse for a store with records. A store that cannot fence the writes of
+// nodes counts as empty only if no node has used it yet.
 func (t *target) claimEmpty(ctx context.Context) error {
-	used := t.id != "" && !Restoring(t.id)
+	if _, fences := t.Store.(store.Snapshotter); !fences && t.id != "" && !Restoring(t.id) {
+		return ErrInUse
+	}
 	check := func() error {
 		skipped, err := scan(ctx, t.Store, func(record) error { return ErrInUse })
-		if !errors.Is(err, errors.ErrUnsupported) {
-			return cmp.Or(err, skipped)
-		} else if used {
-			return ErrInUse
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil
 		}
-		return nil
+		return cmp.Or(err, skipped)
 	}
 	if !partial(t.id) {
 		if err := check(); err != nil { // check first, to avoid disrupting a live store's nodes
@@ -148,14 +148,11 @@ func (t *target) claimEmpty(ctx context.Context) error {
 
 // liveNodes returns the names of the nodes that have a liveness record in a store.
 func liveNodes(ctx context.Context, s store.Store) (names []string, err error) {
-	err = retry(ctx, func() error {
-		names = nil
-		return store.List(ctx, s, proto.NodeKey(idKey.Tenant, ""), func(key proto.Key, _ store.Record) error {
-			if !strings.HasPrefix(key.ID, "#") {
-				names = append(names, key.ID)
-			}
-			return nil
-		})
+	err = store.List(ctx, s, proto.NodeKey(idKey.Tenant, ""), func(key proto.Key, _ store.Record) error {
+		if !strings.HasPrefix(key.ID, "#") {
+			names = append(names, key.ID)
+		}
+		return nil
 	})
 	return names, err
 }

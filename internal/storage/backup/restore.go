@@ -81,8 +81,9 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 
 // replace performs all the steps that modify the store.
 func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
-	nodes, _ := liveNodes(ctx, to.Store)
-	watched := len(nodes) > 0 || Restoring(to.id) // nodes do not renew their liveness records while the store is marked
+	nodes, err := liveNodes(ctx, to.Store)
+	// Nodes do not renew their liveness records while the store is marked.
+	watched := len(nodes) > 0 || errors.Is(err, store.ErrUnavailable) || Restoring(to.id)
 	marked, err := r.claim(ctx, to, content)
 	if err != nil {
 		return err

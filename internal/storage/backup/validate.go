@@ -103,8 +103,9 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 func (r Restorer) checkTarget(ctx context.Context, to *target, content contents) error {
 	if r.Replace {
 		if _, ok := to.Store.(store.Snapshotter); !ok && !partial(to.id) {
-			return fmt.Errorf("%w: klatch cannot list the records of this store, so it cannot replace them: "+
-				"restore into a new bucket or collection, without --replace", errors.ErrUnsupported)
+			if _, err := checkStopped(ctx, to.Store); err != nil {
+				return fmt.Errorf("%w; or restore into a new bucket or collection, without --replace", err)
+			}
 		}
 		if _, err := os.Lstat(r.SaveTo); err == nil && !partial(to.id) {
 			return fmt.Errorf("%s exists: name a new file with --save-to", r.SaveTo)

@@ -25,7 +25,7 @@ import (
 // features are those that a connection asks for.
 var features = []memd.HelloFeature{
 	memd.FeatureXerror, memd.FeatureSelectBucket, memd.FeatureJSON, memd.FeatureCollections,
-	memd.FeatureAltRequests, memd.FeatureSyncReplication,
+	memd.FeatureAltRequests, memd.FeatureSyncReplication, memd.FeatureSeqNo,
 }
 
 // ErrProtocol is returned if the peer sends something other than a well-formed response.
