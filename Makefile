@@ -105,7 +105,7 @@ E2E = $(GO) test -C test -tags e2e -count=1 -parallel $(CLUSTERS)
 bin/klatch-%: build
 	$(GO) build -tags $* -ldflags "-s -w" -o $@ ./cmd/klatch
 
-bin/cbserver bin/cavesserver: build
+bin/cbserver: build
 	$(GO) build -C test/couchbase -o ../../$@ ./cmd/$(@F)
 
 bin/redis-apps/apps: build
@@ -115,7 +115,7 @@ bin/redis-apps/apps: build
 # RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
 # test, since the others would reject that test's flags in ARGS. Each package keeps two cores busy, so they run in turn.
 .PHONY: e2e
-e2e: bin/klatch-clockoffset bin/cbserver bin/cavesserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
+e2e: bin/klatch-clockoffset bin/cbserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
 ifdef RUN
 	@packages=$$(cd test && grep -rEo '^func Test\w+' ./e2e | \
 		awk -F '/[^/]*:func ' '$$2 ~ /$(firstword $(subst /, ,$(value RUN)))/ { print $$1 }' | sort -u); \

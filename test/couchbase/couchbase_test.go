@@ -218,20 +218,24 @@ func TestOpenWithUnresponsiveHost(t *testing.T) {
 func TestLineageReportsFailovers(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
-	s := open(t, options(t, node, slowMachine))
+	node.SetLag(time.Hour, time.Hour)
+	s := open(t, options(t, node, slowMachine+"&durability=fast"))
 	write := func() {
 		testkit.WaitFor(t, maxWait, "a write", func() bool {
-			_, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any))
+			_, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{CAS: store.Any, Durability: store.Volatile})
 			return err == nil
 		})
 	}
 	for lostWrites, want := range []store.Lineage{{Failovers: 1}, {Failovers: 2, Losses: 1}} {
 		write()
-		failOver := node.Replicate()
+		node.Sync()
 		for range 10 * lostWrites {
 			write()
 		}
-		failOver()
+		node.Crash()
+		if err := node.Restart(); err != nil {
+			t.Fatal(err)
+		}
 		write()
 		if got := s.Lineage(); got != want {
 			t.Errorf("Lineage() = %+v, want %+v", got, want)

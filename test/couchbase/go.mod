@@ -3,7 +3,6 @@ module klatch/test/couchbase
 go 1.26.0
 
 require (
-	github.com/couchbase/gocb/v2 v2.12.4
 	github.com/couchbase/gocbcore/v10 v10.9.3
 	go.uber.org/goleak v1.3.0
 	go.uber.org/zap v1.28.0
@@ -13,11 +12,7 @@ require (
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/couchbase/gocbcore/v9 v9.0.6 // indirect
-	github.com/dlclark/regexp2 v1.4.1-0.20201116162257-a2a8dda75c91 // indirect
-	github.com/dop251/goja v0.0.0-20210427212725-462d53687b0d // indirect
 	github.com/dunglas/httpsfv v1.1.2 // indirect
-	github.com/go-sourcemap/sourcemap v2.1.3+incompatible // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
 	github.com/hashicorp/go-immutable-radix v1.3.1 // indirect
@@ -40,10 +35,9 @@ require (
 )
 
 require (
+	github.com/couchbase/gocb/v2 v2.12.4 // indirect
 	github.com/couchbase/gocbcoreps v0.1.5-0.20260107140814-1c3a03f888f8 // indirect
 	github.com/couchbase/goprotostellar v1.0.6-0.20260407143512-d7af25156dcc // indirect
-	github.com/couchbaselabs/gocaves v0.0.1-75
-	github.com/couchbaselabs/gocaves/mock/data v0.0.0 // indirect
 	github.com/couchbaselabs/gocbconnstr/v2 v2.0.0 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
@@ -68,5 +62,3 @@ require (
 )
 
 replace klatch => ../../
-
-replace github.com/couchbaselabs/gocaves/mock/data => ./third/gocaves-data

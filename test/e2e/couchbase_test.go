@@ -16,21 +16,6 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// This test uses a third-party mock server, to catch protocol misunderstandings that klatch shares with its own mock.
-func TestCouchbaseCavesServesLoadWithoutErrors(t *testing.T) {
-	t.Parallel()
-	server := testcluster.Start(t, exec.Command(testcluster.Binary(t, "cavesserver")))
-	cluster := launchNodes(t, 3, server.WaitLog(`(.+)\n`)[1]+"?kv-timeout=5s")
-	for _, n := range cluster {
-		n.WaitReady()
-		n.WaitMembers(3)
-	}
-	balancer := startHAProxy(t, cluster)
-	for _, address := range []string{balancer.sticky, balancer.nonsticky} {
-		runLoad(t, address, "-t", "4", "-ct", "2", "-ci", "20", "-a", "20", "-s", "100", "-ts", "5")
-	}
-}
-
 // readiness returns the status and Klatch-Degraded header of /readyz, or status 0 if the node does not respond.
 func (n *node) readiness() (status int, degraded string) {
 	n.t.Helper()
@@ -141,7 +126,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	a := cluster[0]
 	a.WaitReady()
 	path, _ := a.create(`{"x":0}`)
-	server.Control("fault none 100 5s 0s")
+	server.Control("delay-writes 5s")
 	slow := time.Now()
 	testcluster.Eventually(t, func() error {
 		got, err := request(t.Context(), http.MethodGet, "http://"+a.Admin+"/readyz", "")
@@ -171,7 +156,7 @@ func TestSlowStoreDoesNotBlockRequests(t *testing.T) {
 	a.do(http.MethodGet, path+"?consistency=latest", "", ok)
 
 	fast := time.Now()
-	server.Control("fault none 0")
+	server.Control("delay-writes 0s")
 	testcluster.Eventually(t, func() error {
 		got, err := request(t.Context(), http.MethodPatch, "http://"+a.API+path, `{"x":2}`)
 		if err != nil || got.status != http.StatusOK {

@@ -6,11 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"klatch/internal/testkit"
 )
 
-// Couchbase is bin/cbserver, which speaks Couchbase's protocol and can inject faults.
+// Couchbase is bin/cbserver, a simulated Couchbase cluster.
 type Couchbase struct {
 	URL       string   // for --store
 	Addresses []string // the loopback addresses to which clients connect
@@ -27,14 +25,18 @@ func CouchbaseEnv() []string {
 // StartCouchbase runs a server with an empty bucket until the test ends.
 func StartCouchbase(t testing.TB) *Couchbase {
 	t.Helper()
-	port := func() string { return strconv.Itoa(testkit.ReservePorts(t, 1)) }
-	kv, mgmt := port(), port()
-	server := Start(t, exec.Command(Binary(t, "cbserver"), "-kv", kv, "-mgmt", mgmt, "-admin", port()))
-	urls := server.WaitLog(`(.+)\nadmin (.+)\n`)
-	return &Couchbase{URL: urls[1], Addresses: []string{"127.0.0.1:" + kv, "127.0.0.1:" + mgmt}, t: t, control: urls[2]}
+	return StartCouchbaseCluster(t, 1, 0)
 }
 
-// Control sends a command, such as freeze or stop, to the server.
+// StartCouchbaseCluster is like [StartCouchbase], with several servers and replicas.
+func StartCouchbaseCluster(t testing.TB, servers, replicas int) *Couchbase {
+	t.Helper()
+	command := exec.Command(Binary(t, "cbserver"), "-servers", strconv.Itoa(servers), "-replicas", strconv.Itoa(replicas))
+	output := Start(t, command).WaitLog(`(.+)\naddresses (.+)\ncontrol (.+)\n`)
+	return &Couchbase{URL: output[1], Addresses: strings.Fields(output[2]), t: t, control: output[3]}
+}
+
+// Control sends a command, such as "freeze" or "crash 1". The documentation of cbserver lists them.
 func (c *Couchbase) Control(command string) {
 	c.t.Helper()
 	response, err := client.Post(c.control, "text/plain", strings.NewReader(command))

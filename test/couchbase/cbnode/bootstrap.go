@@ -2,61 +2,68 @@ package cbnode
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// features are the HELLO features that the node supports. Compression is not among them, so clients send uncompressed
+// features are the HELLO features that a server supports. Compression is not among them, so clients send uncompressed
 // values.
 var features = []memd.HelloFeature{
 	memd.FeatureTCPNoDelay, memd.FeatureSeqNo, memd.FeatureXattr, memd.FeatureXerror, memd.FeatureSelectBucket,
 	memd.FeatureUnorderedExec, memd.FeatureAltRequests, memd.FeatureSyncReplication, memd.FeatureCollections,
-	memd.FeaturePreserveExpiry,
+	memd.FeatureJSON,
 }
 
-// reply is a response ready to be sent.
+// object is a JSON object.
+type object = map[string]any
+
+// reply is the result of a command.
 type reply struct {
 	status memd.StatusCode
 	cas    uint64
 	extras []byte
 	value  []byte
+	// resume is set instead if the command has to wait. It is called again after a pause.
+	resume func() reply
 }
 
 func status(code memd.StatusCode) reply { return reply{status: code} }
 
-// bootstrap handles connection setup commands. It reports false for all others.
-func (c *connection) bootstrap(p *memd.Packet) (reply, bool) {
+// bootstrap handles connection setup commands. It refuses all others, for want of a bucket.
+func (c *connection) bootstrap(p *memd.Packet) reply {
+	c.cluster.mu.Lock()
+	defer c.cluster.mu.Unlock()
 	switch p.Command {
 	case memd.CmdHello:
-		return c.hello(p), true
+		return c.hello(p)
 	case memd.CmdGetErrorMap:
-		return reply{value: errorMap()}, true
+		return reply{value: errorMap()}
 	case memd.CmdSASLListMechs:
-		return reply{value: []byte("SCRAM-SHA512 SCRAM-SHA256 SCRAM-SHA1 PLAIN")}, true
+		return reply{value: []byte("SCRAM-SHA512 SCRAM-SHA256 SCRAM-SHA1 PLAIN")}
 	case memd.CmdSASLAuth:
-		return c.saslAuth(p), true
+		return c.saslAuth(p)
 	case memd.CmdSASLStep:
-		return c.saslStep(p), true
+		return c.saslStep(p)
 	case memd.CmdSelectBucket:
-		return c.selectBucket(p), true
+		return c.selectBucket(p)
 	case memd.CmdGetClusterConfig:
-		if !c.authenticated {
-			return status(memd.StatusAccessError), true
+		if c.user == "" {
+			return status(memd.StatusAccessError)
 		}
-		return reply{value: c.node.config(c.selected)}, true
+		return reply{value: c.server.config(c.selected)}
 	case memd.CmdNoop:
-		return status(memd.StatusSuccess), true
+		return status(memd.StatusSuccess)
 	}
-	return reply{}, false
+	return status(memd.StatusNoBucket)
 }
 
-// hello enables the requested features that the node supports.
+// hello enables the requested features that a server supports.
 func (c *connection) hello(p *memd.Packet) reply {
 	var agreed []byte
 	for asked := range slices.Chunk(p.Value, 2) {
@@ -73,29 +80,20 @@ func (c *connection) hello(p *memd.Packet) reply {
 	return reply{value: agreed}
 }
 
-// passwordOf returns the user's password, or a random one if the user is unknown.
-func (n *Node) passwordOf(user string) string {
-	if user == n.options.User {
-		return n.options.Password
-	}
-	return rand.Text()
-}
-
 func (c *connection) saslAuth(p *memd.Packet) reply {
-	c.authenticated, c.selected, c.scram = false, false, nil
 	if string(p.Key) == "PLAIN" {
 		parts := bytes.Split(p.Value, []byte{0})
-		if len(parts) != 3 || string(parts[2]) != c.node.passwordOf(string(parts[1])) {
+		if len(parts) != 3 || string(parts[2]) != c.cluster.passwordOf(string(parts[1])) {
 			return status(memd.StatusAuthError)
 		}
-		c.authenticated = true
+		c.user = string(parts[1])
 		return status(memd.StatusSuccess)
 	}
 	newHash, known := scramHashes[string(p.Key)]
 	if !known {
 		return status(memd.StatusAuthError)
 	}
-	conversation, err := startScram(newHash, p.Value, c.node.passwordOf)
+	conversation, err := startScram(newHash, p.Value, c.cluster.passwordOf)
 	if err != nil {
 		return status(memd.StatusInvalidArgs)
 	}
@@ -113,84 +111,102 @@ func (c *connection) saslStep(p *memd.Packet) reply {
 	if err != nil {
 		return status(memd.StatusAuthError)
 	}
-	c.authenticated = true
+	c.user = conversation.user
 	return reply{value: proof}
 }
 
-// selectBucket selects the bucket for this connection. Like the real server, it does not distinguish a missing bucket
-// from a forbidden one.
+// selectBucket selects the bucket for this connection. Only a user who would have access learns that it is missing.
 func (c *connection) selectBucket(p *memd.Packet) reply {
-	if !c.authenticated || string(p.Key) != c.node.options.Bucket {
+	other := string(p.Key) != bucketName
+	switch {
+	case c.cluster.privilegesOf(c.user) == 0, other && c.user != administrator:
 		return status(memd.StatusAccessError)
+	case other, c.server.phase == NoBucket:
+		return status(memd.StatusKeyNotFound)
 	}
 	c.selected = true
 	return status(memd.StatusSuccess)
 }
 
-// vbuckets is the number of partitions. A real server has 1024; with a single node, the number affects only the size of
-// the configuration.
-const vbuckets = 64
-
-// config returns the cluster configuration, optionally including the bucket.
-func (n *Node) config(withBucket bool) []byte {
-	config := map[string]any{
-		// The configuration never changes.
-		"rev": 1, "revEpoch": 1,
-		"clusterCapabilitiesVer": []int{1, 0}, "clusterCapabilities": map[string]any{},
-		"nodesExt": []any{map[string]any{
-			"hostname": loopback, "thisNode": true,
-			"services": map[string]any{"kv": n.options.KVPort, "mgmt": n.options.MgmtPort},
-		}},
+// config returns the cluster map, optionally including the bucket.
+func (s *Server) config(withBucket bool) []byte {
+	c := s.cluster
+	var nodes []object
+	for _, member := range c.members {
+		services := object{"kv": member.kvPort, "mgmt": member.mgmtPort}
+		if c.options.TLS {
+			services["kvSSL"] = member.kvPort
+			services["mgmtSSL"] = member.mgmtPort
+		}
+		nodes = append(nodes, object{"hostname": loopback, "thisNode": member == s, "services": services})
+	}
+	config := object{
+		"rev": c.revision, "revEpoch": 1, "nodesExt": nodes,
+		"clusterCapabilitiesVer": []int{1, 0}, "clusterCapabilities": object{},
 	}
 	if withBucket {
-		bucket := n.options.Bucket
-		partitions := make([][]int, vbuckets)
-		for i := range partitions {
-			partitions[i] = []int{0}
-		}
-		config["name"], config["uuid"] = bucket, n.bucketUUID
-		config["uri"] = fmt.Sprintf("/pools/default/buckets/%s?bucket_uuid=%s", bucket, n.bucketUUID)
-		config["nodeLocator"] = "vbucket"
-		config["bucketCapabilitiesVer"] = ""
-		capabilities := []string{"collections", "durableWrite", "cccp", "cbhello", "touch", "nodesExt", "xattr"}
-		if n.options.RangeScans {
-			capabilities = append(capabilities, "rangeScan")
-		}
-		config["bucketCapabilities"] = capabilities
-		config["nodes"] = []any{map[string]any{
-			"hostname": fmt.Sprintf("%s:%d", loopback, n.options.MgmtPort),
-			"ports":    map[string]any{"direct": n.options.KVPort},
-		}}
-		config["vBucketServerMap"] = map[string]any{
-			"hashAlgorithm": "CRC", "numReplicas": 0, "vBucketMap": partitions,
-			"serverList": []string{fmt.Sprintf("%s:%d", loopback, n.options.KVPort)},
-		}
+		maps.Copy(config, c.bucketConfig())
 	}
 	return mustJSON(config)
 }
 
+func (c *Cluster) bucketConfig() object {
+	var nodes []object
+	var addresses []string
+	for _, member := range c.members {
+		nodes = append(nodes, object{"hostname": member.MgmtAddress(), "ports": object{"direct": member.kvPort}})
+		addresses = append(addresses, member.Address())
+	}
+	chains := make([][]int, len(c.vbuckets))
+	for id, v := range c.vbuckets {
+		for _, s := range v.chain {
+			chains[id] = append(chains[id], slices.Index(c.members, s))
+		}
+	}
+	capabilities := []string{"collections", "durableWrite", "cccp", "cbhello", "nodesExt", "xattr"}
+	if !c.options.Ephemeral {
+		capabilities = append(capabilities, "couchapi")
+		if !c.options.NoRangeScans {
+			capabilities = append(capabilities, "rangeScan")
+		}
+	}
+	return object{
+		"name": bucketName, "uuid": c.bucketUUID, "nodeLocator": "vbucket", "nodes": nodes,
+		"collectionsManifestUid": hexadecimal(c.manifest.uid()), "bucketCapabilities": capabilities,
+		"vBucketServerMap": object{
+			"hashAlgorithm": "CRC", "numReplicas": c.options.Replicas, "serverList": addresses, "vBucketMap": chains,
+		},
+	}
+}
+
 // errorMap describes the status codes. Clients use it to decide which errors are retryable.
 func errorMap() []byte {
-	errors := map[string]any{}
+	errors := object{}
 	for code, attributes := range map[memd.StatusCode]string{
-		memd.StatusSuccess: "success", memd.StatusKeyNotFound: "item-only", memd.StatusKeyExists: "item-only",
-		memd.StatusTooBig: "item-only invalid-input", memd.StatusInvalidArgs: "internal invalid-input",
-		memd.StatusLocked: "item-locked item-only retry-now", memd.StatusNotLocked: "item-only",
-		memd.StatusNoBucket: "conn-state-invalidated", memd.StatusAuthError: "conn-state-invalidated auth",
-		memd.StatusAccessError: "support", memd.StatusTmpFail: "temp retry-later",
-		memd.StatusBusy: "temp retry-later", memd.StatusOutOfMemory: "temp retry-later",
-		memd.StatusUnknownCommand: "support", memd.StatusNotSupported: "support",
-		memd.StatusCollectionUnknown: "item-only", memd.StatusScopeUnknown: "item-only",
-		memd.StatusDurabilityInvalidLevel: "item-only invalid-input", memd.StatusDurabilityImpossible: "item-only",
-		memd.StatusSyncWriteInProgress: "item-only retry-later", memd.StatusSyncWriteAmbiguous: "item-only",
+		memd.StatusKeyNotFound:            "item-only",
+		memd.StatusKeyExists:              "item-only",
+		memd.StatusTooBig:                 "item-only invalid-input",
+		memd.StatusInvalidArgs:            "internal invalid-input",
+		memd.StatusNotMyVBucket:           "fetch-config invalid-input",
+		memd.StatusNoBucket:               "conn-state-invalidated",
+		memd.StatusAuthError:              "conn-state-invalidated auth",
+		memd.StatusAccessError:            "support",
+		memd.StatusOutOfMemory:            "temp retry-later",
+		memd.StatusBusy:                   "temp retry-now",
+		memd.StatusTmpFail:                "temp retry-now",
+		memd.StatusCollectionUnknown:      "invalid-input",
+		memd.StatusDurabilityInvalidLevel: "invalid-input",
+		memd.StatusDurabilityImpossible:   "item-only invalid-input",
+		memd.StatusSyncWriteInProgress:    "item-only retry-later",
+		memd.StatusSyncWriteAmbiguous:     "item-only",
 	} {
-		errors[fmt.Sprintf("%x", uint16(code))] = map[string]any{
+		errors[fmt.Sprintf("%x", uint16(code))] = object{
 			"name":  strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_")),
 			"desc":  code.String(),
 			"attrs": strings.Fields(attributes),
 		}
 	}
-	return mustJSON(map[string]any{"version": 1, "revision": 2, "errors": errors})
+	return mustJSON(object{"version": 1, "revision": 2, "errors": errors})
 }
 
 // mustJSON marshals v and panics on error.

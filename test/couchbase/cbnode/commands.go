@@ -3,189 +3,281 @@ package cbnode
 import (
 	"encoding/binary"
 	"strconv"
+	"time"
 
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// admits returns StatusSuccess if the connection may run document commands, and the rejection status otherwise.
-func (c *connection) admits() memd.StatusCode {
-	switch {
-	case !c.authenticated:
-		return memd.StatusAccessError
-	case !c.selected:
-		return memd.StatusNoBucket
-	}
-	return memd.StatusSuccess
+const (
+	maxValueBytes = 20 << 20
+	// maxKeyBytes is the maximum key length in the default collection. Other collections are limited to
+	// maxKeyBytesNamed, because the collection ID can take four more bytes.
+	maxKeyBytes      = 250
+	maxKeyBytesNamed = 246
+	// relativeExpiry is the largest expiry interpreted as a number of seconds. Larger values are Unix timestamps.
+	relativeExpiry = 30 * 24 * 60 * 60
+
+	// commitDelay is the least time for which a durable write is pending.
+	commitDelay = 100 * time.Microsecond
+	// defaultDurableTimeout applies if the request has none.
+	defaultDurableTimeout = 30 * time.Second
+)
+
+// request is a command for the bucket, with the state that its connection had when it arrived. Its methods other than
+// execute run under Cluster.mu.
+type request struct {
+	*memd.Packet
+	*incarnation
+	privileges Privileges
+	withTokens bool
 }
 
-// execute runs a document or collection command.
-func (n *Node) execute(p *memd.Packet, withTokens bool) reply {
-	switch p.Command {
+// execute runs the command. It blocks while the command waits for the replicas or the disk.
+func (r request) execute() reply {
+	const pollInterval = 5 * time.Millisecond
+	step := r.begin
+	for delay := commitDelay; ; delay = pollInterval {
+		r.cluster.mu.Lock()
+		response := step()
+		r.cluster.mu.Unlock()
+		if response.resume == nil || !r.pause(delay) {
+			return response
+		}
+		step = response.resume
+	}
+}
+
+func (r request) begin() reply {
+	switch r.Command {
 	case memd.CmdCollectionsGetID:
-		return n.collectionID(p)
-	case memd.CmdRangeScanCreate:
-		return n.createScan(p)
-	case memd.CmdRangeScanContinue, memd.CmdRangeScanCancel:
-		return n.continueScan(p)
+		return r.getCollectionID()
 	case memd.CmdCollectionsGetManifest:
-		return reply{value: mustJSON(n.manifest.document())}
-	}
-	key, code := n.documentKey(p)
-	if code != memd.StatusSuccess {
-		return status(code)
-	}
-	switch p.Command {
-	case memd.CmdGet:
-		doc, code := n.documents.get(key)
-		return withDocument(doc, code)
-	case memd.CmdGetMeta:
-		return n.meta(key)
-	case memd.CmdSubDocMultiLookup:
-		return n.lookup(key, p.Value)
-	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace:
-		return n.store(key, p, withTokens)
-	case memd.CmdDelete:
-		if code := durability(p); code != memd.StatusSuccess {
-			return status(code)
+		return r.getManifest()
+	case memd.CmdGet, memd.CmdSubDocMultiLookup:
+		return r.onDocument(Read, r.read)
+	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace, memd.CmdDelete:
+		return r.onDocument(Write, r.write)
+	case memd.CmdObserveSeqNo:
+		return r.onVBucket(r.observe)
+	case memd.CmdRangeScanCreate:
+		if !r.cluster.options.NoRangeScans {
+			return r.onVBucket(r.createScan)
 		}
-		doc, code := n.documents.remove(key, p.Cas)
-		return n.mutation(doc, code, withTokens)
-	case memd.CmdTouch, memd.CmdGAT:
-		return n.touch(key, p)
-	case memd.CmdGetLocked:
-		var seconds uint32
-		if len(p.Extras) == 4 {
-			seconds = binary.BigEndian.Uint32(p.Extras)
-		}
-		doc, code := n.documents.lock(key, seconds)
-		return withDocument(doc, code)
-	case memd.CmdUnlockKey:
-		return status(n.documents.unlock(key, p.Cas))
+	case memd.CmdRangeScanContinue, memd.CmdRangeScanCancel:
+		return r.onVBucket(r.continueScan)
 	}
 	return status(memd.StatusUnknownCommand)
 }
 
-// documentKey validates a request's key and collection.
-func (n *Node) documentKey(p *memd.Packet) (documentKey, memd.StatusCode) {
-	longest := maxKeyBytes
-	if p.CollectionID != 0 {
-		longest = maxKeyBytesNamed
-	}
+// authorize checks that the collection exists, and that the user has the privilege on it.
+func (r request) authorize(collection uint32, privilege Privileges) memd.StatusCode {
 	switch {
-	case len(p.Key) == 0 || len(p.Key) > longest:
-		return documentKey{}, memd.StatusInvalidArgs
-	case !n.manifest.has(p.CollectionID):
-		return documentKey{}, memd.StatusCollectionUnknown
-	}
-	return documentKey{p.CollectionID, string(p.Key)}, memd.StatusSuccess
-}
-
-// durability validates a write's durability level. With a single node, every write trivially reaches a majority.
-func durability(p *memd.Packet) memd.StatusCode {
-	if frame := p.DurabilityLevelFrame; frame != nil {
-		switch frame.DurabilityLevel {
-		case memd.DurabilityLevelMajority, memd.DurabilityLevelMajorityAndPersistOnMaster,
-			memd.DurabilityLevelPersistToMajority:
-		default:
-			return memd.StatusDurabilityInvalidLevel
-		}
+	case !r.cluster.manifest.hasID(collection) || !r.privileges.seesCollections():
+		return memd.StatusCollectionUnknown
+	case r.privileges&privilege == 0:
+		return memd.StatusAccessError
 	}
 	return memd.StatusSuccess
 }
 
-func (n *Node) store(key documentKey, p *memd.Packet, withTokens bool) reply {
+// onDocument is like onVBucket, but first checks the key and the privilege.
+func (r request) onDocument(privilege Privileges, handle func(*vbucket) reply) reply {
+	longest := maxKeyBytes
+	if r.CollectionID != 0 {
+		longest = maxKeyBytesNamed
+	}
+	if len(r.Key) == 0 || len(r.Key) > longest {
+		return status(memd.StatusInvalidArgs)
+	}
+	if code := r.authorize(r.CollectionID, privilege); code != memd.StatusSuccess {
+		return status(code)
+	}
+	return r.onVBucket(handle)
+}
+
+// onVBucket calls handle if the request's vBucket is active on this server.
+func (r request) onVBucket(handle func(*vbucket) reply) reply {
+	vbuckets := r.cluster.vbuckets
 	switch {
-	case len(p.Extras) != 8:
-		return status(memd.StatusInvalidArgs)
-	case len(p.Value) > maxValueBytes:
-		return status(memd.StatusTooBig)
+	case r.server.phase != Serving:
+		return status(memd.StatusTmpFail)
+	case int(r.Vbucket) >= len(vbuckets) || vbuckets[r.Vbucket].active() != r.server:
+		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
-	if code := durability(p); code != memd.StatusSuccess {
-		return status(code)
-	}
-	doc, code := n.documents.store(key, storing{
-		command: p.Command, cas: p.Cas, value: p.Value,
-		flags: binary.BigEndian.Uint32(p.Extras), expiry: binary.BigEndian.Uint32(p.Extras[4:]),
-		preserveExpiry: p.PreserveExpiryFrame != nil,
-	})
-	return n.mutation(doc, code, withTokens)
+	return handle(vbuckets[r.Vbucket])
 }
 
-func (n *Node) touch(key documentKey, p *memd.Packet) reply {
-	if len(p.Extras) != 4 {
-		return status(memd.StatusInvalidArgs)
-	}
-	doc, code := n.documents.touch(key, binary.BigEndian.Uint32(p.Extras))
-	if p.Command == memd.CmdGAT {
-		return withDocument(doc, code)
-	}
-	return reply{status: code, cas: doc.cas}
-}
+func (r request) documentKey() documentKey { return documentKey{r.CollectionID, string(r.Key)} }
 
-// mutation builds the response to a write, including a mutation token if the client negotiated them.
-func (n *Node) mutation(doc document, code memd.StatusCode, withTokens bool) reply {
-	r := reply{status: code, cas: doc.cas}
-	if withTokens && code == memd.StatusSuccess {
-		r.extras = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.vbucketUUID.Load()), doc.sequence)
-	}
-	return r
-}
-
-func withDocument(doc document, code memd.StatusCode) reply {
-	if code != memd.StatusSuccess {
-		return status(code)
+func (r request) read(v *vbucket) reply {
+	doc := v.get(r.documentKey(), r.cluster.options.Now())
+	switch {
+	case doc == nil:
+		return status(memd.StatusKeyNotFound)
+	case r.Command == memd.CmdSubDocMultiLookup:
+		return r.lookup(doc)
 	}
 	return reply{cas: doc.cas, extras: binary.BigEndian.AppendUint32(nil, doc.flags), value: doc.value}
 }
 
-// meta handles GET_META, which clients use to check whether a document exists.
-func (n *Node) meta(key documentKey) reply {
-	doc, code := n.documents.get(key)
-	if code != memd.StatusSuccess {
-		return status(code)
+// lookup handles the sub-document lookup with which gocb reads a document along with its expiry.
+func (r request) lookup(doc *document) reply {
+	const headerBytes = 4
+	response := reply{cas: doc.cas}
+	for specs := r.Value; len(specs) > 0; {
+		end := headerBytes + int(binary.BigEndian.Uint16(specs[2:]))
+		var result []byte
+		switch path := string(specs[headerBytes:end]); path {
+		case "$document.exptime":
+			result = strconv.AppendUint(nil, uint64(r.cluster.clientDate(doc.expiry)), 10)
+		case "$document.flags":
+			result = strconv.AppendUint(nil, uint64(doc.flags), 10)
+		case "":
+			result = doc.value
+		default:
+			return status(memd.StatusNotSupported)
+		}
+		code := memd.StatusSuccess
+		if len(result) == 0 {
+			code = memd.StatusSubDocPathNotFound
+			response.status = memd.StatusSubDocBadMulti
+		}
+		response.value = binary.BigEndian.AppendUint16(response.value, uint16(code))
+		response.value = binary.BigEndian.AppendUint32(response.value, uint32(len(result)))
+		response.value = append(response.value, result...)
+		specs = specs[end:]
 	}
-	extras := binary.BigEndian.AppendUint32(nil, 0) // not deleted
-	extras = binary.BigEndian.AppendUint32(extras, doc.flags)
-	extras = binary.BigEndian.AppendUint32(extras, n.documents.clientDate(doc.expiry))
-	extras = binary.BigEndian.AppendUint64(extras, doc.sequence)
-	return reply{cas: doc.cas, extras: append(extras, 0)} // data type: binary
+	return response
 }
 
-// lookup handles a sub-document lookup, which clients use to read a document along with its expiry. It supports only
-// the paths for the expiry, the flags and the whole document.
-func (n *Node) lookup(key documentKey, specs []byte) reply {
-	doc, code := n.documents.get(key)
-	if code != memd.StatusSuccess {
+// levelOf returns a request's durability level, or zero.
+func levelOf(p *memd.Packet) memd.DurabilityLevel {
+	if p.DurabilityLevelFrame == nil {
+		return 0
+	}
+	return p.DurabilityLevelFrame.DurabilityLevel
+}
+
+// write handles SET, ADD, REPLACE and DELETE.
+func (r request) write(v *vbucket) reply {
+	c := r.cluster
+	m := &mutation{key: r.documentKey(), level: levelOf(r.Packet)}
+	if code := r.admit(v, m); code != memd.StatusSuccess {
 		return status(code)
 	}
-	r := reply{cas: doc.cas}
-	for len(specs) > 0 {
-		if len(specs) < 4 || len(specs) < 4+int(binary.BigEndian.Uint16(specs[2:])) {
-			return status(memd.StatusInvalidArgs)
+	// As on the real server, a CAS is a hybrid clock in nanoseconds, so none is reused after a rollback.
+	cas := max(c.lastCAS+1, uint64(time.Now().UnixNano()))
+	c.lastCAS = cas
+	if r.Command != memd.CmdDelete {
+		m.after = &document{
+			value: r.Value, cas: cas,
+			flags:  binary.BigEndian.Uint32(r.Extras),
+			expiry: c.expiryDate(binary.BigEndian.Uint32(r.Extras[4:])),
 		}
-		command, flags := memd.CmdCode(specs[0]), memd.SubdocFlag(specs[1])
-		end := 4 + int(binary.BigEndian.Uint16(specs[2:]))
-		path := string(specs[4:end])
-		specs = specs[end:]
-
-		one, code := []byte(nil), memd.StatusSuccess
-		switch attribute := command == memd.CmdSubDocGet && flags&memd.SubdocFlagXattrPath != 0; {
-		case attribute && path == "$document.exptime":
-			one = strconv.AppendUint(nil, uint64(n.documents.clientDate(doc.expiry)), 10)
-		case attribute && path == "$document.flags":
-			one = strconv.AppendUint(nil, uint64(doc.flags), 10)
-		case command == memd.CmdGet && path == "":
-			one = doc.value
-		case attribute:
-			code = memd.StatusSubDocPathNotFound
-		default:
-			code = memd.StatusSubDocNotJSON
-		}
-		if code != memd.StatusSuccess {
-			r.status = memd.StatusSubDocBadMulti
-		}
-		r.value = binary.BigEndian.AppendUint16(r.value, uint16(code))
-		r.value = append(binary.BigEndian.AppendUint32(r.value, uint32(len(one))), one...)
 	}
-	return r
+	if m.level == 0 {
+		return r.commit(v, m, cas)
+	}
+	timeout := defaultDurableTimeout
+	if r.DurabilityTimeoutFrame != nil {
+		timeout = r.DurabilityTimeoutFrame.DurabilityTimeout
+	}
+	deadline := time.Now().Add(timeout)
+	v.pending[m.key] = m
+	return reply{resume: func() reply { return r.awaitMajority(v, m, cas, deadline) }}
+}
+
+// admit returns the status with which the server refuses a write, or success.
+func (r request) admit(v *vbucket, m *mutation) memd.StatusCode {
+	c := r.cluster
+	switch {
+	case len(r.Value) > maxValueBytes:
+		return memd.StatusTooBig
+	case m.level > memd.DurabilityLevelMajority && c.options.Ephemeral:
+		return memd.StatusDurabilityInvalidLevel
+	case m.level != 0 && !v.durabilityPossible():
+		return memd.StatusDurabilityImpossible
+	case v.pending[m.key] != nil:
+		return memd.StatusSyncWriteInProgress
+	case c.full && r.Command != memd.CmdDelete:
+		return memd.StatusTmpFail
+	}
+	old := v.get(m.key, c.options.Now())
+	switch {
+	case old == nil && (r.Cas != 0 || r.Command == memd.CmdReplace || r.Command == memd.CmdDelete):
+		return memd.StatusKeyNotFound
+	case old != nil && (r.Command == memd.CmdAdd || r.Cas != 0 && r.Cas != old.cas):
+		return memd.StatusKeyExists
+	}
+	return memd.StatusSuccess
+}
+
+// awaitMajority commits or aborts a pending write, or keeps waiting.
+func (r request) awaitMajority(v *vbucket, m *mutation, cas uint64, deadline time.Time) reply {
+	switch {
+	case v.pending[m.key] != m: // another server has taken over
+		return status(memd.StatusSyncWriteAmbiguous)
+	case v.majority((*Server).reachable):
+		return r.commit(v, m, cas)
+	case !v.durabilityPossible() || time.Now().After(deadline):
+		delete(v.pending, m.key)
+		return status(memd.StatusSyncWriteAmbiguous)
+	}
+	return reply{resume: func() reply { return r.awaitMajority(v, m, cas, deadline) }}
+}
+
+// commit applies a write and acknowledges it, with a mutation token if the client has asked for them.
+func (r request) commit(v *vbucket, m *mutation, cas uint64) reply {
+	v.commit(m)
+	response := reply{cas: cas}
+	if r.withTokens {
+		response.extras = binary.BigEndian.AppendUint64(nil, v.uuid)
+		response.extras = binary.BigEndian.AppendUint64(response.extras, m.prepared)
+	}
+	return response
+}
+
+// observe handles OBSERVE_SEQNO.
+func (r request) observe(v *vbucket) reply {
+	if binary.BigEndian.Uint64(r.Value) != v.uuid {
+		return status(memd.StatusKeyNotFound)
+	}
+	v.advance()
+	value := binary.BigEndian.AppendUint16([]byte{0}, r.Vbucket)
+	for _, n := range []uint64{v.uuid, v.persisted, v.seqno} {
+		value = binary.BigEndian.AppendUint64(value, n)
+	}
+	return reply{value: value}
+}
+
+// maxTTL returns Options.MaxTTL in seconds.
+func (c *Cluster) maxTTL() int64 { return int64(c.options.MaxTTL / time.Second) }
+
+// expiryDate converts a request's expiry to a Unix time by the cluster's clock, and applies the maximum TTL.
+func (c *Cluster) expiryDate(expiry uint32) int64 {
+	now := c.options.Now().Unix()
+	date := int64(expiry)
+	switch {
+	case expiry > relativeExpiry:
+		date += c.aheadOfClients()
+	case expiry > 0:
+		date += now
+	}
+	if limit := now + c.maxTTL(); limit > now && (date == 0 || date > limit) {
+		return limit
+	}
+	return date
+}
+
+// clientDate converts a document's expiry to the system clock.
+func (c *Cluster) clientDate(expiry int64) uint32 {
+	if expiry == 0 {
+		return 0
+	}
+	return uint32(expiry - c.aheadOfClients())
+}
+
+// aheadOfClients returns the offset of the cluster's clock from the system clock, in seconds.
+func (c *Cluster) aheadOfClients() int64 {
+	return int64(time.Until(c.options.Now()).Round(time.Second) / time.Second)
 }

@@ -2,31 +2,26 @@ package cbnode
 
 import (
 	"bufio"
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"io"
 	"net"
-	"strings"
 	"sync"
 
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-// maxPacketBytes is the maximum request size. A larger request closes the connection.
-const maxPacketBytes = 30 << 20
+// flexibleMagic begins a request with framing extras.
+const flexibleMagic = 0x08
 
 // connection is one client connection. Its fields are owned by the read loop, except for writing and responses.
 type connection struct {
-	node   *Node
-	run    *incarnation
-	number uint64
+	*incarnation
 	socket net.Conn
 
-	requests      *memd.Conn
-	scram         *scramConversation
-	authenticated bool
-	selected      bool
+	reader   *bufio.Reader
+	requests *memd.Conn
+	scram    *scramConversation
+	user     string // empty until authenticated
+	selected bool
 
 	// writing guards responses, which several goroutines may write to concurrently. That codec has no features enabled,
 	// because responses carry no collection IDs.
@@ -40,88 +35,52 @@ type stream struct {
 	io.Writer
 }
 
-func newConnection(n *Node, run *incarnation, socket net.Conn) (*connection, *bufio.Reader) {
+func newConnection(run *incarnation, socket net.Conn) *connection {
 	reader := bufio.NewReader(socket)
-	codec := memd.NewConn(stream{reader, socket})
 	return &connection{
-		node: n, run: run, number: n.connections.Add(1), socket: socket,
-		requests: codec, responses: memd.NewConn(stream{nil, socket}),
-	}, reader
+		incarnation: run, socket: socket, reader: reader,
+		requests: memd.NewConn(stream{reader, socket}), responses: memd.NewConn(stream{nil, socket}),
+	}
 }
 
-// serve reads requests until the connection is closed.
-func (c *connection) serve(reader *bufio.Reader) {
+// serve reads requests until the connection is closed, or the client turns out to speak another protocol.
+func (c *connection) serve() {
 	for {
-		p, err := c.read(reader)
-		if err != nil {
+		magic, err := c.reader.Peek(1)
+		if err != nil || memd.CmdMagic(magic[0]) != memd.CmdMagicReq && magic[0] != flexibleMagic {
 			return
 		}
-		// A frozen node has already read the request, and runs it after Thaw even if the client has timed out.
-		if !c.node.waitThawed(c.run.ctx) {
+		p, _, err := c.requests.ReadPacket()
+		// A frozen server has already read the request, and runs it after Thaw even if the client has timed out.
+		if err != nil || !c.pause(0) {
 			return
 		}
 		c.dispatch(p)
 	}
 }
 
-// read reads a request. It recovers from panics, because the codec does not validate frame lengths.
-func (c *connection) read(reader *bufio.Reader) (p *memd.Packet, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("malformed frames: %v", v)
-		}
-	}()
-	if err := checkHeader(reader); err != nil {
-		return nil, err
-	}
-	p, _, err = c.requests.ReadPacket()
-	return p, err
-}
-
-// checkHeader validates the lengths in the next header before the codec uses them.
-func checkHeader(reader *bufio.Reader) error {
-	const headerBytes = 24
-	header, err := reader.Peek(headerBytes)
-	if err != nil {
-		return err
-	}
-	parts := int(binary.BigEndian.Uint16(header[2:])) + int(header[4])
-	if memd.CmdMagic(header[0]) != memd.CmdMagicReq {
-		// With framing extras, the frame length and the key length take one byte each.
-		parts = int(header[2]) + int(header[3]) + int(header[4])
-	}
-	if body := binary.BigEndian.Uint32(header[8:]); body > maxPacketBytes || int(body) < parts {
-		return errors.New("malformed header")
-	}
-	return nil
-}
-
-// dispatch passes a request to the hook and carries out the resulting action. Delayed actions run asynchronously.
+// dispatch passes a request to the hook and carries out the resulting action. Requests that wait do not block others.
 func (c *connection) dispatch(p *memd.Packet) {
-	n := c.node
-	n.count(p.Command)
-	action := n.decide(Request{
-		Number: n.requests.Add(1), Connection: c.number,
+	level := levelOf(p)
+	action := c.cluster.decide(Request{
+		Server: c.server.index, VBucket: int(p.Vbucket),
 		Command: p.Command, Key: string(p.Key), Collection: p.CollectionID, CAS: p.Cas, Value: p.Value,
-		Durable: p.DurabilityLevelFrame != nil,
+		Durable: level != 0, Level: level,
 	})
-	if isBootstrap(p.Command) {
-		// These commands change connection state, so they run in order even when delayed.
-		c.fulfil(p, action, func() reply { r, _ := c.bootstrap(p); return r })
+	if isBootstrap(p.Command) || !c.selected {
+		// These commands depend on the connection's state, so they run in order even when delayed.
+		c.fulfil(p, action, func() reply { return c.bootstrap(p) })
 		return
 	}
-	admitted, withTokens := c.admits(), c.requests.IsFeatureEnabled(memd.FeatureSeqNo)
-	run := func() reply {
-		if admitted != memd.StatusSuccess {
-			return status(admitted)
-		}
-		return n.execute(p, withTokens)
+	r := request{
+		Packet: p, incarnation: c.incarnation,
+		privileges: c.cluster.privilegesOf(c.user), withTokens: c.requests.IsFeatureEnabled(memd.FeatureSeqNo),
 	}
-	if action.Before > 0 || action.After > 0 {
-		c.run.goroutines.Go(func() { c.fulfil(p, action, run) })
+	if action.Before > 0 || action.After > 0 || level != 0 {
+		c.goroutines.Go(func() { c.fulfil(p, action, r.execute) })
 		return
 	}
-	c.fulfil(p, action, run)
+	c.fulfil(p, action, r.execute)
 }
 
 func isBootstrap(command memd.CmdCode) bool {
@@ -135,7 +94,7 @@ func isBootstrap(command memd.CmdCode) bool {
 
 // fulfil runs a request and sends the response, subject to the action's fault.
 func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
-	if !c.run.pause(action.Before) || !c.node.waitThawed(c.run.ctx) {
+	if !c.pause(action.Before) {
 		return
 	}
 	var response reply
@@ -160,7 +119,7 @@ func (c *connection) fulfil(p *memd.Packet, action Action, run func() reply) {
 		c.socket.Close()
 		return
 	}
-	if !c.run.pause(action.After) || !c.node.waitThawed(c.run.ctx) {
+	if !c.pause(action.After) {
 		return
 	}
 	c.write(p, response)
@@ -177,21 +136,4 @@ func (c *connection) write(p *memd.Packet, r reply) {
 	if err != nil {
 		c.socket.Close()
 	}
-}
-
-// collectionID handles COLLECTIONS_GET_CID. The request value is "scope.collection".
-func (n *Node) collectionID(p *memd.Packet) reply {
-	path := string(p.Value)
-	if path == "" {
-		path = string(p.Key) // older clients send the path in the key
-	}
-	scopeName, name, ok := strings.Cut(path, ".")
-	if !ok {
-		return status(memd.StatusInvalidArgs)
-	}
-	id, uid, code := n.manifest.id(scopeName, name)
-	if code != memd.StatusSuccess {
-		return status(code)
-	}
-	return reply{extras: binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, uid), id)}
 }

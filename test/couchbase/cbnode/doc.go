@@ -1,26 +1,20 @@
-// Package cbnode is a mock Couchbase node for tests. It serves one in-memory bucket on loopback, over the real wire
-// protocol.
+// Package cbnode simulates a Couchbase cluster for tests. It serves one bucket on loopback, over the real wire protocol,
+// and implements only the commands that klatch and gocb send.
 //
-// It implements what gocb needs to store documents, and supports fault injection: a test can freeze the node, or stop
-// it and restart it with the same ports and data. A [Hook] decides what happens to each request. To start a node:
+// A test can crash, freeze or fail over each [Server], and rebalance or fill the [Cluster]. A [Hook] decides what
+// happens to each request.
 //
-//	node, err := cbnode.Start(cbnode.Options{})
-//	if err != nil {
-//		t.Fatal(err)
-//	}
-//	t.Cleanup(node.Close)
-//	cluster, err := gocb.Connect(node.ConnectionString(), …)
+// # Model
 //
-// # Compatibility with Couchbase Server 7
-//
-// Status codes, key and value size limits, and the semantics of CAS, expiry and locks match the real server. Where the
-// server may behave in several ways, the node picks the one that is hardest on clients. For example, every touch
-// changes the CAS.
+// The statuses are those of the data service of Couchbase Server 7.6. Each vBucket has a sequence of writes, and two
+// positions in it: how far it has been persisted, and how far it has been replicated. Both lag, each vBucket by a
+// different amount. A restart after a crash rolls a vBucket back to the first position, and a failover to the second.
+// A durable write stays invisible until a majority of the copies is reachable, and then advances the positions that its
+// level requires.
 //
 // # Limitations
 //
-// There is only one node, so there are no replicas and no rebalancing, and every write is immediately durable;
-// [Node.Replicate] only simulates a failover. TLS, compression, queries, counters and append are not
-// supported. Sub-document commands can only read a document with its expiry. A new collection is usable immediately,
-// whereas a real cluster takes a moment to propagate it.
+// All replicas of a vBucket share one position, and have no disks of their own. So a write is never lost by two faults
+// in a row that it would survive separately. Servers do not announce a new cluster map, so clients must poll. A new
+// collection is usable immediately.
 package cbnode

@@ -8,10 +8,9 @@ import (
 
 // Request describes a request to a [Hook].
 type Request struct {
-	// Number is the request's sequence number, counted from 1 across all connections and restarts.
-	Number uint64
-	// Connection uniquely identifies the connection.
-	Connection uint64
+	// Server is the index of the server that has received the request.
+	Server  int
+	VBucket int
 
 	Command memd.CmdCode
 	// Key is the document key without its collection, or empty if the command has none.
@@ -20,23 +19,24 @@ type Request struct {
 	Collection uint32
 	CAS        uint64
 	Value      []byte
-	Durable    bool
+	// Durable reports whether the request has a Level.
+	Durable bool
+	Level   memd.DurabilityLevel
 }
 
 // Reads reports whether the command is a read-only document access.
 func (r Request) Reads() bool {
 	switch r.Command {
-	case memd.CmdGet, memd.CmdGetMeta, memd.CmdSubDocMultiLookup:
+	case memd.CmdGet, memd.CmdSubDocMultiLookup:
 		return true
 	}
 	return false
 }
 
-// Writes reports whether the command creates, modifies or deletes a document, including its expiry or lock.
+// Writes reports whether the command creates, modifies or deletes a document.
 func (r Request) Writes() bool {
 	switch r.Command {
-	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace, memd.CmdDelete,
-		memd.CmdTouch, memd.CmdGAT, memd.CmdGetLocked, memd.CmdUnlockKey:
+	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace, memd.CmdDelete:
 		return true
 	}
 	return false
@@ -60,32 +60,20 @@ const (
 	Refuse
 )
 
-// faultNames maps console names to faults.
-var faultNames = map[string]Fault{
-	"none": None, "drop-response": DropResponse, "drop-request": DropRequest,
-	"close-after": CloseAfter, "close-before": CloseBefore, "refuse": Refuse,
-}
-
-// ParseFault returns the fault with this name: none, drop-response, drop-request, close-after, close-before or refuse.
-func ParseFault(name string) (Fault, bool) {
-	fault, ok := faultNames[name]
-	return fault, ok
-}
-
 // Action specifies what happens to one request. The zero value handles it normally.
 type Action struct {
 	Fault Fault
 	// Status is the status for Refuse. Zero means a temporary failure, which clients retry.
 	Status memd.StatusCode
 
-	// Before is the delay before the node applies or rejects the request, and After the delay from then until the
+	// Before is the delay before the server applies or rejects the request, and After the delay from then until the
 	// response. Delays do not block other requests, even on the same connection. As on a slow server, the request is
 	// applied even if the client has disconnected.
 	Before, After time.Duration
 }
 
 // Hook decides what happens to a request. It is called concurrently, with no lock held, for every request, including
-// connection setup. It may call any Node method that does not stop the node. It must not retain or modify
+// connection setup. It may call any method that does not stop a server. It must not retain or modify
 // Request.Value.
 type Hook func(Request) Action
 

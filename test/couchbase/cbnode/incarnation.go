@@ -2,7 +2,7 @@ package cbnode
 
 import (
 	"context"
-	"fmt"
+	"crypto/tls"
 	"io"
 	"log"
 	"net"
@@ -11,10 +11,13 @@ import (
 	"time"
 )
 
-// incarnation is one run of the node, from start to stop. It owns everything that must be released on stop.
+// incarnation is one run of the server, from start to stop. It owns everything that must be released on stop.
 type incarnation struct {
-	node *Node
-	// ctx is canceled when the node stops.
+	cluster *Cluster
+	server  *Server
+	scans   map[string]*scan // by ID; guarded by cluster.mu
+
+	// ctx is canceled when the server stops.
 	ctx    context.Context
 	cancel context.CancelFunc
 	kv     net.Listener
@@ -27,20 +30,20 @@ type incarnation struct {
 	sockets map[net.Conn]bool
 }
 
-func start(n *Node) (*incarnation, error) {
-	kv, err := listen(n.options.KVPort)
+func start(s *Server) (*incarnation, error) {
+	kv, err := s.cluster.listen(s.Address())
 	if err != nil {
 		return nil, err
 	}
-	mgmt, err := listen(n.options.MgmtPort)
+	mgmt, err := s.cluster.listen(s.MgmtAddress())
 	if err != nil {
 		kv.Close()
 		return nil, err
 	}
-	run := &incarnation{node: n, kv: kv, sockets: map[net.Conn]bool{}}
+	run := &incarnation{cluster: s.cluster, server: s, scans: map[string]*scan{}, kv: kv, sockets: map[net.Conn]bool{}}
 	run.ctx, run.cancel = context.WithCancel(context.Background())
 	run.mgmt = &http.Server{
-		Handler:     n.mgmt(),
+		Handler:     s.mgmt(),
 		BaseContext: func(net.Listener) context.Context { return run.ctx },
 		ErrorLog:    log.New(io.Discard, "", 0),
 		// http.Server.Close does not wait for connection goroutines, so track them here. Add is safe because the
@@ -73,8 +76,7 @@ func (run *incarnation) accept() {
 		}
 		run.goroutines.Go(func() {
 			defer run.forget(socket)
-			c, reader := newConnection(run.node, run, socket)
-			c.serve(reader)
+			newConnection(run, socket).serve()
 		})
 	}
 }
@@ -119,21 +121,20 @@ func (run *incarnation) stop() {
 	run.goroutines.Wait()
 }
 
-// pause waits for d. It reports false if the node stops first.
+// pause waits for d, and then for as long as the server is frozen. It reports false if the server stops first.
 func (run *incarnation) pause(d time.Duration) bool {
-	if d <= 0 {
-		return true
+	if d > 0 {
+		select {
+		case <-time.After(d):
+		case <-run.ctx.Done():
+		}
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-run.ctx.Done():
-		return false
-	}
+	return run.server.waitThawed(run.ctx)
 }
 
-func listen(port int) (net.Listener, error) {
-	return net.Listen("tcp", fmt.Sprintf("%s:%d", loopback, port))
+func (c *Cluster) listen(address string) (net.Listener, error) {
+	if c.tls != nil {
+		return tls.Listen("tcp", address, c.tls)
+	}
+	return net.Listen("tcp", address)
 }

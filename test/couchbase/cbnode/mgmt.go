@@ -1,100 +1,86 @@
 package cbnode
 
 import (
-	"encoding/json"
-	"errors"
+	"fmt"
 	"net/http"
-	"regexp"
-	"strings"
 )
 
-// collectionName matches the names that the server accepts for scopes and collections.
-var collectionName = regexp.MustCompile(`^[0-9A-Za-z-][0-9A-Za-z_%-]{0,250}$`)
-
-// mgmt returns the handler for the part of the REST API that manages scopes and collections.
-func (n *Node) mgmt() http.Handler {
-	const scopes = "/pools/default/buckets/{bucket}/scopes"
+// mgmt returns the handler of the REST API. Its messages are the real server's, because gocb matches on them.
+func (s *Server) mgmt() http.Handler {
+	const bucket = "/pools/default/buckets/" + bucketName
+	c := s.cluster
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+scopes, func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, n.manifest.document())
-	})
-	mux.HandleFunc("POST "+scopes, func(w http.ResponseWriter, r *http.Request) {
-		n.create(w, r, n.manifest.createScope)
-	})
-	mux.HandleFunc("POST "+scopes+"/{scope}/collections", func(w http.ResponseWriter, r *http.Request) {
-		n.create(w, r, func(name string) (uint64, error) {
-			return n.manifest.createCollection(r.PathValue("scope"), name)
-		})
-	})
-	mux.HandleFunc("DELETE "+scopes+"/{scope}/collections/{collection}", func(w http.ResponseWriter, r *http.Request) {
-		uid, id, err := n.manifest.dropCollection(r.PathValue("scope"), r.PathValue("collection"))
-		if err == nil {
-			n.documents.drop(id)
-		}
-		writeOutcome(w, uid, err)
-	})
-	mux.HandleFunc("DELETE "+scopes+"/{scope}", func(w http.ResponseWriter, r *http.Request) {
-		uid, ids, err := n.manifest.dropScope(r.PathValue("scope"))
-		for _, id := range ids {
-			n.documents.drop(id)
-		}
-		writeOutcome(w, uid, err)
-	})
-	mux.HandleFunc("GET /pools/default/buckets/{bucket}", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, map[string]any{
-			"name": n.options.Bucket, "uuid": n.bucketUUID, "bucketType": "membase", "nodeLocator": "vbucket",
-			"replicaNumber": 0, "quota": map[string]int{"ram": 256 << 20, "rawRAM": 256 << 20},
-			"durabilityMinLevel": "none",
-		})
-	})
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
-
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !n.waitThawed(r.Context()) {
-			return
-		}
-		user, password, _ := r.BasicAuth()
-		if user != n.options.User || password != n.options.Password {
-			w.Header().Set("WWW-Authenticate", `Basic realm="Couchbase Server Admin / REST"`)
-			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		if bucket, ok := strings.CutPrefix(r.URL.Path, "/pools/default/buckets/"); ok {
-			if bucket, _, _ = strings.Cut(bucket, "/"); bucket != n.options.Bucket {
-				http.Error(w, "Requested resource not found.", http.StatusNotFound)
+	handle := func(pattern string, handler func(*http.Request) (int, object)) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			if !s.waitThawed(r.Context()) {
 				return
 			}
-		}
-		mux.ServeHTTP(w, r)
+			var code int
+			var body object
+			switch user, password, _ := r.BasicAuth(); {
+			case password != c.passwordOf(user):
+				code = http.StatusUnauthorized
+			case c.privilegesOf(user)&Manage == 0:
+				code = http.StatusForbidden
+				body = object{"message": "Forbidden. User needs the following permissions"}
+			case r.ParseForm() != nil:
+				code = http.StatusBadRequest
+			default:
+				c.update(func() { code, body = handler(r) })
+			}
+			w.WriteHeader(code)
+			_, _ = w.Write(mustJSON(body)) // an error means that the client has closed the connection
+		})
+	}
+	handle("GET "+bucket, c.bucketSettings)
+	handle("POST "+bucket+"/scopes", c.createScope)
+	handle("POST "+bucket+"/scopes/{scope}/collections", c.createCollection)
+	handle("GET /settings/autoFailover", func(*http.Request) (int, object) {
+		return http.StatusOK, object{"enabled": !c.options.NoAutoFailover}
 	})
+	return mux
 }
 
-// create creates the scope or collection named in r's form.
-func (n *Node) create(w http.ResponseWriter, r *http.Request, create func(name string) (uint64, error)) {
+func (c *Cluster) bucketSettings(*http.Request) (int, object) {
+	settings := object{
+		"name": bucketName, "bucketType": "membase", "evictionPolicy": "fullEviction",
+		"replicaNumber": c.options.Replicas, "maxTTL": c.maxTTL(),
+	}
+	switch {
+	case c.options.Ephemeral:
+		settings["bucketType"] = "ephemeral"
+		settings["evictionPolicy"] = "noEviction"
+	case c.options.ValueEviction:
+		settings["evictionPolicy"] = "valueOnly"
+	}
+	return http.StatusOK, settings
+}
+
+func (c *Cluster) createScope(r *http.Request) (int, object) {
 	name := r.FormValue("name")
-	if !collectionName.MatchString(name) {
-		writeJSON(w, http.StatusBadRequest, map[string]any{"errors": map[string]string{
-			"name": "First character must not be _ or %, and the rest letters, digits, _, - or %",
-		}})
-		return
+	if c.manifest.has(name) {
+		return http.StatusBadRequest, refusal("Scope with name %q already exists", name)
 	}
-	uid, err := create(name)
-	writeOutcome(w, uid, err)
+	return c.create(name)
 }
 
-// writeOutcome writes the response to a manifest change.
-func writeOutcome(w http.ResponseWriter, uid uint64, err error) {
-	var refusal manifestError
-	if errors.As(err, &refusal) {
-		writeJSON(w, refusal.status, map[string]any{"errors": map[string]string{"_": refusal.text}})
-		return
+func (c *Cluster) createCollection(r *http.Request) (int, object) {
+	scope, name := r.PathValue("scope"), r.FormValue("name")
+	switch {
+	case !c.manifest.has(scope):
+		return http.StatusNotFound, refusal("Scope with name %q is not found", scope)
+	case c.manifest.has(scope + "." + name):
+		return http.StatusBadRequest, refusal("Collection with name %q in scope %q already exists", name, scope)
 	}
-	writeJSON(w, http.StatusOK, map[string]string{"uid": hexadecimal(uid)})
+	return c.create(scope + "." + name)
 }
 
-func writeJSON(w http.ResponseWriter, code int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	// An error means that the client has closed the connection.
-	_ = json.NewEncoder(w).Encode(v)
+func (c *Cluster) create(path string) (int, object) {
+	c.manifest.add(path)
+	c.revision++
+	return http.StatusOK, object{"uid": hexadecimal(c.manifest.uid())}
+}
+
+func refusal(format string, arguments ...any) object {
+	return object{"errors": object{"_": fmt.Sprintf(format, arguments...)}}
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
-	"hash/crc32"
 	"slices"
 	"strconv"
 
@@ -14,69 +13,121 @@ import (
 
 const scanIDBytes = 16
 
-// createScan starts a scan of the keys of one vbucket, from an inclusive start to an exclusive end.
-func (n *Node) createScan(p *memd.Packet) reply {
-	var request struct {
-		Collection string
-		KeyOnly    bool `json:"key_only"`
-		Range      struct {
-			Start []byte
-			End   []byte `json:"excl_end"`
-		}
+// scan is a range scan in progress, on a snapshot of one vBucket's disk.
+type scan struct {
+	snapshot documents
+	keys     []documentKey // those that remain, in order
+	keysOnly bool
+}
+
+// scanRequest is the value of RANGE_SCAN_CREATE.
+type scanRequest struct {
+	Collection string
+	KeysOnly   bool `json:"key_only"`
+	Range      struct {
+		Start        []byte
+		ExclusiveEnd []byte `json:"excl_end"`
 	}
-	if json.Unmarshal(p.Value, &request) != nil || !request.KeyOnly || request.Range.End == nil {
+	Requirements *struct {
+		UUID    uint64 `json:"vb_uuid,string"`
+		Seqno   uint64
+		Timeout int `json:"timeout_ms"`
+	} `json:"snapshot_requirements"`
+}
+
+func (r request) createScan(v *vbucket) reply {
+	var spec scanRequest
+	if r.Datatype != uint8(memd.DatatypeFlagJSON) || json.Unmarshal(r.Value, &spec) != nil {
+		return status(memd.StatusInvalidArgs)
+	}
+	collection, err := strconv.ParseUint(cmp.Or(spec.Collection, "0"), 16, 32)
+	if err != nil || spec.Range.Start == nil || spec.Range.ExclusiveEnd == nil || r.cluster.options.Ephemeral {
 		return status(memd.StatusNotSupported)
 	}
-	collection, err := strconv.ParseUint(cmp.Or(request.Collection, "0"), 16, 32)
-	if err != nil || !n.manifest.has(uint32(collection)) {
-		return status(memd.StatusCollectionUnknown)
+	if code := r.authorize(uint32(collection), Scan); code != memd.StatusSuccess {
+		return status(code)
 	}
-	keys := n.documents.keys(uint32(collection), func(key string) bool {
-		return string(request.Range.Start) <= key && key < string(request.Range.End) &&
-			(crc32.ChecksumIEEE([]byte(key))>>16&0x7fff)%vbuckets == uint32(p.Vbucket)
-	})
-	if len(keys) == 0 {
+	if code := spec.awaitDisk(v); code != memd.StatusSuccess {
+		return status(code)
+	}
+	s := &scan{snapshot: v.onDisk(), keysOnly: spec.KeysOnly}
+	from, to := string(spec.Range.Start), string(spec.Range.ExclusiveEnd)
+	for key := range s.snapshot {
+		if key.collection == uint32(collection) && from <= key.key && key.key < to {
+			s.keys = append(s.keys, key)
+		}
+	}
+	if len(s.keys) == 0 {
 		return status(memd.StatusKeyNotFound)
 	}
+	slices.SortFunc(s.keys, func(a, b documentKey) int { return cmp.Compare(a.key, b.key) })
 	id := rand.Text()[:scanIDBytes]
-	n.scans.Store(id, keys)
+	r.scans[id] = s
 	return reply{value: []byte(id)}
 }
 
-// continueScan returns the next keys of a scan, or cancels it.
-func (n *Node) continueScan(p *memd.Packet) reply {
-	id := string(p.Extras[:min(len(p.Extras), scanIDBytes)])
-	found, ok := n.scans.LoadAndDelete(id)
+// awaitDisk checks the snapshot requirements. If the client is willing to wait, the disk catches up at once.
+func (spec scanRequest) awaitDisk(v *vbucket) memd.StatusCode {
+	required := spec.Requirements
+	if required == nil {
+		return memd.StatusSuccess
+	}
+	v.advance()
+	if required.Timeout > 0 {
+		v.persisted = max(v.persisted, min(required.Seqno, v.seqno))
+	}
 	switch {
-	case !ok:
-		return status(memd.StatusKeyNotFound)
-	case p.Command == memd.CmdRangeScanCancel:
-		return reply{}
-	case len(p.Extras) != scanIDBytes+12:
-		return status(memd.StatusInvalidArgs)
+	case required.UUID != v.uuid:
+		return memd.StatusRangeScanVbUUIDNotEqual
+	case required.Seqno > v.persisted:
+		return memd.StatusTmpFail
 	}
-	keys := found.([]string)
-	r := reply{status: memd.StatusRangeScanComplete, extras: []byte{0, 0, 0, 0}} // the format of keys only
-	if limit := int(binary.BigEndian.Uint32(p.Extras[scanIDBytes:])); limit > 0 && limit < len(keys) {
-		n.scans.Store(id, keys[limit:])
-		keys, r.status = keys[:limit], memd.StatusRangeScanMore
-	}
-	for _, key := range keys {
-		r.value = append(binary.AppendUvarint(r.value, uint64(len(key))), key...)
-	}
-	return r
+	return memd.StatusSuccess
 }
 
-// keys returns the matching keys of a collection's live documents, in order.
-func (d *documents) keys(collection uint32, match func(string) bool) (keys []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := d.now()
-	for key := range d.byKey {
-		if _, live := d.live(key, now); live && key.collection == collection && match(key.key) {
-			keys = append(keys, key.key)
+// continueScan returns the next items of a scan, or cancels it.
+func (r request) continueScan(*vbucket) reply {
+	id := string(r.Extras[:scanIDBytes])
+	s := r.scans[id]
+	delete(r.scans, id)
+	switch {
+	case s == nil:
+		return status(memd.StatusKeyNotFound)
+	case r.Command == memd.CmdRangeScanCancel:
+		return reply{}
+	}
+	maxItems := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes:]))
+	maxBytes := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes+8:]))
+	response := reply{status: memd.StatusRangeScanComplete, extras: []byte{0, 0, 0, 1}}
+	if s.keysOnly {
+		response.extras[3] = 0
+	}
+	for i, key := range s.keys {
+		response.value = r.appendItem(response.value, s, key)
+		if i+1 == maxItems || maxBytes > 0 && len(response.value) >= maxBytes {
+			s.keys = s.keys[i+1:]
+			r.scans[id] = s
+			response.status = memd.StatusRangeScanMore
+			break
 		}
 	}
-	slices.Sort(keys)
-	return keys
+	return response
+}
+
+func (r request) appendItem(b []byte, s *scan, key documentKey) []byte {
+	if s.keysOnly {
+		return appendSized(b, []byte(key.key))
+	}
+	doc := s.snapshot[key]
+	b = binary.BigEndian.AppendUint32(b, doc.flags)
+	b = binary.BigEndian.AppendUint32(b, r.cluster.clientDate(doc.expiry))
+	b = binary.BigEndian.AppendUint64(b, 0) // the sequence number
+	b = binary.BigEndian.AppendUint64(b, doc.cas)
+	b = append(b, 0) // the data type: binary
+	b = appendSized(b, []byte(key.key))
+	return appendSized(b, doc.value)
+}
+
+func appendSized(b, field []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
 }

@@ -1,97 +1,121 @@
-// Command cbserver runs a mock Couchbase node as a standalone process, so that several klatch nodes can share it.
+// Command cbserver runs a simulated Couchbase cluster as a process, so that several klatch nodes can share it.
 //
-// The first line of output is the store URL. The credentials are Administrator and password. Documents are kept in
-// memory. The process runs until SIGTERM or SIGINT.
+// It prints the store URL, the addresses on which it listens, and a control URL. The credentials are Administrator and
+// password. The body of a POST to the control URL is one of these commands, which package cbnode explains:
 //
-// It accepts fault injection commands, such as freeze, one per line on standard input or by HTTP on the -admin port.
-// The help command lists them. EOF on standard input does not stop the process.
-//
-// Scripts that need to stop the process should run the built binary, because go run does not forward SIGTERM.
+//	stop, crash, start, freeze, thaw, failover    followed by the index of a server, by default 0
+//	boot, warm-up, serve                          the same; a start, phase by phase
+//	rebalance, fill, free, flush, unflush
+//	lag DURATION                                  of persistence and replication
+//	delay-writes DURATION
 package main
 
 import (
-	"bufio"
-	"context"
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
-	"os"
-	"os/signal"
+	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"klatch/test/couchbase/cbnode"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, os.Args[1:], os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "cbserver:", err)
-		os.Exit(1)
-	}
+	var options cbnode.Options
+	flag.IntVar(&options.Servers, "servers", 1, "number of servers")
+	flag.IntVar(&options.Replicas, "replicas", 0, "number of replicas")
+	flag.Parse()
+	log.Fatal(serve(options))
 }
 
-// run serves until ctx is done.
-func run(ctx context.Context, arguments []string, in io.Reader, out io.Writer) error {
-	flags := flag.NewFlagSet("cbserver", flag.ContinueOnError)
-	kv := flags.Int("kv", 11210, "`port` of the documents; 0 means a free one")
-	mgmt := flags.Int("mgmt", 8091, "`port` of the REST API; 0 means a free one")
-	bucket := flags.String("bucket", "default", "`name` of the bucket")
-	admin := flags.Int("admin", -1, "`port` that takes commands by HTTP; 0 means a free one, -1 none")
-	if err := flags.Parse(arguments); err != nil {
-		return err
-	}
-	node, err := cbnode.Start(cbnode.Options{KVPort: *kv, MgmtPort: *mgmt, Bucket: *bucket})
+func serve(options cbnode.Options) error {
+	cluster, err := cbnode.Start(options)
 	if err != nil {
 		return err
 	}
-	defer node.Close()
-	fmt.Fprintln(out, node.URL())
+	defer cluster.Close()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	var addresses []string
+	for i := range options.Servers {
+		addresses = append(addresses, cluster.Server(i).Address(), cluster.Server(i).MgmtAddress())
+	}
+	fmt.Printf("%s\naddresses %s\ncontrol http://%s\n", cluster.URL(), strings.Join(addresses, " "), listener.Addr())
 
-	c := &console{node: node}
-	if *admin >= 0 {
-		server, address, err := c.listen(*admin)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		line, err := io.ReadAll(r.Body)
+		if err == nil {
+			err = control(cluster, string(line))
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+		}
+	})
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: handler}
+	return server.Serve(listener)
+}
+
+func control(cluster *cbnode.Cluster, line string) error {
+	switch command, argument, _ := strings.Cut(line, " "); command {
+	case "rebalance":
+		cluster.Rebalance()
+	case "fill", "free":
+		cluster.SetFull(command == "fill")
+	case "flush":
+		cluster.Flush()
+	case "unflush":
+		cluster.Unflush()
+	case "lag":
+		lag, err := time.ParseDuration(argument)
 		if err != nil {
 			return err
 		}
-		defer server.Close()
-		fmt.Fprintf(out, "admin http://%s\n", address)
-	}
-	// Reads from the input cannot be interrupted, so this goroutine may live until the process exits.
-	go func() {
-		for lines := bufio.NewScanner(in); lines.Scan(); {
-			if line := strings.TrimSpace(lines.Text()); line != "" {
-				fmt.Fprintln(out, c.execute(line))
-			}
+		cluster.SetLag(lag, lag)
+	case "delay-writes":
+		delay, err := time.ParseDuration(argument)
+		if err != nil {
+			return err
 		}
-	}()
-	<-ctx.Done()
+		cluster.SetHook(cbnode.OnWrites(cbnode.Always(cbnode.Action{Before: delay})))
+	default:
+		index, err := strconv.Atoi(cmp.Or(argument, "0"))
+		if err != nil {
+			return err
+		}
+		return controlServer(cluster.Server(index), command)
+	}
 	return nil
 }
 
-// listen accepts commands by HTTP on loopback.
-func (c *console) listen(port int) (*http.Server, net.Addr, error) {
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-	if err != nil {
-		return nil, nil, err
+func controlServer(server *cbnode.Server, command string) error {
+	switch command {
+	case "stop":
+		server.Stop()
+	case "crash":
+		server.Crash()
+	case "start":
+		return server.Restart()
+	case "boot":
+		return server.RestartIn(cbnode.NoBucket)
+	case "warm-up":
+		server.SetPhase(cbnode.WarmingUp)
+	case "serve":
+		server.SetPhase(cbnode.Serving)
+	case "freeze":
+		server.Freeze()
+	case "thaw":
+		server.Thaw()
+	case "failover":
+		server.FailOver()
+	default:
+		return fmt.Errorf("unknown command %q", command)
 	}
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		line, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))
-		if err != nil || r.Method != http.MethodPost {
-			http.Error(w, "POST a command, for example help", http.StatusBadRequest)
-			return
-		}
-		reply := c.execute(strings.TrimSpace(string(line)))
-		if strings.HasPrefix(reply, "error:") {
-			w.WriteHeader(http.StatusBadRequest)
-		}
-		fmt.Fprintln(w, reply)
-	})
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: handler}
-	go func() { _ = server.Serve(listener) }() // returns after server.Close
-	return server, listener.Addr(), nil
+	return nil
 }

@@ -1,0 +1,66 @@
+package cbnode
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"net"
+	"time"
+)
+
+// Privileges say what a user may do. A user without any cannot select the bucket.
+type Privileges int
+
+const (
+	// Read allows reading documents.
+	Read Privileges = 1 << iota
+	// Write allows storing and deleting documents.
+	Write
+	// Scan allows range scans.
+	Scan
+	// Manage allows the REST API.
+	Manage
+	// OtherCollection stands for a role on some other collection. It allows only selecting the bucket.
+	OtherCollection
+)
+
+const administrator = "Administrator"
+
+// seesCollections reports whether the servers admit to the user that the collections exist.
+func (p Privileges) seesCollections() bool { return p&(Read|Write|Scan) != 0 }
+
+func (c *Cluster) privilegesOf(user string) Privileges {
+	if user == administrator {
+		return Read | Write | Scan | Manage
+	}
+	return c.options.Users[user]
+}
+
+// passwordOf returns the user's password, or a random one if the user is unknown.
+func (c *Cluster) passwordOf(user string) string {
+	if _, known := c.options.Users[user]; known || user == administrator {
+		return "password"
+	}
+	return rand.Text()
+}
+
+// CertificatePEM returns the certificate that clients must trust. It requires Options.TLS.
+func (c *Cluster) CertificatePEM() []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.tls.Certificates[0].Certificate[0]})
+}
+
+// selfSigned returns a server configuration with a new certificate for the loopback address.
+func selfSigned() (*tls.Config, error) {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{NotAfter: time.Now().AddDate(1, 0, 0), IPAddresses: []net.IP{net.ParseIP(loopback)}}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}}, nil
+}

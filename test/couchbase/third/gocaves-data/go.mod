@@ -1,3 +1,0 @@
-module github.com/couchbaselabs/gocaves/mock/data
-
-go 1.26.0
