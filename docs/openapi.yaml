@@ -736,7 +736,7 @@ paths:
       description: |
         Restore the backup with `klatch store restore`. Each line is a JSON object. The last line holds the record count
         and a checksum of the preceding lines; without it, the backup is incomplete. That line also has a `warning` if
-        the backup contains unencrypted Redis keys, which may include session cookies.
+        the backup contains unencrypted Redis keys, which may include session cookies. On Couchbase, it fails with 503.
       responses:
         "200": { description: The records., content: { application/x-ndjson: { schema: { type: string } } } }
         "503": { $ref: "#/components/responses/Problem" }

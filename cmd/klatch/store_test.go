@@ -78,3 +78,15 @@ func TestStoreCommandsDoNotCreateTheDefaultStore(t *testing.T) {
 		t.Errorf("store accept in the working directory of a node = %v, want nil", err)
 	}
 }
+
+func TestStoreBackupWithStoreNeedsNoNode(t *testing.T) {
+	url, file := fill(t, "old", "a", "b"), filepath.Join(t.TempDir(), "klatch.backup")
+	for target, want := range map[string]string{file: "2 records are in", "-": `"records":2`} {
+		if out, err := run(t, "store", "backup", "--store", url, target); err != nil || !strings.Contains(out, want) {
+			t.Errorf("store backup %s = %q, %v, want %s", target, out, err, want)
+		}
+		if _, err := run(t, "store", "backup", "--store", "memory:", target); err == nil {
+			t.Errorf("store backup %s of an unused store = nil, want an error", target)
+		}
+	}
+}

@@ -36,7 +36,7 @@ The store must be empty, unless you add --replace. Its records are then saved fi
 the store, or in the working directory if the store is a database server. Restore that file to undo the command.
 
 A backup that is truncated, corrupt, forged or too large is refused before anything changes. If the command is
-interrupted later, run it again.
+interrupted later, run it again. On Couchbase, stop all nodes first.
 
 Nodes respond with 503 during the restore, and become ready by themselves afterwards. Sessions are as they were at the
 time of the backup: users who have logged out since then are logged in again, unless their idle timeout has passed.`,

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -18,11 +17,8 @@ func (n *Node) WriteBackup(ctx context.Context, out io.Writer) error {
 		return errStoreLost
 	}
 	if store.Scans(n.store) {
-		return &store.RefusedError{
-			Reason: "a running node cannot back up this store: use the backup tools of the database, " +
-				"or stop all nodes and run klatch store backup --store URL FILE",
-			Cause: errors.ErrUnsupported,
-		}
+		return fmt.Errorf("%w: then run klatch store backup --store URL FILE, or use the backup tools of the database",
+			backup.ErrNodesRunning)
 	}
 	summary, err := backup.Write(ctx, n.store, now(), out)
 	if err == nil && summary.Warning != "" {

@@ -11,6 +11,8 @@ import (
 
 	"klatch/internal/record/quota"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit"
+	"klatch/proto"
 	"klatch/store"
 	"klatch/test/couchbase/cbnode"
 )
@@ -31,7 +33,7 @@ func TestFullBucketIsNoSpace(t *testing.T) {
 func TestQuotaAppliesIfServerHasRangeScans(t *testing.T) {
 	t.Parallel()
 	for scans, want := range map[bool]int{true: 10, false: 30} {
-		s := open(t, options(t, startNode(t, cbnode.Options{RangeScans: scans}), slowMachine))
+		s := open(t, options(t, startNode(t, cbnode.Options{NoRangeScans: !scans}), slowMachine))
 		meter := quota.New(quota.Options{
 			Store: s, Problems: health.New(zap.NewNop()),
 			Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
@@ -54,5 +56,31 @@ func TestQuotaAppliesIfServerHasRangeScans(t *testing.T) {
 		if stored != want {
 			t.Errorf("with range scans %v: stored %d records, want %d", scans, stored, want)
 		}
+	}
+}
+
+func TestQuotaMeasuresAllTenantsInOneScan(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	const tenants, vbuckets = 50, 16
+	node := startNode(t, cbnode.Options{VBuckets: vbuckets})
+	s := open(t, options(t, node, slowMachine))
+	for i := range tenants {
+		key := proto.NewKey(fmt.Sprint("t", i), proto.KindSession, "k")
+		if _, err := s.Put(t.Context(), key, []byte("v"), hourly(store.Absent)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	meter := quota.New(quota.Options{
+		Store: s, Problems: health.New(zap.NewNop()),
+		Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
+	})
+	t.Cleanup(meter.Close)
+	for i := range tenants {
+		meter.SetLimits(fmt.Sprint("t", i), "", quota.Limits{Sessions: 1000})
+	}
+	testkit.WaitFor(t, maxWait, "the usage of all tenants", func() bool { return len(meter.Tenants()) == tenants })
+	if got := node.Requests(memd.CmdRangeScanCreate); got > 2*vbuckets { // the first attempt lacks the vBucket's UUID
+		t.Errorf("got %d scan requests, want at most %d", got, 2*vbuckets)
 	}
 }

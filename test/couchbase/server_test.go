@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/couchbase/gocbcore/v10/memd"
 	"golang.org/x/sync/errgroup"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase"
@@ -39,10 +39,24 @@ func TestServer(t *testing.T) {
 	}
 	t.Cleanup(func() { box.clean(t, s) })
 
+	_, scanErr := s.Count(t.Context(), box.confine(key("any")))
+	t.Run("RangeScans", func(t *testing.T) {
+		if errors.Is(scanErr, errors.ErrUnsupported) {
+			testkit.Unavailable(t, scanErr.Error())
+		} else if scanErr != nil {
+			t.Errorf("Count() = %v, want nil", scanErr)
+		}
+	})
 	t.Run("Conformance", func(t *testing.T) {
 		t.Parallel()
 		storetest.Run(t, storetest.Harness{
-			Open:     func(t *testing.T) store.Store { return sandboxed{open(t, box.options), box} },
+			Open: func(t *testing.T) store.Store {
+				conn := sandboxed{open(t, box.options), box}
+				if errors.Is(scanErr, errors.ErrUnsupported) {
+					return conn
+				}
+				return listing{conn}
+			},
 			Rounding: rounding,
 		})
 	})
@@ -78,9 +92,9 @@ func realServer(t *testing.T, url string) couchbase.Options {
 // data, and only transaction records are left behind.
 func simulatedServer(t *testing.T) couchbase.Options {
 	var commits sync.Map // of proto.Key
-	node := startNode(t, cbnode.Options{RangeScans: true, Hook: func(r cbnode.Request) cbnode.Action {
+	node := startNode(t, cbnode.Options{Hook: func(r cbnode.Request) cbnode.Action {
 		isProbe := r.Reads() && strings.HasPrefix(r.Key, "klatch-probe/")
-		concernsData := r.Reads() || r.Writes() || r.Command == memd.CmdRangeScanCreate
+		concernsData := r.Reads() || r.Writes()
 		if concernsData && !isProbe && !strings.HasPrefix(r.Key, storetest.KeyPrefix) {
 			t.Errorf("%s of %q, want only keys that start with %s", r.Command.Name(), r.Key, storetest.KeyPrefix)
 		}
@@ -158,7 +172,7 @@ func (b *sandbox) clean(t *testing.T, s store.Store) {
 	}
 }
 
-// sandboxed is a connection through a sandbox. It does not embed the driver, whose scans would escape the sandbox.
+// sandboxed is a connection through a sandbox. It does not embed the driver, whose Scan would escape the sandbox.
 type sandboxed struct {
 	driver *couchbase.Store
 	box    *sandbox
@@ -195,3 +209,14 @@ func (s sandboxed) Transact(ctx context.Context, changes []store.Change) ([]stor
 
 func (s sandboxed) Lineage() store.Lineage { return s.driver.Lineage() }
 func (s sandboxed) Close() error           { return s.driver.Close() }
+
+// listing is a sandboxed connection for the conformance suite, which lists only its own tenants.
+type listing struct{ sandboxed }
+
+func (l listing) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return l.driver.List(ctx, r, visit)
+}
+
+func (l listing) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	return l.driver.Count(ctx, prefix)
+}

@@ -47,8 +47,6 @@ type Options struct {
 	ValueEviction, NoAutoFailover bool
 	// NoRangeScans simulates a version before 7.6.
 	NoRangeScans bool
-	// RangeScans has no effect.
-	RangeScans bool
 	// Collections exist from the start, besides the default one. Each has the form "scope.collection".
 	Collections []string
 

@@ -57,8 +57,10 @@ func (r request) begin() reply {
 		return r.onDocument(Read, r.read)
 	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace, memd.CmdDelete:
 		return r.onDocument(Write, r.write)
-	case memd.CmdObserveSeqNo:
-		return r.onVBucket(r.observe)
+	case memd.CmdGetAllVBSeqnos:
+		return r.getSeqnos()
+	case cmdGetFailoverLog:
+		return r.onVBucket(r.getFailoverLog)
 	case memd.CmdRangeScanCreate:
 		if !r.cluster.options.NoRangeScans {
 			return r.onVBucket(r.createScan)
@@ -235,19 +237,6 @@ func (r request) commit(v *vbucket, m *mutation, cas uint64) reply {
 		response.extras = binary.BigEndian.AppendUint64(response.extras, m.prepared)
 	}
 	return response
-}
-
-// observe handles OBSERVE_SEQNO.
-func (r request) observe(v *vbucket) reply {
-	if binary.BigEndian.Uint64(r.Value) != v.uuid {
-		return status(memd.StatusKeyNotFound)
-	}
-	v.advance()
-	value := binary.BigEndian.AppendUint16([]byte{0}, r.Vbucket)
-	for _, n := range []uint64{v.uuid, v.persisted, v.seqno} {
-		value = binary.BigEndian.AppendUint64(value, n)
-	}
-	return reply{value: value}
 }
 
 // maxTTL returns Options.MaxTTL in seconds.

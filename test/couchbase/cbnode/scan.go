@@ -11,23 +11,43 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 )
 
-const scanIDBytes = 16
+const (
+	scanIDBytes = 16
+
+	cmdGetFailoverLog memd.CmdCode = 0x96
+)
+
+// getSeqnos returns the highest sequence number of each vBucket that is active on this server.
+func (r request) getSeqnos() (response reply) {
+	for id, v := range r.cluster.vbuckets {
+		if v.active() == r.server {
+			response.value = binary.BigEndian.AppendUint16(response.value, uint16(id))
+			response.value = binary.BigEndian.AppendUint64(response.value, v.seqno)
+		}
+	}
+	return response
+}
+
+// getFailoverLog returns the vBucket's UUID. It needs a role on the whole bucket, for which Manage stands.
+func (r request) getFailoverLog(v *vbucket) reply {
+	if r.privileges&Manage == 0 {
+		return status(memd.StatusAccessError)
+	}
+	entry := make([]byte, 16) // the UUID, and the sequence number at which it began
+	binary.BigEndian.PutUint64(entry, v.uuid)
+	return reply{value: entry}
+}
 
 // scan is a range scan in progress, on a snapshot of one vBucket's disk.
 type scan struct {
-	snapshot documents
-	keys     []documentKey // those that remain, in order
-	keysOnly bool
+	keys []documentKey // those that remain, in order
 }
 
 // scanRequest is the value of RANGE_SCAN_CREATE.
 type scanRequest struct {
-	Collection string
-	KeysOnly   bool `json:"key_only"`
-	Range      struct {
-		Start        []byte
-		ExclusiveEnd []byte `json:"excl_end"`
-	}
+	Collection   string
+	KeysOnly     bool `json:"key_only"`
+	Range        struct{ Start, End []byte }
 	Requirements *struct {
 		UUID    uint64 `json:"vb_uuid,string"`
 		Seqno   uint64
@@ -41,7 +61,7 @@ func (r request) createScan(v *vbucket) reply {
 		return status(memd.StatusInvalidArgs)
 	}
 	collection, err := strconv.ParseUint(cmp.Or(spec.Collection, "0"), 16, 32)
-	if err != nil || spec.Range.Start == nil || spec.Range.ExclusiveEnd == nil || r.cluster.options.Ephemeral {
+	if err != nil || !spec.KeysOnly || spec.Range.End == nil || r.cluster.options.Ephemeral {
 		return status(memd.StatusNotSupported)
 	}
 	if code := r.authorize(uint32(collection), Scan); code != memd.StatusSuccess {
@@ -50,10 +70,10 @@ func (r request) createScan(v *vbucket) reply {
 	if code := spec.awaitDisk(v); code != memd.StatusSuccess {
 		return status(code)
 	}
-	s := &scan{snapshot: v.onDisk(), keysOnly: spec.KeysOnly}
-	from, to := string(spec.Range.Start), string(spec.Range.ExclusiveEnd)
-	for key := range s.snapshot {
-		if key.collection == uint32(collection) && from <= key.key && key.key < to {
+	s := &scan{}
+	from, to := string(spec.Range.Start), string(spec.Range.End)
+	for key := range v.onDisk() {
+		if key.collection == uint32(collection) && from <= key.key && key.key <= to {
 			s.keys = append(s.keys, key)
 		}
 	}
@@ -97,14 +117,11 @@ func (r request) continueScan(*vbucket) reply {
 		return reply{}
 	}
 	maxItems := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes:]))
-	maxBytes := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes+8:]))
-	response := reply{status: memd.StatusRangeScanComplete, extras: []byte{0, 0, 0, 1}}
-	if s.keysOnly {
-		response.extras[3] = 0
-	}
+	response := reply{status: memd.StatusRangeScanComplete, extras: make([]byte, 4)} // the format of keys only
 	for i, key := range s.keys {
-		response.value = r.appendItem(response.value, s, key)
-		if i+1 == maxItems || maxBytes > 0 && len(response.value) >= maxBytes {
+		response.value = binary.AppendUvarint(response.value, uint64(len(key.key)))
+		response.value = append(response.value, key.key...)
+		if i+1 == maxItems {
 			s.keys = s.keys[i+1:]
 			r.scans[id] = s
 			response.status = memd.StatusRangeScanMore
@@ -112,22 +129,4 @@ func (r request) continueScan(*vbucket) reply {
 		}
 	}
 	return response
-}
-
-func (r request) appendItem(b []byte, s *scan, key documentKey) []byte {
-	if s.keysOnly {
-		return appendSized(b, []byte(key.key))
-	}
-	doc := s.snapshot[key]
-	b = binary.BigEndian.AppendUint32(b, doc.flags)
-	b = binary.BigEndian.AppendUint32(b, r.cluster.clientDate(doc.expiry))
-	b = binary.BigEndian.AppendUint64(b, 0) // the sequence number
-	b = binary.BigEndian.AppendUint64(b, doc.cas)
-	b = append(b, 0) // the data type: binary
-	b = appendSized(b, []byte(key.key))
-	return appendSized(b, doc.value)
-}
-
-func appendSized(b, field []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
 }
