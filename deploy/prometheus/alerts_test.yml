@@ -31,6 +31,7 @@ tests:
       - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="vanished"}', values: "1x60"}
       - {series: 'process_start_time_seconds{job="klatch",instance="n2"}', values: "0+60x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-down"}', values: "1x60"}
+      - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-partial"}', values: "1x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="clock-off"}', values: "1x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="disk-low"}', values: "1x60"}
       - {series: 'klatch_bus_bypass_seconds_total{job="klatch",instance="n1"}', values: "0+30x60"}
@@ -49,6 +50,7 @@ tests:
           - {labels: '{alertname="KlatchNodeDown"}', value: 1}
           - {labels: '{alertname="KlatchNodeCrashLooping"}', value: 1}
           - {labels: '{alertname="KlatchStoreWritesFailing"}', value: 1}
+          - {labels: '{alertname="KlatchStorePartlyUnavailable"}', value: 1}
           - {labels: '{alertname="KlatchPropagationSlow"}', value: 1}
           - {labels: '{alertname="KlatchHighErrorRate"}', value: 1}
           - {labels: '{alertname="KlatchHighLockContention"}', value: 1}

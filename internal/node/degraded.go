@@ -6,6 +6,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
 
@@ -16,7 +17,8 @@ var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.re
 func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {
 	report := n.observed.Report()
 	ready, _ := n.Ready()
-	report.Ready = report.Ready && ready
+	// In a partial outage, this node's probes may have missed the failing shards by chance.
+	report.Ready = report.Ready && ready && !n.problems.Has(health.StorePartial)
 	return report, nil
 }
 

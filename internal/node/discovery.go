@@ -103,8 +103,7 @@ func (n *Node) followSecrets(ctx context.Context) {
 			return secrets, err
 		})
 		// The health probes report store failures. A full or read-only store must still serve reads.
-		_, refused := errors.AsType[*store.RefusedError](err)
-		if (err == nil || refused) && !closed(n.discovery.keyed) {
+		if (err == nil || store.IsReadOnly(err)) && !closed(n.discovery.keyed) {
 			close(n.discovery.keyed)
 		}
 	}

@@ -38,6 +38,8 @@ var errStoreLost = &store.RefusedError{
 	Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable,
 }
 
+var errUninitialized = &store.RefusedError{Reason: "no node has written to the store yet", Cause: errUnusable}
+
 // lostStore is the state of lost-store detection. It is owned by the watchStore goroutine.
 type lostStore struct {
 	expected expectedStore // zero if the node has never used a store
@@ -230,8 +232,10 @@ type confirmedMisses struct {
 // Get implements store.Store.
 func (c *confirmedMisses) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := c.Store.Get(ctx, key)
-	if errors.Is(err, store.ErrNotFound) && key.Kind != proto.KindNode && c.lost(ctx) {
-		return record, fmt.Errorf("get %s: %w", key, errStoreLost)
+	if errors.Is(err, store.ErrNotFound) && key.Kind != proto.KindNode {
+		if err := c.confirm(ctx); err != nil {
+			return record, fmt.Errorf("get %s: %w", key, err)
+		}
 	}
 	return record, err
 }
@@ -239,30 +243,34 @@ func (c *confirmedMisses) Get(ctx context.Context, key proto.Key) (store.Record,
 // GetMany implements store.Store.
 func (c *confirmedMisses) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
 	records, err := c.Store.GetMany(ctx, keys)
-	if slices.ContainsFunc(records, func(r store.Record) bool { return r.CAS == store.Absent }) && c.lost(ctx) {
-		return nil, fmt.Errorf("get %d records: %w", len(keys), errStoreLost)
+	if slices.ContainsFunc(records, func(r store.Record) bool { return r.CAS == store.Absent }) {
+		if err := c.confirm(ctx); err != nil {
+			return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+		}
 	}
 	return records, err
 }
 
-// lost reports whether the store has lost its ID. While the ID is present, it is read at most once per missInterval.
-func (c *confirmedMisses) lost(ctx context.Context) bool {
+// confirm fails unless the store has its ID. While the ID is present, it is read at most once per missInterval.
+func (c *confirmedMisses) confirm(ctx context.Context) error {
 	began := now()
 	if next := c.next.Load(); c.pin.foreign.Load() || next != nil && began.Before(*next) {
-		return false
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	id, failed := c.raw.Get(ctx, idKey)
 	_, automatic := parseAutomaticID(string(id.Value))
 	switch pinned := c.pin.id.Load(); {
+	case errors.Is(failed, store.ErrNotFound) && pinned == nil:
+		return errUninitialized
 	case errors.Is(failed, store.ErrNotFound), failed == nil && automatic && pinned != nil &&
 		*pinned != string(id.Value):
-		return true
+		return errStoreLost
 	case failed != nil: // possibly only the server that holds the ID is down
 		c.next.Store(new(now().Add(storeWatchInterval)))
 	default:
 		c.next.Store(new(began.Add(missInterval)))
 	}
-	return false
+	return nil
 }

@@ -1,62 +1,95 @@
 package couchbase
 
 import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/couchbase/gocbcore/v10"
+
+	"klatch/internal/sys/clock"
 )
 
-// noServer marks a copy of a vBucket that no server holds.
-const noServer = -1
+const (
+	// noServer marks a copy of a vBucket that no server holds.
+	noServer = -1
+	// probeKey begins the IDs of the documents that probes ask for. They never exist.
+	probeKey = "klatch-probe/"
+)
+
+var errNoMap = errors.New("the cluster has sent no vBucket map")
 
 // clusterMap says which servers hold each vBucket. It is immutable.
 type clusterMap struct {
-	// servers are the data service's addresses as host:port. They are the seeds until a server has sent a map.
-	servers []string
-	// chains has for each vBucket the active server and then its replicas, as indexes into servers or noServer. It is
-	// empty until a server has sent a map.
+	source  gocbcore.ConfigSnapshot
+	servers []string // the data service's addresses, as host:port
+	// chains has for each vBucket the active server and then its replicas, as indexes into servers or noServer.
 	chains [][]int
 }
 
 // readClusterMap returns the map by which gocb currently routes requests. It does no I/O.
 func readClusterMap(agent *gocbcore.Agent) (clusterMap, error) {
-	for {
-		config, err := agent.ConfigSnapshot()
-		if err != nil {
-			return clusterMap{}, err
-		}
-		var m clusterMap
-		for _, endpoint := range agent.MemdEps() {
-			m.servers = append(m.servers, endpoint[strings.LastIndex(endpoint, "/")+1:])
-		}
-		if again, err := agent.ConfigSnapshot(); err != nil || *again != *config {
-			continue // the servers may be those of another revision
-		}
-		vbuckets, _ := config.NumVbuckets() // both fail only if there is no map yet
-		replicas, _ := config.NumReplicas()
-		for vbucket := range vbuckets {
-			chain := make([]int, 1+replicas)
-			for i := range chain {
-				chain[i], err = config.VbucketToServer(uint16(vbucket), uint32(i))
-				if err != nil || chain[i] < 0 || chain[i] >= len(m.servers) {
-					chain[i] = noServer
-				}
-			}
-			m.chains = append(m.chains, chain)
-		}
-		return m, nil
-	}
-}
-
-// clusterMap returns the current map, or errConnecting.
-func (s *Store) clusterMap() (clusterMap, error) {
-	collection := s.collection.Load()
-	if collection == nil {
-		return clusterMap{}, errConnecting
-	}
-	agent, err := collection.Bucket().Internal().IORouter()
+	config, err := agent.ConfigSnapshot()
 	if err != nil {
 		return clusterMap{}, err
 	}
-	return readClusterMap(agent)
+	m := clusterMap{source: *config}
+	for _, endpoint := range agent.MemdEps() {
+		m.servers = append(m.servers, endpoint[strings.LastIndex(endpoint, "/")+1:])
+	}
+	if !m.isCurrent(agent) { // the servers may be those of the next revision
+		return readClusterMap(agent)
+	}
+	vbuckets, _ := config.NumVbuckets() // both fail only if there is no map
+	replicas, _ := config.NumReplicas()
+	if vbuckets == 0 || len(m.servers) == 0 {
+		return clusterMap{}, errNoMap
+	}
+	for vbucket := range vbuckets {
+		chain := make([]int, 1+replicas)
+		for i := range chain {
+			chain[i], err = config.VbucketToServer(uint16(vbucket), uint32(i))
+			if err != nil || chain[i] < 0 || chain[i] >= len(m.servers) {
+				chain[i] = noServer
+			}
+		}
+		m.chains = append(m.chains, chain)
+	}
+	return m, nil
+}
+
+// awaitClusterMap waits until gocb has received the first map.
+func awaitClusterMap(ctx context.Context, agent *gocbcore.Agent) (clusterMap, error) {
+	for {
+		m, err := readClusterMap(agent)
+		if err == nil || clock.Sleep(ctx, retryPause) != nil {
+			return m, err
+		}
+	}
+}
+
+// isCurrent reports whether gocb still routes by this map.
+func (m clusterMap) isCurrent(agent *gocbcore.Agent) bool {
+	config, err := agent.ConfigSnapshot()
+	return err == nil && *config == m.source
+}
+
+// vbucket returns the vBucket of a document, by the hash that all Couchbase clients use.
+func (m clusterMap) vbucket(id string) uint16 {
+	return uint16(crc32.ChecksumIEEE([]byte(id)) >> 16 & 0x7fff % uint32(len(m.chains)))
+}
+
+// keyOn returns the ID of a nonexistent document whose vBucket is active on the server, or false if none is.
+func (m clusterMap) keyOn(server int) (string, bool) {
+	if !slices.ContainsFunc(m.chains, func(chain []int) bool { return chain[0] == server }) {
+		return "", false
+	}
+	for i := 0; ; i++ {
+		if id := probeKey + strconv.Itoa(i); m.chains[m.vbucket(id)][0] == server {
+			return id, true
+		}
+	}
 }

@@ -7,33 +7,15 @@ import (
 	"slices"
 
 	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/store"
 	"klatch/store/internal/driver"
 )
 
-// These errors require operator intervention. Open returns them; if the problem arises later, Ready returns them and
-// operations fail with store.ErrUnavailable.
-var (
-	// ErrAuthentication is returned when the cluster rejects the credentials.
-	ErrAuthentication = errors.New("authentication failed")
-
-	// ErrBucket is returned when there is no such bucket, or the user has no access to it.
-	ErrBucket = errors.New("no such bucket, or no access to it")
-
-	// ErrCollection is returned when the scope or the collection is missing and could not be created.
-	ErrCollection = errors.New("scope or collection missing")
-)
-
-var (
-	errConnecting   = errors.New("not connected yet")
-	errNoConnection = errors.New("no connection")
-)
-
-// permanent reports whether err requires operator intervention.
-func permanent(err error) bool {
-	return errors.Is(err, ErrAuthentication) || errors.Is(err, ErrBucket) || errors.Is(err, ErrCollection)
-}
+// noSpace is the reason for [isOutOfSpace].
+const noSpace = "the Couchbase bucket is out of memory or disk space: " +
+	"delete data, raise its quota, or set its eviction policy to fullEviction"
 
 // failure wraps a gocb error with a different message. gocb's own message contains the key, which may be a session ID.
 type failure struct {
@@ -43,6 +25,9 @@ type failure struct {
 
 func (f *failure) Error() string { return f.text }
 func (f *failure) Unwrap() error { return f.cause }
+
+// partial returns an error with the message of err that also wraps store.ErrPartial.
+func partial(err error) error { return &failure{err.Error(), errors.Join(err, store.ErrPartial)} }
 
 // described returns err with a message that omits the key.
 func described(err error) error {
@@ -67,6 +52,9 @@ func readFailed(err error) error {
 	if errors.Is(err, gocb.ErrDocumentNotFound) {
 		return fmt.Errorf("%w: %w", store.ErrNotFound, described(err))
 	}
+	if isOutOfSpace(err) {
+		return partial(driver.NoSpace(noSpace, described(err))) // the documents in memory remain readable
+	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, described(err))
 }
 
@@ -85,19 +73,28 @@ func writeFailed(err error) error {
 	case errors.Is(err, gocb.ErrValueTooLarge):
 		kind = store.ErrTooLarge
 	case isOutOfSpace(err):
-		return driver.NoSpace("the Couchbase bucket is out of memory or disk space: delete data, or enlarge it",
-			described(err))
+		return driver.NoSpace(noSpace, described(err))
+	case errors.Is(err, gocb.ErrAuthenticationFailure):
+		return &store.RefusedError{
+			Reason: "the Couchbase user may not write: give it the role data_writer", Cause: described(err),
+		}
+	case errors.Is(err, gocb.ErrDurabilityImpossible):
+		return &store.RefusedError{
+			Reason: "replicas of the Couchbase bucket are missing: rebalance the cluster", Cause: described(err),
+		}
 	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		kind = store.ErrUnavailable
 	}
 	return fmt.Errorf("%w: %w", kind, described(err))
 }
 
-// isOutOfSpace reports whether the server rejected a write for lack of space. gocb has no errors for these statuses.
+// isOutOfSpace reports whether the server rejected a request for lack of space. A full bucket gives a temporary failure
+// that outlasts the retries. So does a warmup, but no request is sent during one; see [checkWarm].
 func isOutOfSpace(err error) bool {
-	const scopeSizeLimit, diskSpaceTooLow, outOfMemory = 0x34, 0x38, 0x82 // 0x35 to 0x37 are limits of the bucket
+	const scopeSizeLimit, diskSpaceTooLow = 0x34, 0x38 // 0x35 to 0x37 are limits of the bucket
 	kv, ok := errors.AsType[*gocb.KeyValueError](err)
-	return ok && (kv.StatusCode == outOfMemory || scopeSizeLimit <= kv.StatusCode && kv.StatusCode <= diskSpaceTooLow)
+	return ok && (kv.StatusCode == memd.StatusTmpFail || kv.StatusCode == memd.StatusOutOfMemory ||
+		scopeSizeLimit <= kv.StatusCode && kv.StatusCode <= diskSpaceTooLow)
 }
 
 // refusals are the errors that guarantee that the write was not applied.
@@ -106,12 +103,10 @@ var refusals = []error{
 	gocb.ErrOverload,
 	gocb.ErrCircuitBreakerOpen,
 	gocb.ErrServiceNotAvailable,
-	gocb.ErrDurabilityImpossible,           // too few replicas for the durability level
 	gocb.ErrDurabilityLevelNotAvailable,    // unsupported by the bucket, e.g. an ephemeral one
 	gocb.ErrFeatureNotAvailable,            // unsupported by the cluster
 	gocb.ErrDurableWriteInProgress,         // another write to the record is being replicated
 	gocb.ErrDurableWriteReCommitInProgress, // likewise, after a failover
-	gocb.ErrAuthenticationFailure,
 	gocb.ErrBucketNotFound,
 	gocb.ErrScopeNotFound,
 	gocb.ErrCollectionNotFound,

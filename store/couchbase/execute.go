@@ -1,46 +1,56 @@
 package couchbase
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/couchbase/gocb/v2"
+
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
-var (
-	// errNotBegun is returned for an operation that was never passed to gocb.
-	errNotBegun = fmt.Errorf("%w: not begun", store.ErrUnavailable)
+// errAbandoned is returned when the caller's context ends while the operation is still running.
+var errAbandoned = errors.New("the context ended before the operation")
 
-	// errAbandoned is returned when the caller's context ends while the operation is still running.
-	errAbandoned = errors.New("the context ended before the operation")
-)
+// operation is one request for a document.
+type operation[T any] struct {
+	id      string // of the document
+	durable bool
+	send    func(*gocb.Collection) (T, error)
+	failed  func(error) error // readFailed or writeFailed
+}
 
-// execute runs one gocb operation and returns its result, or errAbandoned if ctx is done first.
+// execute runs an operation and returns its result or a store error. If the document's vBucket is known to be
+// unavailable, it sends nothing, because gocb would queue the request until its timeout and leave the outcome unknown.
 //
 // It deliberately does not pass ctx to gocb. If a request is canceled while it is being dequeued, gocb (gocbcore
-// 10.8.1) closes the connection, which fails all other requests on it with io.EOF. An abandoned operation therefore
+// 10.9.3) closes the connection, which fails all other requests on it with io.EOF. An abandoned operation therefore
 // runs until it completes or times out, and Close waits for it.
-func execute[T any](ctx context.Context, s *Store, do func() (T, error)) (T, error) {
+func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 	var none T
 	if err := ctx.Err(); err != nil {
-		return none, fmt.Errorf("%w: %w", errNotBegun, err)
+		return none, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 	}
-	if s.collection.Load() == nil {
-		return none, fmt.Errorf("%w: %w", errNotBegun, cmp.Or(*s.status.Load(), errConnecting))
+	c, err := s.connected()
+	if err != nil {
+		return none, err
+	}
+	route := c.servers.topology()
+	if err := route.check(op.id, op.durable); err != nil {
+		return none, err
 	}
 	var result T
-	var err error
 	ended := make(chan struct{})
 	started := s.running.Go(func() {
 		defer close(ended)
-		if result, err = do(); broken(err) {
-			s.recheck()
+		if result, err = op.send(c.collection); err != nil {
+			err = route.observe(op.id, op.durable, op.failed(err))
 		}
 	})
 	if !started {
-		return none, fmt.Errorf("%w: closed", errNotBegun)
+		return none, driver.ErrClosed
 	}
 	select {
 	case <-ended:
@@ -50,6 +60,6 @@ func execute[T any](ctx context.Context, s *Store, do func() (T, error)) (T, err
 	case <-ended: // prefer the result if both are ready
 		return result, err
 	default:
-		return none, fmt.Errorf("%w: %w", errAbandoned, ctx.Err())
+		return none, route.scope(op.failed(fmt.Errorf("%w: %w", errAbandoned, ctx.Err())))
 	}
 }

@@ -2,7 +2,6 @@ package couchbase
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,14 +33,12 @@ func (d documents) GetExpiry(ctx context.Context, key proto.Key) (store.Record, 
 func (d documents) read(
 	ctx context.Context, key proto.Key, withExpiry bool,
 ) (record store.Record, expires time.Time, err error) {
-	id := documentID(key)
-	result, err := execute(ctx, d.Store, func() (*gocb.GetResult, error) {
-		return d.collection.Load().Get(id, &gocb.GetOptions{Timeout: d.opts.KVTimeout, WithExpiry: withExpiry})
-	})
+	id := key.Wire()
+	get := func(collection *gocb.Collection) (*gocb.GetResult, error) {
+		return collection.Get(id, &gocb.GetOptions{WithExpiry: withExpiry})
+	}
+	result, err := execute(ctx, d.Store, operation[*gocb.GetResult]{id: id, send: get, failed: readFailed})
 	if err != nil {
-		if !errors.Is(err, errNotBegun) {
-			err = readFailed(err)
-		}
 		return record, expires, fmt.Errorf("get %s: %w", key, err)
 	}
 	if err := result.Content(&record.Value); err != nil {
@@ -57,25 +54,19 @@ func (d documents) read(
 
 // Put implements intent.Base.
 func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	id := documentID(key)
+	id := key.Wire()
 	value = slices.Clone(value)          // the operation may outlive the call
 	life := expiry(opts.TTL, time.Now()) // use the real clock, as gocb does
-	cas, err := d.write(ctx, opts.Durability, func(
-		level gocb.DurabilityLevel, timeout time.Duration,
-	) (*gocb.MutationResult, error) {
-		collection := d.collection.Load()
+	level := d.opts.Durability.forWrite(opts.Durability)
+	cas, err := d.write(ctx, id, level, func(collection *gocb.Collection) (*gocb.MutationResult, error) {
 		switch opts.CAS {
 		case store.Any:
-			return collection.Upsert(id, value, &gocb.UpsertOptions{
-				Expiry: life, DurabilityLevel: level, Timeout: timeout,
-			})
+			return collection.Upsert(id, value, &gocb.UpsertOptions{Expiry: life, DurabilityLevel: level})
 		case store.Absent:
-			return collection.Insert(id, value, &gocb.InsertOptions{
-				Expiry: life, DurabilityLevel: level, Timeout: timeout,
-			})
+			return collection.Insert(id, value, &gocb.InsertOptions{Expiry: life, DurabilityLevel: level})
 		default:
 			return collection.Replace(id, value, &gocb.ReplaceOptions{
-				Expiry: life, Cas: gocb.Cas(opts.CAS), DurabilityLevel: level, Timeout: timeout,
+				Expiry: life, Cas: gocb.Cas(opts.CAS), DurabilityLevel: level,
 			})
 		}
 	})
@@ -84,34 +75,24 @@ func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts st
 
 // Delete implements intent.Base.
 func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	id := documentID(key)
-	_, err := d.write(ctx, store.Durable, func(
-		level gocb.DurabilityLevel, timeout time.Duration,
-	) (*gocb.MutationResult, error) {
-		return d.collection.Load().Remove(id, &gocb.RemoveOptions{
-			Cas: gocb.Cas(cas), DurabilityLevel: level, Timeout: timeout,
-		})
+	id := key.Wire()
+	level := d.opts.Durability.forWrite(store.Durable)
+	_, err := d.write(ctx, id, level, func(collection *gocb.Collection) (*gocb.MutationResult, error) {
+		return collection.Remove(id, &gocb.RemoveOptions{Cas: gocb.Cas(cas), DurabilityLevel: level})
 	})
 	return driver.Wrap(err, "delete", key)
 }
 
-// mutation sends one write with the given durability level and timeout.
-type mutation func(gocb.DurabilityLevel, time.Duration) (*gocb.MutationResult, error)
-
-// write runs do at the appropriate durability level and returns the new CAS.
-func (s *Store) write(ctx context.Context, durability store.Durability, do mutation) (store.CAS, error) {
-	result, err := execute(ctx, s, func() (*gocb.MutationResult, error) {
-		level := s.opts.Durability.forWrite(durability)
-		if level == gocb.DurabilityLevelNone {
-			return do(level, s.opts.KVTimeout)
-		}
-		return do(level, s.opts.DurableTimeout)
+// write sends a mutation that has the given durability level, and returns the document's new CAS.
+func (s *Store) write(
+	ctx context.Context, id string, level gocb.DurabilityLevel,
+	send func(*gocb.Collection) (*gocb.MutationResult, error),
+) (store.CAS, error) {
+	result, err := execute(ctx, s, operation[*gocb.MutationResult]{
+		id: id, durable: level != gocb.DurabilityLevelNone, send: send, failed: writeFailed,
 	})
-	switch {
-	case errors.Is(err, errNotBegun):
+	if err != nil {
 		return 0, err
-	case err != nil:
-		return 0, writeFailed(err)
 	}
 	if token := result.MutationToken(); token != nil {
 		s.lineage.observe(token.PartitionID(), token.PartitionUUID(), token.SequenceNumber())

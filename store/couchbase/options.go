@@ -64,9 +64,6 @@ type Options struct {
 	// Connections is the number of connections to each node. The default is 4.
 	Connections int
 
-	// ProbeInterval is the time between two connection checks while the cluster is unreachable. The default is 250 ms.
-	ProbeInterval time.Duration
-
 	// Logger receives background errors. By default they are discarded. gocb's logger is global, so configuring it is
 	// left to the program; see gocb.SetLogger.
 	Logger *zap.Logger
@@ -114,7 +111,6 @@ func (o Options) withDefaults() (Options, error) {
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
 	o.StartWait = cmp.Or(o.StartWait, 2*time.Second)
 	o.Connections = cmp.Or(o.Connections, 4)
-	o.ProbeInterval = cmp.Or(o.ProbeInterval, 250*time.Millisecond)
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	return o, o.validate()
 }
@@ -144,9 +140,8 @@ func (o Options) validate() error {
 		return refuse("network %q: use default or external", o.Network)
 	case o.CAFile != "" && !o.TLS:
 		return refuse("a CA file requires couchbases://")
-	case o.KVTimeout < time.Millisecond, o.ConnectTimeout < time.Millisecond, o.StartWait < 0,
-		o.ProbeInterval < time.Millisecond:
-		return refuse("timeouts and intervals must be at least 1ms")
+	case o.KVTimeout < time.Millisecond, o.ConnectTimeout < time.Millisecond, o.StartWait < 0:
+		return refuse("timeouts must be at least 1ms")
 	case o.KVTimeout > maxTimeout, o.ConnectTimeout > maxTimeout, o.DurableTimeout > maxTimeout:
 		return refuse("a timeout above %s would delay shutdown", maxTimeout)
 	case o.DurableTimeout < durableFloor:

@@ -9,9 +9,10 @@ import (
 const (
 	retryPause = 5 * time.Millisecond
 	maxRetries = 2
-	// maxSyncWriteRetries applies while another durable write to the record is in progress. It exceeds maxRetries
-	// because such a write takes several network round trips and disk writes.
-	maxSyncWriteRetries = 20
+	// maxBusyRetries applies while the server is short of memory, which is often over once it has flushed its writes.
+	maxBusyRetries = 20
+	// maxSyncWriteRetries applies while another durable write to the record waits for replicas and the disk.
+	maxSyncWriteRetries = 200
 )
 
 // retries is the gocb retry strategy. It allows a few retries, and only if the operation cannot be applied twice.
@@ -24,6 +25,8 @@ func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.R
 	switch reason {
 	case gocb.KVLockedRetryReason, gocb.CircuitBreakerOpenRetryReason:
 		limit = 0
+	case gocb.KVTemporaryFailureRetryReason:
+		limit = maxBusyRetries
 	case gocb.KVSyncWriteInProgressRetryReason, gocb.KVSyncWriteRecommitInProgressRetryReason:
 		limit = maxSyncWriteRetries
 	}
@@ -31,11 +34,4 @@ func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.R
 		return &gocb.NoRetryRetryAction{}
 	}
 	return &gocb.WithDurationRetryAction{WithDuration: retryPause}
-}
-
-// failFast disables retries, so that a probe returns the first error.
-type failFast struct{}
-
-func (failFast) RetryAfter(gocb.RetryRequest, gocb.RetryReason) gocb.RetryAction {
-	return &gocb.NoRetryRetryAction{}
 }

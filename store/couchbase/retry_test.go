@@ -26,7 +26,7 @@ func TestRetryStrategy(t *testing.T) {
 		"a write whose connection closed":  {gocb.SocketCloseInFlightRetryReason, request{}, false},
 		"a write that found no connection": {gocb.SocketNotAvailableRetryReason, request{}, true},
 		"a write that was refused for now": {gocb.KVTemporaryFailureRetryReason, request{}, true},
-		"a write refused three times":      {gocb.KVTemporaryFailureRetryReason, request{attempts: 2}, false},
+		"a write that stays refused":       {gocb.KVTemporaryFailureRetryReason, request{attempts: maxBusyRetries}, false},
 		"a locked record":                  {gocb.KVLockedRetryReason, request{idempotent: true}, false},
 		"an open breaker":                  {gocb.CircuitBreakerOpenRetryReason, request{idempotent: true}, false},
 		"a durable write behind another":   {gocb.KVSyncWriteInProgressRetryReason, request{attempts: 2}, true},

@@ -130,19 +130,17 @@ func (s *Store) eachBatch(ctx context.Context, from, to string, visit func([]pro
 
 // owners implements rangescan.Options.Owners.
 func (s *Store) owners() ([]string, error) {
-	m, err := s.clusterMap()
+	c, err := s.connected()
 	if err != nil {
 		return nil, err
 	}
-	if len(m.chains) == 0 {
-		return nil, errConnecting
-	}
-	owners := make([]string, len(m.chains))
-	for vbucket, chain := range m.chains {
-		if chain[0] == noServer {
-			return nil, fmt.Errorf("no server holds vBucket %d", vbucket)
+	t := c.servers.topology()
+	owners := make([]string, len(t.chains))
+	for vbucket, chain := range t.chains {
+		if !t.serves(chain, false) {
+			return nil, t.cause(chain)
 		}
-		owners[vbucket] = m.servers[chain[0]]
+		owners[vbucket] = t.servers[chain[0]]
 	}
 	return owners, nil
 }

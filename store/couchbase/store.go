@@ -3,23 +3,24 @@
 // Records are raw binary documents and use Couchbase's native CAS. Every write includes the TTL, because omitting it
 // would clear the document's expiry.
 //
-// While the cluster is down, whether at Open or later, operations fail and the Store reconnects in the background. A
-// failed write returns store.ErrAmbiguous unless it is known not to have been applied. See errors.go for the error
-// mapping.
+// Each document belongs to one vBucket, and vBuckets fail independently. The Store follows the cluster map and probes
+// each server, so operations on an unavailable vBucket fail at once, with the cause, while the others proceed; see
+// topology.go. A failed write returns store.ErrAmbiguous unless it is known not to have been applied; see errors.go.
 package couchbase
 
 import (
 	"context"
-	"crypto/tls"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/couchbase/gocb/v2"
 	"go.uber.org/zap"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/sys/task"
+	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
 	"klatch/store/couchbase/internal/rangescan"
@@ -33,60 +34,48 @@ type Store struct {
 
 	opts    Options
 	logger  *zap.Logger // names the store in each message
-	link    link
 	dialer  direct.Dialer
 	scanner *rangescan.Scanner
 	lineage lineage
 
-	// collection is nil until the first successful probe. Until then, operations fail fast.
-	collection atomic.Pointer[gocb.Collection]
-	status     atomic.Pointer[error] // result of the last probe
-	suspect    chan struct{}         // see recheck
+	client     atomic.Pointer[client] // nil until an attempt to connect has succeeded
+	connectErr atomic.Pointer[error]  // why the last attempt failed
 
-	first   chan error // delivers the first conclusive probe result to Open: success or a permanent error
-	settled bool       // whether first has been signaled; owned by the maintain goroutine
-
-	running  task.Group         // in-flight gocb operations
+	running  task.Group         // the attempts to connect, and the operations in flight
 	open     context.Context    // canceled by Close
 	stop     context.CancelFunc // cancels open
-	prober   sync.WaitGroup
 	shutDown func() error
 }
 
-// Open connects to a cluster, waiting up to Options.StartWait for a response. It fails with ErrAuthentication,
-// ErrBucket or ErrCollection on misconfiguration. If the cluster is merely unreachable, Open succeeds: the Store keeps
-// connecting in the background, and operations return store.ErrUnavailable in the meantime. The caller must Close the
-// store.
+var _ store.Sharded = (*Store)(nil)
+
+// Open connects to a cluster and verifies the bucket and the user's roles, waiting up to Options.StartWait. It fails
+// with [ErrMisconfigured] if they are not as required. If the cluster is merely unreachable or starting, Open succeeds:
+// the Store keeps connecting in the background, and operations return store.ErrUnavailable in the meantime. The caller
+// must Close the store.
 func Open(ctx context.Context, opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{opts: opts, first: make(chan error, 1), suspect: make(chan struct{}, 1)}
-	s.logger = opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))
-	if s.link, err = newLink(opts); err != nil {
+	s := &Store{opts: opts, logger: opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))}
+	if s.dialer, err = newDialer(opts); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
-	}
-	s.dialer = direct.Dialer{User: opts.User, Password: opts.Password, Bucket: opts.Bucket}
-	if opts.TLS {
-		s.dialer.TLS = &tls.Config{RootCAs: s.link.options.SecurityConfig.TLSRootCAs}
 	}
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
 	})
 	s.Store = intent.New(documents{s})
-	s.status.Store(&errConnecting)
+	s.connectErr.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())
-	s.prober.Go(func() { s.maintain(s.open) })
+	verdict := make(chan error, 1)
+	s.running.Go(func() { s.keepConnecting(verdict) })
 
 	select {
-	case err = <-s.first:
+	case err = <-verdict:
 	case <-time.After(opts.StartWait):
-		select {
-		case s.first <- nil: // stop waiting; setStatus logs all errors from now on
-		case err = <-s.first:
-		}
+		s.logger.Warn("store unreachable; retrying", zap.Error(*s.connectErr.Load()))
 	case <-ctx.Done():
 		err = fmt.Errorf("%w: %w", store.ErrUnavailable, ctx.Err())
 	}
@@ -97,15 +86,54 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Ready returns the error of the last probe, or nil if it succeeded.
-func (s *Store) Ready() error {
+// keepConnecting tries to connect until it succeeds or the store is closed. It offers each conclusive result to Open.
+func (s *Store) keepConnecting(verdict chan<- error) {
+	for {
+		c, err := s.connect(s.open)
+		if err == nil {
+			s.client.Store(c)
+		} else {
+			s.connectErr.Store(&err)
+		}
+		if err == nil || errors.Is(err, ErrMisconfigured) {
+			select {
+			case verdict <- err:
+			default:
+			}
+		}
+		if err == nil || clock.Sleep(s.open, reconnectPause) != nil {
+			return
+		}
+	}
+}
+
+// connected returns the client, or store.ErrUnavailable with the reason why there is none.
+func (s *Store) connected() (*client, error) {
 	if s.open.Err() != nil {
-		return driver.ErrClosed
+		return nil, driver.ErrClosed
 	}
-	if cause := *s.status.Load(); cause != nil {
-		return fmt.Errorf("%w: %s: %w", store.ErrUnavailable, s.opts, cause)
+	if c := s.client.Load(); c != nil {
+		return c, nil
 	}
-	return nil
+	return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, *s.connectErr.Load())
+}
+
+// Writable implements store.Sharded.
+func (s *Store) Writable(key proto.Key) error {
+	c, err := s.connected()
+	if err != nil {
+		return err
+	}
+	return c.servers.topology().check(key.Wire(), true)
+}
+
+// Diagnose implements store.Sharded.
+func (s *Store) Diagnose() store.Diagnosis {
+	c, err := s.connected()
+	if err != nil {
+		return store.Diagnosis{}
+	}
+	return c.servers.topology().diagnose()
 }
 
 // Close waits for in-flight operations to complete or time out, then disconnects. Subsequent operations fail with
@@ -117,37 +145,13 @@ func (s *Store) end() error {
 	s.Store.Close()
 	s.stop()
 	s.running.Close()
-	s.prober.Wait()
-	if s.link.cluster == nil {
+	c := s.client.Load()
+	if c == nil {
 		return nil
 	}
-	if err := s.link.cluster.Close(nil); err != nil {
+	c.servers.close()
+	if err := c.cluster.Close(nil); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts, err)
 	}
 	return nil
-}
-
-// setStatus records the result of a probe. It passes the first success or permanent error to Open, and logs other
-// changes.
-func (s *Store) setStatus(err error) {
-	previous := *s.status.Swap(&err)
-	if !s.settled && (err == nil || permanent(err)) {
-		s.settled = true
-		select {
-		case s.first <- err:
-			if err != nil {
-				return
-			}
-		default: // Open has returned
-		}
-	}
-	switch {
-	case fmt.Sprint(err) == fmt.Sprint(previous):
-	case err == nil:
-		s.logger.Info("store reachable")
-	case permanent(err):
-		s.logger.Error("the store cannot be used", zap.Error(err))
-	default:
-		s.logger.Warn("store unreachable; retrying", zap.Error(err))
-	}
 }

@@ -25,7 +25,6 @@ func (o *Options) parameters() map[string]any {
 		"durable-timeout": &o.DurableTimeout,
 		"connect-timeout": &o.ConnectTimeout,
 		"start-wait":      &o.StartWait,
-		"probe-interval":  &o.ProbeInterval,
 		"connections":     &o.Connections,
 	}
 }

@@ -25,10 +25,10 @@ func TestParseURL(t *testing.T) {
 			Durability: Fast, KVTimeout: 250 * time.Millisecond,
 		},
 		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s" +
-			"&connect-timeout=4s&start-wait=1s&probe-interval=1s&connections=2": {
+			"&connect-timeout=4s&start-wait=1s&connections=2": {
 			Hosts: []string{"h"}, Bucket: "b", TLS: true, CAFile: "/etc/ca.pem", Network: "external",
 			DurableTimeout: 3 * time.Second, ConnectTimeout: 4 * time.Second, StartWait: time.Second,
-			ProbeInterval: time.Second, Connections: 2,
+			Connections: 2,
 		},
 	} {
 		got, err := ParseURL(text)

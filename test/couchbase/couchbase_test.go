@@ -4,7 +4,6 @@ package couchbase
 import (
 	"errors"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -97,46 +96,6 @@ func TestConformanceWithRealClock(t *testing.T) {
 	})
 }
 
-func TestOpenExplainsMisconfiguration(t *testing.T) {
-	t.Parallel()
-	node := startNode(t, cbnode.Options{})
-	for name, c := range map[string]struct {
-		change func(*couchbase.Options)
-		want   error
-		says   []string
-	}{
-		"password": {
-			func(o *couchbase.Options) { o.Password = "hunter2" },
-			couchbase.ErrAuthentication, []string{"KLATCH_STORE_PASSWORD", `"Administrator"`},
-		},
-		"user": {
-			func(o *couchbase.Options) { o.User = "nobody" },
-			couchbase.ErrAuthentication, []string{"KLATCH_STORE_USER", `"nobody"`},
-		},
-		"bucket": {
-			func(o *couchbase.Options) { o.Bucket = "none" },
-			couchbase.ErrBucket, []string{"bucket-create", `"none"`},
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := options(t, node, slowMachine)
-			c.change(&o)
-			s, err := couchbase.Open(t.Context(), o)
-			if !errors.Is(err, c.want) || s != nil {
-				t.Fatalf("Open = %v, %v, want nil, %v", s, err, c.want)
-			}
-			for _, text := range c.says {
-				if !strings.Contains(err.Error(), text) {
-					t.Errorf("the error %v does not contain %q", err, text)
-				}
-			}
-			if strings.Contains(err.Error(), "hunter2") {
-				t.Errorf("the error %v contains the password", err)
-			}
-		})
-	}
-}
-
 func TestOpenCreatesCollectionConcurrently(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -151,7 +110,7 @@ func TestOpenCreatesCollectionConcurrently(t *testing.T) {
 				return
 			}
 			stores[i] = s
-			testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Ready() == nil })
+			testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Writable(key("k")) == nil })
 		})
 	}
 	opening.Wait()
@@ -179,8 +138,8 @@ func TestOpenConnectsInBackground(t *testing.T) {
 	if waited := time.Since(began); waited > maxWait/2 {
 		t.Errorf("Open took %s, want less", waited)
 	}
-	if err := s.Ready(); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("Ready = %v, want ErrUnavailable", err)
+	if err := s.Writable(key("k")); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Writable = %v, want ErrUnavailable", err)
 	}
 	if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Get = %v, want ErrUnavailable", err)
@@ -192,7 +151,7 @@ func TestOpenConnectsInBackground(t *testing.T) {
 		t.Fatal(err)
 	}
 	back := time.Now()
-	testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Ready() == nil })
+	testkit.WaitFor(t, maxWait, "ready", func() bool { return s.Writable(key("k")) == nil })
 	t.Logf("ready %s after the node appeared", time.Since(back))
 	if _, err := s.Put(t.Context(), key("k"), []byte("v"), hourly(store.Absent)); err != nil {
 		t.Error(err)
@@ -210,8 +169,8 @@ func TestOpenWithUnresponsiveHost(t *testing.T) {
 		Hosts: []string{listener.Addr().String()}, Bucket: "b", User: "u", Password: "p",
 		StartWait: 50 * time.Millisecond, ConnectTimeout: 200 * time.Millisecond,
 	})
-	if err := s.Ready(); !errors.Is(err, store.ErrUnavailable) {
-		t.Errorf("Ready = %v, want ErrUnavailable", err)
+	if err := s.Writable(key("k")); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Writable = %v, want ErrUnavailable", err)
 	}
 }
 

@@ -30,7 +30,7 @@ const (
 )
 
 // faultURL makes the driver time out and reconnect quickly.
-const faultURL = "kv-timeout=100ms&durability=fast&probe-interval=50ms&start-wait=20s"
+const faultURL = "kv-timeout=100ms&durability=fast&start-wait=20s"
 
 // TestEveryIncrementCounts has three session managers, each with its own connection, increment a counter in one session
 // under fault injection. The final count must include every acknowledged increment. It may also include ambiguous ones,

@@ -50,7 +50,7 @@ func TestOutageDetectionAndRecovery(t *testing.T) {
 				if _, err := s.Get(t.Context(), key("k")); !errors.Is(err, store.ErrUnavailable) {
 					t.Fatalf("Get during the outage = %v, want ErrUnavailable", err)
 				}
-				return s.Down() && driver.Ready() != nil
+				return s.Down() && driver.Writable(key("k")) != nil
 			})
 			testkit.WaitFor(t, maxWait, "the write breaker opens", func() bool {
 				before := sent()
@@ -76,7 +76,7 @@ func TestOutageDetectionAndRecovery(t *testing.T) {
 			}
 			back := time.Now()
 			testkit.WaitFor(t, maxWait, "ready again", func() bool {
-				return driver.Ready() == nil && !s.Down() && !problems.Has(health.StoreReadOnly)
+				return driver.Writable(key("k")) == nil && !s.Down() && !problems.Has(health.StoreReadOnly)
 			})
 			t.Logf("the store was used again after %s", time.Since(back))
 			if rec, err := s.Get(t.Context(), key("k")); err != nil || string(rec.Value) != "v" || rec.CAS != cas {

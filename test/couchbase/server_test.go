@@ -34,7 +34,7 @@ func TestServer(t *testing.T) {
 	}
 	// The first connection reports a misconfiguration once, and outlives the others in order to clean up.
 	s := open(t, box.options)
-	if err := s.Ready(); err != nil {
+	if err := s.Writable(key("k")); err != nil {
 		t.Fatalf("cannot reach the server in COUCHBASE: %v", err)
 	}
 	t.Cleanup(func() { box.clean(t, s) })

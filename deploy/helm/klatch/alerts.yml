@@ -64,6 +64,14 @@ groups:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
           runbook: docs/reference/alerts.md#klatchstorewritesfailing
 
+      - alert: KlatchStorePartlyUnavailable
+        expr: max by (job) (klatch_problem{problem="store-partial"}) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Some sessions fail: a Couchbase server is down or full, or replicas are missing. klatch status says whether to fail over, free memory or rebalance."
+          runbook: docs/reference/alerts.md#klatchstorepartlyunavailable
+
       - alert: KlatchPropagationSlow
         expr: >
           rate(klatch_bus_bypass_seconds_total[5m]) > 0.1
@@ -132,7 +140,7 @@ groups:
           runbook: docs/reference/alerts.md#klatchcertificateexpiring
 
       - alert: KlatchProblem
-        expr: klatch_problem{problem!~"store-down|store-read-only|store-full|disk-low"} == 1
+        expr: klatch_problem{problem!~"store-down|store-partial|store-read-only|store-full|disk-low"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -93,6 +93,9 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
 	defer cancel()
 	record, err = m.opts.Store.Get(ctx, nodeKey(name))
+	if unwritable := store.Writable(m.opts.Store, nodeKey(name)); errors.Is(unwritable, store.ErrPartial) {
+		err = unwritable // the node cannot renew its record, but may be writing to other shards
+	}
 	// A corrupt record is soon overwritten by its owner.
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 		return record, 0, fmt.Errorf("read the record of node %s: %w", name, err)

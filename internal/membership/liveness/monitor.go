@@ -138,7 +138,7 @@ func (m *Monitor) lockWrites() (end func()) {
 }
 
 // Ready returns a channel that is closed after the first successful check. By then this node's record is in the store,
-// unless the store rejects writes: a node that starts while the disk is full must still serve reads.
+// unless the store rejects all writes: a node that starts while the disk is full must still serve reads.
 func (m *Monitor) Ready() <-chan struct{} { return m.ready }
 
 // Leave deregisters this node from the store. Call it before leaving gossip. If it fails, the other nodes consider this
@@ -190,13 +190,13 @@ func (m *Monitor) run() {
 	for {
 		began := m.opts.Now()
 		err := m.renew()
-		if err == nil || refused(err) { // a full store may still accept an index update
+		if err == nil || store.IsReadOnly(err) { // a full store may still accept an index update
 			err = cmp.Or(m.list(), err)
 		}
 		m.report(&failing, "write", err)
 		switch {
 		case watching:
-		case err == nil || refused(err):
+		case err == nil || store.IsReadOnly(err):
 			watching = true
 			m.tasks.Go(m.watch)
 		default:
@@ -227,12 +227,6 @@ func (m *Monitor) watch() {
 			return
 		}
 	}
-}
-
-// refused reports whether err means that the store is readable but rejects writes.
-func refused(err error) bool {
-	_, ok := errors.AsType[*store.RefusedError](err)
-	return ok
 }
 
 // report logs transitions between failure and success. failing tracks whether the previous attempt failed.

@@ -61,39 +61,41 @@ func newBreaker(idle time.Duration, probe func(context.Context) error, now func(
 
 // allow waits until an operation on key may begin. Unless it fails, the caller must call record when the operation
 // ends.
-func (b *breaker) allow(ctx context.Context, key proto.Key, cost int) (permit, error) {
-	if err := b.check(); err != nil {
+func (b *breaker) allow(ctx context.Context, v verb, key proto.Key, cost int) (permit, error) {
+	if err := b.check(v); err != nil {
 		return permit{}, err
 	}
 	p, err := b.admission.enter(ctx, key, cost)
 	if err != nil {
 		return permit{}, err
 	}
-	if err := b.check(); err != nil { // the breaker may have opened during the wait
+	if err := b.check(v); err != nil { // the breaker may have opened during the wait
 		b.admission.leave(p, false)
 		return permit{}, err
 	}
 	return p, nil
 }
 
-// check returns the error with which all operations fail, or nil.
-func (b *breaker) check() error {
+// check returns the error with which all operations with the verb fail, or nil.
+func (b *breaker) check(v verb) error {
 	if refusal := b.refusal.Load(); refusal != nil {
 		return refusal
 	}
-	if f := b.fault.Load(); f != nil {
-		return f.open
+	f := b.fault.Load()
+	if f == nil || v == verbDelete && errors.Is(f.open, store.ErrNoSpace) { // deletes are the cure
+		return nil
 	}
-	return nil
+	return f.open
 }
 
-// record records the outcome of an operation. Failures are ignored if the caller had already given up.
+// record records the outcome of an operation. Failures are ignored if the caller had already given up, or if the
+// rest of the store works.
 func (b *breaker) record(ctx context.Context, p permit, o outcome, err error) {
 	responded := !o.failed() && o != outcomeRefused && o != outcomeFull // these two do not reach the store
 	b.admission.leave(p, responded)
 	if responded {
 		b.lastSuccess.Store(p.began.UnixNano())
-	} else if o.failed() && ctx.Err() == nil {
+	} else if o.failed() && ctx.Err() == nil && !errors.Is(err, store.ErrPartial) {
 		b.suspect(err)
 	}
 }

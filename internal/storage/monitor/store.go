@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/tracing"
@@ -30,8 +31,8 @@ type Options struct {
 	Pin func(context.Context) (store.Pin, error)
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
-	// Problems receives health.StoreDown while the store is unavailable, and health.StoreReadOnly while it serves only
-	// reads.
+	// Problems receives health.StoreDown while the store is unavailable, health.StoreReadOnly while it serves only
+	// reads, and the diagnosis of a store.Sharded.
 	Problems *health.Problems
 }
 
@@ -79,6 +80,9 @@ func New(opts Options) *Store {
 	s.writes = newBreaker(writeIdle, s.probe(true, s.probeWrite), opts.Now, s.report)
 	s.watching.Go(func() { s.reads.watch(ctx) })
 	s.watching.Go(func() { s.writes.watch(ctx) })
+	if sharded, ok := opts.Store.(store.Sharded); ok {
+		s.watching.Go(func() { s.reportShards(ctx, sharded) })
+	}
 	return s
 }
 
@@ -180,7 +184,7 @@ func run[T any](
 	if write {
 		b = s.writes
 	}
-	p, err := b.allow(ctx, key, cost)
+	p, err := b.allow(ctx, v, key, cost)
 	allowed := err == nil
 	if allowed && write && s.opts.Pin != nil {
 		var pin store.Pin
@@ -214,7 +218,7 @@ func (s *Store) Barrier() store.Barrier {
 	}
 	return func(ctx context.Context) error {
 		defer tracing.WaitFor(ctx, tracing.Store).End()
-		p, err := s.writes.allow(ctx, s.opts.Probe, 1)
+		p, err := s.writes.allow(ctx, verbPut, s.opts.Probe, 1)
 		if err == nil {
 			err = barrier(ctx)
 			s.writes.record(ctx, p, outcomeOf(err), err)
@@ -252,7 +256,7 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
 }
 
 // probe returns a function that probes several keys concurrently. That function returns nil as soon as one probe
-// succeeds, and otherwise one of the errors.
+// shows that at least part of the store works, and otherwise one of the errors.
 func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -268,7 +272,7 @@ func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) fu
 		for range probeWidth {
 			err = <-results
 			s.trial.observe(write, began, s.opts.Now(), err != nil)
-			if err == nil {
+			if err == nil || errors.Is(err, store.ErrPartial) {
 				return nil
 			}
 		}
@@ -326,6 +330,15 @@ func (s *Store) report() {
 	}
 	s.opts.Problems.Set(health.StoreDown, down)
 	s.opts.Problems.Set(health.StoreReadOnly, readOnly)
+}
+
+// reportShards reports the diagnosis of a sharded store until ctx ends.
+func (s *Store) reportShards(ctx context.Context, sharded store.Sharded) {
+	for clock.Sleep(ctx, retryInterval) == nil {
+		diagnosis := sharded.Diagnose()
+		s.opts.Problems.Revise(health.StorePartial, diagnosis.Partial)
+		s.opts.Problems.Set(health.StoreUnsafe, diagnosis.Unsafe)
+	}
 }
 
 // withoutKey strips the outermost wrapper of an error, in which drivers name the record.

@@ -5,6 +5,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,6 +52,9 @@ var (
 	StoreRolledBack = Kind{"store-rolled-back", false} // the store recently lost acknowledged writes
 	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby is confirming writes
 
+	StorePartial = Kind{"store-partial", false} // some shards of the store fail requests
+	StoreUnsafe  = Kind{"store-unsafe", false}  // the store has too few replicas for a failover
+
 	StoreDegraded = Kind{"store-degraded", true} // the store is failing or slow here, but works for a ready peer
 	DiskSlow      = Kind{"disk-slow", false}     // the embedded store member's disk is hung or very slow
 
@@ -66,7 +70,7 @@ var Kinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile, SettingsDiffer, OriginDown,
+	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile, SettingsDiffer, OriginDown, StorePartial, StoreUnsafe,
 }
 
 // Problem is an active problem on a node.
@@ -104,6 +108,19 @@ func (p *Problems) Set(kind Kind, text string) {
 	case had && text == "":
 		p.logger.Info("problem resolved", zap.String("problem", kind.Name),
 			zap.Duration("lasted", time.Since(before.Since)))
+	}
+}
+
+// Revise is like Set for a problem whose cause can change. It logs the problem again when the advice changes, which is
+// the part of the text after the first colon.
+func (p *Problems) Revise(kind Kind, text string) {
+	before := p.Now()
+	p.Set(kind, text)
+	_, advice, _ := strings.Cut(text, ": ")
+	if slices.ContainsFunc(before, func(old Problem) bool {
+		return old.Kind == kind && !strings.HasSuffix(old.Text, advice)
+	}) {
+		p.logger.Warn(text, zap.String("problem", kind.Name))
 	}
 }
 

@@ -149,6 +149,14 @@ func (c *Conn) Receive(ctx context.Context) (*memd.Packet, error) {
 	return response, err
 }
 
+// Idle waits for the duration, or until the connection breaks. No request may be in flight.
+func (c *Conn) Idle(ctx context.Context, d time.Duration) {
+	_ = c.socket.SetReadDeadline(time.Now().Add(d))
+	defer context.AfterFunc(ctx, c.interrupt)()
+	_, _ = c.reader.Peek(1) // the next request reports any error but the timeout
+	_ = c.socket.SetReadDeadline(time.Time{})
+}
+
 // interrupt makes all reads and writes time out.
 func (c *Conn) interrupt() { _ = c.socket.SetDeadline(time.Now()) }
 

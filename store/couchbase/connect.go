@@ -1,0 +1,206 @@
+package couchbase
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
+	"github.com/couchbase/gocbcore/v10/connstr"
+
+	"klatch/store/couchbase/internal/direct"
+)
+
+const (
+	// reconnectPause is the delay between connection attempts. gocb defaults to 5 s.
+	reconnectPause = 250 * time.Millisecond
+	// mapInterval is how often gocb polls the cluster map. Since version 7.6, servers announce changes instead.
+	mapInterval = time.Second
+	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
+	queueLength = 4096
+)
+
+// client is gocb's connection to the cluster. It reconnects by itself.
+type client struct {
+	cluster    *gocb.Cluster
+	collection *gocb.Collection
+	agent      *gocbcore.Agent
+	servers    *watcher // nil until the bucket has been verified
+}
+
+func newDialer(opts Options) (direct.Dialer, error) {
+	dialer := direct.Dialer{User: opts.User, Password: opts.Password, Bucket: opts.Bucket}
+	if opts.TLS {
+		dialer.TLS = &tls.Config{}
+	}
+	if opts.CAFile != "" {
+		pem, err := os.ReadFile(opts.CAFile)
+		if err != nil {
+			return dialer, fmt.Errorf("ca-file: %w", err)
+		}
+		dialer.TLS.RootCAs = x509.NewCertPool()
+		if !dialer.TLS.RootCAs.AppendCertsFromPEM(pem) {
+			return dialer, fmt.Errorf("ca-file: %s holds no PEM certificate", opts.CAFile)
+		}
+	}
+	return dialer, nil
+}
+
+// connect makes one attempt to connect to the cluster and to verify the bucket. It starts gocb only after a direct
+// connection has succeeded, since gocb would not report why it failed.
+func (s *Store) connect(ctx context.Context) (*client, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.opts.ConnectTimeout)
+	defer cancel()
+	seeds, err := s.resolveSeeds()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMisconfigured, err)
+	}
+	if err := s.onAnyServer(ctx, seeds, func(context.Context, *direct.Conn, int) error { return nil }); err != nil {
+		return nil, err
+	}
+	cluster, err := gocb.Connect(s.connectionString(), s.clusterOptions())
+	if err != nil {
+		return nil, err
+	}
+	c := &client{cluster: cluster}
+	if err := s.openBucket(ctx, c); err != nil {
+		_ = cluster.Close(nil) // it was never used
+		return nil, err
+	}
+	c.servers = newWatcher(c.agent, s.dialer, s.opts)
+	return c, nil
+}
+
+// resolveSeeds returns the hosts of the URL as host:port. A single host may name a DNS SRV record.
+func (s *Store) resolveSeeds() (seeds []string, err error) {
+	spec, err := connstr.Parse(s.opts.seeds())
+	if err != nil {
+		return nil, err
+	}
+	resolved, err := connstr.Resolve(spec)
+	for _, seed := range resolved.MemdHosts {
+		seeds = append(seeds, seed.Host+":"+strconv.Itoa(seed.Port)) // an IPv6 host has its brackets
+	}
+	return seeds, err
+}
+
+// openBucket waits for the cluster map, and verifies the bucket.
+func (s *Store) openBucket(ctx context.Context, c *client) error {
+	bucket := c.cluster.Bucket(s.opts.Bucket)
+	c.collection = bucket.Scope(s.opts.Scope).Collection(s.opts.Collection)
+	var err error
+	if c.agent, err = bucket.Internal().IORouter(); err != nil {
+		return err
+	}
+	m, err := awaitClusterMap(ctx, c.agent)
+	if err != nil {
+		return err
+	}
+	err = s.onAnyServer(ctx, m.servers, func(ctx context.Context, conn *direct.Conn, server int) error {
+		return s.verify(ctx, conn, bucket, m, server)
+	})
+	if err != nil {
+		return err
+	}
+	if err := s.cacheCollectionID(c.agent); err != nil {
+		return fmt.Errorf("server %s, on which the client library looks up the collection, does not respond: %s",
+			m.servers[0], serverAdvice)
+	}
+	return s.verifySettings(ctx, c.agent, m)
+}
+
+// cacheCollectionID makes gocb look up the collection now. It asks only the first server, without which every operation
+// would otherwise time out.
+func (s *Store) cacheCollectionID(agent *gocbcore.Agent) error {
+	if s.opts.Scope == DefaultName && s.opts.Collection == DefaultName {
+		return nil
+	}
+	result := make(chan error, 1)
+	opts := gocbcore.GetCollectionIDOptions{Deadline: time.Now().Add(2 * s.opts.KVTimeout)}
+	done := func(_ *gocbcore.GetCollectionIDResult, err error) { result <- err }
+	if _, err := agent.GetCollectionID(s.opts.Scope, s.opts.Collection, opts, done); err != nil {
+		return err
+	}
+	return <-result
+}
+
+// onAnyServer connects to all addresses at once, and calls check with each connection and the index of its address. It
+// returns nil as soon as one check succeeds. Otherwise it returns one of the errors, preferably [ErrMisconfigured].
+func (s *Store) onAnyServer(
+	ctx context.Context, addresses []string, check func(context.Context, *direct.Conn, int) error,
+) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	errs := make([]error, len(addresses))
+	var checks sync.WaitGroup
+	for i, address := range addresses {
+		checks.Go(func() {
+			conn, err := s.dialer.Dial(ctx, address)
+			if err == nil {
+				defer conn.Close()
+				err = check(ctx, conn, i)
+			}
+			if err == nil {
+				cancel()
+			}
+			errs[i] = s.opts.explain(address, err)
+		})
+	}
+	checks.Wait()
+	failure := errs[0]
+	for _, err := range errs {
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, ErrMisconfigured) {
+			failure = err
+		}
+	}
+	return failure
+}
+
+func (s *Store) connectionString() string {
+	query := url.Values{
+		"kv_pool_size":         {strconv.Itoa(s.opts.Connections)},
+		"max_queue_size":       {strconv.Itoa(queueLength)},
+		"server_wait_backoff":  {strconv.FormatInt(reconnectPause.Milliseconds(), 10)},
+		"config_poll_interval": {mapInterval.String()},
+		"config_poll_timeout":  {s.opts.KVTimeout.String()}, // after a failover, gocb may ask the hung server first
+	}
+	if s.opts.Network != "" {
+		query.Set("network", s.opts.Network)
+	}
+	return s.opts.seeds() + "?" + query.Encode()
+}
+
+func (s *Store) clusterOptions() gocb.ClusterOptions {
+	options := gocb.ClusterOptions{
+		Authenticator: gocb.PasswordAuthenticator{Username: s.opts.User, Password: s.opts.Password},
+		TimeoutsConfig: gocb.TimeoutsConfig{
+			ConnectTimeout:   s.opts.ConnectTimeout,
+			KVTimeout:        s.opts.KVTimeout,
+			KVDurableTimeout: s.opts.DurableTimeout,
+		},
+		Transcoder:           gocb.NewRawBinaryTranscoder(),
+		RetryStrategy:        retries{},
+		Tracer:               &gocb.NoopTracer{},
+		Meter:                &gocb.NoopMeter{},
+		OrphanReporterConfig: gocb.OrphanReporterConfig{Disabled: true},
+		AppTelemetryConfig:   gocb.AppTelemetryConfig{Disabled: true},
+		// Values are already compact, and some are encrypted.
+		CompressionConfig:    gocb.CompressionConfig{Disabled: true},
+		CircuitBreakerConfig: gocb.CircuitBreakerConfig{Disabled: true},
+	}
+	if s.opts.TLS {
+		options.SecurityConfig.TLSRootCAs = s.dialer.TLS.RootCAs
+	}
+	return options
+}

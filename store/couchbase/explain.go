@@ -1,0 +1,105 @@
+package couchbase
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+
+	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10/memd"
+
+	"klatch/store"
+	"klatch/store/couchbase/internal/direct"
+)
+
+// ErrMisconfigured is returned when the URL, the credentials, the user's roles or the bucket need an operator's
+// attention. Open fails with it. If the problem arises later, it accompanies store.ErrUnavailable.
+var ErrMisconfigured = errors.New("misconfigured")
+
+var (
+	errConnecting   = errors.New("no server has responded yet")
+	errSilent       = errors.New("no response")
+	errLoading      = errors.New("the bucket is still loading")
+	errNoCollection = errors.New("the collection does not exist, or the user has no access to it")
+)
+
+const serverAdvice = "check it and the network path to it, or fail it over"
+
+// explain describes the failure of a direct connection, and what to do about it. It returns nil if err is nil. The text
+// stays the same while the cause does, so that it is logged once.
+func (o Options) explain(address string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if problem := o.misconfiguration(err); problem != "" {
+		return fmt.Errorf("%w: server %s %s", ErrMisconfigured, address, problem)
+	}
+	switch {
+	case errors.Is(err, errNoCollection):
+		return fmt.Errorf("%w: create it with couchbase-cli collection-manage --bucket %s --create-collection %s.%s, "+
+			"and %s", err, o.Bucket, o.Scope, o.Collection, o.roleAdvice())
+	case errors.Is(err, ErrMisconfigured):
+		return err
+	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNoBucket): // also the response during a restart
+		return fmt.Errorf("server %s is still starting, or has no bucket %q: %s", address, o.Bucket, o.bucketAdvice())
+	case errors.Is(err, errLoading), direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotInitialized):
+		return fmt.Errorf("server %s is still loading the bucket: wait for it", address)
+	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
+		err = errSilent
+	}
+	if socket, ok := errors.AsType[*net.OpError](err); ok {
+		err = socket.Err // without the local port
+	}
+	if call, ok := errors.AsType[*os.SyscallError](err); ok {
+		err = call.Err
+	}
+	return fmt.Errorf("server %s is unreachable (%w): %s", address, err, serverAdvice)
+}
+
+// misconfiguration completes the sentence "server ADDRESS …" for an error that waiting does not cure. It returns "" for
+// all others.
+func (o Options) misconfiguration(err error) string {
+	certificate, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
+	response, _ := errors.AsType[*direct.StatusError](err)
+	switch {
+	case untrusted:
+		return fmt.Sprintf("has a certificate that cannot be verified (%v): "+
+			"set ca-file in the URL, and use a host name that the certificate lists", certificate.Err)
+	case plaintext, errors.Is(err, direct.ErrProtocol):
+		return "speaks another protocol on that port: the data service listens on 11210 for couchbase://, " +
+			"and on 11207 for couchbases://"
+	case direct.HasStatus(err, memd.StatusAuthError):
+		return fmt.Sprintf("rejects the user %q or the password: %s", o.User, whereCredentials)
+	case !direct.HasStatus(err, memd.StatusAccessError):
+		return ""
+	case response.Command == memd.CmdSelectBucket:
+		return fmt.Sprintf("denies access to the bucket %q: %s, and %s", o.Bucket, o.bucketAdvice(), o.roleAdvice())
+	}
+	return fmt.Sprintf("denies access to the collection (%s): %s", response.Command.Name(), o.roleAdvice())
+}
+
+func (o Options) bucketAdvice() string {
+	return fmt.Sprintf("if it is missing, create it with couchbase-cli bucket-create --bucket %s --bucket-type couchbase "+
+		"--bucket-ramsize 256 --bucket-eviction-policy fullEviction --bucket-replica 2 (0 on a single server)", o.Bucket)
+}
+
+func (o Options) roleAdvice() string {
+	return fmt.Sprintf("give the user %q the roles data_reader[%s],data_writer[%[2]s]",
+		o.User, o.Bucket+":"+o.Scope+":"+o.Collection)
+}
+
+// symptomOf says what the error of an operation reveals about its server, and what to do about it. It returns "" if the
+// error concerns only the document, as a conflict does.
+func symptomOf(err error) string {
+	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
+		return refused.Reason
+	}
+	if broken(err) || errors.Is(err, gocb.ErrDurabilityAmbiguous) {
+		return "Couchbase does not complete them in time: check its load, its disks and the network between its servers"
+	}
+	return ""
+}

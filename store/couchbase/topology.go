@@ -1,0 +1,228 @@
+package couchbase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"klatch/store"
+)
+
+const (
+	// maxCopies is the largest number of copies of a vBucket with which Couchbase accepts durable writes.
+	maxCopies = 3
+	// A server's errors are reported once they have recurred for minSymptomTime, until there was none for symptomTTL.
+	minSymptomTime, symptomTTL = time.Second, 4 * time.Second
+
+	replicaAdvice = "use two replicas on three or more servers, or none on a single server"
+)
+
+var errNoActiveCopy = errors.New("a failover has left vBuckets without any copy: recover the server, or rebalance")
+
+// topology decides from the cluster map and the state of the servers which vBuckets are available.
+type topology struct {
+	clusterMap
+	states []*serverState // at the indexes of servers
+}
+
+// serverState is what probes and operations have found out about one server.
+type serverState struct {
+	probed      atomic.Pointer[error] // result of the last probe
+	symptom     atomic.Pointer[symptom]
+	stopProbing context.CancelFunc
+}
+
+// symptom is a series of failed operations on a server that responds to probes.
+type symptom struct {
+	cause       string // of the last failure
+	first, last time.Time
+}
+
+// fault returns why the server is down, or nil.
+func (s *serverState) fault() error { return *s.probed.Load() }
+
+// recentSymptom returns nil unless an operation has failed within symptomTTL.
+func (s *serverState) recentSymptom() *symptom {
+	if recent := s.symptom.Load(); recent != nil && time.Since(recent.last) < symptomTTL {
+		return recent
+	}
+	return nil
+}
+
+func (s *serverState) isUp() bool { return s.fault() == nil }
+
+func (s *serverState) isHealthy() bool { return s.isUp() && s.recentSymptom() == nil }
+
+// majority returns the number of copies that a durable write needs. It follows the configured number of replicas, not
+// the number that exist, so with one replica it is both copies.
+func majority(chain []int) int { return len(chain)/2 + 1 }
+
+// copies returns how many copies of a vBucket exist, and how many of them are on servers that are up.
+func (t *topology) copies(chain []int) (existing, up int) {
+	for _, server := range chain {
+		if server == noServer {
+			continue
+		}
+		existing++
+		if t.states[server].isUp() {
+			up++
+		}
+	}
+	return existing, up
+}
+
+// serves reports whether a vBucket is available, for durable writes or for all other operations.
+func (t *topology) serves(chain []int, durable bool) bool {
+	if chain[0] == noServer || !t.states[chain[0]].isUp() {
+		return false
+	}
+	_, up := t.copies(chain)
+	return !durable || up >= majority(chain) && len(chain) <= maxCopies
+}
+
+// cause explains why a vBucket is not available.
+func (t *topology) cause(chain []int) error {
+	if chain[0] == noServer {
+		return errNoActiveCopy
+	}
+	for _, server := range chain {
+		if server == noServer {
+			continue
+		}
+		if fault := t.states[server].fault(); fault != nil {
+			return fault
+		}
+	}
+	if len(chain) > maxCopies {
+		return errors.New("the bucket has three replicas, with which Couchbase accepts no durable write: " + replicaAdvice)
+	}
+	advice := "rebalance the Couchbase cluster. To keep writing after a failover, "
+	if len(t.servers) < majority(chain) {
+		advice = "add servers or lower the bucket's number of replicas, and rebalance: "
+	}
+	return fmt.Errorf("a durable write needs %d copies of its vBucket, and replicas are missing: %s%s",
+		majority(chain), advice, replicaAdvice)
+}
+
+// check returns store.ErrUnavailable if an operation on the document is bound to fail.
+func (t *topology) check(id string, durable bool) error {
+	chain := t.chains[t.vbucket(id)]
+	switch {
+	case t.serves(chain, durable):
+		return nil
+	case t.servesAny(durable):
+		return &store.RefusedError{
+			Reason: "the part of the store that holds this record is unavailable, and klatch status says why",
+			Cause:  partial(t.cause(chain)),
+		}
+	case t.servesAny(false):
+		return &store.RefusedError{Reason: "too few copies of the data are available", Cause: t.cause(chain)}
+	}
+	return fmt.Errorf("%w: %w", store.ErrUnavailable, t.cause(chain))
+}
+
+func (t *topology) servesAny(durable bool) bool {
+	return slices.ContainsFunc(t.chains, func(chain []int) bool { return t.serves(chain, durable) })
+}
+
+// observe records that an operation on the document has failed with err, and returns the error for the caller.
+func (t *topology) observe(id string, durable bool, err error) error {
+	cause := symptomOf(err)
+	if cause == "" {
+		return err
+	}
+	if chain := t.chains[t.vbucket(id)]; t.serves(chain, durable) { // otherwise the cause is known
+		state := t.states[chain[0]]
+		next := &symptom{cause: cause, first: time.Now(), last: time.Now()}
+		if recent := state.recentSymptom(); recent != nil {
+			next.first = recent.first
+		}
+		state.symptom.Store(next)
+	}
+	return t.scope(err)
+}
+
+// scope marks a failure as partial while a server is healthy.
+func (t *topology) scope(err error) error {
+	if len(t.states) > 1 && slices.ContainsFunc(t.states, (*serverState).isHealthy) {
+		return partial(err)
+	}
+	return err
+}
+
+// diagnose implements [store.Sharded.Diagnose].
+func (t *topology) diagnose() store.Diagnosis {
+	if !t.servesAny(false) {
+		return store.Diagnosis{}
+	}
+	if outage := t.describeOutage(); outage != "" {
+		return store.Diagnosis{Partial: outage}
+	}
+	return store.Diagnosis{Partial: t.describeSymptoms(), Unsafe: t.describeRisk()}
+}
+
+// describeOutage says how many vBuckets are unavailable, and why. It returns "" if none is.
+func (t *topology) describeOutage() string {
+	var unreadable, unwritable int
+	var causes []string
+	for _, chain := range t.chains {
+		if t.serves(chain, true) {
+			continue
+		}
+		unwritable++
+		if !t.serves(chain, false) {
+			unreadable++
+		}
+		if cause := t.cause(chain).Error(); !slices.Contains(causes, cause) {
+			causes = append(causes, cause)
+		}
+	}
+	if unwritable == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("writes fail on %d of Couchbase's %d vBuckets", unwritable, len(t.chains))
+	if unreadable > 0 {
+		text += fmt.Sprintf(", and reads on %d", unreadable)
+	}
+	return text + ", because " + strings.Join(causes, "; ")
+}
+
+// describeSymptoms names the servers on which operations keep failing, and why. It returns "" if there is none.
+func (t *topology) describeSymptoms() string {
+	var servers, causes []string
+	for i, state := range t.states {
+		recent := state.recentSymptom()
+		if recent == nil || recent.last.Sub(recent.first) < minSymptomTime {
+			continue
+		}
+		servers = append(servers, t.servers[i])
+		if !slices.Contains(causes, recent.cause) {
+			causes = append(causes, recent.cause)
+		}
+	}
+	if len(servers) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("requests to %s fail, because %s", strings.Join(servers, ", "), strings.Join(causes, "; "))
+}
+
+// describeRisk says what the failover of one more server would cost. It returns "" if nothing, or if there is only one.
+func (t *topology) describeRisk() string {
+	for _, chain := range t.chains {
+		switch existing, _ := t.copies(chain); {
+		case len(t.servers) == 1, existing > majority(chain):
+		case len(chain) == 1:
+			return "a failover would lose sessions, because the Couchbase bucket has no replicas: " + replicaAdvice
+		case len(chain) == 2:
+			return "writes would stop after a failover, because the Couchbase bucket has one replica: " + replicaAdvice
+		default:
+			return "writes would stop after a failover, because the Couchbase bucket lacks some of its replicas: " +
+				"rebalance with three or more servers"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,182 @@
+package couchbase
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
+	"github.com/couchbase/gocbcore/v10/memd"
+	"go.uber.org/zap"
+
+	"klatch/store/couchbase/internal/direct"
+)
+
+// This file checks at startup what docs/how-to/couchbase.md requires of the bucket and the user.
+
+// settingsTimeout limits how long the REST API, which klatch does not depend on, can delay the start.
+const settingsTimeout = time.Second
+
+var (
+	errEphemeral = fmt.Errorf("%w: the bucket is ephemeral, so a restart would lose all sessions: "+
+		"create a bucket of the type couchbase", ErrMisconfigured)
+	errMaxTTL = fmt.Errorf("%w: the bucket or the collection has a maximum TTL, which would delete live sessions and "+
+		"the cluster's own records: set it to 0", ErrMisconfigured)
+)
+
+// verify checks the collection, the user's privileges and the bucket's type on one server of m. It changes no document.
+func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Bucket, m clusterMap, server int) error {
+	collection, err := s.findCollection(ctx, conn)
+	if errors.Is(err, errNoCollection) {
+		return cmp.Or(s.createCollection(ctx, bucket), errLoading) // it takes a moment to reach the servers
+	}
+	if err != nil {
+		return err
+	}
+	if collection.MaxTTL > 0 {
+		return errMaxTTL
+	}
+	if err := checkWarm(ctx, conn, collection.UID); err != nil {
+		return err
+	}
+	key, ok := m.keyOn(server)
+	if !ok {
+		return errLoading
+	}
+	// The writes fail in any case, because the document does not exist. What matters is how.
+	const flagsAndExpiryBytes = 8
+	for _, write := range []memd.Packet{
+		{Command: memd.CmdReplace, Extras: make([]byte, flagsAndExpiryBytes)},
+		{Command: memd.CmdDelete},
+	} {
+		write.Key = []byte(key)
+		write.Vbucket = m.vbucket(key)
+		write.CollectionID = collection.UID
+		write.Cas = 1
+		write.DurabilityLevelFrame = &memd.DurabilityLevelFrame{
+			DurabilityLevel: memd.DurabilityLevelMajorityAndPersistOnMaster,
+		}
+		_, err := conn.Do(ctx, write)
+		if direct.HasStatus(err, memd.StatusDurabilityInvalidLevel) {
+			return errEphemeral
+		}
+		_, responded := errors.AsType[*direct.StatusError](err)
+		if !responded || direct.HasStatus(err, memd.StatusAccessError) {
+			return err
+		}
+	}
+	return nil
+}
+
+// findCollection looks the collection up in the server's manifest, which lists only what the user has access to.
+func (s *Store) findCollection(ctx context.Context, conn *direct.Conn) (none gocbcore.ManifestCollection, err error) {
+	var config struct{ CollectionsManifestUID string }
+	if err := readJSON(ctx, conn, memd.CmdGetClusterConfig, &config); err != nil {
+		return none, err
+	}
+	current, err := strconv.ParseUint(config.CollectionsManifestUID, 16, 64)
+	if err != nil {
+		return none, fmt.Errorf("%w: the bucket has no collections: use Couchbase Server 7 or later", ErrMisconfigured)
+	}
+	var manifest gocbcore.Manifest
+	if err := readJSON(ctx, conn, memd.CmdCollectionsGetManifest, &manifest); err != nil {
+		return none, err
+	}
+	for _, scope := range manifest.Scopes {
+		for _, collection := range scope.Collections {
+			if scope.Name == s.opts.Scope && collection.Name == s.opts.Collection {
+				return collection, nil
+			}
+		}
+	}
+	if manifest.UID < current {
+		return none, errLoading
+	}
+	return none, errNoCollection
+}
+
+func readJSON(ctx context.Context, conn *direct.Conn, command memd.CmdCode, into any) error {
+	response, err := conn.Do(ctx, memd.Packet{Command: command})
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(response.Value, into)
+}
+
+// createCollection creates the scope and the collection, unless another node has just done so.
+func (s *Store) createCollection(ctx context.Context, bucket *gocb.Bucket) error {
+	if s.opts.Collection == DefaultName { // it cannot be created
+		return fmt.Errorf("%w: %w", ErrMisconfigured, errNoCollection)
+	}
+	manager := bucket.CollectionsV2()
+	// A user who may manage only this scope is denied here. If the scope is missing, the next call fails too.
+	_ = manager.CreateScope(s.opts.Scope, &gocb.CreateScopeOptions{Context: ctx})
+	err := manager.CreateCollection(s.opts.Scope, s.opts.Collection, nil, &gocb.CreateCollectionOptions{Context: ctx})
+	if errors.Is(err, gocb.ErrCollectionExists) {
+		return errNoCollection // either it is new, or the user may create it but not read it
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w, and creating it failed (%v)", ErrMisconfigured, errNoCollection, described(err))
+	}
+	return nil
+}
+
+// verifySettings checks the settings that only the REST API reveals. It logs a warning for those that put no data at
+// risk, and for those that it cannot read.
+func (s *Store) verifySettings(ctx context.Context, agent *gocbcore.Agent, m clusterMap) error {
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	defer cancel()
+	var bucket struct {
+		EvictionPolicy string
+		MaxTTL         int
+	}
+	switch err := s.readSettings(ctx, agent, "/pools/default/buckets/"+url.PathEscape(s.opts.Bucket), &bucket); {
+	case err != nil:
+		s.logger.Warn("cannot check that the bucket has full eviction and no maximum TTL", zap.Error(err))
+	case bucket.MaxTTL > 0:
+		return errMaxTTL
+	case bucket.EvictionPolicy != "fullEviction":
+		s.logger.Warn("the bucket keeps all keys in memory, and refuses writes once they fill it: " +
+			"set its eviction policy to fullEviction")
+	}
+	if len(m.servers) == 1 {
+		return nil
+	}
+	var failover struct{ Enabled bool }
+	switch err := s.readSettings(ctx, agent, "/settings/autoFailover", &failover); {
+	case err != nil:
+		s.logger.Warn("cannot check that auto-failover is enabled", zap.Error(err))
+	case !failover.Enabled:
+		s.logger.Warn("auto-failover is disabled, so the sessions on a failed server stay unavailable: enable it")
+	}
+	return nil
+}
+
+// readSettings decodes the response of the REST API to a GET.
+func (s *Store) readSettings(ctx context.Context, agent *gocbcore.Agent, path string, into any) error {
+	endpoints := agent.MgmtEps()
+	if len(endpoints) == 0 {
+		return gocb.ErrServiceNotAvailable
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoints[0]+path, nil)
+	if err != nil {
+		return err
+	}
+	request.SetBasicAuth(s.opts.User, s.opts.Password)
+	response, err := agent.HTTPClient().Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", path, response.Status)
+	}
+	return json.NewDecoder(response.Body).Decode(into)
+}

@@ -1,0 +1,179 @@
+package couchbase
+
+import (
+	"context"
+	"encoding/binary"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/couchbase/gocbcore/v10"
+	"github.com/couchbase/gocbcore/v10/memd"
+
+	"klatch/internal/sys/clock"
+	"klatch/internal/sys/task"
+	"klatch/store/couchbase/internal/direct"
+)
+
+// probeInterval is the pause between two probes of a server.
+const probeInterval = 250 * time.Millisecond
+
+// watcher follows gocb's cluster map, and probes each of its servers on a direct connection. It is safe for concurrent
+// use.
+type watcher struct {
+	agent  *gocbcore.Agent
+	dialer direct.Dialer
+	opts   Options
+
+	open   context.Context // canceled by close
+	cancel context.CancelFunc
+	probes task.Group
+
+	updating sync.Mutex // serializes the replacement of current
+	current  atomic.Pointer[topology]
+}
+
+func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, opts Options) *watcher {
+	w := &watcher{agent: agent, dialer: dialer, opts: opts}
+	w.open, w.cancel = context.WithCancel(context.Background())
+	w.current.Store(&topology{})
+	w.topology()
+	return w
+}
+
+func (w *watcher) close() {
+	w.cancel()
+	w.probes.Close()
+}
+
+// topology returns the map by which gocb routes at this moment, so that a failover takes effect with the next request.
+func (w *watcher) topology() *topology {
+	if t := w.current.Load(); t.isCurrent(w.agent) {
+		return t
+	}
+	w.updating.Lock()
+	defer w.updating.Unlock()
+	old := w.current.Load()
+	if old.isCurrent(w.agent) {
+		return old
+	}
+	m, err := readClusterMap(w.agent)
+	if err != nil {
+		return old
+	}
+	t := &topology{clusterMap: m}
+	for _, address := range m.servers {
+		if i := slices.Index(old.servers, address); i >= 0 {
+			t.states = append(t.states, old.states[i])
+		} else {
+			t.states = append(t.states, w.start(address))
+		}
+	}
+	for _, state := range old.states {
+		if !slices.Contains(t.states, state) {
+			state.stopProbing()
+		}
+	}
+	w.current.Store(t)
+	return t
+}
+
+// start begins to probe a server, which counts as up until a probe fails.
+func (w *watcher) start(address string) *serverState {
+	ctx, cancel := context.WithCancel(w.open)
+	state := &serverState{stopProbing: cancel}
+	state.probed.Store(new(error))
+	w.probes.Go(func() { w.watch(ctx, address, state) })
+	return state
+}
+
+// watch probes a server until ctx ends. It notices a crash at once, because that closes the connection.
+func (w *watcher) watch(ctx context.Context, address string, state *serverState) {
+	p := prober{watcher: w, address: address}
+	defer p.disconnect()
+	silent := w.opts.explain(address, errSilent)
+	for ctx.Err() == nil {
+		// A slow probe goes on, so that a server is up again the moment it responds.
+		before := state.probed.Load()
+		stalled := time.AfterFunc(2*w.opts.KVTimeout, func() { state.probed.CompareAndSwap(before, &silent) })
+		reused := p.conn != nil
+		err := p.probe(ctx)
+		if reused && p.conn == nil { // a lost connection says nothing about the server
+			err = p.probe(ctx)
+		}
+		stalled.Stop()
+		state.probed.Store(new(w.opts.explain(address, err)))
+		if p.conn != nil {
+			p.conn.Idle(ctx, probeInterval)
+		} else {
+			_ = clock.Sleep(ctx, probeInterval) // the loop checks ctx
+		}
+	}
+}
+
+// prober holds the connection on which one server is probed.
+type prober struct {
+	*watcher
+	address string
+	conn    *direct.Conn // nil unless the last probe succeeded
+}
+
+// probe returns nil if the server has loaded the bucket and gives the user access to the collection.
+func (p *prober) probe(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.opts.ConnectTimeout)
+	defer cancel()
+	mayHaveRestarted := p.conn == nil
+	if mayHaveRestarted {
+		if p.conn, err = p.dialer.Dial(ctx, p.address); err != nil {
+			return err
+		}
+	}
+	collection, err := collectionID(ctx, p.conn, p.opts)
+	if err == nil && mayHaveRestarted {
+		err = checkWarm(ctx, p.conn, collection)
+	}
+	if err != nil {
+		p.disconnect()
+	}
+	return err
+}
+
+func (p *prober) disconnect() {
+	if p.conn != nil {
+		p.conn.Close()
+		p.conn = nil
+	}
+}
+
+// collectionID returns the ID by which requests name the collection.
+func collectionID(ctx context.Context, conn *direct.Conn, opts Options) (uint32, error) {
+	const manifestBytes, idBytes = 8, 4
+	name := []byte(opts.Scope + "." + opts.Collection)
+	response, err := conn.Do(ctx, memd.Packet{Command: memd.CmdCollectionsGetID, Value: name})
+	switch {
+	case direct.HasStatus(err, memd.StatusCollectionUnknown, memd.StatusScopeUnknown):
+		return 0, errNoCollection
+	case err != nil:
+		return 0, err
+	case len(response.Extras) != manifestBytes+idBytes:
+		return 0, direct.ErrProtocol
+	}
+	return binary.BigEndian.Uint32(response.Extras[manifestBytes:]), nil
+}
+
+// checkWarm returns errLoading while a server warms up after a restart. Ordinary requests cannot tell, because a server
+// that is out of memory gives the same status. Only during the warmup does it give it for a vBucket that does not exist.
+func checkWarm(ctx context.Context, conn *direct.Conn, collection uint32) error {
+	_, err := conn.Do(ctx, memd.Packet{
+		Command: memd.CmdGet, Key: []byte(probeKey), CollectionID: collection, Vbucket: math.MaxUint16,
+	})
+	if direct.HasStatus(err, memd.StatusNotMyVBucket) {
+		return nil
+	}
+	if direct.HasStatus(err, memd.StatusTmpFail) {
+		return errLoading
+	}
+	return err
+}
