@@ -3,42 +3,27 @@ package intent_test
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/intent"
 )
 
-// base is an in-memory intent.Base.
+// base is an in-memory intent.Base that can be closed.
 type base struct {
-	mu      sync.Mutex // guards records and last
-	records map[proto.Key]entry
-	last    store.CAS
-	closed  atomic.Bool
+	shards fake.Shards
+	closed atomic.Bool
 }
 
-type entry struct {
-	store.Record
-	expires time.Time
-}
-
-func newBase() *base { return &base{records: map[proto.Key]entry{}} }
-
-func (e entry) live() bool { return e.expires.IsZero() || e.expires.After(time.Now()) }
+func newBase() *base { return &base{} }
 
 // left returns the number of unexpired records.
-func (b *base) left() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	maps.DeleteFunc(b.records, func(_ proto.Key, e entry) bool { return !e.live() })
-	return len(b.records)
-}
+func (b *base) left() int { return len(b.shards.Keys()) }
 
 func (b *base) usable(ctx context.Context) error {
 	if b.closed.Load() {
@@ -59,13 +44,7 @@ func (b *base) GetExpiry(ctx context.Context, key proto.Key) (store.Record, time
 	if err := b.usable(ctx); err != nil {
 		return store.Record{}, time.Time{}, err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	e, ok := b.records[key]
-	if !ok || !e.live() {
-		return store.Record{}, time.Time{}, store.ErrNotFound
-	}
-	return store.Record{Value: append([]byte{}, e.Value...), CAS: e.CAS}, e.expires, nil
+	return b.shards.GetExpiry(ctx, key)
 }
 
 func (b *base) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
@@ -75,40 +54,14 @@ func (b *base) Put(ctx context.Context, key proto.Key, value []byte, opts store.
 	if len(value) > 20<<20 {
 		return 0, store.ErrTooLarge
 	}
-	e := entry{Record: store.Record{Value: slices.Clone(value)}}
-	if opts.TTL != store.Forever {
-		e.expires = time.Now().Add(opts.TTL)
-	}
-	err := b.change(key, opts.CAS, func() {
-		b.last++
-		e.CAS = b.last
-		b.records[key] = e
-	})
-	return e.CAS, err
+	return b.shards.Put(ctx, key, value, opts)
 }
 
 func (b *base) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	if err := b.usable(ctx); err != nil {
 		return err
 	}
-	return b.change(key, cas, func() { delete(b.records, key) })
-}
-
-// change calls apply if the record meets the condition.
-func (b *base) change(key proto.Key, condition store.CAS, apply func()) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	found, ok := b.records[key]
-	ok = ok && found.live()
-	switch {
-	case condition == store.Any:
-	case condition == store.Absent && ok, ok && condition != found.CAS:
-		return store.ErrConflict
-	case condition != store.Absent && !ok:
-		return store.ErrNotFound
-	}
-	apply()
-	return nil
+	return b.shards.Delete(ctx, key, cas)
 }
 
 // fate is the fault injected into one operation.

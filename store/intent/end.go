@@ -4,41 +4,40 @@ import (
 	"context"
 	"time"
 
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // end resolves a transaction, possibly another node's: it rolls back an undecided one and rolls a committed one
-// forward. On failure the intents remain, and the next writer tries again.
-func (s *Store) end(ctx context.Context, c *commit) {
-	if !c.Done && s.base.Delete(ctx, c.key, c.cas) != nil {
-		return // it may have committed in the meantime
-	}
-	for _, change := range c.Changes {
-		v, err := s.inspect(ctx, change.Key)
-		if err == nil && v.held == c.key {
-			_, err = s.settle(ctx, change.Key, v)
+// forward.
+func (s *Store) end(ctx context.Context, c *commit) error {
+	if !c.Done {
+		if err := s.base.Delete(ctx, c.key, c.cas); err != nil {
+			return err // it may have committed in the meantime
 		}
-		if err != nil {
-			return
-		}
+		return s.settleAll(ctx, c)
 	}
-	if c.Done {
-		_ = s.base.Delete(ctx, c.key, c.cas)
+	if err := s.settleAll(ctx, c); err != nil {
+		return err
 	}
+	return s.base.Delete(ctx, c.key, c.cas)
 }
 
-// deleteCommit deletes the commit record of a transaction whose intents are all resolved. No writer will come across it
-// again, so deleteCommit retries until it succeeds or the Store is closed. After that, cleanup falls to the record's
-// TTL.
-func (s *Store) deleteCommit(c *commit) {
-	for {
-		err := s.base.Delete(context.WithoutCancel(s.open), c.key, c.cas)
-		if err == nil || changed(err) || clock.Sleep(s.open, lockTimeout) != nil {
-			return
+// settleAll replaces the intents of a transaction that has committed or never will. It needs neither the commit record
+// nor any record to be available in order to settle the others.
+func (s *Store) settleAll(ctx context.Context, c *commit) error {
+	return concurrently(len(c.Changes), func(i int) error {
+		change := c.Changes[i]
+		v, err := s.load(ctx, change.Key)
+		if err != nil || v.held != c.key {
+			return err
 		}
-	}
+		if c.Done {
+			v = v.after(change)
+		}
+		_, err = s.settle(ctx, change.Key, v)
+		return err
+	})
 }
 
 // settle replaces an intent with the record visible to callers. It is not an error if another writer did so first.
@@ -50,7 +49,7 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 		return 0, nil
 	}
 	value, ttl := wrapped(v.Value), store.Forever
-	if v.CAS != v.stored { // an unchanged record keeps its CAS
+	if v.CAS != v.interimCAS() { // an unchanged record keeps its CAS
 		value = proto.Intent{Exists: true, CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value}.Encode()
 	}
 	if !v.expires.IsZero() {

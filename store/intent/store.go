@@ -7,9 +7,12 @@
 //  4. It replaces the intents with the new records and deletes the commit record.
 //
 // A reader that finds an intent also reads the commit record, and returns the old record before the commit point and
-// the new one after it. A writer waits for the transaction to finish. After [lockTimeout] it assumes that the
-// coordinating node has died, and rolls the transaction forward, or back if it is undecided. The protocol therefore
-// relies neither on any node surviving nor on synchronized clocks.
+// the new one after it. A writer waits for the transaction to be decided. After [lockTimeout] it assumes that the
+// coordinating node has died, and rolls the transaction back. The protocol therefore relies neither on any node
+// surviving nor on synchronized clocks.
+//
+// Each step relies on the one before, so all these writes are durable. The base must not show a durable write before it
+// is durable. An intent also makes the revision that it wraps durable, so no transaction rests on a read that is lost.
 //
 // Records that are only checked get an intent too, so they cannot change before the transaction is decided. They keep
 // their CAS; see [proto.Intent].
@@ -25,6 +28,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/sys/task"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/internal/driver"
@@ -46,10 +50,11 @@ type Store struct {
 	base    Base
 	open    context.Context // canceled by Close
 	close   context.CancelFunc
-	running sync.WaitGroup // background deleteCommit calls
+	running task.Group // cleanUp and background deleteCommit calls
 
-	mu        sync.Mutex              // guards firstWait
+	mu        sync.Mutex              // guards the fields below
 	firstWait map[proto.Key]time.Time // when a writer first blocked on a transaction, by commit key
+	leftovers map[proto.Key]bool      // commit keys; nil unless cleanUp is running
 }
 
 var _ store.Store = (*Store)(nil)
@@ -64,7 +69,7 @@ func New(base Base) *Store {
 // Close stops background work. It does not close the Base.
 func (s *Store) Close() {
 	s.close()
-	s.running.Wait()
+	s.running.Close()
 }
 
 // Get implements store.Store.
@@ -104,6 +109,10 @@ func (s *Store) Put(
 	}
 	err = s.replace(ctx, key, opts.CAS, func(old view) error {
 		opts.CAS = old.stored
+		if old.commit != nil {
+			// If the intent came back after its commit record is deleted, it would count as rolled back.
+			opts.Durability = store.Durable
+		}
 		cas, err = s.base.Put(ctx, key, value, opts)
 		return err
 	})

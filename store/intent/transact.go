@@ -25,12 +25,15 @@ const (
 	cleanupTime = 5 * time.Second
 	// maxChanges limits the transaction size, so that it finishes before other writers time out.
 	maxChanges = 1024
+	// maxCommitKeys is how many random keys a transaction tries in order to find an available shard.
+	maxCommitKeys = 100
 )
 
-// errInterrupted means that the attempt collided with another transaction and was rolled back.
+// errInterrupted means that the attempt collided with another transaction or lost its commit record, and was rolled
+// back.
 var errInterrupted = errors.New("interrupted by another transaction")
 
-// Transact implements store.Store. All its writes are durable, because a failover could otherwise undo some of them.
+// Transact implements store.Store. A transaction is always durable.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
@@ -103,8 +106,11 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 	switch {
 	case err == nil:
 		return t.complete(ctx), nil
-	case !errors.Is(err, store.ErrAmbiguous): // otherwise the transaction may be committed
-		t.end(ctx, t.commit)
+	case errors.Is(err, store.ErrAmbiguous):
+		t.cleanUpLater(t.commit.key)
+	default: // only the coordinator commits, so it can roll back even if the commit record is unavailable
+		t.deleteCommit(ctx, t.commit)
+		_ = t.settleAll(ctx, t.commit) // an intent without a commit record locks nothing
 	}
 	return nil, err
 }
@@ -148,14 +154,21 @@ func (t *transaction) checked(i int, err error) error {
 	return nil
 }
 
-// begin writes the undecided commit record.
+// begin writes the undecided commit record, on any shard that accepts it.
 func (t *transaction) begin(ctx context.Context) (err error) {
-	t.commit = &commit{key: proto.NewKey(t.changes[0].Key.Tenant, proto.KindCommit, rand.Text())}
+	t.commit = &commit{}
 	for _, c := range t.changes {
 		t.commit.Changes = append(t.commit.Changes, proto.CommitChange{Key: c.Key})
 	}
 	opts := store.PutOptions{CAS: store.Absent, TTL: undecidedTTL}
-	t.commit.cas, err = t.base.Put(ctx, t.commit.key, t.commit.Encode(), opts)
+	encoded := t.commit.Encode()
+	for range maxCommitKeys {
+		t.commit.key = proto.NewKey(t.changes[0].Key.Tenant, proto.KindCommit, rand.Text())
+		t.commit.cas, err = t.base.Put(ctx, t.commit.key, encoded, opts)
+		if !errors.Is(err, store.ErrPartial) {
+			break
+		}
+	}
 	if errors.Is(err, store.ErrAmbiguous) {
 		return errInterrupted // no intent refers to this commit record yet
 	}
@@ -186,8 +199,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 			if err := t.checked(i, err); err != nil {
 				return err
 			}
-		}
-		if v.commit != nil {
+		} else if v.commit != nil {
 			return errInterrupted
 		}
 		intent := proto.Intent{
@@ -200,7 +212,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 			v.stored = stored
 			return nil
 		case errors.Is(err, store.ErrAmbiguous):
-			now, err := t.inspect(ctx, key)
+			now, err := t.load(ctx, key)
 			if err != nil || now.held != t.commit.key {
 				return errInterrupted
 			}
@@ -240,6 +252,8 @@ func (t *transaction) decide(ctx context.Context) error {
 			lost = fmt.Errorf("transact: %w", err)
 		case changed(err):
 			return errInterrupted // another writer has rolled the transaction back
+		case errors.Is(err, store.ErrPartial):
+			return errInterrupted // the next attempt uses another shard
 		default:
 			return err
 		}
@@ -280,20 +294,22 @@ func (t *transaction) commitTTL() time.Duration {
 	return longest + undecidedTTL
 }
 
-// complete replaces the intents with the new records and returns their CAS values. If it fails for a record, another
-// writer finishes the job, and the CAS returned for that record may be stale.
+// complete replaces the intents with the new records and returns their CAS values. If it fails for a record, cleanUp
+// finishes the job, and the CAS returned for that record may be stale.
 func (t *transaction) complete(ctx context.Context) []store.CAS {
 	written := make([]store.CAS, len(t.changes))
 	err := concurrently(len(t.changes), func(i int) error {
 		v := t.views[i].after(t.commit.Changes[i])
 		cas, err := t.settle(ctx, t.changes[i].Key, v)
 		if t.changes[i].Verb == store.Put {
-			written[i] = cmp.Or(cas, v.stored)
+			written[i] = cmp.Or(cas, v.CAS)
 		}
 		return err
 	})
 	if err == nil {
-		t.running.Go(func() { t.deleteCommit(t.commit) })
+		t.running.Go(func() { t.deleteCommit(context.WithoutCancel(t.open), t.commit) })
+	} else {
+		t.cleanUpLater(t.commit.key)
 	}
 	return written
 }

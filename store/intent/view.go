@@ -26,7 +26,7 @@ type view struct {
 	expires time.Time // zero means never
 	stored  store.CAS // CAS in the base store, or store.Absent
 	held    proto.Key // commit key of the record's intent, if any
-	commit  *commit   // nil if the record is unlocked
+	commit  *commit   // nil unless that commit record exists
 }
 
 // commit is a transaction's commit record, as last read or written.
@@ -42,32 +42,41 @@ func (v view) exists() bool { return v.CAS != store.Absent }
 func (v view) after(c proto.CommitChange) view {
 	switch store.Verb(c.Verb) {
 	case store.Put:
-		v.Value, v.CAS, v.expires = c.Value, v.stored, c.Expires
+		v.Value, v.CAS, v.expires = c.Value, v.interimCAS(), c.Expires
 	case store.Delete:
 		v.Record = store.Record{CAS: store.Absent}
 	}
 	return v
 }
 
+// interimCAS is the CAS of a committed record that is still an intent. It differs from the intent's own CAS, so that no
+// writer replaces the intent without knowing; see [Store.Put].
+func (v view) interimCAS() store.CAS { return ^v.stored }
+
+// load reads a record. For an intent, it returns the record that the intent has replaced.
+func (s *Store) load(ctx context.Context, key proto.Key) (view, error) {
+	record, expires, err := s.base.GetExpiry(ctx, key)
+	if errors.Is(err, store.ErrNotFound) {
+		return view{Record: store.Record{CAS: store.Absent}, stored: store.Absent}, nil
+	}
+	v := view{Record: record, expires: expires, stored: record.CAS}
+	if err != nil || !proto.IsIntent(record.Value) {
+		return v, err
+	}
+	intent, err := proto.DecodeIntent(record.Value)
+	if err != nil {
+		return v, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+	}
+	return v.before(intent).current(), nil
+}
+
 // inspect reads a record and, if it finds an intent, the corresponding commit record.
 func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 	var last store.CAS // CAS of an intent whose commit record was missing
 	for {
-		record, expires, err := s.base.GetExpiry(ctx, key)
-		if errors.Is(err, store.ErrNotFound) {
-			return view{Record: store.Record{CAS: store.Absent}, stored: store.Absent}, nil
-		}
-		v := view{Record: record, expires: expires, stored: record.CAS}
-		if err != nil || !proto.IsIntent(record.Value) {
+		v, err := s.load(ctx, key)
+		if err != nil || v.held == (proto.Key{}) || v.stored == last {
 			return v, err
-		}
-		intent, err := proto.DecodeIntent(record.Value)
-		if err != nil {
-			return v, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
-		}
-		v = v.before(intent)
-		if v.held == (proto.Key{}) || v.stored == last {
-			return v.current(), nil
 		}
 		v.commit, err = s.find(ctx, v.held)
 		switch {
@@ -126,16 +135,25 @@ func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	return c, nil
 }
 
-// wait blocks until the record is unlocked and returns it. It resolves a transaction that holds the record for longer
-// than lockTimeout.
+// wait blocks while an undecided transaction holds the record, and then returns it. It rolls the transaction back
+// after lockTimeout.
 func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
 	for polls := 0; ; polls++ {
 		v, err := s.inspect(ctx, key)
 		if err != nil || v.commit == nil {
 			return v, err
 		}
+		if v.commit.Done {
+			s.cleanUpLater(v.held) // the caller may replace the last intent that refers to it
+			return v, nil
+		}
 		if s.waitedFor(v.held) > lockTimeout {
-			s.end(ctx, v.commit)
+			// The coordinator may still commit, so the record stays locked while the commit record cannot be deleted.
+			if err := s.base.Delete(ctx, v.held, v.commit.cas); err == nil {
+				_ = s.settleAll(ctx, v.commit) // an intent without a commit record locks nothing
+			} else if errors.Is(err, store.ErrPartial) && errors.Is(err, store.ErrUnavailable) {
+				return v, fmt.Errorf("locked by another transaction: %w", err)
+			}
 		}
 		if err := clock.Sleep(ctx, pause<<min(polls, 4)); err != nil {
 			return v, fmt.Errorf("%w: locked by another transaction: %w", store.ErrUnavailable, err)
