@@ -138,6 +138,7 @@ func (u *Txn) NotifySet(database int, name []byte) {
 
 // noteDelete is called before the value of v is deleted.
 func (u *Txn) noteDelete(v *usedValue) {
+	v.deleted = true
 	if v.now != nil && v.events.has(genericEvents) {
 		u.deleted = append(u.deleted, v)
 	}

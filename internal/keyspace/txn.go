@@ -62,6 +62,7 @@ type usedValue struct {
 	events  Events // the setting when the value was read
 	checked bool   // the commit requires this value to be unchanged
 	assumed bool   // base is a guess that only the commit checks; see Put
+	deleted bool   // by this transaction, which may have set it again
 	release bool   // see Release
 	decides bool   // used by a write command; see Writing
 	fresh   bool   // base was read from the store by this attempt
@@ -355,9 +356,9 @@ func (v *usedValue) durability(next *proto.Value, now time.Time) store.Durabilit
 	}
 	old := &v.base.Value.record
 	switch {
-	case v.release && v.now == nil && old.Lock && !old.Expires.IsZero():
+	case v.release && v.now == nil && isLock(old) && !old.Expires.IsZero():
 		return store.Volatile // if the lock comes back, it expires
-	case !plain(old), !plain(next), old.Version <= v.flushed, v.base.Value.Expired(now):
+	case v.deleted, !plain(old), !plain(next), old.Version <= v.flushed, v.base.Value.Expired(now):
 		return store.Durable
 	}
 	return store.UpdateDurability(old.Expires.Add(old.Slack), next.Expires.Add(next.Slack))

@@ -31,7 +31,7 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	deletes := len(tx.writes) > 0
 	for _, w := range tx.writes {
 		c := w.charge()
-		all, deletes = append(all, c), deletes && c.Old > 0 && c.New == 0
+		all, deletes = append(all, c), deletes && isDelete(c)
 	}
 	for _, other := range tx.others {
 		if other.Verb == store.Put {
@@ -42,6 +42,9 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	}
 	return all
 }
+
+// isDelete reports whether a charge is that of a write that replaces a value with a tombstone.
+func isDelete(c quota.Charge) bool { return c.Old > 0 && c.New == 0 }
 
 // inLane returns the context for a write with the given charges, of which the first selects the lane.
 func inLane(ctx context.Context, charges ...quota.Charge) context.Context {

@@ -44,8 +44,13 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	}
 	f := t.beginFill(w.Key)
 	cas, err := t.engine.Store.Put(inLane(ctx, charge), w.Key, w.Encoded, w.options())
-	t.engine.Quotas.Settle(err == nil, charge)
 	t.endWrite(w.Key, f, w.Value, cas, err)
+	if errors.Is(err, store.ErrNoSpace) && isDelete(charge) && !t.needsTombstone(w.Base) {
+		entry, err := t.deleteInstead(ctx, &w)
+		t.engine.Quotas.Settle(err == nil, charge)
+		return entry, err
+	}
+	t.engine.Quotas.Settle(err == nil, charge)
 	t.engine.publishOutcome(notificationsOf(&w), err)
 	if err == nil {
 		t.replicate(w.Key, f.entry, w.Encoded)
@@ -126,7 +131,8 @@ func (t *Table[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, n p
 }
 
 // DeleteConfirmed is like Delete, but waits for a bounded time until every peer has dropped its entry, unless the
-// outcome is ambiguous. It returns the nodes that did not confirm. The store applies others atomically with the delete.
+// outcome is ambiguous. It returns the nodes that did not confirm. The store applies others atomically with the delete,
+// unless it has no space for them. The delete must therefore be safe to repeat without an idempotency record.
 func (t *Table[V]) DeleteConfirmed(
 	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
 ) (unconfirmed []string, err error) {
@@ -147,11 +153,12 @@ func (t *Table[V]) remove(
 	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
 ) (proto.Notification, error) {
 	var err error
-	if len(others) == 0 {
-		err = t.engine.Store.Delete(ctx, key, cas)
-	} else {
+	if len(others) > 0 {
 		deletion := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
 		_, err = t.engine.Store.Transact(monitor.WithLane(ctx, monitor.ReleaseLane), append(others, deletion))
+	}
+	if len(others) == 0 || errors.Is(err, store.ErrNoSpace) {
+		err = t.engine.Store.Delete(ctx, key, cas)
 	}
 	switch {
 	case err == nil, errors.Is(err, store.ErrAmbiguous), errors.Is(err, store.ErrNotFound):

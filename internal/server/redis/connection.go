@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/sys/budget"
 	"klatch/store"
@@ -369,9 +370,11 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	}
 	c.out.truncate(begin)
 	tooLarge := isTooLarge(err) || errors.Is(err, budget.ErrExhausted)
-	switch name := rest[0].name; {
-	// Pipelined commands may belong to unrelated requests, so only the one that does not fit may fail.
-	case (tooLarge || quota.Refused(err)) && done > 1:
+	name := rest[0].name
+	deletes := name == "del" || name == "unlink"
+	switch {
+	// Pipelined commands may belong to unrelated requests, so only the one that is refused may fail.
+	case (tooLarge || quota.Refused(err) || onUnavailableShard(err)) && done > 1:
 		return c.writeTogether(rest[:done/2])
 	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
 	case done > 1 && isScriptLimit(err):
@@ -383,8 +386,10 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 		return c.writeTogether(rest[:1])
 	case name == "mget" && (errors.Is(err, budget.ErrExhausted) || errors.Is(err, errReplyTooLarge)):
 		c.streamValues(rest[0], err)
-	case tooLarge && (name == "del" || name == "unlink"):
-		c.deleteInParts(rest[0])
+	case tooLarge && deletes:
+		c.deleteInParts(rest[0], store.PortableChanges)
+	case errors.Is(err, store.ErrNoSpace) && deletes && len(rest[0].args) > 1:
+		c.deleteInParts(rest[0], 1) // a transaction needs space
 	default:
 		for range done {
 			c.writeError(err)
@@ -393,11 +398,17 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	return done, nil
 }
 
-// deleteInParts executes, in chunks, a DEL with too many keys for one transaction, or too much data for the
-// memory that is left. Libraries send these to clear a cache.
-func (c *connection) deleteInParts(r request) {
+// onUnavailableShard reports whether a write was not applied because the shard of one of its keys is unavailable.
+func onUnavailableShard(err error) bool {
+	return errors.Is(err, store.ErrPartial) && errors.Is(err, store.ErrUnavailable) &&
+		!errors.Is(err, record.ErrOutcomeUnknown)
+}
+
+// deleteInParts executes, in chunks of size keys, a DEL with too many keys for one transaction, or too much data for
+// the memory that is left. Libraries send these to clear a cache.
+func (c *connection) deleteInParts(r request, size int) {
 	var all, deleted int
-	for rest, size := r.args, store.PortableChanges; len(rest) > 0; {
+	for rest := r.args; len(rest) > 0; {
 		part := rest[:min(size, len(rest))]
 		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 			made := c.newCall(u, r)
