@@ -58,7 +58,6 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 		DialTimeout:          2 * time.Second,
 		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum
 		DialKeepAliveTimeout: 2 * time.Second,
-		DialOptions:          []grpc.DialOption{ReconnectQuickly()},
 		MaxCallSendMsgSize:   store.MaxValueBytes + 1<<20,
 		// Suppress warnings: the store retries failed requests and returns the last error.
 		Logger: logger.Named("etcd").WithOptions(zap.IncreaseLevel(zapcore.ErrorLevel)),
@@ -67,6 +66,7 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
 	r := &remote{address: a, Store: New(Options{Prefix: a.prefix + "/", Now: opts.Now, Logger: logger, Compact: true})}
+	config.DialOptions = []grpc.DialOption{ReconnectQuickly(), grpc.WithChainUnaryInterceptor(r.observe)}
 	connecting, stop := context.WithCancel(context.Background())
 	r.stop = stop
 	first := make(chan error, 1)
@@ -99,7 +99,7 @@ func ReconnectQuickly() grpc.DialOption {
 func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan<- error) {
 	config.Context = ctx
 	report := sync.OnceFunc(func() {
-		r.opts.Logger.Warn("store unreachable; retrying", zap.Error(r.address.dial(ctx)))
+		r.opts.Logger.Warn("store unreachable; retrying", zap.Error(r.withCause(errUnreachable)))
 	})
 	conclude := func(err error) {
 		select {
@@ -127,6 +127,7 @@ func (r *remote) connect(ctx context.Context, config clientv3.Config, first chan
 		pause := connectPause
 		if err := misconfigured(err); err != nil {
 			conclude(err)
+			r.SetCause(err)
 			r.opts.Logger.Error("the store cannot be used", zap.Error(err))
 			pause = refusedPause
 		} else if ctx.Err() == nil {
@@ -159,12 +160,12 @@ func misconfigured(err error) error {
 // Describe implements store.Describer.
 func (r *remote) Describe(ctx context.Context) string {
 	where := fmt.Sprintf("The data is in etcd at %s.", strings.Join(r.address.hosts, ", "))
-	reading, cancel := context.WithTimeout(ctx, dialWait)
+	reading, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	if _, err := r.get(reading, r.opts.Prefix+claim); err == nil {
-		return where
+	if _, err := r.get(reading, r.opts.Prefix+claim); err != nil {
+		return fmt.Sprintf("%s It is unreachable: %v.", where, err)
 	}
-	return fmt.Sprintf("%s It is unreachable: %v.", where, r.address.dial(ctx))
+	return where
 }
 
 // Capacity implements store.Bounded. It returns the unused part of etcd's quota, because overwritten records take up

@@ -130,7 +130,7 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 		return 0, err
 	}
 	if err := s.queue.Submit(ctx, w); err != nil {
-		return 0, err
+		return 0, s.withCause(err)
 	}
 	return store.CAS(w.revision), nil
 }

@@ -42,9 +42,10 @@ type Options struct {
 
 // Store keeps records in etcd. Its methods are safe for concurrent use.
 type Store struct {
-	opts Options
-	link atomic.Pointer[link] // nil until Use is called
-	last atomic.Pointer[link] // the most recent non-nil link
+	opts  Options
+	link  atomic.Pointer[link]   // nil until Use is called
+	last  atomic.Pointer[link]   // the most recent non-nil link
+	cause atomic.Pointer[string] // see SetCause
 
 	deadlines deadlines
 
@@ -126,13 +127,13 @@ func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Cl
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return unavailable(ctx.Err())
+			return s.withCause(unavailable(ctx.Err()))
 		case s.closing.Err() != nil:
 			return driver.ErrClosed
 		case refused(err) != nil:
 			return refused(err)
 		case time.Since(began)+attemptPause > operationTimeout:
-			return unreachable(err)
+			return s.withCause(unreachable(err))
 		}
 		_ = clock.Sleep(ctx, attemptPause) // the next attempt checks ctx
 	}

@@ -2,17 +2,13 @@ package etcd
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
 	"strings"
-	"sync"
-	"time"
 
 	"klatch/store"
 )
@@ -114,36 +110,4 @@ func (a *address) tls() (*tls.Config, error) {
 		}
 	}
 	return config, nil
-}
-
-// dialWait limits how long dial waits for a member.
-const dialWait = time.Second
-
-// dial diagnoses an unresponsive cluster by connecting to each member. The etcd client itself reports only a timeout.
-func (a *address) dial(ctx context.Context) error {
-	secured, err := a.tls()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, dialWait)
-	defer cancel()
-	reasons := make([]string, len(a.hosts))
-	var members sync.WaitGroup
-	for i, host := range a.hosts {
-		members.Go(func() {
-			dial := new(net.Dialer).DialContext
-			if secured != nil {
-				dial = (&tls.Dialer{Config: secured}).DialContext
-			}
-			conn, err := dial(ctx, "tcp", host)
-			if err == nil {
-				_ = conn.Close()
-				err = errors.New("it accepts connections, but not requests: " +
-					"see whether most members run, and whether they need etcds:// and a client certificate")
-			}
-			reasons[i] = fmt.Sprintf("%s: %v", host, err)
-		})
-	}
-	members.Wait()
-	return errors.New(strings.Join(reasons, "; "))
 }

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -45,6 +46,10 @@ func unavailable(err error) error {
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
 	if ok && (refusal.Code == codeNoTable || refusal.Code == codeNoDatabase) {
 		err = fmt.Errorf("%w: %w", store.ErrMissing, err)
+	}
+	if pgconn.Timeout(err) && !errors.Is(err, context.Canceled) && !errors.As(err, new(*pgconn.ConnectError)) {
+		err = fmt.Errorf("no reply on an open connection: if the server is up, "+
+			"look in pg_stat_activity for a session that has locked klatch.records: %w", err)
 	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 }
@@ -101,6 +106,9 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		advice = "this machine does not trust the certificate of the server: " +
 			"name the server in the URL as its certificate does, and the file of its authority with sslrootcert=FILE"
+	case errors.Is(err, context.DeadlineExceeded):
+		err = fmt.Errorf("no connection to %s: the server does not reply, or all connections are busy: %w",
+			conn.Host, err)
 	case !refused:
 	case refusal.Code == codeWrongPassword:
 		advice = "wrong user or password: " + whereCredentials
