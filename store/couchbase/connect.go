@@ -6,10 +6,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/couchbase/gocb/v2"
@@ -63,7 +65,11 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMisconfigured, err)
 	}
-	if err := s.onAnyServer(ctx, seeds, func(context.Context, *direct.Conn, int) error { return nil }); err != nil {
+	err = s.onAnyServer(ctx, seeds, func(context.Context, *direct.Conn, int) error { return nil })
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return nil, fmt.Errorf("%w. It also hangs up if only one side uses TLS: %s", err, portAdvice)
+	}
+	if err != nil {
 		return nil, err
 	}
 	cluster, err := gocb.Connect(s.connectionString(), s.clusterOptions())

@@ -55,6 +55,10 @@ func readFailed(err error) error {
 	if isOutOfSpace(err) {
 		return partial(driver.NoSpace(noSpace, described(err))) // the documents in memory remain readable
 	}
+	if errors.Is(err, gocb.ErrAuthenticationFailure) {
+		return fmt.Errorf("%w: the Couchbase user may not read: give it the role data_reader: %w",
+			store.ErrUnavailable, described(err))
+	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, described(err))
 }
 

@@ -26,7 +26,10 @@ var (
 	errNoCollection = errors.New("the collection does not exist, or the user has no access to it")
 )
 
-const serverAdvice = "check it and the network path to it, or fail it over"
+const (
+	serverAdvice = "check it and the network path to it, or fail it over"
+	portAdvice   = "the data service listens on 11210 for couchbase://, and on 11207 for couchbases://"
+)
 
 // explain describes the failure of a direct connection, and what to do about it. It returns nil if err is nil. The text
 // stays the same while the cause does, so that it is logged once.
@@ -46,7 +49,7 @@ func (o Options) explain(address string, err error) error {
 	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNoBucket): // also the response during a restart
 		return fmt.Errorf("server %s is still starting, or has no bucket %q: %s", address, o.Bucket, o.bucketAdvice())
 	case errors.Is(err, errLoading), direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotInitialized):
-		return fmt.Errorf("server %s is still loading the bucket: wait for it", address)
+		return fmt.Errorf("server %s is still loading the bucket: wait, or check that it has enough memory", address)
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		err = errSilent
 	}
@@ -70,8 +73,7 @@ func (o Options) misconfiguration(err error) string {
 		return fmt.Sprintf("has a certificate that cannot be verified (%v): "+
 			"set ca-file in the URL, and use a host name that the certificate lists", certificate.Err)
 	case plaintext, errors.Is(err, direct.ErrProtocol):
-		return "speaks another protocol on that port: the data service listens on 11210 for couchbase://, " +
-			"and on 11207 for couchbases://"
+		return "speaks another protocol on that port: " + portAdvice
 	case direct.HasStatus(err, memd.StatusAuthError):
 		return fmt.Sprintf("rejects the user %q or the password: %s", o.User, whereCredentials)
 	case !direct.HasStatus(err, memd.StatusAccessError):

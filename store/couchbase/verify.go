@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/couchbase/gocb/v2"
@@ -113,7 +114,8 @@ func readJSON(ctx context.Context, conn *direct.Conn, command memd.CmdCode, into
 // createCollection creates the scope and the collection, unless another node has just done so.
 func (s *Store) createCollection(ctx context.Context, bucket *gocb.Bucket) error {
 	if s.opts.Collection == DefaultName { // it cannot be created
-		return fmt.Errorf("%w: %w", ErrMisconfigured, errNoCollection)
+		return fmt.Errorf("%w: the user has no access to the default collection: "+
+			"set scope and collection in the URL, or %s", ErrMisconfigured, s.opts.roleAdvice())
 	}
 	manager := bucket.CollectionsV2()
 	// A user who may manage only this scope is denied here. If the scope is missing, the next call fails too.
@@ -123,7 +125,8 @@ func (s *Store) createCollection(ctx context.Context, bucket *gocb.Bucket) error
 		return errNoCollection // either it is new, or the user may create it but not read it
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w, and creating it failed (%v)", ErrMisconfigured, errNoCollection, described(err))
+		reason, _, _ := strings.Cut(err.Error(), " | ") // gocb appends its state as JSON
+		return fmt.Errorf("%w: %w, and creating it failed (%s)", ErrMisconfigured, errNoCollection, reason)
 	}
 	return nil
 }

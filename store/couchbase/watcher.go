@@ -3,7 +3,6 @@ package couchbase
 import (
 	"context"
 	"encoding/binary"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -163,16 +162,14 @@ func collectionID(ctx context.Context, conn *direct.Conn, opts Options) (uint32,
 	return binary.BigEndian.Uint32(response.Extras[manifestBytes:]), nil
 }
 
-// checkWarm returns errLoading while a server warms up after a restart. Ordinary requests cannot tell, because a server
-// that is out of memory gives the same status. Only during the warmup does it give it for a vBucket that does not exist.
+// checkWarm returns errLoading while a server warms up after a restart. A write cannot tell, because a full bucket
+// gives the same status. But only during the warmup is a server unable to say that it does not have a document.
 func checkWarm(ctx context.Context, conn *direct.Conn, collection uint32) error {
-	_, err := conn.Do(ctx, memd.Packet{
-		Command: memd.CmdGet, Key: []byte(probeKey), CollectionID: collection, Vbucket: math.MaxUint16,
-	})
-	if direct.HasStatus(err, memd.StatusNotMyVBucket) {
+	_, err := conn.Do(ctx, memd.Packet{Command: memd.CmdGet, Key: []byte(probeKey), CollectionID: collection})
+	switch {
+	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNotMyVBucket, memd.StatusOutOfMemory):
 		return nil
-	}
-	if direct.HasStatus(err, memd.StatusTmpFail) {
+	case direct.HasStatus(err, memd.StatusTmpFail):
 		return errLoading
 	}
 	return err
