@@ -46,6 +46,10 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 	switch newest, err := m.newest(ctx, key); {
 	case err == nil:
 		key = newest.Value.key
+	case errors.Is(err, store.ErrNoSpace): // not even for a read, but an unchanged record has not been rotated
+		if m.table.Delete(ctx, key, s.base.CAS, s.base.Value.endEvent(true)) != nil {
+			return nil, err
+		}
 	case errors.Is(err, store.ErrUnavailable): // the session may still exist under a new ID
 		return nil, err
 	}
@@ -61,10 +65,13 @@ func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed [
 	id, barrier := cookie.Secret.ID(), store.NewBarrier(m.records.Store)
 	s, err := m.Load(ctx, id, LoadOptions{Passive: true})
 	if err == nil {
-		return m.DeleteLoaded(ctx, s)
+		unconfirmed, err = m.DeleteLoaded(ctx, s)
+	}
+	if errors.Is(err, store.ErrNoSpace) { // the session cannot be read
+		return m.Delete(ctx, id)
 	}
 	if !errors.Is(err, ErrNotFound) {
-		return nil, err
+		return unconfirmed, err
 	}
 	if err := record.AwaitDurable(ctx, barrier); err != nil {
 		return nil, err

@@ -136,6 +136,10 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 		}
 		return s.base.Delete(ctx, key, old.stored)
 	})
+	if cas == store.Any && errors.Is(err, store.ErrNoSpace) {
+		// The base has no memory to read the record. If it is an intent, the delete prevails over its transaction.
+		return s.base.Delete(ctx, key, cas)
+	}
 	if err == nil && !found {
 		return fmt.Errorf("delete %s: %w", key, store.ErrNotFound)
 	}

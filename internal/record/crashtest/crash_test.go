@@ -1,4 +1,4 @@
-// Package crashtest checks the rule of [store.Durability] for the services that hold clients' data.
+// Package crashtest runs the services that hold clients' data on a sharded store that crashes or fills up.
 package crashtest
 
 import (

@@ -61,3 +61,34 @@ func TestDeletesWorkWithoutSpace(t *testing.T) {
 		}
 	})
 }
+
+// A full bucket cannot read the values that it has evicted.
+func TestLogoutWorksWithoutSpaceForReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := &world{t: t}, t.Context()
+		var full atomic.Bool
+		w.shards.Refuse = func(method fake.Method, _ proto.Key) error {
+			if method != fake.Delete && full.Load() {
+				return &store.RefusedError{Reason: "full", Cause: store.ErrNoSpace}
+			}
+			return nil
+		}
+		w.start()
+		defer func() { w.stop() }()
+		uncached, err := w.sessions.Create(ctx, session.Draft{})
+		w.check(err)
+		w.stop()
+		w.start()
+		loaded, err := w.sessions.Create(ctx, session.Draft{})
+		w.check(err)
+		full.Store(true)
+
+		_, err = w.sessions.DeleteCookie(ctx, uncached.Token())
+		w.check(err)
+		_, err = w.sessions.DeleteLoaded(ctx, loaded)
+		w.check(err)
+		if left := w.shards.Keys(); len(left) > 0 {
+			t.Errorf("keys after the logouts = %v, want none", left)
+		}
+	})
+}
