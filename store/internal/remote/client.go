@@ -6,6 +6,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -101,6 +102,7 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 		maps.Copy(states, c.Network.States(ctx, more))
 	}
 	c.Observe(states)
+	c.explain(states)
 	newest, _ = Best(states)
 	var leaving []string
 	for _, p := range newest.Peers {
@@ -117,6 +119,15 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 	}
 	slices.Sort(voters)
 	return voters, newest
+}
+
+// explain makes the store's timeouts say why no node has replied, if none has.
+func (c *Client) explain(states map[string]State) {
+	var cause error
+	if failure := c.Network.failure.Load(); failure != nil && len(states) == 0 {
+		cause = fmt.Errorf("no node with this cluster's secret replies: %w", *failure)
+	}
+	c.SetCause(cause)
 }
 
 // FindInterval returns the time until the next call of Find. It is short while all voters in use are leaving.
@@ -241,6 +252,7 @@ func (c *Client) TryConnect(voters []string) bool {
 // Attach is like Use, and also clears health.StoreWaiting.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
+	c.SetCause(nil)
 	c.peering.Problems.Set(health.StoreWaiting, "")
 }
 

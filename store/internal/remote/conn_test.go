@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"errors"
 	"net"
 	"os"
@@ -8,10 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 
 	"klatch/internal/sys/secret"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -72,4 +75,25 @@ func TestClientFindsReplacedServers(t *testing.T) {
 	find(client, "after the replacement", green)
 	gossiped = nil
 	find(start(), "after a restart", green)
+}
+
+func TestErrorsNameTheCause(t *testing.T) {
+	ours, theirs := []secret.Secret{secret.New()}, []secret.Secret{secret.New()}
+	socket, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer Listen(socket, func() []secret.Secret { return theirs }, func() State { return State{} }).Close()
+	for seed, want := range map[string]string{"127.0.0.1:1": "connection refused", socket.Addr().String(): "secret"} {
+		peering := &store.Peering{Seeds: []string{seed}, Secrets: func() []secret.Secret { return ours }}
+		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})
+		t.Cleanup(func() { c.Network.Close(); c.Close() })
+		c.Find(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		_, err := c.Get(ctx, proto.NewKey("t", proto.KindDocument, "a"))
+		cancel()
+		if !errors.Is(err, store.ErrUnavailable) || !strings.Contains(err.Error(), want) {
+			t.Errorf("seed %s: Get() = %v, want ErrUnavailable naming %q", seed, err, want)
+		}
+	}
 }

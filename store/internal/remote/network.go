@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -27,8 +28,9 @@ const MaxRequestBytes = 24 << 20
 
 // Network dials other nodes. Each new connection uses the current cluster secrets.
 type Network struct {
-	tls  tlsSource
-	http http.Client
+	tls     tlsSource
+	http    http.Client
+	failure atomic.Pointer[error] // why the latest failed request got no response
 }
 
 // tlsSource builds TLS configurations from the current secrets. It is safe for concurrent use.
@@ -130,6 +132,7 @@ func (n *Network) Get(ctx context.Context, address, path string, reply any) erro
 	}
 	response, err := n.http.Do(request)
 	if err != nil {
+		n.failure.Store(&err)
 		return err
 	}
 	defer response.Body.Close()
