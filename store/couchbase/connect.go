@@ -179,7 +179,7 @@ func (s *Store) connectionString() string {
 		"max_queue_size":       {strconv.Itoa(queueLength)},
 		"server_wait_backoff":  {strconv.FormatInt(reconnectPause.Milliseconds(), 10)},
 		"config_poll_interval": {mapInterval.String()},
-		"config_poll_timeout":  {s.opts.KVTimeout.String()}, // after a failover, gocb may ask the hung server first
+		"config_poll_timeout":  {s.opts.KVTimeout.String()}, // gocb may ask a hung server first
 	}
 	if s.opts.Network != "" {
 		query.Set("network", s.opts.Network)

@@ -23,7 +23,7 @@ type operation[T any] struct {
 }
 
 // execute runs an operation and returns its result or a store error. If the document's vBucket is known to be
-// unavailable, it sends nothing, because gocb would queue the request until its timeout and leave the outcome unknown.
+// unavailable, the operation is not sent, because gocb would queue it until its timeout and leave the outcome unknown.
 //
 // It deliberately does not pass ctx to gocb. If a request is canceled while it is being dequeued, gocb (gocbcore
 // 10.9.3) closes the connection, which fails all other requests on it with io.EOF. An abandoned operation therefore
@@ -37,7 +37,7 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 	if err != nil {
 		return none, err
 	}
-	route := c.servers.topology()
+	route := c.servers.route(ctx, op.id)
 	if err := route.check(op.id, op.durable); err != nil {
 		return none, err
 	}

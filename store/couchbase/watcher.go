@@ -47,7 +47,7 @@ func (w *watcher) close() {
 	w.probes.Close()
 }
 
-// topology returns the map by which gocb routes at this moment, so that a failover takes effect with the next request.
+// topology returns the map by which gocb routes at this moment.
 func (w *watcher) topology() *topology {
 	if t := w.current.Load(); t.isCurrent(w.agent) {
 		return t
@@ -77,6 +77,40 @@ func (w *watcher) topology() *topology {
 	}
 	w.current.Store(t)
 	return t
+}
+
+// route returns the topology for an operation on a document. If the document's server is down, it first finds out
+// whether that has been failed over, so that no request is refused afterwards. gocb learns of it late if it asks the
+// failed server for the new map, but a promoted replica rejects a replica read, and sends the map along.
+func (w *watcher) route(ctx context.Context, id string) *topology {
+	t := w.topology()
+	active := t.chains[t.vbucket(id)][0]
+	if active == noServer || t.states[active].isUp() {
+		return t
+	}
+	key, _ := t.keyOn(active)
+	for replica, server := range t.chains[t.vbucket(key)][1:] {
+		if server != noServer && t.states[server].isUp() && t.isCurrent(w.agent) {
+			w.readReplica(ctx, key, 1+replica)
+		}
+	}
+	return w.topology()
+}
+
+// readReplica reads a document from its nth replica, and discards the result.
+func (w *watcher) readReplica(ctx context.Context, id string, n int) {
+	done := make(chan struct{})
+	opts := gocbcore.GetOneReplicaOptions{
+		ScopeName: w.opts.Scope, CollectionName: w.opts.Collection, Key: []byte(id), ReplicaIdx: n,
+		Deadline: time.Now().Add(w.opts.KVTimeout),
+	}
+	if _, err := w.agent.GetOneReplica(opts, func(*gocbcore.GetReplicaResult, error) { close(done) }); err != nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
 }
 
 // start begins to probe a server, which counts as up until a probe fails.

@@ -127,6 +127,9 @@ func TestServerFailureIsPartial(t *testing.T) {
 				m.wantFailures(third, cmp.Or(withoutMajority, third))
 
 				victim.FailOver()
+				if replicas == 2 {
+					m.wantFailures(0, 0) // before the client has polled the cluster map
+				}
 				m.awaitProblem(health.StorePartial, advice)
 				m.wantFailures(0, withoutMajority)
 

@@ -57,6 +57,8 @@ func (r request) begin() reply {
 		return r.onDocument(Read, r.read)
 	case memd.CmdSet, memd.CmdAdd, memd.CmdReplace, memd.CmdDelete:
 		return r.onDocument(Write, r.write)
+	case memd.CmdGetReplica:
+		return r.readReplica()
 	case memd.CmdGetAllVBSeqnos:
 		return r.getSeqnos()
 	case cmdGetFailoverLog:
@@ -120,6 +122,14 @@ func (r request) read(v *vbucket) reply {
 		return r.lookup(doc)
 	}
 	return reply{cas: doc.cas, extras: binary.BigEndian.AppendUint32(nil, doc.flags), value: doc.value}
+}
+
+// readReplica handles GET_REPLICA for a document that does not exist, which is all that klatch asks for.
+func (r request) readReplica() reply {
+	if r.cluster.vbuckets[r.Vbucket].active() == r.server {
+		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
+	}
+	return status(memd.StatusKeyNotFound)
 }
 
 // lookup handles the sub-document lookup with which gocb reads a document along with its expiry.
