@@ -28,6 +28,8 @@ const (
 	mapInterval = time.Second
 	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
 	queueLength = 4096
+	// bufferBytes is the size of each connection's read buffer. gocb defaults to 20 MiB.
+	bufferBytes = 64 << 10
 )
 
 // client is gocb's connection to the cluster. It reconnects by itself.
@@ -176,6 +178,7 @@ func (s *Store) onAnyServer(
 func (s *Store) connectionString() string {
 	query := url.Values{
 		"kv_pool_size":         {strconv.Itoa(s.opts.Connections)},
+		"kv_buffer_size":       {strconv.Itoa(bufferBytes)},
 		"max_queue_size":       {strconv.Itoa(queueLength)},
 		"server_wait_backoff":  {strconv.FormatInt(reconnectPause.Milliseconds(), 10)},
 		"config_poll_interval": {mapInterval.String()},
