@@ -29,6 +29,7 @@ run_simulated() {
 run_processes() {
 	local seed
 	go build -ldflags '-s -w' -tags smalllimits -o bin/klatch-smalllimits ./cmd/klatch
+	go build -C test/couchbase -o ../../bin/cbserver ./cmd/cbserver
 	# A patch may make the application import packages whose dependencies test/go.mod does not list.
 	cat go.sum >>test/go.sum
 	go build -C test -mod=mod -ldflags '-s -w' -o ../bin/lifecycle-application ./lifecycle/application

@@ -66,7 +66,7 @@ func (s *site) bootFrom(aged *image) {
 	s.settle()
 }
 
-// ageDatabase writes until the database's log has rolled over several times. The mock Couchbase server has no log.
+// ageDatabase writes until the database's log has rolled over several times. The simulated Couchbase has no log.
 func (s *site) ageDatabase() {
 	switch db := s.database.(type) {
 	case *sqlite:

@@ -79,19 +79,22 @@ func sessionCounter(s *site, p *process) counterAPI {
 // lockedCounter reads and writes under the session's lock.
 func lockedCounter(s *site, p *process) counterAPI {
 	api, path := newSessionCounter(s, p, "locked session")
-	api.increment = func(p *process, _ string) (int, error) {
-		lease, err := callJSON[struct {
-			Token   string
-			Session sessionJSON
-		}](p, http.MethodPost, path+"/lease", `{"ttl":"2s","wait":"3s"}`)
-		if err != nil {
-			return 0, err
-		}
-		body := fmt.Sprintf(`{"n":%d}`, lease.Session.Attributes.N+1)
-		got, err := callJSON[sessionJSON](p, http.MethodPatch, path+"?release", body, "Klatch-Lease", lease.Token)
-		return got.Attributes.N, err
-	}
+	api.increment = func(p *process, _ string) (int, error) { return incrementUnderLock(p, path) }
 	return api
+}
+
+// incrementUnderLock returns the new value, or 0 and an error.
+func incrementUnderLock(p *process, path string) (int, error) {
+	lease, err := callJSON[struct {
+		Token   string
+		Session sessionJSON
+	}](p, http.MethodPost, path+"/lease", `{"ttl":"2s","wait":"3s"}`)
+	if err != nil {
+		return 0, err
+	}
+	body := fmt.Sprintf(`{"n":%d}`, lease.Session.Attributes.N+1)
+	got, err := callJSON[sessionJSON](p, http.MethodPatch, path+"?release", body, "Klatch-Lease", lease.Token)
+	return got.Attributes.N, err
 }
 
 // newCookie creates a session with one attribute through the Go middleware.

@@ -35,6 +35,8 @@ type profile struct {
 	actions   []action
 	duration  time.Duration // if set, actions are drawn for this long, regardless of -actions
 	finish    func(*site)   // if set, runs after the last action, before the clients stop
+
+	adapt func(profile, *site) profile // if set, returns the profile to run on the site
 }
 
 // allStores maps the last digit of a seed to its store. Seeds 0 to 4 cover all stores.
@@ -125,6 +127,9 @@ func (p profile) run(t *testing.T) {
 
 func (p profile) runSeed(t *testing.T, seed uint64) {
 	s := newSite(t, p.storeOf(seed), seed)
+	if p.adapt != nil {
+		p = p.adapt(p, s)
+	}
 	actions := deck{all: p.actions, random: s.random}
 	p.boot(s)
 	s.clients.start(p.workloads...)

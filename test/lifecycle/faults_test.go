@@ -356,10 +356,9 @@ func (s *site) databaseOutage() {
 	switch db := s.database.(type) {
 	case *couchbase:
 		commands := pick(s, [2]string{"freeze", "thaw"}, [2]string{"stop", "start"})
-		s.logf("Couchbase: %s", commands[0])
-		db.Control(commands[0])
+		db.doAll(commands[0])
 		s.endure(false)
-		db.Control(commands[1])
+		db.doAll(commands[1])
 	case *postgres:
 		db.primary().Stop()
 		s.endure(false)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -48,6 +49,7 @@ var httpClient = &http.Client{Transport: &http.Transport{DialContext: netns.Dial
 type process struct {
 	*testcluster.Process
 	name, ip string
+	probe    string // ID of the document that checkWrite writes
 
 	mayExit atomic.Bool
 	pauses  atomic.Int32 // incremented at each SIGSTOP and SIGCONT, so it is odd while the process is paused
@@ -146,7 +148,7 @@ func (p *process) checkReady() error {
 }
 
 func (p *process) checkWrite() error {
-	_, err := p.call(probeTimeout, http.MethodPut, apiPort+"/v1/documents/probe-"+p.name, time.Now().String())
+	_, err := p.call(probeTimeout, http.MethodPut, apiPort+"/v1/documents/"+p.probe, time.Now().String())
 	return err
 }
 
@@ -162,8 +164,8 @@ func (p *process) shows(path, text string) error {
 // member is an entry in a node's view of the cluster.
 type member struct{ Name, State, Address string }
 
-// checkHealthy returns nil if the node sees exactly the given members, reports no problem and is in sync.
-func (p *process) checkHealthy(want []member) error {
+// checkHealthy returns nil if the node sees exactly the given members, lists only the warnings and is in sync.
+func (p *process) checkHealthy(want []member, warnings []string) error {
 	var view struct{ Members []member }
 	status := p.status()
 	if json.Unmarshal([]byte(status), &view) != nil {
@@ -172,7 +174,24 @@ func (p *process) checkHealthy(want []member) error {
 	if len(view.Members) != len(want) || len(without(want, view.Members...)) > 0 {
 		return fmt.Errorf("members = %v, want %v", view.Members, want)
 	}
-	return errors.Join(p.shows("/readyz", `"problems":[]`), p.shows("/metrics", "\nklatch_bus_in_sync 1\n"))
+	if listed, err := p.problems(); err != nil || !slices.Equal(listed, warnings) {
+		return fmt.Errorf("problems = %v, %v, want %v", listed, err, warnings)
+	}
+	return p.shows("/metrics", "\nklatch_bus_in_sync 1\n")
+}
+
+// problems returns the kinds of the problems that the node lists.
+func (p *process) problems() (kinds []string, err error) {
+	got, err := request(probeTimeout, http.MethodGet, "http://"+p.ip+adminPort+"/readyz", "")
+	if err != nil {
+		return nil, err
+	}
+	var readiness struct{ Problems []struct{ Name string } }
+	err = json.Unmarshal(got.body, &readiness)
+	for _, problem := range readiness.Problems {
+		kinds = append(kinds, problem.Name)
+	}
+	return kinds, err
 }
 
 // exposition is the output of /metrics.

@@ -30,6 +30,7 @@ func TestLifecycle(t *testing.T) {
 		},
 		workloads: []workload{boundedCounters, growingCounters, deletions},
 		actions:   slices.Concat(operations, faults),
+		adapt:     withCouchbaseFaults,
 		finish: func(s *site) {
 			if s.kind != onCluster {
 				return

@@ -23,6 +23,7 @@ func TestScripts(t *testing.T) {
 		quarters int64 // see reserveCPU
 		run      func(*site)
 	}{
+		{"Couchbase failures", onCouchbase, 1, (*site).couchbaseFailures},
 		{"bootstrap", onCluster, 1, (*site).bootstrapWithDefaults},
 		{"gray network", onCluster, 1, (*site).grayNetwork},
 		{"hung disk", onCluster, 1, (*site).hungLeaderDisk},

@@ -302,7 +302,10 @@ func (s *site) launch(m *machine, command *exec.Cmd) *process {
 	command.Dir = s.dir
 	command.Env = append(os.Environ(), "GOMAXPROCS=1") // idle schedulers of dozens of nodes would spin
 	options := testcluster.Options{Name: m.name, LogFile: s.logFile(m), Namespace: m.net}
-	p := &process{Process: testcluster.StartWith(s.t, command, options), name: m.name, ip: m.ip}
+	p := &process{Process: testcluster.StartWith(s.t, command, options), name: m.name, ip: m.ip, probe: "probe"}
+	if s.kind != onCouchbase { // where nodes are comparable only if they write to the same vBucket
+		p.probe += "-" + m.name
+	}
 	s.mu.Lock()
 	s.running = append(s.running, p)
 	s.mu.Unlock()
@@ -412,8 +415,12 @@ func (s *site) awaitHealthy() {
 	for _, m := range s.nodes() {
 		members = append(members, member{Name: m.name, State: "ready", Address: m.ip + gossipPort})
 	}
+	var warnings []string
+	if db, ok := s.database.(*couchbase); ok {
+		warnings = db.warnings()
+	}
 	for _, p := range s.processes() {
-		s.await(p.name+" to be healthy", func() error { return p.checkHealthy(members) })
+		s.await(p.name+" to be healthy", func() error { return p.checkHealthy(members, warnings) })
 	}
 }
 

@@ -20,7 +20,6 @@ import (
 	"klatch/internal/sys/secret"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
-	"klatch/internal/testkit/testcluster"
 )
 
 // storeKind is a set of stores.
@@ -225,32 +224,6 @@ func (db *postgres) url() string {
 
 func (db *postgres) flags(*machine) []string {
 	return []string{"--store=" + db.url(), "--store-user=" + db.name}
-}
-
-// couchbase is the mock Couchbase server. It advertises loopback addresses, so each machine reaches it through relays
-// on the same loopback ports.
-type couchbase struct {
-	*testcluster.Couchbase
-	site         *site
-	passwordFile string
-}
-
-func startCouchbase(s *site) *couchbase {
-	db := &couchbase{
-		Couchbase: testcluster.StartCouchbase(s.t), site: s, passwordFile: filepath.Join(s.dir, "password"),
-	}
-	s.write(db.passwordFile, "password")
-	return db
-}
-
-func (db *couchbase) connect(m *machine) {
-	for _, address := range db.Addresses {
-		relay(db.site, m, address, func() (net.Conn, error) { return net.Dial("tcp", address) })
-	}
-}
-
-func (db *couchbase) flags(*machine) []string {
-	return []string{"--store=" + db.URL, "--store-user=Administrator", "--store-password-file=" + db.passwordFile}
 }
 
 // storePorts returns the ports of the relays through which machines reach a database, as an nftables set.
