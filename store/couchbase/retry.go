@@ -10,7 +10,9 @@ const (
 	retryPause = 5 * time.Millisecond
 	maxRetries = 2
 	// maxBusyRetries applies while the server is short of memory, which is often over once it has flushed its writes.
-	maxBusyRetries = 20
+	// They are few, because their round trips could otherwise add up to a timeout, which would hide the cause.
+	maxBusyRetries = 3
+	busyPause      = 25 * time.Millisecond
 	// maxSyncWriteRetries applies while another durable write to the record waits for replicas and the disk.
 	maxSyncWriteRetries = 200
 )
@@ -22,16 +24,18 @@ type retries struct{}
 
 func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.RetryAction {
 	limit := uint32(maxRetries)
+	pause := retryPause
 	switch reason {
 	case gocb.KVLockedRetryReason, gocb.CircuitBreakerOpenRetryReason:
 		limit = 0
 	case gocb.KVTemporaryFailureRetryReason:
 		limit = maxBusyRetries
+		pause = busyPause
 	case gocb.KVSyncWriteInProgressRetryReason, gocb.KVSyncWriteRecommitInProgressRetryReason:
 		limit = maxSyncWriteRetries
 	}
 	if req.RetryAttempts() >= limit || !req.Idempotent() && !reason.AllowsNonIdempotentRetry() {
 		return &gocb.NoRetryRetryAction{}
 	}
-	return &gocb.WithDurationRetryAction{WithDuration: retryPause}
+	return &gocb.WithDurationRetryAction{WithDuration: pause}
 }
