@@ -1,4 +1,4 @@
-// Package couchbase tests the Couchbase driver over the real wire protocol, against the mock server in package cbnode.
+// Package couchbase tests the Couchbase driver over the real wire protocol, against the simulator in package cbnode.
 package couchbase
 
 import (
@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(
 // maxWait is how long a test waits for an event.
 const maxWait = 30 * time.Second
 
-func startNode(t *testing.T, options cbnode.Options) *cbnode.Node {
+func startNode(t *testing.T, options cbnode.Options) *cbnode.Cluster {
 	t.Helper()
 	node, err := cbnode.Start(options)
 	if err != nil {
@@ -35,7 +35,7 @@ func startNode(t *testing.T, options cbnode.Options) *cbnode.Node {
 }
 
 // options returns the options for a store on node, with the given URL query parameters.
-func options(t *testing.T, node *cbnode.Node, parameters string) couchbase.Options {
+func options(t *testing.T, node *cbnode.Cluster, parameters string) couchbase.Options {
 	t.Helper()
 	o, err := couchbase.ParseURL(node.URL() + "?" + parameters)
 	if err != nil {

@@ -74,17 +74,17 @@ func TestEveryIncrementCountsDuringOutage(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name       string
-		down, back func(t *testing.T, node *cbnode.Node)
+		down, back func(t *testing.T, node *cbnode.Cluster)
 	}{
 		{
 			"FreezesAndThaws",
-			func(_ *testing.T, node *cbnode.Node) { node.Freeze() },
-			func(_ *testing.T, node *cbnode.Node) { node.Thaw() },
+			func(_ *testing.T, node *cbnode.Cluster) { node.Freeze() },
+			func(_ *testing.T, node *cbnode.Cluster) { node.Thaw() },
 		},
 		{
 			"GoesAndComesBack",
-			func(_ *testing.T, node *cbnode.Node) { node.Stop() },
-			func(t *testing.T, node *cbnode.Node) {
+			func(_ *testing.T, node *cbnode.Cluster) { node.Stop() },
+			func(t *testing.T, node *cbnode.Cluster) {
 				if err := node.Restart(); err != nil {
 					t.Error(err)
 				}
@@ -92,8 +92,8 @@ func TestEveryIncrementCountsDuringOutage(t *testing.T) {
 		},
 		{
 			"LosesAllConnections",
-			func(_ *testing.T, node *cbnode.Node) { node.Disconnect() },
-			func(*testing.T, *cbnode.Node) {},
+			func(_ *testing.T, node *cbnode.Cluster) { node.Disconnect() },
+			func(*testing.T, *cbnode.Cluster) {},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -124,7 +124,7 @@ const racers = 3
 // race runs three managers that increment the same counter.
 type race struct {
 	*testing.T
-	node     *cbnode.Node
+	node     *cbnode.Cluster
 	managers []*session.Manager
 	id       string
 

@@ -19,17 +19,17 @@ func TestOutageDetectionAndRecovery(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name       string
-		down, back func(node *cbnode.Node) error
+		down, back func(node *cbnode.Cluster) error
 	}{
 		{
 			"Frozen",
-			func(node *cbnode.Node) error { node.Freeze(); return nil },
-			func(node *cbnode.Node) error { node.Thaw(); return nil },
+			func(node *cbnode.Cluster) error { node.Freeze(); return nil },
+			func(node *cbnode.Cluster) error { node.Thaw(); return nil },
 		},
 		{
 			"Gone",
-			func(node *cbnode.Node) error { node.Stop(); return nil },
-			(*cbnode.Node).Restart,
+			func(node *cbnode.Cluster) error { node.Stop(); return nil },
+			(*cbnode.Cluster).Restart,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

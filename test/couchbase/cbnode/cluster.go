@@ -62,9 +62,6 @@ type Options struct {
 	Hook Hook
 }
 
-// Node is a Cluster.
-type Node = Cluster
-
 // Cluster is a set of servers with the bucket "default". It is safe for concurrent use.
 type Cluster struct {
 	options    Options
@@ -190,7 +187,8 @@ func (c *Cluster) eachServer(do func(*Server)) {
 	}
 }
 
-// update runs change under the lock. It first brings all positions up to date, since change may affect how they advance.
+// update runs change under the lock. Since change may stop or resume replication, the vBuckets catch up before and
+// after it.
 func (c *Cluster) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,6 +196,9 @@ func (c *Cluster) update(change func()) {
 		v.advance()
 	}
 	change()
+	for _, v := range c.vbuckets {
+		v.recommit()
+	}
 }
 
 // Rebalance adds back the failed-over servers that are running, and restores the missing copies. It moves the vBuckets

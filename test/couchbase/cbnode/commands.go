@@ -1,6 +1,7 @@
 package cbnode
 
 import (
+	"cmp"
 	"encoding/binary"
 	"strconv"
 	"time"
@@ -93,19 +94,24 @@ func (r request) onDocument(privilege Privileges, handle func(*vbucket) reply) r
 	if len(r.Key) == 0 || len(r.Key) > longest {
 		return status(memd.StatusInvalidArgs)
 	}
+	if int(r.Vbucket) >= len(r.cluster.vbuckets) {
+		return status(memd.StatusNotMyVBucket)
+	}
 	if code := r.authorize(r.CollectionID, privilege); code != memd.StatusSuccess {
 		return status(code)
 	}
-	return r.onVBucket(handle)
+	response := r.onVBucket(handle)
+	missing := response.status == memd.StatusKeyNotFound || response.status == memd.StatusNotMyVBucket
+	if missing && r.server.phase != Serving {
+		return status(memd.StatusTmpFail)
+	}
+	return response
 }
 
 // onVBucket calls handle if the request's vBucket is active on this server.
 func (r request) onVBucket(handle func(*vbucket) reply) reply {
 	vbuckets := r.cluster.vbuckets
-	switch {
-	case r.server.phase != Serving:
-		return status(memd.StatusTmpFail)
-	case int(r.Vbucket) >= len(vbuckets) || vbuckets[r.Vbucket].active() != r.server:
+	if int(r.Vbucket) >= len(vbuckets) || vbuckets[r.Vbucket].active() != r.server {
 		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
 	return handle(vbuckets[r.Vbucket])
@@ -116,6 +122,8 @@ func (r request) documentKey() documentKey { return documentKey{r.CollectionID, 
 func (r request) read(v *vbucket) reply {
 	doc := v.get(r.documentKey(), r.cluster.options.Now())
 	switch {
+	case v.recommitting(r.documentKey()):
+		return status(memd.StatusSyncWriteReCommitInProgress)
 	case doc == nil:
 		return status(memd.StatusKeyNotFound)
 	case r.Command == memd.CmdSubDocMultiLookup:
@@ -199,22 +207,30 @@ func (r request) write(v *vbucket) reply {
 	return reply{resume: func() reply { return r.awaitMajority(v, m, cas, deadline) }}
 }
 
-// admit returns the status with which the server refuses a write, or success.
+// admit returns the status with which the server refuses a write, or success. The order is the real server's, which
+// reads a document before it deletes it.
 func (r request) admit(v *vbucket, m *mutation) memd.StatusCode {
 	c := r.cluster
+	condition := r.checkCondition(v.get(m.key, c.options.Now()))
 	switch {
+	case r.Command == memd.CmdDelete && v.recommitting(m.key):
+		return memd.StatusSyncWriteReCommitInProgress
+	case r.Command == memd.CmdDelete:
+		return cmp.Or(condition, r.checkDurability(v, m))
 	case len(r.Value) > maxValueBytes:
 		return memd.StatusTooBig
-	case m.level > memd.DurabilityLevelMajority && c.options.Ephemeral:
-		return memd.StatusDurabilityInvalidLevel
-	case m.level != 0 && !v.durabilityPossible():
-		return memd.StatusDurabilityImpossible
-	case v.pending[m.key] != nil:
-		return memd.StatusSyncWriteInProgress
-	case c.full && r.Command != memd.CmdDelete:
+	case r.server.phase != Serving:
 		return memd.StatusTmpFail
+	case r.Command == memd.CmdReplace && r.Cas == 0 && condition == memd.StatusKeyNotFound:
+		return condition
+	case c.full && (r.Command != memd.CmdAdd || condition == memd.StatusSuccess):
+		condition = memd.StatusTmpFail
 	}
-	old := v.get(m.key, c.options.Now())
+	return cmp.Or(r.checkDurability(v, m), condition)
+}
+
+// checkCondition checks the command and its CAS against the current document, which may be nil.
+func (r request) checkCondition(old *document) memd.StatusCode {
 	switch {
 	case old == nil && (r.Cas != 0 || r.Command == memd.CmdReplace || r.Command == memd.CmdDelete):
 		return memd.StatusKeyNotFound
@@ -224,10 +240,23 @@ func (r request) admit(v *vbucket, m *mutation) memd.StatusCode {
 	return memd.StatusSuccess
 }
 
+// checkDurability checks that the write can reach its level, and that no other durable write is in its way.
+func (r request) checkDurability(v *vbucket, m *mutation) memd.StatusCode {
+	switch {
+	case m.level > memd.DurabilityLevelMajority && r.cluster.options.Ephemeral:
+		return memd.StatusDurabilityInvalidLevel
+	case m.level != 0 && !v.durabilityPossible():
+		return memd.StatusDurabilityImpossible
+	case v.pending[m.key] != nil:
+		return memd.StatusSyncWriteInProgress
+	}
+	return memd.StatusSuccess
+}
+
 // awaitMajority commits or aborts a pending write, or keeps waiting.
 func (r request) awaitMajority(v *vbucket, m *mutation, cas uint64, deadline time.Time) reply {
 	switch {
-	case v.pending[m.key] != m: // another server has taken over
+	case v.pending[m.key] != m || m.inherited: // another server has taken over
 		return status(memd.StatusSyncWriteAmbiguous)
 	case v.majority((*Server).reachable):
 		return r.commit(v, m, cas)

@@ -19,6 +19,9 @@ const (
 
 // getSeqnos returns the highest sequence number of each vBucket that is active on this server.
 func (r request) getSeqnos() (response reply) {
+	if r.privileges&(Read|OtherCollection) == 0 {
+		return status(memd.StatusAccessError)
+	}
 	for id, v := range r.cluster.vbuckets {
 		if v.active() == r.server {
 			response.value = binary.BigEndian.AppendUint16(response.value, uint16(id))

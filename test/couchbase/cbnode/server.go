@@ -15,7 +15,7 @@ const (
 	down Phase = iota
 	// NoBucket accepts connections, but reports that the bucket does not exist.
 	NoBucket
-	// WarmingUp refuses all document commands with a temporary failure.
+	// WarmingUp reads and deletes documents. It gives a temporary failure for other writes and for missing documents.
 	WarmingUp
 	// Serving is normal operation.
 	Serving
@@ -94,7 +94,7 @@ func (s *Server) load(v *vbucket) {
 	case s.crashed:
 		v.takeOver(v.persisted)
 	default:
-		v.commitPending()
+		v.inheritPending()
 	}
 	v.sync()
 }
@@ -159,4 +159,4 @@ func (s *Server) waitThawed(ctx context.Context) bool {
 }
 
 // reachable reports whether the server, which may be nil, takes part in replication.
-func (s *Server) reachable() bool { return s != nil && s.phase == Serving && s.frozen == nil }
+func (s *Server) reachable() bool { return s != nil && s.phase >= WarmingUp && s.frozen == nil }

@@ -42,6 +42,8 @@ type mutation struct {
 	key   documentKey
 	after *document            // nil for a deletion
 	level memd.DurabilityLevel // zero for a plain write
+	// inherited marks a pending write that has outlived its server. It can no longer be aborted.
+	inherited bool
 
 	// The fields below are set by commit.
 	before *document
@@ -85,9 +87,9 @@ func (v *vbucket) majority(condition func(*Server) bool) bool {
 	return count > len(v.chain)/2
 }
 
-// durabilityPossible reports whether the cluster map has enough copies for a durable write.
+// durabilityPossible reports whether the cluster map has enough copies for a durable write, and at most three.
 func (v *vbucket) durabilityPossible() bool {
-	return v.majority(func(s *Server) bool { return s != nil })
+	return len(v.chain) <= 3 && v.majority(func(s *Server) bool { return s != nil })
 }
 
 // get returns a document, or nil. An expired document is deleted only here, so range scans see it until then.
@@ -176,13 +178,28 @@ func (v *vbucket) takeOver(position uint64) {
 	v.persisted = min(v.persisted, v.seqno)
 	v.replicated = v.seqno
 	v.uuid = newUUID()
-	v.commitPending()
+	v.inheritPending()
 }
 
-// commitPending completes the durable writes that a new active copy inherits. Their clients never learn the outcome.
-func (v *vbucket) commitPending() {
+// inheritPending hands the pending writes to a new active copy. Their clients never learn the outcome.
+func (v *vbucket) inheritPending() {
 	for _, m := range v.pending {
-		v.commit(m)
+		m.inherited = true
+	}
+}
+
+// recommitting reports whether a document is unreadable, because a write to it may have been acknowledged.
+func (v *vbucket) recommitting(key documentKey) bool {
+	m := v.pending[key]
+	return m != nil && m.inherited
+}
+
+// recommit commits the inherited writes, unless they have to wait for a replica.
+func (v *vbucket) recommit() {
+	for _, m := range v.pending {
+		if m.inherited && (v.majority((*Server).reachable) || !v.durabilityPossible()) {
+			v.commit(m)
+		}
 	}
 }
 
