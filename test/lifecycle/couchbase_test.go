@@ -230,9 +230,8 @@ func (db *couchbase) fill(load *ledger) {
 	db.Control("fill")
 	s.wantProblem("store-full", "store-read-only")
 	for i, api := range apis {
-		if err := api.remove(p, ids[i]); err != nil {
-			s.violation("%s in a full bucket: %v", api.name, err)
-		}
+		// For its first seconds, a document cannot go without a tombstone.
+		s.await(api.name+" in a full bucket", func() error { return api.remove(p, ids[i]) })
 		load.expectGone(api, ids[i])
 	}
 	db.Control("free")
