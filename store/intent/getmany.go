@@ -90,7 +90,7 @@ func (s *Store) readAtomically(ctx context.Context, keys []proto.Key, indexes []
 		checks = append(checks, store.Change{Verb: store.Check, Key: keys[i]})
 	}
 	t := s.newTransaction(checks)
-	t.blocking = true
+	t.ordered = len(checks)
 	if _, err := t.run(ctx); err != nil { // not %w: a read is never ambiguous
 		return fmt.Errorf("%w: they keep changing: %v", store.ErrUnavailable, err)
 	}

@@ -1,9 +1,11 @@
 package intent_test
 
 import (
+	"context"
 	"errors"
 	"runtime"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -35,7 +37,9 @@ func putAll(t *testing.T, s *intent.Store, value string, ids ...string) error {
 			Verb: store.Put, Key: key(id), Value: []byte(value), PutOptions: store.PutOptions{TTL: store.Forever},
 		})
 	}
-	_, err := s.Transact(t.Context(), changes)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	_, err := s.Transact(ctx, changes)
 	return err
 }
 
@@ -127,5 +131,31 @@ func TestLostUpdateDoesNotUndoTransaction(t *testing.T) {
 		if got := contents(t, s, "a", "b"); got != "later new " {
 			t.Errorf("records = %q, want later and new", got)
 		}
+	})
+}
+
+// Locking their records one by one would take so long that the transactions would keep rolling each other back.
+func TestLargeTransactionsContendOnSlowDisks(t *testing.T) {
+	onShards(t, func(t *testing.T, shards *fake.Shards, s *intent.Store) {
+		var writes atomic.Int64
+		shards.Refuse = func(method fake.Method, _ proto.Key) error {
+			if method != fake.Get {
+				time.Sleep(time.Duration(10+writes.Add(1)%11) * time.Millisecond)
+			}
+			return nil
+		}
+		var ids []string
+		for i := range 200 {
+			ids = append(ids, strconv.Itoa(i))
+		}
+		var writers sync.WaitGroup
+		for range 2 {
+			writers.Go(func() {
+				if err := putAll(t, s, "new", ids...); err != nil {
+					t.Errorf("Transact() = %v, want nil", err)
+				}
+			})
+		}
+		writers.Wait()
 	})
 }

@@ -68,7 +68,7 @@ func (t *transaction) run(ctx context.Context) ([]store.CAS, error) {
 		if err := clock.Sleep(ctx, pause); err != nil {
 			return nil, fmt.Errorf("transact: %w: %w", store.ErrUnavailable, err)
 		}
-		t.blocking = true
+		t.ordered = min(4*max(t.ordered, 1), len(t.changes))
 	}
 }
 
@@ -79,19 +79,23 @@ type transaction struct {
 	order   []int // indexes into changes, sorted by key
 	views   []view
 	commit  *commit
-	// blocking is false for the first attempt, which writes all intents concurrently and aborts on contention. Later
-	// attempts write them in key order and wait, which rules out deadlock.
-	blocking bool
+	// ordered is how many intents the attempt writes one by one, in key order, so that it can wait for them without
+	// risking deadlock. It writes the others concurrently and aborts on contention. ordered grows with each attempt,
+	// but not at once: each write waits for a disk, so a large transaction would exceed lockTimeout.
+	ordered int
 }
 
 // try makes one attempt. After errInterrupted, nothing has changed.
 func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
-	if err := t.check(ctx); err != nil {
-		return nil, err
-	}
 	if t.onlyChecks() {
+		if err := t.check(ctx, t.inspect); err != nil {
+			return nil, err
+		}
 		// If a second read finds the same revisions, all conditions held between the two reads.
-		return make([]store.CAS, len(t.changes)), t.check(ctx)
+		return make([]store.CAS, len(t.changes)), t.check(ctx, t.inspect)
+	}
+	if err := t.check(ctx, t.wait); err != nil { // waiting is cheaper than writing intents and rolling them back
+		return nil, err
 	}
 	err := t.begin(ctx)
 	if err != nil {
@@ -135,10 +139,10 @@ func (t *transaction) onlyChecks() bool {
 }
 
 // check reads all records and checks the conditions.
-func (t *transaction) check(ctx context.Context) error {
+func (t *transaction) check(ctx context.Context, read func(context.Context, proto.Key) (view, error)) error {
 	t.views = make([]view, len(t.changes))
 	return concurrently(len(t.changes), func(i int) (err error) {
-		t.views[i], err = t.inspect(ctx, t.changes[i].Key)
+		t.views[i], err = read(ctx, t.changes[i].Key)
 		return t.checked(i, err)
 	})
 }
@@ -175,32 +179,35 @@ func (t *transaction) begin(ctx context.Context) (err error) {
 	return err
 }
 
-// holdAll locks all records: in key order if the attempt is blocking, and otherwise concurrently.
+// holdAll locks all records.
 func (t *transaction) holdAll(ctx context.Context) error {
-	if !t.blocking {
-		return concurrently(len(t.changes), func(i int) error { return t.hold(ctx, i) })
-	}
-	for _, i := range t.order {
-		if err := t.hold(ctx, i); err != nil {
+	for _, i := range t.order[:t.ordered] {
+		if err := t.hold(ctx, i, true); err != nil {
 			return err
 		}
 	}
-	return nil
+	rest := t.order[t.ordered:]
+	return concurrently(len(rest), func(n int) error { return t.hold(ctx, rest[n], false) })
 }
 
 // hold locks a record by replacing it with an intent. Each intent is sent only once. One that arrives late has no
 // effect, because its commit record is gone by then.
-func (t *transaction) hold(ctx context.Context, i int) error {
+func (t *transaction) hold(ctx context.Context, i int, blocking bool) error {
 	v, key := &t.views[i], t.changes[i].Key
+	read := t.inspect
+	if blocking {
+		read = t.wait
+	}
 	for {
-		if t.blocking {
+		if t.ordered > 0 { // the view may predate a wait
 			var err error
-			*v, err = t.wait(ctx, key)
+			*v, err = read(ctx, key)
 			if err := t.checked(i, err); err != nil {
 				return err
 			}
-		} else if v.commit != nil {
-			return errInterrupted
+			if v.commit != nil && !blocking {
+				return errInterrupted
+			}
 		}
 		intent := proto.Intent{
 			Commit: t.commit.key, Exists: v.exists(), CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value,
@@ -220,7 +227,7 @@ func (t *transaction) hold(ctx context.Context, i int) error {
 			return nil
 		case !changed(err):
 			return err
-		case !t.blocking:
+		case !blocking:
 			return errInterrupted
 		}
 	}
