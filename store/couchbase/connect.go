@@ -199,7 +199,7 @@ func (s *Store) clusterOptions() gocb.ClusterOptions {
 			KVDurableTimeout: s.opts.DurableTimeout,
 		},
 		Transcoder:           gocb.NewRawBinaryTranscoder(),
-		RetryStrategy:        retries{},
+		RetryStrategy:        retries{s.opts.DurableTimeout},
 		Tracer:               &gocb.NoopTracer{},
 		Meter:                &gocb.NoopMeter{},
 		OrphanReporterConfig: gocb.OrphanReporterConfig{Disabled: true},

@@ -13,16 +13,14 @@ const (
 	// They are few, because their round trips could otherwise add up to a timeout, which would hide the cause.
 	maxBusyRetries = 3
 	busyPause      = 25 * time.Millisecond
-	// maxSyncWriteRetries applies while another durable write to the record waits for replicas and the disk.
-	maxSyncWriteRetries = 200
 )
 
 // retries is the gocb retry strategy. It allows a few retries, and only if the operation cannot be applied twice.
 // Conflicts and locked records are left to the caller. gocb bypasses the strategy in some cases, such as when a record
 // has moved to another server.
-type retries struct{}
+type retries struct{ durableTimeout time.Duration }
 
-func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.RetryAction {
+func (r retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.RetryAction {
 	limit := uint32(maxRetries)
 	pause := retryPause
 	switch reason {
@@ -32,7 +30,8 @@ func (retries) RetryAfter(req gocb.RetryRequest, reason gocb.RetryReason) gocb.R
 		limit = maxBusyRetries
 		pause = busyPause
 	case gocb.KVSyncWriteInProgressRetryReason, gocb.KVSyncWriteRecommitInProgressRetryReason:
-		limit = maxSyncWriteRetries
+		// Another write to the record is waiting for the disk. Half of the timeout remains for this one.
+		limit = uint32(r.durableTimeout / 2 / retryPause)
 	}
 	if req.RetryAttempts() >= limit || !req.Idempotent() && !reason.AllowsNonIdempotentRetry() {
 		return &gocb.NoRetryRetryAction{}
