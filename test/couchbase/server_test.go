@@ -48,20 +48,18 @@ func TestServer(t *testing.T) {
 		}
 	})
 	t.Run("Conformance", func(t *testing.T) {
-		t.Parallel()
 		storetest.Run(t, storetest.Harness{
 			Open: func(t *testing.T) store.Store {
 				conn := sandboxed{open(t, box.options), box}
 				if errors.Is(scanErr, errors.ErrUnsupported) {
 					return conn
 				}
-				return listing{conn}
+				return &listing{sandboxed: conn, lister: s}
 			},
 			Rounding: rounding,
 		})
 	})
 	t.Run("Sessions", func(t *testing.T) {
-		t.Parallel()
 		store.Register("sandbox", func(string) (store.Connector, error) { return box, nil })
 		runSessionScenarios(t, box.String())
 	})
@@ -211,12 +209,20 @@ func (s sandboxed) Lineage() store.Lineage { return s.driver.Lineage() }
 func (s sandboxed) Close() error           { return s.driver.Close() }
 
 // listing is a sandboxed connection for the conformance suite, which lists only its own tenants.
-type listing struct{ sandboxed }
-
-func (l listing) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
-	return l.driver.List(ctx, r, visit)
+type listing struct {
+	sandboxed
+	lister *couchbase.Store // shared by the tests, because a connection's first listing visits every vBucket
 }
 
-func (l listing) Count(ctx context.Context, prefix proto.Key) (int, error) {
-	return l.driver.Count(ctx, prefix)
+func (l *listing) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	return l.lister.List(ctx, r, visit)
+}
+
+func (l *listing) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	return l.lister.Count(ctx, prefix)
+}
+
+func (l *listing) Close() error {
+	l.lister = l.driver
+	return l.driver.Close()
 }

@@ -22,7 +22,8 @@ func (c *call) listing() keyspace.Listing {
 func (c *call) failListing(err error) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		c.unsupported(c.name)
-		err = errorReply("ERR this store cannot list its keys, so SCAN, KEYS, DBSIZE and RANDOMKEY do not work")
+		err = errorReply("ERR this store cannot list its keys, so SCAN, KEYS, DBSIZE and RANDOMKEY do not work: " +
+			"klatch store stat shows why")
 	}
 	c.fail(err)
 }
