@@ -2,7 +2,6 @@ package couchbase
 
 import (
 	"context"
-	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -163,7 +162,10 @@ func (p *prober) probe(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	collection, err := collectionID(ctx, p.conn, p.opts)
+	collection, err := p.conn.CollectionID(ctx, p.opts.Scope+"."+p.opts.Collection)
+	if direct.HasStatus(err, memd.StatusCollectionUnknown, memd.StatusScopeUnknown) {
+		err = errNoCollection
+	}
 	if err == nil && mayHaveRestarted {
 		err = checkWarm(ctx, p.conn, collection)
 	}
@@ -178,22 +180,6 @@ func (p *prober) disconnect() {
 		p.conn.Close()
 		p.conn = nil
 	}
-}
-
-// collectionID returns the ID by which requests name the collection.
-func collectionID(ctx context.Context, conn *direct.Conn, opts Options) (uint32, error) {
-	const manifestBytes, idBytes = 8, 4
-	name := []byte(opts.Scope + "." + opts.Collection)
-	response, err := conn.Do(ctx, memd.Packet{Command: memd.CmdCollectionsGetID, Value: name})
-	switch {
-	case direct.HasStatus(err, memd.StatusCollectionUnknown, memd.StatusScopeUnknown):
-		return 0, errNoCollection
-	case err != nil:
-		return 0, err
-	case len(response.Extras) != manifestBytes+idBytes:
-		return 0, direct.ErrProtocol
-	}
-	return binary.BigEndian.Uint32(response.Extras[manifestBytes:]), nil
 }
 
 // checkWarm returns errLoading while a server warms up after a restart. A write cannot tell, because a full bucket

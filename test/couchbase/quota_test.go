@@ -84,3 +84,29 @@ func TestQuotaMeasuresAllTenantsInOneScan(t *testing.T) {
 		t.Errorf("got %d scan requests, want at most %d", got, 2*vbuckets)
 	}
 }
+
+func TestQuotaOnRedisKeysMeasuresOnlyTenantsThatWrite(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	meter := quota.New(quota.Options{
+		Store: open(t, options(t, startNode(t, cbnode.Options{}), slowMachine)), Problems: health.New(zap.NewNop()),
+		Values: func(_ context.Context, r quota.Reclaim) (quota.Usage, error) {
+			if r.Tenant != "writing" {
+				t.Errorf("measured the tenant %q, want only the one that writes", r.Tenant)
+			}
+			return quota.Usage{quota.Redis: 500}, nil
+		},
+	})
+	t.Cleanup(meter.Close)
+	for _, tenant := range []string{"idle", "writing"} {
+		meter.SetLimits(tenant, tenant, quota.Limits{Redis: 1000})
+		meter.Refresh(tenant, proto.KindValue) // as for INFO
+	}
+	if err := meter.Admit(t.Context(), quota.Charge{Tenant: "writing", Class: quota.Redis, New: 1}); err != nil {
+		t.Fatal(err)
+	}
+	testkit.WaitFor(t, maxWait, "a measurement", func() bool {
+		_, used := meter.Status("writing")
+		return used[quota.Redis] >= 500
+	})
+}

@@ -149,6 +149,19 @@ func (c *Conn) Receive(ctx context.Context) (*memd.Packet, error) {
 	return response, err
 }
 
+// CollectionID returns the ID by which requests name scope.collection.
+func (c *Conn) CollectionID(ctx context.Context, name string) (uint32, error) {
+	const manifestBytes, idBytes = 8, 4
+	response, err := c.Do(ctx, memd.Packet{Command: memd.CmdCollectionsGetID, Value: []byte(name)})
+	if err != nil {
+		return 0, err
+	}
+	if len(response.Extras) != manifestBytes+idBytes {
+		return 0, ErrProtocol
+	}
+	return binary.BigEndian.Uint32(response.Extras[manifestBytes:]), nil
+}
+
 // Idle waits for the duration, or until the connection breaks. No request may be in flight.
 func (c *Conn) Idle(ctx context.Context, d time.Duration) {
 	_ = c.socket.SetReadDeadline(time.Now().Add(d))

@@ -85,19 +85,17 @@ func (s *server) begin(ctx context.Context, opts Options) (map[uint16]uint64, er
 		s.conns = append(s.conns, conn)
 	}
 	// The collection gets another ID if it is dropped and created again.
-	response, err := s.conns[0].Do(ctx, memd.Packet{Command: memd.CmdCollectionsGetID, Value: []byte(opts.Collection)})
+	collection, err := s.conns[0].CollectionID(ctx, opts.Collection)
 	switch {
 	case err != nil && reused && ctx.Err() == nil:
 		return nil, fmt.Errorf("%w: %w", errDisconnected, err)
 	case err != nil:
 		return nil, explained(err)
-	case len(response.Extras) != 12: // the IDs of the manifest and of the collection
-		return nil, direct.ErrProtocol
 	}
-	s.collection = binary.BigEndian.Uint32(response.Extras[8:])
+	s.collection = collection
 
 	active := binary.BigEndian.AppendUint32(nil, uint32(memd.VbucketStateActive))
-	response, err = s.conns[0].Do(ctx, memd.Packet{Command: memd.CmdGetAllVBSeqnos, Extras: active})
+	response, err := s.conns[0].Do(ctx, memd.Packet{Command: memd.CmdGetAllVBSeqnos, Extras: active})
 	if err != nil {
 		return nil, explained(err)
 	}
