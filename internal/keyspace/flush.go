@@ -91,7 +91,8 @@ func (m *Manager) sweep(database int) {
 	if err != nil {
 		return
 	}
-	_ = store.List(ctx, m.records.Store, m.key(databasePrefix(database)), func(key proto.Key, stored store.Record) error {
+	prefix := m.key(databasePrefix(database))
+	_ = store.List(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) error {
 		if r, err := decode(key, stored.Value); err == nil && r.record.Version <= flushed {
 			if err := m.records.Store.Delete(ctx, key, stored.CAS); errors.Is(err, store.ErrUnavailable) {
 				return err

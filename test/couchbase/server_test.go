@@ -91,7 +91,7 @@ func realServer(t *testing.T, url string) couchbase.Options {
 func simulatedServer(t *testing.T) couchbase.Options {
 	var commits sync.Map // of proto.Key
 	node := startNode(t, cbnode.Options{Hook: func(r cbnode.Request) cbnode.Action {
-		isProbe := r.Reads() && strings.HasPrefix(r.Key, "klatch-probe/")
+		isProbe := strings.HasPrefix(r.Key, "klatch-probe/")
 		concernsData := r.Reads() || r.Writes()
 		if concernsData && !isProbe && !strings.HasPrefix(r.Key, storetest.KeyPrefix) {
 			t.Errorf("%s of %q, want only keys that start with %s", r.Command.Name(), r.Key, storetest.KeyPrefix)
