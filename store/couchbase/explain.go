@@ -85,8 +85,9 @@ func (o Options) misconfiguration(err error) string {
 }
 
 func (o Options) bucketAdvice() string {
-	return fmt.Sprintf("if it is missing, create it with couchbase-cli bucket-create --bucket %s --bucket-type couchbase "+
-		"--bucket-ramsize 256 --bucket-eviction-policy fullEviction --bucket-replica 2 (0 on a single server)", o.Bucket)
+	return "if it is missing, create it with couchbase-cli bucket-create --bucket " + o.Bucket +
+		" --bucket-type couchbase --bucket-ramsize 256 --bucket-eviction-policy fullEviction" +
+		" --bucket-replica 2 (0 on a single server)"
 }
 
 func (o Options) roleAdvice() string {

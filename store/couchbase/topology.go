@@ -98,7 +98,7 @@ func (t *topology) cause(chain []int) error {
 		}
 	}
 	if len(chain) > maxCopies {
-		return errors.New("the bucket has three replicas, with which Couchbase accepts no durable write: " + replicaAdvice)
+		return errors.New("the bucket has three replicas, which rule out durable writes: " + replicaAdvice)
 	}
 	advice := "rebalance the Couchbase cluster. To keep writing after a failover, "
 	if len(t.servers) < majority(chain) {
