@@ -22,7 +22,7 @@ type Sharded interface {
 type Diagnosis struct {
 	// Partial says why some operations fail. It is empty in a total outage, whose cause every error names.
 	Partial string
-	// Unsafe says why the store would not survive the failover of a server.
+	// Unsafe says how the store's setup puts data at risk, or would stop writes after a failover.
 	Unsafe string
 }
 

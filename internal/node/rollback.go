@@ -37,8 +37,9 @@ func (n *Node) handleRollback(event rollback.Event) {
 	n.rollbacks.count.Add(1)
 	n.rollbacks.last.Store(new(now()))
 	n.problems.Set(health.StoreRolledBack, fmt.Sprintf(
-		"the store went back in time (detected at %s), by a failover to a lagging replica or a restore: "+
-			"acknowledged writes are lost, and sessions that were logged out may be valid again. "+
+		"the store went back in time (detected at %s), by a crash, a failover or a restore: "+
+			"acknowledged writes are lost. After a restore or with asynchronous replication, "+
+			"sessions that were logged out may be valid again. "+
 			"All cached state was dropped. This warning ends after %.0f minutes",
 		event.Lost.UTC().Format(time.RFC3339), rollbackWarning.Minutes()))
 }

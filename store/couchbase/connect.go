@@ -1,6 +1,7 @@
 package couchbase
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,8 +26,8 @@ import (
 const (
 	// reconnectPause is the delay between connection attempts. gocb defaults to 5 s.
 	reconnectPause = 250 * time.Millisecond
-	// mapInterval is how often gocb polls the cluster map. Since version 7.6, servers announce changes instead.
-	mapInterval = time.Second
+	// mapInterval is how often gocb asks one of the servers, in turn, whether the cluster map has changed.
+	mapInterval = 500 * time.Millisecond
 	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
 	queueLength = 4096
 	// bufferBytes is the size of each connection's read buffer. gocb defaults to 20 MiB.
@@ -67,7 +69,7 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMisconfigured, err)
 	}
-	err = s.onAnyServer(ctx, seeds, func(context.Context, *direct.Conn, int) error { return nil })
+	err = s.onServers(ctx, seeds, 1, func(context.Context, *direct.Conn, int) error { return nil })
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return nil, fmt.Errorf("%w. It also hangs up if only one side uses TLS: %s", err, portAdvice)
 	}
@@ -112,7 +114,9 @@ func (s *Store) openBucket(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	err = s.onAnyServer(ctx, m.servers, func(ctx context.Context, conn *direct.Conn, server int) error {
+	// One server is not enough: after its failover, it may still serve an old map and old documents.
+	quorum := len(m.servers)/2 + 1
+	err = s.onServers(ctx, m.servers, quorum, func(ctx context.Context, conn *direct.Conn, server int) error {
 		return s.verify(ctx, conn, bucket, m, server)
 	})
 	if err != nil {
@@ -140,14 +144,15 @@ func (s *Store) cacheCollectionID(agent *gocbcore.Agent) error {
 	return <-result
 }
 
-// onAnyServer connects to all addresses at once, and calls check with each connection and the index of its address. It
-// returns nil as soon as one check succeeds. Otherwise it returns one of the errors, preferably [ErrMisconfigured].
-func (s *Store) onAnyServer(
-	ctx context.Context, addresses []string, check func(context.Context, *direct.Conn, int) error,
+// onServers connects to all addresses at once, and calls check with each connection and the index of its address. It
+// returns nil as soon as quorum checks have succeeded. Otherwise it returns one error, preferably [ErrMisconfigured].
+func (s *Store) onServers(
+	ctx context.Context, addresses []string, quorum int, check func(context.Context, *direct.Conn, int) error,
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	errs := make([]error, len(addresses))
+	var passed atomic.Int64
 	var checks sync.WaitGroup
 	for i, address := range addresses {
 		checks.Go(func() {
@@ -156,23 +161,22 @@ func (s *Store) onAnyServer(
 				defer conn.Close()
 				err = check(ctx, conn, i)
 			}
-			if err == nil {
+			if err == nil && int(passed.Add(1)) == quorum {
 				cancel()
 			}
 			errs[i] = s.opts.explain(address, err)
 		})
 	}
 	checks.Wait()
-	failure := errs[0]
+	if int(passed.Load()) >= quorum {
+		return nil
+	}
 	for _, err := range errs {
-		if err == nil {
-			return nil
-		}
 		if errors.Is(err, ErrMisconfigured) {
-			failure = err
+			return err
 		}
 	}
-	return failure
+	return cmp.Or(errs...)
 }
 
 func (s *Store) connectionString() string {
@@ -184,6 +188,8 @@ func (s *Store) connectionString() string {
 		"config_poll_interval": {mapInterval.String()},
 		"config_poll_timeout":  {s.opts.KVTimeout.String()}, // gocb may ask a hung server first
 	}
+	// With notifications gocb stops polling, and so keeps an outdated map for good if it misses one.
+	query.Set("enable_cluster_config_notifications", "false")
 	if s.opts.Network != "" {
 		query.Set("network", s.opts.Network)
 	}

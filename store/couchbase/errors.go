@@ -3,7 +3,6 @@ package couchbase
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/couchbase/gocb/v2"
@@ -116,7 +115,7 @@ var refusals = []error{
 	gocb.ErrCollectionNotFound,
 }
 
-// broken reports whether err is a timeout or a broken connection, as opposed to an error response.
-func broken(err error) bool {
-	return errors.Is(err, gocb.ErrTimeout) || errors.Is(err, io.EOF)
+// timedOut reports whether the client or the server has given up waiting.
+func timedOut(err error) bool {
+	return errors.Is(err, gocb.ErrTimeout) || errors.Is(err, gocb.ErrDurabilityAmbiguous)
 }

@@ -45,6 +45,10 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 	ended := make(chan struct{})
 	started := s.running.Go(func() {
 		defer close(ended)
+		if op.durable {
+			end := route.active(op.id).beginWrite()
+			defer func() { end(err) }()
+		}
 		if result, err = op.send(c.collection); err != nil {
 			err = route.observe(op.id, op.durable, op.failed(err))
 		}

@@ -5,10 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 
-	"github.com/couchbase/gocb/v2"
 	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/store"
@@ -23,11 +23,13 @@ var (
 	errConnecting   = errors.New("no server has responded yet")
 	errSilent       = errors.New("no response")
 	errLoading      = errors.New("the bucket is still loading")
+	errOutdatedMap  = errors.New("the cluster map is outdated")
 	errNoCollection = errors.New("the collection does not exist, or the user has no access to it")
 )
 
 const (
 	serverAdvice = "check it and the network path to it, or fail it over"
+	tooSlow      = "Couchbase takes too long: check its load, its disks and the replication between its servers"
 	portAdvice   = "the data service listens on 11210 for couchbase://, and on 11207 for couchbases://"
 )
 
@@ -44,6 +46,8 @@ func (o Options) explain(address string, err error) error {
 	case errors.Is(err, errNoCollection):
 		return fmt.Errorf("%w: create it with couchbase-cli collection-manage --bucket %s --create-collection %s.%s, "+
 			"and %s", err, o.Bucket, o.Scope, o.Collection, o.roleAdvice())
+	case errors.Is(err, errOutdatedMap):
+		return fmt.Errorf("%w, so a host in the URL may have been failed over: replace it with %s", err, address)
 	case errors.Is(err, ErrMisconfigured):
 		return err
 	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNoBucket): // also the response during a restart
@@ -101,8 +105,8 @@ func symptomOf(err error) string {
 	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
 		return refused.Reason
 	}
-	if broken(err) || errors.Is(err, gocb.ErrDurabilityAmbiguous) {
-		return "Couchbase does not complete them in time: check its load, its disks and the network between its servers"
+	if timedOut(err) || errors.Is(err, io.EOF) {
+		return tooSlow
 	}
 	return ""
 }

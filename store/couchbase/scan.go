@@ -138,7 +138,7 @@ func (s *Store) owners() ([]string, error) {
 	owners := make([]string, len(t.chains))
 	for vbucket, chain := range t.chains {
 		if !t.serves(chain, false) {
-			return nil, t.cause(chain)
+			return nil, partlyUnavailable(t.cause(chain))
 		}
 		owners[vbucket] = t.servers[chain[0]]
 	}

@@ -33,7 +33,14 @@ type topology struct {
 type serverState struct {
 	probed      atomic.Pointer[error] // result of the last probe
 	symptom     atomic.Pointer[symptom]
+	hasMaxTTL   atomic.Bool // the collection has been given one since the start
 	stopProbing context.CancelFunc
+
+	// A server is stalled from when a durable write times out, with none completed meanwhile, until one completes. It
+	// then gets only one at a time, so that writes that wait in vain do not crowd out those for other servers.
+	stalled   atomic.Bool
+	writing   atomic.Int64  // durable writes in flight
+	completed atomic.Uint64 // durable writes so far
 }
 
 // symptom is a series of failed operations on a server that responds to probes.
@@ -56,6 +63,25 @@ func (s *serverState) recentSymptom() *symptom {
 func (s *serverState) isUp() bool { return s.fault() == nil }
 
 func (s *serverState) isHealthy() bool { return s.isUp() && s.recentSymptom() == nil }
+
+// beginWrite registers a durable write. The caller must pass its result to end.
+func (s *serverState) beginWrite() (end func(error)) {
+	before := s.completed.Load()
+	s.writing.Add(1)
+	return func(err error) {
+		if err == nil {
+			s.completed.Add(1)
+			s.stalled.Store(false)
+		} else if timedOut(err) && s.completed.Load() == before {
+			s.stalled.Store(true)
+		}
+		s.writing.Add(-1)
+	}
+}
+
+func (s *serverState) refusesWrites() bool {
+	return s.stalled.Load() && s.writing.Load() > 0 && s.recentSymptom() != nil
+}
 
 // majority returns the number of copies that a durable write needs. It follows the configured number of replicas, not
 // the number that exist, so with one replica it is both copies.
@@ -113,16 +139,30 @@ func (t *topology) check(id string, durable bool) error {
 	chain := t.chains[t.vbucket(id)]
 	switch {
 	case t.serves(chain, durable):
+		if durable && t.active(id).refusesWrites() && t.hasHealthyPart() {
+			return partlyUnavailable(errors.New(tooSlow))
+		}
 		return nil
 	case t.servesAny(durable):
-		return &store.RefusedError{
-			Reason: "the part of the store that holds this record is unavailable, and klatch status says why",
-			Cause:  partial(t.cause(chain)),
-		}
+		return partlyUnavailable(t.cause(chain))
 	case t.servesAny(false):
 		return &store.RefusedError{Reason: "too few copies of the data are available", Cause: t.cause(chain)}
 	}
 	return fmt.Errorf("%w: %w", store.ErrUnavailable, t.cause(chain))
+}
+
+func partlyUnavailable(cause error) error {
+	return &store.RefusedError{
+		Reason: "a part of the store that this request needs is unavailable, and klatch status says why",
+		Cause:  partial(cause),
+	}
+}
+
+// active returns the server of a document whose vBucket has one.
+func (t *topology) active(id string) *serverState { return t.states[t.chains[t.vbucket(id)][0]] }
+
+func (t *topology) hasHealthyPart() bool {
+	return len(t.states) > 1 && slices.ContainsFunc(t.states, (*serverState).isHealthy)
 }
 
 func (t *topology) servesAny(durable bool) bool {
@@ -148,7 +188,7 @@ func (t *topology) observe(id string, durable bool, err error) error {
 
 // scope marks a failure as partial while a server is healthy.
 func (t *topology) scope(err error) error {
-	if len(t.states) > 1 && slices.ContainsFunc(t.states, (*serverState).isHealthy) {
+	if t.hasHealthyPart() {
 		return partial(err)
 	}
 	return err
@@ -196,7 +236,7 @@ func (t *topology) describeSymptoms() string {
 	var servers, causes []string
 	for i, state := range t.states {
 		recent := state.recentSymptom()
-		if recent == nil || recent.last.Sub(recent.first) < minSymptomTime {
+		if recent == nil || recent.last.Sub(recent.first) < minSymptomTime && !state.stalled.Load() {
 			continue
 		}
 		servers = append(servers, t.servers[i])
@@ -210,8 +250,11 @@ func (t *topology) describeSymptoms() string {
 	return fmt.Sprintf("requests to %s fail, because %s", strings.Join(servers, ", "), strings.Join(causes, "; "))
 }
 
-// describeRisk says what the failover of one more server would cost. It returns "" if nothing, or if there is only one.
+// describeRisk says how the bucket's setup puts data or writes at risk, or returns "".
 func (t *topology) describeRisk() string {
+	if slices.ContainsFunc(t.states, func(s *serverState) bool { return s.hasMaxTTL.Load() }) {
+		return hasMaxTTL
+	}
 	for _, chain := range t.chains {
 		switch existing, _ := t.copies(chain); {
 		case len(t.servers) == 1, existing > majority(chain):

@@ -25,16 +25,22 @@ import (
 // settingsTimeout limits how long the REST API, which klatch does not depend on, can delay the start.
 const settingsTimeout = time.Second
 
+const hasMaxTTL = "the Couchbase bucket or collection has a maximum TTL, which deletes live sessions and " +
+	"the cluster's own records: set it to 0"
+
 var (
 	errEphemeral = fmt.Errorf("%w: the bucket is ephemeral, so a restart would lose all sessions: "+
 		"create a bucket of the type couchbase", ErrMisconfigured)
-	errMaxTTL = fmt.Errorf("%w: the bucket or the collection has a maximum TTL, which would delete live sessions and "+
-		"the cluster's own records: set it to 0", ErrMisconfigured)
+	errMaxTTL = fmt.Errorf("%w: %s", ErrMisconfigured, hasMaxTTL)
 )
 
 // verify checks the collection, the user's privileges and the bucket's type on one server of m. It changes no document.
 func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Bucket, m clusterMap, server int) error {
-	collection, err := s.findCollection(ctx, conn)
+	manifestUID, err := verifyConfig(ctx, conn, m)
+	if err != nil {
+		return err
+	}
+	collection, err := s.opts.findCollection(ctx, conn, manifestUID)
 	if errors.Is(err, errNoCollection) {
 		return cmp.Or(s.createCollection(ctx, bucket), errLoading) // it takes a moment to reach the servers
 	}
@@ -49,7 +55,7 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Buck
 	}
 	key, ok := m.keyOn(server)
 	if !ok {
-		return errLoading
+		return nil // the server has just been added
 	}
 	// The writes fail in any case, because the document does not exist. What matters is how.
 	const flagsAndExpiryBytes = 8
@@ -76,23 +82,37 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Buck
 	return nil
 }
 
-// findCollection looks the collection up in the server's manifest, which lists only what the user has access to.
-func (s *Store) findCollection(ctx context.Context, conn *direct.Conn) (none gocbcore.ManifestCollection, err error) {
-	var config struct{ CollectionsManifestUID string }
+// verifyConfig checks that the server knows no newer map than m, and returns the UID of the current manifest.
+func verifyConfig(ctx context.Context, conn *direct.Conn, m clusterMap) (manifestUID uint64, err error) {
+	var config struct {
+		Rev                    int64
+		CollectionsManifestUID string
+	}
 	if err := readJSON(ctx, conn, memd.CmdGetClusterConfig, &config); err != nil {
-		return none, err
+		return 0, err
 	}
-	current, err := strconv.ParseUint(config.CollectionsManifestUID, 16, 64)
+	if config.Rev > m.source.RevID() {
+		return 0, errOutdatedMap
+	}
+	manifestUID, err = strconv.ParseUint(config.CollectionsManifestUID, 16, 64)
 	if err != nil {
-		return none, fmt.Errorf("%w: the bucket has no collections: use Couchbase Server 7 or later", ErrMisconfigured)
+		return 0, fmt.Errorf("%w: the bucket has no collections: use Couchbase Server 7 or later", ErrMisconfigured)
 	}
+	return manifestUID, nil
+}
+
+// findCollection looks the collection up in the server's manifest, which lists only what the user has access to. While
+// the server starts, its manifest may be older than the one with the UID current.
+func (o Options) findCollection(
+	ctx context.Context, conn *direct.Conn, current uint64,
+) (none gocbcore.ManifestCollection, err error) {
 	var manifest gocbcore.Manifest
 	if err := readJSON(ctx, conn, memd.CmdCollectionsGetManifest, &manifest); err != nil {
 		return none, err
 	}
 	for _, scope := range manifest.Scopes {
 		for _, collection := range scope.Collections {
-			if scope.Name == s.opts.Scope && collection.Name == s.opts.Collection {
+			if scope.Name == o.Scope && collection.Name == o.Collection {
 				return collection, nil
 			}
 		}

@@ -15,8 +15,12 @@ import (
 	"klatch/store/couchbase/internal/direct"
 )
 
-// probeInterval is the pause between two probes of a server.
-const probeInterval = 250 * time.Millisecond
+const (
+	// probeInterval is the pause between two probes of a server.
+	probeInterval = 250 * time.Millisecond
+	// settingsInterval is how often a probe also reads the collection's settings.
+	settingsInterval = 5 * time.Second
+)
 
 // watcher follows gocb's cluster map, and probes each of its servers on a direct connection. It is safe for concurrent
 // use.
@@ -123,7 +127,7 @@ func (w *watcher) start(address string) *serverState {
 
 // watch probes a server until ctx ends. It notices a crash at once, because that closes the connection.
 func (w *watcher) watch(ctx context.Context, address string, state *serverState) {
-	p := prober{watcher: w, address: address}
+	p := prober{watcher: w, address: address, state: state}
 	defer p.disconnect()
 	silent := w.opts.explain(address, errSilent)
 	for ctx.Err() == nil {
@@ -148,8 +152,10 @@ func (w *watcher) watch(ctx context.Context, address string, state *serverState)
 // prober holds the connection on which one server is probed.
 type prober struct {
 	*watcher
-	address string
-	conn    *direct.Conn // nil unless the last probe succeeded
+	address      string
+	conn         *direct.Conn // nil unless the last probe succeeded
+	state        *serverState
+	settingsRead time.Time
 }
 
 // probe returns nil if the server has loaded the bucket and gives the user access to the collection.
@@ -169,9 +175,19 @@ func (p *prober) probe(ctx context.Context) (err error) {
 	if err == nil && mayHaveRestarted {
 		err = checkWarm(ctx, p.conn, collection)
 	}
+	if err == nil && time.Since(p.settingsRead) >= settingsInterval {
+		err = p.readSettings(ctx)
+	}
 	if err != nil {
 		p.disconnect()
 	}
+	return err
+}
+
+func (p *prober) readSettings(ctx context.Context) error {
+	p.settingsRead = time.Now()
+	collection, err := p.opts.findCollection(ctx, p.conn, 0)
+	p.state.hasMaxTTL.Store(collection.MaxTTL > 0)
 	return err
 }
 

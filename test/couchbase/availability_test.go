@@ -2,11 +2,13 @@ package couchbase
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -224,16 +226,31 @@ func TestFailingWritesAreReported(t *testing.T) {
 		}
 		return cbnode.Action{}
 	}))
-	for range 2 {
-		_, err := m.Put(t.Context(), m.keys[0], nil, hourly(store.Absent))
-		if !errors.Is(err, store.ErrAmbiguous) || !errors.Is(err, store.ErrPartial) {
-			t.Fatalf("Put = %v, want ErrAmbiguous and ErrPartial", err)
-		}
+	put := func(ctx context.Context) error {
+		_, err := m.Put(ctx, m.keys[0], nil, hourly(store.Absent))
+		return err
 	}
+	if err := put(t.Context()); !errors.Is(err, store.ErrAmbiguous) || !errors.Is(err, store.ErrPartial) {
+		t.Fatalf("Put = %v, want ErrAmbiguous and ErrPartial", err)
+	}
+	testkit.WaitFor(t, maxWait, "a refusal while an abandoned write is in flight", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, refused := errors.AsType[*store.RefusedError](put(ctx))
+		return refused
+	})
 	m.awaitProblem(health.StorePartial, "requests to "+victim.Address()+" fail")
 	if got := m.problem(health.StoreReadOnly); got != "" {
 		t.Errorf("the breaker opened: %s", got)
 	}
 	cluster.SetHook(nil)
 	m.awaitProblem(health.StorePartial, "")
+}
+
+func TestLaterMaxTTLIsReported(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMonitored(t, 1, 0)
+	m.wantFailures(0, 0)
+	cluster.SetMaxTTL(time.Hour)
+	m.awaitProblem(health.StoreUnsafe, "maximum TTL")
 }

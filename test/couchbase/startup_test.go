@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -137,4 +138,34 @@ func TestOpenWaitsForRestartingServer(t *testing.T) {
 	await("still loading")
 	server.SetPhase(cbnode.Serving)
 	await(store.ErrNotFound.Error())
+}
+
+func TestOpenDistrustsFailedOverSeed(t *testing.T) {
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+	seed := cluster.Server(0)
+	seed.PinMap()
+	seed.FailOver()
+	var reads atomic.Int64
+	cluster.SetHook(func(r cbnode.Request) cbnode.Action {
+		if r.Server == 0 && strings.HasPrefix(r.Key, key("").Wire()) {
+			reads.Add(1)
+		}
+		return cbnode.Action{}
+	})
+	o := options(t, cluster, "")
+	o.Hosts = []string{seed.Address()}
+	s := open(t, o)
+	for i := range 30 {
+		testkit.Eventually(t, maxWait, func() error {
+			_, err := s.Get(t.Context(), key(fmt.Sprint(i)))
+			if errors.Is(err, store.ErrNotFound) || strings.Contains(fmt.Sprint(err), "may have been failed over") {
+				return nil
+			}
+			return fmt.Errorf("Get = %v, want ErrNotFound or the outdated map as the cause", err)
+		})
+	}
+	if got := reads.Load(); got != 0 {
+		t.Errorf("the server got %d reads after its failover, want 0", got)
+	}
 }

@@ -314,6 +314,8 @@ func (s *Store) report() {
 	switch s.opts.Store.(type) {
 	case store.FileConn:
 		toCheck = "the load of its disk, and which program has locked the file"
+	case store.Sharded:
+		toCheck = "the cause"
 	case store.Peered:
 		toCheck = "which of the nodes that hold the data are running: klatch status names them"
 	}

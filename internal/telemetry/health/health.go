@@ -53,7 +53,7 @@ var (
 	StandbyMissing  = Kind{"standby-missing", false}   // no synchronous standby is confirming writes
 
 	StorePartial = Kind{"store-partial", false} // some shards of the store fail requests
-	StoreUnsafe  = Kind{"store-unsafe", false}  // the store has too few replicas for a failover
+	StoreUnsafe  = Kind{"store-unsafe", false}  // the store's setup puts data or writes at risk
 
 	StoreDegraded = Kind{"store-degraded", true} // the store is failing or slow here, but works for a ready peer
 	DiskSlow      = Kind{"disk-slow", false}     // the embedded store member's disk is hung or very slow

@@ -190,7 +190,7 @@ func Of(err error) Problem {
 			"A newer release of klatch wrote this record. Upgrade this node.")
 	}
 	p := New(status, "store-unavailable", "The store is unavailable",
-		"The store timed out, or the node is stopping. No changes were made. "+
+		"The store cannot be used or is too slow, or the node is stopping. No changes were made. "+
 			"Try again. If the error persists, see the node's log.")
 	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
 		if errors.Is(err, store.ErrOverQuota) {

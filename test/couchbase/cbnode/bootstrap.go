@@ -130,6 +130,9 @@ func (c *connection) selectBucket(p *memd.Packet) reply {
 
 // config returns the cluster map, optionally including the bucket.
 func (s *Server) config(withBucket bool) []byte {
+	if withBucket && s.pinnedConfig != nil {
+		return s.pinnedConfig
+	}
 	c := s.cluster
 	var nodes []object
 	for _, member := range c.members {

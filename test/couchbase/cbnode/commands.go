@@ -278,6 +278,9 @@ func (r request) commit(v *vbucket, m *mutation, cas uint64) reply {
 	return response
 }
 
+// SetMaxTTL changes Options.MaxTTL.
+func (c *Cluster) SetMaxTTL(ttl time.Duration) { c.update(func() { c.options.MaxTTL = ttl }) }
+
 // maxTTL returns Options.MaxTTL in seconds.
 func (c *Cluster) maxTTL() int64 { return int64(c.options.MaxTTL / time.Second) }
 

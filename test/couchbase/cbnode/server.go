@@ -35,6 +35,8 @@ type Server struct {
 	// lifecycle guards running. It is held while the server starts or stops.
 	lifecycle sync.Mutex
 	running   *incarnation
+
+	pinnedConfig []byte // guarded by Cluster.mu; see PinMap
 }
 
 // Address returns the host and port of the data service.
@@ -114,6 +116,9 @@ func (s *Server) FailOver() {
 		}
 	})
 }
+
+// PinMap makes the server keep its current cluster map, as if it had lost contact with the cluster manager.
+func (s *Server) PinMap() { s.cluster.update(func() { s.pinnedConfig = s.config(true) }) }
 
 // Disconnect closes all connections to the data service. Clients may reconnect immediately.
 func (s *Server) Disconnect() {
