@@ -31,7 +31,8 @@ func StartCouchbase(t testing.TB) *Couchbase {
 // StartCouchbaseCluster is like [StartCouchbase], with several servers and replicas.
 func StartCouchbaseCluster(t testing.TB, servers, replicas int) *Couchbase {
 	t.Helper()
-	command := exec.Command(Binary(t, "cbserver"), "-servers", strconv.Itoa(servers), "-replicas", strconv.Itoa(replicas))
+	command := exec.Command(Binary(t, "cbserver"),
+		"-servers", strconv.Itoa(servers), "-replicas", strconv.Itoa(replicas))
 	output := Start(t, command).WaitLog(`(.+)\naddresses (.+)\ncontrol (.+)\n`)
 	return &Couchbase{URL: output[1], Addresses: strings.Fields(output[2]), t: t, control: output[3]}
 }

@@ -249,7 +249,8 @@ func (c *Cluster) Sync(ids ...string) {
 	})
 }
 
-// SetFull sets whether the bucket is out of memory. It then refuses all writes but deletions, with a temporary failure.
+// SetFull sets whether the bucket is out of memory. It then gives a temporary failure for all writes but deletions,
+// and for reads of documents that were not written recently.
 func (c *Cluster) SetFull(full bool) { c.update(func() { c.full = full }) }
 
 // Flush removes all documents, like a bucket flush.

@@ -18,6 +18,8 @@ const (
 	// relativeExpiry is the largest expiry interpreted as a number of seconds. Larger values are Unix timestamps.
 	relativeExpiry = 30 * 24 * 60 * 60
 
+	// residentTime is how long after its write a full bucket still has a value in memory.
+	residentTime = 20 * time.Second
 	// commitDelay is the least time for which a durable write is pending.
 	commitDelay = 100 * time.Microsecond
 	// defaultDurableTimeout applies if the request has none.
@@ -126,6 +128,8 @@ func (r request) read(v *vbucket) reply {
 		return status(memd.StatusSyncWriteReCommitInProgress)
 	case doc == nil:
 		return status(memd.StatusKeyNotFound)
+	case r.cluster.full && time.Since(time.Unix(0, int64(doc.cas))) > residentTime:
+		return status(memd.StatusTmpFail)
 	case r.Command == memd.CmdSubDocMultiLookup:
 		return r.lookup(doc)
 	}

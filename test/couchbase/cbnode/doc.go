@@ -1,5 +1,5 @@
-// Package cbnode simulates a Couchbase cluster for tests. It serves one bucket on loopback, over the real wire protocol,
-// and implements only the commands that klatch and gocb send.
+// Package cbnode simulates a Couchbase cluster for tests. It serves one bucket on loopback, over the real wire
+// protocol, and implements only the commands that klatch and gocb send.
 //
 // A test can crash, freeze or fail over each [Server], and rebalance or fill the [Cluster]. A [Hook] decides what
 // happens to each request.
@@ -16,5 +16,5 @@
 //
 // All replicas of a vBucket share one position, and have no disks of their own. So a write is never lost by two faults
 // in a row that it would survive separately. Servers do not announce a new cluster map, so clients must poll. A new
-// collection is usable immediately.
+// collection is usable immediately. Disks never stall; if they did, a full bucket would refuse deletions too.
 package cbnode
