@@ -17,7 +17,6 @@ import (
 	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
@@ -44,7 +43,7 @@ func TestNodeAppliesQuotas(t *testing.T) {
 // startWithQuota starts a node on an empty store.
 func startWithQuota(t *testing.T, limits quota.Limits) *Node {
 	config := valid()
-	config.Store, config.Quota, config.RedisProtected = "scanned:", limits, []string{"sess:*"}
+	config.Store, config.Quota, config.RedisProtected = "memory:", limits, []string{"sess:*"}
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
@@ -127,21 +126,6 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 			n.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
 		}
 	}
-}
-
-// scanned is a store that lists its records only as a store.Scanner. It is its own connector.
-type scanned struct{ store.Conn }
-
-func init() {
-	store.Register("scanned", func(string) (store.Connector, error) { return scanned{}, nil })
-}
-
-func (scanned) String() string       { return "scanned:" }
-func (scanned) Dir() string          { return "" }
-func (s scanned) Scans() store.Store { return s.Conn }
-
-func (scanned) Open(context.Context, store.OpenOptions) (store.Conn, error) {
-	return scanned{memory.New(memory.Options{})}, nil
 }
 
 func TestDescribeUsage(t *testing.T) {
