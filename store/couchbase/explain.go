@@ -29,7 +29,7 @@ var (
 
 const (
 	serverAdvice = "check it and the network path to it, or fail it over"
-	tooSlow      = "Couchbase takes too long: check its load, its disks and the replication between its servers"
+	tooSlow      = "the database is too slow: check its load, its disks and the replication between its servers"
 	portAdvice   = "the data service listens on 11210 for couchbase://, and on 11207 for couchbases://"
 )
 
