@@ -182,8 +182,12 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	all.waitHealthy()
 	sendCommand(t, redis)
 	alone := startDoomed(t)
-	p, alerts := startPrometheus(t,
-		map[string][]string{"http": {all[0].Admin, all[1].Admin, all[2].Admin}, "https": {alone.Admin}})
+	couchbase := testcluster.StartCouchbaseCluster(t, 3, 2)
+	sharded := newNodes(t, 1)[0]
+	sharded.startOn(couchbase.URL)
+	p, alerts := startPrometheus(t, map[string][]string{
+		"http": {all[0].Admin, all[1].Admin, all[2].Admin, sharded.Admin}, "https": {alone.Admin},
+	})
 	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].Admin}}, "--enable-feature=native-histograms")
 	load := startVisits(t, all)
 	check := exec.Command("promtool", "check", "metrics")
@@ -230,6 +234,7 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	var faults sync.WaitGroup
 	faults.Go(alone.fail)
 	faults.Go(func() { waitForLocks(all[0]) })
+	couchbase.Control("crash 1")
 	load.missing.Store(true)
 	origin.Close()
 	all[2].pauseUnlocked(all[0])
@@ -256,7 +261,9 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	})
 	faults.Wait()
 	load.stop()
-	alone.Kill() // without its store, it could not exit cleanly
+	// Without their stores, these could not exit cleanly.
+	alone.Kill()
+	sharded.Kill()
 	t.Logf("the alerts fired after %v", seen)
 }
 
