@@ -117,7 +117,9 @@ func (c *Config) node() (config.Config, error) {
 		}
 	}
 	cfg, err := config.Parse(texts, problems...)
-	cfg.StorePassword, cfg.Origin, cfg.Cookie.OnError = password, cmp.Or(origin, cfg.Origin), c.OnError
+	cfg.StorePassword = password
+	cfg.Origin = cmp.Or(origin, cfg.Origin)
+	cfg.Cookie.OnError = c.OnError
 	return cfg, err
 }
 

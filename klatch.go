@@ -309,7 +309,8 @@ func (tx *Tx) Get(id string) (*Document, error) {
 			return nil, err
 		}
 		d = tx.use(id)
-		d.current, d.condition = found, found.unchanged()
+		d.current = found
+		d.condition = found.unchanged()
 	}
 	if d.current == nil {
 		return &Document{}, nil
@@ -320,7 +321,8 @@ func (tx *Tx) Get(id string) (*Document, error) {
 // Put writes the document when the transaction commits. It ignores doc.Version.
 func (tx *Tx) Put(id string, doc *Document) {
 	d := tx.use(id)
-	d.current, d.written = doc.clone(), true
+	d.current = doc.clone()
+	d.written = true
 }
 
 // Delete deletes the document, if it exists, when the transaction commits.
@@ -333,7 +335,8 @@ func (tx *Tx) use(id string) *txDocument {
 	d := tx.used[id]
 	if d == nil {
 		d = &txDocument{}
-		tx.ids, tx.used[id] = append(tx.ids, id), d
+		tx.ids = append(tx.ids, id)
+		tx.used[id] = d
 	}
 	return d
 }

@@ -27,7 +27,8 @@ func advertised(bind netip.AddrPort, advertise string, host func() interfaces) (
 	if advertise != "" {
 		addr, err := netip.ParseAddrPort(advertise)
 		if ip, notIP := netip.ParseAddr(advertise); notIP == nil {
-			addr, err = netip.AddrPortFrom(ip, bind.Port()), nil
+			addr = netip.AddrPortFrom(ip, bind.Port())
+			err = nil
 		}
 		switch {
 		case err != nil:

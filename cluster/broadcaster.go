@@ -272,7 +272,8 @@ func (s *broadcaster) draft(requested map[proto.Sender]proto.ReplyPath, now time
 }
 
 func (s *broadcaster) sendHeartbeat(m outgoing) {
-	m.heartbeat.Sender, m.heartbeat.Last = s.self, s.ring.number()
+	m.heartbeat.Sender = s.self
+	m.heartbeat.Last = s.ring.number()
 	m.heartbeat.Applied = s.senders.contiguous(m.to.sender)
 	if !s.health.complete(&m, s.now()) {
 		return
@@ -294,7 +295,8 @@ func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 		s.sendAll(message)
 		s.stats.add(&s.stats.BatchesSent, 1)
 		s.stats.add(&s.stats.ItemsSent, packed)
-		s.lastBatch, s.step = s.now(), 0
+		s.lastBatch = s.now()
+		s.step = 0
 		if confirm {
 			s.lastConfirm = s.ring.number()
 		}

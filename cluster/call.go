@@ -267,7 +267,8 @@ func (c *calls) serve(from *peer, m proto.Request) {
 			return nil
 		}
 		c.mu.Lock()
-		if detached = len(c.detached) < maxLongCalls; detached {
+		detached = len(c.detached) < maxLongCalls
+		if detached {
 			c.detached[m.ID] = true
 		}
 		c.mu.Unlock()

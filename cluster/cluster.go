@@ -98,7 +98,8 @@ func New(opts Options) (*Cluster, error) {
 		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
 	}
 	c.address = c.memberlist.LocalNode().Address()
-	c.broadcaster.seal, c.broadcaster.transmit = packetSealer(opts.Label, c.keyring), conf.Transport.WriteTo
+	c.broadcaster.seal = packetSealer(opts.Label, c.keyring)
+	c.broadcaster.transmit = conf.Transport.WriteTo
 	c.streams.transmit = c.memberlist.SendReliable
 	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
 	return c, nil

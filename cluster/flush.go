@@ -74,7 +74,8 @@ func (l *flushLimit) interval(now time.Time, peers int) time.Duration {
 
 func (l *flushLimit) refill(now time.Time, peers int) {
 	elapsed := max(now.Sub(l.refilled), 0)
-	l.tokens, l.refilled = min(l.tokens+float64(elapsed)/float64(l.interval(now, peers)), maxBurst), now
+	l.tokens = min(l.tokens+float64(elapsed)/float64(l.interval(now, peers)), maxBurst)
+	l.refilled = now
 }
 
 // allows reports whether there is a token.
@@ -107,7 +108,8 @@ func (s *broadcaster) flush() <-chan struct{} {
 	case s.flushing.done != nil:
 	case s.limit.allows(now, peers):
 		ctx, finish := context.WithTimeout(context.Background(), flushWithin)
-		s.flushing, s.urgent = pendingFlush{ctx.Done(), finish}, true
+		s.flushing = pendingFlush{ctx.Done(), finish}
+		s.urgent = true
 		signal(s.wake)
 	case !s.overdue && len(s.queue) > 0:
 		s.overdue = true

@@ -199,7 +199,8 @@ func (c *guardedConn) Read(p []byte) (int, error) {
 		}
 		if hello, ok := decodeGreeting(plain); ok && c.hold != nil {
 			// Show memberlist an EOF after the label, so that it closes the connection without logging.
-			message, err = c.guard.labelHeader(), io.EOF
+			message = c.guard.labelHeader()
+			err = io.EOF
 			c.held.Store(c.hold(c.Conn, hello))
 		}
 		c.rest.Reset(message)
@@ -250,7 +251,8 @@ func (g *guard) stream(from io.Reader) (_, plain []byte, err error) {
 	if !next(int(length)) {
 		return message.Bytes(), nil, err
 	}
-	if plain = g.open(last, authenticated); compressed(plain) {
+	plain = g.open(last, authenticated)
+	if compressed(plain) {
 		return nil, nil, errCompressed
 	}
 	return message.Bytes(), plain, nil

@@ -167,7 +167,8 @@ func (l *link) wants(now time.Time) proto.ReplyPath {
 	lag, sincePoll := clock.Elapsed(l.knownUntil, now), now.Sub(l.requested)
 	old, stream := lag > pollAfter, lag > streamAfter
 	if l.knownUntil.IsZero() {
-		old, stream = true, clock.Elapsed(l.since, now) > introduceBy
+		old = true
+		stream = clock.Elapsed(l.since, now) > introduceBy
 	}
 	switch {
 	case !old || 0 <= sincePoll && sincePoll < pollEvery:

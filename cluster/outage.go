@@ -75,7 +75,8 @@ func (h *peerHealth) storeDown(at time.Time, voters []string) (began bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := h.down()
-	h.outage.failed, h.outage.voters = later(h.outage.failed, at), voters
+	h.outage.failed = later(h.outage.failed, at)
+	h.outage.voters = voters
 	h.refresh()
 	return !before && h.down()
 }

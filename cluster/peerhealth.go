@@ -209,7 +209,8 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	if link == nil {
 		return false // not currently a member
 	}
-	if first = link.lastSent == 0; first {
+	first = link.lastSent == 0
+	if first {
 		h.replaceOthers(m.Sender, at)
 	}
 	if link.aliveAfter(link.replaced, m) {
@@ -355,7 +356,8 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	if link == nil {
 		return false
 	}
-	out.heartbeat.Sent, out.heartbeat.StoreDownFor = link.send(now), h.storeDownFor(now)
+	out.heartbeat.Sent = link.send(now)
+	out.heartbeat.StoreDownFor = h.storeDownFor(now)
 	out.heartbeat.Expedite = now.Before(link.expediteUntil)
 	if out.heartbeat.Echo != 0 {
 		out.heartbeat.Held = now.Sub(out.receivedAt)

@@ -84,10 +84,12 @@ func (r *ring) collect(ranges []proto.Range, limit int) (batches [][]byte, gone 
 				break
 			}
 			lost(next, batch.seq-1)
-			if size += len(batch.message); size > limit && len(batches) > 0 {
+			size += len(batch.message)
+			if size > limit && len(batches) > 0 {
 				return batches, gone
 			}
-			batches, next = append(batches, batch.message), batch.seq+1
+			batches = append(batches, batch.message)
+			next = batch.seq + 1
 		}
 		lost(next, last)
 	}

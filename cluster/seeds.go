@@ -137,7 +137,8 @@ func (c *Cluster) rejoinLost(ctx context.Context) bool {
 			return false
 		}
 		err := c.join(addr)
-		if c.members.noteAttempt(addr, err); err == nil {
+		c.members.noteAttempt(addr, err)
+		if err == nil {
 			c.log.Info("reconnected to a failed member", zap.Stringer("address", addr))
 		}
 	}

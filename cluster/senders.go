@@ -97,7 +97,8 @@ func (o *senders) setHighWaterLocked(from proto.Sender, last uint64, at time.Tim
 	if state.numbers.top > maxBehind && last < state.numbers.top-maxBehind {
 		// The number is implausibly low. Either this heartbeat is wrong, or an earlier message, perhaps forged by a
 		// faulty node, had a number that the sender never used. Resynchronize to this heartbeat and raise the barrier.
-		state.numbers, first = trackerFrom(last), true
+		state.numbers = trackerFrom(last)
+		first = true
 	}
 	state.sentLeave = state.sentLeave && last <= state.numbers.top
 	state.numbers.setHighWater(last, at)
@@ -228,7 +229,10 @@ func (o *senders) schedule(state *sender) {
 		return
 	}
 	if since := state.numbers.gaps[0].since; !since.Equal(state.since) {
-		state.since, state.request, state.pause, state.requested = since, since.Add(grace), 2*grace, 0
+		state.since = since
+		state.request = since.Add(grace)
+		state.pause = 2 * grace
+		state.requested = 0
 	}
 	at := earlier(state.request, state.since.Add(repairWithin))
 	if state.numbers.tooManyLost() {

@@ -65,7 +65,8 @@ func (o *outbox) put(e entry, backpressure bool) int {
 	if backpressure && len(e.payload) <= o.maxPayload {
 		o.awaitRoom(len(e.payload))
 	}
-	if e.unread = o.readers.Load(); e.unread == 0 || len(e.payload) > o.maxPayload {
+	e.unread = o.readers.Load()
+	if e.unread == 0 || len(e.payload) > o.maxPayload {
 		o.dropped.Add(uint64(e.unread))
 		return 0
 	}
@@ -126,7 +127,8 @@ func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 		emptied := next == o.end
 		o.mu.Unlock()
 		err = send(batch)
-		if clear(batch); err == nil && emptied {
+		clear(batch)
+		if err == nil && emptied {
 			time.Sleep(o.pause)
 		}
 		o.mu.Lock()
@@ -144,7 +146,8 @@ func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
 	room := maxFrameBytes
 	for next = max(next, o.first); next < o.end; next++ {
 		e := o.at(next)
-		if room -= maxEntryHeader + len(e.payload); room < 0 && len(batch) > 0 { // a large message has its own frame
+		room -= maxEntryHeader + len(e.payload)
+		if room < 0 && len(batch) > 0 { // a large message has its own frame
 			break
 		}
 		e.unread--

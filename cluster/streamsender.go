@@ -50,7 +50,8 @@ func (s *streamSender) send(to *peer, message []byte, failed func()) {
 func (s *streamSender) count(peer proto.Sender, delta int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight[peer] += delta; s.inFlight[peer] == 0 {
+	s.inFlight[peer] += delta
+	if s.inFlight[peer] == 0 {
 		delete(s.inFlight, peer)
 	}
 	return s.inFlight[peer]

@@ -50,7 +50,8 @@ func parseAccepted(lines []string) accepted {
 	a, others := accepted{unlisted, unlisted, unlisted}, 0
 	for member := range members(lines) {
 		name, parameter, _ := strings.Cut(member, ";")
-		if name = trim(name); name == "*" {
+		name = trim(name)
+		if name == "*" {
 			others = parseWeight(parameter)
 		} else if c, ok := parseCoding(name); ok && a[c] != 0 { // a refusal is final
 			a[c] = parseWeight(parameter)
@@ -66,7 +67,8 @@ func parseAccepted(lines []string) accepted {
 
 // parseWeight converts a parameter such as q=0.5 to thousandths. It returns 1000 for "", and 0 if it is malformed.
 func parseWeight(parameter string) int {
-	if parameter = trim(parameter); parameter == "" {
+	parameter = trim(parameter)
+	if parameter == "" {
 		return 1000
 	}
 	name, value, _ := strings.Cut(parameter, "=")
@@ -103,7 +105,8 @@ const minCompressed = 1024
 // compressible reports whether a media type benefits from compression. Event streams do not, since they never end.
 func compressible(contentType string) bool {
 	media, _, _ := strings.Cut(contentType, ";")
-	switch media = strings.ToLower(trim(media)); media {
+	media = strings.ToLower(trim(media))
+	switch media {
 	case "text/event-stream":
 		return false
 	case "application/javascript", "application/x-javascript", "application/json", "application/xml",

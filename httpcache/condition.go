@@ -30,7 +30,8 @@ func hasTag(lines []string, etag string) bool {
 	for _, line := range lines {
 		for line != "" {
 			var tag string
-			if tag, line = nextTag(line); tag != "" && withoutWeak(tag) == etag {
+			tag, line = nextTag(line)
+			if tag != "" && withoutWeak(tag) == etag {
 				return true
 			}
 		}

@@ -96,7 +96,8 @@ func (c *control) apply(d directive) {
 		c.immutable = true
 	case "s-maxage":
 		if !c.sharedMaxAge {
-			c.maxAge, c.sharedMaxAge = d.seconds(), true
+			c.maxAge = d.seconds()
+			c.sharedMaxAge = true
 		}
 	case "max-age":
 		setOnce(&c.maxAge, d)

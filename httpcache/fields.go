@@ -39,7 +39,8 @@ func members(lines []string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, line := range lines {
 			for member := range strings.SplitSeq(line, ",") {
-				if member = trim(member); member != "" && !yield(member) {
+				member = trim(member)
+				if member != "" && !yield(member) {
 					return
 				}
 			}

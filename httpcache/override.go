@@ -60,7 +60,8 @@ func (o Override) Apply(header http.Header) {
 		header[overrideField] = []string{strings.Join(directives, ",")}
 	}
 	for _, name := range o.Pin {
-		if header[pinPrefix+name] = header[name]; header[name] == nil {
+		header[pinPrefix+name] = header[name]
+		if header[name] == nil {
 			header[pinPrefix+name] = []string{""}
 		}
 	}

@@ -33,7 +33,8 @@ func parseRange(field string, size int64) ([]span, bool) {
 	requested := 0
 	for spec := range members([]string{set}) {
 		s, ok := parseSpan(spec, size)
-		if requested++; !ok || requested > maxRanges {
+		requested++
+		if !ok || requested > maxRanges {
 			return nil, false
 		}
 		if s.first < s.end {

@@ -31,7 +31,8 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 	if !stored.identified(x.Header) {
 		return nil, nil
 	}
-	if reply = p.merge(stored, x); stored.strands(reply) {
+	reply = p.merge(stored, x)
+	if stored.strands(reply) {
 		return nil, nil
 	}
 	keep = p.permitted(stored, reply, x)

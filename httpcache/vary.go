@@ -107,7 +107,8 @@ func splitUnquoted(list string, separator byte) iter.Seq[string] {
 		for list != "" {
 			var part string
 			part, list, _ = cutUnquoted(list, separator)
-			if part = trim(part); part != "" && !yield(part) {
+			part = trim(part)
+			if part != "" && !yield(part) {
 				return
 			}
 		}

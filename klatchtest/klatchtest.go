@@ -56,7 +56,8 @@ func Login(t testing.TB, node *klatch.Node, r *http.Request, user string, values
 	t.Helper()
 	// Going through the middleware applies the tenant and the cookie settings of the host.
 	login, response := httptest.NewRequest(http.MethodPost, "/klatchtest", nil), httptest.NewRecorder()
-	login.Host, login.RemoteAddr = cmp.Or(r.Host, r.URL.Host, login.Host), "127.0.0.1:1"
+	login.Host = cmp.Or(r.Host, r.URL.Host, login.Host)
+	login.RemoteAddr = "127.0.0.1:1"
 	var err error
 	node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		s := session.From(r)

@@ -68,7 +68,9 @@ func (a Attributes) offset(at int) int { return int(binary.LittleEndian.Uint32(a
 
 func (a Attributes) at(i int) namedAttribute {
 	entry := i * entryBytes
-	name, data, end := a.offset(entry), a.offset(entry+4), len(a.block)
+	name := a.offset(entry)
+	data := a.offset(entry + 4)
+	end := len(a.block)
 	if i+1 < a.Len() {
 		end = a.offset(entry + entryBytes)
 	}
@@ -144,7 +146,9 @@ func (c *codec) attributes(a *Attributes) {
 func (c *codec) decodeAttributes(n int) Attributes {
 	all := make([]namedAttribute, 0, fewAttributes)
 	for i := 0; i < n && c.err == nil; i++ {
-		name, kind, data := c.view(), c.bounded("content kind", 0, math.MaxUint8), c.view()
+		name := c.view()
+		kind := c.bounded("content kind", 0, math.MaxUint8)
+		data := c.view()
 		if i > 0 && bytes.Compare(all[i-1].name, name) >= 0 {
 			c.corrupt("the attributes are not sorted")
 		}

@@ -44,7 +44,8 @@ func byValue[T any](record *T, err error) (T, error) {
 // schema number. extra is the number that an encoder adds to these; see newer.
 func (c *codec) record(schema uint64, required, extra int) {
 	elements, found := c.array(required+extra, 1), schema
-	switch c.uint(&found); {
+	c.uint(&found)
+	switch {
 	case found == 0 || found > schema:
 		c.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, found, schema))
 	case elements < required:

@@ -64,7 +64,8 @@ func (h *host) Check(cfg *config.Config) (problems []error) {
 func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logger *zap.Logger) error {
 	h.node, h.config, h.logger = n, cfg, logger
 	h.buffers = budget.New(cfg.BufferBytes)
-	h.guard, h.sockets = access.NewGuard(logger), map[string]net.Listener{}
+	h.guard = access.NewGuard(logger)
+	h.sockets = map[string]net.Listener{}
 	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files)); err != nil {
 		return err
 	}

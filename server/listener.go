@@ -104,7 +104,8 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 // connections and returns an error.
 func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) {
 	server := newHTTPServer(key, h.logger)
-	server.Handler, server.TLSConfig = h.handler(key), h.transport.config(key)
+	server.Handler = h.handler(key)
+	server.TLSConfig = h.transport.config(key)
 	socket := pace.Listener(h.sockets[key], h.config.ClientMinRate)
 	h.serving.Go(func() {
 		var err error

@@ -64,7 +64,8 @@ func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 	}
 	read.callers = sites.Clone()
 	if c.TLSClientCA != "" {
-		read.callers.ClientCAs, read.callers.ClientAuth = x509.NewCertPool(), tls.VerifyClientCertIfGiven
+		read.callers.ClientCAs = x509.NewCertPool()
+		read.callers.ClientAuth = tls.VerifyClientCertIfGiven
 		if !read.callers.ClientCAs.AppendCertsFromPEM(texts[len(texts)-1]) {
 			return nil, fmt.Errorf("%s holds no certificate in PEM form", c.TLSClientCA)
 		}

@@ -160,7 +160,8 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 			all[i] = value.Value
 		}
 	}
-	texts[key], lines[key] = joinLists(texts[key], strings.Join(all, ",")), n.Line
+	texts[key] = joinLists(texts[key], strings.Join(all, ","))
+	lines[key] = n.Line
 	return nil
 }
 

@@ -23,7 +23,8 @@ func (f *settingFlag) String() string { return f.text }
 
 // Set implements pflag.Value. List flags may be repeated.
 func (f *settingFlag) Set(text string) error {
-	if f.given = append(f.given, text); len(f.given) > 1 && f.setting.IsList {
+	f.given = append(f.given, text)
+	if len(f.given) > 1 && f.setting.IsList {
 		text = joinLists(f.text, text)
 	}
 	f.text = text

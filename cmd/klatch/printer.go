@@ -32,7 +32,8 @@ func (p *printer) command(cmd *cobra.Command, run action) *cobra.Command {
 		if p.form != "text" && p.form != "json" {
 			return usagef("-o %q: use text or json", p.form)
 		}
-		p.out, p.notes = cmd.OutOrStdout(), cmd.ErrOrStderr()
+		p.out = cmd.OutOrStdout()
+		p.notes = cmd.ErrOrStderr()
 		return run(cmd.Context(), args)
 	}
 	return cmd

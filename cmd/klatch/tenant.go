@@ -106,7 +106,8 @@ func newTenantList() *cobra.Command {
 			if _, err := client.get(ctx, "/v1/tenants?after="+url.QueryEscape(after), &page); err != nil {
 				return err
 			}
-			all, after = append(all, page.Tenants...), page.Next
+			all = append(all, page.Tenants...)
+			after = page.Next
 		}
 		return client.print(map[string]any{"tenants": all}, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tHOSTS\tSETTINGS")

@@ -72,11 +72,14 @@ func (r *Recorder) Add(latency time.Duration, err error) {
 	defer r.mu.Unlock()
 	s := &r.stats
 	if r.all == nil {
-		s.Kinds, r.all = map[string]int{}, hdrhistogram.New(1, maxMicros, 3)
-		r.Start, r.step = cmp.Or(r.Start, time.Now()), 100*time.Millisecond
+		s.Kinds = map[string]int{}
+		r.all = hdrhistogram.New(1, maxMicros, 3)
+		r.Start = cmp.Or(r.Start, time.Now())
+		r.step = 100 * time.Millisecond
 	}
 	if err != nil {
-		if s.Errors++; s.Errors <= MaxSamples {
+		s.Errors++
+		if s.Errors <= MaxSamples {
 			s.Samples = append(s.Samples, err.Error())
 		}
 		if e, ok := errors.AsType[*Error](err); ok {

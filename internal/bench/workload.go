@@ -42,7 +42,8 @@ func (w Workload) Run(ctx context.Context) time.Duration {
 			for i := 0; w.Requests == 0 || i < w.Requests; i++ {
 				n := i
 				if w.Total > 0 {
-					if n = int(total.Add(1)) - 1; n >= w.Total {
+					n = int(total.Add(1)) - 1
+					if n >= w.Total {
 						return
 					}
 				}
@@ -50,7 +51,8 @@ func (w Workload) Run(ctx context.Context) time.Duration {
 					return
 				}
 				w.Do(client, n)
-				wait, due = w.Pause, due.Add(w.Period)
+				wait = w.Pause
+				due = due.Add(w.Period)
 			}
 		})
 	}

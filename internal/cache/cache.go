@@ -166,7 +166,8 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	var missing []K
 	var failures []error
 	take := func(key K, found *entry[V]) {
-		if c.countStale(found); found.err == nil {
+		c.countStale(found)
+		if found.err == nil {
 			values[key] = found.value
 		} else if found.failed() {
 			failures = append(failures, fmt.Errorf("%v: %w", printable(key), found.err))
@@ -216,7 +217,8 @@ const refreshWindow = 10 * time.Millisecond
 func (c *Cache[K, V]) refreshSoon(key K, delay time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.due = append(c.due, key); len(c.due) > 1 {
+	c.due = append(c.due, key)
+	if len(c.due) > 1 {
 		return
 	}
 	time.AfterFunc(delay, func() {

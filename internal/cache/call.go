@@ -60,14 +60,16 @@ func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 func (j *job[K, V]) call(ctx context.Context, keys []K, succeeded func()) {
 	held := j.slots
 	defer func() { <-held }()
-	if keys = j.claim(keys); len(keys) == 0 {
+	keys = j.claim(keys)
+	if len(keys) == 0 {
 		return
 	}
 	results, running := j.supervise(ctx, keys)
 	if !results[0].failed() {
 		succeeded()
 	}
-	if j.conclude(keys, results); running == nil {
+	j.conclude(keys, results)
+	if running == nil {
 		return
 	}
 	var err error
@@ -118,7 +120,8 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 	})
 	select {
 	case err = <-running:
-		if running = nil; err == nil {
+		running = nil
+		if err == nil {
 			return results, nil
 		}
 		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && !crashed(err) {
@@ -147,7 +150,8 @@ func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (resul
 	refreshAt := refreshPoint()
 	for _, key := range keys {
 		e, found := &entry[V]{result: result[V]{epoch: j.epoch, asOf: clock.At(began)}}, false
-		if e.value, found = values[key]; !found {
+		e.value, found = values[key]
+		if !found {
 			e.err = ErrNotFound
 		}
 		j.complete(key, e, refreshAt)

@@ -59,7 +59,8 @@ func (c *Cache[K, V]) notify(keys []K, errs []error) {
 // log logs the failure of a callback. The hub limits the rate of each message, so a panic has its own. Keys are not
 // logged, because they may be secrets.
 func (c *Cache[K, V]) log(callback string, err error, fields ...zap.Field) {
-	if fields = append(fields, zap.Error(err)); errors.Is(err, errPanic) {
+	fields = append(fields, zap.Error(err))
+	if errors.Is(err, errPanic) {
 		c.hub.logger.Error(fmt.Sprintf("cache %s: %s panicked", c.name, callback), fields...)
 	} else {
 		c.hub.logger.Warn(fmt.Sprintf("cache %s: %s failed", c.name, callback), fields...)

@@ -74,7 +74,8 @@ func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {
 		MaximumWeight: limit,
 		Weigher:       weigh,
 		OnAtomicDeletion: func(event otter.DeletionEvent[K, *entry[V]]) {
-			if c.stats.bytes.Add(-int64(event.Value.size)); event.WasEvicted() {
+			c.stats.bytes.Add(-int64(event.Value.size))
+			if event.WasEvicted() {
 				c.stats.evictions.Add(1)
 			}
 		},
@@ -110,7 +111,8 @@ func (c *Cache[K, V]) complete(key K, e *entry[V], refreshAt float64) {
 		e.refresh = time.Duration(float64(e.ttl) * refreshAt)
 	} else {
 		var none V
-		e.value, e.scopes = none, append(e.scopes, errorScope)
+		e.value = none
+		e.scopes = append(e.scopes, errorScope)
 		// Older purge generations are not retained.
 		e.ttl = min(max(c.opts.ErrorTTL, 0), purge.DefaultLifetime-maxLoadTimeout)
 		e.refresh = e.ttl
@@ -155,7 +157,8 @@ func (c *Cache[K, V]) fallback(key K) *entry[V] {
 		return nil
 	}
 	extended := &entry[V]{result: old.result}
-	extended.refresh, extended.expires = max(old.refresh, age+staleRetry), end
+	extended.refresh = max(old.refresh, age+staleRetry)
+	extended.expires = end
 	return extended
 }
 

@@ -135,7 +135,8 @@ func (c *Cache[K, V]) leave(key K, load *flight[V]) {
 		return
 	}
 	earlier := func(f *flight[V]) bool { return f.serial < load.serial && f.calling && !f.finished() }
-	if load.readers--; load.readers == 0 && (!load.calling || slices.ContainsFunc(c.flights[key], earlier)) {
+	load.readers--
+	if load.readers == 0 && (!load.calling || slices.ContainsFunc(c.flights[key], earlier)) {
 		load.finish(nil)
 	}
 }
@@ -164,7 +165,9 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 				remote: c.owner(nodes, key) != c.hub.self,
 			}
 			j.again = j.again || slices.ContainsFunc(c.flights[key], (*flight[V]).finished)
-			j.own[key], c.flights[key], started = load, append(c.flights[key], load), append(started, key)
+			j.own[key] = load
+			c.flights[key] = append(c.flights[key], load)
+			started = append(started, key)
 		}
 		load.readers++
 		loads[i] = load

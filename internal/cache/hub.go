@@ -58,7 +58,8 @@ func (h *Hub) add(name string, c anyCache) bool {
 	if h.caches[name] != nil {
 		return false
 	}
-	h.caches[name], h.names = c, append(h.names, name)
+	h.caches[name] = c
+	h.names = append(h.names, name)
 	return true
 }
 

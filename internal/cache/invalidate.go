@@ -88,7 +88,8 @@ func (c *Cache[K, V]) change(
 	if err == nil {
 		err = cluster.AwaitUnconfirmed(ctx, unconfirmed)
 	}
-	if span.Fail(err); err != nil {
+	span.Fail(err)
+	if err != nil {
 		return fmt.Errorf("cache %s: %s: %w", c.name, verb, err)
 	}
 	return nil

@@ -30,17 +30,20 @@ func (j *job[K, V]) run(ctx context.Context, nodes []string, keys []K) {
 		scopes[i] = keyScope(key)
 	}
 	_, err := j.purges.View(ctx, j.space)
-	if j.inSync = err == nil; j.inSync {
+	j.inSync = err == nil
+	if j.inSync {
 		j.epoch, err = j.purges.Current(ctx, j.space)
 	}
-	if j.noEpoch = err != nil; j.noEpoch { // peers' entries may already be invalid
+	j.noEpoch = err != nil
+	if j.noEpoch { // peers' entries may already be invalid
 		j.dispatch(ctx, nil, keys)
 		return
 	}
 	j.mu.Lock()
 	for i, key := range keys {
 		load := j.own[key]
-		if load.epoch, load.scopes = j.epoch, []string{"", scopes[i]}; j.opts.Tags != nil {
+		load.epoch, load.scopes = j.epoch, []string{"", scopes[i]}
+		if j.opts.Tags != nil {
 			load.scopes = append(load.scopes, errorScope) // the tags are not known yet, as for an error
 		}
 	}
@@ -90,7 +93,8 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string, keys []K) {
 	for wait, again := firstWait, j.again; len(keys) > 0; wait, again = min(2*wait, j.opts.LoadTimeout), false {
 		req := j.request(keys...)
-		if req.Refresh, req.Again = j.refresh, again; len(keys) > 1 {
+		req.Refresh, req.Again = j.refresh, again
+		if len(keys) > 1 {
 			req.Wait = wait
 		}
 		missing, pending, err := j.fetch(ctx, owner, req, keys)
@@ -139,7 +143,8 @@ func (j *job[K, V]) finish(key K, result *entry[V]) {
 	if load.finished() {
 		return
 	}
-	if result.serial = load.serial; !result.failed() {
+	result.serial = load.serial
+	if !result.failed() {
 		j.overtake(key, result)
 	} else if j.inSync { // serve the old value instead, unless this node may have missed its invalidation
 		result = cmp.Or(j.fallback(key), result)

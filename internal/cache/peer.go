@@ -106,7 +106,8 @@ func (j *job[K, V]) fetch(
 	sent, wanted := time.Now(), j.whileWanted(ctx, keys)
 	reply, err := cluster.Call(wanted, j.hub.peers, node, loadMethod, req)
 	if err != nil {
-		if span.Fail(err); wanted.Err() != nil && ctx.Err() == nil {
+		span.Fail(err)
+		if wanted.Err() != nil && ctx.Err() == nil {
 			hint(ctx, j.hub, node, leaveMethod, req.ID)
 		}
 		return nil, nil, err
@@ -175,7 +176,8 @@ func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch ui
 	default:
 		return nil, nil
 	}
-	if j.complete(key, e, refreshPoint()); remote.Kind == kindPresent {
+	j.complete(key, e, refreshPoint())
+	if remote.Kind == kindPresent {
 		if e.err != nil {
 			return nil, nil // a callback has panicked, which the local load will report
 		}
@@ -248,7 +250,8 @@ func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind,
 			v.Kind = unfinished
 			return nil
 		}
-		switch *v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh}); {
+		*v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh})
+		switch {
 		case errors.Is(e.err, ErrNotFound):
 			v.Kind = kindAbsent
 		case e.err == nil && c.shares && size <= maxReplyBytes:
@@ -256,7 +259,8 @@ func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind,
 			if err != nil {
 				return err
 			}
-			if size += len(packed); size <= maxReplyBytes {
+			size += len(packed)
+			if size <= maxReplyBytes {
 				v.Kind, v.Data = kindPresent, packed
 			}
 		}

@@ -68,7 +68,8 @@ func advertised(field *string) Value {
 	return valueOf(field, accepts, asIs, func(text string) bool {
 		ip, err := netip.ParseAddr(text)
 		if address, noPort := netip.ParseAddrPort(text); noPort == nil {
-			ip, err = address.Addr(), nil
+			ip = address.Addr()
+			err = nil
 		}
 		return text == "" || err == nil && !ip.IsUnspecified() && !ip.IsMulticast()
 	})

@@ -116,7 +116,8 @@ func (p *pool) check(ctx context.Context, b *backend) {
 				return
 			}
 			if err != nil && isTimeout(err) {
-				if timeouts++; timeouts < maxTimeouts {
+				timeouts++
+				if timeouts < maxTimeouts {
 					continue
 				}
 			} else {

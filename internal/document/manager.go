@@ -62,7 +62,8 @@ func New(opts Options) (*Manager, error) {
 // is closed with it. If maxBytes is zero, it inherits the size limit of m.
 func (m *Manager) Tenant(name string, maxBytes int) *Manager {
 	other := *m
-	other.opts.Tenant, other.opts.MaxBytes = name, cmp.Or(maxBytes, m.opts.MaxBytes)
+	other.opts.Tenant = name
+	other.opts.MaxBytes = cmp.Or(maxBytes, m.opts.MaxBytes)
 	return &other
 }
 

@@ -147,7 +147,8 @@ func (m *Manager) awaitReaders(
 	for reader, keys := range held {
 		calls.Go(func() { m.revokeReader(leases, revocation{Reader: reader, Keys: keys}) })
 	}
-	if calls.Wait(); leases.Err() == nil {
+	calls.Wait()
+	if leases.Err() == nil {
 		return nil
 	}
 	ctx, cancel = record.Detach(ctx)
@@ -182,7 +183,8 @@ func (m *Manager) revokeReader(ctx context.Context, r revocation) {
 	for confirmed := false; !confirmed && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, resendAfter)
 		_, err := m.callRevoke(attempt, r)
-		if confirmed = err == nil; !confirmed {
+		confirmed = err == nil
+		if !confirmed {
 			_ = clock.Sleep(attempt, resendAfter/10) // the node may just be busy
 		}
 		cancel()

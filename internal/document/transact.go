@@ -151,7 +151,8 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 			continue
 		}
 		if held != nil && old != nil {
-			if retained += old.size; !held.Grow(budget.Excess(retained)) {
+			retained += old.size
+			if !held.Grow(budget.Excess(retained)) {
 				return nil, budget.ErrExhausted
 			}
 		}

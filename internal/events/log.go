@@ -163,7 +163,8 @@ func (l *Log) Join(cursor proto.EventCursor) {
 	if cursor.LastSeen.After(o.lastSeen) { // the sender is alive, even if it has published nothing
 		o.lastSeen = cursor.LastSeen
 	}
-	if o.reported = max(o.reported, cursor.Number); o.misses() {
+	o.reported = max(o.reported, cursor.Number)
+	if o.misses() {
 		l.releaseAll(now)
 	}
 }
@@ -313,7 +314,8 @@ func (l *Log) release(incarnation uint64, o *sender) {
 
 // last returns a record's latest event, if known.
 func (l *Log) last(key proto.Key) (last last, known bool) {
-	if last, known = l.recent[key]; !known {
+	last, known = l.recent[key]
+	if !known {
 		last, known = l.older[key]
 	}
 	return last, known

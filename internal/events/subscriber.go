@@ -96,7 +96,8 @@ func (s *Subscriber) catchUp(ring []Past, at position) {
 		if seen || tooMuch || !s.covers(r.Event) {
 			continue
 		}
-		if tooMuch = len(s.missed) == maxAhead; !tooMuch {
+		tooMuch = len(s.missed) == maxAhead
+		if !tooMuch {
 			s.missed = append(s.missed, Event{Event: r.Event, ID: at.String()})
 		}
 	}

@@ -76,9 +76,11 @@ func (m *Manager) Browse(ctx context.Context, f Filter, paging record.Paging) (a
 			step, cursor = cachedStep, ""
 			continue
 		}
-		all.Items, all.Examined = append(all.Items, page.Items...), all.Examined+page.Examined
+		all.Items = append(all.Items, page.Items...)
+		all.Examined = all.Examined + page.Examined
 		all.FromMemory, all.Missing = page.FromMemory, page.Missing
-		if cursor = page.Next; cursor == "" {
+		cursor = page.Next
+		if cursor == "" {
 			if step == cachedStep || step == len(b.ranges)-1 {
 				break
 			}
@@ -120,7 +122,8 @@ func newBrowser(m *Manager, f Filter) *browser {
 		}
 	}
 	b := &browser{Filter: f, name: f.Prefix, manager: m, flushed: map[int]proto.Version{}}
-	if b.Prefix = redact.Filter(f.Prefix); b.Prefix != b.name {
+	b.Prefix = redact.Filter(f.Prefix)
+	if b.Prefix != b.name {
 		return b // only the whole name can match
 	}
 	shown, fingerprint, _ := strings.Cut(f.Prefix, redact.Ellipsis) // which is the beginning of the hash in the ID
@@ -228,13 +231,15 @@ func (m *Manager) Read(ctx context.Context, id string, from, limit int) (found C
 			return nil
 		}
 		c := Open(u, database, name, v.Type, v)
-		if found.Length = c.Len(); v.Type == proto.SortedSetValue {
+		found.Length = c.Len()
+		if v.Type == proto.SortedSetValue {
 			found.Length /= 2 // the second half of the items is in the order of the scores
 		}
 		first, size := c.Len()-found.Length+min(from, found.Length), 0
 		for item := range c.Range(first, first+limit, false) {
 			found.Elements = append(found.Elements, c.element(item, from+len(found.Elements)))
-			if size += len(item.Key) + len(item.Data); size >= maxContentBytes {
+			size += len(item.Key) + len(item.Data)
+			if size >= maxContentBytes {
 				break
 			}
 		}

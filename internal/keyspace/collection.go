@@ -37,7 +37,8 @@ func Open(u *Txn, database int, name []byte, t proto.ValueType, v *Value) Collec
 	if v == nil {
 		return c
 	}
-	if c.expires = v.Expires; v.Paged {
+	c.expires = v.Expires
+	if v.Paged {
 		c.tree, c.err = u.openTree(v)
 	} else {
 		c.members = v.Members
@@ -115,7 +116,8 @@ func (c *Collection) value() *Value {
 	}
 	v := &Value{Type: c.valueType, Expires: c.expires, Members: c.members}
 	if c.tree != nil {
-		v.Paged, v.Members = true, [][]byte{c.tree.header().encode()}
+		v.Paged = true
+		v.Members = [][]byte{c.tree.header().encode()}
 	}
 	return v
 }
@@ -167,7 +169,8 @@ func (c *Collection) Scan(prefix []byte, cursor uint64, count int) (items []Item
 		if len(items) >= count && position != cursor {
 			return items, position
 		}
-		items, cursor = append(items, Item{MemberName(key), item.Data}), position
+		items = append(items, Item{MemberName(key), item.Data})
+		cursor = position
 	}
 	return items, 0
 }

@@ -48,7 +48,8 @@ type tenantTree struct {
 func (p *pendingTrees) add(t tenantTree) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if first = !p.running; first {
+	first = !p.running
+	if first {
 		p.running, p.trees = true, map[tenantTree]bool{}
 	}
 	if len(p.trees) < maxPending {
@@ -180,7 +181,8 @@ func (u *Txn) claimGarbage(tree uint64, deleted []span) (garbage []span, err err
 		if s.reserved != 0 && s.reserved < uint64(u.Now.Unix()) {
 			s.reserved, changed = 0, true
 		}
-		s.from, reserved = max(s.from, ends[s.from]), reserved || s.reserved != 0
+		s.from = max(s.from, ends[s.from])
+		reserved = reserved || s.reserved != 0
 	}
 	l.spans = slices.DeleteFunc(l.spans, func(s span) bool { return s.from >= s.to })
 	if l.owner != "" && !reserved {
@@ -197,7 +199,8 @@ func (u *Txn) claimGarbage(tree uint64, deleted []span) (garbage []span, err err
 	for _, s := range l.spans {
 		if s.reserved == 0 && room > 0 {
 			s.to = min(s.to, s.from+room)
-			garbage, room = append(garbage, s), room-(s.to-s.from)
+			garbage = append(garbage, s)
+			room = room - (s.to - s.from)
 		}
 	}
 	if changed {
@@ -244,7 +247,8 @@ func (m *Manager) deletePages(ctx context.Context, tree uint64, garbage []span) 
 	for batch := range slices.Chunk(changes, store.PortableChanges) {
 		ctx, cancel := context.WithTimeout(ctx, record.WriteTimeout)
 		_, err := m.records.Store.Transact(ctx, batch)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 	}

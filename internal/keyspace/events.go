@@ -49,7 +49,8 @@ func ParseEvents(text string) (e Events, ok bool) {
 func (e Events) String() string {
 	var text []byte
 	if e&allEvents == allEvents {
-		text, e = append(text, 'A'), e&^allEvents
+		text = append(text, 'A')
+		e = e &^ allEvents
 	}
 	for i := range eventLetters {
 		if e&(1<<i) != 0 {
@@ -95,7 +96,8 @@ func headerOf(v *Value) (h header) {
 	if v == nil || v.Type == 0 {
 		return h
 	}
-	if h.flushed = flushVersion(v); len(v.Members[0]) >= 10 {
+	h.flushed = flushVersion(v)
+	if len(v.Members[0]) >= 10 {
 		h.events = Events(binary.BigEndian.Uint16(v.Members[0][8:]))
 	}
 	return h
@@ -105,7 +107,8 @@ func (u *Txn) changeHeader(database int, change func(*header)) error {
 	name := fmt.Append(nil, database)
 	old, err := u.Get(flushDatabase, name)
 	h := headerOf(old)
-	if change(&h); err != nil || h == headerOf(old) {
+	change(&h)
+	if err != nil || h == headerOf(old) {
 		return err
 	}
 	encoded := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(h.flushed)), uint16(h.events))
@@ -226,7 +229,8 @@ func (m *Manager) queueExpiry(key proto.Key) {
 	if e.pending[key] || len(e.queue) >= maxPendingExpiries {
 		return
 	}
-	e.pending[key], e.queue = true, append(e.queue, dueKey{m, key})
+	e.pending[key] = true
+	e.queue = append(e.queue, dueKey{m, key})
 	if e.writers < reclaimWriters && m.tasks.Go(e.write) {
 		e.writers++
 	}

@@ -57,7 +57,8 @@ func (p *reclaimer) evict(ctx context.Context, candidates *sample) error {
 	}
 	err := p.scan(ctx, func(v victim) error {
 		if v.evictable && v.rank <= cutoff {
-			if batch = append(batch, v); len(batch) == candidates.size {
+			batch = append(batch, v)
+			if len(batch) == candidates.size {
 				flush()
 			}
 		}
@@ -101,8 +102,10 @@ type sample struct {
 
 func (s *sample) add(v victim) {
 	uniform := (float64(crc32.ChecksumIEEE([]byte(v.key.ID))) + 1) / (1 << 32) // random, because IDs end in a hash
-	if v.priority = float64(v.bytes) / uniform; v.priority > s.threshold {
-		if s.victims = append(s.victims, v); len(s.victims) == 2*s.size {
+	v.priority = float64(v.bytes) / uniform
+	if v.priority > s.threshold {
+		s.victims = append(s.victims, v)
+		if len(s.victims) == 2*s.size {
 			s.trim()
 		}
 	}

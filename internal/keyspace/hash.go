@@ -63,7 +63,8 @@ func (c *Collection) findField(name []byte) (rank int, item Item, found bool) {
 	} else if rank, found = findUnsorted(c.members, name); found {
 		item.Data = c.members[2*rank+1]
 	}
-	if item.Key = key; found && item.Data == nil {
+	item.Key = key
+	if found && item.Data == nil {
 		item.Data = []byte{}
 	}
 	return rank, item, found

@@ -100,7 +100,8 @@ func (u *Txn) setInternal(name []byte, members ...[]byte) error {
 	if err != nil {
 		return err
 	}
-	if v.now, v.written = nil, true; len(members) > 0 {
+	v.now, v.written = nil, true
+	if len(members) > 0 {
 		v.now = &Value{Type: proto.StringValue, Members: members}
 	}
 	return nil

@@ -80,7 +80,8 @@ func (l Listing) Scan(q Query, visit func(name string, t proto.ValueType) error)
 	if err == nil || errors.Is(err, store.ErrOverloaded) { // a longer page would add to the load
 		return next, err
 	}
-	if pause, err = l.page(q, pause, func(at string) bool { return len(at) == cellChars }, visit); pause == "" {
+	pause, err = l.page(q, pause, func(at string) bool { return len(at) == cellChars }, visit)
+	if pause == "" {
 		return 0, err
 	}
 	return l.manager.cursorAt(l.ctx, pause, implied)
@@ -101,7 +102,8 @@ func (l Listing) page(
 			pause = at
 			return errEnough
 		}
-		if records, last = records+1, id; v == nil {
+		records, last = records+1, id
+		if v == nil {
 			return nil
 		}
 		keys++
@@ -160,7 +162,9 @@ func (l Listing) Random() (name string, found bool, err error) {
 		if err != nil || len(ids) == 0 { // below the root, they have just been deleted
 			return name, found, err
 		}
-		if name, found = names[rand.IntN(len(names))], true; len(ids) < randomSample || ids[0] == prefix {
+		name = names[rand.IntN(len(names))]
+		found = true
+		if len(ids) < randomSample || ids[0] == prefix {
 			return name, true, nil
 		}
 		next, err := l.randomBranch(prefix, ids[0][len(prefix)])

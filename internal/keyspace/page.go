@@ -136,7 +136,8 @@ func (c *Collection) load(parent *node, i int) *node {
 		return ref.node
 	}
 	var entry *cacheEntry
-	if entry, c.err = c.txn.readPage(c.tree, ref); c.err != nil {
+	entry, c.err = c.txn.readPage(c.tree, ref)
+	if c.err != nil {
 		return nil
 	}
 	n := decodeNode(entry.Value.record.Members, parent.height-1)
@@ -151,7 +152,8 @@ func (c *Collection) load(parent *node, i int) *node {
 // knownPage returns a page if it is in memory, and need not be read again from the store. A page with the
 // right stamp is valid at any age and consistency level, because its root vouches for it.
 func (u *Txn) knownPage(key proto.Key, stamp proto.Version) (entry *cacheEntry, ok bool) {
-	if entry = u.pages[key]; entry != nil {
+	entry = u.pages[key]
+	if entry != nil {
 		return entry, true
 	}
 	if entry, ok = u.snapshot[key]; ok {
@@ -276,7 +278,8 @@ func (u *Txn) listPages(root proto.Key, spare int) (keys []proto.Key, err error)
 				}
 			}
 		}
-		if level = nil; height == 1 || start == len(keys) {
+		level = nil
+		if height == 1 || start == len(keys) {
 			break
 		}
 		entries, err := u.manager.table.GetMany(u.ctx, distinct(keys[start:]))

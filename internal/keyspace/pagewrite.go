@@ -52,13 +52,15 @@ func (u *Txn) sealTrees(ahead bool) (pageWrites, error) {
 	var newest proto.Version
 	for _, w := range trees {
 		for _, n := range w.nodes {
-			count, size = count+1, size+totalBytes(n.members)
+			count = count + 1
+			size = size + totalBytes(n.members)
 		}
 		if w.value.base != nil {
 			newest = max(newest, w.value.base.Value.record.Version) // no page is newer than its root
 		}
 	}
-	if ahead = ahead || count > maxInPlacePages || size > maxInPlaceBytes; ahead {
+	ahead = ahead || count > maxInPlacePages || size > maxInPlaceBytes
+	if ahead {
 		if err := u.admit(); err != nil {
 			return nil, err
 		}
@@ -103,10 +105,13 @@ func (u *Txn) treeWrites() (trees []*treeWrite, err error) {
 			return nil, c.err
 		}
 		w := &treeWrite{value: v, tree: *c.tree, fresh: h.tree == 0 || moved && taken[h.tree]}
-		if taken[h.tree] = true; w.fresh {
-			w.tree.id, w.tree.freed = max(rand.Uint64(), 1), nil
+		taken[h.tree] = true
+		if w.fresh {
+			w.tree.id = max(rand.Uint64(), 1)
+			w.tree.freed = nil
 		}
-		if w.gather(&c, c.tree.top.node); c.err != nil {
+		w.gather(&c, c.tree.top.node)
+		if c.err != nil {
 			return nil, c.err
 		}
 		trees = append(trees, w)
@@ -156,7 +161,8 @@ func (u *Txn) numberPages(w *treeWrite, ahead bool) error {
 			w.pages[n] = n.page
 			continue
 		}
-		if unnumbered = append(unnumbered, n); stored {
+		unnumbered = append(unnumbered, n)
+		if stored {
 			freed = append(freed, n.page)
 		}
 	}
@@ -170,7 +176,8 @@ func (u *Txn) numberPages(w *treeWrite, ahead bool) error {
 	for i, n := range unnumbered {
 		w.pages[n] = first + uint64(i)
 	}
-	if l.free(freed); len(freed) > 0 {
+	l.free(freed)
+	if len(freed) > 0 {
 		u.garbage = append(u.garbage, w.tree.id)
 	}
 	l.database, l.owner, w.tree.next = w.value.database, w.value.key.ID, l.next
@@ -179,7 +186,8 @@ func (u *Txn) numberPages(w *treeWrite, ahead bool) error {
 
 // allocate takes count page numbers, from first on. They are the tree's once the returned ledger is committed.
 func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first uint64, err error) {
-	if ahead = ahead && count > 0; ahead {
+	ahead = ahead && count > 0
+	if ahead {
 		if first, err = u.manager.reserve(u.ctx, w, count); err != nil {
 			return nil, 0, err
 		}
@@ -188,7 +196,8 @@ func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first
 			u.reserved = append(u.reserved, reservation{w.tree.id, first})
 		}
 	}
-	switch l, err = u.openLedger(w); {
+	l, err = u.openLedger(w)
+	switch {
 	case err != nil:
 		return nil, 0, err
 	case l == nil:
@@ -206,7 +215,8 @@ func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first
 func (m *Manager) reserve(ctx context.Context, w *treeWrite, count uint64) (first uint64, err error) {
 	err = m.run(ctx, proto.Key{}, func(u *Txn) error {
 		l, err := u.openLedger(w)
-		if first = 0; l == nil || err != nil {
+		first = 0
+		if l == nil || err != nil {
 			return err
 		}
 		first, l.next = l.next, l.next+count
@@ -299,7 +309,8 @@ func (u *Txn) writeAhead(root *usedValue, pages pageWrites) error {
 	for len(pages) > 0 {
 		changes := []store.Change{record.Unchanged(root.key, root.base)}
 		for size := 0; len(pages) > 0 && len(changes) < store.PortableChanges; pages = pages[1:] {
-			if size += len(pages[0].Encoded); size > maxAheadBytes && len(changes) > 1 {
+			size += len(pages[0].Encoded)
+			if size > maxAheadBytes && len(changes) > 1 {
 				break
 			}
 			changes = append(changes, store.Change{

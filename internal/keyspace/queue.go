@@ -92,7 +92,8 @@ func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) 
 	err = m.run(ctx, key, func(u *Txn) error {
 		for _, each := range works {
 			before, effects := u.save(), len(u.effects)
-			if each.err = each.work(u); each.err != nil {
+			each.err = each.work(u)
+			if each.err != nil {
 				u.restore(before)
 				u.effects = u.effects[:effects]
 			}
@@ -132,7 +133,10 @@ func (u *Txn) restore(saved []usedValue) {
 		case v.assumed:
 			delete(u.used, v.txnKey)
 		default:
-			v.now, v.written, v.touched, v.bytes = valueOf(v.base, u.Now, v.flushed), false, false, 0
+			v.now = valueOf(v.base, u.Now, v.flushed)
+			v.written = false
+			v.touched = false
+			v.bytes = 0
 			v.copied = false
 		}
 	}

@@ -189,21 +189,25 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 		p.headers[database] = h
 	}
 	flushed, notifies := h.flushed, h.events.has(expiredEvents)
-	v.base, v.tree = &cacheEntry{Value: r, CAS: stored.CAS}, treeHeaderOf(&r.record).tree
+	v.base = &cacheEntry{Value: r, CAS: stored.CAS}
+	v.tree = treeHeaderOf(&r.record).tree
 	switch value := r.value(p.now, flushed); {
 	case value != nil:
-		v.class, v.bytes = p.class(database, value.Name), weight(value.Name, value)
+		v.class = p.class(database, value.Name)
+		v.bytes = weight(value.Name, value)
 		if database >= 0 {
 			v.stats = &p.found.Databases[database]
 		}
-		if v.evictable = v.class == quota.Redis && p.mayEvict(value); v.evictable {
+		v.evictable = v.class == quota.Redis && p.mayEvict(value)
+		if v.evictable {
 			v.rank = p.rank(key, value)
 		}
 	case r.record.Version > flushed:
 		v.expired = r.record.Type != 0 && (notifies || r.record.Paged || r.size >= minReclaimBytes) &&
 			r.Expired(p.now.Add(-expiryGrace)) && p.opts.ClockTrusted()
 		if v.expired && notifies {
-			v.events, v.named = h.events, txnKey{database, strings.Clone(r.record.Name)}
+			v.events = h.events
+			v.named = txnKey{database, strings.Clone(r.record.Name)}
 		}
 	case flushed > 0 && p.now.Sub(flushed.Time()) > sweepGrace:
 		p.unswept[database] = true

@@ -25,7 +25,8 @@ type revision struct {
 
 // seal completes a revision whose record is set and has the given encoding, and returns it.
 func (r *revision) seal(encoded []byte) *revision {
-	if r.size = len(encoded); len(r.record.Members) == 1 {
+	r.size = len(encoded)
+	if len(r.record.Members) == 1 {
 		r.member[0], r.record.Members = r.record.Members[0], r.member[:]
 	}
 	return r

@@ -73,7 +73,8 @@ type runner struct {
 
 // attempt runs the work once, and stages its writes in tx.
 func (r *runner) attempt(tx *record.Txn) (err error) {
-	if r.abandonLast(); r.aheadAttempts >= maxAheadAttempts {
+	r.abandonLast()
+	if r.aheadAttempts >= maxAheadAttempts {
 		return errAheadAttempts
 	}
 	switch {
@@ -116,7 +117,8 @@ func (r *runner) attempt(tx *record.Txn) (err error) {
 	if err != nil {
 		return err
 	}
-	r.invalidations, tx.CallerPropagates = u.stage(tx), true // the key's next write need not wait for the peers
+	r.invalidations = u.stage(tx)
+	tx.CallerPropagates = true // the key's next write need not wait for the peers
 	for _, page := range pages {
 		record.Stage(tx, r.manager.table, page)
 	}
@@ -127,7 +129,8 @@ func (r *runner) attempt(tx *record.Txn) (err error) {
 func (r *runner) abandonLast() {
 	if r.last != nil && len(r.last.reserved) > 0 {
 		r.aheadAttempts++
-		r.abandoned, r.last.reserved = append(r.abandoned, r.last.reserved...), nil
+		r.abandoned = append(r.abandoned, r.last.reserved...)
+		r.last.reserved = nil
 	}
 }
 
@@ -137,7 +140,8 @@ func (r *runner) enqueue(key proto.Key) bool {
 		return false
 	}
 	waiting, first := r.manager.queues.enter(key, r.work)
-	if r.waiting, r.queuedOn = waiting, key; first {
+	r.waiting, r.queuedOn = waiting, key
+	if first {
 		r.held = key
 	}
 	return waiting != nil

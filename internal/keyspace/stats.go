@@ -38,7 +38,8 @@ type tenantStats struct {
 func (t *tenantStats) publish(tenant string, pass Stats) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if pass.Evicted += t.all[tenant].Evicted; pass == (Stats{}) {
+	pass.Evicted += t.all[tenant].Evicted
+	if pass == (Stats{}) {
 		delete(t.all, tenant)
 	} else {
 		t.all[tenant] = pass

@@ -86,7 +86,9 @@ func (t *Tracker) Close() {
 // Track reports the next change of a key. Call it before reading the key, and [Tracker.Saw] afterwards. If there is no
 // memory for the key, others are reported to make room. added is false if the key was tracked already.
 func (t *Tracker) Track(database int, name []byte) (k *TrackedKey, added bool) {
-	s, key, text := t.manager.trackers, t.manager.keyOf(database, name), string(name)
+	s := t.manager.trackers
+	key := t.manager.keyOf(database, name)
+	text := string(name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	added = !t.keys[s.keys[key]]
@@ -133,11 +135,13 @@ func (t *Tracker) remember(key proto.Key, name string) *TrackedKey {
 // forget is the inverse of remember. The caller holds the lock.
 func (t *Tracker) forget(k *TrackedKey) {
 	delete(t.keys, k)
-	if t.bytes -= trackedKeyBytes + len(k.name); t.bytes == 0 && t.held.Held() {
+	t.bytes -= trackedKeyBytes + len(k.name)
+	if t.bytes == 0 && t.held.Held() {
 		t.held.Release()
 		t.keys = map[*TrackedKey]bool{} // a map never shrinks
 	}
-	if delete(k.trackers, t); len(k.trackers) == 0 {
+	delete(k.trackers, t)
+	if len(k.trackers) == 0 {
 		delete(t.manager.trackers.keys, k.key)
 		if k.timer != nil {
 			k.timer.Stop()

@@ -134,7 +134,8 @@ func (c *Collection) plantTree() {
 	if c.unsorted() {
 		members = sortFields(members)
 	}
-	c.members, c.tree = nil, &tree{added: totalBytes(members)}
+	c.members = nil
+	c.tree = &tree{added: totalBytes(members)}
 	c.editTree()
 	c.txn.keyBytes += c.tree.added + memberBytes*len(members)
 	c.setTop(c.raise(c.split(nil, c.draftNode(node{members: members}))))
@@ -145,7 +146,8 @@ func (c *Collection) editTree() {
 	if u := c.txn; c.tree.epoch != u.epoch() {
 		draft := *c.tree
 		draft.draft, draft.epoch, draft.freed = len(u.drafts)+1, u.epoch(), slices.Clip(draft.freed)
-		c.tree, u.drafts = &draft, append(u.drafts, &draft)
+		c.tree = &draft
+		u.drafts = append(u.drafts, &draft)
 	}
 }
 
@@ -186,7 +188,8 @@ func (c *Collection) spliceTree(from, to int, added [][]byte) {
 
 // splice replaces the ranks [from, to) of a subtree, and appends the nodes that result to dst. It must leave an item.
 func (c *Collection) splice(dst []child, n *node, from, to int, added [][]byte) []child {
-	if n = c.edit(n); n.height == 0 {
+	n = c.edit(n)
+	if n.height == 0 {
 		n.members = slices.Replace(n.members, 2*from, 2*to, added...)
 		return c.split(dst, n)
 	}
@@ -264,7 +267,8 @@ func (c *Collection) findLeaf(key []byte) (members [][]byte, rank int) {
 		for j := range i {
 			rank += n.children[j].count
 		}
-		if n = c.load(n, i); n == nil {
+		n = c.load(n, i)
+		if n == nil {
 			return nil, 0
 		}
 	}
@@ -282,7 +286,8 @@ type walk struct {
 
 func (w *walk) leaf(members [][]byte, from, to int) bool {
 	w.leaves++
-	from, to = max(from, 0), min(to, len(members)/2)
+	from = max(from, 0)
+	to = min(to, len(members)/2)
 	for i := from; i < to; i++ {
 		rank := i
 		if w.reverse {

@@ -126,7 +126,8 @@ func (u *Txn) weigh(v *usedValue) error {
 	if v.written && v.now != nil {
 		v.bytes = len(v.name) + u.addedBytes(v)
 	}
-	if u.bytes += v.bytes; u.bytes > store.MaxValueBytes {
+	u.bytes += v.bytes
+	if u.bytes > store.MaxValueBytes {
 		return fmt.Errorf("%w: one transaction may write %d bytes", store.ErrTooLarge, store.MaxValueBytes)
 	}
 	return nil
@@ -212,7 +213,8 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 
 func (u *Txn) add(v *usedValue) {
 	if v.base != nil {
-		u.read, u.largest = u.read+v.base.Value.size, max(u.largest, v.base.Value.size)
+		u.read = u.read + v.base.Value.size
+		u.largest = max(u.largest, v.base.Value.size)
 	}
 	u.used[v.txnKey] = v
 	u.events |= v.events
@@ -317,7 +319,8 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
 	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
 	next.Name, next.Type, next.Members, next.Lock = v.name, value.Type, value.Members, value.Lock
-	if next.Paged = value.Paged; next.Type == 0 {
+	next.Paged = value.Paged
+	if next.Type == 0 {
 		next.Name = ""
 	}
 	next.Expires, next.Slack = value.Expires, 0

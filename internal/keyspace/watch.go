@@ -48,7 +48,8 @@ func (w *watchers) add(key proto.Key, changed func()) (stop func()) {
 		w.count.Add(-1)
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(w.all[key], &changed); len(w.all[key]) == 0 {
+		delete(w.all[key], &changed)
+		if len(w.all[key]) == 0 {
 			delete(w.all, key)
 		}
 	}

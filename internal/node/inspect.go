@@ -53,7 +53,8 @@ func (n *Node) tenantUse(_ context.Context, about inspect.Subject) (use inspect.
 		return use, err
 	}
 	use.Limits, use.Running, use.BurstUsed = found.Limiter.Usage(time.Now())
-	if use.Counted = !n.tenants.traffic.Shared(found.Traffic); use.Counted {
+	use.Counted = !n.tenants.traffic.Shared(found.Traffic)
+	if use.Counted {
 		use.Requests, use.Errors = found.Traffic.Total()
 		commands := &found.Traffic.Redis
 		use.Requests += commands.Latency.Read().Count

@@ -58,7 +58,8 @@ func (e *engine) noteListed(names []string, unreachable []liveness.Node) {
 			continue
 		}
 		// Only log it: from the clone, production looks like nodes that have lost access to the store.
-		if unlisted[m.Name] = e.listing.unlisted[m.Name] + 1; unlisted[m.Name] == cloneChecks {
+		unlisted[m.Name] = e.listing.unlisted[m.Name] + 1
+		if unlisted[m.Name] == cloneChecks {
 			e.logger.Error("a member does not register in this node's store. If it runs on a clone of the database, "+
 				"stop it, and delete the cluster secret from the clone",
 				zap.String("member", m.Name), zap.String("address", m.Address))

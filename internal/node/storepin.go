@@ -41,7 +41,8 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 	if err != nil {
 		return pin, fmt.Errorf("%w: read the ID of the store: %v", store.ErrUnavailable, err)
 	}
-	if pin.ID = string(record.Value); backup.Restoring(pin.ID) {
+	pin.ID = string(record.Value)
+	if backup.Restoring(pin.ID) {
 		return pin, store.ErrReplaced
 	}
 	return pin, nil

@@ -161,7 +161,8 @@ func (n *Node) checkUsable(ctx context.Context, id string) error {
 			"interrupted, run it again: klatch store restore --replace FILE"
 		refusal = errRestoring
 	} else if err := n.checkStoreKeys(ctx); err != nil {
-		key, refusal = err.Error(), encryption.Refusal(err)
+		key = err.Error()
+		refusal = encryption.Refusal(err)
 	}
 	n.observed.Refuse(refusal)
 	n.problems.Set(health.StoreRestoring, restoring)

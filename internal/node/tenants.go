@@ -119,7 +119,8 @@ var errTenantsUnknown = fmt.Errorf("the tenants are not loaded yet: %w", store.E
 func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*tenant.Site[Tenant], error) {
 	certain := s.Loaded()
 	if known := look(what); known != nil {
-		if certain = s.Removal(known); certain == nil {
+		certain = s.Removal(known)
+		if certain == nil {
 			return known, nil
 		}
 	}

@@ -35,7 +35,8 @@ func (e *engine) serveHotKeys(context.Context, struct{}) (keys []string, _ error
 	room := maxHotKeyBytes
 	for _, key := range e.records.Hottest() {
 		wire := key.Wire()
-		if room -= len(wire) + overhead; room < 0 {
+		room -= len(wire) + overhead
+		if room < 0 {
 			break
 		}
 		keys = append(keys, wire)
@@ -78,7 +79,8 @@ func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
 	seen := map[proto.Key]bool{}
 	for _, wire := range slices.Concat(replies...) {
 		if key, err := proto.ParseKey(wire); err == nil && !seen[key] {
-			keys, seen[key] = append(keys, key), true
+			keys = append(keys, key)
+			seen[key] = true
 		}
 	}
 	return keys

@@ -98,7 +98,8 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 			return entry, outcome == applied, err
 		}
 		if !w.repeatable() && errors.Is(err, store.ErrNotFound) {
-			if unseen++; unseen == maxReads {
+			unseen++
+			if unseen == maxReads {
 				return nil, false, fmt.Errorf("%w: %w", ErrUnseen, ambiguous)
 			}
 		}

@@ -31,7 +31,8 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	deletes := len(tx.writes) > 0
 	for _, w := range tx.writes {
 		c := w.charge()
-		all, deletes = append(all, c), deletes && isDelete(c)
+		all = append(all, c)
+		deletes = deletes && isDelete(c)
 	}
 	for _, other := range tx.others {
 		if other.Verb == store.Put {

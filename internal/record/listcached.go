@@ -41,7 +41,8 @@ func (e *Engine) cachedIDs(ctx context.Context, r idRange) (ids, missing []strin
 		return e.memory.firstIDs(r), nil
 	}
 	for _, result := range results {
-		if ids = append(ids, result.Value...); result.Err != nil {
+		ids = append(ids, result.Value...)
+		if result.Err != nil {
 			missing = append(missing, result.Member)
 		}
 	}
@@ -62,7 +63,8 @@ func (m *entryCache) firstIDs(r idRange) []string {
 			!strings.HasPrefix(key.ID, r.Prefix) {
 			continue
 		}
-		if ids = append(ids, key.ID); len(ids) == 2*maxCachedIDs {
+		ids = append(ids, key.ID)
+		if len(ids) == 2*maxCachedIDs {
 			ids = smallest(ids)
 			end = ids[len(ids)-1]
 		}

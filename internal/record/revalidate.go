@@ -76,7 +76,8 @@ func (e *Engine) sweepUntilClosed() {
 			}))
 		} else if clock.Elapsed(regular, now) >= interval && clock.Elapsed(lastHit, now) < e.MaxAge {
 			due := e.due(now, interval)
-			regular, interval = now, e.sweepInterval(e.Now().Sub(now), interval)
+			regular = now
+			interval = e.sweepInterval(e.Now().Sub(now), interval)
 			_ = e.revalidate(e.life, due, true)
 		}
 	}
@@ -108,7 +109,8 @@ func (e *Engine) collect(limit int, wanted func(*slot) bool) (keys []proto.Key) 
 			if s.size > maxRevalidatedBytes || !wanted(s) {
 				continue
 			}
-			if queue = append(queue, key); len(queue) >= limit {
+			queue = append(queue, key)
+			if len(queue) >= limit {
 				break
 			}
 		}
@@ -207,7 +209,8 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool,
 		case record.CAS == store.Absent:
 			f.entry = &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: f.Began()}
 		case record.Value != nil:
-			if f.entry = t.renewed(key, record, f.Began()); f.entry != nil && share {
+			f.entry = t.renewed(key, record, f.Began())
+			if f.entry != nil && share {
 				t.replicate(key, f.entry, record.Value)
 			}
 		}

@@ -35,7 +35,8 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
 				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
 			}
-			began, since = t.engine.Now(), arrived
+			began = t.engine.Now()
+			since = arrived
 		}
 	}
 	t.engine.stats.misses.Add(1)
@@ -235,7 +236,8 @@ func (t *Table[V]) cutoff(now, since time.Time) singleflight.Cutoff {
 func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (entry *Entry[V], err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			entry, err = nil, fmt.Errorf("%w: decoding %s: panic: %v", proto.ErrCorrupt, key, p)
+			entry = nil
+			err = fmt.Errorf("%w: decoding %s: panic: %v", proto.ErrCorrupt, key, p)
 		}
 	}()
 	record, err := t.engine.Store.Get(ctx, key)

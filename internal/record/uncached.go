@@ -27,7 +27,8 @@ func (u Uncached[V]) Get(ctx context.Context, key proto.Key, _ Want) (*Entry[V],
 	}
 	if u.Corrupt != nil && (errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt)) {
 		corruption.Report(u.Store, key, record.Value, err)
-		value, err = u.Corrupt(), nil
+		value = u.Corrupt()
+		err = nil
 	}
 	if err != nil {
 		return nil, err

@@ -34,7 +34,8 @@ func Retry(ctx context.Context, attempt func(Level) error) error {
 		if conflicts > 0 {
 			err = clock.Sleep(ctx, rand.N(min(time.Millisecond<<min(conflicts, 5), maxBackoff)))
 		}
-		if conflicts++; err != nil {
+		conflicts++
+		if err != nil {
 			return fmt.Errorf("%w: gave up after %d conflicts with other writers: %w",
 				store.ErrUnavailable, conflicts, err)
 		}

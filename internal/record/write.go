@@ -25,7 +25,8 @@ func (t *Table[V]) Commit(
 		entry, newest, err = commit(ctx, t, w)
 	} else {
 		tx := Txn{engine: t.engine, writes: []anyWrite{&stagedWrite[V]{Write: w, table: t}}, others: others}
-		entry, err = &Entry[V]{Value: w.Value}, tx.commit(ctx)
+		entry = &Entry[V]{Value: w.Value}
+		err = tx.commit(ctx)
 	}
 	if err != nil {
 		return nil, false, err

@@ -68,7 +68,8 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Pagin
 		var ids []string
 		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
 			for _, listed := range user.Sessions {
-				ids, labels[listed.ID] = append(ids, listed.ID), listed.Label
+				ids = append(ids, listed.ID)
+				labels[listed.ID] = listed.Label
 			}
 		})
 		if err == nil {

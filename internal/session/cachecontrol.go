@@ -23,7 +23,8 @@ func limitCaches(header http.Header, personal bool, room *[2]string) {
 func varies(header http.Header) bool {
 	for _, value := range header["Vary"] {
 		for name := range strings.SplitSeq(value, ",") {
-			if name = strings.TrimSpace(name); name == "*" || strings.EqualFold(name, "Cookie") {
+			name = strings.TrimSpace(name)
+			if name == "*" || strings.EqualFold(name, "Cookie") {
 				return true
 			}
 		}

@@ -52,7 +52,8 @@ func (mw *Middleware) Cookie(r *http.Request, s *Session) *http.Cookie {
 		MaxAge:   -1,
 	}
 	if s != nil {
-		cookie.Value, cookie.MaxAge = s.Token().Cookie(), s.maxAge(time.Now())
+		cookie.Value = s.Token().Cookie()
+		cookie.MaxAge = s.maxAge(time.Now())
 	}
 	return cookie
 }

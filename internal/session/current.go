@@ -449,7 +449,8 @@ func (c *Current) discard(err error) {
 	if c.ended != nil {
 		c.session, c.ended = c.ended, nil
 	}
-	if c.login = nil; c.session != nil && (errors.Is(err, ErrGone) || !c.session.discard()) {
+	c.login = nil
+	if c.session != nil && (errors.Is(err, ErrGone) || !c.session.discard()) {
 		c.session = nil
 	}
 }

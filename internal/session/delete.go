@@ -101,7 +101,9 @@ func (m *Manager) delete(ctx context.Context, id string, ifMatch proto.Version) 
 			var newest *storedRevision
 			barrier := store.NewBarrier(m.records.Store)
 			if newest, err = m.read(ctx, key, Latest); err == nil {
-				known, cas, err = newest.Value, newest.CAS, checkVersion(newest.Value.Session, ifMatch)
+				known = newest.Value
+				cas = newest.CAS
+				err = checkVersion(newest.Value.Session, ifMatch)
 			} else if errors.Is(err, ErrNotFound) {
 				err = cmp.Or(barrier.Wait(ctx), err)
 			}

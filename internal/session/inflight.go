@@ -32,7 +32,8 @@ func (u *inFlight) add(c *Current) {
 	c.keepAlive(c.lastUse)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.after = p.first; p.first != nil {
+	c.after = p.first
+	if p.first != nil {
 		p.first.before = c
 	}
 	p.first = c
@@ -79,7 +80,8 @@ func (p *inFlightShard) check() {
 			c.mu.Unlock()
 		}
 	}
-	if p.running = false; p.first != nil {
+	p.running = false
+	if p.first != nil {
 		p.wait()
 	}
 }

@@ -71,7 +71,8 @@ func (m *Manager) pop(ctx context.Context, s *Session, name string, accept func(
 		if changed {
 			v, _ = own.apply(v)
 		}
-		if found = stored || changed; !found {
+		found = stored || changed
+		if !found {
 			return false, nil
 		}
 		return changes{name: {kind: deleteValue}}.applyTo(next), accept(v)

@@ -60,7 +60,8 @@ func (w *responseWriter) send(do func() error) error {
 	if w.closed {
 		return errReturned
 	}
-	if w.prepare(); w.err != nil {
+	w.prepare()
+	if w.err != nil {
 		return w.err
 	}
 	err := do()
@@ -85,7 +86,8 @@ func (w *responseWriter) prepare() {
 	personal := w.current.wasUsed() // a framework's error handler may read a session that is already settled
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.personal = personal; w.header == nil {
+	w.personal = personal
+	if w.header == nil {
 		limitCaches(w.to.Header(), personal, &w.room)
 		return
 	}
@@ -106,7 +108,8 @@ func (w *responseWriter) fail(err error) {
 	w.settled, w.begun, w.err = true, true, err
 	w.mu.Lock()
 	if w.shared {
-		w.header, w.shared = maps.Clone(w.header), false
+		w.header = maps.Clone(w.header)
+		w.shared = false
 		replace(w.to.Header(), w.outer)
 	}
 	w.mu.Unlock()
@@ -180,7 +183,8 @@ func (w *responseWriter) release() {
 		w.publishTrailers()
 		w.closed = true
 	case wrapped:
-		w.header, w.shared = w.to.Header(), true
+		w.header = w.to.Header()
+		w.shared = true
 	default:
 		w.closed = true
 	}
@@ -225,7 +229,8 @@ func (w *responseWriter) inform(status int) {
 	w.publish()
 	shared := w.shared
 	w.mu.Unlock()
-	if w.to.WriteHeader(status); !shared {
+	w.to.WriteHeader(status)
+	if !shared {
 		replace(w.to.Header(), before)
 	}
 }

@@ -202,7 +202,8 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 // writeAlias points the old record at the new one.
 func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 	key, alias := r.old.Value.key, m.nextRecord(r.old)
-	if alias.Lease = r.next.Value.Lease; alias.Lease != nil && alias.Lease.Writer != 0 {
+	alias.Lease = r.next.Value.Lease
+	if alias.Lease != nil && alias.Lease.Writer != 0 {
 		alias.Lease = nil // only clients look up a lease under the old ID
 	}
 	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
@@ -221,7 +222,8 @@ func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
 // rebind adds the new ID to the user's session list. A login adopts the user's current epoch. Any other rotation keeps
 // the old epoch, so that an earlier RevokeAll still applies.
 func (u UserIndex) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
-	if b.name = cmp.Or(login.User, record.User); b.name == "" {
+	b.name = cmp.Or(login.User, record.User)
+	if b.name == "" {
 		return nil
 	}
 	if err := u.bind(ctx, b); err != nil {

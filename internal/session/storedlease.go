@@ -92,7 +92,8 @@ func (k Locker) acquire(
 // awaitHead blocks until the request is at the head of the local queue. known reports whether the ID was current when
 // the request arrived, which entitles it to follow a rotation that happens while it waits.
 func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (w *waiter, known bool, err error) {
-	if w = k.queues.enqueue(key); w == nil {
+	w = k.queues.enqueue(key)
+	if w == nil {
 		err = ErrLocked
 	} else if !w.isHead() {
 		_, span := tracing.Start(ctx, "wait for a lock")
@@ -163,7 +164,8 @@ func (k Locker) writeLease(
 ) (*storedRevision, error) {
 	next := k.m.nextRecord(entry)
 	if !passive {
-		next.LastAccess, next.FirstIdle = later(next.LastAccess, k.m.records.Now()), 0
+		next.LastAccess = later(next.LastAccess, k.m.records.Now())
+		next.FirstIdle = 0
 	}
 	lease.Token, lease.Renewed = next.Version, next.Version
 	next.Lease = &lease
@@ -298,7 +300,8 @@ func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 			next.LastAccess = later(next.LastAccess, k.m.records.Now())
 		}
 		lease := *next.Lease
-		lease.TTL, lease.Renewed = cmp.Or(ttl, lease.TTL), next.Version
+		lease.TTL = cmp.Or(ttl, lease.TTL)
+		lease.Renewed = next.Version
 		next.Lease = &lease
 	}
 }

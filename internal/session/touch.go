@@ -52,14 +52,16 @@ func (m *Manager) writeTouch(
 				return err
 			}
 			var due bool
-			if unclaim, due = entry.Value.claimTouch(now); !due {
+			unclaim, due = entry.Value.claimTouch(now)
+			if !due {
 				return nil
 			}
 		} else if entry.Value.recorded.Load() {
 			return record.ErrStale
 		}
 		next := m.nextRecord(entry)
-		next.LastAccess, next.FirstIdle = later(next.LastAccess, now), 0
+		next.LastAccess = later(next.LastAccess, now)
+		next.FirstIdle = 0
 		_, err = m.write(ctx, key, entry, next, idempotency{}, updateDurability(entry, next), proto.Touched{Key: key})
 		return err
 	})

@@ -118,7 +118,8 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 		case err != nil:
 			return nil, err
 		case s.record.Successor == nil: // a rotated session is also listed under its new ID
-			device.LastAccess, device.Route = s.LastAccess(), s.Route()
+			device.LastAccess = s.LastAccess()
+			device.Route = s.Route()
 			devices = append(devices, device)
 		}
 	}

@@ -43,7 +43,8 @@ func (c *Current) arrive() error {
 		c.spare = nil
 		return nil
 	}
-	if c.lastUse = c.manager.records.Now(); c.mw.exclusive(c.manager, c.request, c.readOnly) {
+	c.lastUse = c.manager.records.Now()
+	if c.mw.exclusive(c.manager, c.request, c.readOnly) {
 		s, outdated, err := c.load(c.request.Context(), c.spare, true)
 		if err != nil {
 			return err
@@ -77,7 +78,8 @@ func (c *Current) access(ctx context.Context) {
 			defer cancel()
 			s, outdated, err = c.load(detached, c.spare, false)
 		}
-		if c.attach(s, outdated); err != nil {
+		c.attach(s, outdated)
+		if err != nil {
 			c.loadErr = fmt.Errorf("loading the session: %w", err)
 		}
 	}
@@ -170,7 +172,8 @@ func (c *Current) load(ctx context.Context, spare *Session, exclusive bool) (_ *
 		case err != nil:
 			return nil, false, err
 		case s.record.Successor != nil && s.lease == nil:
-			replaced, spare = cmp.Or(replaced, s), new(Session)
+			replaced = cmp.Or(replaced, s)
+			spare = new(Session)
 		default:
 			c.manager.adopt(ctx, s)
 			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale

@@ -159,7 +159,8 @@ func (w *watches) remove(keys []proto.Key, woken chan<- struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, key := range keys {
-		if delete(w.byKey[key], woken); len(w.byKey[key]) == 0 {
+		delete(w.byKey[key], woken)
+		if len(w.byKey[key]) == 0 {
 			delete(w.byKey, key)
 		}
 	}

@@ -176,7 +176,8 @@ func (w *writeBehind) next(key proto.Key, b *backlog) *batch {
 		delete(w.sessions, key)
 		return nil
 	}
-	b.saving, b.waiting = b.waiting, newBatch()
+	b.saving = b.waiting
+	b.waiting = newBatch()
 	return b.saving
 }
 

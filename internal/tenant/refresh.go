@@ -153,7 +153,8 @@ func forEachShard(do func(i int) error) error {
 	for worker := range shardConcurrency {
 		working.Go(func() {
 			for i := worker; i < proto.TenantShards; i += shardConcurrency {
-				if failures[i] = do(i); failures[i] != nil {
+				failures[i] = do(i)
+				if failures[i] != nil {
 					return
 				}
 			}

@@ -43,7 +43,8 @@ func (r *Registry[T]) Set(ctx context.Context, name string, condition Condition,
 		}
 		settings := map[string]string{}
 		maps.Copy(settings, next.Settings)
-		if settings[key] = value; value == "" {
+		settings[key] = value
+		if value == "" {
 			delete(settings, key)
 		}
 		if err := r.opts.Check(settings, next.Settings); err != nil {

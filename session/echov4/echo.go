@@ -68,7 +68,8 @@ func (w *recorder) WriteHeader(status int) {
 func (w *recorder) Write(p []byte) (int, error) {
 	n, err := w.ResponseWriter.Write(p)
 	if w.replaced || !w.response.Committed { // a Response commits before it writes
-		w.status, w.replaced = cmp.Or(w.status, http.StatusOK), true
+		w.status = cmp.Or(w.status, http.StatusOK)
+		w.replaced = true
 		w.size += int64(n)
 		w.response.Size = w.size
 	}

@@ -89,7 +89,8 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 			return made, err
 		}
 		loaded.Authenticate(token.Secret)
-		made.ID, made.IsNew = loaded.ID(), false
+		made.ID = loaded.ID()
+		made.IsNew = false
 		known := newView(loaded)
 		s.views.put(made, known)
 		s.keepAlive(r.Context(), loaded.ID(), loaded.Idle())

@@ -81,7 +81,8 @@ func (m *member) digest(ctx context.Context, revision int64) (digest, error) {
 func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]byte) {
 	// With a limit of 1, the result is the first buffered entry, or the first entry in the file if none is buffered.
 	if buffered, _ := tx.UnsafeRange(schema.Key, from, end, 1); len(buffered) > 0 {
-		if keys, values = tx.UnsafeRange(schema.Key, from, buffered[0], digestBatch); len(keys) > 0 {
+		keys, values = tx.UnsafeRange(schema.Key, from, buffered[0], digestBatch)
+		if len(keys) > 0 {
 			return keys, values
 		}
 	}

@@ -75,7 +75,8 @@ func (d *diskWatch) probe(ctx context.Context, dir string) {
 		d.writing.Store(new(time.Now()))
 		end := d.meter.Begin()
 		if file == nil {
-			if file, _ = os.CreateTemp(dir, ".probe"); file != nil {
+			file, _ = os.CreateTemp(dir, ".probe")
+			if file != nil {
 				_ = os.Remove(file.Name())
 			}
 		}

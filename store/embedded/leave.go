@@ -41,7 +41,8 @@ func (s *Store) Leave(ctx context.Context) error {
 	s.BeginLeave()
 	s.stopping.Store(true)
 	h := handover{Store: s, began: time.Now(), nodes: map[string]bool{}}
-	h.voters, h.peers = s.peering.Voters, s.KnownPeers()
+	h.voters = s.peering.Voters
+	h.peers = s.KnownPeers()
 	if err := h.awaitStart(ctx); err != nil || h.self == 0 {
 		return err
 	}
@@ -63,7 +64,8 @@ type handover struct {
 func (h *handover) awaitStart(ctx context.Context) error {
 	alone := true // one missed poll does not prove that the others have stopped
 	for h.self = h.served.Load(); h.self == 0 && hasCurrentMember(h.dir); h.self = h.served.Load() {
-		if h.observe(ctx, nil); h.served.Load() != 0 {
+		h.observe(ctx, nil)
+		if h.served.Load() != 0 {
 			continue
 		}
 		alone = alone && len(h.states) == 1
@@ -101,7 +103,9 @@ func (h *handover) run(ctx context.Context) error {
 		}
 		_, now := h.next()
 		if now != blocked {
-			if blocked, since = now, time.Now(); blocked == noSuccessor {
+			blocked = now
+			since = time.Now()
+			if blocked == noSuccessor {
 				h.logger.Info("waiting for the nodes that stay to copy the data")
 			}
 		}
@@ -110,7 +114,8 @@ func (h *handover) run(ctx context.Context) error {
 		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
 		case blocked == fullShutdown && !h.othersDrain():
 			// Unresponsive members may just be busy replicating, so wait for them until the handover deadline.
-			if unknown = h.unaccounted(ctx); len(unknown) == 0 {
+			unknown = h.unaccounted(ctx)
+			if len(unknown) == 0 {
 				h.logFullStop()
 				return nil
 			}
@@ -120,7 +125,8 @@ func (h *handover) run(ctx context.Context) error {
 			return nil // a non-voter without a departure record is replaced like a crashed member
 		case blocked == noObstacle:
 			var taken step
-			if taken, h.failed = h.step(ctx); taken.depart == h.self || taken.remove == h.self {
+			taken, h.failed = h.step(ctx)
+			if taken.depart == h.self || taken.remove == h.self {
 				return h.finish(ctx, taken)
 			} else if taken != (step{}) {
 				continue
@@ -143,7 +149,8 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 	}
 	newest, led := remote.Best(states)
 	if listed == nil {
-		if listed = slices.Clone(newest.Peers); newest.Member == 0 {
+		listed = slices.Clone(newest.Peers)
+		if newest.Member == 0 {
 			listed = slices.Clone(h.peers)
 		}
 	}
@@ -154,7 +161,8 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 	for i := range listed {
 		p := &listed[i]
 		p.Leaving = p.Leaving || find(h.peers, p.ID).Leaving
-		if p.Away = 0; !update(p, states, newest.Applied) {
+		p.Away = 0
+		if !update(p, states, newest.Applied) {
 			p.Away = 1
 		}
 	}
@@ -227,7 +235,8 @@ func (h *handover) step(ctx context.Context) (taken step, err error) {
 				Learner: m.IsLearner, Departed: departures[m.ID] != 0,
 			})
 		}
-		if h.observe(ctx, listed); ctx.Err() != nil || h.leader != leader {
+		h.observe(ctx, listed)
+		if ctx.Err() != nil || h.leader != leader {
 			return ctx.Err()
 		}
 		next, _ := h.next()

@@ -53,7 +53,8 @@ func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client
 			continue
 		}
 		if slices.Contains(remote.Addresses(reply.Peers), address) {
-			if address = alias(address); listed.Address == address {
+			address = alias(address)
+			if listed.Address == address {
 				continue // until the other member has moved
 			}
 		}

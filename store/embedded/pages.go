@@ -79,7 +79,9 @@ func (c *pageChecker) elements(page []byte, t *tree, depth int) error {
 	for i := range count {
 		at := pageHeaderBytes + i*elementBytes
 		field := func(n uint64) uint64 { return uint64(binary.NativeEndian.Uint32(page[at+4*n:])) }
-		position, keySize, valueSize := field(0), field(1), uint64(0)
+		position := field(0)
+		keySize := field(1)
+		valueSize := uint64(0)
 		if flags == leafPage {
 			position, keySize, valueSize = field(1), field(2), field(3)
 		}
@@ -98,7 +100,8 @@ func (c *pageChecker) elements(page []byte, t *tree, depth int) error {
 			t.floor = key
 			err = c.page(binary.NativeEndian.Uint64(page[at+8:]), t, depth+1)
 		case t.top && field(0) == 1:
-			t.last, err = key, c.bucket(value, depth+1)
+			t.last = key
+			err = c.bucket(value, depth+1)
 		case !t.top && field(0) == 0:
 			t.last = key
 		default:

@@ -149,7 +149,9 @@ func checkLost(ctx context.Context, file secret.File, found saved, self uint64) 
 // so that nodes detect the change. Run can be retried after a failure or interruption. The previous data ends up in the
 // directory etcd.old.
 func (r *Recovery) Run(ctx context.Context, id proto.Key, logger *zap.Logger) error {
-	data, old, fresh := memberDir(r.dir), recoveringDir(r.dir), filepath.Join(r.dir, "etcd.new")
+	data := memberDir(r.dir)
+	old := recoveringDir(r.dir)
+	fresh := filepath.Join(r.dir, "etcd.new")
 	if hasData(data) || !exists(old) {
 		if exists(old) { // an earlier recovery completed all but this step
 			if err := moveAside(r.dir, old); err != nil {

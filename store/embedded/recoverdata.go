@@ -112,7 +112,8 @@ func openLog(
 		WAL: opened, last: begin.GetIndex(), term: begin.GetTerm(), state: state, snapshot: begin.GetIndex(),
 	}
 	for _, entry := range entries {
-		log.last, log.term = entry.GetIndex(), entry.GetTerm()
+		log.last = entry.GetIndex()
+		log.term = entry.GetTerm()
 		if entry.GetType() != raftpb.EntryNormal {
 			log.reconfigured = log.last
 		}
@@ -121,7 +122,8 @@ func openLog(
 	if err := pb.Unmarshal(metadata, &self); err != nil {
 		return nil, errors.Join(fmt.Errorf("read %s: %w", dir, err), opened.Close())
 	}
-	log.member, log.cluster = self.GetNodeID(), self.GetClusterID()
+	log.member = self.GetNodeID()
+	log.cluster = self.GetClusterID()
 	return log, nil
 }
 

@@ -121,7 +121,8 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 		if !newest.Leads() && time.Since(began) > electionGrace {
 			s.reportNoQuorum(remote.Names(m.peers(nil), isVoter, not(hasID(m.id()))))
 		}
-		if moved = s.moved(ctx, m); len(moved) > 0 || newer != "" || removed || !slices.Equal(m.trusted, s.trusted()) {
+		moved = s.moved(ctx, m)
+		if len(moved) > 0 || newer != "" || removed || !slices.Equal(m.trusted, s.trusted()) {
 			cancel()
 		}
 	})
@@ -230,7 +231,9 @@ func (s *Store) pollMembers(
 	replies[s.peering.Address] = s.state()
 	s.Observe(replies)
 	s.announce(ctx, m, m.client, replies)
-	applied, now, known := m.etcd.Server.AppliedIndex(), time.Now(), s.KnownPeers()
+	applied := m.etcd.Server.AppliedIndex()
+	now := time.Now()
+	known := s.KnownPeers()
 	reading, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// This read fails if the member stops or hangs.
@@ -244,7 +247,8 @@ func (s *Store) pollMembers(
 		p.Departed = departures[p.ID] != 0 || err != nil && find(known, p.ID).Departed
 		switch {
 		case p.ID == self:
-			p.InStep, p.Leaving = true, s.leaving.Load() != nil
+			p.InStep = true
+			p.Leaving = s.leaving.Load() != nil
 			p.Departed = p.Departed && p.Leaving
 		case update(p, replies, applied):
 			// Reset the streams of a member that has missed two rounds.

@@ -17,11 +17,14 @@ func (s *Store) state() state {
 		Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(),
 		Peers: s.KnownPeers(),
 	}
-	now.Eligible, now.Leaving, now.Stopping = s.eligible(), s.leaving.Load() != nil, s.stopping.Load()
+	now.Eligible = s.eligible()
+	now.Leaving = s.leaving.Load() != nil
+	now.Stopping = s.stopping.Load()
 	if now.Leaving && s.peering.Gossiped != nil {
 		now.Gossiped = s.peering.Gossiped()
 	}
-	now.Seen, now.CatchingUp = s.Seen(), s.catchingUp.Load()
+	now.Seen = s.Seen()
+	now.CatchingUp = s.catchingUp.Load()
 	if log := s.log.Load(); log != nil {
 		now.Log = *log
 	}
@@ -37,13 +40,17 @@ func (s *Store) state() state {
 		if err != nil { // a hung member is not serving
 			return now
 		}
-		now.Member, now.Leader, now.Applied = m.id(), server.Lead(), server.AppliedIndex()
+		now.Member = m.id()
+		now.Leader = server.Lead()
+		now.Applied = server.AppliedIndex()
 		now.Revision, now.Saved = revision, now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
-		now.Used, now.NoDisk = s.storage.used(inUse), s.storage.noDisk.Load()
+		now.Used = s.storage.used(inUse)
+		now.NoDisk = s.storage.noDisk.Load()
 		now.DiskLatency, _ = s.disk.latency()
-		now.Bypassed, now.Distrusts = s.Bypassed(), s.distrusts.Load()
+		now.Bypassed = s.Bypassed()
+		now.Distrusts = s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
 	}
 	return now

@@ -145,7 +145,8 @@ func (w *leaderWatch) judge(now time.Time, self uint64, voters int, disk time.Du
 			!leader.Exceeds(max(limit, outlier.Ratio*worst)) {
 			continue
 		}
-		if votes++; id < self {
+		votes++
+		if id < self {
 			rank++
 		}
 	}

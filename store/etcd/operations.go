@@ -227,7 +227,8 @@ func (s *Store) pages(
 				return err
 			}
 		}
-		if more = w.advance(page); len(page.Kvs) > 0 {
+		more = w.advance(page)
+		if len(page.Kvs) > 0 {
 			limit = min(2*limit, maxPage, 1+len(page.Kvs)*pageBytes/bytes)
 			listed += len(page.Kvs)
 		}

@@ -87,7 +87,8 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 	var err error
 	for ctx.Err() == nil {
 		a := p.attempt(ctx, ops, replies, attemptTimeout+extra)
-		switch err = a.err; {
+		err = a.err
+		switch {
 		case err == nil && a.Succeeded:
 			p.last, p.ambiguous = a.Header.Revision, false
 			return result{p.last, a.Responses}, nil

@@ -31,7 +31,9 @@ func (w *window) seek(from string) bool {
 	if !strings.HasPrefix(from, w.prefix) {
 		return false
 	}
-	w.from, w.prefix, w.step = from, from[:max(len(from)-2, w.whole)], 1
+	w.from = from
+	w.prefix = from[:max(len(from)-2, w.whole)]
+	w.step = 1
 	return true
 }
 
@@ -43,7 +45,8 @@ func (w *window) advance(page *clientv3.GetResponse) bool {
 		if len(w.prefix) == w.whole {
 			return false
 		}
-		w.from, w.prefix = w.end(), w.prefix[:max(len(w.prefix)-w.step, w.whole)]
+		w.from = w.end()
+		w.prefix = w.prefix[:max(len(w.prefix)-w.step, w.whole)]
 		w.step *= 2
 		return true
 	}

@@ -90,7 +90,8 @@ func (w *write) prepare() {
 			changes = append(changes, clientv3.OpDelete(c.key))
 		}
 	}
-	w.op, w.ops = clientv3.OpTxn(conditions, changes, reads), max(len(conditions), len(changes))
+	w.op = clientv3.OpTxn(conditions, changes, reads)
+	w.ops = max(len(conditions), len(changes))
 }
 
 // pinned returns the operations that apply a batch of writes with the same pin. It checks the pin once for all of

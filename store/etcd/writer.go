@@ -94,7 +94,9 @@ func (w *writer) add(next *write) {
 	for i := range next.changes {
 		w.keys[next.changes[i].key] = next
 	}
-	w.batch, w.bytes, w.most = append(w.batch, next), w.bytes+next.bytes, most
+	w.batch = append(w.batch, next)
+	w.bytes = w.bytes + next.bytes
+	w.most = most
 }
 
 // dropOvertaken fails the held writes whose preconditions the last batch has invalidated. As a result, only one of many

@@ -42,7 +42,8 @@ func (s *Store) settleAll(ctx context.Context, c *commit) error {
 
 // settle replaces an intent with the record visible to callers. It is not an error if another writer did so first.
 func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, error) {
-	if v = v.current(); !v.exists() {
+	v = v.current()
+	if !v.exists() {
 		if err := s.base.Delete(ctx, key, v.stored); !changed(err) {
 			return 0, err
 		}

@@ -131,7 +131,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	}
 	found := true
 	err := s.replace(ctx, key, cas, func(old view) error {
-		if found = old.exists(); !found {
+		found = old.exists()
+		if !found {
 			return nil
 		}
 		return s.base.Delete(ctx, key, old.stored)

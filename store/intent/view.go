@@ -92,12 +92,14 @@ func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 
 // before returns the view of the record that an intent has replaced.
 func (v view) before(i proto.Intent) view {
-	v.held, v.Value = i.Commit, append([]byte{}, i.Value...)
+	v.held = i.Commit
+	v.Value = append([]byte{}, i.Value...)
 	switch {
 	case !i.Exists:
 		v.Record = store.Record{CAS: store.Absent}
 	case i.CAS != 0:
-		v.CAS, v.expires = store.CAS(i.CAS), i.Expires
+		v.CAS = store.CAS(i.CAS)
+		v.expires = i.Expires
 	}
 	return v
 }

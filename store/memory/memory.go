@@ -148,7 +148,9 @@ func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.T
 		s.ordered.ReplaceOrInsert(e)
 	}
 	s.last++
-	e.value, e.cas, e.expires = slices.Clone(value), s.last, time.Time{}
+	e.value = slices.Clone(value)
+	e.cas = s.last
+	e.expires = time.Time{}
 	if ttl != store.Forever {
 		e.expires = now.Add(ttl)
 	}
@@ -189,7 +191,8 @@ func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, s
 	}, func(from, _ string, limit int) (page driver.Page, err error) {
 		err = s.each(ctx, r.Prefix, from[idAt:], func(e *entry) bool {
 			row := driver.Row{Key: e.key.Wire(), Record: store.Record{Value: e.value, CAS: e.cas}}
-			if page.Rows = append(page.Rows, row); len(page.Rows) == limit {
+			page.Rows = append(page.Rows, row)
+			if len(page.Rows) == limit {
 				page.Last = row.Key
 			}
 			return page.Last == ""

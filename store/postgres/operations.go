@@ -36,7 +36,8 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	}
 	wires, records := make([][]byte, len(keys)), make([]store.Record, len(keys))
 	for i, key := range keys {
-		wires[i], records[i].CAS = []byte(key.Wire()), store.Absent
+		wires[i] = []byte(key.Wire())
+		records[i].CAS = store.Absent
 	}
 	err := s.query(ctx, store.MaxValueBytes, func(rows pgx.Rows) error {
 		var position int

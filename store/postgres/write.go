@@ -37,7 +37,8 @@ func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 	case store.Absent:
 		w.sql, w.lost = putAbsent, store.ErrConflict
 	default:
-		w.sql, w.args = putExact, append(w.args, int64(opts.CAS))
+		w.sql = putExact
+		w.args = append(w.args, int64(opts.CAS))
 	}
 	return w
 }

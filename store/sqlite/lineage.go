@@ -76,14 +76,19 @@ func readDatabase(file *os.File) (db database, err error) {
 		return db, err
 	}
 	number := func(at int) uint32 { return binary.BigEndian.Uint32(header[at:]) }
-	db.size, db.pageSize = info.Size(), int64(binary.BigEndian.Uint16(header[16:]))
+	db.size = info.Size()
+	db.pageSize = int64(binary.BigEndian.Uint16(header[16:]))
 	if db.pageSize == 1 {
 		db.pageSize = 1 << 16
 	}
-	if db.valid = bytes.HasPrefix(header[:], []byte(databaseMagic)) && db.pageSize >= 512; !db.valid {
+	db.valid = bytes.HasPrefix(header[:], []byte(databaseMagic)) && db.pageSize >= 512
+	if !db.valid {
 		return db, nil
 	}
-	db.logged, db.pages, db.cookie, db.application = header[18] == 2, int64(number(28)), number(40), number(68)
+	db.logged = header[18] == 2
+	db.pages = int64(number(28))
+	db.cookie = number(40)
+	db.application = number(68)
 	page := make([]byte, db.pageSize)
 	if _, err := file.ReadAt(page, (markPage-1)*db.pageSize); err != nil && !errors.Is(err, io.EOF) {
 		return db, err

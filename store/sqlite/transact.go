@@ -43,7 +43,8 @@ func (tx *transaction) transact(w *write) error {
 		if err != nil {
 			return err
 		}
-		if part.row = row; cas != part.cas {
+		part.row = row
+		if cas != part.cas {
 			w.err = store.ErrConflict
 			return nil
 		}

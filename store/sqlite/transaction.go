@@ -122,7 +122,8 @@ func (tx *transaction) finish(epoch uint64) (committing bool, err error) {
 		return false, tx.rollback.Exec()
 	}
 	m := &tx.mark
-	m.Previous, m.Current = m.Current, commit{Epoch: cmp.Or(epoch, m.Current.Epoch), Count: m.Current.Count + 1}
+	m.Previous = m.Current
+	m.Current = commit{Epoch: cmp.Or(epoch, m.Current.Epoch), Count: m.Current.Count + 1}
 	if tx.readCookie.Step() {
 		m.Cookie = uint32(tx.readCookie.ColumnInt64(0))
 	}
@@ -253,7 +254,8 @@ func (tx *transaction) sweepRows(w *write) error {
 // explain sets w.err for a write that changed no row: ErrNotFound if the record is missing, otherwise ErrConflict.
 func (tx *transaction) explain(w *write) error {
 	cas, _, err := tx.find(w.key)
-	if w.err = store.ErrConflict; cas == store.Absent {
+	w.err = store.ErrConflict
+	if cas == store.Absent {
 		w.err = store.ErrNotFound
 	}
 	return err
@@ -266,7 +268,8 @@ func (tx *transaction) find(key []byte) (cas store.CAS, row int64, err error) {
 	}
 	cas = store.Absent
 	if tx.current.Step() {
-		cas, row = store.CAS(tx.current.ColumnInt64(0)), tx.current.ColumnInt64(1)
+		cas = store.CAS(tx.current.ColumnInt64(0))
+		row = tx.current.ColumnInt64(1)
 	}
 	return cas, row, tx.current.Reset()
 }

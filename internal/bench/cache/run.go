@@ -182,8 +182,11 @@ func (t *trial) measure(phase string) {
 	row.CPU -= cacheCPU
 
 	s := recorder.Stats()
-	row.Times, row.Errors, row.Sample = s.Times, s.Errors, cmp.Or(s.Samples...)
-	row.Requests, row.Bytes = int64(s.Count+s.Errors), received.Load()
+	row.Times = s.Times
+	row.Errors = s.Errors
+	row.Sample = cmp.Or(s.Samples...)
+	row.Requests = int64(s.Count + s.Errors)
+	row.Bytes = received.Load()
 	row.DocumentHits = hitRatio(t.origin.requests.Load(), row.Requests)
 	row.ByteHits = hitRatio(t.origin.bytes.Load(), row.Bytes)
 	if phase == rising {

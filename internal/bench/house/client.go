@@ -64,7 +64,8 @@ func (r *reply) read(response *http.Response) (err error) {
 	if r.body, err = io.ReadAll(response.Body); err != nil {
 		return err
 	}
-	if r.status = response.StatusCode; r.status == http.StatusServiceUnavailable {
+	r.status = response.StatusCode
+	if r.status == http.StatusServiceUnavailable {
 		return fmt.Errorf("%s", r.body)
 	}
 	return json.Unmarshal([]byte(response.Header.Get(probeHeader)), &r.probe)

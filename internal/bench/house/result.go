@@ -89,7 +89,9 @@ func (c *Cell) analyze(requests []request, stalls *allStalls) {
 	c.Methods, c.Causes = map[string]float64{}, map[string]int{}
 	n, slow := float64(len(requests)), (len(requests)+99)/100
 	for i, r := range requests {
-		total, parts, store := ms(r.atClient.Length()), Parts{ms(r.AtServer.Length()), ms(r.middleware())}, ms(r.Store)
+		total := ms(r.atClient.Length())
+		parts := Parts{ms(r.AtServer.Length()), ms(r.middleware())}
+		store := ms(r.Store)
 		c.Methods[r.Method] += total * float64(len(methods)) / n
 		c.Store += store / n
 		if min(parts.Middleware, parts.Server-store, store) < 0 {

@@ -131,9 +131,11 @@ func (r *run) load(cell *Cell, longest int) []request {
 	var done atomic.Int64
 	w.Do = func(client, n int) {
 		m, q := methods[n%len(methods)], &requests[client*w.Requests+n]
-		q.number, q.atClient.From = n+1, r.now()
+		q.number = n + 1
+		q.atClient.From = r.now()
 		q.reply = clients[client].call(m.name, m.arguments)
-		q.atClient.To, q.body = r.now(), nil
+		q.atClient.To = r.now()
+		q.body = nil
 		total.Add(time.Duration(q.atClient.Length())*time.Microsecond, nil)
 		server.Add(time.Duration(q.AtServer.Length())*time.Microsecond, nil)
 		middleware.Add(time.Duration(q.middleware())*time.Microsecond, nil)

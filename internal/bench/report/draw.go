@@ -73,7 +73,8 @@ func (c *Chart) limits() (lo, hi float64) {
 	for _, s := range c.Series {
 		for _, label := range c.Labels {
 			if v := s.At(label); v > 0 {
-				lo, hi = min(lo, v), max(hi, v)
+				lo = min(lo, v)
+				hi = max(hi, v)
 			}
 		}
 	}

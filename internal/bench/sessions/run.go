@@ -28,7 +28,9 @@ func Main(ctx context.Context, version string, args []string, stdout, stderr io.
 	if err != nil {
 		return true, fmt.Errorf("%w (see -h)", err)
 	}
-	o.output.Version, o.stderr, o.trace = version, stderr, log.New(stdout, "", 0)
+	o.output.Version = version
+	o.stderr = stderr
+	o.trace = log.New(stdout, "", 0)
 	if o.output.Format != "text" {
 		o.trace.SetOutput(stderr) // keep the JSON or CSV clean
 	}

@@ -78,14 +78,16 @@ func (o options) measureVisitors(runner *bench.Runner, res *visitorsResult) {
 		browse(warmUp * len(visitors))
 	}
 
-	measured, r.byOperation = bench.Recorder{}, newRecorders()
+	measured = bench.Recorder{}
+	r.byOperation = newRecorders()
 	requests, before := o.operations*len(visitors), r.storeReads()
 	res.Seconds = max(browse(requests).Seconds(), 1e-6) // JSON cannot represent infinity
 	res.StoreReads = r.storeReads()
 	for kind, count := range res.StoreReads {
 		res.StoreReads[kind] = (count - before[kind]) / float64(requests)
 	}
-	res.All, res.PerSecond = measured.Stats().Times, float64(requests)/res.Seconds
+	res.All = measured.Stats().Times
+	res.PerSecond = float64(requests) / res.Seconds
 	res.Operations = map[string]bench.Times{
 		refresh: r.byOperation[refresh].Stats().Times, update: r.byOperation[update].Stats().Times,
 	}

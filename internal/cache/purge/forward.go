@@ -62,7 +62,8 @@ func (r *Register) writeOrForward(t *tenant, group []*request) (outcome, error) 
 			if written, ok := r.forward(owner, t, scopes); ok {
 				return written, nil
 			}
-			t.forwardFailedAt, mayForward = r.engine.Now(), false
+			t.forwardFailedAt = r.engine.Now()
+			mayForward = false
 		}
 		written, err := r.write(t, scopes, func() bool { return mayForward && r.forwardTo(t) != "" })
 		if !errors.Is(err, errForward) {

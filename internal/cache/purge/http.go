@@ -77,7 +77,8 @@ func normalizeQuery(query string) string {
 		c := query[i]
 		if c == '%' && i+2 < len(query) {
 			if decoded, err := strconv.ParseUint(query[i+1:i+3], 16, 8); err == nil {
-				c, i = byte(decoded), i+2
+				c = byte(decoded)
+				i = i + 2
 			}
 		}
 		switch {

@@ -43,7 +43,8 @@ func (r *Register) absorb(ctx context.Context, tenant string, rec proto.PurgeRec
 		newer[g.Scope] = true
 	}
 	kept := slices.DeleteFunc(older.Generations, func(g proto.Generation) bool { return newer[g.Scope] })
-	rec.Generations, rec.Older = append(kept, rec.Generations...), older.Older
+	rec.Generations = append(kept, rec.Generations...)
+	rec.Older = older.Older
 	rec.Floor = max(rec.Floor, older.Floor)
 	return rec, nil
 }
@@ -62,7 +63,8 @@ func (r *Register) spill(
 ) (level int, _ proto.PurgeRecord, err error) {
 	rec = r.expire(rec)
 	for len(rec.Generations) > r.capacity(level) && r.capacity(level) < r.opts.MaxGenerations {
-		if level++; rec.Older.Level == level {
+		level++
+		if rec.Older.Level == level {
 			if rec, err = r.absorb(ctx, tenant, rec); err != nil {
 				return 0, rec, err
 			}

@@ -121,14 +121,16 @@ func expandTree(tree *syntax.Regexp) (texts []string) {
 	case syntax.OpCapture:
 		return expandTree(tree.Sub[0])
 	case syntax.OpQuest:
-		if texts = expandTree(tree.Sub[0]); texts != nil {
+		texts = expandTree(tree.Sub[0])
+		if texts != nil {
 			return append(texts, "")
 		}
 	case syntax.OpAlternate:
 		total := 0
 		for _, sub := range tree.Sub {
 			more := expandTree(sub)
-			if total += size(more); more == nil || total > maxExpansion {
+			total += size(more)
+			if more == nil || total > maxExpansion {
 				return nil
 			}
 			texts = append(texts, more...)
@@ -136,7 +138,8 @@ func expandTree(tree *syntax.Regexp) (texts []string) {
 	case syntax.OpConcat:
 		texts = []string{""}
 		for _, sub := range tree.Sub {
-			if texts = product(texts, expandTree(sub)); texts == nil {
+			texts = product(texts, expandTree(sub))
+			if texts == nil {
 				return nil
 			}
 		}

@@ -256,7 +256,8 @@ func (r *Register) tenant(name string) *tenant {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if t = r.tenants[name]; t == nil {
+	t = r.tenants[name]
+	if t == nil {
 		t = &tenant{name: name, scopes: map[string]uint64{}, announced: map[string]announced{}}
 		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting, NotApplied: ErrBusy})
 		t.view.Store(&View{})

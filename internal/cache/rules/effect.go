@@ -129,7 +129,8 @@ func (e *Effect) AppendKey(key []byte, request http.Header) []byte {
 		for cookie := range strings.SplitSeq(line, ";") {
 			var found hits
 			e.list.cookieKey.findPair(cookie, &found)
-			if e.list.cookieKey.findHidden(cookie, inCookie, &found); found.plain.intersects(&e.matched) {
+			e.list.cookieKey.findHidden(cookie, inCookie, &found)
+			if found.plain.intersects(&e.matched) {
 				cookies = append(append(cookies, strings.TrimSpace(cookie)...), ';')
 			}
 		}

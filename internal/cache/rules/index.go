@@ -53,7 +53,8 @@ func (f *folding) matches(pattern, s string) bool {
 	for i < len(s) {
 		switch {
 		case p < len(pattern) && pattern[p] == '*':
-			if p++; p == len(pattern) {
+			p++
+			if p == len(pattern) {
 				return true
 			}
 			star, resume = p, i
@@ -108,7 +109,8 @@ func (t *trie) child(c byte) *trie {
 }
 
 func (x *index) add(p pattern) {
-	if x.used = true; !p.negated {
+	x.used = true
+	if !p.negated {
 		x.required.add(p.rule)
 	}
 	x.hasValues = x.hasValues || p.value != "*"
@@ -119,7 +121,8 @@ func (x *index) add(p pattern) {
 	for depth := 0; depth < min(len(p.name), maxDepth) && p.name[at] != '*'; depth, at = depth+1, at+step {
 		c := x.fold[p.name[at]]
 		if t.child(c) == nil {
-			t.edges, t.next = t.edges+string([]byte{c}), append(t.next, new(trie))
+			t.edges = t.edges + string([]byte{c})
+			t.next = append(t.next, new(trie))
 		}
 		t = t.child(c)
 	}

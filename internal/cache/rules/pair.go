@@ -8,7 +8,8 @@ import (
 
 // findPair is like find, for a cookie or a query parameter in its wire form.
 func (x *index) findPair(pair string, found *hits) {
-	if pair = strings.TrimSpace(pair); pair == "" {
+	pair = strings.TrimSpace(pair)
+	if pair == "" {
 		return
 	}
 	name, value, _ := strings.Cut(pair, "=")
@@ -16,7 +17,8 @@ func (x *index) findPair(pair string, found *hits) {
 		value = unescape(strings.Trim(strings.TrimSpace(value), `"`))
 	}
 	name, base := decodeName(name)
-	if x.find(name, value, found); len(base) < len(name) {
+	x.find(name, value, found)
+	if len(base) < len(name) {
 		x.find(base, value, found)
 	}
 }
@@ -87,7 +89,8 @@ func mayMention(line, name string) bool {
 			if i < 0 || len(rest)-i < len(name) {
 				break
 			}
-			if rest = rest[i:]; foldName.matches(name, rest[:len(name)]) {
+			rest = rest[i:]
+			if foldName.matches(name, rest[:len(name)]) {
 				return true
 			}
 		}

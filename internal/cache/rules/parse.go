@@ -48,7 +48,8 @@ func Parse(data []byte) (*List, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.rules = append(l.rules, expanded...); len(l.rules) > MaxRules {
+		l.rules = append(l.rules, expanded...)
+		if len(l.rules) > MaxRules {
 			return nil, fmt.Errorf("use at most %d rules, including those of presets", MaxRules)
 		}
 	}

@@ -246,7 +246,8 @@ func checkHeader(name string) (string, error) {
 	if !isToken(name) {
 		return "", errors.New("use the name of a header, such as X-Frame-Options")
 	}
-	switch name = textproto.CanonicalMIMEHeaderKey(name); name {
+	name = textproto.CanonicalMIMEHeaderKey(name)
+	switch name {
 	case "Client-Cert", "Connection", "Content-Encoding", "Content-Length", "Content-Range", "Keep-Alive", "Range",
 		"Te", "Trailer", "Transfer-Encoding", "Upgrade", "Via":
 		return "", errors.New("the proxy manages this header")
@@ -277,7 +278,8 @@ func checkResponseHeader(name string) (string, error) {
 
 // checkSetResponseHeader is like checkResponseHeader, for a header that gets a fixed value.
 func checkSetResponseHeader(name string) (string, error) {
-	switch name = textproto.CanonicalMIMEHeaderKey(name); name {
+	name = textproto.CanonicalMIMEHeaderKey(name)
+	switch name {
 	case "Klatch-Cache-Control":
 		return name, nil
 	case "Etag", "Last-Modified", "Set-Cookie":

@@ -109,7 +109,8 @@ func (c *Casino) changeTable(tx *klatch.Tx, name string, change func(*game) erro
 	if g.Name == "" {
 		return errNoTable
 	}
-	g.now, g.server = time.Now(), c.node.Name()
+	g.now = time.Now()
+	g.server = c.node.Name()
 	g.advance()
 	if err := change(&g); err != nil {
 		return err
@@ -144,7 +145,8 @@ func (c *Casino) Table(ctx context.Context, name string) (Table, error) {
 	if err == nil && g.Name == "" {
 		err = errNoTable
 	}
-	if g.now = time.Now(); err == nil && g.isLate() {
+	g.now = time.Now()
+	if err == nil && g.isLate() {
 		err = c.node.Documents().Transact(ctx, func(tx *klatch.Tx) error {
 			return c.changeTable(tx, name, func(*game) error { return nil })
 		})

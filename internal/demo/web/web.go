@@ -157,7 +157,9 @@ func (s site) events(w http.ResponseWriter, r *http.Request) {
 // the action only once.
 func (s site) play(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 4096)
-	player, ctx, table := session.From(r).String("player"), r.Context(), r.PostFormValue("table")
+	player := session.From(r).String("player")
+	ctx := r.Context()
+	table := r.PostFormValue("table")
 	if player == "" {
 		// The page responds by reloading, which creates a new player with a fresh balance.
 		http.Error(w, "Your session has expired.", http.StatusUnauthorized)

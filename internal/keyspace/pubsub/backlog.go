@@ -46,11 +46,13 @@ func (b *backlog) idle() bool {
 func (b *backlog) add(bytes int, run func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if bytes += jobBytes; b.bytes+bytes > maxBacklogBytes {
+	bytes += jobBytes
+	if b.bytes+bytes > maxBacklogBytes {
 		return
 	}
 	b.bytes += bytes
-	if b.jobs = append(b.jobs, job{bytes, run}); len(b.jobs) == 1 {
+	b.jobs = append(b.jobs, job{bytes, run})
+	if len(b.jobs) == 1 {
 		go b.drain()
 	}
 }

@@ -122,7 +122,8 @@ func (h *Hub) Unsubscribe(space string, kind Kind, name string, s Subscriber) {
 	t := h.tenant(space)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if delete(t.subscribers[kind][name], s); len(t.subscribers[kind][name]) == 0 {
+	delete(t.subscribers[kind][name], s)
+	if len(t.subscribers[kind][name]) == 0 {
 		delete(t.subscribers[kind], name)
 		if kind == Pattern {
 			t.patternBytes -= len(name)

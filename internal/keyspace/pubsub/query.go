@@ -59,7 +59,8 @@ func (h *Hub) query(ctx context.Context, op op, space string, kind Kind, args []
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if delete(h.queries, id); q.overflow || len(request) > MaxBytes {
+	delete(h.queries, id)
+	if q.overflow || len(request) > MaxBytes {
 		return nil, ErrTooLarge
 	}
 	return q.counts, nil

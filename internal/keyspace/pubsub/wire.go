@@ -35,7 +35,8 @@ func decode(payload []byte) (_ op, kind Kind, fields [][]byte) {
 		if n <= 0 || length > uint64(len(rest)-n) {
 			return 0, 0, nil
 		}
-		fields, rest = append(fields, rest[n:][:length]), rest[n:][length:]
+		fields = append(fields, rest[n:][:length])
+		rest = rest[n:][length:]
 	}
 	return op(payload[0]), Kind(payload[1]), fields
 }

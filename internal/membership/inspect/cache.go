@@ -69,7 +69,9 @@ func (q CacheRequest) HTTP(ctx context.Context) (*http.Request, error) {
 	if target.Scheme == "https" {
 		r.TLS = &tls.ConnectionState{}
 	}
-	target.Scheme, target.Host, target.Path = "", "", cmp.Or(target.Path, "/")
+	target.Scheme = ""
+	target.Host = ""
+	target.Path = cmp.Or(target.Path, "/")
 	for i, line := range q.Headers {
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
@@ -197,7 +199,8 @@ var ErrNoProxy = errors.New("no HTTP cache is running; see the settings proxy an
 func Combine(tenant string, reports Survey[CacheReport]) (Explanation, error) {
 	x := Explanation{Tenant: tenant, Unconfirmed: reports.Missing}
 	for _, reply := range reports.Replies {
-		if reply.Value.Node = reply.Member; reply.Value.Outcome != "" {
+		reply.Value.Node = reply.Member
+		if reply.Value.Outcome != "" {
 			x.Nodes = append(x.Nodes, reply.Value)
 		}
 	}

@@ -122,7 +122,9 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	for c := range Internal {
 		seen[c] = a.counters[c].committed.Load()
 	}
-	began, limits, share := time.Now(), a.limits.Load(), int64(otherShare)
+	began := time.Now()
+	limits := a.limits.Load()
+	share := int64(otherShare)
 	var usage Usage
 	var err error
 	if g.kind == proto.KindValue {
@@ -194,7 +196,8 @@ func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage U
 			class = Internal
 		}
 		usage[class] += RecordBytes(key, r.Value)
-		if records++; !exact && (records == sampleRecords || usage.Total() >= sampleBytes) {
+		records++
+		if !exact && (records == sampleRecords || usage.Total() >= sampleBytes) {
 			return errSampled
 		}
 		return nil

@@ -273,7 +273,9 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 	limit, used := limits.Of(c), &a.counters[c]
 	var timeout <-chan time.Time
 	for growth <= limit {
-		now, measured, written := time.Now(), used.measured.Load(), used.written.Load()
+		now := time.Now()
+		measured := used.measured.Load()
+		written := used.written.Load()
 		assumed := max(written, written*m.nodes.Load())
 		full := measured+min(written-used.overlap.Load(), 0)+growth > limit // by the lowest estimate
 		switch {

@@ -71,7 +71,8 @@ func (f *refusals) count(address string, reason Reason) (delay time.Duration, re
 	s := &f.sources[maphash.Comparable(f.seed, network(address))%uint64(len(f.sources))]
 	s.refusals = max(s.refusals-now.Sub(s.last).Seconds(), 0) + 1
 	s.last = now
-	if report = now.Sub(s.logged) >= logEvery; report {
+	report = now.Sub(s.logged) >= logEvery
+	if report {
 		s.logged = now
 	}
 	delay = min(time.Duration((s.refusals-freeRefusals)*float64(delayStep)), maxDelay)

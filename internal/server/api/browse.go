@@ -67,7 +67,8 @@ func (c call) getKey() error {
 	if err := cmp.Or(errReveal, errLimit, errFrom); err != nil {
 		return err
 	}
-	if limit = cmp.Or(limit, record.DefaultLimit); !reveal {
+	limit = cmp.Or(limit, record.DefaultLimit)
+	if !reveal {
 		limit = 0
 	}
 	key, err := c.Browser.Key(c.Context(), c.Values, c.PathValue("id"), int(from), limit)

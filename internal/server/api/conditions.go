@@ -20,7 +20,8 @@ func (c call) notModified(version proto.Version) bool {
 	current := etag(version)
 	c.setHeader("ETag", current)
 	for tag := range strings.SplitSeq(strings.Join(c.Header["If-None-Match"], ","), ",") {
-		if tag = strings.TrimSpace(tag); tag == "*" || strings.TrimPrefix(tag, "W/") == current {
+		tag = strings.TrimSpace(tag)
+		if tag == "*" || strings.TrimPrefix(tag, "W/") == current {
 			c.w.WriteHeader(http.StatusNotModified)
 			return true
 		}

@@ -134,7 +134,8 @@ func (c call) bufferBody(body io.Reader, limit int) ([]byte, error) {
 			text = append(make([]byte, 0, size), text...)
 		}
 		n, err := body.Read(text[len(text):cap(text)])
-		if text = text[:len(text)+n]; err == io.EOF {
+		text = text[:len(text)+n]
+		if err == io.EOF {
 			return text, nil
 		} else if err != nil {
 			return nil, err

@@ -83,7 +83,8 @@ func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, 
 	if !patch.IsObject() {
 		return append(text, patch.Raw...), nil
 	}
-	if at.depth++; at.depth > maxPatchDepth {
+	at.depth++
+	if at.depth > maxPatchDepth {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
 			session.ErrInvalid, maxPatchDepth)
 	}

@@ -90,7 +90,8 @@ func (c call) dispatch(m methods, find finder) error {
 		return op.run(c)
 	}
 	var reason access.Reason
-	if c.caller, reason = c.Guard.Identify(c.Request); reason != "" {
+	c.caller, reason = c.Guard.Identify(c.Request)
+	if reason != "" {
 		c.Guard.Refuse(c.Context(), c.RemoteAddr, reason, "")
 		c.setHeader("WWW-Authenticate", `Bearer realm="klatch"`)
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])

@@ -118,11 +118,13 @@ func (d *documentWrite) change() (document.Change, error) {
 	contents := 0
 	if d.JSON != nil {
 		contents++
-		draft.Body, draft.ContentType = d.JSON, cmp.Or(d.ContentType, "application/json")
+		draft.Body = d.JSON
+		draft.ContentType = cmp.Or(d.ContentType, "application/json")
 	}
 	if d.Base64 != nil {
 		contents++
-		draft.Body, draft.ContentType = *d.Base64, cmp.Or(d.ContentType, "application/octet-stream")
+		draft.Body = *d.Base64
+		draft.ContentType = cmp.Or(d.ContentType, "application/octet-stream")
 	}
 	if d.Delete {
 		contents++

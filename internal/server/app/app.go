@@ -240,7 +240,8 @@ func randomText(size int) string {
 	p := make([]byte, size)
 	var bits uint64
 	for i := range p {
-		if bits /= 32; i%perWord == 0 {
+		bits /= 32
+		if i%perWord == 0 {
 			bits = rand.Uint64()
 		}
 		p[i] = letters[bits%32]

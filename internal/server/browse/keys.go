@@ -53,7 +53,8 @@ func (b *Browser) Keys(
 		}
 	}
 	found, err := values.Browse(ctx, f, paging)
-	if page.FromMemory, page.Missing = found.FromMemory, found.Missing; found.Next != "" {
+	page.FromMemory, page.Missing = found.FromMemory, found.Missing
+	if found.Next != "" {
 		page.Next = b.seal(found.Next, "cursor "+values.Space())
 	}
 	for _, s := range found.Items {

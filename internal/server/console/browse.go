@@ -57,7 +57,8 @@ func (r request) list(noun string, filters ...filter) (*listing, error) {
 		Paging: record.Paging{Cursor: r.query.Get("cursor"), Limit: record.DefaultLimit},
 	}
 	for _, f := range filters {
-		if f.Value = r.query.Get(f.Name); f.Value != "" {
+		f.Value = r.query.Get(f.Name)
+		if f.Value != "" {
 			if f.Choices != nil && !slices.ContainsFunc(f.Choices, func(c choice) bool { return c.Value == f.Value }) {
 				return nil, badInput{fmt.Errorf("the %s filter has no choice %.64q", f.Name, f.Value)}
 			}

@@ -27,7 +27,8 @@ func (r request) cache() (any, error) {
 		return data, nil
 	}
 	if r.Method == http.MethodPost {
-		data.Method, data.Headers = cmp.Or(r.PostForm.Get("method"), data.Method), r.PostForm.Get("headers")
+		data.Method = cmp.Or(r.PostForm.Get("method"), data.Method)
+		data.Headers = r.PostForm.Get("headers")
 	}
 	q := inspect.CacheRequest{
 		URL: data.URL, Method: data.Method, Fetch: r.PostForm.Has("fetch"),

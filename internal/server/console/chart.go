@@ -166,7 +166,8 @@ func (t *total) add(s vitals.Sample) {
 func curve(totals []total, value func(total) float64) line {
 	l := make(line, len(totals))
 	for i, t := range totals {
-		if l[i] = math.NaN(); t.nodes > 0 {
+		l[i] = math.NaN()
+		if t.nodes > 0 {
 			l[i] = value(t)
 		}
 	}

@@ -127,7 +127,8 @@ func (all *reports) refresh() {
 		all.known[n.Name] = n
 	}
 	close(all.refreshing)
-	all.refreshing, all.refreshed = nil, time.Now()
+	all.refreshing = nil
+	all.refreshed = time.Now()
 }
 
 // fetch retrieves a node's report and merges it into n.
@@ -137,5 +138,6 @@ func (all *reports) fetch(ctx context.Context, n *node) {
 		return
 	}
 	report.Samples, report.Day = vitals.Join(n.Samples, report.Samples), vitals.Join(n.Day, report.Day)
-	n.Report, n.Reported = report, time.Now()
+	n.Report = report
+	n.Reported = time.Now()
 }

@@ -155,7 +155,8 @@ func (r request) showLogin() { r.writeLogin(http.StatusOK, r.URL.Query().Get("to
 func (r request) logIn() {
 	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
 	to := r.PostFormValue("to")
-	if r.token = r.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token"))); r.token == nil {
+	r.token = r.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
+	if r.token == nil {
 		r.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
 		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
 		return

@@ -183,7 +183,8 @@ func (p *page) stream(r request) {
 		case now != last:
 			text, _ := json.Marshal(now) // marshaling a string cannot fail
 			err = api.Push(r.w, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
-			last, sent = now, time.Now()
+			last = now
+			sent = time.Now()
 		case time.Since(sent) > heartbeat:
 			err = api.Push(r.w, ": \n\n")
 			sent = time.Now()

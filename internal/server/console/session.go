@@ -62,7 +62,8 @@ func (r request) readSession(tenant *api.Tenant, id string) (*sessionDetails, er
 	details := &sessionDetails{ID: id, History: r.Events.History(key, maxHistory)}
 	s, err := tenant.Sessions.Load(r.ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
 	if err == nil {
-		details.Session, details.Lease = s, s.Lease()
+		details.Session = s
+		details.Lease = s.Lease()
 	} else if !errors.Is(err, session.ErrNotFound) {
 		return nil, err
 	}

@@ -48,7 +48,8 @@ func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
 		if record, err = r.Registry.Get(r.ctx, name); err != nil {
 			return nil, err
 		}
-		details.Hosts, space = record.Hosts, record.Space()
+		details.Hosts = record.Hosts
+		space = record.Space()
 	}
 	found, err := r.Tenants.ByName(name)
 	if err != nil {
@@ -56,7 +57,8 @@ func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
 	}
 	row := config.Effective{Key: tenant.RulesKey, Help: "cache rules; klatch cache rules get prints them"}
 	if found.Rules.Source != rules.NoSource {
-		row.Value, row.Source = found.Rules.Digest, found.Rules.Source.Describe()
+		row.Value = found.Rules.Digest
+		row.Source = found.Rules.Source.Describe()
 	}
 	details.Settings = append(r.Settings(record), row)
 	details.Use = inspect.SurveyAll(r.ctx, r.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})

@@ -98,7 +98,9 @@ func judge(nodes []node) verdict {
 
 // headline describes the problem without its remedy.
 func (t trouble) headline(nodes int) string {
-	who, has, does := enumerate(t.Nodes), " has", " does"
+	who := enumerate(t.Nodes)
+	has := " has"
+	does := " does"
 	if len(t.Nodes) > 1 {
 		has, does = " have", " do"
 	}

@@ -88,7 +88,8 @@ func (b *Body) Read(p []byte) (int, error) {
 		b.setDeadline(time.Time{})
 	}
 	b.left -= time.Since(began)
-	if b.received += n; b.received >= b.minRate*int(Grace/time.Second) {
+	b.received += n
+	if b.received >= b.minRate*int(Grace/time.Second) {
 		b.left, b.received = Grace, 0
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -125,7 +126,8 @@ func (s *stream) Write(p []byte) (written int, err error) {
 		timeout := s.startTimeout()
 		n, err := s.ResponseWriter.Write(p[written:min(written+chunkBytes, len(p))])
 		timeout.Stop()
-		if written += n; err != nil || written == len(p) {
+		written += n
+		if err != nil || written == len(p) {
 			return written, err
 		}
 	}

@@ -47,7 +47,8 @@ func (o *object) unpin() {
 	}
 	o.pins.mu.Lock()
 	defer o.pins.mu.Unlock()
-	if o.pins.count--; o.pins.count == 0 {
+	o.pins.count--
+	if o.pins.count == 0 {
 		o.pins.held.Release()
 	}
 }

@@ -68,7 +68,8 @@ func (c *codecs) convert(body []byte, to httpcache.Coding, now time.Time) (resul
 	size, budget := len(body), c.budget
 	if to == httpcache.Identity {
 		budget = c.decoding
-		if size = declaredSize(body); size < 0 || size > c.maxDecoded {
+		size = declaredSize(body)
+		if size < 0 || size > c.maxDecoded {
 			return nil, true
 		}
 	}

@@ -164,7 +164,8 @@ func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *objec
 	o := p.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
 	if !p.servable(o, m.client.Header) {
 		if o != nil && o.file != nil && o.Matches(m.client.Header) {
-			if m.stored = o; p.softPurged(o) {
+			m.stored = o
+			if p.softPurged(o) {
 				m.stored = p.withBodyOf(o, m.key, o.Expire(p.opts.Now()), o.epoch.Load())
 			}
 		}
@@ -200,7 +201,8 @@ func (p *Proxy) loadFromDisk(
 		return nil
 	}
 	if o := p.restore(key, record.HTTPObject); o != nil && p.alive(o) {
-		if o.file = record.file; o.hasBody() {
+		o.file = record.file
+		if o.hasBody() {
 			return o
 		}
 	}
@@ -224,7 +226,8 @@ func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (reco
 		return record, false
 	}
 	if len(value) > filecache.RefBytes && value[0] == refPrefix {
-		record.file, value = d.files.Blob([filecache.RefBytes]byte(value[1:])), value[1+filecache.RefBytes:]
+		record.file = d.files.Blob([filecache.RefBytes]byte(value[1:]))
+		value = value[1+filecache.RefBytes:]
 	}
 	record.HTTPObject, err = proto.DecodeHTTPObject(value)
 	return record, err == nil

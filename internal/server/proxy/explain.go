@@ -17,7 +17,8 @@ func (p *Proxy) Explain(r *http.Request, site *Site) inspect.CacheReport {
 		return inspect.CacheReport{Outcome: inspect.Local, Reason: "the request is a purge"}
 	}
 	own := HeadRecorder{Fields: http.Header{}}
-	if r = p.admit(&own, r, site); r == nil {
+	r = p.admit(&own, r, site)
+	if r == nil {
 		return own.Report()
 	}
 	effect, uncacheable := applyRules(r, site)
@@ -35,7 +36,8 @@ func (p *Proxy) Explain(r *http.Request, site *Site) inspect.CacheReport {
 	epoch := max(found.latest, found.epoch)
 	onDisk := p.readFromDisk(r.Context(), m.key, "", r.Header, epoch)
 	report.Outcome, report.Reason = outcomeOf(found, m, p.servable(onDisk, r.Header))
-	report.Key, report.NotStored = m.key.url, p.notStored.find(m.key, m.credentials)
+	report.Key = m.key.url
+	report.NotStored = p.notStored.find(m.key, m.credentials)
 	report.Entries = p.entries(r, m.key, onDisk, epoch)
 	return report
 }

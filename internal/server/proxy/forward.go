@@ -21,7 +21,8 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	p.countsOf(m.site.Tenant).Miss(m.reason)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	m.reply, m.cancel = w.Header(), cancel
+	m.reply = w.Header()
+	m.cancel = cancel
 	if !r.ProtoAtLeast(1, 1) {
 		w = finalOnly{w}
 	}

@@ -86,7 +86,8 @@ func removesFields(header http.Header) bool {
 			continue // fast path for browsers
 		}
 		for name := range strings.SplitSeq(line, ",") {
-			switch name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); name {
+			name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name))
+			switch name {
 			case "Upgrade", "Keep-Alive", "Te", "Http2-Settings":
 			default:
 				if header[name] != nil {

@@ -46,7 +46,8 @@ func (a *allowance) take(n int64, now time.Time) *charge {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	elapsed := min(max(now.Sub(a.refilled), 0), allowanceTime)
-	a.used, a.refilled = max(a.used-int64(float64(a.capacity)*float64(elapsed)/float64(allowanceTime)), 0), now
+	a.used = max(a.used-int64(float64(a.capacity)*float64(elapsed)/float64(allowanceTime)), 0)
+	a.refilled = now
 	if a.used+n > a.capacity {
 		return nil
 	}
@@ -133,7 +134,8 @@ func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, store
 			}
 			p.closeFlight(f)
 		})
-		if charge.refund(size - received); err == nil {
+		charge.refund(size - received)
+		if err == nil {
 			d.offer(m.key, o)
 		}
 	}}

@@ -33,7 +33,8 @@ func (p *Proxy) lookup(r *http.Request, site *Site, effect *rules.Effect) lookup
 	var stored *httpcache.Response
 	e := p.memory.get(found.key)
 	if e != nil {
-		found.entry, found.object = e, e.find(r.Header)
+		found.entry = e
+		found.object = e.find(r.Header)
 	}
 	// Recheck only if there has been a purge since the last check.
 	if found.object != nil && found.object.softEpoch.Load() < found.latest {

@@ -173,7 +173,8 @@ func (m *memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
 	for i, o := range objects {
-		if size += o.weight(); i > 0 && (i == maxVariants || size > m.maxURL) {
+		size += o.weight()
+		if i > 0 && (i == maxVariants || size > m.maxURL) {
 			return objects[:i]
 		}
 	}

@@ -86,7 +86,8 @@ func (p *Proxy) noteStorage(m *miss, response *http.Response, code string) {
 	}
 	note := &notStored{hash: hash, at: now, code: code}
 	if response != nil {
-		note.status, note.cookies = response.StatusCode, cookieNames(response.Header["Set-Cookie"])
+		note.status = response.StatusCode
+		note.cookies = cookieNames(response.Header["Set-Cookie"])
 		note.cacheControl = clip(strings.Join(response.Header["Cache-Control"], ", "))
 	}
 	slot.Store(note)

@@ -181,7 +181,8 @@ func (p *Proxy) storedForPeer(q peerRequest) peerReply {
 	}
 	for _, o := range e.objects {
 		if o.TTL(now) > 0 && !o.VariesByCredentials() && p.alive(o) && !p.softPurged(o) {
-			if reply = replyWith(o, q); reply.Kind == replyObject {
+			reply = replyWith(o, q)
+			if reply.Kind == replyObject {
 				return reply
 			}
 		}

@@ -123,7 +123,8 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 		err = errStalled
 	}
 	b.left -= time.Since(began)
-	if b.received += n; b.received > b.quota {
+	b.received += n
+	if b.received > b.quota {
 		b.left, b.received = b.timeout, 0
 	}
 	if err != nil && err != io.EOF && b.failed != nil {

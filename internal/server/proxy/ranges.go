@@ -111,7 +111,9 @@ func (p *Proxy) cut(m *miss, head *httpcache.Response, response *http.Response) 
 		delete(response.Header, "Age") // it would mean that the origin was not contacted
 	}
 	whole, at := response.Body, int64(0)
-	response.StatusCode, response.ContentLength, response.Trailer = reply.Status, lengthOf(reply, size), nil
+	response.StatusCode = reply.Status
+	response.ContentLength = lengthOf(reply, size)
+	response.Trailer = nil
 	response.Body = &resumedBody{joinPieces(reply.Pieces, func(offset, length int64) io.Reader {
 		skip := offset - at
 		at = offset + length

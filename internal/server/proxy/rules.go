@@ -56,7 +56,8 @@ func (m *miss) applyResponseRules(response *http.Response) {
 		status = http.StatusOK // it stands for a response that the client has
 		if m.cacheable && m.stored != nil {
 			// A 304 need not repeat the fields that rules match or extend.
-			status, response.Header = m.stored.Status, m.stored.Updated(response.Header)
+			status = m.stored.Status
+			response.Header = m.stored.Updated(response.Header)
 		}
 	}
 	m.outcome = m.effect.Respond(status, response.Header)
@@ -91,7 +92,9 @@ func (p *Proxy) invalidated(m *miss, response *http.Response) (targets []*url.UR
 // anonymousKey returns the key of a GET of target that takes the same route as m, but has no cookies.
 func (p *Proxy) anonymousKey(m *miss, target *url.URL) cacheKey {
 	r := m.client.Clone(m.client.Context())
-	r.Method, r.URL, r.ContentLength = http.MethodGet, new(*target), 0
+	r.Method = http.MethodGet
+	r.URL = new(*target)
+	r.ContentLength = 0
 	delete(r.Header, "Cookie")
 	effect, _ := applyRules(r, m.site)
 	return p.keyOf(r, m.site, effect)

@@ -12,7 +12,8 @@ import (
 
 // Serve handles a request for site, from the cache if the policy allows and from the origin otherwise.
 func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
-	if r = p.admit(w, r, site); r == nil {
+	r = p.admit(w, r, site)
+	if r == nil {
 		return
 	}
 	effect, uncacheable := applyRules(r, site)

@@ -172,7 +172,8 @@ func (s *spool) writeLast(part []byte, keep func(whole []byte) *object) bool {
 			held.Release()
 		})
 	}
-	s.kept, s.buf = weak.Make(o), nil
+	s.kept = weak.Make(o)
+	s.buf = nil
 	s.finishLocked(io.EOF)
 	return true
 }

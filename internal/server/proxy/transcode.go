@@ -65,7 +65,8 @@ func (m *memory) reweigh(key cacheKey) {
 	m.entries.ComputeIfPresent(key, func(old *entry) (*entry, otter.ComputeOp) {
 		next := *old
 		if len(old.objects) > 1 {
-			next.objects, next.responses = m.limitVariants(slices.Clone(old.objects)), nil
+			next.objects = m.limitVariants(slices.Clone(old.objects))
+			next.responses = nil
 			for _, o := range next.objects {
 				next.responses = append(next.responses, o.Response)
 			}
@@ -119,7 +120,8 @@ func (p *Proxy) convertOnce(key cacheKey, o *object, c httpcache.Coding) []byte 
 	}
 	source := o.body
 	if o.Coding() == httpcache.Gzip && c != httpcache.Identity {
-		if source = p.convertOnce(key, o, httpcache.Identity); source == nil {
+		source = p.convertOnce(key, o, httpcache.Identity)
+		if source == nil {
 			return nil
 		}
 	}

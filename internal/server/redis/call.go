@@ -76,7 +76,8 @@ func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 	case c.unit == nil:
 		v, c.err = c.values.Get(c.ctx, database, key)
 	default:
-		if v, c.err = c.unit.Get(database, key); c.err == nil {
+		v, c.err = c.unit.Get(database, key)
+		if c.err == nil {
 			c.err = c.holdUnit()
 		}
 		if c.err != nil {

@@ -37,7 +37,8 @@ func (c *call) collection(key []byte, t proto.ValueType) *collection {
 // settle follows each operation on s.items. It reports whether the call may continue.
 func (s *collection) settle() bool {
 	c := s.call
-	if c.fail(s.items.Err()); c.err == nil && c.unit != nil {
+	c.fail(s.items.Err())
+	if c.err == nil && c.unit != nil {
 		c.err = c.holdUnit()
 	}
 	return !c.stopped()
@@ -54,7 +55,8 @@ func (s *collection) Len() int {
 // Search is [keyspace.Collection.Search].
 func (s *collection) Search(key []byte) (rank int, item keyspace.Item, found bool) {
 	if s.call.err == nil {
-		if rank, item, found = s.items.Search(key); s.settle() {
+		rank, item, found = s.items.Search(key)
+		if s.settle() {
 			return rank, item, found
 		}
 	}
@@ -83,7 +85,8 @@ func (s *collection) settled(items iter.Seq[keyspace.Item]) iter.Seq[keyspace.It
 // Scan is [keyspace.Collection.Scan].
 func (s *collection) Scan(prefix []byte, cursor uint64, count int) (items []keyspace.Item, next uint64) {
 	if s.call.err == nil {
-		if items, next = s.items.Scan(prefix, cursor, count); s.settle() {
+		items, next = s.items.Scan(prefix, cursor, count)
+		if s.settle() {
 			return items, next
 		}
 	}

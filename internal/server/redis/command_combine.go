@@ -100,7 +100,8 @@ candidates:
 				e.score = m.aggregate(e.score, float64(score*other.weight)) // the conversion prevents a fused add
 			}
 		}
-		if result = append(result, e); int64(len(result)) == m.limit || !c.holds(len(result)*elementBytes) {
+		result = append(result, e)
+		if int64(len(result)) == m.limit || !c.holds(len(result)*elementBytes) {
 			break
 		}
 	}
@@ -115,7 +116,8 @@ func (c *call) unite(m *combination) (result []element) {
 			if i, seen := positions[string(e.text)]; seen {
 				result[i].score = m.aggregate(result[i].score, e.score)
 			} else if size += elementBytes + len(e.text); c.holds(size) {
-				positions[string(e.text)], result = len(result), append(result, e)
+				positions[string(e.text)] = len(result)
+				result = append(result, e)
 			}
 		}
 	}
@@ -198,16 +200,20 @@ func (c *call) combineOptions(m *combination, out output, args [][]byte) (withSc
 		switch {
 		case weighted && is(args[0], "weights") && len(args) > len(m.inputs):
 			for i := range m.inputs {
-				m.inputs[i].weight, args = c.double(args[1], errorReply("ERR weight value is not a float")), args[1:]
+				m.inputs[i].weight = c.double(args[1], errorReply("ERR weight value is not a float"))
+				args = args[1:]
 			}
 		case weighted && is(args[0], "aggregate") && len(args) > 1:
-			if m.aggregate, args = aggregates[string(bytes.ToLower(args[1]))], args[1:]; m.aggregate == nil {
+			m.aggregate = aggregates[string(bytes.ToLower(args[1]))]
+			args = args[1:]
+			if m.aggregate == nil {
 				c.fail(errSyntax)
 			}
 		case out == toReply && is(args[0], "withscores"):
 			withScores = true
 		case out == toCount && is(args[0], "limit") && len(args) > 1:
-			m.limit, args = c.atLeast(0, args[1], errLimit), args[1:]
+			m.limit = c.atLeast(0, args[1], errLimit)
+			args = args[1:]
 		default:
 			c.fail(errSyntax)
 		}

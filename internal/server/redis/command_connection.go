@@ -41,7 +41,9 @@ var connectionCommands = []command{
 }
 
 func hello(c *call) {
-	version, name, args := c.info.Load().protocol, c.info.Load().name, c.args
+	version := c.info.Load().protocol
+	name := c.info.Load().name
+	args := c.args
 	if len(args) > 0 {
 		var ok bool
 		if version, ok = integer(args[0]); !ok {
@@ -57,7 +59,8 @@ func hello(c *call) {
 			c.login(string(args[1]), args[2])
 			args = args[3:]
 		case is(args[0], "setname") && len(args) > 1:
-			name, args = c.clientName(args[1]), args[2:]
+			name = c.clientName(args[1])
+			args = args[2:]
 		default:
 			c.failf("ERR Syntax error in HELLO option '%s'", printable(string(args[0])))
 		}

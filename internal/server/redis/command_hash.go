@@ -138,7 +138,8 @@ func (c *call) randomFields(h *collection, count int64) (chosen fields) {
 	bytes := 0
 	for rank := range c.randomRanks(h.Len(), count) {
 		for field := range h.Fields(rank, rank+1) {
-			chosen, bytes = append(chosen, field.Key, field.Data), bytes+len(field.Key)+len(field.Data)
+			chosen = append(chosen, field.Key, field.Data)
+			bytes = bytes + len(field.Key) + len(field.Data)
 		}
 		if count < 0 && bytes > maxResult {
 			c.fail(errRange)
@@ -167,7 +168,9 @@ func (r *reply) fields(f fields, values bool) {
 
 // hset implements HSET and HMSET.
 func hset(c *call) {
-	pairs, h, added := c.pairs(c.args[1:]), c.hash(), 0
+	pairs := c.pairs(c.args[1:])
+	h := c.hash()
+	added := 0
 	for name, text := range pairs {
 		if h.SetField(name, text) {
 			added++

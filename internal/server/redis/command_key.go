@@ -167,7 +167,8 @@ func copyKey(c *call) {
 		case is(args[0], "replace"):
 			replace = true
 		case is(args[0], "db") && len(args) > 1:
-			database, args = c.databaseNumber(args[1]), args[1:]
+			database = c.databaseNumber(args[1])
+			args = args[1:]
 		default:
 			c.fail(errSyntax)
 		}
@@ -248,7 +249,8 @@ func encoding(v *keyspace.Value) string {
 
 // memoryUsage implements MEMORY USAGE as the combined size of the key and its value, in bytes.
 func memoryUsage(c *call) {
-	if c.fail(c.check()); c.err != nil { // calls from scripts have not been checked yet
+	c.fail(c.check())
+	if c.err != nil { // calls from scripts have not been checked yet
 		return
 	}
 	if v := c.get(c.args[1]); v == nil {

@@ -48,7 +48,8 @@ func (s sequence) replace(from, to int, texts ...[]byte) {
 func (s sequence) push(toRight bool, texts ...[]byte) {
 	at := s.len()
 	if !toRight {
-		at, texts = 0, slices.Clone(texts) // the command may be retried
+		at = 0
+		texts = slices.Clone(texts) // the command may be retried
 		slices.Reverse(texts)
 	}
 	s.replace(at, at, texts...)
@@ -71,7 +72,8 @@ func (s sequence) find(text []byte, p interval, skip, count int64) (ranks []int)
 		rank, step = p.to, -1
 	}
 	for e := range s.elements(p) {
-		if rank += step; !bytes.Equal(e.text, text) {
+		rank += step
+		if !bytes.Equal(e.text, text) {
 			continue
 		}
 		if skip > 0 {
@@ -187,14 +189,16 @@ func lpos(c *call) {
 		case len(option) == 1:
 			c.fail(errSyntax)
 		case is(option[0], "rank"):
-			if rank = max(c.integer(option[1]), -math.MaxInt64); rank == 0 {
+			rank = max(c.integer(option[1]), -math.MaxInt64)
+			if rank == 0 {
 				c.failf("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... " +
 					"or use negative to start from the end of the list")
 			}
 		case is(option[0], "count"):
 			count = c.atLeast(0, option[1], errorReply("ERR COUNT can't be negative"))
 		case is(option[0], "maxlen"):
-			if most = c.atLeast(0, option[1], errorReply("ERR MAXLEN can't be negative")); most == 0 {
+			most = c.atLeast(0, option[1], errorReply("ERR MAXLEN can't be negative"))
+			if most == 0 {
 				most = -1
 			}
 		default:
@@ -221,7 +225,8 @@ func lmove(c *call) {
 	}
 	from := c.open(c.args[0], proto.ListValue)
 	moved := from.collect(from.whole(fromEnd).limit(0, 1))
-	if c.out.single(moved); len(moved) == 0 {
+	c.out.single(moved)
+	if len(moved) == 0 {
 		return
 	}
 	to, rotates := from, bytes.Equal(c.args[0], c.args[1])

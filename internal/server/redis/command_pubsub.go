@@ -148,7 +148,8 @@ func (c *connection) endSubscription(kind pubsub.Kind, name string) {
 	}
 	c.server.Hub.Unsubscribe(s.space, kind, name, c)
 	delete(s.names[kind], name)
-	if s.bytes -= subscriptionBytes + len(name); s.bytes == 0 {
+	s.bytes -= subscriptionBytes + len(name)
+	if s.bytes == 0 {
 		s.held.Release()
 		clear(s.names[:])
 	}

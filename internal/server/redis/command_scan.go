@@ -63,7 +63,8 @@ func (c *call) scanOptions(args [][]byte) scanOptions {
 		case len(option) == 1:
 			c.fail(errSyntax)
 		case is(option[0], "count"):
-			if o.count = c.integer(option[1]); o.count < 1 {
+			o.count = c.integer(option[1])
+			if o.count < 1 {
 				c.fail(errSyntax)
 			}
 		case is(option[0], "match"):
@@ -93,7 +94,8 @@ func (c *call) page(cursor uint64, o scanOptions) (found []string, next uint64) 
 	held, query := 0, keyspace.Query{Cursor: cursor, Count: int(min(o.count, math.MaxInt32)), Pattern: o.match}
 	next, err := c.listing().Scan(query, func(name string, t proto.ValueType) error {
 		if c.matches(o.match, []byte(name)) && (o.typeName == nil || string(o.typeName) == keyspace.TypeName(t)) {
-			found, held = append(found, name), held+nameBytes+len(name)
+			found = append(found, name)
+			held = held + nameBytes + len(name)
 			c.fail(c.out.hold(held))
 		}
 		return c.err
@@ -120,7 +122,8 @@ func dbsize(c *call) {
 
 func randomkey(c *call) {
 	name, found, err := c.listing().Random()
-	if c.failListing(err); found {
+	c.failListing(err)
+	if found {
 		c.out.text(name)
 	} else {
 		c.out.null()

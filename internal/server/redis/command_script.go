@@ -101,7 +101,8 @@ func (c *call) compile(hash string, source []byte) *compiledScript {
 	made, size := &compiledScript{function, readOnly}, script.Size(function)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes += size; s.bytes > maxCompiled {
+	s.bytes += size
+	if s.bytes > maxCompiled {
 		clear(s.compiled)
 		s.bytes = size
 	}
@@ -180,7 +181,8 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	}, c, &c.scripting)
 	out.held, out.wanted = c.out.held, c.out.wanted
 	resp3 := c.out.resp3
-	if c.out, c.database = out, database; c.stopped() {
+	c.out, c.database = out, database
+	if c.stopped() {
 		return
 	}
 	if err != nil {

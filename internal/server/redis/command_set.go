@@ -222,7 +222,8 @@ func scanMembers(kind proto.ValueType) func(*call) {
 			if !c.matches(o.match, item.Key) {
 				continue
 			}
-			if found = append(found, item.Key); kind == proto.SortedSetValue {
+			found = append(found, item.Key)
+			if kind == proto.SortedSetValue {
 				found = append(found, []byte(formatDouble(keyspace.DecodeScore(item.Data))))
 			} else if kind == proto.HashValue {
 				found = append(found, item.Data)

@@ -126,7 +126,8 @@ func span(from, to, length int64) (start, end int64) {
 	if to < 0 {
 		to = max(to+length, 0)
 	}
-	if to = min(to, length-1); from > to {
+	to = min(to, length-1)
+	if from > to {
 		return 0, 0
 	}
 	return from, to + 1
@@ -195,7 +196,8 @@ func setWithExpiry(format timeFormat) func(*call) {
 	return func(c *call) {
 		next := newString(c.args[2])
 		next.Expires = c.deadline(expiry{format, c.args[1]})
-		if c.out.ok(); !c.resurrects(c.args[0]) {
+		c.out.ok()
+		if !c.resurrects(c.args[0]) {
 			c.setText(c.args[0], next)
 		}
 	}

@@ -123,7 +123,9 @@ func zadd(c *call) {
 	for pair := range slices.Chunk(pairs, 2) { // an invalid score must leave the earlier members unchanged
 		c.double(pair[0], errNotFloat)
 	}
-	s, counted, applied := c.open(c.args[0], proto.SortedSetValue), 0, false
+	s := c.open(c.args[0], proto.SortedSetValue)
+	counted := 0
+	applied := false
 	var score float64
 	for ; len(pairs) > 0 && !c.stopped(); pairs = pairs[2:] {
 		score = c.double(pairs[0], errNotFloat)
@@ -132,14 +134,16 @@ func zadd(c *call) {
 			continue
 		}
 		if found && o.increment {
-			if score += old; math.IsNaN(score) {
+			score += old
+			if math.IsNaN(score) {
 				c.failf("ERR resulting score is not a number (NaN)")
 			}
 		}
 		if found && (o.greater && score <= old || o.less && score >= old) {
 			continue
 		}
-		if applied = true; (!found || score != old) && (s.put(element{pairs[1], score}) || o.countChanged) {
+		applied = true
+		if (!found || score != old) && (s.put(element{pairs[1], score}) || o.countChanged) {
 			counted++
 		}
 	}
@@ -254,7 +258,9 @@ func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
 		case is(args[0], "withscores") && out == toReply:
 			o.withScores = true
 		case is(args[0], "limit") && len(args) > 2:
-			o.offset, o.count, args = c.integer(args[1]), c.integer(args[2]), args[2:]
+			o.offset = c.integer(args[1])
+			o.count = c.integer(args[2])
+			args = args[2:]
 		case is(args[0], "rev") && reversible && !o.reverse:
 			o.reverse = true
 		case is(args[0], "byscore") && o.by == anyRange:
@@ -265,7 +271,8 @@ func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
 			c.fail(errSyntax)
 		}
 	}
-	switch o.by = max(o.by, rankRange); {
+	o.by = max(o.by, rankRange)
+	switch {
 	case o.by == rankRange && o.count != -1:
 		c.failf("%s, LIMIT is only supported in combination with either BYSCORE or BYLEX", errSyntax)
 	case o.by == lexRange && o.withScores:
@@ -283,7 +290,8 @@ func zrange(by rangeKind, reverse bool, out output) func(*call) {
 		args, o := c.operands(out), rangeOptions{by: by, reverse: reverse, count: -1}
 		o.parse(c, out, args[3:])
 		s, p := c.openRange(args[0], o.by, args[1], args[2], o.reverse)
-		if p = p.limit(o.offset, o.count); out == toKey {
+		p = p.limit(o.offset, o.count)
+		if out == toKey {
 			c.store(c.args[0], proto.SortedSetValue, s.collect(p))
 		} else {
 			c.out.elements(p.len(), s.elements(p), c.out.layout(o.withScores))
@@ -328,9 +336,12 @@ func popFirst(kind proto.ValueType, first, last string) func(*call) {
 			c.fail(errSyntax)
 			return
 		}
-		fromLast, count, options := c.end(options[0], first, last), int64(1), options[1:]
+		fromLast := c.end(options[0], first, last)
+		count := int64(1)
+		options = options[1:]
 		if len(options) > 1 && is(options[0], "count") {
-			count, options = c.atLeast(1, options[1], errorReply("ERR count should be greater than 0")), options[2:]
+			count = c.atLeast(1, options[1], errorReply("ERR count should be greater than 0"))
+			options = options[2:]
 		}
 		if len(options) > 0 {
 			c.fail(errSyntax)

@@ -212,7 +212,8 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 	case c.multi != nil && !r.has(immediate):
 		c.queue(r)
 	case r.has(standalone | lists):
-		if c.run(); c.out.full() {
+		c.run()
+		if c.out.full() {
 			c.flush()
 		}
 		c.watchdog.next()
@@ -269,7 +270,8 @@ func (c *connection) runStandalone(r request) {
 	} else {
 		r.handler(made)
 	}
-	if made.fail(c.out.err); made.err != nil {
+	made.fail(c.out.err)
+	if made.err != nil {
 		c.out.truncate(begin)
 		c.writeError(made.err)
 	}
@@ -316,13 +318,15 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 		if rest[0].has(writes) || rest[0].severalKeys() {
 			var done int
 			done, refused = c.writeTogether(rest)
-			rest, now = rest[done:], time.Now()
+			rest = rest[done:]
+			now = time.Now()
 			continue
 		}
 		c.reading = call{connection: c, request: rest[0], now: now}
 		if singly == 0 {
 			done, tried := c.reading.getCached(rest)
-			if rest, singly = rest[done:], tried-done; done > 0 {
+			rest, singly = rest[done:], tried-done
+			if done > 0 {
 				continue
 			}
 		}

@@ -28,7 +28,8 @@ func (c *call) setEvents(text []byte) {
 
 // handle runs the handler of a data command, and then arranges for its keyspace events.
 func (c *call) handle() {
-	if c.handler(c); c.unit != nil {
+	c.handler(c)
+	if c.unit != nil {
 		c.unit.EndCommand(c.name == "rename" || c.name == "renamenx" || c.name == "move")
 	}
 }

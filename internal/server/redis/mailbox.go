@@ -39,8 +39,10 @@ func (c *connection) push(bytes int, write func()) bool {
 	if m.closed {
 		return false
 	}
-	m.held.Budget, m.held.Account = c.server.Buffers, c.info.Load().space
-	if m.bytes += pushOverhead + bytes; m.bytes > maxMailbox || !m.held.Grow(m.bytes) {
+	m.held.Budget = c.server.Buffers
+	m.held.Account = c.info.Load().space
+	m.bytes += pushOverhead + bytes
+	if m.bytes > maxMailbox || !m.held.Grow(m.bytes) {
 		m.closed, m.pushes = true, nil
 		m.held.Release()
 		c.logSlow()
@@ -85,7 +87,8 @@ func (c *connection) writePushes() {
 			return
 		}
 		begin := len(c.out.buf)
-		if write(); c.out.err != nil { // the client must not miss a push without noticing
+		write()
+		if c.out.err != nil { // the client must not miss a push without noticing
 			c.out.truncate(begin)
 			c.logSlow()
 			c.closing = true
@@ -98,7 +101,8 @@ func (c *connection) park() {
 	m := &c.mailbox
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.parked = len(m.pushes) == 0; !m.parked {
+	m.parked = len(m.pushes) == 0
+	if !m.parked {
 		_ = c.net.SetReadDeadline(time.Now().Add(pollInput))
 	}
 }

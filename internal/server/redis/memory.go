@@ -99,7 +99,8 @@ func (c *connection) streamValues(r request, cause error) {
 		c.invalidate(nil) // it follows the reply, which is too large to be worth caching
 	}
 	err := c.values.Stream(c.ctx, c.database, r.args, func(key []byte, v *keyspace.Value) error {
-		if made.show(key, v); made.stopped() || c.out.err != nil || !c.out.full() {
+		made.show(key, v)
+		if made.stopped() || c.out.err != nil || !c.out.full() {
 			return cmp.Or(made.err, c.out.err)
 		}
 		sent = true

@@ -65,7 +65,8 @@ func monitor(c *call) {
 	}()
 	for {
 		_ = c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if c.closing = !c.allowed(); !c.closing {
+		c.closing = !c.allowed()
+		if !c.closing {
 			c.flush()
 		}
 		if c.closing {

@@ -40,7 +40,8 @@ func (p *phpLock) guards(database int, key []byte) bool {
 
 // saw notes that the connection has read the locked session. v is nil if there is none.
 func (p *phpLock) saw(v *keyspace.Value) {
-	if p.read = v != nil; p.read {
+	p.read = v != nil
+	if p.read {
 		p.expires = v.Expires
 	}
 }

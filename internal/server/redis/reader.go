@@ -69,7 +69,8 @@ func (r *reader) wait() error {
 // fill reads more input, first making room for need more bytes. It returns budget.ErrExhausted if there is no memory.
 func (r *reader) fill(need int) error {
 	if r.begin > 0 && len(r.buf)+max(need, 1) > cap(r.buf) {
-		r.buf, r.begin = r.buf[:copy(r.buf, r.buf[r.begin:])], 0
+		r.buf = r.buf[:copy(r.buf, r.buf[r.begin:])]
+		r.begin = 0
 	}
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
 		// A client can inflate the declared length for free, so it counts only once the command has proved large.
@@ -102,7 +103,8 @@ func (r *reader) trim() bool {
 	if cap(r.buf) <= keptBytes || r.midLarge() {
 		return false
 	}
-	r.buf, r.begin = append([]byte(nil), r.buf[r.begin:]...), 0
+	r.buf = append([]byte(nil), r.buf[r.begin:]...)
+	r.begin = 0
 	r.held.Release()
 	return true
 }
@@ -190,7 +192,8 @@ func (r *reader) parseArray(dst [][]byte) ([][]byte, error) {
 		dst = append(dst, r.buf[at:at+size:at+size])
 		at += size + 2
 	}
-	if r.checked = (progress{}); resumed { // dst lacks the arguments that arrived earlier
+	r.checked = (progress{})
+	if resumed { // dst lacks the arguments that arrived earlier
 		return r.parseArray(dst[:kept])
 	}
 	r.begin = at

@@ -65,7 +65,8 @@ func (r *reply) writeTo(w io.Writer) (err error) {
 	} else {
 		parts, from := make(net.Buffers, 0, 2*len(r.large)+1), 0
 		for _, s := range r.large {
-			parts, from = append(parts, r.buf[from:s.at], s.text), s.at
+			parts = append(parts, r.buf[from:s.at], s.text)
+			from = s.at
 		}
 		parts = append(parts, r.buf[from:])
 		_, err = parts.WriteTo(w)
@@ -123,7 +124,8 @@ func (r *reply) reserve(n int) error {
 // hold extends the reservation to at least total bytes. Like reserve, it returns the sticky error.
 func (r *reply) hold(total int) error {
 	const step = budget.Small // saves locking the budget for every string
-	if total = (total + step - 1) / step * step; r.err == nil && !r.held.Grow(total) {
+	total = (total + step - 1) / step * step
+	if r.err == nil && !r.held.Grow(total) {
 		r.err, r.wanted = budget.ErrExhausted, total
 	}
 	return r.err

@@ -14,12 +14,14 @@ const spaces = " \t\n\v\f\r"
 // parseDouble parses text, up to the first NUL, as C's strtod does. The empty string is zero, and NaN is a syntax
 // error. On overflow and underflow, it returns the nearest value with strconv.ErrRange.
 func parseDouble(text []byte) (float64, error) {
-	if text, _, _ = bytes.Cut(text, []byte{0}); len(text) == 0 {
+	text, _, _ = bytes.Cut(text, []byte{0})
+	if len(text) == 0 {
 		return 0, nil
 	}
 	s, exponent := strings.ToLower(string(bytes.TrimLeft(text, spaces))), "e"
 	if strings.Contains(s, "0x") {
-		if exponent = "p"; !strings.Contains(s, exponent) {
+		exponent = "p"
+		if !strings.Contains(s, exponent) {
 			s += "p0" // optional in C, but not in Go
 		}
 	}

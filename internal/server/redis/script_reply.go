@@ -63,7 +63,8 @@ func toLuaKeys(resp []byte, n int64, isMap bool) (value lua.LValue, rest []byte)
 	for range n {
 		var key lua.LValue
 		key, resp = toLua(resp)
-		if value = lua.LTrue; isMap {
+		value = lua.LTrue
+		if isMap {
 			value, resp = toLua(resp)
 		}
 		table.RawSet(key, value)
@@ -92,7 +93,8 @@ func (r scriptResult) write(value lua.LValue, depth int) {
 	if depth == 0 || len(r.out.buf) > r.most {
 		r.fail(script.LimitError("reached lua stack limit"))
 	}
-	if r.fail(r.out.reserve(0)); r.stopped() {
+	r.fail(r.out.reserve(0))
+	if r.stopped() {
 		return
 	}
 	switch v := value.(type) {
@@ -181,7 +183,8 @@ func (r scriptResult) aggregate(table *lua.LTable, depth int) {
 		r.out.set(length)
 	}
 	for key, value := range script.Pairs(entries) {
-		if r.write(key, depth); isMap {
+		r.write(key, depth)
+		if isMap {
 			r.write(value, depth)
 		}
 		if r.err != nil {

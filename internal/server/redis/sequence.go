@@ -114,7 +114,8 @@ func (c *call) openRanks(key []byte, kind proto.ValueType, from, to []byte, reve
 func (s sequence) elements(p interval) iter.Seq[element] {
 	return func(yield func(element) bool) {
 		for item := range s.items.Range(s.first()+p.from, s.first()+p.to, p.reverse) {
-			if s.call.fail(s.call.out.err); s.call.err != nil || !yield(s.decode(item)) {
+			s.call.fail(s.call.out.err)
+			if s.call.err != nil || !yield(s.decode(item)) {
 				return
 			}
 		}
@@ -184,7 +185,8 @@ func (s sequence) put(e element) (added bool) {
 		}
 		return !found
 	}
-	if item.Data = keyspace.AppendScore(nil, e.score); found {
+	item.Data = keyspace.AppendScore(nil, e.score)
+	if found {
 		s.items.Splice(at, at+1, item)
 		s.deleteItem(scoreKey(s.decode(old)))
 	} else {
@@ -238,7 +240,8 @@ func (c *call) store(key []byte, kind proto.ValueType, all []element) {
 	s, size := c.open(key, kind), 0
 	var items []keyspace.Item
 	for _, e := range all {
-		if size += 2 * (elementBytes + len(e.text)); !c.holds(size) {
+		size += 2 * (elementBytes + len(e.text))
+		if !c.holds(size) {
 			return
 		}
 		switch kind {
@@ -287,7 +290,8 @@ func (r *reply) elements(n int, all iter.Seq[element], form layout) {
 		if form == nested {
 			r.array(2)
 		}
-		if r.bulk(e.text); form != bare {
+		r.bulk(e.text)
+		if form != bare {
 			r.double(e.score)
 		}
 	}

@@ -58,10 +58,12 @@ func (c *call) parseTracking(args [][]byte) (o trackingOptions) {
 		case is(option, "noloop"):
 			o.noLoop = true
 		case is(option, "redirect") && len(args) > 1:
-			if args = args[1:]; o.redirect != nil {
+			args = args[1:]
+			if o.redirect != nil {
 				c.failf("ERR A client can only redirect to a single other client")
 			}
-			if o.redirect = c.server.client(c.values.Space(), c.integer(args[0])); o.redirect == nil {
+			o.redirect = c.server.client(c.values.Space(), c.integer(args[0]))
+			if o.redirect == nil {
 				c.failf("ERR The client ID you want redirect to does not exist")
 			}
 		default:
@@ -192,7 +194,9 @@ func (c *call) track(database int, key []byte) *keyspace.TrackedKey {
 
 // invalidate sends an invalidation for the names, or for all keys if names is nil. It may be called from any goroutine.
 func (c *connection) invalidate(names []string) {
-	to, space, bytes := c.tracking.target.Load(), c.info.Load().space, 0
+	to := c.tracking.target.Load()
+	space := c.info.Load().space
+	bytes := 0
 	if to == nil {
 		to = c
 	}

@@ -36,7 +36,8 @@ func (c *connection) queue(r request) {
 		c.refuse(errLateFlush)
 		return
 	}
-	if c.multi.bytes += weight(r.args); c.multi.bytes > maxCommand {
+	c.multi.bytes += weight(r.args)
+	if c.multi.bytes > maxCommand {
 		c.refuse(errorReply("ERR the transaction is too large, send fewer commands"))
 		return
 	}
@@ -93,7 +94,8 @@ func watch(c *call) {
 	if len(c.watched) == 0 {
 		c.watchedBytes = 0
 	}
-	if c.watchedBytes += weight(c.args); c.watchedBytes > maxCommand {
+	c.watchedBytes += weight(c.args)
+	if c.watchedBytes > maxCommand {
 		c.failf("ERR too many keys are watched, send UNWATCH")
 	} else if !c.queued.Grow(c.watchedBytes) {
 		c.watchedBytes -= weight(c.args)
@@ -131,7 +133,10 @@ func exec(c *call) {
 		c.fail(errAborted)
 		return
 	}
-	begin, database, resp3, info := len(c.out.buf), c.database, c.out.resp3, c.info.Load()
+	begin := len(c.out.buf)
+	database := c.database
+	resp3 := c.out.resp3
+	info := c.info.Load()
 	c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
 		c.database, c.out.resp3 = database, resp3

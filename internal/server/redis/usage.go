@@ -38,7 +38,8 @@ func (c *connection) countCommand() {
 	if u.values != c.values { // first command of a pipeline, or first after AUTH
 		u.flush()
 		c.chargeTenant()
-		if u.values = c.values; c.values != nil && c.server.Tenant != nil {
+		u.values = c.values
+		if c.values != nil && c.server.Tenant != nil {
 			u.counts, u.limiter = c.server.Tenant(c.values.Space())
 			u.began = time.Now()
 		}

@@ -87,7 +87,8 @@ func (s *Schedule) run(ctx context.Context) {
 			backoff = 2 * wait
 		case wait > 0:
 			s.Problems.Set(health.BackupFailed, "")
-			wait, backoff = min(wait, pollEvery), pollEvery
+			wait = min(wait, pollEvery)
+			backoff = pollEvery
 		case wait < -s.Every:
 			s.Problems.Set(health.BackupFailed,
 				fmt.Sprintf("the newest backup in %s is from %s, because this node is not "+
@@ -226,7 +227,8 @@ type boundedWriter struct {
 }
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
-	if w.room -= int64(len(p)); w.room < 0 {
+	w.room -= int64(len(p))
+	if w.room < 0 {
 		return 0, errNoSpace
 	}
 	return w.Writer.Write(p)

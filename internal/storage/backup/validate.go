@@ -25,7 +25,8 @@ type corruption struct {
 }
 
 func (c *corruption) add(key proto.Key) {
-	if c.records++; c.records == 1 {
+	c.records++
+	if c.records == 1 {
 		c.first = key
 	}
 }
@@ -75,7 +76,8 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
 		content.keys[one.key] = true
 		content.values.Observe(one.key, value)
-		content.bytes, content.largest = content.bytes+int64(size), max(content.largest, size)
+		content.bytes = content.bytes + int64(size)
+		content.largest = max(content.largest, size)
 		return nil
 	})
 	switch {

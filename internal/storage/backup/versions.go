@@ -123,7 +123,8 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 		epoch := max(r.Epoch, v.replaced[key]) + 1
 		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
 	case proto.ChangeRecord:
-		r.Holder, r.Term = proto.Sender{}, max(r.Term, v.replaced[key])
+		r.Holder = proto.Sender{}
+		r.Term = max(r.Term, v.replaced[key])
 		return r.Encode()
 	}
 	return value

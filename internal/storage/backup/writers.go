@@ -46,7 +46,8 @@ func (w writers) wait() error {
 func put(ctx context.Context, s store.Store, one record, cas store.CAS) error {
 	ttl := store.Forever
 	if !one.expires.IsZero() {
-		if ttl = time.Until(one.expires); ttl <= 0 {
+		ttl = time.Until(one.expires)
+		if ttl <= 0 {
 			return remove(ctx, s, one.key, cas)
 		}
 	}

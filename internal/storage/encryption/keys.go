@@ -53,7 +53,8 @@ func Parse(text []byte) (Keys, error) {
 	var keys Keys
 	for i, line := range strings.Split(string(text), "\n") {
 		line, _, _ = strings.Cut(line, "#")
-		switch line = strings.TrimSpace(line); line {
+		line = strings.TrimSpace(line)
+		switch line {
 		case "":
 		case none:
 			keys = append(keys, Off()...)

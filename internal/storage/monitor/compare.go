@@ -312,7 +312,8 @@ func (c *comparison) review(now time.Time, cost time.Duration, peers []string) {
 	e := c.episode
 	faster, reports := c.better(now, func(peer received) bool { return 2*peer.Median <= cost })
 	if cost >= slow || cost >= slow/2 && (faster != "" || reports == 0) {
-		e.bad, e.level = now, max(c.measured.Peak(), slow)
+		e.bad = now
+		e.level = max(c.measured.Peak(), slow)
 		e.recovery = max(e.recovery, min(minRecovery+time.Duration(e.passes)*2*outlier.Interval, maxRecovery))
 	}
 	if c.passedWithin(now, outlier.Interval) {

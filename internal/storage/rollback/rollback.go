@@ -122,7 +122,8 @@ func (m *Monitor) check(ctx context.Context) {
 		failedOver = true
 		lost = lost || clock.Elapsed(m.written, m.opts.Now()) < markerTTL/2
 	}
-	m.lineage, m.acknowledged = lineage, min(m.acknowledged, count)
+	m.lineage = lineage
+	m.acknowledged = min(m.acknowledged, count)
 	known := m.merge(stored, failedOver, lost)
 
 	ctx, cancel := context.WithTimeout(ctx, interval)

@@ -198,7 +198,8 @@ func (q *Queue[T]) Take(dst []T, fits func(T) bool) []T {
 		if r.state.Load() == queued && !fits(item) {
 			break
 		}
-		if n++; r.Claim() {
+		n++
+		if r.Claim() {
 			dst = append(dst, item)
 		}
 	}

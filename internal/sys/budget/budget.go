@@ -107,7 +107,8 @@ func (b *Budget) release(account string, n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= n
-	if b.held[account] -= n; b.held[account] == 0 {
+	b.held[account] -= n
+	if b.held[account] == 0 {
 		delete(b.held, account)
 	}
 	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {

@@ -119,7 +119,8 @@ func (h *History) Exceeds(limit time.Duration) bool {
 		if cost < limit {
 			continue
 		}
-		if high++; high == 1 {
+		high++
+		if high == 1 {
 			first = i
 		}
 		last = i

@@ -78,7 +78,8 @@ func URL(url string) string {
 	}
 	safe := start + beforeSecret(path[start:end], pathRun)
 	if safe == end {
-		if safe = len(path); hasQuery {
+		safe = len(path)
+		if hasQuery {
 			safe += len("?") + beforeSecret(query, queryRun)
 		}
 	}

@@ -97,7 +97,8 @@ func (d Distribution) With(other Distribution) Distribution {
 func (d Distribution) Quantile(q float64) time.Duration {
 	rank, below := uint64(math.Ceil(q*float64(d.Count))), uint64(0)
 	for i, n := range d.Buckets {
-		if below += n; n > 0 && below >= rank {
+		below += n
+		if n > 0 && below >= rank {
 			return time.Duration(Bound(i) * float64(time.Second))
 		}
 	}

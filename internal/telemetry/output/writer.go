@@ -72,7 +72,8 @@ func (w *Writer) next() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	lines := w.waiting
-	if w.waiting = nil; lines == nil {
+	w.waiting = nil
+	if lines == nil {
 		close(w.idle)
 		w.idle = nil
 	}

@@ -50,7 +50,8 @@ func separate(r *http.Request) (*recorder, *http.Request) {
 		waits    tracing.Waits
 		request  http.Request
 	}{}
-	own.waits.Context, own.recorder.waits = r.Context(), &own.waits
+	own.waits.Context = r.Context()
+	own.recorder.waits = &own.waits
 	own.request = *r.WithContext(&own.waits)
 	return &own.recorder, &own.request
 }

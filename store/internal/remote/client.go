@@ -114,7 +114,8 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 			voters = append(voters, p.Address)
 		}
 	}
-	if c.handover = len(voters) == 0 && len(leaving) > 0; c.handover {
+	c.handover = len(voters) == 0 && len(leaving) > 0
+	if c.handover {
 		voters = leaving
 	}
 	slices.Sort(voters)

@@ -53,7 +53,8 @@ func (s *tlsSource) config(protocols ...string) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.issued, s.cached = slices.Clone(secrets), config
+		s.issued = slices.Clone(secrets)
+		s.cached = config
 	}
 	config := s.cached.Clone()
 	config.NextProtos = protocols

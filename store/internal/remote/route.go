@@ -146,7 +146,8 @@ func (s *steering) steerClient(ctx context.Context) {
 // steerMember runs one round on a node with a member.
 func (s *steering) steerMember(ctx context.Context) {
 	cost := s.home.probe(ctx, routeTimeout)
-	if s.fast++; cost >= slowRoute {
+	s.fast++
+	if cost >= slowRoute {
 		s.fast = 0
 	}
 	if s.current != s.home {

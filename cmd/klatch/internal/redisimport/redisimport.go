@@ -107,7 +107,9 @@ func (c *copier) copy(names []string) error {
 			c.result.TooLarge++
 			continue
 		}
-		if group, bytes = append(group, e), bytes+e.size(); bytes > maxBytes {
+		group = append(group, e)
+		bytes = bytes + e.size()
+		if bytes > maxBytes {
 			if err := c.write(group); err != nil {
 				return err
 			}

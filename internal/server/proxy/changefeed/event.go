@@ -26,7 +26,8 @@ func eventURLs(urls []string) []string {
 	size, common := 0, ""
 	for i, u := range urls {
 		size += len(u)
-		if u = strings.TrimSuffix(u, "*"); i == 0 {
+		u = strings.TrimSuffix(u, "*")
+		if i == 0 {
 			common = u
 		}
 		for !strings.HasPrefix(u, common) {

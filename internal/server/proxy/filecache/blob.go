@@ -126,7 +126,8 @@ func (b *Blob) Fill(source io.Reader, done func(error)) (received int64, err err
 		b.cache.release(onDisk(b.fileSize()))
 	}
 	defer b.update(func() {
-		if b.err = err; err == nil {
+		b.err = err
+		if err == nil {
 			b.written, b.tail = b.size, nil
 		}
 	})

@@ -186,7 +186,8 @@ func (c *Cache) reserve(size int64) bool {
 	missing := max(c.bytes.Load()+size-c.opts.MaxBytes, size-spare)
 	fits := missing <= c.bytes.Load()-c.reserved
 	if !fits { // evict nothing for its sake, but still restore MinFree
-		size, missing = 0, max(c.bytes.Load()-c.opts.MaxBytes, -spare)
+		size = 0
+		missing = max(c.bytes.Load()-c.opts.MaxBytes, -spare)
 	}
 	for before := c.bytes.Load(); before-c.bytes.Load() < missing; {
 		if _, _, ok := c.sizes.RemoveOldest(); !ok {

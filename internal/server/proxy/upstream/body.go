@@ -98,7 +98,8 @@ func newResumingBody(c *call, a *attempt) *resumingBody {
 func describe(seed maphash.Seed, response *http.Response) uint64 {
 	sum := maphash.Comparable(seed, [2]int64{int64(response.StatusCode), response.ContentLength})
 	for name, values := range response.Header {
-		switch name = http.CanonicalHeaderKey(strings.TrimRight(name, " ")); { // the proxy repairs such names
+		name = http.CanonicalHeaderKey(strings.TrimRight(name, " "))
+		switch { // the proxy repairs such names
 		case name == "Expires": // usually relative to the current time
 			sum += maphash.String(seed, name)
 		case name == "Etag", name == "Last-Modified", name == "Vary", name == "Set-Cookie", name == "Location",

@@ -95,7 +95,8 @@ func (c *call) try(b *backend) (last *attempt, err error) {
 			if last != nil {
 				last.Close()
 			}
-			if last = a; !isBadStatus(a.response.StatusCode) {
+			last = a
+			if !isBadStatus(a.response.StatusCode) {
 				break
 			}
 			b = c.retry(failure{b, badStatus, fmt.Errorf("status %d", a.response.StatusCode)})
@@ -299,8 +300,10 @@ func (d *delivery) gotConn(info httptrace.GotConnInfo) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sent, d.reused = d.maybeSent(), info.Reused
-	if d.conn, _ = info.Conn.(*countingConn); d.conn != nil {
+	d.sent = d.maybeSent()
+	d.reused = info.Reused
+	d.conn, _ = info.Conn.(*countingConn)
+	if d.conn != nil {
 		d.written = d.conn.written.Load()
 	} else if !expired {
 		d.sent = true // TLS and HTTP/2 write on their own, so a count would prove nothing

@@ -72,11 +72,13 @@ func (p *pool) newBackend(origin *url.URL, ip netip.Addr) *backend {
 	r := route{network: "tcp", address: net.JoinHostPort(ip.String(), cmp.Or(origin.Port(), "80"))}
 	switch origin.Scheme {
 	case "https":
-		r.serverName, r.address = origin.Hostname(), net.JoinHostPort(ip.String(), cmp.Or(origin.Port(), "443"))
+		r.serverName = origin.Hostname()
+		r.address = net.JoinHostPort(ip.String(), cmp.Or(origin.Port(), "443"))
 	case origins.Unix:
 		r, b.scheme, b.authority = route{network: "unix", address: origin.Path}, "http", "localhost"
 	}
-	if b.host = r.host(); hasName(origin) {
+	b.host = r.host()
+	if hasName(origin) {
 		b.name += " (" + ip.String() + ")"
 	}
 	return b
@@ -237,7 +239,8 @@ func (b *backend) checked(err error) {
 			b.failedChecks = 0
 			return down &^ (unhealthy | unreachable)
 		}
-		if b.failedChecks++; b.failedChecks < maxFailedChecks {
+		b.failedChecks++
+		if b.failedChecks < maxFailedChecks {
 			return down
 		}
 		return down | unhealthy

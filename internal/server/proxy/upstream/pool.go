@@ -60,7 +60,8 @@ func newPool(c *Client, list *origins.List, healthPath string) *pool {
 	// A crash breaks all of a backend's connections at once.
 	p.brokenRetries.capacity = retryCost * int64(max(c.opts.MaxConnections, maxOverloadRetries))
 	p.members.Store(&members{err: context.Canceled, at: c.now() - maxAge, replaced: make(chan struct{})})
-	if p.hasNames = slices.ContainsFunc(p.origins, hasName); !p.hasNames {
+	p.hasNames = slices.ContainsFunc(p.origins, hasName)
+	if !p.hasNames {
 		p.resolve()
 	}
 	return p
@@ -112,7 +113,9 @@ type resolution struct {
 // backends. After slowLookup, it publishes what it has, so that a slow name does not block the other origins.
 func (p *pool) resolve() {
 	old := p.members.Load()
-	found, done, pending := make([]resolution, len(p.origins)), make(chan resolution), 0
+	found := make([]resolution, len(p.origins))
+	done := make(chan resolution)
+	pending := 0
 	for i, origin := range p.origins {
 		known := slices.DeleteFunc(slices.Clone(old.backends), func(b *backend) bool { return b.origin != origin })
 		found[i] = resolution{backends: known, pending: hasName(origin)}
@@ -218,7 +221,8 @@ func pick(backends []*backend, safe bool, allowed func(*backend) bool) (best *ba
 			if safe && reasons == faulty && isNeeded(b, backends, allowed) && b.claimTrial() {
 				return b
 			}
-			if cost += down; reasons&unreachable != 0 {
+			cost += down
+			if reasons&unreachable != 0 {
 				cost += dead
 			}
 		}

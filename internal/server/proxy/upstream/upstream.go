@@ -183,7 +183,8 @@ func (c *Client) dropUnused() bool {
 func (c *Client) census() (up int, down []string) {
 	for _, p := range c.allPools() {
 		n, names := p.census()
-		up, down = up+n, append(down, names...)
+		up = up + n
+		down = append(down, names...)
 	}
 	slices.Sort(down)
 	return up, slices.Compact(down)

@@ -34,7 +34,8 @@ func protect(l *lua.LState, function int) bool {
 
 // pcall returns the message of an error reply in place of its table, as in Redis.
 func pcall(l *lua.LState) int {
-	if l.CheckAny(1); !protect(l, 1) && l.Get(2).Type() == lua.LTTable {
+	l.CheckAny(1)
+	if !protect(l, 1) && l.Get(2).Type() == lua.LTTable {
 		if message := l.ToTable(2).RawGetString("err"); lua.LVCanConvToString(message) {
 			l.Replace(2, message)
 		}
@@ -46,7 +47,8 @@ func pcall(l *lua.LState) int {
 func xpcall(l *lua.LState) int {
 	handler := l.CheckAny(2)
 	l.SetTop(2)
-	if l.Push(l.Get(1)); protect(l, 3) {
+	l.Push(l.Get(1))
+	if protect(l, 3) {
 		return l.GetTop() - 2
 	}
 	l.Replace(3, handler)

@@ -96,7 +96,8 @@ func (b *budget) check() {
 
 // charge notes that the script may have allocated about so many bytes.
 func (b *budget) charge(bytes int) {
-	if b.credit -= bytes; b.credit < 0 {
+	b.credit -= bytes
+	if b.credit < 0 {
 		b.poll()
 	}
 }

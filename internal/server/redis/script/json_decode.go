@@ -28,7 +28,8 @@ func decode(l *lua.LState, null lua.LValue) int {
 	}
 	d := decoder{l: l, settings: settingsOf(l), null: null, text: untilZero(checkString(l, 1))}
 	value := d.value(1)
-	if d.skipSpace(); d.at < len(d.text) {
+	d.skipSpace()
+	if d.at < len(d.text) {
 		d.fail("the end")
 	}
 	return push(l, value)
@@ -139,13 +140,15 @@ func (d *decoder) string() string {
 			d.l.RaiseError("Expected value but found unexpected end of string at character %d", len(d.text)+1)
 		}
 		out.write(d.text[d.at : d.at+plain])
-		if d.at += plain; d.text[d.at] == '"' {
+		d.at += plain
+		if d.text[d.at] == '"' {
 			d.at++
 			return out.String()
 		}
 		r := d.escape()
 		if utf16.IsSurrogate(r) {
-			if r = utf16.DecodeRune(r, d.escape()); r == utf8.RuneError {
+			r = utf16.DecodeRune(r, d.escape())
+			if r == utf8.RuneError {
 				d.fail("a surrogate pair")
 			}
 		}

@@ -64,7 +64,8 @@ func (m *matcher) after() int { return max(m.whole.end, m.whole.start+1) }
 
 // try matches pattern at an offset of the subject, and returns the end of the match.
 func (m *matcher) try(at int, pattern string) int {
-	if m.depth++; m.depth > maxBacktrack {
+	m.depth++
+	if m.depth > maxBacktrack {
 		m.l.RaiseError("pattern too complex")
 	}
 	for at != noMatch && pattern != "" {
@@ -190,7 +191,8 @@ func (m *matcher) balanced(at int, opening, closing byte) int {
 	for i, depth := at+1, 1; i < len(m.subject); i++ {
 		switch m.subject[i] {
 		case closing:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		case opening:
@@ -214,7 +216,8 @@ func (m *matcher) cutClass(pattern string) (class, rest string) {
 	end := 1
 	switch pattern[0] {
 	case '%':
-		if end = 2; len(pattern) < end {
+		end = 2
+		if len(pattern) < end {
 			m.l.RaiseError("malformed pattern (ends with '%%')")
 		}
 	case '[':
@@ -226,7 +229,8 @@ func (m *matcher) cutClass(pattern string) (class, rest string) {
 				end++
 			}
 		}
-		if end++; len(pattern) < end {
+		end++
+		if len(pattern) < end {
 			m.l.RaiseError("malformed pattern (missing ']')")
 		}
 	}
@@ -251,7 +255,8 @@ func inSet(c byte, members string) (found bool) {
 	for members != "" && !found {
 		switch {
 		case members[0] == '%' && len(members) > 1:
-			found, members = inEscape(c, members[1]), members[2:]
+			found = inEscape(c, members[1])
+			members = members[2:]
 		case len(members) > 2 && members[1] == '-':
 			found, members = members[0] <= c && c <= members[2], members[3:]
 		default:

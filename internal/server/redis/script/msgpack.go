@@ -88,7 +88,8 @@ func unpackMessages(l *lua.LState, limit, offset int) int {
 		l.Push(u.value(0))
 	}
 	if !all {
-		if offset = len(data) - rest.Len(); rest.Len() == 0 {
+		offset = len(data) - rest.Len()
+		if rest.Len() == 0 {
 			offset = -1
 		}
 		l.Insert(lua.LNumber(offset), 2)

@@ -27,7 +27,9 @@ func (g *generator) next() float64 {
 }
 
 func random(l *lua.LState) int {
-	fraction, from, to := budgetOf(l).state.random.next(), 1.0, 0.0
+	fraction := budgetOf(l).state.random.next()
+	from := 1.0
+	to := 0.0
 	switch l.GetTop() {
 	case 0:
 		return push(l, lua.LNumber(fraction))

@@ -58,7 +58,8 @@ func (m *matcher) index(text string, from int) int {
 		if skip < 0 {
 			return noMatch
 		}
-		if from += skip; strings.HasPrefix(m.subject[from:], text) {
+		from += skip
+		if strings.HasPrefix(m.subject[from:], text) {
 			return from
 		}
 	}
@@ -116,7 +117,8 @@ func gsub(l *lua.LState) int {
 	for from := 0; count < most && m.find(from); count++ {
 		changed.write(m.subject[done:m.whole.start])
 		m.replace(changed)
-		done, from = m.whole.end, m.after()
+		done = m.whole.end
+		from = m.after()
 	}
 	changed.write(m.subject[done:])
 	return push(l, lua.LString(changed.String()), lua.LNumber(count))

@@ -175,7 +175,8 @@ func (r *rewriter) replace(node any, before rewriter) (any, error) {
 		loop := node.(ast.Stmt)
 		convertLoopValues(loop)
 		breaks := r.breaks > before.breaks
-		if r.breaks = before.breaks; breaks && r.functions > before.functions {
+		r.breaks = before.breaks
+		if breaks && r.functions > before.functions {
 			return closeAfter(loop), r.countFunction()
 		}
 	}
@@ -183,7 +184,8 @@ func (r *rewriter) replace(node any, before rewriter) (any, error) {
 }
 
 func (r *rewriter) countFunction() error {
-	if r.functions++; r.functions > maxFunctions {
+	r.functions++
+	if r.functions > maxFunctions {
 		return fmt.Errorf("the script defines more than %d functions", maxFunctions)
 	}
 	return nil
@@ -251,7 +253,8 @@ func constructor(old *ast.TableExpr) (ast.Expr, error) {
 	computed := false
 	for _, field := range old.Fields {
 		if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
-			field.Key, computed = call(old, keyName, field.Key), true
+			field.Key = call(old, keyName, field.Key)
+			computed = true
 		}
 	}
 	rest, err := arrangeFields(old)

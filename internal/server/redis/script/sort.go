@@ -20,7 +20,8 @@ type sorter struct {
 // sort sorts the elements from low to high, inclusive. It recurses only into the smaller part.
 func (s sorter) sort(low, high int) {
 	for low < high {
-		if s.order(low, high); high-low == 1 {
+		s.order(low, high)
+		if high-low == 1 {
 			return
 		}
 		middle := (low + high) / 2

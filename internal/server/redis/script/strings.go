@@ -29,7 +29,9 @@ func slice(text string, first, last int) string {
 		}
 		return i
 	}
-	if first, last = max(absolute(first), 1), min(absolute(last), len(text)); first > last {
+	first = max(absolute(first), 1)
+	last = min(absolute(last), len(text))
+	if first > last {
 		return ""
 	}
 	return text[first-1 : last]
@@ -50,7 +52,8 @@ func stringChar(l *lua.LState) int {
 	text := make([]byte, l.GetTop())
 	for i := range text {
 		code := int(checkNumber(l, i+1))
-		if text[i] = byte(code); int(text[i]) != code {
+		text[i] = byte(code)
+		if int(text[i]) != code {
 			l.ArgError(i+1, "invalid value")
 		}
 	}

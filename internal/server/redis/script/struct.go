@@ -56,7 +56,8 @@ func (f *structFormat) next(offset int) field {
 		case 'l', 'L', 'T', 'd':
 			size = 8
 		case 'i', 'I':
-			if size = f.number(4); size > maxIntegerBytes {
+			size = f.number(4)
+			if size > maxIntegerBytes {
 				f.l.RaiseError("integral size %d is larger than limit of %d", size, maxIntegerBytes)
 			}
 		case 'c':
@@ -80,7 +81,8 @@ func (f *structFormat) configure(option byte) {
 	case '<', '>':
 		f.bigEndian = option == '>'
 	case '!':
-		if f.alignment = f.number(8); f.alignment == 0 || f.alignment&(f.alignment-1) != 0 {
+		f.alignment = f.number(8)
+		if f.alignment == 0 || f.alignment&(f.alignment-1) != 0 {
 			f.l.RaiseError("alignment %d is not a power of 2", f.alignment)
 		}
 	default:
@@ -120,7 +122,8 @@ func (f *structFormat) encode(field field, n float64) string {
 
 func (f *structFormat) decode(field field, text string) lua.LNumber {
 	var data [maxIntegerBytes]byte
-	if copy(data[:], text[:field.size]); f.bigEndian {
+	copy(data[:], text[:field.size])
+	if f.bigEndian {
 		slices.Reverse(data[:field.size])
 	}
 	bits := binary.LittleEndian.Uint64(data[:])
@@ -137,14 +140,17 @@ func (f *structFormat) decode(field field, text string) lua.LNumber {
 }
 
 func structPack(l *lua.LState) int {
-	f, out, argument := newStructFormat(l), builder{l: l}, 1
+	f := newStructFormat(l)
+	out := builder{l: l}
+	argument := 1
 	for field := f.next(0); field.kind != 0; field = f.next(out.Len()) {
 		out.write(strings.Repeat("\x00", field.padding))
 		if field.kind == 'x' {
 			out.write("\x00")
 			continue
 		}
-		switch argument++; {
+		argument++
+		switch {
 		case field.kind == 's':
 			out.write(checkString(l, argument))
 			out.write("\x00")
@@ -165,7 +171,10 @@ func structPack(l *lua.LState) int {
 
 // structUnpack returns the values of the fields, followed by the position of the first unread byte.
 func structUnpack(l *lua.LState) int {
-	f, data, offset, arguments := newStructFormat(l), checkString(l, 2), optInt(l, 3, 1)-1, l.GetTop()
+	f := newStructFormat(l)
+	data := checkString(l, 2)
+	offset := optInt(l, 3, 1) - 1
+	arguments := l.GetTop()
 	if offset < 0 {
 		l.ArgError(3, "offset must be 1 or greater")
 	}

@@ -12,7 +12,8 @@ import (
 func NewTable(elements int) *lua.LTable {
 	table := &lua.LTable{Metatable: lua.LNil}
 	layout := layoutOf(table)
-	layout.array, layout.strdict = make([]lua.LValue, 0, elements), map[string]lua.LValue{}
+	layout.array = make([]lua.LValue, 0, elements)
+	layout.strdict = map[string]lua.LValue{}
 	return table
 }
 
@@ -130,7 +131,8 @@ func tableConcat(l *lua.LState) int {
 
 func tableInsert(l *lua.LState) int {
 	table := l.CheckTable(1)
-	switch checkWritable(l, table); l.GetTop() {
+	checkWritable(l, table)
+	switch l.GetTop() {
 	case 2:
 		table.Append(l.Get(2))
 	case 3:

@@ -88,14 +88,16 @@ func arrangeFields(table *ast.TableExpr) (rest []ast.Expr, err error) {
 		full := count > 0 && count%lua.FieldsPerFlush == 0
 		switch {
 		case field.Key != nil:
-			if truncate(field.Value); full {
+			truncate(field.Value)
+			if full {
 				slices.Reverse(fields[i-1 : i+1])
 			}
 		case full && i == len(fields)-1 && isList(field.Value):
 			table.Fields = fields[:i]
 			return []ast.Expr{placed(&ast.NumberExpr{Value: strconv.Itoa(count)}, table), field.Value}, nil
 		default:
-			if count++; count > maxListFields {
+			count++
+			if count > maxListFields {
 				return nil, fmt.Errorf("a table constructor has more than %d items", maxListFields)
 			}
 		}

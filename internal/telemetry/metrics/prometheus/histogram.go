@@ -22,7 +22,8 @@ func (h *histogram) Write(out *dto.Metric) error {
 	if err := h.Metric.Write(out); err != nil {
 		return err
 	}
-	out.Untyped, out.Histogram = nil, &dto.Histogram{
+	out.Untyped = nil
+	out.Histogram = &dto.Histogram{
 		SampleCount: &h.counted.Count, SampleSum: new(h.counted.Sum.Seconds()),
 		Schema: new(int32(metrics.Schema)), ZeroThreshold: new(metrics.Bound(0)), ZeroCount: &h.counted.Buckets[0],
 	}
@@ -58,7 +59,8 @@ func classic(out *dto.Histogram, counts []uint64) {
 		below += n
 		if bound := metrics.Bound(i); bound == next {
 			out.Bucket = append(out.Bucket, &dto.Bucket{UpperBound: &bound, CumulativeCount: new(below)})
-			if next *= 2; bound == lastClassic {
+			next *= 2
+			if bound == lastClassic {
 				return
 			}
 		}
