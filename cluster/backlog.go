@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 

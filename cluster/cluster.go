@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/platform"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/platform"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 

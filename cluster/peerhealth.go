@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )

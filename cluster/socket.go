@@ -12,10 +12,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/connqueue"
-	"klatch/internal/sys/platform"
-	"klatch/internal/sys/preauth"
+	"klatch/internal/clock"
+	"klatch/internal/connqueue"
+	"klatch/internal/platform"
+	"klatch/internal/preauth"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

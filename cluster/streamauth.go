@@ -11,7 +11,7 @@ import (
 	"net"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // lookupPause precedes each call of Options.PeerKey. It bounds the store reads that invented members can cause.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/sys/identity"
+	"klatch/httpcache/identity"
 )
 
 // Credentials classifies how a request identifies its user to the origin. Higher values are stronger.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // Head is the serializable form of a stored response, excluding the body. [Policy.Restore] converts it back to a

@@ -22,7 +22,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"klatch"
-	"klatch/internal/server/access"
+	"klatch/internal/access"
 	"klatch/internal/testkit"
 	_ "klatch/store/sqlite"
 )

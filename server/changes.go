@@ -10,12 +10,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/clock"
 	"klatch/internal/config"
+	"klatch/internal/purge"
+	"klatch/internal/secret"
 	"klatch/internal/server/proxy/changefeed"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

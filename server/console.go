@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 )
 
 // purgePages invalidates a tenant's cached pages on all nodes, on behalf of the console.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/http/inbound"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/node"
 	"klatch/internal/server/proxy"
-	"klatch/internal/web/inbound"
 )
 
 // fetchTimeout bounds the fetch of an explained request, and leaves time for the nodes' reports.

@@ -10,20 +10,20 @@ import (
 	"go.uber.org/zap"
 
 	"klatch"
+	"klatch/internal/access"
+	"klatch/internal/api"
+	"klatch/internal/budget"
 	"klatch/internal/config"
+	"klatch/internal/http/inbound"
+	"klatch/internal/http/pace"
 	"klatch/internal/node"
-	"klatch/internal/server/access"
-	"klatch/internal/server/api"
-	"klatch/internal/server/app"
 	"klatch/internal/server/browse"
 	"klatch/internal/server/console"
-	"klatch/internal/server/pace"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
 	"klatch/internal/server/redis"
-	"klatch/internal/sys/budget"
 	"klatch/internal/telemetry/metrics/prometheus"
-	"klatch/internal/web/inbound"
+	"klatch/internal/testapp"
 )
 
 // host runs the servers of one node.
@@ -186,7 +186,7 @@ func (h *host) handler(key string) http.Handler {
 
 // application returns the test application, combined with Options.Site if that is set.
 func (h *host) application() http.Handler {
-	test := app.New(app.Options{
+	test := testapp.New(testapp.Options{
 		Middleware: h.node.SessionHandler, Node: h.config.Name, Buffers: h.buffers,
 	})
 	if h.opts.Site == nil {

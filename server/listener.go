@@ -15,11 +15,11 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/time/rate"
 
+	"klatch/internal/http/pace"
+	"klatch/internal/http/traffic"
 	"klatch/internal/node"
-	"klatch/internal/server/pace"
-	"klatch/internal/sys/platform"
-	"klatch/internal/sys/preauth"
-	"klatch/internal/web/traffic"
+	"klatch/internal/platform"
+	"klatch/internal/preauth"
 )
 
 // listen binds the address configured by the setting key.

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/server/access"
-	"klatch/internal/sys/preauth"
+	"klatch/internal/access"
+	"klatch/internal/preauth"
 	"klatch/internal/testkit/netsim"
 )
 

@@ -7,11 +7,11 @@ import (
 
 	"klatch/httpcache"
 	"klatch/internal/config"
+	"klatch/internal/disk"
+	"klatch/internal/http/traffic"
 	"klatch/internal/node"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/filecache"
-	"klatch/internal/sys/disk"
-	"klatch/internal/web/traffic"
 )
 
 // originIdleTimeout is below the keep-alive timeout of common servers, such as Gunicorn's 2 s, so that an origin does

@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"net"
 
+	"klatch/internal/access"
+	"klatch/internal/http/traffic"
 	"klatch/internal/keyspace"
-	"klatch/internal/server/access"
 	"klatch/internal/server/redis"
 	"klatch/internal/tenant"
-	"klatch/internal/web/traffic"
 )
 
 // serveRedis serves Redis clients on socket until Shutdown.

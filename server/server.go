@@ -15,10 +15,10 @@ import (
 	"net/http"
 
 	"klatch"
+	"klatch/internal/http/inbound"
+	"klatch/internal/http/problem"
 	"klatch/internal/node"
 	"klatch/internal/telemetry/metrics/prometheus"
-	"klatch/internal/web/inbound"
-	"klatch/internal/web/problem"
 )
 
 // Options configures a [Server]. The zero value is valid.

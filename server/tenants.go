@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/netip"
 
+	"klatch/internal/authority"
 	"klatch/internal/node"
-	"klatch/internal/sys/authority"
 	"klatch/internal/tenant"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // transport holds the listeners' TLS configurations and swaps them when the files change, so that handshakes never read

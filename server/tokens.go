@@ -3,10 +3,10 @@ package server
 import (
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/server/access"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // watchTokens loads the token file, and reloads it whenever it changes.

@@ -7,8 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/config"
-	"klatch/internal/server/access"
 )
 
 // An operator revokes a leaked token by deleting its line, which must work even if that leaves the file empty.

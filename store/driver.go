@@ -102,7 +102,7 @@ func Register(scheme string, parse func(url string) (Connector, error)) {
 
 // imports maps a scheme to its driver package, for the drivers that a program must import explicitly.
 var imports = map[string]string{
-	"cluster":   "cluster",
+	"cluster":   "embedded/client",
 	"couchbase": "couchbase", "couchbases": "couchbase",
 	"etcd": "etcd", "etcds": "etcd",
 	"postgres": "postgres", "postgresql": "postgres",

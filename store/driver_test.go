@@ -13,7 +13,7 @@ import (
 func TestParseNamesMissingDriverImport(t *testing.T) {
 	for url, want := range map[string]string{
 		"couchbases://app:hunter2@db1,db2/shop": `add import _ "klatch/store/couchbase"`,
-		"cluster:data":                          `add import _ "klatch/store/cluster"`,
+		"cluster:data":                          `add import _ "klatch/store/embedded/client"`,
 		"redis://:hunter2@db1":                  "use sqlite:PATH, or a URL of another driver (memory, sqlite)",
 		"hunter2":                               "use sqlite:PATH, or a URL of another driver (memory, sqlite)",
 		"sqlite:":                               "use sqlite:PATH",

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/telemetry/health"
 )
 

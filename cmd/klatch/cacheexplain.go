@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/membership/inspect"
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 func newCacheExplain() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
 )
 
 func TestHealthExitStatus(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/store/embedded"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"unicode"
 
-	"klatch/internal/server/access"
-	"klatch/internal/sys/atomicfile"
-	"klatch/internal/sys/secret"
+	"klatch/internal/access"
+	"klatch/internal/atomicfile"
+	"klatch/internal/secret"
 )
 
 const (

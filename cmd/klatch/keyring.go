@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 func newKeyring() *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/record"
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 // A listing is a paged resource of the API. T has the fields of an item that the table shows.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/server"
 	"klatch/session"

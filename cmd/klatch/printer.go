@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 // action is the body of a command.

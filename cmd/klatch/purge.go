@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 )
 
 func newPurge() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/secret"
-	"klatch/internal/sys/shell"
+	"klatch/internal/secret"
+	"klatch/internal/shell"
 	"klatch/proto"
 	"klatch/store/embedded"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/cmd/klatch/internal/redisimport"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // redisPasswordEnv is the environment variable for the Redis password, the same one that redis-cli uses.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/session"
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 // idsLast moves session IDs that start with a hyphen, one in 64, after "--" so that they are not parsed as flags.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 func newSessionWatch() *cobra.Command {

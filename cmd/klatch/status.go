@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/server/console"
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 func newStatus() *cobra.Command {

@@ -19,8 +19,8 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
+	"klatch/internal/shell"
 	"klatch/internal/storage/backup"
-	"klatch/internal/sys/shell"
 	"klatch/store"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // tlsFiles holds the paths of a command's TLS client files.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/server/access"
-	"klatch/internal/sys/secret"
+	"klatch/internal/access"
+	"klatch/internal/secret"
 )
 
 // tokenFileEnv is the environment variable that provides the default for --token-file.

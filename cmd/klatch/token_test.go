@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/access"
+	"klatch/internal/access"
 )
 
 // run executes a command and returns its output.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // Workload describes concurrent clients, each of which sends one request at a time. It ends at the first of its

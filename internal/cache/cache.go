@@ -23,9 +23,9 @@ import (
 
 	"github.com/maypok86/otter/v2"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/clock"
 	"klatch/internal/document"
-	"klatch/internal/sys/clock"
+	"klatch/internal/purge"
 	"klatch/internal/telemetry/tracing"
 )
 

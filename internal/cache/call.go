@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 func TestFailedRefreshIsReported(t *testing.T) {

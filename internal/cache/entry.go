@@ -10,8 +10,8 @@ import (
 
 	"github.com/maypok86/otter/v2"
 
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
+	"klatch/internal/purge"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 )
 
 // maxLogged limits how often each message of each cache is logged per minute.

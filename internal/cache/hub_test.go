@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

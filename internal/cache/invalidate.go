@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
+	"klatch/internal/purge"
 )
 
 // Invalidate drops the values for the keys on all nodes. It returns once no node can serve them.

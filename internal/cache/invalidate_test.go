@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/testkit/fake"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // remoteKeys returns count keys that node 1 owns.

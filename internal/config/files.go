@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/secret"
 	"klatch/store"
 )
 

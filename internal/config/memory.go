@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"os"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 )
 
 // minMemory is the lowest value of the memory setting.

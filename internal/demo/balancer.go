@@ -12,7 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
 )
 
 // sessionCookie has the value <secret>~<version>.<route>.

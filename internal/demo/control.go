@@ -6,8 +6,8 @@ import (
 	"errors"
 	"net/http"
 
-	"klatch/internal/web/inbound"
-	"klatch/internal/web/problem"
+	"klatch/internal/http/inbound"
+	"klatch/internal/http/problem"
 )
 
 // control returns the handler for the control port:

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/store/embedded"
 )
 

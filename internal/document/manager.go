@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

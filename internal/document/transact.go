@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 	"klatch/store"
 )

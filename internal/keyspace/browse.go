@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/sys/redact"
+	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -77,7 +77,7 @@ func (m *Manager) Browse(ctx context.Context, f Filter, paging record.Paging) (a
 			continue
 		}
 		all.Items = append(all.Items, page.Items...)
-		all.Examined = all.Examined + page.Examined
+		all.Examined += page.Examined
 		all.FromMemory, all.Missing = page.FromMemory, page.Missing
 		cursor = page.Next
 		if cursor == "" {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/sys/redact"
+	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 

@@ -9,9 +9,9 @@ import (
 	"unsafe"
 
 	"klatch/cluster"
+	"klatch/internal/batch"
 	"klatch/internal/record"
-	"klatch/internal/sys/batch"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"klatch/internal/sys/redact"
+	"klatch/internal/telemetry/redact"
 )
 
 const (

@@ -52,8 +52,8 @@ func (u *Txn) sealTrees(ahead bool) (pageWrites, error) {
 	var newest proto.Version
 	for _, w := range trees {
 		for _, n := range w.nodes {
-			count = count + 1
-			size = size + totalBytes(n.members)
+			count++
+			size += totalBytes(n.members)
 		}
 		if w.value.base != nil {
 			newest = max(newest, w.value.base.Value.record.Version) // no page is newer than its root

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"klatch/internal/batch"
 	"klatch/internal/record/quota"
-	"klatch/internal/sys/batch"
 	"klatch/proto"
 )
 

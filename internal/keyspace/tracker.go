@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 	"klatch/proto"
 )
 

@@ -213,7 +213,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 
 func (u *Txn) add(v *usedValue) {
 	if v.base != nil {
-		u.read = u.read + v.base.Value.size
+		u.read += v.base.Value.size
 		u.largest = max(u.largest, v.base.Value.size)
 	}
 	u.used[v.txnKey] = v

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"klatch/httpcache"
+	"klatch/internal/http/inbound"
 	"klatch/internal/record"
 	"klatch/internal/tenant"
-	"klatch/internal/web/inbound"
 	"klatch/store/memory"
 )
 

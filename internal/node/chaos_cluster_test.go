@@ -13,8 +13,8 @@ import (
 
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record"
+	"klatch/internal/secret"
 	"klatch/internal/session"
-	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"

@@ -12,10 +12,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // loadSecrets returns the cluster secrets and the file that persists them. If the file is missing and the node has no

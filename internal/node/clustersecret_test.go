@@ -14,7 +14,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // startAt starts a node with a SQLite store in dir, and stops it during test cleanup.

@@ -8,10 +8,10 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 	"klatch/internal/telemetry/vitals"
-	"klatch/internal/web/traffic"
 )
 
 // describeTimeout bounds the call to DescribeStore.

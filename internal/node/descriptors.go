@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/platform"
+	"klatch/internal/clock"
+	"klatch/internal/platform"
 	"klatch/internal/telemetry/health"
 )
 

@@ -7,11 +7,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/membership/keyring"
+	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
 	"klatch/store"
 )
 

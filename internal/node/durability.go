@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 )

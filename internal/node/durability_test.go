@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/document"
+	"klatch/internal/secret"
 	"klatch/internal/session"
-	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"

@@ -3,8 +3,8 @@ package node
 import (
 	"strconv"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/telemetry/metrics"
-	"klatch/internal/web/traffic"
 )
 
 // writeTraffic writes the metrics of HTTP requests and Redis commands.

@@ -17,7 +17,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit/netsim"
 )
 

@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/membership/liveness"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 

@@ -10,7 +10,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

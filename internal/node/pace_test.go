@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/pace"
+	"klatch/internal/http/pace"
 	"klatch/internal/testkit"
 )
 

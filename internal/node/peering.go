@@ -9,8 +9,8 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/sys/platform"
-	"klatch/internal/sys/secret"
+	"klatch/internal/platform"
+	"klatch/internal/secret"
 	"klatch/store"
 )
 

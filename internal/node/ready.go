@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

@@ -12,8 +12,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/membership/liveness"
+	"klatch/internal/secret"
 	"klatch/internal/session"
-	"klatch/internal/sys/secret"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"

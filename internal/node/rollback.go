@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/storage/rollback"
-	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 )
 

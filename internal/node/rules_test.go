@@ -15,9 +15,9 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"klatch/internal/access"
 	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/server/access"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/store"

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/secret"
 	"klatch/internal/session"
-	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

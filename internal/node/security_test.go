@@ -15,9 +15,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/server/access"
+	"klatch/internal/access"
+	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
-	"klatch/internal/sys/secret"
 )
 
 // The tests in this file verify claims made in SECURITY.md.

@@ -9,11 +9,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
 	"klatch/internal/config"
 	"klatch/internal/events"
 	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/inspect"
+	"klatch/internal/purge"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

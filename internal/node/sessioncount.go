@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
 )

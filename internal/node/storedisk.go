@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/disk"
+	"klatch/internal/clock"
+	"klatch/internal/disk"
 	"klatch/internal/telemetry/health"
 )
 

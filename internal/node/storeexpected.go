@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/atomicfile"
 	"klatch/internal/config"
-	"klatch/internal/sys/atomicfile"
 	"klatch/store"
 )
 

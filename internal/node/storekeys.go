@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"klatch/internal/record"
+	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/secret"
 )
 
 // watchStoreKeys loads the key file and registers it for hot reloading.

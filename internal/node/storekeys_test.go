@@ -13,11 +13,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/secret"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

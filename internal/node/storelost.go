@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
+	"klatch/internal/shell"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/shell"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

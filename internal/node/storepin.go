@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/storage/backup"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 )

@@ -10,11 +10,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/document"
+	"klatch/internal/http/problem"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/session"
-	"klatch/internal/web/problem"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record/quota"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -9,7 +9,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record/quota"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

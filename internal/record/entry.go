@@ -3,7 +3,7 @@ package record
 import (
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/singleflight"
+	"klatch/internal/singleflight"
 	"klatch/proto"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 

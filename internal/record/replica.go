@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -18,7 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

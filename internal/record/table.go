@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"klatch/internal/clock"
+	"klatch/internal/singleflight"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/singleflight"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"

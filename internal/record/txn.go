@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"klatch/internal/clock"
 	"klatch/internal/record/quota"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

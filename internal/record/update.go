@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )

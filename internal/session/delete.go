@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

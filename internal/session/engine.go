@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

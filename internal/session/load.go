@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/sys/clock"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )

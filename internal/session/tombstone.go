@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 )
 

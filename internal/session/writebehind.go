@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/authority"
+	"klatch/internal/authority"
 	"klatch/proto"
 )
 

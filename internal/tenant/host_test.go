@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/sys/authority"
+	"klatch/internal/authority"
 	"klatch/proto"
 )
 

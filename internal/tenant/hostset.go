@@ -3,7 +3,7 @@ package tenant
 import (
 	"strings"
 
-	"klatch/internal/sys/authority"
+	"klatch/internal/authority"
 )
 
 // Hosts is a set of configured hosts, such as shop.example and *.example.com. Wildcards are keyed without the asterisk.

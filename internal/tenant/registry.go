@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/record"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"klatch/internal/sys/authority"
+	"klatch/internal/authority"
 	"klatch/proto"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/couchbase/gocbcore/v10"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 const (

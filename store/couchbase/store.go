@@ -18,14 +18,14 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/storage/driver"
+	"klatch/internal/storage/intent"
+	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
 	"klatch/store/couchbase/internal/rangescan"
-	"klatch/store/intent"
-	"klatch/store/internal/driver"
 )
 
 // Store is the connection to a cluster. It is safe for concurrent use.

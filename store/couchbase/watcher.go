@@ -10,8 +10,8 @@ import (
 	"github.com/couchbase/gocbcore/v10"
 	"github.com/couchbase/gocbcore/v10/memd"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/task"
 	"klatch/store/couchbase/internal/direct"
 )
 

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/sys/platform"
-	"klatch/internal/sys/secret"
+	"klatch/internal/platform"
+	"klatch/internal/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

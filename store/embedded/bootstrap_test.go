@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -12,7 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store/internal/remote"
 )
 

@@ -9,7 +9,7 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// openClient opens the node like a program that imports only klatch/store/cluster.
+// openClient opens the node like a program that imports only klatch/store/embedded/client.
 func (n *testNode) openClient(seeds ...string) {
 	t := n.cluster.t
 	t.Helper()

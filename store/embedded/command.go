@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
 	"klatch/internal/telemetry/health"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/disk"
+	"klatch/internal/disk"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/disktest"

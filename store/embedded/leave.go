@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

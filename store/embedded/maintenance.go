@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store"
 	"klatch/store/etcd"
 	"klatch/store/internal/remote"

@@ -23,7 +23,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
 )

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store/internal/remote"
 )

@@ -20,8 +20,8 @@ import (
 	"go.uber.org/zap"
 	pb "google.golang.org/protobuf/proto"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/secret"
+	"klatch/internal/clock"
+	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"

@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/platform"
+	"klatch/internal/clock"
+	"klatch/internal/platform"
 	"klatch/internal/telemetry/health"
 	"klatch/store/internal/remote"
 )

@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // trusted returns the sorted fingerprints of the currently accepted secrets.

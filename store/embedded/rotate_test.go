@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/store"
 	"klatch/store/embedded"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"klatch/internal/sys/disk"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/disk"
+	"klatch/internal/outlier"
 	"klatch/store/internal/remote"
 )
 

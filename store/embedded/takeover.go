@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
 	"klatch/store/internal/remote"
 )
 

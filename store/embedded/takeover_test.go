@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/outlier"
+	"klatch/internal/outlier"
 )
 
 func TestLeaderWatchTakesOverOnlyWithAQuorumOfFasterVoters(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/embed"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/etcd"

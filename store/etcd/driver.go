@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store"
 )
 

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"klatch/internal/sys/batch"
+	"klatch/internal/batch"
 	"klatch/store"
 )
 

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"klatch/internal/sys/batch"
-	"klatch/store/internal/driver"
+	"klatch/internal/batch"
+	"klatch/internal/storage/driver"
 )
 
 const (
@@ -95,7 +95,7 @@ func (w *writer) add(next *write) {
 		w.keys[next.changes[i].key] = next
 	}
 	w.batch = append(w.batch, next)
-	w.bytes = w.bytes + next.bytes
+	w.bytes += next.bytes
 	w.most = most
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 	"klatch/store"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/batch"
+	"klatch/internal/batch"
+	"klatch/internal/storage/driver"
 	"klatch/store"
-	"klatch/store/internal/driver"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"klatch/internal/storage/driver"
 	"klatch/store"
-	"klatch/store/internal/driver"
 )
 
 // Transact implements store.Store. The changes are sent as one batch. A failed precondition triggers a division by

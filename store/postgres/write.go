@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"klatch/internal/sys/batch"
+	"klatch/internal/batch"
 	"klatch/proto"
 	"klatch/store"
 )

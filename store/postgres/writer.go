@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"klatch/internal/sys/batch"
+	"klatch/internal/batch"
+	"klatch/internal/storage/driver"
 	"klatch/store"
-	"klatch/store/internal/driver"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/sys/disk"
+	"klatch/internal/disk"
 )
 
 // Capacity implements store.Bounded. It returns the file size plus the free disk space.

@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/atomicfile"
-	"klatch/internal/sys/platform"
+	"klatch/internal/atomicfile"
+	"klatch/internal/platform"
 )
 
 const (

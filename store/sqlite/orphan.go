@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/atomicfile"
+	"klatch/internal/atomicfile"
 )
 
 // An orphan is a write-ahead log or rollback journal that was separated from its database. It may contain acknowledged

@@ -3,7 +3,7 @@ package sqlite
 import (
 	"time"
 
-	"klatch/internal/sys/batch"
+	"klatch/internal/batch"
 	"klatch/store"
 )
 

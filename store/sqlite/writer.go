@@ -10,10 +10,10 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/sys/batch"
-	"klatch/internal/sys/disk"
+	"klatch/internal/batch"
+	"klatch/internal/disk"
+	"klatch/internal/storage/driver"
 	"klatch/store"
-	"klatch/store/internal/driver"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
+	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/secret"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )

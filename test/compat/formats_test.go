@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/proto"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
 	_ "klatch/store/sqlite"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )

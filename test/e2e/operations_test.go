@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // operations are the routine actions of an operator or orchestrator. They wait only for /readyz and for process exit,

@@ -23,7 +23,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit/netns"
 )
 

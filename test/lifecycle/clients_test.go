@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // stalenessBound is how long after an acknowledged write a node may serve the old state (docs/reference/guarantees.md).

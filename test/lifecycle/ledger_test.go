@@ -15,7 +15,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 // ledger is a load for the duration of one fault. It spreads writes over many keys, also writes that span several, and

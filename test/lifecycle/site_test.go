@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sys/atomicfile"
-	"klatch/internal/sys/secret"
+	"klatch/internal/atomicfile"
+	"klatch/internal/secret"
 	"klatch/internal/testkit/cmdline"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/testcluster"

@@ -17,7 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
 )

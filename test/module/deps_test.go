@@ -50,7 +50,7 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 		"./store/postgres":  {"github.com/jackc/pgx"},
 		"./store/couchbase": {"github.com/couchbase"},
 		"./cmd/klatch": {
-			"internal/server", "github.com/yuin/gopher-lua", "internal/sys/terminal", "golang.org/x/term", "docs",
+			"internal/server", "github.com/yuin/gopher-lua", "internal/terminal", "golang.org/x/term", "docs",
 			"github.com/prometheus/client_golang", "github.com/klauspost/compress",
 		},
 	} {
@@ -67,10 +67,10 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 }
 
 func TestClusterClientLinksNoEtcdServer(t *testing.T) {
-	deps := dependencies(t, ".", "./store/cluster")
+	deps := dependencies(t, ".", "./store/embedded/client")
 	for _, server := range []string{"go.etcd.io/etcd/server", "go.etcd.io/raft", "go.etcd.io/bbolt"} {
 		if links(deps, server) {
-			t.Errorf("store/cluster links %s, want only store/embedded to", server)
+			t.Errorf("store/embedded/client links %s, want only store/embedded to", server)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestLibraryLeavesProcessStateAlone(t *testing.T) {
 		`zap\.(ReplaceGlobals|RedirectStdLog))\(`)
 	const files = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{println .}}{{end}}{{end}}`
 	for _, file := range listDeps(t, "-f", files, ".", "./server", "./session/...", "./store/couchbase",
-		"./store/embedded", "./store/cluster", "./store/postgres") {
+		"./store/embedded", "./store/embedded/client", "./store/postgres") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -19,25 +19,32 @@ var layers = [][]string{
 	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
 	{"cmd"},
 	{"internal/demo", "internal/bench"},
+	{"module"},
 	{"server", "klatchtest"},
-	{"internal/server"},
+	{"internal/server", "internal/api", "internal/access", "internal/testapp"},
 	{"."},
 	{"internal/node", "internal/config"},
-	{"internal/web"},
+	{"internal/http"},
 	{
 		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
+		"internal/purge",
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
 	{"proto", "httpcache", "docs"},
-	{"internal/telemetry", "internal/sys"},
+	{
+		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
+		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",
+		"internal/preauth", "internal/reserve", "internal/secret", "internal/shell", "internal/singleflight",
+		"internal/task", "internal/terminal",
+	},
 }
 
 // servers do not import one another, except that the console may call the API.
 var servers = []string{apiServer, consoleServer, "internal/server/proxy", "internal/server/redis"}
 
-const apiServer, consoleServer = "internal/server/api", "internal/server/console"
+const apiServer, consoleServer = "internal/api", "internal/server/console"
 
 // owners lists, for some libraries, the only directories that may import them.
 var owners = map[string][]string{
@@ -88,7 +95,7 @@ func TestBrokenRuleRecognizesViolations(t *testing.T) {
 		{"session", "store/memory"}:                      false,
 		{"store/memory", "session"}:                      true,
 		{"cmd/klatch", "store/storetest"}:                true,
-		{".", "internal/server/api"}:                     true,
+		{".", "internal/api"}:                            true,
 		{"internal/unlisted", "proto"}:                   true,
 		{consoleServer, apiServer}:                       false,
 		{apiServer, consoleServer}:                       true,

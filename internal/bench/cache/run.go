@@ -12,8 +12,8 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/bench/launch"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/platform"
+	"klatch/internal/clock"
+	"klatch/internal/platform"
 )
 
 // Options configure [Options.Measure].

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/reserve"
+	"klatch/internal/reserve"
 )
 
 const (

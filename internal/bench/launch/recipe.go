@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // conf has a directory of configuration files for each recipe that needs any.

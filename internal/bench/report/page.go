@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"klatch/internal/sys/shell"
+	"klatch/internal/shell"
 )
 
 //go:embed page.html

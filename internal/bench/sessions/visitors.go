@@ -15,7 +15,7 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/bench/report"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 

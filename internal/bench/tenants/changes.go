@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 )
 
 // timeSlice is the length of one measurement of a cell. It is short, so that the slices of a round share the same host

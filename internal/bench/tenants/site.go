@@ -11,7 +11,7 @@ import (
 
 	"klatch"
 	"klatch/internal/bench"
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/server"
 	"klatch/session"
 )

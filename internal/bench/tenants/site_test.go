@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"klatch/internal/bench"
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 )
 
 // discard is a ResponseWriter that drops the response.

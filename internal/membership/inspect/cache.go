@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"klatch/internal/authority"
 	"klatch/internal/cache/rules"
-	"klatch/internal/sys/authority"
 )
 
 // CacheRequest is a visitor's request whose handling by the HTTP cache is to be explained.

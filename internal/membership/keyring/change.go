@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // Step is one phase of a secret rotation.

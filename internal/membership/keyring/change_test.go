@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 const (

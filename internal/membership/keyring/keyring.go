@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // Peers sends RPCs to cluster members.

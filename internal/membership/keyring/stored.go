@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

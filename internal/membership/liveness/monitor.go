@@ -20,8 +20,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -15,9 +15,9 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
-	"klatch/store/intent"
 )
 
 // TestCrashLosesOnlyPlainUpdates runs random operations on a store in which each shard loses a random number of its

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

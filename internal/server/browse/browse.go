@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 
 	"klatch/cluster"
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/secret"
+	"klatch/internal/purge"
+	"klatch/internal/secret"
 )
 
 // ErrInvalidFilter means that a field of a [KeyFilter] is out of range.

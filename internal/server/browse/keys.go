@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // Key describes a Redis key.

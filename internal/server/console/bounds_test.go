@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/access"
-	"klatch/internal/sys/budget"
+	"klatch/internal/access"
+	"klatch/internal/budget"
 	"klatch/internal/testkit/netsim"
 )
 

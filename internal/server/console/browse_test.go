@@ -13,9 +13,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/server/access"
 	"klatch/internal/session"
 )
 

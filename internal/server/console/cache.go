@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/cache/purge"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/sys/redact"
+	"klatch/internal/purge"
+	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 )
 

@@ -7,16 +7,16 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/access"
+	"klatch/internal/api"
+	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/events"
+	"klatch/internal/http/inbound"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/server/access"
-	"klatch/internal/server/api"
+	"klatch/internal/purge"
 	"klatch/internal/server/browse"
-	"klatch/internal/sys/budget"
 	"klatch/internal/tenant"
-	"klatch/internal/web/inbound"
 	"klatch/proto"
 )
 

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/document"
-	"klatch/internal/sys/redact"
+	"klatch/internal/telemetry/redact"
 )
 
 func (r request) documents() (any, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
-	"klatch/internal/sys/terminal"
+	"klatch/internal/terminal"
 )
 
 // functions are available in all page templates.

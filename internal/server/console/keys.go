@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/server/browse"
-	"klatch/internal/sys/redact"
+	"klatch/internal/telemetry/redact"
 )
 
 // findKeys handles the filter form, whose prefix may contain a cookie. It redirects to the list with the prefix masked,

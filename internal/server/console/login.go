@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/server/access"
-	"klatch/internal/sys/preauth"
+	"klatch/internal/access"
+	"klatch/internal/preauth"
 	"klatch/proto"
 )
 

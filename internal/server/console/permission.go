@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"slices"
 
+	"klatch/internal/access"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/server/access"
 )
 
 // permission is the access required to view a page or perform an action.

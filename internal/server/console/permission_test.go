@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/server/access"
+	"klatch/internal/access"
 )
 
 func TestPermissionsConfineTokenToTenants(t *testing.T) {

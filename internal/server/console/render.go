@@ -19,11 +19,11 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/api"
+	"klatch/internal/budget"
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/server/api"
 	"klatch/internal/server/browse"
-	"klatch/internal/sys/budget"
 	"klatch/internal/tenant"
 	"klatch/store"
 )

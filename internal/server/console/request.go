@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/access"
+	"klatch/internal/access"
 )
 
 // requestTimeout is the timeout for an action or a page load.

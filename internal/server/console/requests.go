@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/web/traffic"
 	"klatch/proto"
 )
 

@@ -1,6 +1,6 @@
 package console
 
-import "klatch/internal/server/access"
+import "klatch/internal/access"
 
 // page is a console page. Its template is pages/NAME.html, where NAME is Path with dashes between its elements, or
 // "overview" for "/". The navigation shows the pages whose path has a single element.

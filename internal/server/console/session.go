@@ -8,9 +8,9 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 
+	"klatch/internal/api"
 	"klatch/internal/events"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/proto"
 )

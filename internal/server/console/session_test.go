@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/server/access"
+	"klatch/internal/access"
 	"klatch/internal/session"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/api"
 	"klatch/internal/record"
-	"klatch/internal/server/api"
 	"klatch/internal/session"
 	"klatch/store"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	durable "klatch/store/memory"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"weak"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 // The proxy's accounts in Options.Buffers. A body stays in memory while a client reads it, even after eviction, so

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 	"klatch/internal/testkit"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/sys/authority"
+	"klatch/internal/authority"
 )
 
 // isTrusted reports whether remote is a trusted proxy, which may supply the client's address and scheme.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/disk"
 	"klatch/internal/server/proxy/filecache"
-	"klatch/internal/sys/disk"
 )
 
 // onDisk returns an option that enables the disk tier with the given store ID.

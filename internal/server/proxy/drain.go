@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
 )
 
 // drainMargin is the time that interrupted requests have to finish before the deadline of a shutdown.

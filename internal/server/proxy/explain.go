@@ -5,9 +5,9 @@ import (
 	"net/http"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
 	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
+	"klatch/internal/purge"
 )
 
 // Explain reports what Serve would do with r, which it may modify. It runs the same steps up to the point where Serve

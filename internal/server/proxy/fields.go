@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/sys/authority"
-	"klatch/internal/sys/identity"
+	"klatch/httpcache/identity"
+	"klatch/internal/authority"
 )
 
 // fieldKind classifies a request field by who may send it and by what the cache must do about it.

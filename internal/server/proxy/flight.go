@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"klatch/httpcache"
-	"klatch/internal/sys/singleflight"
+	"klatch/internal/singleflight"
 )
 
 // flightKey identifies a flight. Requests with the same key are collapsed.

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
+	"klatch/internal/http/problem"
 	"klatch/internal/server/proxy/upstream"
-	"klatch/internal/web/problem"
 )
 
 // forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
 )
 
 // This file has the duties of an intermediary (RFC 9110 and 9112) that net/http leaves to its caller.

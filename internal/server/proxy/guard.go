@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
 )
 
 // The checks in this file and in fields.go prevent cache poisoning. The origin must see exactly the request that the

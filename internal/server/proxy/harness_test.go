@@ -18,9 +18,9 @@ import (
 
 	"klatch/httpcache"
 	"klatch/internal/cache/origins"
-	"klatch/internal/cache/purge"
+	"klatch/internal/http/traffic"
+	"klatch/internal/purge"
 	"klatch/internal/testkit/netsim"
-	"klatch/internal/web/traffic"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

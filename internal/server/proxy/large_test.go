@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/disk"
+	"klatch/internal/disk"
+	"klatch/internal/purge"
 )
 
 const largeSize = 200_000

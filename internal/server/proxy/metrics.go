@@ -3,9 +3,9 @@ package proxy
 import (
 	"cmp"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/telemetry/metrics"
-	"klatch/internal/web/traffic"
 )
 
 // counts holds a tenant's proxy counters.

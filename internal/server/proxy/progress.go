@@ -10,8 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/redact"
-	"klatch/internal/sys/singleflight"
+	"klatch/internal/singleflight"
+	"klatch/internal/telemetry/redact"
 )
 
 // One bad response must not block its URL. Two rules ensure that:

@@ -11,16 +11,16 @@ import (
 
 	"klatch/cluster"
 	"klatch/httpcache"
+	"klatch/internal/budget"
 	"klatch/internal/cache/origins"
-	"klatch/internal/cache/purge"
 	"klatch/internal/cache/rules"
+	"klatch/internal/http/traffic"
+	"klatch/internal/purge"
 	"klatch/internal/server/proxy/filecache"
 	"klatch/internal/server/proxy/upstream"
-	"klatch/internal/sys/budget"
-	"klatch/internal/sys/singleflight"
-	"klatch/internal/sys/task"
+	"klatch/internal/singleflight"
+	"klatch/internal/task"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/web/traffic"
 )
 
 // Purges tracks the purges of all tenants. See [purge.Register], which implements it, for the methods.

@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/clock"
-	"klatch/internal/web/problem"
+	"klatch/internal/clock"
+	"klatch/internal/http/problem"
+	"klatch/internal/purge"
 )
 
 // purge handles PURGE, BAN and their variants by removing the selected responses from all nodes' caches.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 )
 
 // taggedSite returns a proxy whose origin has the given pages, each with one optional field, and a function that sends

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/proto"
 )
 

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
+	"klatch/internal/budget"
+	"klatch/internal/http/problem"
 	"klatch/internal/server/proxy/filecache"
-	"klatch/internal/sys/budget"
-	"klatch/internal/web/problem"
 )
 
 // serveHit serves a response from memory. It clears found before a long write so that a slow client does not keep the

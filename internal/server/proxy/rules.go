@@ -5,8 +5,8 @@ import (
 	"net/url"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
 	"klatch/internal/cache/rules"
+	"klatch/internal/purge"
 )
 
 // applyRules matches a site's rules against r, and removes from r what they hide from the cache and the origin. If r

@@ -6,8 +6,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
-	"klatch/internal/web/problem"
+	"klatch/internal/http/problem"
+	"klatch/internal/purge"
 )
 
 // Serve handles a request for site, from the cache if the policy allows and from the origin otherwise.

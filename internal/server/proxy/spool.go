@@ -12,7 +12,7 @@ import (
 	"time"
 	"weak"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 // spool buffers a response body as it arrives. It has one writer and any number of readers, each reading from the start

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 func TestSpoolHonorsLimit(t *testing.T) {

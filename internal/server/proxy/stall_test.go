@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 // expectBody sends a request and fails the test unless the full body arrives.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/internal/server/proxy/upstream"
 	"klatch/internal/telemetry/tracing"
 )

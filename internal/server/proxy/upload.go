@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"klatch/internal/server/pace"
-	"klatch/internal/web/inbound"
+	"klatch/internal/http/inbound"
+	"klatch/internal/http/pace"
 )
 
 // upload wraps a request body to track how reading ended.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/web/inbound"
+	"klatch/internal/http/inbound"
 )
 
 // exchange sends a raw request and returns the response and whether the server then closed the connection.

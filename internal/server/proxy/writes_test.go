@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/preauth"
+	"klatch/internal/preauth"
 	"klatch/internal/testkit/netsim"
 )
 

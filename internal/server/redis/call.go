@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/web/traffic"
+	"klatch/internal/http/traffic"
 )
 
 // infoSections are the sections of INFO. Each returns alternating field names and values. Some clients send INFO on

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace/pubsub"
-	"klatch/internal/sys/budget"
 )
 
 var pubsubCommands = []command{

@@ -10,9 +10,9 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 

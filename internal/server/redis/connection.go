@@ -12,10 +12,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
-	"klatch/internal/sys/budget"
 	"klatch/store"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/sys/budget"
 	"klatch/store"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/keyspace"
 	"klatch/internal/keyspace/pubsub"
-	"klatch/internal/sys/clock"
 )
 
 const (

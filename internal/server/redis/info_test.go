@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/record/quota"
 	"klatch/internal/tenant"
-	"klatch/internal/web/traffic"
 )
 
 // expectInfo checks that INFO has each of the lines, which are separated by spaces.

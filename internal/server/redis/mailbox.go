@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 const (

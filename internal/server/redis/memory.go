@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/internal/sys/budget"
 )
 
 // This file accounts for a connection's memory. It has four reservations from Options.Buffers: for the command being

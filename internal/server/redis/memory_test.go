@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/internal/sys/budget"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/store/memory"

@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/record"
-	"klatch/internal/sys/budget"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"

@@ -10,7 +10,7 @@ import (
 	"math"
 	"strconv"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 // Per-command limits. They are much lower for unauthenticated clients, since anyone can connect.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"klatch/internal/sys/budget"
+	"klatch/internal/budget"
 )
 
 // reply buffers replies. Its methods write RESP3 types, or the RESP2 equivalents that Redis uses.

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 

@@ -13,12 +13,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/budget"
+	"klatch/internal/http/traffic"
 	"klatch/internal/keyspace"
 	"klatch/internal/keyspace/pubsub"
-	"klatch/internal/sys/budget"
-	"klatch/internal/sys/preauth"
+	"klatch/internal/preauth"
 	"klatch/internal/tenant"
-	"klatch/internal/web/traffic"
 )
 
 // Options configures a [Server]. Login and Logger are required.

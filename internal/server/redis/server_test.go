@@ -14,12 +14,12 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap/zaptest"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
-	"klatch/internal/web/traffic"
 	"klatch/store"
 	"klatch/store/memory"
 )

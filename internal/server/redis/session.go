@@ -13,8 +13,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/internal/sys/budget"
 	"klatch/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/web/traffic"
+	"klatch/internal/http/traffic"
 )
 
 // probes are the unsupported commands that clients and exporters send routinely, and whose failure they expect.

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/web/traffic"
+	"klatch/internal/http/traffic"
 )
 
 // sendIgnoringReplies sends a command that has a reply of one line.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/keyspace"
 	"klatch/internal/tenant"
-	"klatch/internal/web/traffic"
 	"klatch/store"
 )
 

@@ -5,11 +5,11 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"klatch/internal/http/traffic"
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/fake"
-	"klatch/internal/web/traffic"
 	"klatch/store/memory"
 )
 

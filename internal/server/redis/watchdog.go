@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"klatch/internal/sys/platform"
+	"klatch/internal/platform"
 )
 
 // probeInterval is how long a command runs at least before it is canceled for a client that has left. Faster commands

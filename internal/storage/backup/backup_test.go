@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/sys/atomicfile"
+	"klatch/internal/atomicfile"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )

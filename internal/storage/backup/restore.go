@@ -9,9 +9,9 @@ import (
 	"os"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/clock"
 	"klatch/proto"
 	"klatch/store"
 )

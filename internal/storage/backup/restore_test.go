@@ -15,10 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
-	"klatch/internal/sys/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

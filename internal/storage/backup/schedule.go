@@ -14,9 +14,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/disk"
-	"klatch/internal/sys/platform"
+	"klatch/internal/clock"
+	"klatch/internal/disk"
+	"klatch/internal/platform"
 	"klatch/internal/telemetry/health"
 )
 

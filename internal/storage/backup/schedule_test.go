@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/disk"
 	"klatch/internal/storage/backup"
-	"klatch/internal/sys/disk"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/store/memory"

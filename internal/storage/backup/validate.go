@@ -76,7 +76,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
 		content.keys[one.key] = true
 		content.values.Observe(one.key, value)
-		content.bytes = content.bytes + int64(size)
+		content.bytes += int64(size)
 		content.largest = max(content.largest, size)
 		return nil
 	})

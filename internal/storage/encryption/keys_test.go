@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

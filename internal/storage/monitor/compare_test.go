@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/tracing"

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/metrics"
 )
 

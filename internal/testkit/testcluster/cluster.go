@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/internal/testkit"
 )
 

@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/atomicfile"
+	"klatch/internal/atomicfile"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/store/etcd"

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 )

@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/proto"
 	"klatch/store"
 )

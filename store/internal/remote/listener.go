@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/connqueue"
-	"klatch/internal/sys/secret"
+	"klatch/internal/clock"
+	"klatch/internal/connqueue"
+	"klatch/internal/secret"
 )
 
 // handshakeTimeout bounds the TLS handshake with another node.

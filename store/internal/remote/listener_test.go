@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/connqueue"
-	"klatch/internal/sys/secret"
+	"klatch/internal/connqueue"
+	"klatch/internal/secret"
 	"klatch/store"
 )
 

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 	"klatch/store/etcd"
 )
 

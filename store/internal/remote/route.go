@@ -10,8 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/outlier"
+	"klatch/internal/clock"
+	"klatch/internal/outlier"
 )
 
 const (

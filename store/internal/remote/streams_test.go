@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"klatch/internal/sys/secret"
+	"klatch/internal/secret"
 )
 
 // listen serves peers as a member's peer handler. get requests a path and returns the response body.

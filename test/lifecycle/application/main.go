@@ -14,8 +14,8 @@ import (
 
 	"klatch"
 	"klatch/server"
-	_ "klatch/store/cluster"
 	_ "klatch/store/couchbase"
+	_ "klatch/store/embedded/client"
 	_ "klatch/store/postgres"
 )
 

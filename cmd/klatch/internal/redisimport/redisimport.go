@@ -108,7 +108,7 @@ func (c *copier) copy(names []string) error {
 			continue
 		}
 		group = append(group, e)
-		bytes = bytes + e.size()
+		bytes += e.size()
 		if bytes > maxBytes {
 			if err := c.write(group); err != nil {
 				return err

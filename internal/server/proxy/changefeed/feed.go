@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/purge"
-	"klatch/internal/sys/clock"
-	"klatch/internal/sys/task"
+	"klatch/internal/clock"
+	"klatch/internal/purge"
+	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

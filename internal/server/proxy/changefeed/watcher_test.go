@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/purge"
+	"klatch/internal/purge"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"

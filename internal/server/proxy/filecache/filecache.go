@@ -23,8 +23,8 @@ import (
 
 	"github.com/hashicorp/golang-lru/simplelru"
 
-	"klatch/internal/sys/disk"
-	"klatch/internal/sys/platform"
+	"klatch/internal/disk"
+	"klatch/internal/platform"
 )
 
 var (

@@ -31,7 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"klatch/internal/cache/origins"
-	"klatch/internal/sys/task"
+	"klatch/internal/task"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 )
@@ -183,7 +183,7 @@ func (c *Client) dropUnused() bool {
 func (c *Client) census() (up int, down []string) {
 	for _, p := range c.allPools() {
 		n, names := p.census()
-		up = up + n
+		up += n
 		down = append(down, names...)
 	}
 	slices.Sort(down)

@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"klatch/internal/sys/clock"
+	"klatch/internal/clock"
 	"klatch/store/couchbase/internal/direct"
 )
 

@@ -1,0 +1,204 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/access"
+	"klatch/internal/events"
+	"klatch/internal/tenant"
+	"klatch/proto"
+)
+
+// sites is a fake tenant table, keyed by name.
+type sites map[string]*Tenant
+
+func (s sites) ByHost(host string) (*Tenant, error) {
+	return s.ByName(strings.TrimSuffix(host, ".example"))
+}
+func (s sites) ByName(name string) (*Tenant, error) {
+	if t, ok := s[name]; ok {
+		return t, nil
+	}
+	return nil, tenant.ErrUnknownHost
+}
+
+// callers creates one token per scope list. It returns a guard that accepts the tokens, and each list's Authorization
+// header.
+func callers(t *testing.T, scopes ...string) (*access.Guard, map[string]string) {
+	t.Helper()
+	var file strings.Builder
+	headers := map[string]string{}
+	for _, scope := range scopes {
+		secret, line, err := access.NewToken(strings.ReplaceAll(scope, ":", "."), scope)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file.WriteString(line + "\n")
+		headers[scope] = "Bearer " + secret
+	}
+	known, err := access.ParseTokens([]byte(file.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	guard := access.NewGuard(zap.NewNop())
+	if err := guard.SetTokens(known); err != nil {
+		t.Fatal(err)
+	}
+	return guard, headers
+}
+
+// stubbed returns a copy of table with every handler stubbed to return 418, which shows that the caller was
+// authorized.
+func stubbed(table routes) routes {
+	stubs := routes{}
+	for pattern, o := range table {
+		o.handle, o.byCookie = func(c call) error { return c.write(http.StatusTeapot, nil) }, false
+		stubs[pattern] = o
+	}
+	return stubs
+}
+
+func TestOperationsRequireScope(t *testing.T) {
+	guard, headers := callers(t, "metrics", "read", "write", "admin", "read:shop", "write:shop", "admin:shop",
+		"admin:blog")
+	headers["wrong"], headers["none"] = "Bearer x", ""
+	headers["basic"] = strings.Replace(headers["admin"], "Bearer", "Basic", 1)
+	a := New(Options{Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
+		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	sent := 0
+	smaller := map[access.Scope]string{access.Read: "metrics", access.Write: "read", access.Admin: "write"}
+	for listener, find := range map[string]finder{"public": a.byHost, "admin": a.byHeader} {
+		for _, table := range []routes{stubbed(tenantRoutes()), stubbed(adminRoutes())} {
+			front := a.front(nil, find, table)
+			for pattern, methods := range table.byPath() {
+				for method, o := range methods {
+					status := func(caller string) int {
+						r := httptest.NewRequestWithContext(t.Context(), method,
+							strings.NewReplacer("{id}", "x", "{name}", "shop").Replace(pattern), nil)
+						r.Host = "shop.example"
+						sent++
+						// Vary the address, since repeated failures from one are throttled.
+						r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", sent/256, sent%256)
+						r.Header.Set("Klatch-Tenant", "shop")
+						r.Header.Set("Authorization", headers[caller])
+						w := httptest.NewRecorder()
+						front.ServeHTTP(w, r)
+						return w.Code
+					}
+					forOne := http.StatusTeapot
+					if o.subject == wholeNode {
+						forOne = http.StatusForbidden
+					}
+					want := map[string]int{
+						"none": http.StatusUnauthorized, "wrong": http.StatusUnauthorized,
+						"basic":      http.StatusUnauthorized,
+						"admin:blog": http.StatusForbidden, "admin:shop": forOne, o.scope.String(): http.StatusTeapot,
+						"admin": http.StatusTeapot,
+					}
+					if o.subject == tenantInBody { // see TestExplainIsConfinedToTheCallersTenant in package node
+						want["admin:blog"] = http.StatusTeapot
+					}
+					if less := smaller[o.scope]; less != "" {
+						want[less] = http.StatusForbidden
+					}
+					for caller, code := range want {
+						if got := status(caller); got != code {
+							t.Errorf("%s: %s %s by %s: status %d, want %d", listener, method, pattern, caller, got,
+								code)
+						}
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestHealthNeedsNoToken(t *testing.T) {
+	r := newRig(t)
+	r.api.Guard, _ = callers(t, "admin")
+	r.expect(http.StatusOK, http.MethodGet, "/readyz", "")
+	r.expect(http.StatusOK, http.MethodGet, "/healthz", "")
+	r.expectProblem(http.StatusUnauthorized, "unauthorized", http.MethodGet, "/v1/cluster", "")
+}
+
+// A single-tenant caller must not be able to enumerate other tenants.
+func TestAuthorizationHidesUnknownTenants(t *testing.T) {
+	guard, headers := callers(t, "read:shop", "read")
+	a := New(Options{Tenants: sites{"blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
+		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	for _, name := range []string{"blog", "nothing"} {
+		for caller, want := range map[string]int{"read:shop": http.StatusForbidden,
+			"read": map[string]int{"blog": http.StatusBadRequest, "nothing": http.StatusMisdirectedRequest}[name]} {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events", nil)
+			r.Header.Set("Klatch-Tenant", name)
+			r.Header.Set("Authorization", headers[caller])
+			w := httptest.NewRecorder()
+			a.Admin().ServeHTTP(w, r)
+			if w.Code != want {
+				t.Errorf("%s of %s: status %d, want %d", name, caller, w.Code, want)
+			}
+		}
+	}
+}
+
+func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		guard, headers := callers(t, "read:shop")
+		log := events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
+		defer log.Close()
+		a := New(Options{Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log,
+			Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events?topic=tenant", nil)
+		r.Header.Set("Klatch-Tenant", "shop")
+		r.Header.Set("Authorization", headers["read:shop"])
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			a.Admin().ServeHTTP(httptest.NewRecorder(), r)
+		}()
+		time.Sleep(time.Hour)
+		select {
+		case <-ended:
+			t.Fatal("stream ended while its token was valid")
+		default:
+		}
+		if err := guard.SetTokens(nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(heartbeat)
+		synctest.Wait()
+		select {
+		case <-ended:
+		default:
+			t.Error("stream still open after its token was revoked")
+		}
+	})
+}
+
+func TestTenantAdminCannotChangeSharedSettings(t *testing.T) {
+	r := newRig(t)
+	guard, headers := callers(t, "admin", "admin:shop")
+	r.api.Guard = guard
+	all, one := "Authorization: "+headers["admin"], "Authorization: "+headers["admin:shop"]
+	r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop",
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
+	r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop",
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"session.idle":"1h"}}`, one)
+	for _, body := range []string{
+		`{"hosts":["shop.example","bank.example"],"settings":{"limits.rate":5}}`,
+		`{"hosts":["shop.example"],"settings":{"limits.rate":6}}`,
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"origin":"http://10.0.0.1"}}`,
+	} {
+		r.expectProblem(http.StatusForbidden, "forbidden", http.MethodPut, "/v1/tenants/shop", body, one)
+		r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop",
+			`{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)
+	}
+}

@@ -1,0 +1,178 @@
+// Package api implements a node's HTTP API. Requests and responses are JSON, and errors are problem details documents.
+// The API is specified in docs/openapi.yaml.
+package api
+
+import (
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/access"
+	"klatch/internal/budget"
+	"klatch/internal/events"
+	"klatch/internal/http/inbound"
+	"klatch/internal/http/problem"
+	"klatch/internal/membership/inspect"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/purge"
+	"klatch/internal/server/browse"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/tenant"
+)
+
+const (
+	// requestTimeout is the per-request timeout, excluding time spent waiting for a lock.
+	requestTimeout = 10 * time.Second
+	// responseTimeout is how long a client may take to read a response.
+	responseTimeout = 30 * time.Second
+)
+
+// Node is the part of a node that the API uses.
+type Node interface {
+	Name() string
+	// Ready reports whether load balancers should route to this node, and the name of the node's state.
+	Ready() (ready bool, state string)
+	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
+	// until load balancers have seen its readiness check fail.
+	Drain(waitForBalancers bool)
+	// DescribeStore summarizes where the data is stored and which failures it tolerates, or returns "" if the store
+	// provides no description.
+	DescribeStore(ctx context.Context) string
+}
+
+// Membership is the part of the cluster that the API uses.
+type Membership interface {
+	Members() []cluster.Member
+	Join(ctx context.Context, addresses ...string) (int, error)
+	RemoveMember(ctx context.Context, name string) error
+}
+
+// Options configures an [API]. All fields except PublicHosts, AdminHosts and Buffers are required.
+type Options struct {
+	Tenants    Tenants
+	Registry   *tenant.Registry[Tenant] // manages tenants
+	Events     *events.Log
+	Purges     *purge.Register
+	Keys       *keyring.Rotation
+	Node       Node
+	Problems   *health.Problems
+	Membership Membership
+	// Announce publishes an event to the subscribers of the URLs and, if user is not empty, of that user.
+	Announce func(space string, urls []string, user string)
+	Guard    *access.Guard
+	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
+	// no token; see inbound.LocalOnly. A nil function accepts every host.
+	PublicHosts, AdminHosts func(host string) bool
+
+	// Backup writes all of the store's records to out.
+	Backup func(ctx context.Context, out io.Writer) error
+
+	// Overview returns the response body for GET /v1/overview.
+	Overview func(ctx context.Context) any
+	Peers    cluster.Peers
+	Explain  inspect.Explainer
+	Browser  *browse.Browser
+
+	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
+	Buffers *budget.Budget
+
+	Metrics http.Handler // serves GET /metrics on the admin listener
+	Logger  *zap.Logger
+}
+
+// API serves a node's public and admin listeners.
+type API struct {
+	Options
+	running sync.Map // keys of the idempotent operations in flight; see applyOnce
+}
+
+// New returns the API of a node.
+func New(opts Options) *API { return &API{Options: opts} }
+
+// Public returns the handler for the --http listener. The request's host selects the tenant.
+func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, tenantRoutes()) }
+
+// Admin returns the handler for the --admin listener, which serves everything in Public plus the operator endpoints.
+// The Klatch-Tenant header selects the tenant.
+func (a *API) Admin() http.Handler {
+	served := tenantRoutes()
+	maps.Copy(served, adminRoutes())
+	return a.front(a.AdminHosts, a.byHeader, served.auditWrites())
+}
+
+// front returns a listener's handler, which validates each request and routes it to its operation.
+func (a *API) front(hosts func(string) bool, find finder, served routes) http.Handler {
+	mux, resources := http.NewServeMux(), served.byPath()
+	for path, m := range resources {
+		mux.Handle(path, a.handle(func(c call) error { return c.dispatch(m, find) }))
+	}
+	mux.Handle("/", a.handle(call.notFound))
+	mux.Handle("GET /{$}", a.handle(getIndex(slices.Sorted(maps.Keys(resources)))))
+	mux.Handle("GET /docs/{name...}", a.handle(call.getDocumentation))
+
+	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
+	return a.withHealth(a.handle(func(c call) error {
+		defer c.setTimeout(requestTimeout)()
+		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
+			// IDs are substrings of the request line, and caches and timers keep them long after the request.
+			c.URL.Path, c.URL.RawPath = strings.Clone(c.URL.Path), strings.Clone(c.URL.RawPath)
+		}
+		inner.ServeHTTP(c.w, c.Request)
+		return nil
+	}))
+}
+
+// withHealth serves /healthz and /readyz without authentication and passes other requests to next. While the store is
+// unavailable, it sets "Klatch-Degraded: store" on every response.
+func (a *API) withHealth(next http.Handler) http.Handler {
+	probes := healthRoutes().byPath()
+	return a.handle(func(c call) error {
+		if a.Problems.Has(health.StoreDown) { // other problems do not affect the response
+			c.setHeader("Klatch-Degraded", "store")
+		}
+		if _, err := url.ParseQuery(c.URL.RawQuery); err != nil { // net/http would ignore the malformed part
+			return problem.BadRequest(
+				"The query string is malformed: %v. Encode it as application/x-www-form-urlencoded.", err)
+		}
+		if m, ok := probes[c.URL.Path]; ok {
+			return c.dispatch(m, nil)
+		}
+		// HAProxy's "option httpchk" sends OPTIONS / by default.
+		if c.Method == http.MethodOptions && c.URL.Path == "/" {
+			return c.readyz()
+		}
+		next.ServeHTTP(c.w, c.Request)
+		return nil
+	})
+}
+
+// WithProbes serves /healthz and /readyz under prefix for load balancers, and passes other requests to next. The
+// listener is public, so the responses have no body. OPTIONS / without a Host header is an alias for /readyz: HAProxy's
+// "option httpchk" sends it, and application clients never do.
+func (a *API) WithProbes(prefix string, next http.Handler) http.Handler {
+	healthz, readyz := prefix+"/healthz", prefix+"/readyz"
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		path := r.URL.Path
+		if r.Method == http.MethodOptions && path == "/" && r.Host == "" {
+			path = readyz
+		}
+		switch path {
+		case healthz:
+		case readyz:
+			if ready, _ := a.Node.Ready(); !ready {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}

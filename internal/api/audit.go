@@ -1,0 +1,96 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/access"
+	"klatch/internal/http/problem"
+	"klatch/internal/telemetry/redact"
+)
+
+// auditWrites makes every operation that may change something write one audit line. Failures are included, since their
+// outcome may be unknown. It is for the admin listener, whose callers are operators. On the public listener, writes are
+// an application's ordinary traffic.
+func (all routes) auditWrites() routes {
+	for pattern, op := range all {
+		if strings.HasPrefix(pattern, http.MethodGet) || op.scope == access.Read {
+			continue
+		}
+		handle := op.handle
+		op.handle = func(c call) error {
+			c.auditFields = &[]zap.Field{c.pathSubject()}
+			err := handle(c)
+			if err != nil {
+				c.annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
+			}
+			c.audit(*c.auditFields...)
+			return err
+		}
+		all[pattern] = op
+	}
+	return all
+}
+
+// annotate adds fields to the audit line of a write, if it has one.
+func (c call) annotate(fields ...zap.Field) {
+	if c.auditFields != nil {
+		*c.auditFields = append(*c.auditFields, fields...)
+	}
+}
+
+// audit writes an audit line. A read that discloses hidden values calls it before responding.
+func (c call) audit(fields ...zap.Field) {
+	if c.Tenant != nil {
+		fields = append(fields, zap.String("tenant", c.Name))
+	}
+	access.Audit(c.Logger, c.caller.Name, c.RemoteAddr, "API: "+c.Method+" "+c.Pattern, fields...)
+}
+
+// pathSubject identifies the record that the path names. If the path has an opaque ID, the handler does that instead.
+func (c call) pathSubject() zap.Field {
+	switch id := c.PathValue("id"); {
+	case c.onSession() && id != "":
+		return sessionField(id)
+	case strings.HasPrefix(c.Pattern, "/v1/documents/"):
+		return zap.String("document", redact.Name(id))
+	case strings.HasPrefix(c.Pattern, "/v1/principals/"):
+		return nameField("user", c.PathValue("name"))
+	case strings.HasPrefix(c.Pattern, "/v1/tenants/"):
+		return nameField("tenant", c.PathValue("name"))
+	}
+	return zap.Skip()
+}
+
+// sessionField has only the start of a session ID, because the caller may have sent a secret by mistake.
+func sessionField(id string) zap.Field { return zap.String("session", id[:min(len(id), 8)]) }
+
+// nameField has a name of bounded length, and is omitted if that is empty.
+func nameField(key, name string) zap.Field {
+	if name == "" {
+		return zap.Skip()
+	}
+	return zap.String(key, name[:min(len(name), 256)])
+}
+
+// maxAudited is the number of items of a list that an audit line names.
+const maxAudited = 10
+
+// annotateList adds the names of the first items to the audit line of a write, and the number of the rest. name must
+// mask credentials and bound the length.
+func annotateList[T any](c call, key string, items []T, name func(T) string) {
+	if c.auditFields == nil || len(items) == 0 {
+		return
+	}
+	var names []string
+	for _, item := range items[:min(len(items), maxAudited)] {
+		names = append(names, name(item))
+	}
+	if more := len(items) - maxAudited; more > 0 {
+		names = append(names, fmt.Sprintf("and %d more", more))
+	}
+	c.annotate(zap.Strings(key, names))
+}

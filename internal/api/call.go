@@ -1,0 +1,150 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/access"
+	"klatch/internal/budget"
+	"klatch/internal/http/problem"
+	"klatch/internal/record"
+	"klatch/internal/session"
+)
+
+// call is one request to the API. It is passed by value, which keeps it off the heap.
+type call struct {
+	*API
+	*Tenant // nil unless the operation acts on the selected tenant
+	*http.Request
+	w http.ResponseWriter
+
+	caller    *access.Token       // nil if the operation needs no token
+	cookie    session.Token       // from the Klatch-Session header; see readCookie
+	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
+	held      *budget.Reservation // nil if the request is small; see withMemory
+
+	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites
+}
+
+// handler serves a call. It either writes the response, or returns an error for [call.respond] to write.
+type handler func(call) error
+
+// handle adapts a handler to net/http.
+func (a *API) handle(h handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { call{API: a, Request: r}.respond(w, h) }
+}
+
+// respond runs h with w as the response writer, and writes its error, if any, as a problem document.
+func (c call) respond(w http.ResponseWriter, h handler) {
+	c.w = w
+	switch err := h(c); {
+	case errors.Is(err, errEncoding):
+		http.Error(w, "internal error", http.StatusInternalServerError)
+	case err != nil:
+		problem.Of(err).Write(w)
+	}
+}
+
+// clientKey is the context key for the request's original, deadline-free context, which setTimeout needs in order to
+// extend a deadline.
+type clientKey struct{}
+
+// setTimeout sets the request's timeout, replacing any earlier one.
+func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
+	client, again := c.Context().Value(clientKey{}).(context.Context)
+	if again {
+		SetResponseDeadline(c.w, c.Request, timeout)
+	} else {
+		client = c.Context()
+		SetDeadlines(c.w, c.Request, timeout)
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
+	c.Request = c.WithContext(ctx)
+	return cancel
+}
+
+// SetDeadlines keeps a slow client from holding a request much longer than timeout. Call it before reading the body.
+func SetDeadlines(w http.ResponseWriter, r *http.Request, timeout time.Duration) {
+	// At the end of an HTTP/1 body, net/http clears the read deadline and keeps reading to detect a disconnect. If that
+	// read timed out, it would cancel the context of all later requests on the connection.
+	if r.ContentLength != 0 || r.ProtoMajor == 2 {
+		// Some test connections do not support deadlines; their requests end when the connection closes.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout))
+	}
+	SetResponseDeadline(w, r, timeout)
+}
+
+// SetResponseDeadline gives a handler timeout from now to produce its response. It replaces any earlier write deadline.
+func SetResponseDeadline(w http.ResponseWriter, r *http.Request, timeout time.Duration) {
+	if r.ProtoMajor == 2 { // the listener paces connections, but a stream can block on its own
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(timeout + responseTimeout))
+	}
+}
+
+// knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
+func (c call) knownParameters(known ...string) error {
+	for name := range c.URL.Query() {
+		if len(known) == 0 {
+			return problem.BadRequest("Query parameter %.64q is unknown here. This request takes no parameters.", name)
+		}
+		if !slices.Contains(known, name) {
+			return problem.BadRequest("Query parameter %.64q is unknown here. Known: %s.",
+				name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+// flag parses a boolean query parameter. It is true if present without a value, and false if absent.
+func flag(query url.Values, name string) (bool, error) {
+	if query.Get(name) == "" {
+		return query.Has(name), nil
+	}
+	value, err := strconv.ParseBool(query.Get(name))
+	if err != nil {
+		return false, problem.BadRequest("Query parameter %s: use true or false.", name)
+	}
+	return value, nil
+}
+
+// setHeader sets a response header.
+func (c call) setHeader(name, value string) { c.w.Header().Set(name, value) }
+
+// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+func (c call) setUnconfirmed(nodes []string) {
+	if len(nodes) > 0 {
+		c.setHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
+	}
+}
+
+// noContent responds with 204.
+func (c call) noContent() error {
+	c.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (c call) notFound() error { return problem.NotFound(c.URL.Path) }
+
+// write responds with a status and a body.
+func (c call) write(status int, body []byte) error {
+	if len(body) > budget.Small {
+		if c.held == nil {
+			c.held = c.newReservation()
+			defer c.held.Release()
+		}
+		if err := c.reserveResponse(len(body)); err != nil {
+			return err
+		}
+	}
+	c.w.WriteHeader(status)
+	_, _ = c.w.Write(body) // fails only if the client is gone
+	return nil
+}

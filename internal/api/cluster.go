@@ -1,0 +1,128 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+
+	"klatch/cluster"
+	"klatch/internal/http/problem"
+	"klatch/internal/telemetry/redact"
+	"klatch/store"
+)
+
+// memberBody is the JSON representation of a cluster member.
+type memberBody struct {
+	Name    string `json:"name"`
+	Address string `json:"address"` // gossip address
+	HTTP    string `json:"http"`
+	Admin   string `json:"admin"`
+	Release string `json:"release"`
+	State   string `json:"state"`
+	Self    bool   `json:"self"`
+}
+
+func (c call) getCluster() error {
+	ready, state := c.Node.Ready()
+	members := []memberBody{}
+	for _, m := range c.Membership.Members() {
+		members = append(members, memberBody{
+			Name:    m.Name,
+			Address: m.Address,
+			HTTP:    m.Meta.HTTP,
+			Admin:   m.Meta.Admin,
+			Release: m.Meta.Release,
+			State:   m.StateName(),
+			Self:    m.Self,
+		})
+	}
+	return c.writeJSON(http.StatusOK, map[string]any{
+		"node":     c.Node.Name(),
+		"ready":    ready,
+		"state":    state,
+		"members":  members,
+		"store":    c.Node.DescribeStore(c.Context()),
+		"problems": c.problems(),
+	})
+}
+
+func (c call) getOverview() error {
+	return c.writeJSON(http.StatusOK, c.Overview(c.Context()))
+}
+
+func (c call) getMetrics() error {
+	c.Metrics.ServeHTTP(c.w, c.Request)
+	return nil
+}
+
+func (c call) joinCluster() error {
+	var body struct {
+		Addresses []string `json:"addresses"`
+	}
+	if err := c.readJSON(&body); err != nil {
+		return err
+	}
+	if len(body.Addresses) == 0 || len(body.Addresses) > 64 {
+		return problem.BadRequest(`Field "addresses" must list 1 to 64 gossip addresses, such as "10.0.0.7:7946".`)
+	}
+	annotateList(c, "addresses", body.Addresses, redact.Name)
+	joined, err := c.Membership.Join(c.Context(), body.Addresses...)
+	if err != nil && joined == 0 {
+		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
+			"%v. Give the gossip address of a running node of this cluster.", err)
+	}
+	return c.writeJSON(http.StatusOK, map[string]any{"joined": joined})
+}
+
+// removeMember permanently removes a failed node from every node's member list.
+func (c call) removeMember() error {
+	var body struct {
+		Name string `json:"name"`
+	}
+	if err := c.readJSON(&body); err != nil {
+		return err
+	}
+	if body.Name == "" {
+		return problem.BadRequest(`Field "name" must be the name of a node.`)
+	}
+	c.annotate(nameField("member", body.Name))
+	err := c.Membership.RemoveMember(c.Context(), body.Name)
+	refused, permanent := errors.AsType[*store.RefusedError](err)
+	switch {
+	case errors.Is(err, cluster.ErrAlive):
+		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
+			"%s is a live member. To stop it, use its own admin address: "+
+				"klatch drain --admin %s, or POST /v1/cluster/drain.", body.Name, c.adminOf(body.Name))
+	case errors.Is(err, cluster.ErrNotMissed):
+		return problem.New(http.StatusNotFound, "node-not-missed", "There is no such node to remove",
+			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)
+	case permanent: // not retryable
+		return problem.New(http.StatusConflict, "removal-refused", "The node remains a member of the store",
+			"It cannot be removed, because %s.", refused.Reason)
+	case err != nil:
+		return problem.New(http.StatusServiceUnavailable, "not-forgotten", "Not all nodes have removed the failed node",
+			"%v. Try again.", err).Retry(1)
+	default:
+		return c.writeJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
+	}
+}
+
+// adminOf returns the admin address of a member.
+func (c call) adminOf(name string) string {
+	for _, m := range c.Membership.Members() {
+		if m.Name == name && m.Meta.Admin != "" {
+			return m.Meta.Admin
+		}
+	}
+	return "URL"
+}
+
+// drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
+// for load balancers to stop using it.
+func (c call) drain() error {
+	now, err := flag(c.URL.Query(), "now")
+	if err != nil {
+		return err
+	}
+	c.Node.Drain(!now)
+	return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
+}

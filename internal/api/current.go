@@ -1,0 +1,71 @@
+package api
+
+import (
+	"klatch/internal/http/problem"
+	"klatch/internal/session"
+)
+
+const (
+	// sessionHeader is the request header that carries the value of the browser's session cookie.
+	sessionHeader = "Klatch-Session"
+	// setCookieHeader is a response header whose value the caller must forward to the browser as Set-Cookie.
+	setCookieHeader = "Klatch-Set-Cookie"
+)
+
+// readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
+func (c *call) readCookie() error {
+	value := c.Header.Get(sessionHeader)
+	if value == "" {
+		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
+			sessionHeader)
+	}
+	var ok bool
+	if c.cookie, ok = session.ParseToken(value); !ok {
+		return session.ErrNotFound // not 400: a browser may send any cookie
+	}
+	c.SetPathValue("id", c.cookie.Secret.ID())
+	return nil
+}
+
+// rotateSession gives a session a new secret and ID. The secret appears only in the new cookie, never in the response
+// body.
+func (c call) rotateSession() error {
+	var login struct {
+		User     string `json:"principal"`
+		Label    string `json:"label"`
+		Remember bool   `json:"remember"`
+	}
+	if err := c.readOptionalJSON(&login); err != nil {
+		return err
+	}
+	c.annotate(nameField("user", login.User))
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{After: c.cookie.Version})
+	if err != nil {
+		return err
+	}
+	s.Authenticate(c.cookie.Secret)
+	s.Remember(c.cookie.Remember)
+	unconfirmed, err := c.Sessions.Rotate(c.Context(), s,
+		session.Login{User: login.User, Label: login.Label, Remember: login.Remember})
+	if err != nil {
+		return err
+	}
+	c.setUnconfirmed(unconfirmed)
+	c.setHeader("Location", "/v1/sessions/"+s.ID())
+	c.setCookie(s)
+	return c.writeSession(s)
+}
+
+// renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
+// Klatch-Session header.
+func (c call) renewCookie(s *session.Session) {
+	s.Remember(c.cookie.Remember)
+	if s.Authenticate(c.cookie.Secret) && !c.Sessions.Rotated(c.Context(), s) && s.Token() != c.cookie {
+		c.setCookie(s)
+	}
+}
+
+// setCookie sends the cookie for s, or a deletion cookie if s is nil.
+func (c call) setCookie(s *session.Session) {
+	c.setHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
+}

@@ -1,0 +1,218 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"strings"
+
+	"github.com/dunglas/httpsfv"
+
+	"klatch/internal/document"
+	"klatch/internal/http/problem"
+	"klatch/internal/record"
+	"klatch/internal/session"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// keyHeader lets a client identify retries of a request; see draft-ietf-httpapi-idempotency-key-header.
+const keyHeader = "Idempotency-Key"
+
+// applyOnce serves a request that has an Idempotency-Key. If the request has already been applied, it replays the
+// response; otherwise it calls handle, which writes with [call.writeContext].
+func (c call) applyOnce(handle handler) error {
+	key, err := idempotencyKey(c.Header[keyHeader])
+	if err != nil {
+		return problem.BadRequest("Header %s: %v.", keyHeader, err)
+	}
+	body, err := c.readBody(c.maxTransactionBody())
+	if err != nil {
+		return err
+	}
+	c.Body = io.NopCloser(bytes.NewReader(body))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", c.URL.RawQuery, c.Header.Get("Content-Type"), body))
+	content := hash[:]
+
+	c.operation = c.Documents.Operation(func(result any) *proto.Operation { return c.recordOf(result, content) },
+		c.caller.Name, c.Method, c.URL.EscapedPath(), c.PathValue("id"), key)
+	if _, running := c.running.LoadOrStore(c.operation.Key(), nil); running {
+		return problem.New(http.StatusConflict, "request-running",
+			"The first request with this Idempotency-Key is still running",
+			"No changes were made. Send it again to get the original response.").Retry(1)
+	}
+	defer c.running.Delete(c.operation.Key())
+
+	switch done, err := c.operation.Find(c.Context()); {
+	case err != nil:
+		return err
+	case done != nil:
+		return c.replay(done, content, body, handle)
+	}
+	resp := &bufferedResponse{to: c.w, header: http.Header{}}
+	c.respond(resp, handle)
+	if resp.status >= http.StatusBadRequest ||
+		errors.Is(c.operation.Keep(c.Context(), c.toRecord(resp, content)), record.ErrApplied) {
+		// Another node may have applied the request concurrently, or the store's response may have been lost.
+		switch done, err := c.operation.Find(c.Context()); {
+		case errors.Is(err, store.ErrAmbiguous):
+			return err
+		case err == nil && done != nil:
+			return c.replay(done, content, body, handle)
+		}
+	}
+	maps.Copy(c.w.Header(), resp.header)
+	return c.write(max(resp.status, http.StatusOK), resp.body.Bytes())
+}
+
+// writeContext returns the context for the request's write. With an Idempotency-Key, it makes the idempotency record
+// commit atomically with the write.
+func (c call) writeContext() context.Context { return record.WithOperation(c.Context(), c.operation) }
+
+// idempotencyKey parses the header, which must hold a single key. The draft requires a quoted string, but most clients
+// follow Stripe and send a bare one.
+func idempotencyKey(fields []string) (string, error) {
+	needsQuotes := func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == ',' }
+	if len(fields) == 1 && !strings.ContainsFunc(fields[0], needsQuotes) {
+		return fields[0], record.CheckOperationKey(fields[0])
+	}
+	item, err := httpsfv.UnmarshalItem(fields)
+	key, ok := item.Value.(string)
+	if err != nil || !ok {
+		return "", errors.New("send one ASCII key, such as a UUID, and quote it if it contains a space, comma or quote")
+	}
+	return key, record.CheckOperationKey(key)
+}
+
+// recordOf returns the idempotency record for the result of a write that is about to be committed.
+func (c call) recordOf(result any, content []byte) *proto.Operation {
+	resp := &bufferedResponse{header: http.Header{}}
+	var versions []proto.Version
+	c.respond(resp, func(c call) error {
+		switch done := result.(type) {
+		case *session.Session:
+			c.setETag(done.Version())
+		case []document.Written:
+			switch c.Method {
+			case http.MethodPut:
+				return c.writePutResult(done[0].Version, done[0].Created)
+			case http.MethodDelete:
+				return c.writeDeleteResult(done[0].Version)
+			}
+			for _, d := range done {
+				if d.Version != 0 {
+					versions = append(versions, d.Version)
+				}
+			}
+		default: // session deletion
+			return c.noContent()
+		}
+		return nil
+	})
+	op := c.toRecord(resp, content)
+	op.Versions = versions
+	return op
+}
+
+// keptHeaders lists the response headers that are recorded and replayed.
+var keptHeaders = []string{"ETag", "Klatch-After"}
+
+// toRecord returns the idempotency record for a response.
+func (c call) toRecord(resp *bufferedResponse, content []byte) *proto.Operation {
+	op := &proto.Operation{Content: content, Status: max(resp.status, http.StatusOK)}
+	if !c.onSession() {
+		op.Body = resp.body.Bytes()
+	}
+	for _, name := range keptHeaders {
+		if value := resp.header.Get(name); value != "" {
+			op.Header = append(op.Header, name, value)
+		}
+	}
+	return op
+}
+
+// onSession reports whether the request acts on one session.
+func (c call) onSession() bool { return strings.HasPrefix(c.Pattern, "/v1/session") }
+
+// replay responds to a request that has already been applied. The record holds only the status and the versions, so
+// the rest of the response comes from the request's body or from the store.
+func (c call) replay(done *proto.Operation, content, body []byte, handle handler) error {
+	if !bytes.Equal(done.Content, content) {
+		return problem.New(http.StatusUnprocessableEntity, "idempotency-key-reused",
+			"The Idempotency-Key is already used",
+			"Another request with this Idempotency-Key was applied, and its query, Content-Type or body was "+
+				"different. No changes were made. Send it with a new key.")
+	}
+	switch {
+	case c.onSession() && c.Method == http.MethodDelete:
+		// The first node may have crashed before notifying its peers, so repeat the delete. This is safe because
+		// session IDs are never reused.
+		c.Header.Del("If-Match")
+		c.operation = nil
+		return handle(c)
+	case c.onSession():
+		return c.replaySession(done)
+	case len(done.Body) > 0:
+		return c.writeEncoded(done.Status, bytes.TrimSpace(done.Body))
+	case c.Pattern == "/v1/transactions":
+		return c.replayTransaction(done.Versions, body)
+	}
+	c.replayHeader(done)
+	return c.write(done.Status, nil)
+}
+
+func (c call) replayHeader(done *proto.Operation) {
+	for i := 0; i+1 < len(done.Header); i += 2 {
+		c.setHeader(done.Header[i], done.Header[i+1])
+	}
+}
+
+// replaySession responds with the ETag of the original write and the session as it is now. It reads the store, so that
+// it reveals nothing after a logout.
+func (c call) replaySession(done *proto.Operation) error {
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{Level: record.Latest, Passive: true})
+	if errors.Is(err, store.ErrUnavailable) {
+		return store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
+	} else if err != nil {
+		return err
+	}
+	c.replayHeader(done)
+	c.renewCookie(s)
+	return c.writeEncoded(done.Status, sessionJSON(s, ""))
+}
+
+// replayTransaction pairs the recorded versions with the documents that the request names.
+func (c call) replayTransaction(versions []proto.Version, body []byte) error {
+	var request struct{ Writes []documentRead }
+	if json.Unmarshal(body, &request) != nil || len(request.Writes) != len(versions) {
+		return fmt.Errorf("%w: the idempotency record does not match the transaction", proto.ErrCorrupt)
+	}
+	written := make([]document.Written, len(versions))
+	for i, version := range versions {
+		written[i] = document.Written{ID: request.Writes[i].Document, Version: version}
+	}
+	return c.writeTransactionResult(written)
+}
+
+// bufferedResponse is an http.ResponseWriter that buffers the response.
+type bufferedResponse struct {
+	to     http.ResponseWriter // nil if the response is only recorded
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (a *bufferedResponse) Header() http.Header { return a.header }
+
+func (a *bufferedResponse) WriteHeader(status int) { a.status = status }
+
+func (a *bufferedResponse) Write(p []byte) (int, error) { return a.body.Write(p) }
+
+// Unwrap lets setTimeout reach the connection to change its deadline.
+func (a *bufferedResponse) Unwrap() http.ResponseWriter { return a.to }

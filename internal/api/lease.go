@@ -1,0 +1,110 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"klatch/internal/http/problem"
+	"klatch/internal/session"
+	"klatch/proto"
+)
+
+// leaseHeader carries the caller's lock token.
+const leaseHeader = "Klatch-Lease"
+
+// allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
+// acquired.
+func (c *call) allowWait(wait time.Duration) context.CancelFunc {
+	if wait == 0 {
+		wait = c.Sessions.LeaseWait()
+	}
+	return c.setTimeout(requestTimeout + min(max(wait, 0), session.MaxLeaseWait))
+}
+
+// acquireLease locks a session on behalf of a client.
+func (c call) acquireLease() error {
+	var body struct {
+		TTL  duration `json:"ttl"`
+		Wait maxWait  `json:"wait"`
+	}
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
+	}
+	defer c.allowWait(time.Duration(body.Wait))()
+	id := c.PathValue("id")
+	token, s, err := c.Sessions.Locker().AcquireForClient(c.Context(), id, session.LeaseOptions{
+		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: c.cookie.Version,
+	})
+	if err != nil {
+		return err
+	}
+	if c.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
+		defer cancel()
+		_ = c.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
+		return session.ErrLocked
+	}
+	c.setETag(s.Version())
+	return c.writeLease(token, sessionJSON(s, ""))
+}
+
+// renewLease extends a lock's TTL.
+func (c call) renewLease() error {
+	var body struct {
+		TTL duration `json:"ttl"`
+	}
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
+	}
+	token, err := c.requireLease()
+	if err != nil {
+		return err
+	}
+	if err := c.Sessions.Locker().Renew(c.Context(), c.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
+		return err
+	}
+	return c.writeLease(token, nil)
+}
+
+// releaseLease releases a lock.
+func (c call) releaseLease() error {
+	token, err := c.requireLease()
+	if err != nil {
+		return err
+	}
+	if err := c.Sessions.Locker().Release(c.Context(), c.PathValue("id"), token); err != nil {
+		return err
+	}
+	return c.noContent()
+}
+
+func (c call) writeLease(token proto.Version, s json.RawMessage) error {
+	c.setHeader(leaseHeader, token.String())
+	return c.writeJSON(http.StatusOK, struct {
+		Token   string          `json:"token"`
+		Session json.RawMessage `json:"session,omitempty"`
+	}{token.String(), s})
+}
+
+// requireLease returns the caller's lock token, or an error if there is none.
+func (c call) requireLease() (proto.Version, error) {
+	if c.Header.Get(leaseHeader) == "" {
+		return 0, problem.BadRequest("Header %s is missing: send the token that you got with the lock.", leaseHeader)
+	}
+	return c.namedLease()
+}
+
+// namedLease returns the caller's lock token, or zero if there is none.
+func (c call) namedLease() (proto.Version, error) {
+	text := c.Header.Get(leaseHeader)
+	if text == "" {
+		return 0, nil
+	}
+	token, err := proto.ParseVersion(text)
+	if err != nil || token == 0 {
+		return 0, problem.BadRequest("Header %s is malformed: send the token that you got with the lock.", leaseHeader)
+	}
+	return token, nil
+}

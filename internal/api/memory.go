@@ -1,0 +1,144 @@
+package api
+
+import (
+	"cmp"
+	"io"
+	"maps"
+	"net/http"
+	"time"
+
+	"klatch/internal/budget"
+	"klatch/internal/http/problem"
+)
+
+// This file reserves memory from Options.Buffers for large request and response bodies.
+
+const (
+	// plainBody is the size up to which a request body never needs the budget, whatever it contains.
+	plainBody = 4 << 10
+	// maxItems limits the attributes or list elements in a body. A patch may replace all 10,000 attributes by others.
+	maxItems = 20_000
+	// itemBytes is the memory that one of them takes in a request, in addition to its text.
+	itemBytes = 256
+)
+
+// newReservation returns an empty reservation for the request's tenant.
+func (c call) newReservation() *budget.Reservation {
+	held := &budget.Reservation{Budget: c.Buffers}
+	if c.Tenant != nil {
+		held.Account = c.Space
+	}
+	return held
+}
+
+// withMemory runs h with a reservation for the request body, if that may be large. If there is no room for the response
+// to a GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
+func (c call) withMemory(h handler) error {
+	if c.ContentLength < 0 || c.ContentLength > plainBody {
+		c.held = c.newReservation()
+		defer c.held.Release()
+	}
+	err := h(c)
+	refused, ok := err.(noRoomError)
+	if !ok {
+		return err
+	}
+	c.held = c.newReservation()
+	defer c.held.Release()
+	if err := c.held.Await(c.Context(), refused.bytes); err != nil {
+		return err
+	}
+	return h(c)
+}
+
+// noRoomError reports that the budget has no room for a response, and that nothing has been written.
+type noRoomError struct{ bytes int }
+
+func (e noRoomError) Error() string { return e.Unwrap().Error() }
+func (noRoomError) Unwrap() error   { return budget.ErrExhausted }
+
+// reserveResponse extends c.held to cover a response body.
+func (c call) reserveResponse(bytes int) error {
+	timeout := responseTimeout
+	switch {
+	case c.Method == http.MethodHead || c.held.Grow(bytes):
+	case c.Method == http.MethodGet:
+		maps.DeleteFunc(c.w.Header(), func(name string, _ []string) bool { // these describe the refused body
+			return name != "Connection" && name != "Klatch-Node" && name != "Klatch-Degraded"
+		})
+		return noRoomError{bytes}
+	default:
+		// A write has been applied, so its response cannot be refused. The client must read it promptly instead.
+		timeout = budget.MaxWait
+	}
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(timeout)) // fails only for test connections
+	return nil
+}
+
+// reserveDecoded extends c.held to cover the result of decoding a tenant's JSON body into v.
+func (c call) reserveDecoded(body []byte, v any) error {
+	if c.held == nil || c.Tenant == nil {
+		return nil
+	}
+	depth := 2 // the fields of v, and their members or elements
+	if _, flat := v.(*attributes); flat {
+		depth = 1
+	}
+	items := countItems(body, depth)
+	if items > maxItems {
+		return problem.BadRequest("The body has more than %d attributes or list elements. No changes were made.",
+			maxItems)
+	}
+	return c.held.Await(c.Context(), len(body)+budget.Excess(len(body)+items*itemBytes))
+}
+
+// countItems counts the members and elements in the outermost depth levels of a JSON text, without validating it. An
+// empty object or array counts as having one.
+func countItems(text []byte, depth int) (items int) {
+	level, inString := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case c == '\\':
+			i++
+		case inString:
+		case c == '}', c == ']':
+			level--
+		case c == '{', c == '[':
+			level++
+			fallthrough
+		case c == ',':
+			if level <= depth {
+				items++
+			}
+		}
+	}
+	return items
+}
+
+// bufferBody reads a request body that fails after limit bytes. If there is no memory for it, bufferBody discards it,
+// so that the client can read the response, and returns budget.ErrExhausted.
+func (c call) bufferBody(body io.Reader, limit int) ([]byte, error) {
+	if c.held == nil {
+		return io.ReadAll(body)
+	}
+	var text []byte
+	for {
+		if len(text) == cap(text) {
+			size := min(max(int(c.ContentLength), 2*len(text), 4<<10), limit) + 1 // the extra byte detects the end
+			if c.ContentLength > int64(limit) || c.held.Await(c.Context(), size) != nil {
+				_, err := io.Copy(io.Discard, body)
+				return nil, cmp.Or(err, budget.ErrExhausted)
+			}
+			text = append(make([]byte, 0, size), text...)
+		}
+		n, err := body.Read(text[len(text):cap(text)])
+		text = text[:len(text)+n]
+		if err == io.EOF {
+			return text, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"klatch/internal/access"
+	"klatch/internal/http/problem"
+)
+
+// operation is one method of one path.
+type operation struct {
+	subject    subject
+	scope      access.Scope // required of the caller, on the subject
+	handle     handler
+	parameters []string // the query parameters that it accepts, or anyQuery
+	repeatable bool     // it accepts Idempotency-Key, which all other writes reject
+	byCookie   bool     // the Klatch-Session header identifies the session
+}
+
+// subject is what an operation acts on.
+type subject int
+
+const (
+	wholeNode      subject = iota // the node or the cluster; requires the scope on all tenants
+	selectedTenant                // the tenant selected by the host or the Klatch-Tenant header
+	namedTenant                   // the tenant named in the path
+	tenantInBody                  // the tenants that the handler finds in the request; it must check the scope on them
+)
+
+// anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.
+const anyQuery = "*"
+
+// ofNode returns an operation on the node or the cluster.
+func ofNode(scope access.Scope, handle handler, parameters ...string) operation {
+	return operation{scope: scope, handle: handle, parameters: parameters}
+}
+
+// ofTenant returns an operation on the data of the selected tenant.
+func ofTenant(scope access.Scope, handle handler, parameters ...string) operation {
+	return operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
+}
+
+// repeatable returns a write to the selected tenant that is applied at most once if it has an Idempotency-Key.
+func repeatable(handle handler, parameters ...string) operation {
+	op := ofTenant(access.Write, handle, parameters...)
+	op.repeatable = true
+	return op
+}
+
+// withCookie adapts an operation on /v1/sessions/{id} to /v1/session.
+func (op operation) withCookie() operation {
+	op.byCookie = true
+	return op
+}
+
+// run validates the names of the query parameters and calls the handler.
+func (op operation) run(c call) error {
+	if !slices.Contains(op.parameters, anyQuery) {
+		if err := c.knownParameters(op.parameters...); err != nil {
+			return err
+		}
+	}
+	return op.handle(c)
+}
+
+// unauthorized maps each cause of an authentication failure to advice for the caller.
+var unauthorized = map[access.Reason]string{
+	access.NoToken: "Send a token as Authorization: Bearer TOKEN. " +
+		"klatch token new makes one, with its line for the node's token file (api-tokens).",
+	access.UnknownToken: "This node does not know the token. " +
+		"klatch token new makes one, with its line for the node's token file (api-tokens).",
+	access.UnknownName: "The common name of the certificate has no line in the node's token file (api-tokens). " +
+		"Add one, such as: NAME - read",
+}
+
+// dispatch selects the operation for the request's method, authenticates the caller and serves the request.
+func (c call) dispatch(m methods, find finder) error {
+	op, ok := m[c.Method]
+	if !ok {
+		allowed := strings.Join(slices.Sorted(maps.Keys(m)), ", ")
+		c.setHeader("Allow", allowed)
+		return problem.MethodNotAllowed(c.Method, allowed)
+	}
+	if op.scope == access.Anyone {
+		return op.run(c)
+	}
+	var reason access.Reason
+	c.caller, reason = c.Guard.Identify(c.Request)
+	if reason != "" {
+		c.Guard.Refuse(c.Context(), c.RemoteAddr, reason, "")
+		c.setHeader("WWW-Authenticate", `Bearer realm="klatch"`)
+		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
+	}
+	if !op.repeatable && c.Method != http.MethodGet && c.Method != http.MethodHead && c.Header[keyHeader] != nil {
+		return problem.BadRequest("This request does not support Idempotency-Key: " +
+			"its response contains a secret or a lock, which klatch does not store, " +
+			"or it manages tenants or the cluster. No changes were made. Send it without the header.")
+	}
+	tenant := ""
+	switch op.subject {
+	case selectedTenant:
+		return c.serveTenant(op, find)
+	case namedTenant:
+		tenant = c.PathValue("name")
+	case tenantInBody:
+		tenant = c.caller.FirstTenant(op.scope)
+	}
+	if err := c.authorize(op.scope, tenant); err != nil {
+		return err
+	}
+	return c.withMemory(op.run)
+}
+
+// serveTenant serves an operation on the selected tenant's data, within that tenant's limits.
+func (c call) serveTenant(op operation, find finder) (err error) {
+	if c.Tenant, err = find(c.Request); err != nil {
+		// Only a caller with access to all tenants may learn that a tenant does not exist.
+		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
+	}
+	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.w, c.Request) {
+		return err // nil if Admit has responded
+	}
+	defer c.Limiter.Release()
+	if op.byCookie {
+		if err := c.readCookie(); err != nil {
+			return err
+		}
+	}
+	if op.repeatable && c.Header[keyHeader] != nil {
+		return c.withMemory(func(c call) error { return c.applyOnce(op.run) })
+	}
+	return c.withMemory(op.run)
+}
+
+// authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
+// name is disclosed only to authorized callers.
+func (c call) authorize(scope access.Scope, tenant string) error {
+	if c.caller.Allows(scope, tenant) {
+		c.setHeader("Klatch-Node", c.Node.Name())
+		return nil
+	}
+	c.Guard.Refuse(c.Context(), c.RemoteAddr, access.OtherScope, c.caller.Name)
+	c.setHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))
+	needed := fmt.Sprintf("%s for all tenants", scope)
+	if tenant != "" {
+		needed = fmt.Sprintf("%s or %s:%s", scope, scope, tenant)
+	}
+	return problem.New(http.StatusForbidden, "forbidden", "The token does not allow this",
+		"Token %s lacks the scope %s. Use another token, "+
+			"or add the scope to its line in the node's token file (api-tokens).", c.caller.Name, needed)
+}

@@ -1,0 +1,80 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/cache/rules"
+	"klatch/internal/http/problem"
+	"klatch/internal/membership/inspect"
+	"klatch/internal/tenant"
+)
+
+// rulesBody describes the rules in force on this node, and compares them with those on all nodes.
+type rulesBody struct {
+	Tenant string `json:"tenant"`
+	inspect.Rules
+	List        json.RawMessage          `json:"rules"`
+	Nodes       map[string]inspect.Rules `json:"nodes"`
+	Unconfirmed []string                 `json:"unconfirmed"` // nodes that did not reply
+}
+
+// getRules responds with the rules in force. Every node rereads the tenants before it replies.
+func (c call) getRules() error {
+	name := c.PathValue("name")
+	nodes := inspect.SurveyAll(c.Context(), c.Peers, inspect.RulesMethod, inspect.Subject{Tenant: name})
+	found, err := c.Tenants.ByName(name)
+	if err != nil {
+		return problem.OfTenant(err)
+	}
+	body := rulesBody{
+		Tenant: name, Rules: found.Rules, List: json.RawMessage(found.Upstream.Rules.String()),
+		Nodes: map[string]inspect.Rules{}, Unconfirmed: append([]string{}, nodes.Missing...),
+	}
+	for _, reply := range nodes.Replies {
+		body.Nodes[reply.Member] = reply.Value
+	}
+	if found.Version != 0 {
+		c.setETag(found.Version)
+	}
+	return c.writeJSON(http.StatusOK, body)
+}
+
+// putRules replaces a tenant's rules. Like the setting origin, it requires the admin scope on all tenants: a rule can
+// send requests to any address, and can add headers that a shared origin trusts.
+func (c call) putRules() error {
+	if c.ContentLength > rules.MaxBytes {
+		return problem.TooLarge("The rules are over %d bytes. No changes were made.", rules.MaxBytes)
+	}
+	text, err := c.readBody(rules.MaxBytes)
+	if err != nil {
+		return err
+	}
+	if len(bytes.TrimSpace(text)) == 0 {
+		return problem.BadRequest("The body is empty. Send a list of rules as YAML or JSON, or [] for no rules.")
+	}
+	list, err := rules.Parse(text)
+	if err != nil {
+		return problem.BadRequest("The rules are invalid: %v. No changes were made.", err)
+	}
+	return c.storeRules(list.String())
+}
+
+// deleteRules removes the stored rules, which puts those of each node's configuration file back in force.
+func (c call) deleteRules() error { return c.storeRules("") }
+
+func (c call) storeRules(text string) error {
+	condition, err := c.condition()
+	if err != nil {
+		return err
+	}
+	err = c.Registry.Set(c.Context(), c.PathValue("name"), tenant.Condition(condition), tenant.RulesKey, text)
+	c.annotate(zap.String("digest", inspect.Digest(text)))
+	if err != nil {
+		return problem.OfTenant(err)
+	}
+	return c.getRules()
+}

@@ -1,0 +1,204 @@
+// Package problem writes HTTP error responses as problem documents (RFC 9457). Each has a stable type,
+// urn:klatch:error:NAME, and a detail that suggests what to do next.
+package problem
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"klatch/internal/budget"
+	"klatch/internal/record"
+	"klatch/internal/session"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Problem is an RFC 9457 problem document. It is also an error, so that a handler can return it.
+type Problem struct {
+	Name     string // the last part of the type: urn:klatch:error:NAME
+	Status   int
+	Title    string        // generic summary of the problem type
+	Detail   string        // specific explanation and suggested remedy
+	Current  proto.Version // stored version, if a precondition failed
+	Document string        // ID of the document whose precondition failed
+	// RetryAfter is the Retry-After header value in seconds. Zero omits the header.
+	RetryAfter int
+}
+
+// New returns a problem whose detail is formatted as by fmt.Sprintf.
+func New(status int, name, title, format string, args ...any) Problem {
+	return Problem{Name: name, Status: status, Title: title, Detail: fmt.Sprintf(format, args...)}
+}
+
+// Retry returns p with a Retry-After header.
+func (p Problem) Retry(seconds int) Problem {
+	p.RetryAfter = seconds
+	return p
+}
+
+// Error implements error.
+func (p Problem) Error() string { return p.Detail }
+
+// ContentType is the media type of problem documents.
+const ContentType = "application/problem+json"
+
+// Write sends p as the response.
+func (p Problem) Write(w http.ResponseWriter) {
+	body := map[string]any{
+		"type":   "urn:klatch:error:" + p.Name,
+		"title":  p.Title,
+		"status": p.Status,
+		"detail": p.Detail,
+	}
+	if p.Current != 0 {
+		body["currentVersion"] = p.Current.String()
+	}
+	if p.Document != "" {
+		body["document"] = p.Document
+	}
+	if p.RetryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))
+	}
+	w.Header().Set("Content-Type", ContentType)
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(p.Status)
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(body) // fails only if the client is gone
+}
+
+// ServeHTTP implements http.Handler by responding to every request with p.
+func (p Problem) ServeHTTP(w http.ResponseWriter, _ *http.Request) { p.Write(w) }
+
+// WriteToVisitor sends p in response to a request from a site's visitor. A browser that navigates gets a short page
+// without the detail, which is addressed to operators. Other clients get the problem document.
+func (p Problem) WriteToVisitor(w http.ResponseWriter, r *http.Request) {
+	if !wantsPage(r) {
+		p.Write(w)
+		return
+	}
+	advice := "Your request could not be completed. Please go back, reload the page and try again."
+	if p.RetryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))
+		advice = "Your request cannot be handled right now. Please try again in a moment."
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(p.Status)
+	_, _ = fmt.Fprintf(w, page, http.StatusText(p.Status), advice) // fails only if the client is gone
+}
+
+const page = `<!doctype html>
+<html lang="en">
+<meta name="viewport" content="width=device-width">
+<title>%[1]s</title>
+<h1>%[1]s</h1>
+<p>%[2]s</p>
+`
+
+func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
+
+// BadRequest describes a malformed request.
+func BadRequest(format string, args ...any) Problem {
+	return New(http.StatusBadRequest, "bad-request", "The request is malformed", format, args...)
+}
+
+// TooLarge describes a body or a record that exceeds its size limit.
+func TooLarge(format string, args ...any) Problem {
+	return New(http.StatusRequestEntityTooLarge, "too-large", "Too large", format, args...)
+}
+
+// NotFound describes an unknown path.
+func NotFound(path string) Problem {
+	return New(http.StatusNotFound, "not-found", "No such resource",
+		"There is no resource at %.100q. docs/openapi.yaml lists all resources.", path)
+}
+
+// MethodNotAllowed describes a method that the resource does not support. allowed lists the supported methods.
+func MethodNotAllowed(method, allowed string) Problem {
+	return New(http.StatusMethodNotAllowed, "method-not-allowed", "Method not allowed",
+		"This resource does not support the method %.20q. Use %s.", method, allowed)
+}
+
+// Of maps an error from package session or store to a Problem. If err is a Problem already, Of returns it.
+func Of(err error) Problem {
+	if p, ok := err.(Problem); ok {
+		return p
+	}
+	status := session.Status(err)
+	if conflict, ok := errors.AsType[*session.ConflictError](err); ok {
+		p := New(status, "conflict", "The session has changed",
+			"Another request changed attribute %.64q. No changes were made. Read the session and try again.",
+			conflict.Attribute)
+		if conflict.Precondition {
+			p.Name = "precondition-failed"
+			p.Detail = "The session's version does not match If-Match. No changes were made. " +
+				"Read the session and try again with its ETag."
+		}
+		p.Current = conflict.Current
+		return p
+	}
+	switch {
+	case errors.Is(err, session.ErrCorrupt):
+		return New(status, "session-corrupt", "The stored session is corrupt",
+			"The session's record cannot be decoded. Other sessions are not affected. "+
+				"Delete the session and create a new one.")
+	case errors.Is(err, session.ErrReplaced):
+		return New(status, "session-replaced", "The session has a new cookie",
+			"Another request, such as a login, has just replaced the cookie. No changes were made. "+
+				"Send the request again with the browser's new cookie. "+
+				"Do not create a session: its cookie would log the user out.")
+	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
+		return New(status, "session-gone", "No such session",
+			"The session was deleted, has expired, or never existed. Create a new one.")
+	case errors.Is(err, session.ErrLocked):
+		return New(status, "session-locked", "Another request has locked the session",
+			"The lock was not released in time. No changes were made. Try again.").Retry(1)
+	case errors.Is(err, session.ErrLeaseLost):
+		return New(status, "lease-lost", "The lock on the session is lost",
+			"The lock was released, or not renewed in time. Another client may have changed the session since. "+
+				"No changes were made. Lock the session again, and read it.")
+	case errors.Is(err, session.ErrTooMany):
+		return New(status, "too-many-sessions", "The user has too many sessions",
+			"%v. No changes were made. End one of them, or raise session.per-user.", err)
+	case errors.Is(err, session.ErrReadOnly):
+		return New(status, "read-only", "A read-only request has changed its session",
+			"The request is marked read-only, either by session.read-only or by the request itself. "+
+				"No changes were made.")
+	case errors.Is(err, session.ErrTooLarge):
+		return TooLarge("%v. No changes were made. Store less in a session, or raise session.max-bytes.", err)
+	case errors.Is(err, session.ErrInvalid), errors.Is(err, record.ErrInvalidPaging):
+		return BadRequest("%v", err)
+	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
+		return New(status, "outcome-unknown", "The outcome of the write is unknown",
+			"The store did not acknowledge the write. Send the request again with the same Idempotency-Key, "+
+				"or read the resource to see whether it was applied.").Retry(1)
+	case errors.Is(err, budget.ErrExhausted):
+		return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
+			"The node has no memory for this request or its response. No changes were made. "+
+				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
+	case errors.Is(err, store.ErrOverloaded):
+		return New(status, "overloaded", "The store is overloaded",
+			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+
+				"Try again at a lower rate.").Retry(1)
+	case errors.Is(err, proto.ErrSchema):
+		return New(status, "newer-schema", "Written by a newer release",
+			"A newer release of klatch wrote this record. Upgrade this node.")
+	}
+	p := New(status, "store-unavailable", "The store is unavailable",
+		"The store cannot be used or is too slow, or the node is stopping. No changes were made. "+
+			"Try again. If the error persists, see the node's log.")
+	if refused, ok := errors.AsType[*store.RefusedError](err); ok {
+		if errors.Is(err, store.ErrOverQuota) {
+			p.Name, p.Title = "over-quota", "The tenant is over its quota"
+		} else if errors.Is(err, store.ErrFull) {
+			p.Name, p.Title = "store-full", "The store is full"
+		}
+		p.Detail = "No changes were made: " + refused.Reason + ". Try again once this is resolved."
+	}
+	return p.Retry(1)
+}
