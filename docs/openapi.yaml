@@ -1383,8 +1383,6 @@ components:
       type: object
       properties:
         next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
-        fromMemory: { type: boolean, description: "The store cannot list, so only cached records are included." }
-        missing: { type: array, items: { type: string }, description: Nodes that did not report their cached records. }
     RedisKey:
       type: object
       required: [id, name, database, type, bytes]

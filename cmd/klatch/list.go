@@ -6,16 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/terminal"
 )
 
@@ -29,11 +27,7 @@ type listing[T any] struct {
 }
 
 // listPosition is the part of a response that all listings share.
-type listPosition struct {
-	Next       string
-	FromMemory bool
-	Missing    []string
-}
+type listPosition struct{ Next string }
 
 // command makes cmd print the listing. It adds the common flags; cmd must have those of the filters.
 func (l listing[T]) command(cmd *cobra.Command) *cobra.Command {
@@ -64,10 +58,9 @@ func (l listing[T]) fetch(
 	ctx context.Context, c *nodeClient, query url.Values, cursor string, limit int,
 ) (items []json.RawMessage, end listPosition, err error) {
 	items, end.Next = []json.RawMessage{}, cursor
-	missing := map[string]bool{}
 	for more := true; more; more = end.Next != "" && len(items) < limit {
 		query.Set("cursor", end.Next)
-		query.Set("limit", strconv.Itoa(min(limit-len(items), record.MaxLimit)))
+		query.Set("limit", strconv.Itoa(min(limit-len(items), pager.MaxLimit)))
 		var fields map[string]json.RawMessage
 		text, err := c.get(ctx, l.path+"?"+query.Encode(), &fields)
 		if err != nil {
@@ -79,11 +72,7 @@ func (l listing[T]) fetch(
 			return nil, end, err
 		}
 		items = append(items, page...)
-		for _, node := range end.Missing {
-			missing[node] = true
-		}
 	}
-	end.Missing = slices.Sorted(maps.Keys(missing))
 	return items, end, nil
 }
 
@@ -102,17 +91,9 @@ func (l listing[T]) print(c *nodeClient, items []json.RawMessage, end listPositi
 		rows = append(rows, strings.Join(cells, "\t"))
 	}
 	result, notes := map[string]any{l.field: items}, ""
-	if end.FromMemory {
-		result["fromMemory"] = true
-		notes += "The store cannot list its records. This shows only what the nodes have in memory.\n"
-	}
-	if len(end.Missing) > 0 {
-		result["missing"] = end.Missing
-		notes += "These nodes did not reply: " + terminal.Escape(strings.Join(end.Missing, ", ")) + ".\n"
-	}
 	if end.Next != "" {
 		result["next"] = end.Next
-		notes += "There may be more: raise --limit, or continue with --cursor " + terminal.Escape(end.Next) + "\n"
+		notes = "There may be more: raise --limit, or continue with --cursor " + terminal.Escape(end.Next) + "\n"
 	}
 	if err := c.print(result, func(w io.Writer) { fmt.Fprintln(w, strings.Join(rows, "\n")) }); err != nil {
 		return err

@@ -95,15 +95,15 @@ func TestListCommands(t *testing.T) {
 
 func TestListFollowsEmptyPages(t *testing.T) {
 	pages := map[string]string{
-		"":  `{"users":[],"next":"a","fromMemory":true,"missing":["n2"]}`,
-		"a": `{"users":[{"name":"ann"}],"next":"b","fromMemory":true}`,
-		"b": `{"users":[{"name":"bob"}],"fromMemory":true}`,
+		"":  `{"users":[],"next":"a"}`,
+		"a": `{"users":[{"name":"ann"}],"next":"b"}`,
+		"b": `{"users":[{"name":"bob"}]}`,
 	}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, pages[r.URL.Query().Get("cursor")])
 	}))
 	defer node.Close()
-	const want = `{"fromMemory":true,"missing":["n2"],"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
+	const want = `{"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
 	if got, err := run(t, "user", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
 		t.Errorf("klatch user list = %s, %v, want %s", got, err, want)
 	}

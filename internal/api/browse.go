@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/http/problem"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/server/browse"
 	"klatch/store"
 )
@@ -47,7 +47,7 @@ func browseProblem(err error) error {
 
 func same[T any](item T) T { return item }
 
-func (c call) listKeys(paging record.Paging) error {
+func (c call) listKeys(paging pager.Paging) error {
 	query := c.URL.Query()
 	filter := browse.KeyFilter{Prefix: query.Get("prefix"), Type: query.Get("type"), Database: query.Get("database")}
 	page, err := c.Browser.Keys(c.Context(), c.Values, filter, paging)
@@ -59,7 +59,7 @@ func (c call) listKeys(paging record.Paging) error {
 
 func (c call) getKey() error {
 	reveal, errReveal := flag(c.URL.Query(), "reveal")
-	limit, errLimit := c.positive("limit", record.MaxLimit)
+	limit, errLimit := c.positive("limit", pager.MaxLimit)
 	from, errFrom := strconv.ParseUint(cmp.Or(c.URL.Query().Get("from"), "0"), 10, 31)
 	if errFrom != nil {
 		errFrom = problem.BadRequest("Query parameter from: use 0 to %d.", math.MaxInt32)
@@ -67,7 +67,7 @@ func (c call) getKey() error {
 	if err := cmp.Or(errReveal, errLimit, errFrom); err != nil {
 		return err
 	}
-	limit = cmp.Or(limit, record.DefaultLimit)
+	limit = cmp.Or(limit, pager.DefaultLimit)
 	if !reveal {
 		limit = 0
 	}

@@ -10,24 +10,24 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/session"
 )
 
 // listing returns an operation that pages through the selected tenant's data. It takes the admin scope, because it
 // discloses the IDs that the other operations require.
-func listing(handle func(call, record.Paging) error, filters ...string) operation {
+func listing(handle func(call, pager.Paging) error, filters ...string) operation {
 	return ofTenant(access.Admin, func(c call) error {
-		limit, err := c.positive("limit", record.MaxLimit)
+		limit, err := c.positive("limit", pager.MaxLimit)
 		if err != nil {
 			return err
 		}
-		return handle(c, record.Paging{Cursor: c.URL.Query().Get("cursor"), Limit: limit})
+		return handle(c, pager.Paging{Cursor: c.URL.Query().Get("cursor"), Limit: limit})
 	}, append(filters, "limit", "cursor")...)
 }
 
 // writePage responds with a page whose items, converted by body, are in the field name.
-func writePage[T, B any](c call, name string, page record.Page[T], body func(T) B) error {
+func writePage[T, B any](c call, name string, page pager.Page[T], body func(T) B) error {
 	items := make([]B, len(page.Items))
 	for i, item := range page.Items {
 		items[i] = body(item)
@@ -35,12 +35,6 @@ func writePage[T, B any](c call, name string, page record.Page[T], body func(T) 
 	response := map[string]any{name: items}
 	if page.Next != "" {
 		response["next"] = page.Next
-	}
-	if page.FromMemory {
-		response["fromMemory"] = true
-	}
-	if len(page.Missing) > 0 {
-		response["missing"] = page.Missing
 	}
 	return c.writeJSON(http.StatusOK, response)
 }
@@ -83,7 +77,7 @@ type sessionItem struct {
 	Bytes      int       `json:"bytes"`
 }
 
-func (c call) listSessions(paging record.Paging) error {
+func (c call) listSessions(paging pager.Paging) error {
 	minAge, errMinAge := c.age("minAge")
 	maxAge, errMaxAge := c.age("maxAge")
 	minBytes, errMinBytes := c.positive("minBytes", math.MaxInt32)
@@ -113,7 +107,7 @@ type userItem struct {
 	LastLogin time.Time `json:"lastLogin,omitzero"`
 }
 
-func (c call) listUsers(paging record.Paging) error {
+func (c call) listUsers(paging pager.Paging) error {
 	page, err := c.Sessions.Users().Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err
@@ -133,7 +127,7 @@ type documentItem struct {
 	Expires     time.Time `json:"expires,omitzero"`
 }
 
-func (c call) listDocuments(paging record.Paging) error {
+func (c call) listDocuments(paging pager.Paging) error {
 	page, err := c.Documents.Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err

@@ -30,68 +30,73 @@ func (r *rig) list(name, field, query string, headers ...string) (values []strin
 }
 
 func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
-	for _, lister := range []bool{true, false} {
-		backing := memory.New(memory.Options{})
-		t.Cleanup(func() { backing.Close() })
-		r := newRigOn(t, map[bool]store.Store{true: backing, false: struct{ store.Store }{backing}}[lister], 1)
-		tenants, first := sites{}, r.api.Tenants.(only)
-		for _, name := range []string{"shop", "shop2"} {
-			tenants[name] = &Tenant{Name: name, Space: name, Middleware: first.Middleware,
-				Sessions: *r.manager.Tenant(name, session.Settings{}), Documents: first.Documents.Tenant(name, 0)}
-		}
-		r.api.Tenants = tenants
+	backing := memory.New(memory.Options{})
+	t.Cleanup(func() { backing.Close() })
+	r := newRigOn(t, backing, 1)
+	tenants, first := sites{}, r.api.Tenants.(only)
+	for _, name := range []string{"shop", "shop2"} {
+		tenants[name] = &Tenant{Name: name, Space: name, Middleware: first.Middleware,
+			Sessions: *r.manager.Tenant(name, session.Settings{}), Documents: first.Documents.Tenant(name, 0)}
+	}
+	r.api.Tenants = tenants
 
-		hidden := []string{"private"}
-		ids, names := map[string][]string{}, map[string][]string{}
-		for i := range 10 {
-			tenant := []string{"shop", "shop2"}[i%2]
-			header, name := tenantHeader+": "+tenant, fmt.Sprint("u", i)
-			created := r.expect(http.StatusCreated, "POST", "/v1/sessions",
-				`{"principal":"`+name+`","attributes":{"private":"private"}}`, header)
-			r.expect(http.StatusCreated, "PUT", "/v1/documents/"+name, "private", header)
-			hidden = append(hidden, created.body["secret"].(string))
-			ids[tenant], names[tenant] = append(ids[tenant], created.body["id"].(string)), append(names[tenant], name)
-		}
-		for tenant := range tenants {
-			header := tenantHeader + ": " + tenant
-			for _, test := range []struct {
-				name, field, query string
-				want               []string
-			}{
-				{"sessions", "id", "", slices.Sorted(slices.Values(ids[tenant]))},
-				{"sessions", "user", "maxAge=1h&minBytes=20", names[tenant]},
-				{"users", "name", "", names[tenant]},
-				{"users", "name", "prefix=" + names[tenant][1], names[tenant][1:2]},
-				{"documents", "id", "", names[tenant]},
-				{"sessions", "id", "minAge=1h", nil},
-				{"sessions", "id", "minBytes=1000", nil},
-			} {
-				got, text := r.list(test.name, test.field, test.query, header)
-				if !slices.Equal(got, test.want) || strings.Contains(text, `"fromMemory":true`) == lister {
-					t.Errorf("lister %t: %s of %s?%s = %s, want %v",
-						lister, test.name, tenant, test.query, text, test.want)
-				}
-				if slices.ContainsFunc(hidden, func(s string) bool { return strings.Contains(text, s) }) {
-					t.Errorf("%s?%s shows a secret or a value: %s", test.name, test.query, text)
-				}
+	hidden := []string{"private"}
+	ids, names := map[string][]string{}, map[string][]string{}
+	for i := range 10 {
+		tenant := []string{"shop", "shop2"}[i%2]
+		header, name := tenantHeader+": "+tenant, fmt.Sprint("u", i)
+		created := r.expect(http.StatusCreated, "POST", "/v1/sessions",
+			`{"principal":"`+name+`","attributes":{"private":"private"}}`, header)
+		r.expect(http.StatusCreated, "PUT", "/v1/documents/"+name, "private", header)
+		hidden = append(hidden, created.body["secret"].(string))
+		ids[tenant], names[tenant] = append(ids[tenant], created.body["id"].(string)), append(names[tenant], name)
+	}
+	for tenant := range tenants {
+		header := tenantHeader + ": " + tenant
+		for _, test := range []struct {
+			name, field, query string
+			want               []string
+		}{
+			{"sessions", "id", "", slices.Sorted(slices.Values(ids[tenant]))},
+			{"sessions", "user", "maxAge=1h&minBytes=20", names[tenant]},
+			{"users", "name", "", names[tenant]},
+			{"users", "name", "prefix=" + names[tenant][1], names[tenant][1:2]},
+			{"documents", "id", "", names[tenant]},
+			{"sessions", "id", "minAge=1h", nil},
+			{"sessions", "id", "minBytes=1000", nil},
+		} {
+			got, text := r.list(test.name, test.field, test.query, header)
+			if !slices.Equal(got, test.want) {
+				t.Errorf("%s of %s?%s = %s, want %v", test.name, tenant, test.query, text, test.want)
 			}
-		}
-
-		// A listed ID ends a session of its own tenant, but is no cookie.
-		const shop, other = tenantHeader + ": shop", tenantHeader + ": shop2"
-		id := ids["shop"][0]
-		r.expect(http.StatusOK, "GET", "/v1/session", "", shop, sessionHeader+": "+hidden[1])
-		r.expect(http.StatusNotFound, "GET", "/v1/session", "", shop, sessionHeader+": "+id)
-		for header, want := range map[string][]string{shop: {id}, other: nil} {
-			if got, _ := r.list("sessions", "id", "user=u0", header); !slices.Equal(got, want) {
-				t.Errorf("sessions of u0 with %s = %v, want %v", header, got, want)
+			if slices.ContainsFunc(hidden, func(s string) bool { return strings.Contains(text, s) }) {
+				t.Errorf("%s?%s shows a secret or a value: %s", test.name, test.query, text)
 			}
-		}
-		r.expect(http.StatusNoContent, "DELETE", "/v1/sessions/"+id, "", shop)
-		if got, _ := r.list("sessions", "id", "", shop); slices.Contains(got, id) {
-			t.Errorf("sessions = %v, want none with the deleted ID %s", got, id)
 		}
 	}
+
+	// A listed ID ends a session of its own tenant, but is no cookie.
+	const shop, other = tenantHeader + ": shop", tenantHeader + ": shop2"
+	id := ids["shop"][0]
+	r.expect(http.StatusOK, "GET", "/v1/session", "", shop, sessionHeader+": "+hidden[1])
+	r.expect(http.StatusNotFound, "GET", "/v1/session", "", shop, sessionHeader+": "+id)
+	for header, want := range map[string][]string{shop: {id}, other: nil} {
+		if got, _ := r.list("sessions", "id", "user=u0", header); !slices.Equal(got, want) {
+			t.Errorf("sessions of u0 with %s = %v, want %v", header, got, want)
+		}
+	}
+	r.expect(http.StatusNoContent, "DELETE", "/v1/sessions/"+id, "", shop)
+	if got, _ := r.list("sessions", "id", "", shop); slices.Contains(got, id) {
+		t.Errorf("sessions = %v, want none with the deleted ID %s", got, id)
+	}
+}
+
+func TestListingExplainsStoreThatCannotList(t *testing.T) {
+	backing := memory.New(memory.Options{})
+	t.Cleanup(func() { backing.Close() })
+	r := newRigOn(t, struct{ store.Store }{backing}, 1)
+	r.expect(http.StatusNotImplemented, "GET", "/v1/sessions", "")
+	r.expect(http.StatusOK, "GET", "/v1/sessions?user=ann", "")
 }
 
 func TestListDocumentsFindsHashedIDs(t *testing.T) {

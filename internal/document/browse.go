@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/proto"
 )
 
@@ -18,11 +18,11 @@ type Summary struct {
 	Expires     time.Time     // zero means never
 }
 
-// Browse returns a page of the documents whose IDs start with prefix, in the order of their keys. See [record.List] for
-// the guarantees and errors, and [record.Prefix] for long IDs.
-func (m *Manager) Browse(ctx context.Context, prefix string, paging record.Paging) (record.Page[Summary], error) {
-	return record.List(ctx, m.table, record.Prefix(m.opts.Tenant, proto.KindDocument, prefix), paging,
-		func(found record.Listed[*revision]) (Summary, bool) {
+// Browse returns a page of the documents whose IDs start with prefix, in the order of their keys. See [pager.List] for
+// the guarantees and errors, and [pager.Prefix] for long IDs.
+func (m *Manager) Browse(ctx context.Context, prefix string, paging pager.Paging) (pager.Page[Summary], error) {
+	return pager.List(ctx, m.table, pager.Prefix(m.opts.Tenant, proto.KindDocument, prefix), paging,
+		func(found pager.Listed[*revision]) (Summary, bool) {
 			d := found.Value
 			return Summary{d.ID, d.ContentType, len(d.Body), d.Version, d.Expires}, strings.HasPrefix(d.ID, prefix)
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 	"klatch/store"
@@ -64,24 +65,19 @@ type Filter struct {
 // browseBudget is the number of examined records after which a page of Browse begins no further range.
 const browseBudget = 1000
 
-// Browse returns a page of keys. A key whose name equals the prefix comes first. See [record.List] for the guarantees
+// Browse returns a page of keys. A key whose name equals the prefix comes first. See [pager.List] for the guarantees
 // and errors. Cursors reveal record IDs, and a forged one probes them; see [Summary.SecretID].
-func (m *Manager) Browse(ctx context.Context, f Filter, paging record.Paging) (all record.Page[Summary], err error) {
+func (m *Manager) Browse(ctx context.Context, f Filter, paging pager.Paging) (all pager.Page[Summary], err error) {
 	b := newBrowser(m, f)
 	step, cursor, err := b.parse(paging.Cursor)
-	for limit := cmp.Or(paging.Limit, record.DefaultLimit); err == nil; {
-		var page record.Page[Summary]
-		page, err = b.read(ctx, step, record.Paging{Cursor: cursor, Limit: limit - len(all.Items)})
-		if page.FromMemory && step != cachedStep { // each range would search the caches of all nodes
-			step, cursor = cachedStep, ""
-			continue
-		}
+	for limit := cmp.Or(paging.Limit, pager.DefaultLimit); err == nil; {
+		var page pager.Page[Summary]
+		page, err = b.read(ctx, step, pager.Paging{Cursor: cursor, Limit: limit - len(all.Items)})
 		all.Items = append(all.Items, page.Items...)
 		all.Examined += page.Examined
-		all.FromMemory, all.Missing = page.FromMemory, page.Missing
 		cursor = page.Next
 		if cursor == "" {
-			if step == cachedStep || step == len(b.ranges)-1 {
+			if step == len(b.ranges)-1 {
 				break
 			}
 			step++
@@ -94,11 +90,9 @@ func (m *Manager) Browse(ctx context.Context, f Filter, paging record.Paging) (a
 	return all, err
 }
 
-// A listing is a sequence of steps. Those from zero on read the browser's ranges.
-const (
-	exactStep  = -1 // reads the keys whose name is the filter's prefix
-	cachedStep = -2 // replaces the ranges if the store cannot list
-)
+// A listing is a sequence of steps. exactStep reads the keys whose name is the filter's prefix, and those from zero on
+// read the browser's ranges.
+const exactStep = -1
 
 // browser finds the keys that match a filter. Record IDs hold only a name's [Prefix], so they narrow the search if the
 // filter includes one. If it does not, the IDs that begin with it are read before all others.
@@ -149,20 +143,20 @@ func (b *browser) parse(cursor string) (step int, rest string, err error) {
 		return exactStep, "", nil
 	}
 	number, rest, _ := strings.Cut(cursor, " ")
-	if step, err = strconv.Atoi(number); err != nil || step < cachedStep || step >= len(b.ranges) {
-		return 0, "", fmt.Errorf("%w: the cursor belongs to other filters", record.ErrInvalidPaging)
+	if step, err = strconv.Atoi(number); err != nil || step < exactStep || step >= len(b.ranges) {
+		return 0, "", fmt.Errorf("%w: the cursor belongs to other filters", pager.ErrInvalidPaging)
 	}
 	return step, rest, nil
 }
 
 // read returns a page of one step.
-func (b *browser) read(ctx context.Context, step int, paging record.Paging) (page record.Page[Summary], err error) {
+func (b *browser) read(ctx context.Context, step int, paging pager.Paging) (page pager.Page[Summary], err error) {
 	var (
 		m      = b.manager
 		r      idRange
 		failed error
 	)
-	pick := func(found record.Listed[*revision]) (s Summary, ok bool) {
+	pick := func(found pager.Listed[*revision]) (s Summary, ok bool) {
 		id, exact := found.Key.ID, b.Prefix != "" && found.Value.record.Name == b.name
 		if failed == nil && exact == (step == exactStep) && (r.skip == "" || !strings.HasPrefix(id, r.skip)) {
 			s, ok, failed = b.match(ctx, id, found.Value)
@@ -177,9 +171,9 @@ func (b *browser) read(ctx context.Context, step int, paging record.Paging) (pag
 		for i := 0; b.Prefix != "" && i < len(b.Databases); i++ {
 			ids = append(ids, m.keyOf(b.Databases[i], []byte(b.name)).ID)
 		}
-		page, err = record.ListIDs(ctx, m.table, m.key(""), ids, paging, pick)
+		page, err = pager.ListIDs(ctx, m.table, m.key(""), ids, paging, pick)
 	} else {
-		page, err = record.List(ctx, m.table, m.key(r.prefix), paging, pick)
+		page, err = pager.List(ctx, m.table, m.key(r.prefix), paging, pick)
 	}
 	return page, cmp.Or(err, failed)
 }

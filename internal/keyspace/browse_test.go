@@ -9,17 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/telemetry/redact"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // browse returns all keys that a filter selects. Each page comes from another node.
 func (n *nodes) browse(f Filter, limit int) (all []Summary, pages int) {
 	n.t.Helper()
 	for cursor := ""; pages == 0 || cursor != ""; pages++ {
-		page, err := n.all[pages%len(n.all)].Browse(n.t.Context(), f, record.Paging{Cursor: cursor, Limit: limit})
+		page, err := n.all[pages%len(n.all)].Browse(n.t.Context(), f, pager.Paging{Cursor: cursor, Limit: limit})
 		if err != nil || len(page.Items) > limit {
 			n.t.Fatalf("Browse(%+v) = %d keys, %v, want at most %d", f, len(page.Items), err, limit)
 		}
@@ -85,37 +84,16 @@ func TestBrowseFindsNamesAmongManyOnTheFirstPage(t *testing.T) {
 		n.set(0, "user:1", text("ann"))
 		for prefix, name := range map[string]string{"greeting": "greeting", "use": "user:1", "sess:7x7": "sess:7x7"} {
 			f := Filter{Prefix: redact.Filter(prefix)}
-			page, err := n.all[1].Browse(t.Context(), f, record.Paging{})
+			page, err := n.all[1].Browse(t.Context(), f, pager.Paging{})
 			if err != nil || len(page.Items) != 1 || page.Items[0].Name != redact.Name(name) || page.Examined > 3000 {
 				t.Errorf("Browse(%q) = %+v, %v, want %s after a bounded search", prefix, page, err, name)
 			}
 		}
 		const masked = "0f3c9d1e7b5a2c4d6e8f:lock" // even its index prefix is masked
 		n.set(0, masked, text("v"))
-		page, err := n.all[1].Browse(t.Context(), Filter{Prefix: masked}, record.Paging{})
+		page, err := n.all[1].Browse(t.Context(), Filter{Prefix: masked}, pager.Paging{})
 		if err != nil || len(page.Items) != 1 || page.Next != "" || page.Examined > MaxDatabases {
 			t.Errorf("Browse(%q) = %+v, %v, want the key without a scan", masked, page, err)
-		}
-	})
-}
-
-func TestBrowseUsesTheCacheIfTheStoreCannotList(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		want := n.fill("cart:%d", 5, text("v"))
-		n.set(0, "other", text("v"))
-		n.all[0].records.Store = struct{ store.Store }{n.store}
-		var got []string
-		for cursor, more := "", true; more; more = cursor != "" {
-			page, err := n.all[0].Browse(t.Context(), Filter{Prefix: "cart"}, record.Paging{Cursor: cursor, Limit: 2})
-			if err != nil || !page.FromMemory {
-				t.Fatalf("Browse = %+v, %v, want FromMemory", page, err)
-			}
-			for cursor = page.Next; len(page.Items) > 0; page.Items = page.Items[1:] {
-				got = append(got, page.Items[0].Name)
-			}
-		}
-		if slices.Sort(got); !slices.Equal(got, want) {
-			t.Errorf("Browse = %q, want %q", got, want)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -90,7 +91,7 @@ func (m *Manager) collectSoon(tree uint64) {
 func (m *Manager) StartCollector(tenants iter.Seq[string], report func(error)) {
 	m.tasks.Go(func() {
 		for took := time.Duration(0); ; {
-			pause := max(collectEvery, collectShare*took)
+			pause := scanner.Pace{Interval: collectEvery, Share: collectShare}.After(took, 1)
 			if m.opts.Peers != nil {
 				pause *= time.Duration(max(len(m.opts.Peers.Members()), 1))
 			}

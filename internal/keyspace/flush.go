@@ -3,12 +3,12 @@ package keyspace
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -27,9 +27,6 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 	}
 	return err
 }
-
-// sweepTimeout bounds the cleanup after a Flush.
-const sweepTimeout = 10 * time.Minute
 
 type sweepKey struct {
 	tenant   string
@@ -83,22 +80,18 @@ func (m *Manager) startSweep(database int) {
 	}
 }
 
-// sweep runs one pass. It deletes the records as they are listed, so its memory does not grow with their number.
+// sweep runs one pass.
 func (m *Manager) sweep(database int) {
-	ctx, cancel := context.WithTimeout(m.life, sweepTimeout)
+	ctx, cancel := context.WithTimeout(m.life, scanner.Timeout)
 	defer cancel()
 	flushed, err := m.flushed(ctx, m.records.Now(), database)
 	if err != nil {
 		return
 	}
 	prefix := m.key(databasePrefix(database))
-	_ = store.List(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) error {
-		if r, err := decode(key, stored.Value); err == nil && r.record.Version <= flushed {
-			if err := m.records.Store.Delete(ctx, key, stored.CAS); errors.Is(err, store.ErrUnavailable) {
-				return err
-			}
-		}
-		return ctx.Err() // a driver may check it only between pages
+	_, _ = scanner.Delete(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) (store.CAS, bool) {
+		r, err := decode(key, stored.Value)
+		return stored.CAS, err == nil && r.record.Version <= flushed
 	})
 }
 

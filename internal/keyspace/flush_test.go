@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/storage/scanner"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -53,7 +54,7 @@ func TestFlushesShareOneSweep(t *testing.T) {
 		if n.store.Succeeded(fake.Delete) == 0 {
 			t.Error("the sweep has deleted nothing, want it to delete while it lists")
 		}
-		time.Sleep(sweepTimeout)
+		time.Sleep(scanner.Timeout)
 		scans, deleted := counted.scans.Load(), n.store.Succeeded(fake.Delete)
 		if scans != 2 || deleted != keys+20 || !n.all[0].sweeps.idle() {
 			t.Errorf("%d scans deleted %d records, want 2 finished scans and %d records", scans, deleted, keys+20)

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/storage/monitor"
+	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -160,7 +161,7 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 
 // scan calls visit for each of the tenant's records.
 func (p *reclaimer) scan(ctx context.Context, visit func(victim) error) error {
-	return store.List(ctx, p.source, p.key(""), func(key proto.Key, stored store.Record) error {
+	return scanner.Each(ctx, p.source, p.key(""), func(key proto.Key, stored store.Record) error {
 		v, err := p.inspect(ctx, key, stored)
 		if err != nil {
 			return err

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/record/quota"
 	"klatch/internal/task"
 	"klatch/proto"
@@ -82,7 +81,6 @@ type Engine struct {
 	barrier atomic.Pointer[time.Time]
 	memory  entryCache
 	stats   counters
-	cluster atomic.Pointer[cluster.Peers] // set by Start
 
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer

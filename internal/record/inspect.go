@@ -1,6 +1,18 @@
 package record
 
-import "klatch/proto"
+import (
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Store implements pager.Table.
+func (t *Table[V]) Store() store.Store { return t.engine.Store }
+
+// DecodeLive implements pager.Table. [Kind.Weigh] identifies the tombstones.
+func (t *Table[V]) DecodeLive(key proto.Key, data []byte) (V, bool) {
+	value, err := t.tryDecode(key, data)
+	return value, err == nil && t.live(value)
+}
 
 // Cached returns the keys of all cache entries, without affecting eviction. Tests use it with [Engine.Served] to
 // compare the cache with the store.

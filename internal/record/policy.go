@@ -77,7 +77,6 @@ var reportUsesMethod = cluster.Method[[]replicaUses, struct{}]{Name: "record.rep
 // Register adds the engine's RPC handlers to mux.
 func (e *Engine) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, reportUsesMethod, e.serveUses)
-	cluster.Handle(mux, cachedIDsMethod, e.serveCachedIDs)
 }
 
 func (e *Engine) serveUses(_ context.Context, report []replicaUses) (struct{}, error) {

@@ -43,7 +43,6 @@ type volume struct{ total, oversized uint64 }
 
 // Start starts the background revalidation and, if Replicate is set, the reports to peers. Close stops them.
 func (e *Engine) Start(peers cluster.Peers) {
-	e.cluster.Store(&peers)
 	e.reads.Go(e.sweepUntilClosed)
 	if e.Replicate != nil {
 		e.reads.Go(func() { e.keepAccounts(peers) })

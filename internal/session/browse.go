@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -46,10 +47,10 @@ type Summary struct {
 }
 
 // Browse returns a page of the live sessions that match filter, ordered by ID. It does not count as an access. With
-// Filter.User it reads only that user's sessions, on any store. See [record.List] for the guarantees and errors.
-func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Paging) (record.Page[Summary], error) {
+// Filter.User it reads only that user's sessions, on any store. See [pager.List] for the guarantees and errors.
+func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging) (pager.Page[Summary], error) {
 	now, labels := m.records.Now(), map[string]string{}
-	pick := func(found record.Listed[*revision]) (Summary, bool) {
+	pick := func(found pager.Listed[*revision]) (Summary, bool) {
 		r := found.Value
 		expires, _ := r.deadline()
 		s := Summary{
@@ -59,11 +60,11 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Pagin
 		}
 		return s, r.Successor == nil && filter.matches(s, now) // a rotated session is listed under its new ID
 	}
-	prefix := record.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
-	var page record.Page[Summary]
+	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
+	var page pager.Page[Summary]
 	var err error
 	if filter.User == "" {
-		page, err = record.List(ctx, m.table, prefix, paging, pick)
+		page, err = pager.List(ctx, m.table, prefix, paging, pick)
 	} else {
 		var ids []string
 		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
@@ -73,7 +74,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging record.Pagin
 			}
 		})
 		if err == nil {
-			page, err = record.ListIDs(ctx, m.table, prefix, ids, paging, pick)
+			page, err = pager.ListIDs(ctx, m.table, prefix, ids, paging, pick)
 		}
 	}
 	if err == nil {
@@ -106,7 +107,7 @@ func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name
 		keys[i] = u.key(name)
 		nameOf[keys[i]] = name
 	}
-	return u.m.records.ReadEach(ctx, keys, func(key proto.Key, stored store.Record) error {
+	return pager.ReadEach(ctx, u.m.records.Store, keys, func(key proto.Key, stored store.Record) error {
 		if stored.CAS == store.Absent {
 			return nil
 		}
@@ -127,14 +128,14 @@ type UserSummary struct {
 	newest string // ID of the session of LastLogin
 }
 
-// Browse returns a page of the users whose names start with prefix, in the order of their keys. See [record.List] for
-// the guarantees and errors, and [record.Prefix] for long names.
+// Browse returns a page of the users whose names start with prefix, in the order of their keys. See [pager.List] for
+// the guarantees and errors, and [pager.Prefix] for long names.
 //
 // A user's record does not contain the name. If the key holds only its hash, the name comes from the user's newest
 // session, and the user is omitted if that is gone.
-func (u UserIndex) Browse(ctx context.Context, prefix string, paging record.Paging) (record.Page[UserSummary], error) {
-	page, err := record.List(ctx, u.m.users, record.Prefix(u.m.tenant, proto.KindUser, prefix), paging,
-		func(found record.Listed[*userRecord]) (UserSummary, bool) {
+func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Paging) (pager.Page[UserSummary], error) {
+	page, err := pager.List(ctx, u.m.users, pager.Prefix(u.m.tenant, proto.KindUser, prefix), paging,
+		func(found pager.Listed[*userRecord]) (UserSummary, bool) {
 			all := found.Value.Sessions
 			user := UserSummary{Name: found.Key.ID, Sessions: len(all)}
 			if len(all) > 0 {

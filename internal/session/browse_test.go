@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -16,7 +16,7 @@ import (
 // browse returns the IDs on all pages of a listing.
 func (n *nodes) browse(filter Filter, limit int) (ids []string) {
 	n.t.Helper()
-	for paging, more := (record.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
+	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
 		page, err := n.all[1].Browse(n.t.Context(), filter, paging)
 		if err != nil {
 			n.t.Fatal(err)
@@ -100,8 +100,8 @@ func TestBrowseByUserNeedsNoLister(t *testing.T) {
 		o.Records.Store = struct{ store.Store }{o.Records.Store}
 	}, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
-		page, err := n.all[1].Browse(t.Context(), Filter{User: "ann"}, record.Paging{})
-		if err != nil || page.FromMemory || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
+		page, err := n.all[1].Browse(t.Context(), Filter{User: "ann"}, pager.Paging{})
+		if err != nil || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
 			page.Items[0].Label != "phone" {
 			t.Errorf("Browse() = %+v, %v, want the session on the phone, from the store", page, err)
 		}
@@ -120,7 +120,7 @@ func TestUserIndexBrowseRecoversHashedNames(t *testing.T) {
 			"": {"#1=1", "#2=1", "ann=2", "anna=1", "bob=0", long + "=1"}, "ann": {"ann=2", "anna=1"},
 			"#2": {"#2=1"}, long: {long + "=1"}, "x": nil,
 		} {
-			page, err := n.all[1].Users().Browse(t.Context(), prefix, record.Paging{})
+			page, err := n.all[1].Users().Browse(t.Context(), prefix, pager.Paging{})
 			var got []string
 			for _, user := range page.Items {
 				got = append(got, fmt.Sprintf("%s=%d", user.Name, user.Sessions))

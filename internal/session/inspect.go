@@ -4,21 +4,32 @@ import (
 	"context"
 
 	"klatch/internal/record"
-	"klatch/proto"
-	"klatch/store"
+	"klatch/internal/record/pager"
 )
 
 // List calls visit for every live session in unspecified order, stopping at the first error, which it returns. It scans
 // the whole store and skips corrupt records. It returns errors.ErrUnsupported if the store does not support listing.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	return store.List(ctx, m.records.Store, m.key(""), func(key proto.Key, rec store.Record) error {
-		found, err := m.table.Decode(key, rec.Value)
-		if err != nil || found.Successor != nil || found.Expired(m.records.Now()) {
-			return nil
-		}
-		if revoked, err := m.Users().revoked(ctx, found, record.Want{Level: Latest}); err != nil || revoked {
+	notRotated := func(found pager.Listed[*revision]) (*storedRevision, bool) {
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.Successor == nil
+	}
+	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {
+		page, err := pager.List(ctx, m.table, m.key(""), paging, notRotated)
+		if err != nil {
 			return err
 		}
-		return visit(view(key.ID, &storedRevision{Value: found, CAS: rec.CAS}))
-	})
+		for _, found := range page.Items {
+			revoked, err := m.Users().revoked(ctx, found.Value, record.Want{Level: Latest})
+			if err == nil && !revoked {
+				err = visit(view(found.Value.key.ID, found))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if page.Next == "" {
+			return nil
+		}
+		paging.Cursor = page.Next
+	}
 }

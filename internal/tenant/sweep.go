@@ -2,11 +2,11 @@ package tenant
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -15,8 +15,6 @@ const (
 	// sweepGrace is how long after a removal requests may still write the tenant's records. By then every node knows of
 	// the removal and all its requests have finished; an earlier sweep may miss records.
 	sweepGrace = time.Minute
-	// sweepTimeout bounds one sweep.
-	sweepTimeout = 10 * time.Minute
 )
 
 // sweepRemoved starts a background sweep of the tenants removed more than sweepGrace ago.
@@ -45,7 +43,7 @@ func (r *Registry[T]) settled(t *proto.Tenant) bool {
 // sweep deletes a removed tenant's records, which are already unreachable, to reclaim space. If sweepGrace has passed,
 // it also marks the tenant as swept in the log.
 func (r *Registry[T]) sweep(t *proto.Tenant) {
-	ctx, cancel := context.WithTimeout(r.life, sweepTimeout)
+	ctx, cancel := context.WithTimeout(r.life, scanner.Timeout)
 	defer cancel()
 	last := r.settled(t)
 	n, err := r.delete(ctx, t.Space())
@@ -74,19 +72,14 @@ func (r *Registry[T]) sweep(t *proto.Tenant) {
 // delete deletes a tenant's records of every possible kind, including those of newer releases, and returns their count.
 // If the store cannot list, they are left to expire.
 func (r *Registry[T]) delete(ctx context.Context, space string) (n int, err error) {
-	remove := func(key proto.Key, _ store.Record) error {
-		if err := r.engine.Store.Delete(ctx, key, store.Any); err != nil && !errors.Is(err, store.ErrNotFound) {
-			return err
-		}
-		n++
-		return nil
-	}
+	all := func(proto.Key, store.Record) (store.CAS, bool) { return store.Any, true }
 	for kind := proto.Kind('a'); kind <= 'z'; kind++ {
 		if kind.Class() == proto.ClusterMetadata {
 			continue
 		}
-		err := store.List(ctx, r.engine.Store, proto.Key{Tenant: space, Kind: kind}, remove)
-		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		deleted, err := scanner.Delete(ctx, r.engine.Store, proto.Key{Tenant: space, Kind: kind}, all)
+		n += deleted
+		if err != nil {
 			return n, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/encryption"
@@ -14,8 +15,7 @@ import (
 	"klatch/store"
 )
 
-// browse pages through documents and sessions as the API does. If the store cannot list, the near cache supplies the
-// keys.
+// browse pages through documents and sessions as the API does.
 func (s *suite) browse() { s.browseOn(s.store) }
 
 func (s *suite) browseEncrypted() {
@@ -45,12 +45,9 @@ func (s *suite) browseDocuments(engine *record.Engine) {
 	s.must(err)
 	for _, prefix := range []string{"", "a/", "a%", "none"} {
 		want := slices.DeleteFunc(slices.Clone(live), func(id string) bool { return !strings.HasPrefix(id, prefix) })
-		s.wantsPages(fmt.Sprintf("documents under %q", prefix), want, func(p record.Paging) (ids []string, _ string) {
+		s.wantsPages(fmt.Sprintf("documents under %q", prefix), want, func(p pager.Paging) (ids []string, _ string) {
 			page, err := documents.Browse(s.ctx, prefix, p)
 			s.must(err)
-			if _, lists := s.store.(store.Lister); page.FromMemory == lists {
-				s.Errorf("FromMemory = %t, want %t", page.FromMemory, !lists)
-			}
 			for _, d := range page.Items {
 				ids = append(ids, d.ID)
 			}
@@ -75,7 +72,7 @@ func (s *suite) browseSessions(engine *record.Engine) {
 	}
 	for filter, ids := range want {
 		slices.Sort(ids)
-		s.wantsPages(fmt.Sprintf("sessions with %+v", filter), ids, func(p record.Paging) (ids []string, _ string) {
+		s.wantsPages(fmt.Sprintf("sessions with %+v", filter), ids, func(p pager.Paging) (ids []string, _ string) {
 			page, err := sessions.Browse(s.ctx, filter, p)
 			s.must(err)
 			for _, found := range page.Items {
@@ -87,11 +84,11 @@ func (s *suite) browseSessions(engine *record.Engine) {
 }
 
 // wantsPages checks the IDs on all pages of a listing.
-func (s *suite) wantsPages(what string, want []string, read func(record.Paging) (ids []string, next string)) {
+func (s *suite) wantsPages(what string, want []string, read func(pager.Paging) (ids []string, next string)) {
 	s.Helper()
 	const limit = 2
 	var got []string
-	for paging, more := (record.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
+	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
 		var ids []string
 		if ids, paging.Cursor = read(paging); len(ids) > limit {
 			s.Errorf("a page of %s = %q, want at most %d", what, ids, limit)

@@ -65,8 +65,6 @@ func Run(t *testing.T, h Harness) {
 		{"Sizes", (*suite).sizes},
 		{"OddKeys", (*suite).oddKeys},
 		{"KeysDoNotMix", (*suite).keysDoNotMix},
-		{"Browse", (*suite).browse},
-		{"BrowseEncrypted", (*suite).browseEncrypted},
 		{"Expiry", (*suite).expiry},
 		{"ExpiredIsAbsent", (*suite).expiredIsAbsent},
 		{"WritingRenewsTTL", (*suite).writingRenewsTTL},
@@ -84,6 +82,7 @@ func Run(t *testing.T, h Harness) {
 		parts = append(parts, part{"CASNeverRepeats", (*suite).casNeverRepeats})
 	}
 	if _, lists := h.Open(t).(store.Lister); lists {
+		parts = append(parts, part{"Browse", (*suite).browse}, part{"BrowseEncrypted", (*suite).browseEncrypted})
 		parts = append(parts, part{"List", (*suite).list}, part{"ListPages", (*suite).listPages},
 			part{"ListWhileWriting", (*suite).listWhileWriting})
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"klatch/internal/budget"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/session"
 	"klatch/proto"
 	"klatch/store"
@@ -171,7 +171,7 @@ func Of(err error) Problem {
 				"No changes were made.")
 	case errors.Is(err, session.ErrTooLarge):
 		return TooLarge("%v. No changes were made. Store less in a session, or raise session.max-bytes.", err)
-	case errors.Is(err, session.ErrInvalid), errors.Is(err, record.ErrInvalidPaging):
+	case errors.Is(err, session.ErrInvalid), errors.Is(err, pager.ErrInvalidPaging):
 		return BadRequest("%v", err)
 	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return New(status, "outcome-unknown", "The outcome of the write is unknown",
@@ -185,6 +185,9 @@ func Of(err error) Problem {
 		return New(status, "overloaded", "The store is overloaded",
 			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+
 				"Try again at a lower rate.").Retry(1)
+	case errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, store.ErrUnavailable):
+		return New(http.StatusNotImplemented, "cannot-list", "The store cannot list its records",
+			"On Couchbase, listing needs version 7.6 and the role data_reader.")
 	case errors.Is(err, proto.ErrSchema):
 		return New(status, "newer-schema", "Written by a newer release",
 			"A newer release of klatch wrote this record. Upgrade this node.")

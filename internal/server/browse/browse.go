@@ -4,7 +4,7 @@
 // Names may contain cookies, so nothing that this package returns contains the part of a name that package redact
 // masks: neither items, nor their IDs, nor cursors, nor errors. Revealed values are the exception, and are verbatim.
 //
-// Invalid input results in record.ErrInvalidPaging or [ErrInvalidFilter], and an unknown item in store.ErrNotFound.
+// Invalid input results in pager.ErrInvalidPaging or [ErrInvalidFilter], and an unknown item in store.ErrNotFound.
 package browse
 
 import (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/secret"
 )
 
@@ -33,8 +33,8 @@ type KeyFilter struct{ Prefix, Type, Database string }
 
 // Keys returns a page of a tenant's Redis keys. Its cursor is valid until the cluster secret is removed.
 func (b *Browser) Keys(
-	ctx context.Context, values *keyspace.Manager, filter KeyFilter, paging record.Paging,
-) (page record.Page[Key], err error) {
+	ctx context.Context, values *keyspace.Manager, filter KeyFilter, paging pager.Paging,
+) (page pager.Page[Key], err error) {
 	f := keyspace.Filter{Prefix: filter.Prefix, Type: filter.Type}
 	if f.Type != "" && !keyspace.IsType(f.Type) {
 		return page, fmt.Errorf("%w: the type must be string, hash, list, set or zset", ErrInvalidFilter)
@@ -49,11 +49,10 @@ func (b *Browser) Keys(
 	if paging.Cursor != "" {
 		var ok bool
 		if paging.Cursor, ok = b.unseal(paging.Cursor, "cursor "+values.Space()); !ok {
-			return page, fmt.Errorf("%w: unknown cursor: start again without it", record.ErrInvalidPaging)
+			return page, fmt.Errorf("%w: unknown cursor: start again without it", pager.ErrInvalidPaging)
 		}
 	}
 	found, err := values.Browse(ctx, f, paging)
-	page.FromMemory, page.Missing = found.FromMemory, found.Missing
 	if found.Next != "" {
 		page.Next = b.seal(found.Next, "cursor "+values.Space())
 	}

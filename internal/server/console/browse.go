@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 )
 
 // maxShown is the display limit for a revealed value, in characters.
@@ -24,17 +24,15 @@ type listing struct {
 	Noun    string // what is listed, in the plural
 	Tenant  string
 	Filters []filter
-	record.Paging
+	pager.Paging
 	path  string
 	query url.Values
 
 	// Set by the page, mostly through fill.
-	Rows       any      // a slice
-	Next       string   // cursor of the next page; empty on the last one
-	MemoryOnly bool     // the store cannot list, so Rows holds only what the nodes have in memory
-	Missing    []string // nodes that did not reply
-	PostTo     string   // if set, the filter form is posted to this path, because its input may be secret
-	Masked     bool     // a part of the prefix filter is masked
+	Rows   any    // a slice
+	Next   string // cursor of the next page; empty on the last one
+	PostTo string // if set, the filter form is posted to this path, because its input may be secret
+	Masked bool   // a part of the prefix filter is masked
 }
 
 // filter is a field of a list's filter form.
@@ -54,7 +52,7 @@ type choice struct{ Value, Label string }
 func (r request) list(noun string, filters ...filter) (*listing, error) {
 	l := &listing{
 		Noun: noun, Tenant: r.Tenant(), path: r.URL.Path, query: url.Values{"tenant": {r.Tenant()}},
-		Paging: record.Paging{Cursor: r.query.Get("cursor"), Limit: record.DefaultLimit},
+		Paging: pager.Paging{Cursor: r.query.Get("cursor"), Limit: pager.DefaultLimit},
 	}
 	for _, f := range filters {
 		f.Value = r.query.Get(f.Name)
@@ -68,8 +66,8 @@ func (r request) list(noun string, filters ...filter) (*listing, error) {
 	}
 	if text := r.query.Get("limit"); text != "" {
 		var err error
-		if l.Limit, err = strconv.Atoi(text); err != nil || l.Limit < 1 || l.Limit > record.MaxLimit {
-			return nil, badInput{fmt.Errorf("the limit must be a number from 1 to %d", record.MaxLimit)}
+		if l.Limit, err = strconv.Atoi(text); err != nil || l.Limit < 1 || l.Limit > pager.MaxLimit {
+			return nil, badInput{fmt.Errorf("the limit must be a number from 1 to %d", pager.MaxLimit)}
 		}
 		l.query.Set("limit", text)
 	}
@@ -77,8 +75,8 @@ func (r request) list(noun string, filters ...filter) (*listing, error) {
 }
 
 // fill makes a page of records the content of l, and returns l.
-func fill[T any](l *listing, page record.Page[T]) *listing {
-	l.Rows, l.Next, l.MemoryOnly, l.Missing = page.Items, page.Next, page.FromMemory, page.Missing
+func fill[T any](l *listing, page pager.Page[T]) *listing {
+	l.Rows, l.Next = page.Items, page.Next
 	return l
 }
 

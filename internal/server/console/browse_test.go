@@ -15,7 +15,7 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/document"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/session"
 )
 
@@ -112,11 +112,9 @@ func TestOversizedFormIsRejected(t *testing.T) {
 
 func TestListSaysWhatItLacks(t *testing.T) {
 	r := request{Console: &Console{}, Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
-	for want, page := range map[string]record.Page[session.UserSummary]{
-		"No users yet.":                {},
-		"the next page continues":      {Next: "a"},
-		"This store cannot list users": {FromMemory: true},
-		"no reply from n2":             {Missing: []string{"n2"}},
+	for want, page := range map[string]pager.Page[session.UserSummary]{
+		"No users yet.":           {},
+		"the next page continues": {Next: "a"},
 	} {
 		l, err := r.list("users")
 		if err != nil {

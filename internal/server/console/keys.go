@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/server/browse"
 	"klatch/internal/telemetry/redact"
 )
@@ -21,7 +21,7 @@ import (
 func (r request) findKeys() {
 	f := keyFilter(r.PostForm)
 	if tenant, err := r.Tenants.ByName(r.tenant); err == nil && redact.Filter(f.Prefix) != f.Prefix {
-		if page, err := r.Browser.Keys(r.ctx, tenant.Values, f, record.Paging{}); err == nil && len(page.Items) == 1 {
+		if page, err := r.Browser.Keys(r.ctx, tenant.Values, f, pager.Paging{}); err == nil && len(page.Items) == 1 {
 			r.redirect("/keys/detail?" + url.Values{"id": {page.Items[0].ID}, "tenant": {tenant.Name}}.Encode())
 			return
 		}
@@ -85,7 +85,7 @@ func (r request) key() (any, error) {
 		return nil, err
 	}
 	d.Shown, err = r.reveal("Value", zap.String("key", d.Label()), func() ([]value, error) {
-		part, err := r.Browser.Key(r.ctx, tenant.Values, d.ID, from, record.DefaultLimit)
+		part, err := r.Browser.Key(r.ctx, tenant.Values, d.ID, from, pager.DefaultLimit)
 		if from < part.Length-len(part.Values) {
 			d.Next = from + len(part.Values)
 		}

@@ -22,7 +22,7 @@ import (
 	"klatch/internal/api"
 	"klatch/internal/budget"
 	"klatch/internal/document"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/server/browse"
 	"klatch/internal/tenant"
 	"klatch/store"
@@ -113,7 +113,7 @@ type badInput struct{ error }
 // statusOf returns the HTTP status for the error of a page or an action.
 func statusOf(err error) int {
 	switch {
-	case errors.As(err, new(badInput)), errors.Is(err, record.ErrInvalidPaging), errors.Is(err, store.ErrInvalid),
+	case errors.As(err, new(badInput)), errors.Is(err, pager.ErrInvalidPaging), errors.Is(err, store.ErrInvalid),
 		errors.Is(err, browse.ErrInvalidFilter), errors.Is(err, document.ErrInvalid):
 		return http.StatusBadRequest
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound), errors.Is(err, tenant.ErrNotFound):

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/api"
-	"klatch/internal/record"
+	"klatch/internal/record/pager"
 	"klatch/internal/session"
 	"klatch/store"
 )
@@ -105,7 +105,7 @@ func (r request) match(tenant *api.Tenant, text string, filters url.Values) (str
 	case err != nil:
 		return "", err
 	}
-	if users, err := tenant.Sessions.Users().Browse(r.ctx, text, record.Paging{Limit: 1}); len(users.Items) == 0 {
+	if users, err := tenant.Sessions.Users().Browse(r.ctx, text, pager.Paging{Limit: 1}); len(users.Items) == 0 {
 		return "", err
 	}
 	return "/users?" + url.Values{"prefix": {text}, "tenant": {tenant.Name}}.Encode(), nil
@@ -133,7 +133,7 @@ func (r request) sessionIn(tenant *api.Tenant, text string) (string, error) {
 		}
 	}
 	if short := strings.TrimRight(value, ".…"); len(short) == shortIDChars {
-		page, err := tenant.Sessions.Browse(r.ctx, session.Filter{IDPrefix: short}, record.Paging{Limit: 1})
+		page, err := tenant.Sessions.Browse(r.ctx, session.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
 		if err != nil || len(page.Items) == 0 {
 			return "", err
 		}

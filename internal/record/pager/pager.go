@@ -1,4 +1,6 @@
-package record
+// Package pager lists records for clients, in pages whose cost is bounded however many records there are. Background
+// work uses package scanner.
+package pager
 
 import (
 	"cmp"
@@ -26,7 +28,7 @@ const (
 
 	// listTimeout bounds the reading of one page.
 	listTimeout = 10 * time.Second
-	// readEachBatch is the number of records in one store read of [Engine.ReadEach]. It is small because their sizes
+	// readEachBatch is the number of records in one store read of [ReadEach]. It is small because their sizes
 	// are unknown.
 	readEachBatch = 16
 )
@@ -48,17 +50,20 @@ type Page[T any] struct {
 	Next string
 	// Examined is the number of records that were read to select the items.
 	Examined int
+}
 
-	// FromMemory reports that the store cannot list, so that the page covers only records that some node has cached.
-	FromMemory bool
-	// Missing names the nodes that did not report their cached records.
-	Missing []string
+// Table holds the records of one kind. A *record.Table implements it.
+type Table[V any] interface {
+	Store() store.Store
+	// DecodeLive decodes a record. It returns false for one that is corrupt, expired or a tombstone.
+	DecodeLive(key proto.Key, data []byte) (V, bool)
 }
 
 // Listed is a live record in a listing.
 type Listed[V any] struct {
 	Key   proto.Key
 	Value V
+	CAS   store.CAS
 	Bytes int // size of the encoded record
 }
 
@@ -73,15 +78,14 @@ func Prefix(tenant string, kind proto.Kind, prefix string) proto.Key {
 }
 
 // List returns a page of the records under prefix, in the byte order of their keys. pick converts a record to an item,
-// or rejects it. It never sees expired or corrupt records, nor the tombstones that [Kind.Weigh] identifies.
+// or rejects it. It never sees expired or corrupt records, nor tombstones.
 //
 // Successive pages return every record that exists throughout, and none twice. A page examines at most 2000 records,
 // and stops after the one that exceeds 8 MiB in total. It reads the store, and neither uses nor fills the near cache.
-// If the store cannot list, the nodes' caches supply the keys; see [Page.FromMemory].
 //
-// List returns [ErrInvalidPaging] or a store error.
-func List[V Value, T any](
-	ctx context.Context, t *Table[V], prefix proto.Key, paging Paging, pick func(Listed[V]) (T, bool),
+// List returns [ErrInvalidPaging], a store error, or errors.ErrUnsupported if the store cannot list.
+func List[V, T any](
+	ctx context.Context, t Table[V], prefix proto.Key, paging Paging, pick func(Listed[V]) (T, bool),
 ) (Page[T], error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -89,20 +93,14 @@ func List[V Value, T any](
 	if err != nil {
 		return Page[T]{}, err
 	}
-	err = store.ListRange(ctx, t.engine.Store, store.Range{Prefix: prefix, From: p.from, Expect: p.limit + 1}, p.visit)
-	if !errors.Is(err, errors.ErrUnsupported) {
-		return p.finish(err)
-	}
-	var ids []string
-	p.page.FromMemory, p.budget = true, maxCachedIDs-1 // the last ID only shows that there is another page
-	ids, p.page.Missing = t.engine.cachedIDs(ctx, idRange{prefix.Tenant, prefix.Kind, prefix.ID, p.from})
-	return p.finish(p.visitIDs(ctx, ids))
+	r := store.Range{Prefix: prefix, From: p.from, Expect: p.limit + 1}
+	return p.finish(store.ListRange(ctx, t.Store(), r, p.visit))
 }
 
 // ListIDs is like [List], but considers only the records with the given key IDs, which come from an index. It works on
 // every store.
-func ListIDs[V Value, T any](
-	ctx context.Context, t *Table[V], prefix proto.Key, ids []string, paging Paging, pick func(Listed[V]) (T, bool),
+func ListIDs[V, T any](
+	ctx context.Context, t Table[V], prefix proto.Key, ids []string, paging Paging, pick func(Listed[V]) (T, bool),
 ) (Page[T], error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -119,10 +117,10 @@ func ListIDs[V Value, T any](
 
 // ReadEach reads the records of distinct keys from the store, bypassing the cache, and calls visit for each in order.
 // Missing and corrupt records look as in [store.Store.GetMany]. It stops at the first error, which it returns.
-func (e *Engine) ReadEach(ctx context.Context, keys []proto.Key, visit func(proto.Key, store.Record) error) error {
+func ReadEach(ctx context.Context, s store.Store, keys []proto.Key, visit func(proto.Key, store.Record) error) error {
 	ctx = store.WithoutSnapshot(monitor.WithLane(ctx, monitor.BackgroundLane))
 	for batch := range slices.Chunk(keys, readEachBatch) {
-		records, err := e.Store.GetMany(ctx, batch)
+		records, err := s.GetMany(ctx, batch)
 		if err != nil {
 			return err
 		}
@@ -136,13 +134,12 @@ func (e *Engine) ReadEach(ctx context.Context, keys []proto.Key, visit func(prot
 }
 
 // pager fills one page.
-type pager[V Value, T any] struct {
-	table  *Table[V]
+type pager[V, T any] struct {
+	table  Table[V]
 	prefix proto.Key
 	pick   func(Listed[V]) (T, bool)
 	from   string // see store.Range
 	limit  int    // of items
-	budget int    // of examined records
 
 	page  Page[T]
 	last  string // ID of the last examined record
@@ -152,8 +149,8 @@ type pager[V Value, T any] struct {
 // errPageFull stops a listing at the first record of the next page.
 var errPageFull = errors.New("page is full")
 
-func newPager[V Value, T any](
-	t *Table[V], prefix proto.Key, paging Paging, pick func(Listed[V]) (T, bool),
+func newPager[V, T any](
+	t Table[V], prefix proto.Key, paging Paging, pick func(Listed[V]) (T, bool),
 ) (*pager[V, T], error) {
 	if paging.Limit < 0 || paging.Limit > MaxLimit {
 		return nil, fmt.Errorf("%w: limit %d: use 1 to %d", ErrInvalidPaging, paging.Limit, MaxLimit)
@@ -161,24 +158,24 @@ func newPager[V Value, T any](
 	from, err := parseCursor(paging.Cursor, prefix)
 	return &pager[V, T]{
 		table: t, prefix: prefix, pick: pick, from: from, limit: cmp.Or(paging.Limit, DefaultLimit),
-		budget: maxExamined,
 	}, err
 }
 
 func (p *pager[V, T]) visit(key proto.Key, stored store.Record) error {
-	if len(p.page.Items) == p.limit || p.page.Examined == p.budget || p.bytes >= maxExaminedBytes {
+	if len(p.page.Items) == p.limit || p.page.Examined == maxExamined || p.bytes >= maxExaminedBytes {
 		return errPageFull
 	}
 	p.page.Examined++
-	p.last, p.bytes = key.ID, p.bytes+len(stored.Value)
+	p.last = key.ID
+	p.bytes += len(stored.Value)
 	if stored.CAS == store.Absent {
 		return nil
 	}
-	value, err := p.table.tryDecode(key, stored.Value)
-	if err != nil || !p.table.live(value) {
+	value, live := p.table.DecodeLive(key, stored.Value)
+	if !live {
 		return nil
 	}
-	if item, ok := p.pick(Listed[V]{key, value, len(stored.Value)}); ok {
+	if item, ok := p.pick(Listed[V]{key, value, stored.CAS, len(stored.Value)}); ok {
 		p.page.Items = append(p.page.Items, item)
 	}
 	return nil
@@ -186,11 +183,11 @@ func (p *pager[V, T]) visit(key proto.Key, stored store.Record) error {
 
 // visitIDs reads and visits the records of sorted, distinct IDs.
 func (p *pager[V, T]) visitIDs(ctx context.Context, ids []string) error {
-	keys := make([]proto.Key, min(len(ids), p.budget+1))
+	keys := make([]proto.Key, min(len(ids), maxExamined+1))
 	for i := range keys {
 		keys[i] = proto.Key{Tenant: p.prefix.Tenant, Kind: p.prefix.Kind, ID: ids[i]}
 	}
-	return p.table.engine.ReadEach(ctx, keys, p.visit)
+	return ReadEach(ctx, p.table.Store(), keys, p.visit)
 }
 
 // finish returns the page of a listing that has ended with err.
