@@ -83,7 +83,7 @@ func (c *Config) node() (config.Config, error) {
 		"name": "go-" + strings.ToLower(rand.Text()[:10]), "http": "", "admin": "", "gossip": "", "drain-grace": "0s",
 		"memory": "256MiB",
 	}
-	if config.StoreServers(cmp.Or(c.Settings["store"], store)) != nil {
+	if config.StoreServers(cmp.Or(c.Settings["store.url"], store)) != nil {
 		texts["gossip"] = config.AutoGossip
 	}
 	if len(c.Join) > 0 {
@@ -93,7 +93,7 @@ func (c *Config) node() (config.Config, error) {
 		}
 	}
 	for key, text := range map[string]string{
-		"store": store, "store-user": user, "name": c.Name, "gossip": c.Gossip, "join": strings.Join(c.Join, ","),
+		"store.url": store, "store.user": user, "name": c.Name, "gossip": c.Gossip, "join": strings.Join(c.Join, ","),
 	} {
 		if text != "" {
 			texts[key] = text
@@ -112,8 +112,8 @@ func (c *Config) node() (config.Config, error) {
 		var err error
 		if origin, err = origins.Parse(c.Origin); err != nil {
 			problems = append(problems, fmt.Errorf("--origin: %w", err))
-		} else if texts["proxy"] != "" {
-			texts["origin"] = c.Origin // the setting requires a listener, but Origin does not
+		} else if texts["proxy.listen"] != "" {
+			texts["origin.url"] = c.Origin // the setting requires a listener, but Origin does not
 		}
 	}
 	cfg, err := config.Parse(texts, problems...)
@@ -142,7 +142,7 @@ type openError struct{ cause error }
 // fields maps the flags of klatch serve to the fields of Config.
 var fields = map[string]string{
 	"--store": "Store", "--join": "Join", "--gossip": "Gossip", "--name": "Name", "--session.idle": "Idle",
-	"--origin": "Origin",
+	"--origin": "Origin", "--redis": `Settings["redis.listen"]`, "--proxy": `Settings["proxy.listen"]`,
 }
 
 var flag = regexp.MustCompile(`--[a-z][a-z.-]*[a-z]`)

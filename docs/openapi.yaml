@@ -299,7 +299,7 @@ paths:
                   description: "Lease duration, from 100ms to 10m. Default: 30s."
                 wait:
                   $ref: "#/components/schemas/Duration"
-                  description: "Lock wait timeout, at most 1m; 0 fails immediately. Default: `session.lease-wait`."
+                  description: "Lock wait timeout, at most 1m; 0 fails immediately. Default: `session.lock-wait`."
       responses:
         "200":
           description: The lock was acquired. The response contains its token and the session.
@@ -1250,7 +1250,7 @@ components:
       in: query
       description: |
         How long to wait for another client's lock before failing with 423. At most 1m; 0 fails immediately. Default:
-        `session.lease-wait`.
+        `session.lock-wait`.
       schema: { $ref: "#/components/schemas/Duration" }
   headers:
     Unconfirmed:

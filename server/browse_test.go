@@ -56,7 +56,7 @@ func newOperator(t *testing.T) *operator {
 		o.servers[i] = New(Options{})
 		node, err := klatch.Open(klatch.Config{
 			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i], Origin: origin.URL,
-			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis": "127.0.0.1:0"},
+			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -45,7 +45,7 @@ func (r refusing) Put(ctx context.Context, key proto.Key, value []byte, opts sto
 
 func TestEveryListenerNamesTheCause(t *testing.T) {
 	servers, redis := server.New(server.Options{}), testkit.ReserveAddress(t)
-	node := open(t, klatch.Config{Store: "refusing:", Servers: servers, Settings: map[string]string{"redis": redis}})
+	node := open(t, klatch.Config{Store: "refusing:", Servers: servers, Settings: map[string]string{"redis.listen": redis}})
 	api := serve(t, servers.API(func(*http.Request) bool { return true }))
 	conn, err := net.DialTimeout("tcp", redis, time.Minute)
 	if err != nil {

@@ -63,7 +63,7 @@ func (s laneStore) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 // A flood of ordinary requests must not shed deletes, lock releases, or the sessions of Redis clients.
 func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
 	servers, address := server.New(server.Options{}), testkit.ReserveAddress(t)
-	open(t, klatch.Config{Store: "lanes:", Servers: servers, Settings: map[string]string{"redis": address}})
+	open(t, klatch.Config{Store: "lanes:", Servers: servers, Settings: map[string]string{"redis.listen": address}})
 	api := serve(t, servers.API(func(*http.Request) bool { return true }))
 	conn, err := net.DialTimeout("tcp", address, time.Minute)
 	if err != nil {

@@ -68,7 +68,7 @@ func TestRedisPeerWithAnotherStoreIsNotReady(t *testing.T) {
 func TestRedisPortAdvertisesItselfAndCountsUnsupportedCommands(t *testing.T) {
 	servers := New(Options{})
 	node, err := klatch.Open(klatch.Config{Store: "memory:", Servers: servers, Settings: map[string]string{
-		"redis": "127.0.0.1:0", "redis-advertise": "web1.example:16380",
+		"redis.listen": "127.0.0.1:0", "redis.advertise": "web1.example:16380",
 	}})
 	if err != nil {
 		t.Fatal(err)

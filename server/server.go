@@ -4,7 +4,7 @@
 //	servers := server.New(server.Options{})
 //	node, err := klatch.Open(klatch.Config{
 //		Servers:  servers,
-//		Settings: map[string]string{"admin": "127.0.0.1:7071", "redis": "127.0.0.1:6380"},
+//		Settings: map[string]string{"admin": "127.0.0.1:7071", "redis.listen": "127.0.0.1:6380"},
 //	})
 //
 // The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API],

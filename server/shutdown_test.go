@@ -17,7 +17,7 @@ func openSite(t *testing.T, site http.HandlerFunc, probePrefix string) (n *klatc
 		Store:   "memory:",
 		Servers: server.New(server.Options{Site: func(*klatch.Node) http.Handler { return site }}),
 		Settings: map[string]string{
-			"proxy": "127.0.0.1:0", "origin": serve(t, site), "app": "127.0.0.1:0", "probe-prefix": probePrefix,
+			"proxy.listen": "127.0.0.1:0", "origin.url": serve(t, site), "app": "127.0.0.1:0", "probe-prefix": probePrefix,
 		},
 	})
 	for _, listener := range []string{"proxy", "app"} {
@@ -29,7 +29,7 @@ func openSite(t *testing.T, site http.HandlerFunc, probePrefix string) (n *klatc
 func TestOpenAcceptsOriginFieldWithProxyListener(t *testing.T) {
 	n := open(t, klatch.Config{
 		Store: "memory:", Origin: serve(t, http.NotFoundHandler()), Servers: server.New(server.Options{}),
-		Settings: map[string]string{"proxy": "127.0.0.1:0"},
+		Settings: map[string]string{"proxy.listen": "127.0.0.1:0"},
 	})
 	if status, _ := send(t, http.MethodGet, "http://"+(*node.Node)(n).Address("proxy"), ""); status != 404 {
 		t.Errorf("GET / = %d, want the origin's 404", status)

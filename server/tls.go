@@ -39,7 +39,7 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	if c.TLSClientCA != "" {
 		all = append(all, node.File{Path: c.TLSClientCA, Read: os.ReadFile})
 	}
-	return files.Add("tls-cert", func(texts [][]byte) error {
+	return files.Add("tls.cert", func(texts [][]byte) error {
 		read, err := readTransport(c, texts)
 		if err == nil {
 			t.current.Store(read)
@@ -49,7 +49,7 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 }
 
 // readTransport builds the TLS configurations from the file contents. texts holds alternating certificates and keys,
-// followed by the client CA bundle if --tls-client-ca is set.
+// followed by the client CA bundle if --tls.client-ca is set.
 func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 	// crypto/tls picks the first certificate that matches the SNI name, falling back to the first in the list.
 	sites := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}

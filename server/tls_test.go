@@ -75,7 +75,7 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	look()
-	if got := shown("b.example"); got != "b, renewed" || !files.Refused()["tls-cert"] {
+	if got := shown("b.example"); got != "b, renewed" || !files.Refused()["tls.cert"] {
 		t.Errorf("after an invalid file: certificate %s, refused %v; want the previous one", got, files.Refused())
 	}
 }

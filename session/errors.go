@@ -19,7 +19,7 @@ var (
 	// setting session.conflict=strict.
 	ErrConflict = session.ErrConflict
 
-	// ErrLocked means that another request held the session's lock for longer than the setting session.lease-wait, or
+	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
 	// that too many requests are already waiting for it.
 	ErrLocked = session.ErrLocked
 

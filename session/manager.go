@@ -83,7 +83,7 @@ func (m *Manager) Update(ctx context.Context, id string, opts Options, change fu
 // Use it if change has side effects. Other writers wait in the meantime, and the lock is renewed automatically.
 //
 // If the lock is lost, the context passed to change is canceled with the cause [ErrLeaseLost], and nothing is written.
-// UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lease-wait.
+// UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lock-wait.
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
 ) (*Session, error) {

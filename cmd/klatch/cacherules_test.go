@@ -28,7 +28,7 @@ func startCache(t *testing.T, origin, rules string) func(want string, args ...st
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: "memory:", Servers: servers, Origin: origin, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{
-			"rules": rules, "host": "shop.example", "proxy": "127.0.0.1:0", "admin": "127.0.0.1:0",
+			"rules": rules, "host": "shop.example", "proxy.listen": "127.0.0.1:0", "admin": "127.0.0.1:0",
 		},
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func TestCacheRulesCommands(t *testing.T) {
 }
 
 func TestConfigFileHoldsRulesAsYAML(t *testing.T) {
-	const proxy = "proxy: 127.0.0.1:0\norigin: http://127.0.0.1:3000\n"
+	const proxy = "proxy.listen: 127.0.0.1:0\norigin.url: http://127.0.0.1:3000\n"
 	printedConfig, err := run(t, "serve", "--print-config", "--config", fileWith(t, proxy+`
 rules: &all
   - match: {path: [/cart, "*.php"]}  # a comment

@@ -54,7 +54,8 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 	keys, variables := []string{}, map[string]string{}
 	for _, s := range config.Settings() {
 		keys = append(keys, s.Key)
-		variables[envPrefix+strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(s.Key))] = s.Key
+		variables[variable(s.Key)] = s.Key
+		variables[variable(s.Flag())] = s.Key
 	}
 	if path, _ := flags.GetString("config"); path != "" { // some commands have no such flag
 		fromFile, err := readFile(path)
@@ -90,10 +91,15 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 	}
 	flags.Visit(func(f *pflag.Flag) {
 		if setting, ok := f.Value.(*settingFlag); ok {
-			texts[f.Name] = setting.text
+			texts[setting.setting.Key] = setting.text
 		}
 	})
 	return texts, problems
+}
+
+// variable returns the environment variable for a setting's name.
+func variable(name string) string {
+	return envPrefix + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(name))
 }
 
 // readFile reads settings from a YAML file. Keys may be dotted, as in session.idle, or nested.

@@ -87,10 +87,10 @@ func TestCheckConfigListsAllErrors(t *testing.T) {
 	if err := os.WriteFile("tokens", []byte("short\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err := run(t, "check", "config", "--api-tokens", "tokens", "--tls-cert", "none.pem", "--tls-key", "none.key",
-		"--store-password-file", "none",
+	_, err := run(t, "check", "config", "--api-tokens", "tokens", "--tls.cert", "none.pem", "--tls.key", "none.key",
+		"--store.password-file", "none",
 		"--join", "10.0.0.2:7946", "--gossip", "0.0.0.0:7946")
-	for _, says := range []string{"--api-tokens", "--tls-cert", "--store-password-file", "scp 10.0.0.2:"} {
+	for _, says := range []string{"--api-tokens", "--tls.cert", "--store.password-file", "scp 10.0.0.2:"} {
 		if err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want an error with %q", err, says)
 		}
@@ -112,7 +112,7 @@ func TestPackagedConfigExamplesAreValid(t *testing.T) {
 	for name, text := range map[string]string{
 		"as installed": string(text),
 		"with all examples": regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(strings.Replace(string(text),
-			"\nstore: sqlite", "\n# store: sqlite", 1), "$1"),
+			"\nstore.url: sqlite", "\n# store.url: sqlite", 1), "$1"),
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -39,10 +40,18 @@ func (f *settingFlag) Type() string {
 	return "text"
 }
 
-// addSettings adds a flag for each setting.
+// addSettings adds a flag for each setting. A flag with a short name also accepts the full one.
 func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
+	short := map[string]string{} // by key
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(short[name], name))
+	})
 	for _, s := range settings {
-		flag := flags.VarPF(&settingFlag{setting: s, text: s.Default}, s.Key, "", s.Help)
+		if s.Short != "" {
+			short[s.Key] = s.Short
+			s.Help += ". Short for --" + s.Key
+		}
+		flag := flags.VarPF(&settingFlag{setting: s, text: s.Default}, s.Flag(), "", s.Help)
 		if s.IsSwitch {
 			flag.NoOptDefVal = "true"
 		}

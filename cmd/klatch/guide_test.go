@@ -38,8 +38,8 @@ func saveBlock(t *testing.T, text string) (path string) {
 
 func TestMigrationGuideSettingsAreValid(t *testing.T) {
 	for _, block := range migrationBlocks(t, "yaml") {
-		if !strings.HasPrefix(block, "proxy:") {
-			block += "proxy: 127.0.0.1:8080\norigin: http://127.0.0.1:3000\n"
+		if !strings.HasPrefix(block, "proxy.listen:") {
+			block += "proxy.listen: 127.0.0.1:8080\norigin.url: http://127.0.0.1:3000\n"
 		}
 		if _, err := run(t, "serve", "--print-config", "--config", saveBlock(t, block)); err != nil {
 			t.Errorf("%v in:\n%s", err, block)

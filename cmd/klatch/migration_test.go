@@ -60,7 +60,7 @@ func TestStoreMigrationGuide(t *testing.T) {
 			execute("init", dir)
 			node, admin = openEncrypted(t, target, keyFile)
 		}
-		execute(restore, "--store", target, "--store-key-file", keyFile)
+		execute(restore, "--store", target, "--store.key-file", keyFile)
 		if !embedded {
 			node, admin = openEncrypted(t, target, keyFile)
 		}
@@ -78,7 +78,7 @@ func openEncrypted(t *testing.T, store, keyFile string) (*klatch.Node, string) {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: store, Gossip: "127.0.0.1:0", Servers: servers, Logger: slog.New(slog.DiscardHandler),
-		Settings: map[string]string{"admin": "127.0.0.1:0", "store-key-file": keyFile, "store.voters": "1"},
+		Settings: map[string]string{"admin": "127.0.0.1:0", "store.key-file": keyFile, "store.voters": "1"},
 	})
 	if err != nil {
 		t.Fatal(err)

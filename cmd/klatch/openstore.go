@@ -14,7 +14,7 @@ import (
 
 // addStoreFlags adds the flags of a command that opens a store directly. It locates the store as klatch serve does.
 func addStoreFlags(cmd *cobra.Command) *cobra.Command {
-	addSomeSettings(cmd, "store", "store-user", "store-password-file", "store-key-file", "secret-file")
+	addSomeSettings(cmd, "store.url", "store.user", "store.password-file", "store.key-file", "secret-file")
 	addConfigFlag(cmd)
 	return cmd
 }
@@ -23,7 +23,7 @@ func addStoreFlags(cmd *cobra.Command) *cobra.Command {
 // rejects the default store outside a node's working directory, where the command would succeed with no effect.
 func nodesConfig(cmd *cobra.Command) (config.Config, error) {
 	cfg, texts, err := readConfigTexts(cmd)
-	if err != nil || texts["store"] != "" {
+	if err != nil || texts["store.url"] != "" {
 		return cfg, err
 	}
 	if _, err := os.Stat(filepath.Dir(strings.TrimPrefix(cfg.Store, "sqlite:"))); errors.Is(err, fs.ErrNotExist) {

@@ -125,7 +125,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 		err = errors.New("interrupted: run the command again to resume")
 	} else if evicted := evictedKeys(to) - before; evicted > 0 && err == nil {
 		err = fmt.Errorf("klatch has evicted at least %d keys meanwhile: "+
-			"to keep them all, raise redis-maxmemory and run the command again", evicted)
+			"to keep them all, raise redis.maxmemory and run the command again", evicted)
 	}
 	return errors.Join(printImport(out, result), err)
 }

@@ -16,7 +16,7 @@ func TestRedisKeysAreListed(t *testing.T) {
 	servers, admin, port := server.New(server.Options{}), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: "memory:", Servers: servers, Logger: slog.New(slog.DiscardHandler),
-		Settings: map[string]string{"admin": admin, "redis": port},
+		Settings: map[string]string{"admin": admin, "redis.listen": port},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -61,22 +61,22 @@ func TestBenchSessionsRejectsRepeats(t *testing.T) {
 
 func TestCompletionWorksAfterAFlag(t *testing.T) {
 	out, err := run(t, "__complete", "serve", "--name", "n1", "--origin-h")
-	if !strings.Contains(out, "--origin-health") {
-		t.Errorf("got %q, %v; want --origin-health", out, err)
+	if !strings.Contains(out, "--origin.health") {
+		t.Errorf("got %q, %v; want --origin.health", out, err)
 	}
 }
 
 func TestRepeatedListKeysAccumulate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "klatch.yaml")
-	const file = "origin:\norigin: http://a\norigin: [http://b, http://c]\n"
+	const file = "origin.url:\norigin.url: http://a\norigin.url: [http://b, http://c]\n"
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := map[string]string{"origin": "http://a,http://b,http://c"}
+	want := map[string]string{"origin.url": "http://a,http://b,http://c"}
 	if got, err := readFile(path); err != nil || !maps.Equal(got, want) {
 		t.Errorf("readFile = %v, %v; want %v", got, err, want)
 	}
-	if got, err := parseAssignments([]string{"origin=http://a", "origin=http://b,http://c"}); !maps.Equal(got, want) {
+	if got, err := parseAssignments([]string{"origin.url=http://a", "origin.url=http://b,http://c"}); !maps.Equal(got, want) {
 		t.Errorf("parseAssignments = %v, %v; want %v", got, err, want)
 	}
 	if got, err := parseAssignments([]string{"session.idle=1h", "session.idle=1h"}); got["session.idle"] != "1h" {

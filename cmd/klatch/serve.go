@@ -48,7 +48,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 				return err
 			}
 			if printConfig {
-				texts["name"], texts["store"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
+				texts["name"], texts["store.url"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
 				return writeConfig(cmd.OutOrStdout(), texts)
 			}
 			if cfg.Peered() {

@@ -18,7 +18,7 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg, err := config.Parse(map[string]string{
-		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "cluster:" + dir,
+		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store.url": "cluster:" + dir,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -42,14 +42,14 @@ If FILE is -, the backup goes to standard output, and is complete only if the ex
 
 If some records are corrupt, the others go to FILE.incomplete, the older backup is kept, and the exit status is 1.
 
-Without a store-key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
+Without a store.key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
 so the command warns about them.
 
 With --store or --config, the command reads the store itself instead of calling a node. Couchbase can be backed up
 only this way, and only while no node runs; use cbbackupmgr otherwise.`,
 		Example: `  klatch store backup klatch.backup
   klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup
-  klatch store backup --store couchbase://db1/klatch --store-user klatch klatch.backup`,
+  klatch store backup --store couchbase://db1/klatch --store.user klatch klatch.backup`,
 		Args: arguments(1, 1),
 	})
 	return client.command(cmd, func(ctx context.Context, args []string) error {

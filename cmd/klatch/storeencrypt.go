@@ -17,7 +17,7 @@ func newStoreEncrypt() *cobra.Command {
 		Long: `Encrypt all records with the first key of the key file, while nodes run. The other keys can then be
 deleted. All nodes must have the same file. The command finds the store and the file as klatch serve does: by flags,
 the environment or --config. If it fails, run it again.`,
-		Example: `  klatch store encrypt --store-key-file store.key
+		Example: `  klatch store encrypt --store.key-file store.key
   klatch store encrypt --config /etc/klatch/klatch.yaml`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -26,7 +26,7 @@ the environment or --config. If it fails, run it again.`,
 				return err
 			}
 			if config.StoreKeyFile == "" {
-				return usagef("name the key file of the nodes with --store-key-file")
+				return usagef("name the key file of the nodes with --store.key-file")
 			}
 			keys, err := config.StoreKeys()
 			if err != nil {

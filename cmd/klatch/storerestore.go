@@ -42,7 +42,7 @@ Nodes respond with 503 during the restore, and become ready by themselves afterw
 time of the backup: users who have logged out since then are logged in again, unless their idle timeout has passed.`,
 		Example: `  klatch store restore --replace klatch.backup
   klatch store restore --replace --store cluster:/var/lib/klatch - < klatch.backup
-  klatch store restore --store couchbase://db1/klatch --store-user klatch klatch.backup`,
+  klatch store restore --store couchbase://db1/klatch --store.user klatch klatch.backup`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if restorer.SaveTo != "" && !restorer.Replace {

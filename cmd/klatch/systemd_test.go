@@ -43,7 +43,7 @@ func listenAsSystemd(t *testing.T) (expectState func(want string)) {
 func nodeInMemory(t *testing.T) config.Config {
 	t.Helper()
 	cfg, err := config.Parse(map[string]string{
-		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store": "memory:",
+		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store.url": "memory:",
 		"drain-grace": "0s",
 	})
 	if err != nil {

@@ -93,7 +93,7 @@ func (f *tlsFiles) explain(base string, err error) error {
 		return fmt.Errorf("the certificate of %s is not valid: %w", base, invalid)
 	case errors.As(err, &remote) && remote.Op == "remote error", f.cert != "" && closedByNode(err):
 		return fmt.Errorf("%s refuses the certificate of --cert-file (%w): use one of the authority in the node's "+
-			"tls-client-ca", base, err)
+			"tls.client-ca", base, err)
 	default:
 		return err
 	}

@@ -66,9 +66,9 @@ func TestClientExplainsTLSErrors(t *testing.T) {
 	if err := os.WriteFile(path("wrong"), []byte("wrong"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	port := startNode(t, "--tls-cert", path("node"), "--tls-key", path("node.key"),
-		"--tls-client-ca", ours.File, "--api-tokens", path("tokens"))
-	oldPort := startNode(t, "--tls-cert", path("old"), "--tls-key", path("old.key"))
+	port := startNode(t, "--tls.cert", path("node"), "--tls.key", path("node.key"),
+		"--tls.client-ca", ours.File, "--api-tokens", path("tokens"))
+	oldPort := startNode(t, "--tls.cert", path("old"), "--tls.key", path("old.key"))
 	plainPort := startNode(t)
 
 	with := func(name string) []string {

@@ -33,8 +33,8 @@ data:
     http: 0.0.0.0:7070
     insecure: http
     join: klatch-nodes
-    log-format: json
-    store: cluster:/var/lib/klatch
+    log.format: json
+    store.url: cluster:/var/lib/klatch
 ---
 # Routes applications and browsers to ready nodes.
 apiVersion: v1

@@ -4,17 +4,17 @@
 #   systemctl restart klatch                                applies changes
 
 # Storage for sessions, documents and tenants. SQLite serves one machine; for several, see the next section.
-store: sqlite:/var/lib/klatch/sqlite/klatch.db
+store.url: sqlite:/var/lib/klatch/sqlite/klatch.db
 
 # Keys for encrypting records at rest. Read docs/how-to/security.md before setting this.
-#store-key-file: /etc/klatch/store.key
+#store.key-file: /etc/klatch/store.key
 
 # --- Several machines, without a database -----------------------------------------------------------------------------
 # On every machine, replace the store above with the next two lines. Before starting the nodes, run this on one machine:
 #   sudo -u klatch klatch init /var/lib/klatch
 # Then copy /var/lib/klatch/secret to the others; it must be owned by the klatch user. Open TCP and UDP port 7946
 # between the machines.
-#store: cluster:/var/lib/klatch
+#store.url: cluster:/var/lib/klatch
 #join: [web1, web2, web3]
 
 # This node's name, which must be unique in the cluster. Defaults to the hostname.
@@ -28,13 +28,13 @@ store: sqlite:/var/lib/klatch/sqlite/klatch.db
 #admin: 127.0.0.1:7071
 
 # A caching proxy in front of your server.
-#proxy: 0.0.0.0:8080
-#origin: http://127.0.0.1:3000
+#proxy.listen: 0.0.0.0:8080
+#origin.url: http://127.0.0.1:3000
 # Load balancers in front of the proxy that are trusted to report client addresses.
 #trusted-proxies: [10.0.0.10, 10.0.0.11]
 
 # A Redis-compatible port for applications that keep sessions or caches in Redis.
-#redis: 127.0.0.1:6380
+#redis.listen: 127.0.0.1:6380
 
 # --- Security ---------------------------------------------------------------------------------------------------------
 # API tokens. This command creates the file and a token for the application "shop":
@@ -42,8 +42,8 @@ store: sqlite:/var/lib/klatch/sqlite/klatch.db
 #api-tokens: /var/lib/klatch/tokens
 
 # The TLS certificate and key. They are reloaded when the files change.
-#tls-cert: /etc/klatch/tls.pem
-#tls-key: /etc/klatch/tls.key
+#tls.cert: /etc/klatch/tls.pem
+#tls.key: /etc/klatch/tls.key
 
 # --- Sessions ---------------------------------------------------------------------------------------------------------
 # Idle timeout. Until a visitor's second request, it is capped at first-idle.
@@ -62,4 +62,4 @@ store: sqlite:/var/lib/klatch/sqlite/klatch.db
 #drain-grace: 3s
 
 # Minimum log level: debug, info, warn or error.
-#log-level: info
+#log.level: info

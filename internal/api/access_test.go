@@ -195,7 +195,7 @@ func TestTenantAdminCannotChangeSharedSettings(t *testing.T) {
 	for _, body := range []string{
 		`{"hosts":["shop.example","bank.example"],"settings":{"limits.rate":5}}`,
 		`{"hosts":["shop.example"],"settings":{"limits.rate":6}}`,
-		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"origin":"http://10.0.0.1"}}`,
+		`{"hosts":["shop.example"],"settings":{"limits.rate":5,"origin.url":"http://10.0.0.1"}}`,
 	} {
 		r.expectProblem(http.StatusForbidden, "forbidden", http.MethodPut, "/v1/tenants/shop", body, one)
 		r.expect(http.StatusOK, http.MethodPut, "/v1/tenants/shop",

@@ -191,7 +191,7 @@ func (c *Config) Problems() []error {
 	var all problemList
 	for _, s := range c.settings() {
 		if err := s.check(); err != nil {
-			all.addf("--%s %w", s.Key, err)
+			all.addf("--%s %w", s.Flag(), err)
 		}
 	}
 	if _, err := store.Parse(c.Store); err != nil {
@@ -205,11 +205,11 @@ func (c *Config) Problems() []error {
 		taken[l.Address] = l.Key
 	}
 	if len(c.TLSCert) != len(c.TLSKey) {
-		all.addf("--tls-cert has %d files and --tls-key has %d: give a key for each certificate, "+
+		all.addf("--tls.cert has %d files and --tls.key has %d: give a key for each certificate, "+
 			"in the same order", len(c.TLSCert), len(c.TLSKey))
 	}
 	if c.TLSClientCA != "" && (len(c.TLSCert) == 0 || c.APITokens == "") {
-		all.addf("--tls-client-ca needs --tls-cert, and --api-tokens with a line for the common " +
+		all.addf("--tls.client-ca needs --tls.cert, and --api-tokens with a line for the common " +
 			"name of each client, such as: ops - admin")
 	}
 	if err := c.Cookie.CheckCookie(); err != nil {
@@ -245,7 +245,7 @@ func (c *Config) exposed() (all problemList) {
 	for _, l := range c.ClientListeners() {
 		var missing, waivers []string // the settings that the listener lacks, and the --insecure values that waive them
 		if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
-			missing, waivers = append(missing, "--tls-cert", "--tls-key"), append(waivers, "http")
+			missing, waivers = append(missing, "--tls.cert", "--tls.key"), append(waivers, "http")
 		}
 		if c.APITokens == "" && IsAPI(l.Key) && !slices.Contains(c.Insecure, "api") {
 			missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")

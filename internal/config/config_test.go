@@ -16,26 +16,26 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		"all on loopback": {change: func(c *Config) { c.HTTP, c.Gossip = "localhost:1", "[::1]:0" }},
 		"http": {change: func(c *Config) {
 			c.HTTP = "0.0.0.0:1"
-		}, lacks: "--tls-cert, --tls-key, --api-tokens"},
-		"http, every address": {change: func(c *Config) { c.HTTP = ":1" }, lacks: "--tls-cert"},
+		}, lacks: "--tls.cert, --tls.key, --api-tokens"},
+		"http, every address": {change: func(c *Config) { c.HTTP = ":1" }, lacks: "--tls.cert"},
 		"http with TLS": {change: func(c *Config) {
 			c.HTTP, c.TLSCert, c.TLSKey = "10.0.0.1:1", []string{"c"}, []string{"k"}
 		}, lacks: "--api-tokens"},
 		"http with both": {change: func(c *Config) {
 			c.HTTP, c.TLSCert, c.TLSKey, c.APITokens = "10.0.0.1:1", []string{"c"}, []string{"k"}, "t"
 		}},
-		"admin": {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls-cert"},
-		"app":   {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"admin": {change: func(c *Config) { c.Admin = "klatch.example:1" }, lacks: "--tls.cert"},
+		"app":   {change: func(c *Config) { c.App = "0.0.0.0:1" }, lacks: "--tls.cert"},
 		"app with TLS": {change: func(c *Config) {
 			c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
 		}},
-		"proxy": {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls-cert"},
+		"proxy": {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls.cert"},
 		"proxy with TLS": {change: func(c *Config) {
 			c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
 		}},
 		"redis": {change: func(c *Config) {
 			c.Redis = "0.0.0.0:1"
-		}, lacks: "--tls-cert, --tls-key, --api-tokens"},
+		}, lacks: "--tls.cert, --tls.key, --api-tokens"},
 		"redis with TLS": {change: func(c *Config) {
 			c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"}
 		}, lacks: "--api-tokens"},
@@ -44,7 +44,7 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		}, lacks: "--api-tokens"},
 		"tokens waived": {change: func(c *Config) {
 			c.HTTP, c.Insecure = "0.0.0.0:1", []string{"api"}
-		}, lacks: "--tls-cert"},
+		}, lacks: "--tls.cert"},
 		"both waived":     {change: func(c *Config) { c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http", "api"} }},
 		"app, TLS waived": {change: func(c *Config) { c.App, c.Insecure = "0.0.0.0:1", []string{"http"} }},
 		"gossip":          {change: func(c *Config) { c.Gossip = "10.0.0.1:1" }},

@@ -26,16 +26,16 @@ func TestNetworkStoreDefaults(t *testing.T) {
 		seeds, secret bool   // in the store
 		suffix        string // of the name
 	}{
-		"":                             {AutoGossip, true, true, ""},
-		"http=127.0.0.1:7170":          {AutoGossip, true, true, "-7170"},
-		"http=127.0.0.1:0":             {AutoGossip, true, true, "-[a-z2-7]{6}"},
-		"secret-file=s":                {AutoGossip, true, false, ""},
-		"gossip=0.0.0.0:7946":          {"0.0.0.0:7946", true, true, ""},
-		"gossip=off":                   {"", false, false, ""},
-		"join=web1":                    {"0.0.0.0:7946", false, true, ""},
-		"store=sqlite:x http=[::1]:80": {"127.0.0.1:7946", false, false, ""},
+		"":                                 {AutoGossip, true, true, ""},
+		"http=127.0.0.1:7170":              {AutoGossip, true, true, "-7170"},
+		"http=127.0.0.1:0":                 {AutoGossip, true, true, "-[a-z2-7]{6}"},
+		"secret-file=s":                    {AutoGossip, true, false, ""},
+		"gossip=0.0.0.0:7946":              {"0.0.0.0:7946", true, true, ""},
+		"gossip=off":                       {"", false, false, ""},
+		"join=web1":                        {"0.0.0.0:7946", false, true, ""},
+		"store.url=sqlite:x http=[::1]:80": {"127.0.0.1:7946", false, false, ""},
 	} {
-		texts := map[string]string{"store": "db:"}
+		texts := map[string]string{"store.url": "db:"}
 		for setting := range strings.FieldsSeq(settings) {
 			key, text, _ := strings.Cut(setting, "=")
 			texts[key] = text
@@ -52,8 +52,8 @@ func TestNetworkStoreDefaults(t *testing.T) {
 		}
 	}
 	for says, texts := range map[string]map[string]string{
-		"--gossip auto needs":           {"store": "sqlite:x", "gossip": "auto"},
-		"does nothing without --gossip": {"store": "db:", "gossip": "off", "join": "web1"},
+		"--gossip auto needs":           {"store.url": "sqlite:x", "gossip": "auto"},
+		"does nothing without --gossip": {"store.url": "db:", "gossip": "off", "join": "web1"},
 	} {
 		if _, err := Parse(texts); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Parse(%v) = %v, want %q", texts, err, says)

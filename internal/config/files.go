@@ -33,15 +33,15 @@ func (c *Config) ReadStorePassword() (string, error) {
 	case c.StorePasswordFile == "":
 		return strings.TrimRight(string(c.StorePassword), "\r\n"), nil
 	case c.StorePassword != "":
-		return "", errors.New("KLATCH_STORE_PASSWORD and --store-password-file are both set: keep one")
+		return "", errors.New("KLATCH_STORE_PASSWORD and --store.password-file are both set: keep one")
 	}
 	text, err := secret.ReadFile(c.StorePasswordFile)
 	if err != nil {
-		return "", fmt.Errorf("--store-password-file: %w", err)
+		return "", fmt.Errorf("--store.password-file: %w", err)
 	}
 	password := strings.TrimRight(string(text), "\r\n") // not ReadLines, because a password may begin with #
 	if password == "" {
-		return "", fmt.Errorf("--store-password-file: %s is empty", c.StorePasswordFile)
+		return "", fmt.Errorf("--store.password-file: %s is empty", c.StorePasswordFile)
 	}
 	return password, nil
 }
@@ -83,7 +83,7 @@ func (c *Config) StoreKeys() (keys encryption.Keys, err error) {
 		keys, err = encryption.Parse(text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--store-key-file: %w", err)
+		return nil, fmt.Errorf("--store.key-file: %w", err)
 	}
 	return keys, nil
 }

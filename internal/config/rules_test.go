@@ -9,7 +9,7 @@ import (
 func TestRulesForPrefersStoredRulesAndInheritsNone(t *testing.T) {
 	const own, shop, stored = `[{"origin":["http://internal"]}]`, `[{"ttl":"1s"}]`, `[{"ttl":"2s"}]`
 	c, err := Parse(map[string]string{
-		"proxy": "127.0.0.1:0", "origin": "http://127.0.0.1:3000", "rules": own, "tenant-rules": "shop: " + shop,
+		"proxy.listen": "127.0.0.1:0", "origin.url": "http://127.0.0.1:3000", "rules": own, "tenant-rules": "shop: " + shop,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,7 +16,8 @@ import (
 // configuration file, tenant overrides, validation and docs/reference/settings.md are all derived from that
 // declaration.
 type Setting struct {
-	Key     string // flag name and configuration file key
+	Key     string // NAME or GROUP.NAME; no key is also a group, so that YAML can nest all of them
+	Short   string // a short name for the flag and the environment variable, such as store for store.url; optional
 	Default string
 	Help    string // one line; the `backquoted` word names the value
 
@@ -25,6 +27,9 @@ type Setting struct {
 
 	Value
 }
+
+// Flag returns the name of the setting's flag in help and error messages, without the dashes.
+func (s Setting) Flag() string { return cmp.Or(s.Short, s.Key) }
 
 // Value parses and validates a setting and stores it in a [Config] field.
 type Value struct {
@@ -106,7 +111,7 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 			config.given[s.Key] = text
 		}
 		if err := s.set(text); err != nil {
-			problems.addf("--%s %w", s.Key, err)
+			problems.addf("--%s %w", s.Flag(), err)
 			_ = s.set(s.Default) // the checks below need a value
 		}
 	}
@@ -125,11 +130,21 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 	for _, s := range settings {
 		if len(s.Needs) > 0 && on[s.Key] && s.Text(texts) != s.Default &&
 			!slices.ContainsFunc(s.Needs, func(key string) bool { return on[key] }) {
-			problems.addf("--%s does nothing without --%s: set that too, or leave out --%[1]s",
-				s.Key, strings.Join(s.Needs, " or --"))
+			problems.addf("--%s does nothing without %s: set that too, or leave out --%[1]s",
+				s.Flag(), flagsOf(settings, s.Needs))
 		}
 	}
 	return config, Invalid(append(problems, config.Problems()...)...)
+}
+
+// flagsOf lists the flags of the settings with the given keys as alternatives.
+func flagsOf(settings []Setting, keys []string) string {
+	var flags []string
+	for _, key := range keys {
+		i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key })
+		flags = append(flags, "--"+settings[i].Flag())
+	}
+	return strings.Join(flags, " or ")
 }
 
 // Invalid returns an error that wraps [ErrInvalid] and all problems, one per line, or nil if there are none. It

@@ -31,7 +31,7 @@ const defaultHTTPPort = "7070"
 func (c *Config) groups() []Group {
 	const year = 365 * 24 * time.Hour
 	sessions, cookie, cache, changes := &c.Session, &c.Cookie, &c.Cache, &c.Changes
-	proxy := []string{"proxy"}
+	proxy := []string{"proxy.listen"}
 	return []Group{
 		{"Node", []Setting{
 			{Key: "name", Value: nodeName(&c.Name),
@@ -48,31 +48,31 @@ func (c *Config) groups() []Group {
 					"the cgroup limit, or else half of the machine's memory)"},
 			{Key: "drain-grace", Default: "3s", Value: duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
-			{Key: "log-level", Default: "info", Value: choice(&c.LogLevel, map[string]zapcore.Level{
+			{Key: "log.level", Default: "info", Value: choice(&c.LogLevel, map[string]zapcore.Level{
 				"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel,
 				"error": zapcore.ErrorLevel}),
 				Help: "minimum log `level`: debug, info, warn or error"},
-			{Key: "log-format", Default: "console",
+			{Key: "log.format", Default: "console",
 				Value: choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
 				Help:  "log `format`: console or json"},
-			{Key: "access-log", Default: "none",
+			{Key: "log.access", Default: "none",
 				Value: choice(&c.AccessLog, map[string]string{"none": "none", "combined": "combined", "json": "json"}),
 				Help: "`format` of the access log on standard output: " +
 					"combined (as in Apache and nginx), json or none"},
 		}},
 		{"Cluster and store", []Setting{
-			{Key: "store", Default: "sqlite:klatch-data/klatch.db", Value: text(&c.Store),
+			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: text(&c.Store),
 				Help: "store `URL`, the same on all nodes: sqlite:PATH (one machine), cluster:DIR (embedded in the " +
 					"nodes), postgres://HOST,…/DATABASE, etcd://HOST,… (etcds:// for TLS), " +
 					"couchbase://HOST,…/BUCKET (couchbases:// for TLS), or memory: (for tests)"},
-			{Key: "store-user", Value: text(&c.StoreUser),
-				Help: "store `user`. The password comes from KLATCH_STORE_PASSWORD or --store-password-file, never " +
+			{Key: "store.user", Value: text(&c.StoreUser),
+				Help: "store `user`. The password comes from KLATCH_STORE_PASSWORD or --store.password-file, never " +
 					"from the URL"},
-			{Key: "store-password-file", Value: text(&c.StorePasswordFile),
+			{Key: "store.password-file", Value: text(&c.StorePasswordFile),
 				Help: "`file` containing the store password"},
-			{Key: "store-key-file", Value: text(&c.StoreKeyFile),
+			{Key: "store.key-file", Value: text(&c.StoreKeyFile),
 				Help: "`file` containing the keys for encryption at rest. The first key encrypts; all keys decrypt"},
-			{Key: "store-min-free", Default: "0", Value: size(&c.StoreMinFree, 0, unbounded),
+			{Key: "store.min-free", Default: "0", Value: size(&c.StoreMinFree, 0, unbounded),
 				Help: "warn in /readyz and the log when free space on the SQLite volume drops below this many " +
 					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: valueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
@@ -108,13 +108,13 @@ func (c *Config) groups() []Group {
 				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
 		}},
 		{"Security", []Setting{
-			{Key: "tls-cert", Reloaded: true, Value: words(&c.TLSCert, "paths of files", isText),
+			{Key: "tls.cert", Reloaded: true, Value: words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},
-			{Key: "tls-key", Reloaded: true, Value: words(&c.TLSKey, "paths of files", isText),
+			{Key: "tls.key", Reloaded: true, Value: words(&c.TLSKey, "paths of files", isText),
 				Help: "PEM private key `files`, in the order of the certificates"},
 			{Key: "api-tokens", Reloaded: true, Value: text(&c.APITokens),
 				Help: "token `file` with one line per API client; see klatch token new"},
-			{Key: "tls-client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
+			{Key: "tls.client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
 				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
 			{Key: "insecure",
 				Value: words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
@@ -122,33 +122,33 @@ func (c *Config) groups() []Group {
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
 		{"Redis protocol", []Setting{
-			{Key: "redis", Value: address(&c.Redis),
+			{Key: "redis.listen", Short: "redis", Value: address(&c.Redis),
 				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
-			{Key: "redis-advertise", Needs: []string{"redis"}, Value: dialable(&c.RedisAdvertise),
+			{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&c.RedisAdvertise),
 				Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 					"NAT or need a host name for TLS (default: the address that the client connected to)"},
-			{Key: "redis-sessions", Needs: []string{"redis"},
+			{Key: "redis.sessions", Needs: []string{"redis.listen"},
 				Value: listOf(&c.RedisSessions,
 					"patterns of keys with their form, such as sess:*=json", sessionPattern),
 				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
-			{Key: "redis-consistency", Needs: []string{"redis"},
+			{Key: "redis.consistency", Needs: []string{"redis.listen"},
 				Value: listOf(&c.RedisConsistency,
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
-			{Key: "redis-maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
+			{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
 				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 					"unlimited"},
-			{Key: "redis-maxmemory-policy", Default: "noeviction", PerTenant: true,
+			{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true,
 				Value: choice(&c.Quota.Policy, map[string]quota.Policy{
 					"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
 					"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
 				Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
 					"volatile-ttl"},
-			{Key: "redis-protected", Default: protectedKeys,
+			{Key: "redis.protected", Default: protectedKeys,
 				Value: words(&c.RedisProtected, "patterns of keys", isText),
-				Help: "`patterns` of keys that hold sessions or locks, besides those of --redis-sessions. They count " +
+				Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
 					"against --quota.sessions and are never evicted"},
 		}},
 		{"Sessions", []Setting{
@@ -188,7 +188,7 @@ func (c *Config) groups() []Group {
 				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST /order/{id}"},
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
-			{Key: "session.lease-wait", Default: "5s", PerTenant: true,
+			{Key: "session.lock-wait", Default: "5s", PerTenant: true,
 				Value: duration(&sessions.LeaseWait, 0, session.MaxLeaseWait),
 				Help:  "maximum `time` that a request waits for a session lock"},
 			{Key: "session.mode", Default: "non-sticky", PerTenant: true,
@@ -214,19 +214,19 @@ func (c *Config) groups() []Group {
 				Help: "`value` of the SameSite attribute: lax, strict or none"},
 		}},
 		{"Caching proxy", []Setting{
-			{Key: "proxy", Needs: []string{"origin", "host"}, Value: address(&c.Proxy),
+			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"}, Value: address(&c.Proxy),
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
-			{Key: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
+			{Key: "origin.url", Short: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
 				Help: "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock; requests " +
 					"are balanced among them"},
-			{Key: "origin-health", Needs: proxy, PerTenant: true, Value: requestTarget(&c.OriginHealth),
+			{Key: "origin.health", Needs: proxy, PerTenant: true, Value: requestTarget(&c.OriginHealth),
 				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
 					"mark an origin as down)"},
-			{Key: "origin-timeout", Default: "1m", Needs: proxy,
+			{Key: "origin.timeout", Default: "1m", Needs: proxy,
 				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
-			{Key: "origin-connections", Default: "4096", Needs: proxy,
+			{Key: "origin.connections", Default: "4096", Needs: proxy,
 				Value: number(&c.OriginConnections, 1, unbounded),
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
 			{Key: tenant.RulesKey, Needs: proxy, PerTenant: true, Value: structured(&c.Rules, rules.Parse),

@@ -90,7 +90,7 @@ func (s *site) start(change func(*Config), numbers ...int) []*Node {
 	var starting sync.WaitGroup
 	for i, number := range numbers {
 		cfg, err := config.Parse(map[string]string{
-			"store": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
+			"store.url": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
 		})
 		noError(s.t, err)
 		cfg.Transport, err = s.network.Transport(netsim.Addr(number))

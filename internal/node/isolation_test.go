@@ -366,7 +366,7 @@ func TestProxyIsolatesTenants(t *testing.T) {
 	}
 	n := startWithTenants(t, func(c *Config) { c.Proxy = "127.0.0.1:0" })
 	for name, origin := range origins {
-		settings := map[string]string{"origin": origin.URL}
+		settings := map[string]string{"origin.url": origin.URL}
 		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
 			Name: name, Hosts: []string{name + ".example"}, Settings: settings,
 		}); err != nil {

@@ -26,8 +26,8 @@ func TestKeyspaceEventsCrossNodesWithoutReplication(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		start := func(number int) *Node {
 			cfg, err := config.Parse(map[string]string{
-				"store": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
-				"redis": "127.0.0.1:0", "replication": "off",
+				"store.url": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
+				"redis.listen": "127.0.0.1:0", "replication": "off",
 			})
 			noError(t, err)
 			cfg.Transport, err = s.network.Transport(netsim.Addr(number))

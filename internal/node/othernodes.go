@@ -96,7 +96,7 @@ func (e *engine) diagnose(n liveness.Node) string {
 		at.Port(), at.Addr(), own.Port(), own.Addr())
 	switch err := e.cluster.SeekError(n.Address); {
 	case invalid != nil:
-		return n.Name + " has an unreadable address in the store: give all nodes the same --store-key-file"
+		return n.Name + " has an unreadable address in the store: give all nodes the same --store.key-file"
 	case at.Port() == 0:
 		return n.Name + " has gossip turned off: " + listenAdvice + " there"
 	case own.Port() == 0:

@@ -103,7 +103,7 @@ func TestSettingsReportMissingTLSKeyOnce(t *testing.T) {
 	cfg := config.Default()
 	cfg.TLSCert = []string{"x"}
 	if err := Check(&cfg, NewServers()); !errors.Is(err, config.ErrInvalid) ||
-		!strings.Contains(err.Error(), "--tls-key has 0") {
-		t.Errorf("Check() = %v, want an error about --tls-key", err)
+		!strings.Contains(err.Error(), "--tls.key has 0") {
+		t.Errorf("Check() = %v, want an error about --tls.key", err)
 	}
 }

@@ -40,7 +40,7 @@ func TestCouchbaseRejectsInvalidSettings(t *testing.T) {
 			}, "keep one",
 		},
 		"no file": {
-			Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: file + "x"}, "store-password-file",
+			Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: file + "x"}, "store.password-file",
 		},
 		"empty file": {Config{Store: "couchbase://h/b", StoreUser: "u", StorePasswordFile: empty}, "is empty"},
 		"unknown parameter": {

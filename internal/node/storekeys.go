@@ -16,7 +16,7 @@ func (n *Node) watchStoreKeys() error {
 		n.storeKeys.Store(new(encryption.Off()))
 		return nil
 	}
-	return n.files.Add("store-key-file", func(texts [][]byte) error {
+	return n.files.Add("store.key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
 		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the initial keys once the store is up
 			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)

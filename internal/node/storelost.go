@@ -197,10 +197,10 @@ func (n *Node) reportLost(reason lostError) {
 	}
 	flag := shell.Quote("--store=" + url)
 	if n.config.StoreUser != "" {
-		flag += " " + shell.Quote("--store-user="+n.config.StoreUser)
+		flag += " " + shell.Quote("--store.user="+n.config.StoreUser)
 	}
 	if n.config.StorePasswordFile != "" {
-		flag += " " + shell.Quote("--store-password-file="+n.config.StorePasswordFile)
+		flag += " " + shell.Quote("--store.password-file="+n.config.StorePasswordFile)
 	}
 	if n.config.Peered() && n.config.SecretFile != "" {
 		flag += " " + shell.Quote("--secret-file="+n.config.SecretFile)

@@ -31,7 +31,7 @@ func (e *engine) newMeter() *quota.Meter {
 }
 
 // reclaimValues implements quota.Options.Values. Only a node that serves Redis clients evicts: the others need not know
-// which keys are protected, and cannot even be given redis-sessions.
+// which keys are protected, and cannot even be given redis.sessions.
 func (e *engine) reclaimValues(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
 	if e.config.Redis == "" {
 		r.Policy = quota.NoEviction

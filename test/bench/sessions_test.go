@@ -24,7 +24,7 @@ func BenchmarkRedisSessions(b *testing.B) {
 	onSCS := startSCSSite(b, "go-scs", 2, redis)
 	onKlatch := startKlatchSite(b, "go-klatch", 2, testcluster.SQLite(b))
 	cluster := startCluster(b, 2, testcluster.SQLite(b), func(n *testcluster.Node) []string {
-		return []string{"--redis", n.Redis, "--redis-sessions", "sess:*=json"}
+		return []string{"--redis", n.Redis, "--redis.sessions", "sess:*=json"}
 	})
 	for _, s := range []site{
 		onKlatch,

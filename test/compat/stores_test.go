@@ -20,7 +20,7 @@ import (
 // stores has the flags that select each store. The directory of the same name is archived in NAME.tar.gz.
 var stores = map[string][]string{
 	"sqlite":    {"--store", "sqlite:sqlite/klatch.db"},
-	"encrypted": {"--store", "sqlite:encrypted/klatch.db", "--store-key-file", "encrypted/store.key"},
+	"encrypted": {"--store", "sqlite:encrypted/klatch.db", "--store.key-file", "encrypted/store.key"},
 	"cluster":   {"--store", "cluster:cluster"},
 }
 

@@ -183,7 +183,7 @@ func TestHelmPassesPodOptions(t *testing.T) {
 tls: klatch-tls
 serviceMonitor: true
 imagePullSecrets: [{name: registry}]
-settings: {proxy: "0.0.0.0:8080", origin: "http://shop", redis: "0.0.0.0:6380"}
+settings: {proxy.listen: "0.0.0.0:8080", origin.url: "http://shop", redis.listen: "0.0.0.0:6380"}
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}}

@@ -99,7 +99,7 @@ func (all nodes) expectAttribute(path, name, want string) {
 func TestLeaseSerializesIncrements(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		const writers, increments = 8, 200
-		cluster := startNodesOn(t, 3, store, "--session.locking", "exclusive", "--session.lease-wait", "30s")
+		cluster := startNodesOn(t, 3, store, "--session.locking", "exclusive", "--session.lock-wait", "30s")
 		for _, c := range []struct {
 			by        string
 			increment func(n *node, path, secret string) error
@@ -444,7 +444,7 @@ func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		const tabs = 50
 		cluster := startNodesOn(t, 3, store, "--session.mode", "sticky", "--session.locking", "exclusive",
-			"--session.lease-wait", "30s")
+			"--session.lock-wait", "30s")
 		a := cluster[0]
 		path, created := a.create(`{"n":0}`)
 		_, before := cluster.operations()

@@ -54,7 +54,7 @@ func TestNodeServesWhileItsLogIsBlocked(t *testing.T) {
 			all[0].Stderr = unreadPipe(t, closed)
 			store := testcluster.SQLite(t)
 			for _, n := range all {
-				n.startOn(store, "--log-level", "debug")
+				n.startOn(store, "--log.level", "debug")
 			}
 			all.waitHealthy()
 			path, _ := all[0].create(`{"a":1}`)

@@ -85,7 +85,7 @@ func startOverloaded(t *testing.T) overloaded {
 	n.WaitReady()
 	for _, name := range []string{"hog", "shop"} {
 		send(t, http.MethodPut, "http://"+n.Admin+"/v1/tenants/"+name,
-			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin":%q}}`, name, origin.URL),
+			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin.url":%q}}`, name, origin.URL),
 			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
 	}
 	hog, value := n.redisClient("hog"), strings.Repeat("x", 1e6)

@@ -294,7 +294,7 @@ func startDoomed(t *testing.T) *doomed {
 		t.Fatal(err)
 	}
 	f := &doomed{newNodes(t, 1)[0], filepath.Join(dir, "klatch.db")}
-	f.startOn("sqlite:"+f.store, "--tls-cert", cert, "--tls-key", key, "--store-min-free", "1000000GiB",
+	f.startOn("sqlite:"+f.store, "--tls.cert", cert, "--tls.key", key, "--store.min-free", "1000000GiB",
 		"--backup.dir", backups, "--backup.every", "2s")
 	return f
 }

@@ -22,14 +22,14 @@ import (
 )
 
 var (
-	quotaMiB = flag.Int("quota", 256, "the redis-maxmemory of TestQuota and TestQuotaHitRate, in MiB")
+	quotaMiB = flag.Int("quota", 256, "the redis.maxmemory of TestQuota and TestQuotaHitRate, in MiB")
 	quotaFor = flag.Duration("quota-time", 3*time.Minute, "the least time over which TestQuota spreads its writes")
 )
 
 const cacheValueBytes = 100_000
 
 func quotaFlags(policy string) []string {
-	return []string{"--redis-maxmemory", fmt.Sprint(*quotaMiB << 20), "--redis-maxmemory-policy", policy}
+	return []string{"--redis.maxmemory", fmt.Sprint(*quotaMiB << 20), "--redis.maxmemory-policy", policy}
 }
 
 // TestQuota has a cache client write five times its quota. Logins, logouts and locks must be unaffected, disk use must
@@ -39,7 +39,7 @@ func TestQuota(t *testing.T) {
 		for _, policy := range []string{"allkeys-lru", "noeviction"} {
 			t.Run(kind+"/"+policy, func(t *testing.T) {
 				// session.php has a prefix of its own.
-				c := startLocalCluster(t, kind, append(quotaFlags(policy), "--redis-protected", "php:*")...)
+				c := startLocalCluster(t, kind, append(quotaFlags(policy), "--redis.protected", "php:*")...)
 				overfill(t, c, policy == "noeviction")
 			})
 		}

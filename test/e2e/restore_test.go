@@ -28,7 +28,7 @@ var restorable = map[string]func(t *testing.T) (nodes, []string){
 	},
 	"postgres": func(t *testing.T) (nodes, []string) {
 		_, store, user := startPostgres(t)
-		return launchNodes(t, 3, store, "--store-user", user), []string{"--store", store, "--store-user", user}
+		return launchNodes(t, 3, store, "--store.user", user), []string{"--store", store, "--store.user", user}
 	},
 	"etcd": func(t *testing.T) (nodes, []string) {
 		address := testkit.ReserveAddress(t)

@@ -59,7 +59,7 @@ func startThrottled(t *testing.T) (n *node, sessions []string) {
 	link, err := pgtest.NewProxy(server)
 	check(t, err)
 	t.Cleanup(link.Close)
-	n = launchNodes(t, 1, link.URL(database), "--store-user", database)[0]
+	n = launchNodes(t, 1, link.URL(database), "--store.user", database)[0]
 	n.WaitReady()
 	for range 2000 {
 		created := n.do(http.MethodPost, "/v1/sessions", kilobyteSession, []int{http.StatusCreated})

@@ -52,7 +52,7 @@ func losablePostgres(lose, putBack string) func(*testing.T, nodes) losable {
 				check(t, err)
 			}
 		}
-		return losable{start: startOn(store, "--store-user", database), lose: run(lose), putBack: run(putBack)}
+		return losable{start: startOn(store, "--store.user", database), lose: run(lose), putBack: run(putBack)}
 	}
 }
 

@@ -63,7 +63,7 @@ func (db *couchbase) connect(m *machine) {
 }
 
 func (db *couchbase) flags(*machine) []string {
-	return []string{"--store=" + db.URL, "--store-user=Administrator", "--store-password-file=" + db.passwordFile}
+	return []string{"--store=" + db.URL, "--store.user=Administrator", "--store.password-file=" + db.passwordFile}
 }
 
 // warnings returns the problems that nodes list while all servers are up.

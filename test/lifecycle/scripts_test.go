@@ -267,7 +267,7 @@ func (s *site) pausedLockHolder() {
 // killedLockHolder kills the holder of a lock while two nodes wait for it. They are partitioned from each other, so the
 // store alone must give them the lock one at a time.
 func (s *site) killedLockHolder() {
-	s.flags = append(s.flags, "--session.locking=exclusive", "--session.lease-wait=30s")
+	s.flags = append(s.flags, "--session.locking=exclusive", "--session.lock-wait=30s")
 	s.boot()
 	s.awaitHealthy()
 	holder, waiters := s.victim()

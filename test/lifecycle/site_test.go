@@ -265,7 +265,7 @@ func (s *site) program(name string) string {
 func (s *site) storeFlags(m *machine) []string {
 	flags := append(s.database.flags(m), "--secret-file="+m.secretFile())
 	if s.keyFile != "" {
-		flags = append(flags, "--store-key-file="+s.keyFile)
+		flags = append(flags, "--store.key-file="+s.keyFile)
 	}
 	return flags
 }

@@ -223,7 +223,7 @@ func (db *postgres) url() string {
 }
 
 func (db *postgres) flags(*machine) []string {
-	return []string{"--store=" + db.url(), "--store-user=" + db.name}
+	return []string{"--store=" + db.url(), "--store.user=" + db.name}
 }
 
 // storePorts returns the ports of the relays through which machines reach a database, as an nftables set.

@@ -11,8 +11,8 @@ imagePullSecrets: []
 
 # Node settings, as in klatch.yaml (see docs/reference/settings.md). The Service exposes the proxy and redis ports. For
 # example:
-#   proxy: 0.0.0.0:8080
-#   origin: http://shop
+#   proxy.listen: 0.0.0.0:8080
+#   origin.url: http://shop
 #   session.idle: 2h
 settings: {}
 

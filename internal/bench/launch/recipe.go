@@ -31,7 +31,7 @@ var recipes = map[string]recipe{
 	"klatch": {args: `serve --name n{node} --proxy {address} --origin http://{origin}
 		--http {api} --admin {admin} --gossip {gossip} --join {seed} --store sqlite:{dir}/klatch.db
 		--cache.max-bytes {bytes} --cache.max-object-bytes 16MiB --purge-from 127.0.0.1
-		--drain-grace 0s --log-level warn`},
+		--drain-grace 0s --log.level warn`},
 	"house": {args: "bench house server {dir}/klatch.db {address} {gossip} {seed}"},
 
 	"nginx": {program: "nginx", args: "-p {dir} -c {dir}/nginx.conf -e {dir}/error.log"},

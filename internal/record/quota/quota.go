@@ -32,8 +32,8 @@ var classInfo = [classes]struct {
 }{
 	Sessions:      {"sessions", proto.KindSession, "quota.sessions", 0.95},
 	Documents:     {"documents", proto.KindDocument, "quota.documents", 0.85},
-	Redis:         {"redis", proto.KindValue, "redis-maxmemory", 0.85},
-	RedisSessions: {"redis-sessions", proto.KindValue, "quota.sessions", 0.95},
+	Redis:         {"redis", proto.KindValue, "redis.maxmemory", 0.85},
+	RedisSessions: {"redis.sessions", proto.KindValue, "quota.sessions", 0.95},
 	Idempotency:   {"idempotency", proto.KindOperation, "quota.idempotency", 0.9},
 	Internal:      {name: "internal"},
 }

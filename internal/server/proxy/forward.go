@@ -94,11 +94,11 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 	p.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
 	failed, advice := originUnreachable, "check that the server runs at the address in --origin"
 	if errors.Is(err, upstream.ErrBusy) {
-		failed, advice = originBusy, "check whether the server is slow, or raise --origin-connections"
+		failed, advice = originBusy, "check whether the server is slow, or raise --origin.connections"
 	} else if errors.Is(err, errMustValidate) || isTimeout(err) {
-		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout
+		failed.Name, failed.Status = "origin.timeout", http.StatusGatewayTimeout
 		failed.Title = "The origin timed out"
-		advice = "check that the server is reachable and not overloaded, or raise --origin-timeout"
+		advice = "check that the server is reachable and not overloaded, or raise --origin.timeout"
 	} else if isMalformed(err) {
 		failed, advice = originMalformed, "fix the server's response, or check the scheme and port in --origin"
 	}

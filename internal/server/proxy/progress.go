@@ -88,7 +88,7 @@ func (p *Proxy) watch(m *miss, response *http.Response, cancel func()) *watchedB
 	tenant, host, path := m.site.Tenant, m.client.Host, m.client.URL.Path // the query may contain secrets
 	body := &watchedBody{ReadCloser: response.Body, timeout: p.opts.Timeout, left: p.opts.Timeout}
 	body.abort = func() {
-		p.opts.Logger.Warn("the origin stalled in a response body; check the origin, or raise --origin-timeout",
+		p.opts.Logger.Warn("the origin stalled in a response body; check the origin, or raise --origin.timeout",
 			zap.String("tenant", tenant), zap.String("host", host), zap.String("path", redact.URL(path)))
 		cancel()
 	}

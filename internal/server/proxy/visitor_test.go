@@ -48,7 +48,7 @@ func TestProxyErrorsAdviseOnlyTheLog(t *testing.T) {
 		advice string
 	}{
 		{"X-Fail: 1", false, http.StatusBadGateway, "--origin"},
-		{"X-Hang: 1", false, http.StatusGatewayTimeout, "--origin-timeout"},
+		{"X-Hang: 1", false, http.StatusGatewayTimeout, "--origin.timeout"},
 		{"Via: " + strings.Repeat("1.1 klatch-n1,", maxVisits), false, http.StatusLoopDetected, "--origin"},
 		{"X-Any: 1", true, http.StatusMisdirectedRequest, "--origin"},
 	} {

@@ -38,7 +38,7 @@ func withQuota(t *testing.T, policy quota.Policy) (*testClient, *quota.Meter) {
 var kilobyte = strings.Repeat("x", 1000-128-3)
 
 const oom = "-OOM command not allowed when used memory > 'maxmemory': " +
-	"the tenant is over its quota for redis: delete some data, or raise redis-maxmemory"
+	"the tenant is over its quota for redis: delete some data, or raise redis.maxmemory"
 
 // fill sets n keys, with the given options of SET.
 func (c *testClient) fill(n int, options string) {
@@ -74,7 +74,7 @@ func TestExemptLockCannotBecomeASession(t *testing.T) {
 		c, meter := withQuota(t, quota.NoEviction)
 		meter.SetLimits("t", "t", quota.Limits{Sessions: 500})
 		full := "-OOM command not allowed when used memory > 'maxmemory': " +
-			"the tenant is over its quota for redis-sessions: delete some data, or raise quota.sessions"
+			"the tenant is over its quota for redis.sessions: delete some data, or raise quota.sessions"
 		for i := range 5 {
 			c.expect(fmt.Sprintf("set sess:%d x nx ex 60", i), "+OK")
 			synctest.Wait()

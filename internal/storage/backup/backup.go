@@ -55,7 +55,7 @@ type Summary struct {
 
 // RedisWarning is the warning for a backup that contains unencrypted Redis keys.
 const RedisWarning = "the backup is not encrypted and contains Redis keys, which may contain session cookies " +
-	"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store-key-file"
+	"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store.key-file"
 
 func (s *Summary) add(key proto.Key, value []byte) {
 	s.Records++

@@ -114,7 +114,7 @@ func (r Restorer) checkTarget(ctx context.Context, to *target, content contents)
 		}
 	}
 	if err := keyregistry.CheckAnnounced(ctx, to, r.Keys); err != nil {
-		return fmt.Errorf("--store-key-file must name the key file of the running nodes: %w", err)
+		return fmt.Errorf("--store.key-file must name the key file of the running nodes: %w", err)
 	}
 	if err := checkSpace(ctx, to.Store, content); err != nil {
 		return err

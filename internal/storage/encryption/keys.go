@@ -153,9 +153,9 @@ func (k Keys) find(id string) (key, error) {
 		return k[i], nil
 	case id == none:
 		return key{}, fmt.Errorf("%w: some records are not encrypted. Keep a line with the word none in "+
-			"--store-key-file until klatch store encrypt has run", ErrNoKey)
+			"--store.key-file until klatch store encrypt has run", ErrNoKey)
 	default:
-		return key{}, fmt.Errorf("%w: some records are encrypted with the key %q. Set --store-key-file to a file that "+
+		return key{}, fmt.Errorf("%w: some records are encrypted with the key %q. Set --store.key-file to a file that "+
 			"has this key", ErrNoKey, id)
 	}
 }

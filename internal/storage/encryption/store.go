@@ -56,7 +56,7 @@ func (s Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, e
 // Refusal converts an [ErrNoKey] to an error that is safe to show to clients.
 func Refusal(err error) *store.RefusedError {
 	return &store.RefusedError{
-		Reason: "this node lacks a key of the store: give all nodes the same store-key-file", Cause: err,
+		Reason: "this node lacks a key of the store: give all nodes the same store.key-file", Cause: err,
 	}
 }
 

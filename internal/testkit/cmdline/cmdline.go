@@ -17,7 +17,7 @@ func Override(args []string) []string {
 	for len(args) > 0 {
 		flag, _, hasValue := strings.Cut(args[0], "=")
 		n := 1
-		if i := slices.IndexFunc(settings, func(s config.Setting) bool { return "--"+s.Key == flag }); i >= 0 {
+		if i := slices.IndexFunc(settings, func(s config.Setting) bool { return "--"+s.Flag() == flag }); i >= 0 {
 			if !hasValue && !settings[i].IsSwitch {
 				n = min(2, len(args))
 			}

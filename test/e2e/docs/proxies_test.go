@@ -28,7 +28,7 @@ const clientTimeout = 10 * time.Second
 // contenders lists the table's columns. The commands and the files in testdata may contain placeholders.
 var contenders = []struct{ name, command string }{
 	{"klatch", `{klatch} serve --config klatch.yaml --http {http} --admin {admin} --gossip off
-		--store sqlite:klatch.db --store-min-free 1MiB`},
+		--store sqlite:klatch.db --store.min-free 1MiB`},
 	{"Varnish", "varnishd -F -j none -a {address} -f {dir}/default.vcl -n {dir}/work -s malloc,100m"},
 	{"nginx", "nginx -p {dir} -c nginx.conf -e stderr"},
 }

@@ -141,13 +141,13 @@ func TestImportFromRedis(t *testing.T) {
 
 func TestImportFailsIfKeysAreEvicted(t *testing.T) {
 	t.Parallel()
-	from, to := startRedis(t), startKlatch(t, "--redis-maxmemory", "1MiB", "--redis-maxmemory-policy", "allkeys-lru")
+	from, to := startRedis(t), startKlatch(t, "--redis.maxmemory", "1MiB", "--redis.maxmemory-policy", "allkeys-lru")
 	source := dial(t, from)
 	for i := range 1000 {
 		do(t, source, "SETRANGE key:%d 4000 x", i)
 	}
 	printed, err := exec.Command(testcluster.Binary(t, "klatch"), "redis", "import", from, "--to", to).CombinedOutput()
-	if want := "raise redis-maxmemory"; err == nil || !strings.Contains(string(printed), want) {
+	if want := "raise redis.maxmemory"; err == nil || !strings.Contains(string(printed), want) {
 		t.Errorf("import = %v, %s, want a failure with %q", err, printed, want)
 	}
 }

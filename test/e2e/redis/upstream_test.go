@@ -91,7 +91,7 @@ func TestUpstreamSuites(t *testing.T) {
 
 // run runs the suite against a new node, and returns its output.
 func (s suite) run(t *testing.T) string {
-	address := startKlatch(t, "--redis-maxmemory", "0")
+	address := startKlatch(t, "--redis.maxmemory", "0")
 	process := testcluster.Start(t, s.command(t, testcluster.Port(address)))
 	select {
 	case <-process.Done(): // expected failures make the exit status useless

@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"log"
 	"log/slog"
@@ -19,13 +20,18 @@ import (
 	_ "klatch/store/postgres"
 )
 
+// shortFlags maps the short flags of klatch serve to their settings.
+var shortFlags = map[string]string{
+	"--store": "store.url", "--redis": "redis.listen", "--proxy": "proxy.listen", "--origin": "origin.url",
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	settings := map[string]string{}
 	for _, argument := range os.Args[2:] {
 		if key, value, ok := strings.Cut(argument, "="); ok {
-			settings[strings.TrimPrefix(key, "--")] = value
+			settings[cmp.Or(shortFlags[key], strings.TrimPrefix(key, "--"))] = value
 		}
 	}
 	node, err := klatch.Open(klatch.Config{

@@ -28,13 +28,13 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
   "admin" "0.0.0.0:7071"
   "gossip" "0.0.0.0:7946"
   "join" (printf "%s-nodes" .Release.Name)
-  "store" "cluster:/var/lib/klatch"
+  "store.url" "cluster:/var/lib/klatch"
   "api-tokens" "/run/secrets/klatch/api_tokens"
   "drain-grace" "10s"
-  "log-format" "json" }}
+  "log.format" "json" }}
 {{- if .Values.tls }}
-{{- $_ := set $settings "tls-cert" "/run/secrets/tls/tls.crt" }}
-{{- $_ := set $settings "tls-key" "/run/secrets/tls/tls.key" }}
+{{- $_ := set $settings "tls.cert" "/run/secrets/tls/tls.crt" }}
+{{- $_ := set $settings "tls.key" "/run/secrets/tls/tls.key" }}
 {{- else }}
 {{- $_ := set $settings "insecure" "http" }}
 {{- end }}
@@ -47,5 +47,16 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
 {{- fail "backup.claim does nothing without backup.every" }}
 {{- end }}
 {{- end }}
-{{- toYaml (merge (deepCopy .Values.settings) $settings) }}
+{{- /* Nested keys become dotted ones, so that they replace the values above. */}}
+{{- $given := dict }}
+{{- range $key, $value := .Values.settings }}
+{{- if and (kindIs "map" $value) (ne $key "tenant-rules") }}
+{{- range $name, $nested := $value }}
+{{- $_ := set $given (printf "%s.%s" $key $name) $nested }}
+{{- end }}
+{{- else }}
+{{- $_ := set $given $key $value }}
+{{- end }}
+{{- end }}
+{{- toYaml (merge $given $settings) }}
 {{- end }}

@@ -73,7 +73,7 @@ spec:
             - {name: gossip, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             {{- range $name := list "proxy" "redis" }}
-            {{- with get $.Values.settings $name }}
+            {{- with get (include "klatch.settings" $ | fromYaml) (printf "%s.listen" $name) }}
             - {name: {{ $name }}, containerPort: {{ regexFind "[0-9]+$" . }}}
             {{- end }}
             {{- end }}

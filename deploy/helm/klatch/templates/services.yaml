@@ -9,7 +9,7 @@ spec:
   ports:
     - {name: http, port: 7070, targetPort: http}
     {{- range $name := list "proxy" "redis" }}
-    {{- with get $.Values.settings $name }}
+    {{- with get (include "klatch.settings" $ | fromYaml) (printf "%s.listen" $name) }}
     - {name: {{ $name }}, port: {{ regexFind "[0-9]+$" . }}, targetPort: {{ $name }}}
     {{- end }}
     {{- end }}

@@ -1,6 +1,6 @@
-proxy: "{address}"
-origin: "http://{origin}"
-origin-timeout: 2s
+proxy.listen: "{address}"
+origin.url: "http://{origin}"
+origin.timeout: 2s
 probe-prefix: /.klatch
 trusted-proxies: [127.0.0.1]
 purge-from: [127.0.0.1]
