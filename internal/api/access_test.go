@@ -57,10 +57,10 @@ func callers(t *testing.T, scopes ...string) (*access.Guard, map[string]string) 
 
 // stubbed returns a copy of table with every handler stubbed to return 418, which shows that the caller was
 // authorized.
-func stubbed(table routes) routes {
-	stubs := routes{}
+func stubbed(table Routes) Routes {
+	stubs := Routes{}
 	for pattern, o := range table {
-		o.handle, o.byCookie = func(c call) error { return c.write(http.StatusTeapot, nil) }, false
+		o.handle, o.byCookie = func(c Call) error { return c.write(http.StatusTeapot, nil) }, false
 		stubs[pattern] = o
 	}
 	return stubs
@@ -76,7 +76,7 @@ func TestOperationsRequireScope(t *testing.T) {
 	sent := 0
 	smaller := map[access.Scope]string{access.Read: "metrics", access.Write: "read", access.Admin: "write"}
 	for listener, find := range map[string]finder{"public": a.byHost, "admin": a.byHeader} {
-		for _, table := range []routes{stubbed(tenantRoutes()), stubbed(adminRoutes())} {
+		for _, table := range []Routes{stubbed(tenantRoutes()), stubbed(adminRoutes())} {
 			front := a.front(nil, find, table)
 			for pattern, methods := range table.byPath() {
 				for method, o := range methods {

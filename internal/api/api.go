@@ -56,7 +56,7 @@ type Membership interface {
 	RemoveMember(ctx context.Context, name string) error
 }
 
-// Options configures an [API]. All fields except PublicHosts, AdminHosts and Buffers are required.
+// Options configures an [API]. All fields except PublicHosts, AdminHosts, Routes and Buffers are required.
 type Options struct {
 	Tenants    Tenants
 	Registry   *tenant.Registry[Tenant] // manages tenants
@@ -82,6 +82,9 @@ type Options struct {
 	Explain  inspect.Explainer
 	Browser  *browse.Browser
 
+	// Routes are the operations that modules add to the admin listener.
+	Routes Routes
+
 	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
 	Buffers *budget.Budget
 
@@ -106,27 +109,28 @@ func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, te
 func (a *API) Admin() http.Handler {
 	served := tenantRoutes()
 	maps.Copy(served, adminRoutes())
+	maps.Copy(served, a.Routes)
 	return a.front(a.AdminHosts, a.byHeader, served.auditWrites())
 }
 
 // front returns a listener's handler, which validates each request and routes it to its operation.
-func (a *API) front(hosts func(string) bool, find finder, served routes) http.Handler {
+func (a *API) front(hosts func(string) bool, find finder, served Routes) http.Handler {
 	mux, resources := http.NewServeMux(), served.byPath()
 	for path, m := range resources {
-		mux.Handle(path, a.handle(func(c call) error { return c.dispatch(m, find) }))
+		mux.Handle(path, a.handle(func(c Call) error { return c.dispatch(m, find) }))
 	}
-	mux.Handle("/", a.handle(call.notFound))
+	mux.Handle("/", a.handle(Call.notFound))
 	mux.Handle("GET /{$}", a.handle(getIndex(slices.Sorted(maps.Keys(resources)))))
-	mux.Handle("GET /docs/{name...}", a.handle(call.getDocumentation))
+	mux.Handle("GET /docs/{name...}", a.handle(Call.getDocumentation))
 
 	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
-	return a.withHealth(a.handle(func(c call) error {
-		defer c.setTimeout(requestTimeout)()
+	return a.withHealth(a.handle(func(c Call) error {
+		defer c.SetTimeout(requestTimeout)()
 		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
 			// IDs are substrings of the request line, and caches and timers keep them long after the request.
 			c.URL.Path, c.URL.RawPath = strings.Clone(c.URL.Path), strings.Clone(c.URL.RawPath)
 		}
-		inner.ServeHTTP(c.w, c.Request)
+		inner.ServeHTTP(c.W, c.Request)
 		return nil
 	}))
 }
@@ -135,9 +139,9 @@ func (a *API) front(hosts func(string) bool, find finder, served routes) http.Ha
 // unavailable, it sets "Klatch-Degraded: store" on every response.
 func (a *API) withHealth(next http.Handler) http.Handler {
 	probes := healthRoutes().byPath()
-	return a.handle(func(c call) error {
+	return a.handle(func(c Call) error {
 		if a.Problems.Has(health.StoreDown) { // other problems do not affect the response
-			c.setHeader("Klatch-Degraded", "store")
+			c.SetHeader("Klatch-Degraded", "store")
 		}
 		if _, err := url.ParseQuery(c.URL.RawQuery); err != nil { // net/http would ignore the malformed part
 			return problem.BadRequest(
@@ -150,7 +154,7 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 		if c.Method == http.MethodOptions && c.URL.Path == "/" {
 			return c.readyz()
 		}
-		next.ServeHTTP(c.w, c.Request)
+		next.ServeHTTP(c.W, c.Request)
 		return nil
 	})
 }

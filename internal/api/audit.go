@@ -15,19 +15,19 @@ import (
 // auditWrites makes every operation that may change something write one audit line. Failures are included, since their
 // outcome may be unknown. It is for the admin listener, whose callers are operators. On the public listener, writes are
 // an application's ordinary traffic.
-func (all routes) auditWrites() routes {
+func (all Routes) auditWrites() Routes {
 	for pattern, op := range all {
 		if strings.HasPrefix(pattern, http.MethodGet) || op.scope == access.Read {
 			continue
 		}
 		handle := op.handle
-		op.handle = func(c call) error {
+		op.handle = func(c Call) error {
 			c.auditFields = &[]zap.Field{c.pathSubject()}
 			err := handle(c)
 			if err != nil {
-				c.annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
+				c.Annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
 			}
-			c.audit(*c.auditFields...)
+			c.Audit(*c.auditFields...)
 			return err
 		}
 		all[pattern] = op
@@ -35,23 +35,23 @@ func (all routes) auditWrites() routes {
 	return all
 }
 
-// annotate adds fields to the audit line of a write, if it has one.
-func (c call) annotate(fields ...zap.Field) {
+// Annotate adds fields to the audit line of a write, if it has one.
+func (c Call) Annotate(fields ...zap.Field) {
 	if c.auditFields != nil {
 		*c.auditFields = append(*c.auditFields, fields...)
 	}
 }
 
-// audit writes an audit line. A read that discloses hidden values calls it before responding.
-func (c call) audit(fields ...zap.Field) {
+// Audit writes an audit line. A read that discloses hidden values calls it before responding.
+func (c Call) Audit(fields ...zap.Field) {
 	if c.Tenant != nil {
 		fields = append(fields, zap.String("tenant", c.Name))
 	}
-	access.Audit(c.Logger, c.caller.Name, c.RemoteAddr, "API: "+c.Method+" "+c.Pattern, fields...)
+	access.Audit(c.Logger, c.Caller.Name, c.RemoteAddr, "API: "+c.Method+" "+c.Pattern, fields...)
 }
 
 // pathSubject identifies the record that the path names. If the path has an opaque ID, the handler does that instead.
-func (c call) pathSubject() zap.Field {
+func (c Call) pathSubject() zap.Field {
 	switch id := c.PathValue("id"); {
 	case c.onSession() && id != "":
 		return sessionField(id)
@@ -81,7 +81,7 @@ const maxAudited = 10
 
 // annotateList adds the names of the first items to the audit line of a write, and the number of the rest. name must
 // mask credentials and bound the length.
-func annotateList[T any](c call, key string, items []T, name func(T) string) {
+func annotateList[T any](c Call, key string, items []T, name func(T) string) {
 	if c.auditFields == nil || len(items) == 0 {
 		return
 	}
@@ -92,5 +92,5 @@ func annotateList[T any](c call, key string, items []T, name func(T) string) {
 	if more := len(items) - maxAudited; more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))
 	}
-	c.annotate(zap.Strings(key, names))
+	c.Annotate(zap.Strings(key, names))
 }

@@ -29,7 +29,7 @@ func TestAuditCoversEveryWrite(t *testing.T) {
 	logs, table := r.observeAudit(), tenantRoutes()
 	maps.Copy(table, adminRoutes())
 	for pattern, op := range table {
-		op.handle, op.byCookie = func(call) error { return problem.BadRequest("%s is invalid.", secret) }, false
+		op.handle, op.byCookie = func(Call) error { return problem.BadRequest("%s is invalid.", secret) }, false
 		table[pattern] = op
 	}
 	front := r.api.front(nil, r.api.byHeader, table.auditWrites())

@@ -15,11 +15,11 @@ const backupTimeout = 6 * time.Hour
 
 // getBackup streams all of the store's records. If the backup fails midway, the final line is missing, so the client
 // can detect the truncation.
-func (c call) getBackup() error {
-	c.audit()
-	defer c.setTimeout(backupTimeout)()
-	c.setHeader("Content-Type", "application/x-ndjson")
-	out := &startedWriter{Writer: c.w}
+func (c Call) getBackup() error {
+	c.Audit()
+	defer c.SetTimeout(backupTimeout)()
+	c.SetHeader("Content-Type", "application/x-ndjson")
+	out := &startedWriter{Writer: c.W}
 	err := c.Backup(c.Context(), out)
 	if err == nil {
 		return nil

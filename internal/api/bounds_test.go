@@ -129,17 +129,17 @@ func TestRequestWithAStalledBodyTimesOut(t *testing.T) {
 func TestTimeoutDoesNotCancelTheConnection(t *testing.T) {
 	for _, body := range []string{"", "{}"} {
 		synctest.Test(t, func(t *testing.T) {
-			server := netsim.NewServer(t, new(API).handle(func(c call) error {
+			server := netsim.NewServer(t, new(API).handle(func(c Call) error {
 				if err := c.Context().Err(); err != nil {
 					t.Errorf("body %q: a request starts with %v, want a live context", body, err)
 				}
-				defer c.setTimeout(time.Second)()
-				if _, err := c.readBody(len(body)); err != nil {
+				defer c.SetTimeout(time.Second)()
+				if _, err := c.ReadBody(len(body)); err != nil {
 					return err
 				}
-				defer c.setTimeout(2 * time.Second)()
+				defer c.SetTimeout(2 * time.Second)()
 				time.Sleep(3 * time.Second)
-				return c.noContent()
+				return c.NoContent()
 			}))
 			for range 2 {
 				got, text := send(t, server.Client(), http.MethodPut, server.URL, body)

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"net/http"
 	"strconv"
@@ -17,21 +16,13 @@ import (
 	"klatch/store"
 )
 
-// browseRoutes returns the operations on Redis keys and Go caches. Go caches belong to no tenant.
-func browseRoutes() routes {
-	all := routes{
-		"GET /v1/keys":         listing(call.listKeys, "prefix", "type", "database"),
-		"GET /v1/keys/{id}":    ofTenant(access.Admin, call.getKey, "reveal", "from", "limit"),
-		"DELETE /v1/keys/{id}": ofTenant(access.Admin, call.deleteKey),
-
-		"DELETE /v1/go-caches/entries": ofNode(access.Admin, call.invalidateGoCache, "cache"),
+// browseRoutes returns the operations on Redis keys.
+func browseRoutes() Routes {
+	return Routes{
+		"GET /v1/keys":         Listing(Call.listKeys, "prefix", "type", "database"),
+		"GET /v1/keys/{id}":    OfTenant(access.Admin, Call.getKey, "reveal", "from", "limit"),
+		"DELETE /v1/keys/{id}": OfTenant(access.Admin, Call.deleteKey),
 	}
-	for pattern, op := range all {
-		handle := op.handle
-		op.handle = func(c call) error { return browseProblem(handle(c)) }
-		all[pattern] = op
-	}
-	return all
 }
 
 // browseProblem converts the errors of package browse that [problem.Of] does not know.
@@ -47,19 +38,19 @@ func browseProblem(err error) error {
 
 func same[T any](item T) T { return item }
 
-func (c call) listKeys(paging pager.Paging) error {
+func (c Call) listKeys(paging pager.Paging) error {
 	query := c.URL.Query()
 	filter := browse.KeyFilter{Prefix: query.Get("prefix"), Type: query.Get("type"), Database: query.Get("database")}
 	page, err := c.Browser.Keys(c.Context(), c.Values, filter, paging)
 	if err != nil {
-		return err
+		return browseProblem(err)
 	}
-	return writePage(c, "keys", page, same)
+	return WritePage(c, "keys", page, same)
 }
 
-func (c call) getKey() error {
-	reveal, errReveal := flag(c.URL.Query(), "reveal")
-	limit, errLimit := c.positive("limit", pager.MaxLimit)
+func (c Call) getKey() error {
+	reveal, errReveal := Flag(c.URL.Query(), "reveal")
+	limit, errLimit := c.Positive("limit", pager.MaxLimit)
 	from, errFrom := strconv.ParseUint(cmp.Or(c.URL.Query().Get("from"), "0"), 10, 31)
 	if errFrom != nil {
 		errFrom = problem.BadRequest("Query parameter from: use 0 to %d.", math.MaxInt32)
@@ -73,37 +64,22 @@ func (c call) getKey() error {
 	}
 	key, err := c.Browser.Key(c.Context(), c.Values, c.PathValue("id"), int(from), limit)
 	if err != nil {
-		return err
+		return browseProblem(err)
 	}
 	if reveal {
-		c.audit(zap.String("revealed", key.Label()))
+		c.Audit(zap.String("revealed", key.Label()))
 	}
-	return c.writeJSON(http.StatusOK, key)
+	return c.WriteJSON(http.StatusOK, key)
 }
 
-func (c call) deleteKey() error {
+func (c Call) deleteKey() error {
 	key, err := c.Browser.Key(c.Context(), c.Values, c.PathValue("id"), 0, 0)
 	if err != nil {
-		return err
+		return browseProblem(err)
 	}
-	c.annotate(zap.String("subject", key.Label()))
+	c.Annotate(zap.String("subject", key.Label()))
 	if err := c.Browser.DeleteKey(c.Context(), c.Values, key.ID); err != nil {
-		return err
+		return browseProblem(err)
 	}
-	return c.noContent()
-}
-
-func (c call) invalidateGoCache() error {
-	query := c.URL.Query()
-	if !query.Has("cache") {
-		return problem.BadRequest("Query parameter cache is required. It is the name given to klatch.NewCache.")
-	}
-	name := query.Get("cache")
-	c.annotate(zap.String("subject", fmt.Sprintf("the Go cache %.64q", name)))
-	unconfirmed, err := c.Browser.InvalidateGoCache(c.Context(), name)
-	if err != nil {
-		return err
-	}
-	c.setUnconfirmed(unconfirmed)
-	return c.noContent()
+	return c.NoContent()
 }

@@ -19,14 +19,14 @@ import (
 	"klatch/internal/session"
 )
 
-// call is one request to the API. It is passed by value, which keeps it off the heap.
-type call struct {
+// Call is one request to the API. It is passed by value, which keeps it off the heap.
+type Call struct {
 	*API
 	*Tenant // nil unless the operation acts on the selected tenant
 	*http.Request
-	w http.ResponseWriter
+	W http.ResponseWriter
 
-	caller    *access.Token       // nil if the operation needs no token
+	Caller    *access.Token       // nil if the operation needs no token
 	cookie    session.Token       // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil if the request is small; see withMemory
@@ -34,17 +34,17 @@ type call struct {
 	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites
 }
 
-// handler serves a call. It either writes the response, or returns an error for [call.respond] to write.
-type handler func(call) error
+// Handler serves a call. It either writes the response, or returns an error for [Call.respond] to write.
+type Handler func(Call) error
 
 // handle adapts a handler to net/http.
-func (a *API) handle(h handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { call{API: a, Request: r}.respond(w, h) }
+func (a *API) handle(h Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { Call{API: a, Request: r}.respond(w, h) }
 }
 
 // respond runs h with w as the response writer, and writes its error, if any, as a problem document.
-func (c call) respond(w http.ResponseWriter, h handler) {
-	c.w = w
+func (c Call) respond(w http.ResponseWriter, h Handler) {
+	c.W = w
 	switch err := h(c); {
 	case errors.Is(err, errEncoding):
 		http.Error(w, "internal error", http.StatusInternalServerError)
@@ -53,18 +53,18 @@ func (c call) respond(w http.ResponseWriter, h handler) {
 	}
 }
 
-// clientKey is the context key for the request's original, deadline-free context, which setTimeout needs in order to
+// clientKey is the context key for the request's original, deadline-free context, which SetTimeout needs in order to
 // extend a deadline.
 type clientKey struct{}
 
-// setTimeout sets the request's timeout, replacing any earlier one.
-func (c *call) setTimeout(timeout time.Duration) context.CancelFunc {
+// SetTimeout sets the request's timeout, replacing any earlier one.
+func (c *Call) SetTimeout(timeout time.Duration) context.CancelFunc {
 	client, again := c.Context().Value(clientKey{}).(context.Context)
 	if again {
-		SetResponseDeadline(c.w, c.Request, timeout)
+		SetResponseDeadline(c.W, c.Request, timeout)
 	} else {
 		client = c.Context()
-		SetDeadlines(c.w, c.Request, timeout)
+		SetDeadlines(c.W, c.Request, timeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
 	c.Request = c.WithContext(ctx)
@@ -90,7 +90,7 @@ func SetResponseDeadline(w http.ResponseWriter, r *http.Request, timeout time.Du
 }
 
 // knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
-func (c call) knownParameters(known ...string) error {
+func (c Call) knownParameters(known ...string) error {
 	for name := range c.URL.Query() {
 		if len(known) == 0 {
 			return problem.BadRequest("Query parameter %.64q is unknown here. This request takes no parameters.", name)
@@ -103,8 +103,8 @@ func (c call) knownParameters(known ...string) error {
 	return nil
 }
 
-// flag parses a boolean query parameter. It is true if present without a value, and false if absent.
-func flag(query url.Values, name string) (bool, error) {
+// Flag parses a boolean query parameter. It is true if present without a value, and false if absent.
+func Flag(query url.Values, name string) (bool, error) {
 	if query.Get(name) == "" {
 		return query.Has(name), nil
 	}
@@ -115,26 +115,26 @@ func flag(query url.Values, name string) (bool, error) {
 	return value, nil
 }
 
-// setHeader sets a response header.
-func (c call) setHeader(name, value string) { c.w.Header().Set(name, value) }
+// SetHeader sets a response header.
+func (c Call) SetHeader(name, value string) { c.W.Header().Set(name, value) }
 
-// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
-func (c call) setUnconfirmed(nodes []string) {
+// SetUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+func (c Call) SetUnconfirmed(nodes []string) {
 	if len(nodes) > 0 {
-		c.setHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
+		c.SetHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
 	}
 }
 
-// noContent responds with 204.
-func (c call) noContent() error {
-	c.w.WriteHeader(http.StatusNoContent)
+// NoContent responds with 204.
+func (c Call) NoContent() error {
+	c.W.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-func (c call) notFound() error { return problem.NotFound(c.URL.Path) }
+func (c Call) notFound() error { return problem.NotFound(c.URL.Path) }
 
 // write responds with a status and a body.
-func (c call) write(status int, body []byte) error {
+func (c Call) write(status int, body []byte) error {
 	if len(body) > budget.Small {
 		if c.held == nil {
 			c.held = c.newReservation()
@@ -144,7 +144,7 @@ func (c call) write(status int, body []byte) error {
 			return err
 		}
 	}
-	c.w.WriteHeader(status)
-	_, _ = c.w.Write(body) // fails only if the client is gone
+	c.W.WriteHeader(status)
+	_, _ = c.W.Write(body) // fails only if the client is gone
 	return nil
 }

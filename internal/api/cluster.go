@@ -21,7 +21,7 @@ type memberBody struct {
 	Self    bool   `json:"self"`
 }
 
-func (c call) getCluster() error {
+func (c Call) getCluster() error {
 	ready, state := c.Node.Ready()
 	members := []memberBody{}
 	for _, m := range c.Membership.Members() {
@@ -35,7 +35,7 @@ func (c call) getCluster() error {
 			Self:    m.Self,
 		})
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{
+	return c.WriteJSON(http.StatusOK, map[string]any{
 		"node":     c.Node.Name(),
 		"ready":    ready,
 		"state":    state,
@@ -45,20 +45,20 @@ func (c call) getCluster() error {
 	})
 }
 
-func (c call) getOverview() error {
-	return c.writeJSON(http.StatusOK, c.Overview(c.Context()))
+func (c Call) getOverview() error {
+	return c.WriteJSON(http.StatusOK, c.Overview(c.Context()))
 }
 
-func (c call) getMetrics() error {
-	c.Metrics.ServeHTTP(c.w, c.Request)
+func (c Call) getMetrics() error {
+	c.Metrics.ServeHTTP(c.W, c.Request)
 	return nil
 }
 
-func (c call) joinCluster() error {
+func (c Call) joinCluster() error {
 	var body struct {
 		Addresses []string `json:"addresses"`
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	if len(body.Addresses) == 0 || len(body.Addresses) > 64 {
@@ -70,21 +70,21 @@ func (c call) joinCluster() error {
 		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
 			"%v. Give the gossip address of a running node of this cluster.", err)
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"joined": joined})
+	return c.WriteJSON(http.StatusOK, map[string]any{"joined": joined})
 }
 
 // removeMember permanently removes a failed node from every node's member list.
-func (c call) removeMember() error {
+func (c Call) removeMember() error {
 	var body struct {
 		Name string `json:"name"`
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	if body.Name == "" {
 		return problem.BadRequest(`Field "name" must be the name of a node.`)
 	}
-	c.annotate(nameField("member", body.Name))
+	c.Annotate(nameField("member", body.Name))
 	err := c.Membership.RemoveMember(c.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
@@ -102,12 +102,12 @@ func (c call) removeMember() error {
 		return problem.New(http.StatusServiceUnavailable, "not-forgotten", "Not all nodes have removed the failed node",
 			"%v. Try again.", err).Retry(1)
 	default:
-		return c.writeJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
+		return c.WriteJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
 	}
 }
 
 // adminOf returns the admin address of a member.
-func (c call) adminOf(name string) string {
+func (c Call) adminOf(name string) string {
 	for _, m := range c.Membership.Members() {
 		if m.Name == name && m.Meta.Admin != "" {
 			return m.Meta.Admin
@@ -118,11 +118,11 @@ func (c call) adminOf(name string) string {
 
 // drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
 // for load balancers to stop using it.
-func (c call) drain() error {
-	now, err := flag(c.URL.Query(), "now")
+func (c Call) drain() error {
+	now, err := Flag(c.URL.Query(), "now")
 	if err != nil {
 		return err
 	}
 	c.Node.Drain(!now)
-	return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
+	return c.WriteJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
 }

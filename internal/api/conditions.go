@@ -12,17 +12,17 @@ import (
 
 func etag(v proto.Version) string { return `"` + v.String() + `"` }
 
-func (c call) setETag(v proto.Version) { c.setHeader("ETag", etag(v)) }
+func (c Call) SetETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
 
 // notModified sets the ETag. If it matches If-None-Match by weak comparison (RFC 9110, 13.1.2), notModified also
 // responds with 304 and returns true.
-func (c call) notModified(version proto.Version) bool {
+func (c Call) notModified(version proto.Version) bool {
 	current := etag(version)
-	c.setHeader("ETag", current)
+	c.SetHeader("ETag", current)
 	for tag := range strings.SplitSeq(strings.Join(c.Header["If-None-Match"], ","), ",") {
 		tag = strings.TrimSpace(tag)
 		if tag == "*" || strings.TrimPrefix(tag, "W/") == current {
-			c.w.WriteHeader(http.StatusNotModified)
+			c.W.WriteHeader(http.StatusNotModified)
 			return true
 		}
 	}
@@ -33,7 +33,7 @@ func (c call) notModified(version proto.Version) bool {
 const matchesNothing = proto.MaxVersion
 
 // ifMatch returns the version in the If-Match header, or zero if any version is acceptable.
-func (c call) ifMatch() (proto.Version, error) {
+func (c Call) ifMatch() (proto.Version, error) {
 	fields := c.Header["If-Match"]
 	condition := strings.TrimSpace(strings.Join(fields, ","))
 	tag := strings.TrimPrefix(condition, "W/")
@@ -51,8 +51,8 @@ func (c call) ifMatch() (proto.Version, error) {
 	return version, nil
 }
 
-// condition parses the If-Match and If-None-Match headers of a write to a document or a tenant.
-func (c call) condition() (document.Condition, error) {
+// Condition parses the If-Match and If-None-Match headers of a write to a document or a tenant.
+func (c Call) Condition() (document.Condition, error) {
 	version, err := c.ifMatch()
 	absent := c.Header["If-None-Match"]
 	if err == nil && absent != nil && strings.TrimSpace(strings.Join(absent, ",")) != "*" {

@@ -13,7 +13,7 @@ const (
 )
 
 // readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
-func (c *call) readCookie() error {
+func (c *Call) readCookie() error {
 	value := c.Header.Get(sessionHeader)
 	if value == "" {
 		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
@@ -29,7 +29,7 @@ func (c *call) readCookie() error {
 
 // rotateSession gives a session a new secret and ID. The secret appears only in the new cookie, never in the response
 // body.
-func (c call) rotateSession() error {
+func (c Call) rotateSession() error {
 	var login struct {
 		User     string `json:"principal"`
 		Label    string `json:"label"`
@@ -38,7 +38,7 @@ func (c call) rotateSession() error {
 	if err := c.readOptionalJSON(&login); err != nil {
 		return err
 	}
-	c.annotate(nameField("user", login.User))
+	c.Annotate(nameField("user", login.User))
 	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{After: c.cookie.Version})
 	if err != nil {
 		return err
@@ -50,15 +50,15 @@ func (c call) rotateSession() error {
 	if err != nil {
 		return err
 	}
-	c.setUnconfirmed(unconfirmed)
-	c.setHeader("Location", "/v1/sessions/"+s.ID())
+	c.SetUnconfirmed(unconfirmed)
+	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.setCookie(s)
 	return c.writeSession(s)
 }
 
 // renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
 // Klatch-Session header.
-func (c call) renewCookie(s *session.Session) {
+func (c Call) renewCookie(s *session.Session) {
 	s.Remember(c.cookie.Remember)
 	if s.Authenticate(c.cookie.Secret) && !c.Sessions.Rotated(c.Context(), s) && s.Token() != c.cookie {
 		c.setCookie(s)
@@ -66,6 +66,6 @@ func (c call) renewCookie(s *session.Session) {
 }
 
 // setCookie sends the cookie for s, or a deletion cookie if s is nil.
-func (c call) setCookie(s *session.Session) {
-	c.setHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
+func (c Call) setCookie(s *session.Session) {
+	c.SetHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
 }

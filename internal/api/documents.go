@@ -11,7 +11,7 @@ import (
 	"klatch/proto"
 )
 
-func (c call) getDocument() error {
+func (c Call) getDocument() error {
 	load, err := c.loadOptions()
 	if err != nil {
 		return err
@@ -24,20 +24,20 @@ func (c call) getDocument() error {
 		}
 		return problem.OfDocument(err)
 	}
-	c.setHeader("Cache-Control", "no-cache") // cacheable, but must be revalidated before each use
+	c.SetHeader("Cache-Control", "no-cache") // cacheable, but must be revalidated before each use
 	if c.notModified(d.Version) {
 		return nil
 	}
 	// Keep browsers from running a document's scripts: the reader may be an operator of this node.
-	c.setHeader("Content-Security-Policy", "sandbox; default-src 'none'")
-	c.setHeader("X-Content-Type-Options", "nosniff")
-	c.setHeader("Content-Type", d.ContentType)
-	c.setHeader("Content-Length", strconv.Itoa(len(d.Body)))
+	c.SetHeader("Content-Security-Policy", "sandbox; default-src 'none'")
+	c.SetHeader("X-Content-Type-Options", "nosniff")
+	c.SetHeader("Content-Type", d.ContentType)
+	c.SetHeader("Content-Length", strconv.Itoa(len(d.Body)))
 	return c.write(http.StatusOK, d.Body)
 }
 
-func (c call) putDocument() error {
-	condition, err := c.condition()
+func (c Call) putDocument() error {
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (c call) putDocument() error {
 				"Header %s is not stored with a document. Send the whole body, without an encoding.", name)
 		}
 	}
-	if draft.Body, err = c.readBody(c.Documents.MaxBytes()); err != nil {
+	if draft.Body, err = c.ReadBody(c.Documents.MaxBytes()); err != nil {
 		return err
 	}
 	written, created, err := c.Documents.Put(c.writeContext(), c.PathValue("id"), draft, condition)
@@ -63,16 +63,16 @@ func (c call) putDocument() error {
 	return c.writePutResult(written.Version, created)
 }
 
-func (c call) writePutResult(version proto.Version, created bool) error {
-	c.setETag(version)
+func (c Call) writePutResult(version proto.Version, created bool) error {
+	c.SetETag(version)
 	if created {
-		c.w.WriteHeader(http.StatusCreated)
+		c.W.WriteHeader(http.StatusCreated)
 	}
 	return nil
 }
 
-func (c call) deleteDocument() error {
-	condition, err := c.condition()
+func (c Call) deleteDocument() error {
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}
@@ -80,19 +80,19 @@ func (c call) deleteDocument() error {
 	if err != nil {
 		return problem.OfDocument(err)
 	}
-	c.setUnconfirmed(unconfirmed)
+	c.SetUnconfirmed(unconfirmed)
 	return c.writeDeleteResult(end)
 }
 
-func (c call) writeDeleteResult(end proto.Version) error {
+func (c Call) writeDeleteResult(end proto.Version) error {
 	c.setDeletionVersion(end)
-	return c.noContent()
+	return c.NoContent()
 }
 
 // setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on
 // later reads is never served the deleted document from a stale cache.
-func (c call) setDeletionVersion(end proto.Version) {
+func (c Call) setDeletionVersion(end proto.Version) {
 	if end != 0 {
-		c.setHeader("Klatch-After", end.String())
+		c.SetHeader("Klatch-After", end.String())
 	}
 }

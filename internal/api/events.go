@@ -37,7 +37,7 @@ type eventBody struct {
 }
 
 // getEvents streams events as they happen (server-sent events, HTML Standard, section 9.2).
-func (c call) getEvents() error {
+func (c Call) getEvents() error {
 	names := c.URL.Query()["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
 		return problem.BadRequest(
@@ -56,13 +56,13 @@ func (c call) getEvents() error {
 			"Cause: %v. Reconnect through the load balancer, and send your last id as Last-Event-ID.", err).Retry(1)
 	}
 	defer subscriber.Close()
-	defer c.setTimeout(Forever)()
-	c.setHeader("Cache-Control", "no-store")
-	BeginStream(c.w)
+	defer c.SetTimeout(Forever)()
+	c.SetHeader("Cache-Control", "no-store")
+	BeginStream(c.W)
 	for text := ": klatch\nretry: 1000\n\n"; err == nil; text, err = nextEvent(c.Context(), subscriber) {
 		// Recheck access, since the token may be revoked while the stream is open.
 		caller, reason := c.Guard.Identify(c.Request)
-		if reason != "" || !caller.Allows(access.Read, c.Name) || Push(c.w, text) != nil {
+		if reason != "" || !caller.Allows(access.Read, c.Name) || Push(c.W, text) != nil {
 			break
 		}
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // explain tells how the HTTP cache would handle a request. It is a POST, so that cookies stay out of URLs and logs.
-func (c call) explain() error {
+func (c Call) explain() error {
 	var request inspect.CacheRequest
-	if err := c.readJSON(&request); err != nil {
+	if err := c.ReadJSON(&request); err != nil {
 		return err
 	}
 	r, err := request.HTTP(c.Context())
@@ -21,15 +21,15 @@ func (c call) explain() error {
 	}
 	found, err := c.Tenants.ByHost(r.Host)
 	if err != nil {
-		return cmp.Or[error](c.authorize(access.Read, ""), problem.OfTenant(err))
+		return cmp.Or[error](c.Authorize(access.Read, ""), problem.OfTenant(err))
 	}
-	if !c.caller.Allows(access.Read, found.Name) {
-		return c.authorize(access.Read, "") // which does not disclose the tenant's name
+	if !c.Caller.Allows(access.Read, found.Name) {
+		return c.Authorize(access.Read, "") // which does not disclose the tenant's name
 	}
 	explanation, err := c.Explain(c.Context(), inspect.CacheQuery{Tenant: found.Name, Request: request})
 	if err != nil {
 		return problem.New(http.StatusServiceUnavailable, "no-cache", "No HTTP cache is available",
 			"The request cannot be explained: %v.", err)
 	}
-	return c.writeJSON(http.StatusOK, explanation)
+	return c.WriteJSON(http.StatusOK, explanation)
 }

@@ -26,13 +26,13 @@ import (
 const keyHeader = "Idempotency-Key"
 
 // applyOnce serves a request that has an Idempotency-Key. If the request has already been applied, it replays the
-// response; otherwise it calls handle, which writes with [call.writeContext].
-func (c call) applyOnce(handle handler) error {
+// response; otherwise it calls handle, which writes with [Call.writeContext].
+func (c Call) applyOnce(handle Handler) error {
 	key, err := idempotencyKey(c.Header[keyHeader])
 	if err != nil {
 		return problem.BadRequest("Header %s: %v.", keyHeader, err)
 	}
-	body, err := c.readBody(c.maxTransactionBody())
+	body, err := c.ReadBody(c.maxTransactionBody())
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (c call) applyOnce(handle handler) error {
 	content := hash[:]
 
 	c.operation = c.Documents.Operation(func(result any) *proto.Operation { return c.recordOf(result, content) },
-		c.caller.Name, c.Method, c.URL.EscapedPath(), c.PathValue("id"), key)
+		c.Caller.Name, c.Method, c.URL.EscapedPath(), c.PathValue("id"), key)
 	if _, running := c.running.LoadOrStore(c.operation.Key(), nil); running {
 		return problem.New(http.StatusConflict, "request-running",
 			"The first request with this Idempotency-Key is still running",
@@ -55,7 +55,7 @@ func (c call) applyOnce(handle handler) error {
 	case done != nil:
 		return c.replay(done, content, body, handle)
 	}
-	resp := &bufferedResponse{to: c.w, header: http.Header{}}
+	resp := &bufferedResponse{to: c.W, header: http.Header{}}
 	c.respond(resp, handle)
 	if resp.status >= http.StatusBadRequest ||
 		errors.Is(c.operation.Keep(c.Context(), c.toRecord(resp, content)), record.ErrApplied) {
@@ -67,13 +67,13 @@ func (c call) applyOnce(handle handler) error {
 			return c.replay(done, content, body, handle)
 		}
 	}
-	maps.Copy(c.w.Header(), resp.header)
+	maps.Copy(c.W.Header(), resp.header)
 	return c.write(max(resp.status, http.StatusOK), resp.body.Bytes())
 }
 
 // writeContext returns the context for the request's write. With an Idempotency-Key, it makes the idempotency record
 // commit atomically with the write.
-func (c call) writeContext() context.Context { return record.WithOperation(c.Context(), c.operation) }
+func (c Call) writeContext() context.Context { return record.WithOperation(c.Context(), c.operation) }
 
 // idempotencyKey parses the header, which must hold a single key. The draft requires a quoted string, but most clients
 // follow Stripe and send a bare one.
@@ -91,13 +91,13 @@ func idempotencyKey(fields []string) (string, error) {
 }
 
 // recordOf returns the idempotency record for the result of a write that is about to be committed.
-func (c call) recordOf(result any, content []byte) *proto.Operation {
+func (c Call) recordOf(result any, content []byte) *proto.Operation {
 	resp := &bufferedResponse{header: http.Header{}}
 	var versions []proto.Version
-	c.respond(resp, func(c call) error {
+	c.respond(resp, func(c Call) error {
 		switch done := result.(type) {
 		case *session.Session:
-			c.setETag(done.Version())
+			c.SetETag(done.Version())
 		case []document.Written:
 			switch c.Method {
 			case http.MethodPut:
@@ -111,7 +111,7 @@ func (c call) recordOf(result any, content []byte) *proto.Operation {
 				}
 			}
 		default: // session deletion
-			return c.noContent()
+			return c.NoContent()
 		}
 		return nil
 	})
@@ -124,7 +124,7 @@ func (c call) recordOf(result any, content []byte) *proto.Operation {
 var keptHeaders = []string{"ETag", "Klatch-After"}
 
 // toRecord returns the idempotency record for a response.
-func (c call) toRecord(resp *bufferedResponse, content []byte) *proto.Operation {
+func (c Call) toRecord(resp *bufferedResponse, content []byte) *proto.Operation {
 	op := &proto.Operation{Content: content, Status: max(resp.status, http.StatusOK)}
 	if !c.onSession() {
 		op.Body = resp.body.Bytes()
@@ -138,11 +138,11 @@ func (c call) toRecord(resp *bufferedResponse, content []byte) *proto.Operation 
 }
 
 // onSession reports whether the request acts on one session.
-func (c call) onSession() bool { return strings.HasPrefix(c.Pattern, "/v1/session") }
+func (c Call) onSession() bool { return strings.HasPrefix(c.Pattern, "/v1/session") }
 
 // replay responds to a request that has already been applied. The record holds only the status and the versions, so
 // the rest of the response comes from the request's body or from the store.
-func (c call) replay(done *proto.Operation, content, body []byte, handle handler) error {
+func (c Call) replay(done *proto.Operation, content, body []byte, handle Handler) error {
 	if !bytes.Equal(done.Content, content) {
 		return problem.New(http.StatusUnprocessableEntity, "idempotency-key-reused",
 			"The Idempotency-Key is already used",
@@ -167,15 +167,15 @@ func (c call) replay(done *proto.Operation, content, body []byte, handle handler
 	return c.write(done.Status, nil)
 }
 
-func (c call) replayHeader(done *proto.Operation) {
+func (c Call) replayHeader(done *proto.Operation) {
 	for i := 0; i+1 < len(done.Header); i += 2 {
-		c.setHeader(done.Header[i], done.Header[i+1])
+		c.SetHeader(done.Header[i], done.Header[i+1])
 	}
 }
 
 // replaySession responds with the ETag of the original write and the session as it is now. It reads the store, so that
 // it reveals nothing after a logout.
-func (c call) replaySession(done *proto.Operation) error {
+func (c Call) replaySession(done *proto.Operation) error {
 	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{Level: record.Latest, Passive: true})
 	if errors.Is(err, store.ErrUnavailable) {
 		return store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
@@ -188,7 +188,7 @@ func (c call) replaySession(done *proto.Operation) error {
 }
 
 // replayTransaction pairs the recorded versions with the documents that the request names.
-func (c call) replayTransaction(versions []proto.Version, body []byte) error {
+func (c Call) replayTransaction(versions []proto.Version, body []byte) error {
 	var request struct{ Writes []documentRead }
 	if json.Unmarshal(body, &request) != nil || len(request.Writes) != len(versions) {
 		return fmt.Errorf("%w: the idempotency record does not match the transaction", proto.ErrCorrupt)
@@ -214,5 +214,5 @@ func (a *bufferedResponse) WriteHeader(status int) { a.status = status }
 
 func (a *bufferedResponse) Write(p []byte) (int, error) { return a.body.Write(p) }
 
-// Unwrap lets setTimeout reach the connection to change its deadline.
+// Unwrap lets SetTimeout reach the connection to change its deadline.
 func (a *bufferedResponse) Unwrap() http.ResponseWriter { return a.to }

@@ -8,7 +8,7 @@ import (
 
 // getIndex returns a handler that describes the API, for discovery. It requires no token because its response is the
 // same on every node.
-func getIndex(paths []string) handler {
+func getIndex(paths []string) Handler {
 	body := map[string]any{
 		"title":     "HTTP API of klatch",
 		"detail":    "Programs keep sessions and documents here, and follow events.",
@@ -16,15 +16,15 @@ func getIndex(paths []string) handler {
 		"health":    "/readyz",
 		"resources": paths,
 	}
-	return func(c call) error { return c.writeJSON(http.StatusOK, body) }
+	return func(c Call) error { return c.WriteJSON(http.StatusOK, body) }
 }
 
 // getDocumentation serves a file of the embedded documentation.
-func (c call) getDocumentation() error {
+func (c Call) getDocumentation() error {
 	text, err := docs.Files.ReadFile(c.PathValue("name"))
 	if err != nil {
 		return c.notFound()
 	}
-	c.setHeader("Content-Type", "text/plain; charset=utf-8") // browsers would download any other type
+	c.SetHeader("Content-Type", "text/plain; charset=utf-8") // browsers would download any other type
 	return c.write(http.StatusOK, text)
 }

@@ -23,7 +23,7 @@ import (
 // errEncoding reports that a response body cannot be encoded, which is a bug.
 var errEncoding = errors.New("cannot encode the response as JSON")
 
-func (c call) writeJSON(status int, body any) error {
+func (c Call) WriteJSON(status int, body any) error {
 	text, err := encodeJSON(body)
 	if err != nil {
 		c.Logger.Error(errEncoding.Error(), zap.Error(err))
@@ -33,9 +33,9 @@ func (c call) writeJSON(status int, body any) error {
 }
 
 // writeEncoded writes a response whose JSON body is already encoded.
-func (c call) writeEncoded(status int, text []byte) error {
-	c.setHeader("Content-Type", "application/json")
-	c.setHeader("Cache-Control", "no-store")
+func (c Call) writeEncoded(status int, text []byte) error {
+	c.SetHeader("Content-Type", "application/json")
+	c.SetHeader("Cache-Control", "no-store")
 	return c.write(status, append(text, '\n'))
 }
 
@@ -48,9 +48,9 @@ func encodeJSON(v any) ([]byte, error) {
 	return bytes.TrimSuffix(buf.Bytes(), []byte("\n")), err
 }
 
-// readBody reads the whole request body. On success the result is non-nil.
-func (c call) readBody(limit int) ([]byte, error) {
-	body, err := c.bufferBody(http.MaxBytesReader(c.w, c.Body, int64(limit)), limit)
+// ReadBody reads the whole request body. On success the result is non-nil.
+func (c Call) ReadBody(limit int) ([]byte, error) {
+	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Body, int64(limit)), limit)
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
 		return nil, problem.TooLarge(
@@ -69,25 +69,25 @@ func (c call) readBody(limit int) ([]byte, error) {
 // maxAdminBody is the body size limit for node and cluster requests.
 const maxAdminBody = 1 << 20
 
-// readJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
-func (c call) readJSON(v any) error {
+// ReadJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
+func (c Call) ReadJSON(v any) error {
 	if c.Tenant == nil {
 		return c.readLimitedJSON(v, maxAdminBody)
 	}
 	return c.readLimitedJSON(v, c.Sessions.MaxBytes())
 }
 
-// readOptionalJSON is like readJSON, but accepts a request without a body.
-func (c call) readOptionalJSON(v any) error {
+// readOptionalJSON is like ReadJSON, but accepts a request without a body.
+func (c Call) readOptionalJSON(v any) error {
 	if c.ContentLength == 0 {
 		return nil
 	}
-	return c.readJSON(v)
+	return c.ReadJSON(v)
 }
 
 // readLimitedJSON decodes a request body of at most limit bytes into v.
-func (c call) readLimitedJSON(v any, limit int) error {
-	body, err := c.readBody(limit)
+func (c Call) readLimitedJSON(v any, limit int) error {
+	body, err := c.ReadBody(limit)
 	if err != nil {
 		return err
 	}

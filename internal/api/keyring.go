@@ -10,16 +10,16 @@ import (
 )
 
 // getKeyring lists the fingerprints of the secrets that each node accepts.
-func (c call) getKeyring() error {
-	return c.writeJSON(http.StatusOK, map[string]any{"nodes": c.Keys.List(c.Context())})
+func (c Call) getKeyring() error {
+	return c.WriteJSON(http.StatusOK, map[string]any{"nodes": c.Keys.List(c.Context())})
 }
 
 // installSecret makes all nodes accept a new secret.
-func (c call) installSecret() error {
+func (c Call) installSecret() error {
 	var body struct {
 		Secret string `json:"secret"`
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	from, err := netip.ParseAddrPort(c.RemoteAddr)
@@ -32,19 +32,19 @@ func (c call) installSecret() error {
 
 // stepKeyring returns a handler for the Use or Remove step of key rotation. Use switches all nodes to encrypting with
 // an installed secret; Remove uninstalls a secret from all nodes.
-func stepKeyring(step keyring.Step) handler {
-	return func(c call) error {
+func stepKeyring(step keyring.Step) Handler {
+	return func(c Call) error {
 		var body struct {
 			Fingerprint string `json:"fingerprint"`
 		}
-		if err := c.readJSON(&body); err != nil {
+		if err := c.ReadJSON(&body); err != nil {
 			return err
 		}
 		return c.changeKeyring(keyring.Change{Step: step, Fingerprint: body.Fingerprint})
 	}
 }
 
-func (c call) changeKeyring(change keyring.Change) error {
+func (c Call) changeKeyring(change keyring.Change) error {
 	switch nodes, err := c.Keys.Change(c.Context(), change); {
 	case errors.Is(err, keyring.ErrInvalid):
 		return problem.BadRequest("%v.", err)
@@ -55,7 +55,7 @@ func (c call) changeKeyring(change keyring.Change) error {
 			"It is unknown whether the secrets were changed",
 			"%v. Look at the secrets of all nodes. It is safe to send the same change again.", err).Retry(1)
 	default:
-		c.annotate(nameField("fingerprint", change.Fingerprint)) // an unknown one might be a secret
-		return c.writeJSON(http.StatusOK, map[string]any{"nodes": nodes})
+		c.Annotate(nameField("fingerprint", change.Fingerprint)) // an unknown one might be a secret
+		return c.WriteJSON(http.StatusOK, map[string]any{"nodes": nodes})
 	}
 }

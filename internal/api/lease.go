@@ -16,15 +16,15 @@ const leaseHeader = "Klatch-Lease"
 
 // allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
 // acquired.
-func (c *call) allowWait(wait time.Duration) context.CancelFunc {
+func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
 	if wait == 0 {
 		wait = c.Sessions.LeaseWait()
 	}
-	return c.setTimeout(requestTimeout + min(max(wait, 0), session.MaxLeaseWait))
+	return c.SetTimeout(requestTimeout + min(max(wait, 0), session.MaxLeaseWait))
 }
 
 // acquireLease locks a session on behalf of a client.
-func (c call) acquireLease() error {
+func (c Call) acquireLease() error {
 	var body struct {
 		TTL  duration `json:"ttl"`
 		Wait maxWait  `json:"wait"`
@@ -46,12 +46,12 @@ func (c call) acquireLease() error {
 		_ = c.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
 		return session.ErrLocked
 	}
-	c.setETag(s.Version())
+	c.SetETag(s.Version())
 	return c.writeLease(token, sessionJSON(s, ""))
 }
 
 // renewLease extends a lock's TTL.
-func (c call) renewLease() error {
+func (c Call) renewLease() error {
 	var body struct {
 		TTL duration `json:"ttl"`
 	}
@@ -69,7 +69,7 @@ func (c call) renewLease() error {
 }
 
 // releaseLease releases a lock.
-func (c call) releaseLease() error {
+func (c Call) releaseLease() error {
 	token, err := c.requireLease()
 	if err != nil {
 		return err
@@ -77,19 +77,19 @@ func (c call) releaseLease() error {
 	if err := c.Sessions.Locker().Release(c.Context(), c.PathValue("id"), token); err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
-func (c call) writeLease(token proto.Version, s json.RawMessage) error {
-	c.setHeader(leaseHeader, token.String())
-	return c.writeJSON(http.StatusOK, struct {
+func (c Call) writeLease(token proto.Version, s json.RawMessage) error {
+	c.SetHeader(leaseHeader, token.String())
+	return c.WriteJSON(http.StatusOK, struct {
 		Token   string          `json:"token"`
 		Session json.RawMessage `json:"session,omitempty"`
 	}{token.String(), s})
 }
 
 // requireLease returns the caller's lock token, or an error if there is none.
-func (c call) requireLease() (proto.Version, error) {
+func (c Call) requireLease() (proto.Version, error) {
 	if c.Header.Get(leaseHeader) == "" {
 		return 0, problem.BadRequest("Header %s is missing: send the token that you got with the lock.", leaseHeader)
 	}
@@ -97,7 +97,7 @@ func (c call) requireLease() (proto.Version, error) {
 }
 
 // namedLease returns the caller's lock token, or zero if there is none.
-func (c call) namedLease() (proto.Version, error) {
+func (c Call) namedLease() (proto.Version, error) {
 	text := c.Header.Get(leaseHeader)
 	if text == "" {
 		return 0, nil

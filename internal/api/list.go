@@ -14,11 +14,11 @@ import (
 	"klatch/internal/session"
 )
 
-// listing returns an operation that pages through the selected tenant's data. It takes the admin scope, because it
+// Listing returns an operation that pages through the selected tenant's data. It takes the admin scope, because it
 // discloses the IDs that the other operations require.
-func listing(handle func(call, pager.Paging) error, filters ...string) operation {
-	return ofTenant(access.Admin, func(c call) error {
-		limit, err := c.positive("limit", pager.MaxLimit)
+func Listing(handle func(Call, pager.Paging) error, filters ...string) Operation {
+	return OfTenant(access.Admin, func(c Call) error {
+		limit, err := c.Positive("limit", pager.MaxLimit)
 		if err != nil {
 			return err
 		}
@@ -26,8 +26,8 @@ func listing(handle func(call, pager.Paging) error, filters ...string) operation
 	}, append(filters, "limit", "cursor")...)
 }
 
-// writePage responds with a page whose items, converted by body, are in the field name.
-func writePage[T, B any](c call, name string, page pager.Page[T], body func(T) B) error {
+// WritePage responds with a page whose items, converted by body, are in the field name.
+func WritePage[T, B any](c Call, name string, page pager.Page[T], body func(T) B) error {
 	items := make([]B, len(page.Items))
 	for i, item := range page.Items {
 		items[i] = body(item)
@@ -36,11 +36,11 @@ func writePage[T, B any](c call, name string, page pager.Page[T], body func(T) B
 	if page.Next != "" {
 		response["next"] = page.Next
 	}
-	return c.writeJSON(http.StatusOK, response)
+	return c.WriteJSON(http.StatusOK, response)
 }
 
-// positive parses a query parameter that is an integer from 1 to most. It returns zero if the parameter is absent.
-func (c call) positive(name string, most int) (int, error) {
+// Positive parses a query parameter that is an integer from 1 to most. It returns zero if the parameter is absent.
+func (c Call) Positive(name string, most int) (int, error) {
 	text := c.URL.Query().Get(name)
 	if text == "" {
 		return 0, nil
@@ -53,7 +53,7 @@ func (c call) positive(name string, most int) (int, error) {
 }
 
 // age parses a query parameter that is a finite duration. It returns zero if the parameter is absent.
-func (c call) age(name string) (time.Duration, error) {
+func (c Call) age(name string) (time.Duration, error) {
 	text := c.URL.Query().Get(name)
 	if text == "" {
 		return 0, nil
@@ -77,10 +77,10 @@ type sessionItem struct {
 	Bytes      int       `json:"bytes"`
 }
 
-func (c call) listSessions(paging pager.Paging) error {
+func (c Call) listSessions(paging pager.Paging) error {
 	minAge, errMinAge := c.age("minAge")
 	maxAge, errMaxAge := c.age("maxAge")
-	minBytes, errMinBytes := c.positive("minBytes", math.MaxInt32)
+	minBytes, errMinBytes := c.Positive("minBytes", math.MaxInt32)
 	if err := cmp.Or(errMinAge, errMaxAge, errMinBytes); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (c call) listSessions(paging pager.Paging) error {
 	if err != nil {
 		return err
 	}
-	return writePage(c, "sessions", page, func(s session.Summary) sessionItem {
+	return WritePage(c, "sessions", page, func(s session.Summary) sessionItem {
 		return sessionItem{
 			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes,
 			Created: s.Created.UTC(), LastAccess: s.LastAccess.UTC(), Expires: s.Expires.UTC(),
@@ -107,12 +107,12 @@ type userItem struct {
 	LastLogin time.Time `json:"lastLogin,omitzero"`
 }
 
-func (c call) listUsers(paging pager.Paging) error {
+func (c Call) listUsers(paging pager.Paging) error {
 	page, err := c.Sessions.Users().Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err
 	}
-	return writePage(c, "users", page, func(u session.UserSummary) userItem {
+	return WritePage(c, "users", page, func(u session.UserSummary) userItem {
 		return userItem{Name: u.Name, Sessions: u.Sessions, LastLogin: u.LastLogin.UTC()}
 	})
 }
@@ -127,12 +127,12 @@ type documentItem struct {
 	Expires     time.Time `json:"expires,omitzero"`
 }
 
-func (c call) listDocuments(paging pager.Paging) error {
+func (c Call) listDocuments(paging pager.Paging) error {
 	page, err := c.Documents.Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err
 	}
-	return writePage(c, "documents", page, func(d document.Summary) documentItem {
+	return WritePage(c, "documents", page, func(d document.Summary) documentItem {
 		return documentItem{
 			ID: d.ID, Version: d.Version.String(), ContentType: d.ContentType, Bytes: d.Bytes,
 			Modified: d.Version.Time().UTC(), Expires: d.Expires.UTC(),

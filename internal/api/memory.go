@@ -23,7 +23,7 @@ const (
 )
 
 // newReservation returns an empty reservation for the request's tenant.
-func (c call) newReservation() *budget.Reservation {
+func (c Call) newReservation() *budget.Reservation {
 	held := &budget.Reservation{Budget: c.Buffers}
 	if c.Tenant != nil {
 		held.Account = c.Space
@@ -33,7 +33,7 @@ func (c call) newReservation() *budget.Reservation {
 
 // withMemory runs h with a reservation for the request body, if that may be large. If there is no room for the response
 // to a GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
-func (c call) withMemory(h handler) error {
+func (c Call) withMemory(h Handler) error {
 	if c.ContentLength < 0 || c.ContentLength > plainBody {
 		c.held = c.newReservation()
 		defer c.held.Release()
@@ -58,12 +58,12 @@ func (e noRoomError) Error() string { return e.Unwrap().Error() }
 func (noRoomError) Unwrap() error   { return budget.ErrExhausted }
 
 // reserveResponse extends c.held to cover a response body.
-func (c call) reserveResponse(bytes int) error {
+func (c Call) reserveResponse(bytes int) error {
 	timeout := responseTimeout
 	switch {
 	case c.Method == http.MethodHead || c.held.Grow(bytes):
 	case c.Method == http.MethodGet:
-		maps.DeleteFunc(c.w.Header(), func(name string, _ []string) bool { // these describe the refused body
+		maps.DeleteFunc(c.W.Header(), func(name string, _ []string) bool { // these describe the refused body
 			return name != "Connection" && name != "Klatch-Node" && name != "Klatch-Degraded"
 		})
 		return noRoomError{bytes}
@@ -71,12 +71,12 @@ func (c call) reserveResponse(bytes int) error {
 		// A write has been applied, so its response cannot be refused. The client must read it promptly instead.
 		timeout = budget.MaxWait
 	}
-	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(timeout)) // fails only for test connections
+	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(timeout)) // fails only for test connections
 	return nil
 }
 
 // reserveDecoded extends c.held to cover the result of decoding a tenant's JSON body into v.
-func (c call) reserveDecoded(body []byte, v any) error {
+func (c Call) reserveDecoded(body []byte, v any) error {
 	if c.held == nil || c.Tenant == nil {
 		return nil
 	}
@@ -119,7 +119,7 @@ func countItems(text []byte, depth int) (items int) {
 
 // bufferBody reads a request body that fails after limit bytes. If there is no memory for it, bufferBody discards it,
 // so that the client can read the response, and returns budget.ErrExhausted.
-func (c call) bufferBody(body io.Reader, limit int) ([]byte, error) {
+func (c Call) bufferBody(body io.Reader, limit int) ([]byte, error) {
 	if c.held == nil {
 		return io.ReadAll(body)
 	}

@@ -195,7 +195,7 @@ func TestLargeBodiesWaitForMemory(t *testing.T) {
 func TestBodyOfUnknownLengthIsReservedAsItArrives(t *testing.T) {
 	for size, want := range map[int]error{0: nil, 100: nil, 200 << 10: nil, 900 << 10: budget.ErrExhausted} {
 		synctest.Test(t, func(t *testing.T) {
-			c := call{Request: &http.Request{ContentLength: -1}, held: &budget.Reservation{Budget: budget.New(1 << 20)}}
+			c := Call{Request: &http.Request{ContentLength: -1}, held: &budget.Reservation{Budget: budget.New(1 << 20)}}
 			got, err := c.bufferBody(strings.NewReader(strings.Repeat("x", size)), 1<<20)
 			if !errors.Is(err, want) || err == nil && (got == nil || len(got) != size) {
 				t.Errorf("bufferBody(%d bytes) = %d bytes, %v, want error %v", size, len(got), err, want)

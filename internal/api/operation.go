@@ -12,11 +12,11 @@ import (
 	"klatch/internal/http/problem"
 )
 
-// operation is one method of one path.
-type operation struct {
+// Operation is one method of one path.
+type Operation struct {
 	subject    subject
 	scope      access.Scope // required of the caller, on the subject
-	handle     handler
+	handle     Handler
 	parameters []string // the query parameters that it accepts, or anyQuery
 	repeatable bool     // it accepts Idempotency-Key, which all other writes reject
 	byCookie   bool     // the Klatch-Session header identifies the session
@@ -35,31 +35,41 @@ const (
 // anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.
 const anyQuery = "*"
 
-// ofNode returns an operation on the node or the cluster.
-func ofNode(scope access.Scope, handle handler, parameters ...string) operation {
-	return operation{scope: scope, handle: handle, parameters: parameters}
+// OfNode returns an operation on the node or the cluster.
+func OfNode(scope access.Scope, handle Handler, parameters ...string) Operation {
+	return Operation{scope: scope, handle: handle, parameters: parameters}
 }
 
-// ofTenant returns an operation on the data of the selected tenant.
-func ofTenant(scope access.Scope, handle handler, parameters ...string) operation {
-	return operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
+// OfTenant returns an operation on the data of the selected tenant.
+func OfTenant(scope access.Scope, handle Handler, parameters ...string) Operation {
+	return Operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
+}
+
+// OfNamedTenant returns an operation on the tenant that {name} in the path stands for.
+func OfNamedTenant(scope access.Scope, handle Handler) Operation {
+	return Operation{subject: namedTenant, scope: scope, handle: handle}
+}
+
+// OfTenantInBody returns an operation whose handler finds the tenant in the request, and must call [Call.Authorize].
+func OfTenantInBody(scope access.Scope, handle Handler) Operation {
+	return Operation{subject: tenantInBody, scope: scope, handle: handle}
 }
 
 // repeatable returns a write to the selected tenant that is applied at most once if it has an Idempotency-Key.
-func repeatable(handle handler, parameters ...string) operation {
-	op := ofTenant(access.Write, handle, parameters...)
+func repeatable(handle Handler, parameters ...string) Operation {
+	op := OfTenant(access.Write, handle, parameters...)
 	op.repeatable = true
 	return op
 }
 
 // withCookie adapts an operation on /v1/sessions/{id} to /v1/session.
-func (op operation) withCookie() operation {
+func (op Operation) withCookie() Operation {
 	op.byCookie = true
 	return op
 }
 
 // run validates the names of the query parameters and calls the handler.
-func (op operation) run(c call) error {
+func (op Operation) run(c Call) error {
 	if !slices.Contains(op.parameters, anyQuery) {
 		if err := c.knownParameters(op.parameters...); err != nil {
 			return err
@@ -79,21 +89,21 @@ var unauthorized = map[access.Reason]string{
 }
 
 // dispatch selects the operation for the request's method, authenticates the caller and serves the request.
-func (c call) dispatch(m methods, find finder) error {
+func (c Call) dispatch(m methods, find finder) error {
 	op, ok := m[c.Method]
 	if !ok {
 		allowed := strings.Join(slices.Sorted(maps.Keys(m)), ", ")
-		c.setHeader("Allow", allowed)
+		c.SetHeader("Allow", allowed)
 		return problem.MethodNotAllowed(c.Method, allowed)
 	}
 	if op.scope == access.Anyone {
 		return op.run(c)
 	}
 	var reason access.Reason
-	c.caller, reason = c.Guard.Identify(c.Request)
+	c.Caller, reason = c.Guard.Identify(c.Request)
 	if reason != "" {
 		c.Guard.Refuse(c.Context(), c.RemoteAddr, reason, "")
-		c.setHeader("WWW-Authenticate", `Bearer realm="klatch"`)
+		c.SetHeader("WWW-Authenticate", `Bearer realm="klatch"`)
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
 	}
 	if !op.repeatable && c.Method != http.MethodGet && c.Method != http.MethodHead && c.Header[keyHeader] != nil {
@@ -108,21 +118,21 @@ func (c call) dispatch(m methods, find finder) error {
 	case namedTenant:
 		tenant = c.PathValue("name")
 	case tenantInBody:
-		tenant = c.caller.FirstTenant(op.scope)
+		tenant = c.Caller.FirstTenant(op.scope)
 	}
-	if err := c.authorize(op.scope, tenant); err != nil {
+	if err := c.Authorize(op.scope, tenant); err != nil {
 		return err
 	}
 	return c.withMemory(op.run)
 }
 
 // serveTenant serves an operation on the selected tenant's data, within that tenant's limits.
-func (c call) serveTenant(op operation, find finder) (err error) {
+func (c Call) serveTenant(op Operation, find finder) (err error) {
 	if c.Tenant, err = find(c.Request); err != nil {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
-		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
+		return cmp.Or[error](c.Authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.w, c.Request) {
+	if err := c.Authorize(op.scope, c.Name); err != nil || !c.Admit(c.W, c.Request) {
 		return err // nil if Admit has responded
 	}
 	defer c.Limiter.Release()
@@ -132,25 +142,25 @@ func (c call) serveTenant(op operation, find finder) (err error) {
 		}
 	}
 	if op.repeatable && c.Header[keyHeader] != nil {
-		return c.withMemory(func(c call) error { return c.applyOnce(op.run) })
+		return c.withMemory(func(c Call) error { return c.applyOnce(op.run) })
 	}
 	return c.withMemory(op.run)
 }
 
-// authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
+// Authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
 // name is disclosed only to authorized callers.
-func (c call) authorize(scope access.Scope, tenant string) error {
-	if c.caller.Allows(scope, tenant) {
-		c.setHeader("Klatch-Node", c.Node.Name())
+func (c Call) Authorize(scope access.Scope, tenant string) error {
+	if c.Caller.Allows(scope, tenant) {
+		c.SetHeader("Klatch-Node", c.Node.Name())
 		return nil
 	}
-	c.Guard.Refuse(c.Context(), c.RemoteAddr, access.OtherScope, c.caller.Name)
-	c.setHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))
+	c.Guard.Refuse(c.Context(), c.RemoteAddr, access.OtherScope, c.Caller.Name)
+	c.SetHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))
 	needed := fmt.Sprintf("%s for all tenants", scope)
 	if tenant != "" {
 		needed = fmt.Sprintf("%s or %s:%s", scope, scope, tenant)
 	}
 	return problem.New(http.StatusForbidden, "forbidden", "The token does not allow this",
 		"Token %s lacks the scope %s. Use another token, "+
-			"or add the scope to its line in the node's token file (api-tokens).", c.caller.Name, needed)
+			"or add the scope to its line in the node's token file (api-tokens).", c.Caller.Name, needed)
 }

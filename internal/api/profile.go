@@ -16,7 +16,7 @@ const maxProfileSeconds = 300
 
 // getProfile serves a profile for go tool pprof. It avoids net/http/pprof, whose import would register the profiles on
 // http.DefaultServeMux in every program that uses klatch.
-func (c call) getProfile() error {
+func (c Call) getProfile() error {
 	name := c.PathValue("name")
 	if name == "profile" {
 		return c.profileCPU()
@@ -28,12 +28,12 @@ func (c call) getProfile() error {
 	if err := c.knownParameters(); err != nil {
 		return err
 	}
-	c.setHeader("Content-Type", "application/octet-stream")
-	_ = profile.WriteTo(c.w, 0) // fails only if the client is gone
+	c.SetHeader("Content-Type", "application/octet-stream")
+	_ = profile.WriteTo(c.W, 0) // fails only if the client is gone
 	return nil
 }
 
-func (c call) profileCPU() error {
+func (c Call) profileCPU() error {
 	if err := c.knownParameters("seconds"); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (c call) profileCPU() error {
 		return problem.BadRequest("The parameter seconds must be a number from 1 to %d.", maxProfileSeconds)
 	}
 	lasts := time.Duration(seconds) * time.Second
-	defer c.setTimeout(lasts + requestTimeout)()
+	defer c.SetTimeout(lasts + requestTimeout)()
 	var profile bytes.Buffer
 	if err := pprof.StartCPUProfile(&profile); err != nil {
 		return problem.BadRequest("Another CPU profile is in progress. Try again later.")
@@ -50,8 +50,8 @@ func (c call) profileCPU() error {
 	err = clock.Sleep(c.Context(), lasts)
 	pprof.StopCPUProfile()
 	if err == nil {
-		c.setHeader("Content-Type", "application/octet-stream")
-		_, _ = profile.WriteTo(c.w)
+		c.SetHeader("Content-Type", "application/octet-stream")
+		_, _ = profile.WriteTo(c.W)
 	}
 	return nil
 }

@@ -25,18 +25,18 @@ type receiptBody struct {
 }
 
 // purge invalidates cached pages on all nodes and then notifies the subscribers of the URLs and the user.
-func (c call) purge() error {
+func (c Call) purge() error {
 	var body struct {
 		purge.Selector
 		User string `json:"principal"` // this user's subscribers are notified too
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	annotateList(c, "urls", body.URLs, redact.URL)
 	annotateList(c, "tags", body.Tags, redact.Name)
 	annotateList(c, "groups", body.Groups, redact.Name)
-	c.annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
+	c.Annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
 	body.URLs = c.Upstream.Rules.WithCanonical("", body.URLs)
 	scopes, err := body.Scopes()
 	if err != nil {
@@ -47,7 +47,7 @@ func (c call) purge() error {
 
 // purgeScopes purges the scopes, notifies the subscribers of the paths and the user, if any, and
 // responds with a receiptBody.
-func (c call) purgeScopes(scopes []string, paths []string, user string) error {
+func (c Call) purgeScopes(scopes []string, paths []string, user string) error {
 	receipt, err := c.Purges.Purge(c.Context(), c.Space, scopes...)
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
@@ -76,5 +76,5 @@ func (c call) purgeScopes(scopes []string, paths []string, user string) error {
 			resp.Acknowledged = append(resp.Acknowledged, m.Name)
 		}
 	}
-	return c.writeJSON(http.StatusOK, resp)
+	return c.WriteJSON(http.StatusOK, resp)
 }

@@ -10,37 +10,37 @@ import (
 	"klatch/internal/membership/keyring"
 )
 
-// routes maps patterns of the form "METHOD /path" to operations.
-type routes map[string]operation
+// Routes maps patterns of the form "METHOD /path" to operations.
+type Routes map[string]Operation
 
 // tenantRoutes returns the operations on a tenant's data, which both listeners serve.
-func tenantRoutes() routes {
-	all := routes{
-		"POST /v1/sessions":       ofTenant(access.Write, call.createSession),
-		"POST /v1/session/rotate": ofTenant(access.Write, call.rotateSession).withCookie(),
+func tenantRoutes() Routes {
+	all := Routes{
+		"POST /v1/sessions":       OfTenant(access.Write, Call.createSession),
+		"POST /v1/session/rotate": OfTenant(access.Write, Call.rotateSession).withCookie(),
 
-		"GET /v1/principals/{name}/sessions":    ofTenant(access.Read, call.getDevices),
-		"DELETE /v1/principals/{name}/sessions": repeatable(call.revokeAll),
+		"GET /v1/principals/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
+		"DELETE /v1/principals/{name}/sessions": repeatable(Call.revokeAll),
 
-		"GET /v1/documents/{id}":    ofTenant(access.Read, call.getDocument, "consistency"),
-		"PUT /v1/documents/{id}":    repeatable(call.putDocument, "ttl"),
-		"DELETE /v1/documents/{id}": repeatable(call.deleteDocument),
+		"GET /v1/documents/{id}":    OfTenant(access.Read, Call.getDocument, "consistency"),
+		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl"),
+		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
 
-		"POST /v1/transactions": repeatable(call.transact),
-		"GET /v1/events":        ofTenant(access.Read, call.getEvents, "topic"),
-		"POST /v1/purge":        repeatable(call.purge),
+		"POST /v1/transactions": repeatable(Call.transact),
+		"GET /v1/events":        OfTenant(access.Read, Call.getEvents, "topic"),
+		"POST /v1/purge":        repeatable(Call.purge),
 	}
 	// The operations on one session exist twice: the path has the session's ID, or a header has its cookie.
-	for pattern, op := range (routes{
-		"GET %s":          ofTenant(access.Read, call.getSession, "consistency", "passive"),
-		"PATCH %s":        repeatable(call.patchSession, anyQuery),
-		"PUT %s":          repeatable(call.putSession, anyQuery),
-		"DELETE %s":       repeatable(call.deleteSession),
-		"POST %s/add":     repeatable(call.addToSession, anyQuery),
-		"POST %s/append":  repeatable(call.appendToSession, anyQuery),
-		"POST %s/lease":   ofTenant(access.Write, call.acquireLease),
-		"PUT %s/lease":    ofTenant(access.Write, call.renewLease),
-		"DELETE %s/lease": ofTenant(access.Write, call.releaseLease),
+	for pattern, op := range (Routes{
+		"GET %s":          OfTenant(access.Read, Call.getSession, "consistency", "passive"),
+		"PATCH %s":        repeatable(Call.patchSession, anyQuery),
+		"PUT %s":          repeatable(Call.putSession, anyQuery),
+		"DELETE %s":       repeatable(Call.deleteSession),
+		"POST %s/add":     repeatable(Call.addToSession, anyQuery),
+		"POST %s/append":  repeatable(Call.appendToSession, anyQuery),
+		"POST %s/lease":   OfTenant(access.Write, Call.acquireLease),
+		"PUT %s/lease":    OfTenant(access.Write, Call.renewLease),
+		"DELETE %s/lease": OfTenant(access.Write, Call.releaseLease),
 	}) {
 		all[fmt.Sprintf(pattern, "/v1/sessions/{id}")] = op
 		all[fmt.Sprintf(pattern, "/v1/session")] = op.withCookie()
@@ -49,57 +49,59 @@ func tenantRoutes() routes {
 }
 
 // adminRoutes returns the operations that only the admin listener serves.
-func adminRoutes() routes {
-	all := routes{
-		"GET /v1/sessions":  listing(call.listSessions, "user", "minAge", "maxAge", "minBytes"),
-		"GET /v1/users":     listing(call.listUsers, "prefix"),
-		"GET /v1/documents": listing(call.listDocuments, "prefix"),
+func adminRoutes() Routes {
+	all := Routes{
+		"GET /v1/sessions":  Listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
+		"GET /v1/users":     Listing(Call.listUsers, "prefix"),
+		"GET /v1/documents": Listing(Call.listDocuments, "prefix"),
 
-		"POST /v1/cache/explain": {subject: tenantInBody, scope: access.Read, handle: call.explain},
+		"POST /v1/cache/explain": OfTenantInBody(access.Read, Call.explain),
 
-		"GET /v1/tenants":           ofNode(access.Read, call.getTenants, "after", "limit"),
-		"PUT /v1/tenants":           ofNode(access.Admin, call.putTenants),
-		"GET /v1/tenants/{name}":    {subject: namedTenant, scope: access.Read, handle: call.getTenant},
-		"PUT /v1/tenants/{name}":    {subject: namedTenant, scope: access.Admin, handle: call.putTenant},
-		"DELETE /v1/tenants/{name}": ofNode(access.Admin, call.deleteTenant),
+		"GET /v1/tenants":           OfNode(access.Read, Call.getTenants, "after", "limit"),
+		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),
+		"GET /v1/tenants/{name}":    OfNamedTenant(access.Read, Call.getTenant),
+		"PUT /v1/tenants/{name}":    OfNamedTenant(access.Admin, Call.putTenant),
+		"DELETE /v1/tenants/{name}": OfNode(access.Admin, Call.deleteTenant),
 
-		"GET /v1/tenants/{name}/rules":    {subject: namedTenant, scope: access.Read, handle: call.getRules},
-		"PUT /v1/tenants/{name}/rules":    ofNode(access.Admin, call.putRules),
-		"DELETE /v1/tenants/{name}/rules": ofNode(access.Admin, call.deleteRules),
+		"GET /v1/tenants/{name}/rules":    OfNamedTenant(access.Read, Call.getRules),
+		"PUT /v1/tenants/{name}/rules":    OfNode(access.Admin, Call.putRules),
+		"DELETE /v1/tenants/{name}/rules": OfNode(access.Admin, Call.deleteRules),
 
-		"GET /v1/cluster":         ofNode(access.Read, call.getCluster, anyQuery),
-		"POST /v1/cluster/join":   ofNode(access.Admin, call.joinCluster, anyQuery),
-		"POST /v1/cluster/drain":  ofNode(access.Admin, call.drain, "now"),
-		"POST /v1/cluster/forget": ofNode(access.Admin, call.removeMember),
+		"GET /v1/cluster":         OfNode(access.Read, Call.getCluster, anyQuery),
+		"POST /v1/cluster/join":   OfNode(access.Admin, Call.joinCluster, anyQuery),
+		"POST /v1/cluster/drain":  OfNode(access.Admin, Call.drain, "now"),
+		"POST /v1/cluster/forget": OfNode(access.Admin, Call.removeMember),
 
-		"GET /v1/overview":     ofNode(access.Read, call.getOverview, anyQuery),
-		"GET /v1/store/backup": ofNode(access.Admin, call.getBackup),
+		"GET /v1/overview":     OfNode(access.Read, Call.getOverview, anyQuery),
+		"GET /v1/store/backup": OfNode(access.Admin, Call.getBackup),
 
-		"GET /v1/keyring":          ofNode(access.Admin, call.getKeyring),
-		"POST /v1/keyring/install": ofNode(access.Admin, call.installSecret),
-		"POST /v1/keyring/use":     ofNode(access.Admin, stepKeyring(keyring.Use)),
-		"POST /v1/keyring/remove":  ofNode(access.Admin, stepKeyring(keyring.Remove)),
+		"DELETE /v1/go-caches/entries": OfNode(access.Admin, Call.invalidateGoCache, "cache"),
 
-		"GET /debug/pprof/{name}": ofNode(access.Admin, call.getProfile, anyQuery),
-		"GET /metrics":            ofNode(access.Metrics, call.getMetrics, anyQuery),
+		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring),
+		"POST /v1/keyring/install": OfNode(access.Admin, Call.installSecret),
+		"POST /v1/keyring/use":     OfNode(access.Admin, stepKeyring(keyring.Use)),
+		"POST /v1/keyring/remove":  OfNode(access.Admin, stepKeyring(keyring.Remove)),
+
+		"GET /debug/pprof/{name}": OfNode(access.Admin, Call.getProfile, anyQuery),
+		"GET /metrics":            OfNode(access.Metrics, Call.getMetrics, anyQuery),
 	}
 	maps.Copy(all, browseRoutes())
 	return all
 }
 
 // healthRoutes returns the health checks, which every listener serves.
-func healthRoutes() routes {
-	return routes{
-		"GET /healthz": ofNode(access.Anyone, call.healthz, anyQuery),
-		"GET /readyz":  ofNode(access.Anyone, call.readyz, anyQuery),
+func healthRoutes() Routes {
+	return Routes{
+		"GET /healthz": OfNode(access.Anyone, Call.healthz, anyQuery),
+		"GET /readyz":  OfNode(access.Anyone, Call.readyz, anyQuery),
 	}
 }
 
 // methods maps HTTP methods to the operations on one path.
-type methods map[string]operation
+type methods map[string]Operation
 
 // byPath groups the operations by path. GET operations also serve HEAD.
-func (all routes) byPath() map[string]methods {
+func (all Routes) byPath() map[string]methods {
 	paths := map[string]methods{}
 	for pattern, op := range all {
 		method, path, _ := strings.Cut(pattern, " ")

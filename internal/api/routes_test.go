@@ -42,7 +42,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			documented = append(documented, strings.ToUpper(method)+" "+path+" "+scope)
 		}
 	}
-	for _, part := range []routes{tenantRoutes(), adminRoutes(), healthRoutes()} {
+	for _, part := range []Routes{tenantRoutes(), adminRoutes(), healthRoutes()} {
 		for pattern, o := range part {
 			scope := o.scope.String()
 			if o.scope == access.Anyone {

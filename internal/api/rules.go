@@ -23,7 +23,7 @@ type rulesBody struct {
 }
 
 // getRules responds with the rules in force. Every node rereads the tenants before it replies.
-func (c call) getRules() error {
+func (c Call) getRules() error {
 	name := c.PathValue("name")
 	nodes := inspect.SurveyAll(c.Context(), c.Peers, inspect.RulesMethod, inspect.Subject{Tenant: name})
 	found, err := c.Tenants.ByName(name)
@@ -38,18 +38,18 @@ func (c call) getRules() error {
 		body.Nodes[reply.Member] = reply.Value
 	}
 	if found.Version != 0 {
-		c.setETag(found.Version)
+		c.SetETag(found.Version)
 	}
-	return c.writeJSON(http.StatusOK, body)
+	return c.WriteJSON(http.StatusOK, body)
 }
 
 // putRules replaces a tenant's rules. Like the setting origin, it requires the admin scope on all tenants: a rule can
 // send requests to any address, and can add headers that a shared origin trusts.
-func (c call) putRules() error {
+func (c Call) putRules() error {
 	if c.ContentLength > rules.MaxBytes {
 		return problem.TooLarge("The rules are over %d bytes. No changes were made.", rules.MaxBytes)
 	}
-	text, err := c.readBody(rules.MaxBytes)
+	text, err := c.ReadBody(rules.MaxBytes)
 	if err != nil {
 		return err
 	}
@@ -64,15 +64,15 @@ func (c call) putRules() error {
 }
 
 // deleteRules removes the stored rules, which puts those of each node's configuration file back in force.
-func (c call) deleteRules() error { return c.storeRules("") }
+func (c Call) deleteRules() error { return c.storeRules("") }
 
-func (c call) storeRules(text string) error {
-	condition, err := c.condition()
+func (c Call) storeRules(text string) error {
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}
 	err = c.Registry.Set(c.Context(), c.PathValue("name"), tenant.Condition(condition), tenant.RulesKey, text)
-	c.annotate(zap.String("digest", inspect.Digest(text)))
+	c.Annotate(zap.String("digest", inspect.Digest(text)))
 	if err != nil {
 		return problem.OfTenant(err)
 	}

@@ -40,7 +40,7 @@ func (a attributes) values() map[string]session.Value {
 	return values
 }
 
-func (c call) createSession() error {
+func (c Call) createSession() error {
 	var body struct {
 		Attributes attributes `json:"attributes"`
 		Idle       duration   `json:"idle"`
@@ -49,7 +49,7 @@ func (c call) createSession() error {
 		Label      string     `json:"label"`
 		Remember   bool       `json:"remember"`
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	s, err := c.Sessions.Create(c.Context(), session.Draft{
@@ -62,16 +62,16 @@ func (c call) createSession() error {
 	if err != nil {
 		return err
 	}
-	c.annotate(sessionField(s.ID()), nameField("user", body.User))
+	c.Annotate(sessionField(s.ID()), nameField("user", body.User))
 	s.Remember(body.Remember)
-	c.setHeader("Location", "/v1/sessions/"+s.ID())
-	c.setETag(s.Version())
+	c.SetHeader("Location", "/v1/sessions/"+s.ID())
+	c.SetETag(s.Version())
 	c.setCookie(s)
 	// This is the only response that contains the secret.
 	return c.writeEncoded(http.StatusCreated, sessionJSON(s, s.Token().Secret))
 }
 
-func (c call) getSession() error {
+func (c Call) getSession() error {
 	load, err := c.loadOptions()
 	if err != nil {
 		return err
@@ -86,9 +86,9 @@ func (c call) getSession() error {
 	return c.writeEncoded(http.StatusOK, sessionJSON(s, ""))
 }
 
-func (c call) patchSession() error {
+func (c Call) patchSession() error {
 	var patch attributes
-	if err := c.readJSON(&patch); err != nil {
+	if err := c.ReadJSON(&patch); err != nil {
 		return err
 	}
 	return c.updateSession(func(s *session.Session) error {
@@ -98,9 +98,9 @@ func (c call) patchSession() error {
 	})
 }
 
-func (c call) putSession() error {
+func (c Call) putSession() error {
 	var content attributes
-	if err := c.readJSON(&content); err != nil {
+	if err := c.ReadJSON(&content); err != nil {
 		return err
 	}
 	return c.updateSession(func(s *session.Session) error {
@@ -111,9 +111,9 @@ func (c call) putSession() error {
 
 // addToSession atomically increments integer attributes. The increments apply to the latest revision, so concurrent
 // updates are not lost.
-func (c call) addToSession() error {
+func (c Call) addToSession() error {
 	var body attributes
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	numbers := make(map[string]int64, len(body))
@@ -133,9 +133,9 @@ func (c call) addToSession() error {
 }
 
 // appendToSession atomically appends one item to each list named in the body, so concurrent appends are not lost.
-func (c call) appendToSession() error {
+func (c Call) appendToSession() error {
 	var items attributes
-	if err := c.readJSON(&items); err != nil {
+	if err := c.ReadJSON(&items); err != nil {
 		return err
 	}
 	return c.updateSession(func(s *session.Session) error {
@@ -147,7 +147,7 @@ func (c call) appendToSession() error {
 }
 
 // updateSession applies change to the session's latest revision, provided that the request's preconditions hold.
-func (c call) updateSession(change func(*session.Session) error) error {
+func (c Call) updateSession(change func(*session.Session) error) error {
 	if err := c.knownParameters("consistency", "passive", "conflict", "release", "wait"); err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (c call) updateSession(change func(*session.Session) error) error {
 	return c.writeSession(s)
 }
 
-func (c call) deleteSession() error {
+func (c Call) deleteSession() error {
 	condition, err := c.ifMatch()
 	if err != nil {
 		return err
@@ -178,20 +178,20 @@ func (c call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	c.setUnconfirmed(unconfirmed)
+	c.SetUnconfirmed(unconfirmed)
 	if c.cookie.Secret != "" {
 		c.setCookie(nil)
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
-func (c call) writeSession(s *session.Session) error {
-	c.setETag(s.Version())
+func (c Call) writeSession(s *session.Session) error {
+	c.SetETag(s.Version())
 	return c.writeEncoded(http.StatusOK, sessionJSON(s, ""))
 }
 
 // loadOptions parses the query parameters and headers of a session read.
-func (c call) loadOptions() (opts session.LoadOptions, err error) {
+func (c Call) loadOptions() (opts session.LoadOptions, err error) {
 	query := c.URL.Query()
 	opts.Level, opts.After = c.Consistency, c.cookie.Version
 	if level := query.Get("consistency"); level != "" {
@@ -199,7 +199,7 @@ func (c call) loadOptions() (opts session.LoadOptions, err error) {
 			return opts, problem.BadRequest("Query parameter consistency: %v.", err)
 		}
 	}
-	if opts.Passive, err = flag(query, "passive"); err != nil {
+	if opts.Passive, err = Flag(query, "passive"); err != nil {
 		return opts, err
 	}
 	if after := c.Header.Get("Klatch-After"); after != "" {
@@ -214,7 +214,7 @@ func (c call) loadOptions() (opts session.LoadOptions, err error) {
 }
 
 // commitOptions parses a write's preconditions, and what it does about the session's lock.
-func (c call) commitOptions() (opts session.CommitOptions, err error) {
+func (c Call) commitOptions() (opts session.CommitOptions, err error) {
 	query := c.URL.Query()
 	switch query.Get("conflict") {
 	case "":
@@ -231,7 +231,7 @@ func (c call) commitOptions() (opts session.CommitOptions, err error) {
 	if opts.Lease, err = c.namedLease(); err != nil {
 		return opts, err
 	}
-	if opts.Release, err = flag(query, "release"); err != nil {
+	if opts.Release, err = Flag(query, "release"); err != nil {
 		return opts, err
 	}
 	if opts.Release && opts.Lease == 0 {

@@ -72,8 +72,8 @@ func bodiesOf(all []*proto.Tenant) []tenantBody {
 	return bodies
 }
 
-func (c call) getTenants() error {
-	limit, err := c.positive("limit", tenant.MaxBatchSize)
+func (c Call) getTenants() error {
+	limit, err := c.Positive("limit", tenant.MaxBatchSize)
 	if err != nil {
 		return err
 	}
@@ -85,15 +85,15 @@ func (c call) getTenants() error {
 	if more {
 		resp["next"] = page[len(page)-1].Name
 	}
-	return c.writeJSON(http.StatusOK, resp)
+	return c.WriteJSON(http.StatusOK, resp)
 }
 
 // putTenants creates or replaces several tenants in one request.
-func (c call) putTenants() error {
+func (c Call) putTenants() error {
 	var body struct {
 		Tenants []draftBody `json:"tenants"`
 	}
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	drafts := make([]tenant.Draft, len(body.Tenants))
@@ -105,10 +105,10 @@ func (c call) putTenants() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"tenants": bodiesOf(changed)})
+	return c.WriteJSON(http.StatusOK, map[string]any{"tenants": bodiesOf(changed)})
 }
 
-func (c call) getTenant() error {
+func (c Call) getTenant() error {
 	known, err := c.Registry.Get(c.Context(), c.PathValue("name"))
 	if err != nil {
 		return problem.OfTenant(err)
@@ -116,16 +116,16 @@ func (c call) getTenant() error {
 	if c.notModified(known.Version) {
 		return nil
 	}
-	return c.writeJSON(http.StatusOK, bodyOf(known))
+	return c.WriteJSON(http.StatusOK, bodyOf(known))
 }
 
-func (c call) putTenant() error {
-	condition, err := c.condition()
+func (c Call) putTenant() error {
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}
 	var body draftBody
-	if err := c.readJSON(&body); err != nil {
+	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
 	name := c.PathValue("name")
@@ -135,7 +135,7 @@ func (c call) putTenant() error {
 	}
 	body.Name = name
 	draft := body.draft()
-	if !c.caller.Allows(access.Admin, "") {
+	if !c.Caller.Allows(access.Admin, "") {
 		if err := c.checkTenantAdmin(draft, &condition); err != nil {
 			return err
 		}
@@ -148,15 +148,15 @@ func (c call) putTenant() error {
 	if changed[0].Made == changed[0].Version {
 		status = http.StatusCreated
 	}
-	c.setETag(changed[0].Version)
-	return c.writeJSON(status, bodyOf(changed[0]))
+	c.SetETag(changed[0].Version)
+	return c.WriteJSON(status, bodyOf(changed[0]))
 }
 
 // checkTenantAdmin returns an error unless a single tenant's admin may make the change. Such an admin may change only
 // session and cookie settings, because hosts, the origin, rules, memory and limits affect other tenants.
 //
 // It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
-func (c call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition) error {
+func (c Call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition) error {
 	known, err := c.Registry.Get(c.Context(), draft.Name)
 	if err != nil {
 		return problem.OfTenant(err)
@@ -164,7 +164,7 @@ func (c call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition
 	condition.Version = cmp.Or(condition.Version, known.Version)
 	if !slices.Equal(known.Hosts, draft.Hosts) ||
 		!maps.Equal(restrictedSettings(known.Settings), restrictedSettings(draft.Settings)) {
-		return c.authorize(access.Admin, "")
+		return c.Authorize(access.Admin, "")
 	}
 	return nil
 }
@@ -178,8 +178,8 @@ func restrictedSettings(settings map[string]string) map[string]string {
 	return given
 }
 
-func (c call) deleteTenant() error {
-	condition, err := c.condition()
+func (c Call) deleteTenant() error {
+	condition, err := c.Condition()
 	if err != nil {
 		return err
 	}
@@ -187,6 +187,6 @@ func (c call) deleteTenant() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	c.setUnconfirmed(unconfirmed)
-	return c.noContent()
+	c.SetUnconfirmed(unconfirmed)
+	return c.NoContent()
 }

@@ -35,10 +35,10 @@ type documentWrite struct {
 }
 
 // maxTransactionBody returns the size limit of a transaction body, which is a multiple of the document size limit.
-func (c call) maxTransactionBody() int { return min(8*c.Sessions.MaxBytes(), store.MaxValueBytes) }
+func (c Call) maxTransactionBody() int { return min(8*c.Sessions.MaxBytes(), store.MaxValueBytes) }
 
 // transact updates several documents atomically.
-func (c call) transact() error {
+func (c Call) transact() error {
 	var body struct {
 		Reads  []documentRead  `json:"reads"`
 		Writes []documentWrite `json:"writes"`
@@ -71,11 +71,11 @@ func (c call) transact() error {
 	if err != nil {
 		return problem.OfDocument(err)
 	}
-	c.setUnconfirmed(unconfirmed)
+	c.SetUnconfirmed(unconfirmed)
 	return c.writeTransactionResult(changed)
 }
 
-func (c call) writeTransactionResult(changed []document.Written) error {
+func (c Call) writeTransactionResult(changed []document.Written) error {
 	type written struct {
 		Document string `json:"document"`
 		Version  string `json:"version"`
@@ -86,7 +86,7 @@ func (c call) writeTransactionResult(changed []document.Written) error {
 			resp = append(resp, written{d.ID, d.Version.String()})
 		}
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"writes": resp})
+	return c.WriteJSON(http.StatusOK, map[string]any{"writes": resp})
 }
 
 func (d *documentRead) condition() (condition document.Condition, err error) {

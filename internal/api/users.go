@@ -14,7 +14,7 @@ type deviceBody struct {
 	Route      string `json:"route"`
 }
 
-func (c call) getDevices() error {
+func (c Call) getDevices() error {
 	name := c.PathValue("name")
 	devices, err := c.Sessions.Users().Devices(c.Context(), name)
 	if err != nil {
@@ -27,14 +27,14 @@ func (c call) getDevices() error {
 			Bound: d.LoggedIn.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
 		})
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"principal": name, "sessions": bodies})
+	return c.WriteJSON(http.StatusOK, map[string]any{"principal": name, "sessions": bodies})
 }
 
-func (c call) revokeAll() error {
+func (c Call) revokeAll() error {
 	unconfirmed, err := c.Sessions.Users().RevokeAll(c.Context(), c.PathValue("name"))
 	if err != nil {
 		return err
 	}
-	c.setUnconfirmed(unconfirmed)
-	return c.noContent()
+	c.SetUnconfirmed(unconfirmed)
+	return c.NoContent()
 }
