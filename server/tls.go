@@ -17,6 +17,7 @@ import (
 // from disk.
 type transport struct {
 	current atomic.Pointer[transportFiles]
+	isAPI   func(listener string) bool
 }
 
 // transportFiles holds the TLS configurations built from one snapshot of the files.
@@ -31,6 +32,7 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	if len(c.TLSCert) == 0 {
 		return nil
 	}
+	t.isAPI = c.IsAPI
 	var all []node.File
 	for i := range c.TLSCert {
 		all = append(all,
@@ -79,7 +81,7 @@ func (t *transport) config(key string) *tls.Config {
 		return nil
 	}
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		if config.IsAPI(key) {
+		if t.isAPI(key) {
 			return t.current.Load().callers, nil
 		}
 		return t.current.Load().sites, nil

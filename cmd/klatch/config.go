@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -72,14 +73,18 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 				return strings.HasPrefix(k, key+".")
 			})
 			if !empty {
-				problems = append(problems,
-					fmt.Errorf("--config %s: there is no setting %q%s", path, key, didYouMean(key, keys)))
+				hint := didYouMean(cmp.Or(variables[variable(key)], key), keys) // store suggests store.url
+				problems = append(problems, fmt.Errorf("--config %s: there is no setting %q%s", path, key, hint))
 			}
 		}
 	}
+	setBy := map[string]string{} // the variable that set each key
 	for _, entry := range environ {
 		name, text, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, suppliedPrefix) {
+			continue
+		}
+		if serviceLink.MatchString(entry) {
 			continue
 		}
 		if variables[name] == "" {
@@ -87,7 +92,13 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 				name, didYouMean(name, slices.Sorted(maps.Keys(variables)))))
 			continue
 		}
-		texts[variables[name]] = text
+		key := variables[name]
+		if other, twice := setBy[key]; twice && other != name && texts[key] != text {
+			problems = append(problems,
+				fmt.Errorf("environment: %s and %s are the same setting: keep one", other, name))
+		}
+		setBy[key] = name
+		texts[key] = text
 	}
 	flags.Visit(func(f *pflag.Flag) {
 		if setting, ok := f.Value.(*settingFlag); ok {
@@ -96,6 +107,11 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 	})
 	return texts, problems
 }
+
+// serviceLink matches the variables that Kubernetes injects into a pod for each Service in its namespace, such as one
+// named klatch or klatch-admin. NAME_PORT is recognized by its value, so that KLATCH_PORT=7070 is still an error.
+var serviceLink = regexp.MustCompile(
+	`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
 // variable returns the environment variable for a setting's name.
 func variable(name string) string {

@@ -1,7 +1,7 @@
 // Package config declares, parses and validates the settings of a node.
 //
-// Each setting is declared once, in settings.go. Flags, environment variables, the configuration file, per-tenant
-// overrides and the reference documentation are all derived from that table.
+// Each setting is declared once, in settings.go or in the [Section] of its module. Flags, environment variables, the
+// configuration file, per-tenant overrides and the reference documentation are all derived from those tables.
 package config
 
 import (
@@ -115,7 +115,8 @@ type Config struct {
 	// StoreReplaced is set when restarting after node.Node.StoreReplaced has fired.
 	StoreReplaced bool
 
-	given map[string]string // raw values of the explicitly set per-tenant settings; see Explain
+	sections []Section         // of the modules; see Of
+	given    map[string]string // raw values of the explicitly set per-tenant settings; see Explain
 }
 
 // SessionConfig configures sessions.
@@ -197,8 +198,11 @@ func (c *Config) Problems() []error {
 	if _, err := store.Parse(c.Store); err != nil {
 		all.addf("--store: %w", err)
 	}
+	for _, section := range sectionsWith[Checker](c) {
+		all = append(all, section.Problems(c)...)
+	}
 	taken := map[string]string{}
-	for _, l := range bound(append(c.ClientListeners(), Listener{"gossip", c.Gossip})) {
+	for _, l := range bound(append(c.ClientListeners(), Listener{Key: "gossip", Address: c.Gossip})) {
 		if other := taken[l.Address]; other != "" && !strings.HasSuffix(l.Address, ":0") {
 			all.addf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address)
 		}
@@ -221,17 +225,39 @@ func (c *Config) Problems() []error {
 	return slices.Concat(all, c.conflicts(), c.exposed())
 }
 
-// Listener is a listen address and the key of its setting.
-type Listener struct{ Key, Address string }
-
-// ClientListeners returns the client-facing listeners, that is, all except gossip.
-func (c *Config) ClientListeners() []Listener {
-	return bound(append(c.HTTPListeners(), Listener{"redis", c.Redis}))
+// Listener describes a listen address.
+type Listener struct {
+	Key     string // the listener's name, which is also its flag
+	Address string
+	API     bool // it serves programs, which authenticate with tokens or certificates, and not browsers
+	Raw     bool // its protocol is not HTTP
 }
+
+// ClientListeners returns the enabled client-facing listeners, that is, all except gossip.
+func (c *Config) ClientListeners() []Listener { return bound(c.listeners()) }
 
 // HTTPListeners returns the client-facing listeners that serve HTTP.
 func (c *Config) HTTPListeners() []Listener {
-	return bound([]Listener{{"http", c.HTTP}, {"admin", c.Admin}, {"app", c.App}, {"proxy", c.Proxy}})
+	return slices.DeleteFunc(c.ClientListeners(), func(l Listener) bool { return l.Raw })
+}
+
+// IsAPI returns Listener.API for the listener with the given key.
+func (c *Config) IsAPI(key string) bool {
+	return slices.ContainsFunc(c.listeners(), func(l Listener) bool { return l.Key == key && l.API })
+}
+
+func (c *Config) listeners() []Listener {
+	all := []Listener{
+		{Key: "http", Address: c.HTTP, API: true},
+		{Key: "admin", Address: c.Admin, API: true},
+		{Key: "app", Address: c.App},
+		{Key: "proxy", Address: c.Proxy},
+		{Key: "redis", Address: c.Redis, API: true, Raw: true},
+	}
+	for _, section := range sectionsWith[Listening](c) {
+		all = append(all, section.Listeners()...)
+	}
+	return all
 }
 
 // bound filters out listeners that have no address.
@@ -247,7 +273,7 @@ func (c *Config) exposed() (all problemList) {
 		if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
 			missing, waivers = append(missing, "--tls.cert", "--tls.key"), append(waivers, "http")
 		}
-		if c.APITokens == "" && IsAPI(l.Key) && !slices.Contains(c.Insecure, "api") {
+		if c.APITokens == "" && l.API && !slices.Contains(c.Insecure, "api") {
 			missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
 		}
 		if len(missing) > 0 && !IsLoopback(l.Address) {
@@ -258,10 +284,6 @@ func (c *Config) exposed() (all problemList) {
 	}
 	return all
 }
-
-// IsAPI reports whether a listener serves programs, which authenticate with tokens or client certificates. The other
-// listeners serve browsers, which have neither.
-func IsAPI(key string) bool { return key == "http" || key == "admin" || key == "redis" }
 
 // everywhere is the default gossip address of a node with remote peers.
 const everywhere = "0.0.0.0:7946"

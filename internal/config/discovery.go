@@ -13,7 +13,7 @@ const AutoGossip = "auto"
 
 // gossipAddress accepts a listen address, [AutoGossip], or "off", which is stored as "".
 func gossipAddress(field *string) Value {
-	return valueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
+	return ValueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
 		func(text string) (string, error) {
 			if text == "off" {
 				text = ""

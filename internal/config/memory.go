@@ -24,7 +24,7 @@ const timerBytes = 400
 
 // memory accepts a size, or an empty value for [defaultMemory].
 func memory(field *uint64) Value {
-	v := size(field, minMemory, unbounded)
+	v := Size(field, minMemory, Unbounded)
 	set := v.set
 	v.set = func(text string) error {
 		if text != "" {

@@ -39,22 +39,6 @@ func (c *Config) RulesFor(name string, stored map[string]string) (*rules.List, r
 	return nil, rules.NoSource
 }
 
-// structured accepts a YAML or JSON document.
-func structured[V any](field *V, parse func([]byte) (V, error)) Value {
-	return Value{
-		IsYAML: true,
-		set: func(text string) error {
-			value, err := parse([]byte(text))
-			if err != nil {
-				return fmt.Errorf("is invalid: %w", err)
-			}
-			*field = value
-			return nil
-		},
-		check: func() error { return nil },
-	}
-}
-
 // parseTenantRules parses a mapping from tenant names to rules.
 func parseTenantRules(text []byte) (lists map[string]*rules.List, err error) {
 	var nodes map[string]yaml.Node

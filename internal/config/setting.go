@@ -8,22 +8,23 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
-// Setting describes one node setting. Each is declared once, in settings.go; flags, environment variables, the
-// configuration file, tenant overrides, validation and docs/reference/settings.md are all derived from that
-// declaration.
+// Setting describes one node setting. Each is declared once, in settings.go or a module's [Section]; flags,
+// environment variables, the configuration file, tenant overrides, validation and docs/reference/settings.md are all
+// derived from that declaration.
 type Setting struct {
 	Key     string // NAME or GROUP.NAME; no key is also a group, so that YAML can nest all of them
 	Short   string // a short name for the flag and the environment variable, such as store for store.url; optional
 	Default string
 	Help    string // one line; the `backquoted` word names the value
 
-	Needs     []string // the setting is rejected unless one of these keys is also set
-	PerTenant bool     // tenants may override it at run time
-	Reloaded  bool     // names files that are reloaded when they change
+	Needs        []string // the setting is rejected unless one of these keys is also set
+	PerTenant    bool     // tenants may override it at run time
+	NotInherited bool     // the node's value applies only to the default tenant
+	MustAgree    bool     // status reports nodes that have different values
+	Reloaded     bool     // names files that are reloaded when they change
 
 	Value
 }
@@ -71,22 +72,23 @@ type Group struct {
 	Settings []Setting
 }
 
-// Groups returns all settings by group, in help order.
-func Groups() []Group { return new(Config).groups() }
+// Groups returns the core's settings by group, in help order.
+func Groups() []Group { return Schema{}.Groups() }
 
-// Settings returns all settings in help order.
-func Settings() []Setting { return new(Config).settings() }
+// Settings returns the core's settings in help order.
+func Settings() []Setting { return Schema{}.Settings() }
 
-func (c *Config) settings() (all []Setting) {
-	for _, g := range c.groups() {
-		all = append(all, g.Settings...)
-	}
-	return all
+// Default returns the default configuration of a node without modules.
+func Default() Config { return Schema{}.Default() }
+
+// Parse is [Schema.Parse] for a node without modules.
+func Parse(texts map[string]string, found ...error) (Config, error) {
+	return Schema{}.Parse(texts, found...)
 }
 
 // Default returns the default configuration.
-func Default() Config {
-	config, err := Parse(nil)
+func (s Schema) Default() Config {
+	config, err := s.Parse(nil)
 	if err != nil {
 		panic(err) // invalid default in settings.go
 	}
@@ -95,13 +97,13 @@ func Default() Config {
 
 // Parse builds a configuration from raw values by key, using defaults for missing keys. The error lists every invalid
 // setting, along with any problems that the caller passes as found.
-func Parse(texts map[string]string, found ...error) (Config, error) {
+func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 	problems := problemList(found)
-	config := Config{given: map[string]string{}}
+	config := Config{sections: cloneSections(s), given: map[string]string{}}
 	settings, on := config.settings(), map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
-			problems.addf("--%s is unknown; docs/reference/settings.md lists all settings", key)
+			problems = append(problems, unknownSetting(settings, key))
 		}
 	}
 	for _, s := range settings {
@@ -116,6 +118,9 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 		}
 	}
 	config.divideMemory()
+	for _, section := range sectionsWith[Deriver](&config) {
+		section.Derive(&config)
+	}
 	switch _, given := texts["gossip"]; { // the cluster secret protects the gossip port
 	case given:
 		on["gossip"] = config.Gossip != ""
@@ -135,6 +140,18 @@ func Parse(texts map[string]string, found ...error) (Config, error) {
 		}
 	}
 	return config, Invalid(append(problems, config.Problems()...)...)
+}
+
+// unknownSetting returns the error for a key that is not among settings.
+func unknownSetting(settings []Setting, key string) error {
+	if i := slices.IndexFunc(settings, func(s Setting) bool { return s.Flag() == key }); i >= 0 {
+		return fmt.Errorf("%q is a group of settings: use %q", key, settings[i].Key)
+	}
+	if isForeign(settings, key) {
+		return fmt.Errorf(`--%s is unknown. If it belongs to a module, import "klatch/server", and add the module to `+
+			"server.Options.Modules; docs/reference/settings.md lists all settings", key)
+	}
+	return fmt.Errorf("--%s is unknown; docs/reference/settings.md lists all settings", key)
 }
 
 // flagsOf lists the flags of the settings with the given keys as alternatives.
@@ -165,15 +182,19 @@ func Invalid(problems ...error) error {
 	}
 }
 
-// ForTenant returns c with a tenant's overrides applied. The change feed and the rules are not inherited, because they
-// belong to the default tenant. Invalid overrides are skipped and reported in err. unknown lists the keys that tenants
-// cannot set in this release.
+// ForTenant returns c with a tenant's overrides applied. Invalid overrides are skipped and reported in err. unknown
+// lists the keys that tenants cannot set in this release. The keys of absent modules are ignored.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
-	config.Changes, config.Rules = ChangesConfig{}, nil
+	config.sections = cloneSections(c.sections)
+	settings := config.settings()
 	rest := maps.Clone(texts)
+	maps.DeleteFunc(rest, func(key, _ string) bool { return isForeign(settings, key) })
 	var problems problemList
-	for _, s := range config.settings() {
+	for _, s := range settings {
+		if s.NotInherited {
+			_ = s.set(s.Default) // defaults are valid
+		}
 		text, given := rest[s.Key]
 		if !given || !s.PerTenant {
 			continue
@@ -187,7 +208,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 }
 
 // CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
-// newer release may have set it.
+// newer release or a node with another module may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
 	_, unusable := config.Changes.Mapping()
@@ -197,8 +218,20 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		problems.addf("changes.* does nothing without changes.feed: set that too, " +
 			"or leave out the others")
 	}
-	for _, key := range unknown {
-		if text, had := before[key]; !had || text != texts[key] {
+	if err == nil { // a skipped override would cause misleading conflicts
+		for _, section := range sectionsWith[TenantChecker](&config) {
+			problems = append(problems, section.TenantProblems()...)
+		}
+	}
+	settings := config.settings()
+	for _, key := range slices.Sorted(maps.Keys(texts)) {
+		if text, had := before[key]; had && text == texts[key] {
+			continue
+		}
+		if isForeign(settings, key) {
+			problems.addf("%.80q is not a tenant setting, or this node lacks its module; "+
+				"docs/reference/settings.md lists them", key)
+		} else if slices.Contains(unknown, key) {
 			problems.addf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key)
 		}
 	}
@@ -211,19 +244,19 @@ type Effective struct {
 	Source           string // human-readable origin of the value; empty for the default
 }
 
-// Explain returns a tenant's effective settings and their sources. t is nil for the default tenant. For rules,
-// see RulesFor.
+// Explain returns a tenant's effective settings and their sources. t is nil for the default tenant. It omits
+// YAML documents.
 func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 	var overrides map[string]string
 	if t != nil {
 		overrides = t.Settings
 	}
-	for _, s := range Settings() {
-		if !s.PerTenant || s.Key == tenant.RulesKey {
+	for _, s := range Schema(c.sections).Settings() { // of a copy, since the overrides are set to validate them
+		if !s.PerTenant || s.IsYAML {
 			continue
 		}
 		found := Effective{Key: s.Key, Value: s.Default, Help: strings.ReplaceAll(s.Help, "`", "")}
-		if text, given := c.given[s.Key]; given && (t == nil || !strings.HasPrefix(s.Key, "changes.")) {
+		if text, given := c.given[s.Key]; given && (t == nil || !s.NotInherited) {
 			found.Value, found.Source = text, "node "+c.Name
 		}
 		if text, given := overrides[s.Key]; given && s.set(s.clean(text)) == nil {

@@ -26,9 +26,9 @@ const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:sessio
 
 const defaultHTTPPort = "7070"
 
-// groups declares all settings. To add one, add a field to [Config] and an entry here, and run
+// coreGroups declares the core's settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./internal/config.
-func (c *Config) groups() []Group {
+func (c *Config) coreGroups() []Group {
 	const year = 365 * 24 * time.Hour
 	sessions, cookie, cache, changes := &c.Session, &c.Cookie, &c.Cache, &c.Changes
 	proxy := []string{"proxy.listen"}
@@ -37,45 +37,45 @@ func (c *Config) groups() []Group {
 			{Key: "name", Value: nodeName(&c.Name),
 				Help: "`name` of this node, unique in the cluster (default: the host name; if gossip is auto, " +
 					"followed by the HTTP port unless that is 7070)"},
-			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: address(&c.HTTP),
+			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: Address(&c.HTTP),
 				Help: "listen `address` of the application API"},
-			{Key: "admin", Default: "127.0.0.1:7071", Value: address(&c.Admin),
+			{Key: "admin", Default: "127.0.0.1:7071", Value: Address(&c.Admin),
 				Help: "listen `address` of the admin API, the console and the metrics"},
-			{Key: "app", Value: address(&c.App),
+			{Key: "app", Value: Address(&c.App),
 				Help: "listen `address` of the test application (default: none)"},
 			{Key: "memory", Value: memory(&c.Memory),
 				Help: "memory of this node in `bytes`, from which all caches and buffers are sized (default: 75 % of " +
 					"the cgroup limit, or else half of the machine's memory)"},
-			{Key: "drain-grace", Default: "3s", Value: duration(&c.DrainGrace, 0, 10*time.Minute),
+			{Key: "drain-grace", Default: "3s", Value: Duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
-			{Key: "log.level", Default: "info", Value: choice(&c.LogLevel, map[string]zapcore.Level{
+			{Key: "log.level", Default: "info", Value: Choice(&c.LogLevel, map[string]zapcore.Level{
 				"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel,
 				"error": zapcore.ErrorLevel}),
 				Help: "minimum log `level`: debug, info, warn or error"},
 			{Key: "log.format", Default: "console",
-				Value: choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
+				Value: Choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
 				Help:  "log `format`: console or json"},
 			{Key: "log.access", Default: "none",
-				Value: choice(&c.AccessLog, map[string]string{"none": "none", "combined": "combined", "json": "json"}),
+				Value: Choice(&c.AccessLog, map[string]string{"none": "none", "combined": "combined", "json": "json"}),
 				Help: "`format` of the access log on standard output: " +
 					"combined (as in Apache and nginx), json or none"},
 		}},
 		{"Cluster and store", []Setting{
-			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: text(&c.Store),
+			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: Text(&c.Store),
 				Help: "store `URL`, the same on all nodes: sqlite:PATH (one machine), cluster:DIR (embedded in the " +
 					"nodes), postgres://HOST,…/DATABASE, etcd://HOST,… (etcds:// for TLS), " +
 					"couchbase://HOST,…/BUCKET (couchbases:// for TLS), or memory: (for tests)"},
-			{Key: "store.user", Value: text(&c.StoreUser),
+			{Key: "store.user", Value: Text(&c.StoreUser),
 				Help: "store `user`. The password comes from KLATCH_STORE_PASSWORD or --store.password-file, never " +
 					"from the URL"},
-			{Key: "store.password-file", Value: text(&c.StorePasswordFile),
+			{Key: "store.password-file", Value: Text(&c.StorePasswordFile),
 				Help: "`file` containing the store password"},
-			{Key: "store.key-file", Value: text(&c.StoreKeyFile),
+			{Key: "store.key-file", Value: Text(&c.StoreKeyFile),
 				Help: "`file` containing the keys for encryption at rest. The first key encrypts; all keys decrypt"},
-			{Key: "store.min-free", Default: "0", Value: size(&c.StoreMinFree, 0, unbounded),
+			{Key: "store.min-free", Default: "0", Value: Size(&c.StoreMinFree, 0, Unbounded),
 				Help: "warn in /readyz and the log when free space on the SQLite volume drops below this many " +
 					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
-			{Key: "store.voters", Default: "5", Value: valueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
+			{Key: "store.voters", Default: "5", Value: ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
 				Help: "maximum `number` of Raft voters in embedded storage (1, 3 or 5). The same number of " +
 					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
@@ -87,100 +87,106 @@ func (c *Config) groups() []Group {
 				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
 					"--gossip)"},
 			{Key: "join", Needs: []string{"gossip"},
-				Value: listOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
+				Value: ListOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
 					"or their gossip addresses as host:port", cluster.SeedAddress),
 				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
 					"web1:7900. Not needed with PostgreSQL, etcd or Couchbase"},
-			{Key: "cluster", Default: "klatch", Value: valueOf(&c.Cluster, "a name", asIs, isText),
+			{Key: "cluster", Default: "klatch", Value: ValueOf(&c.Cluster, "a name", asIs, isText),
 				Help: "cluster `name`. Nodes of other clusters are rejected"},
-			{Key: "secret-file", Value: text(&c.SecretFile),
+			{Key: "secret-file", Value: Text(&c.SecretFile),
 				Help: "`file` containing the cluster secret, the same on all nodes; the first node creates it " +
 					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
 					"themselves)"},
 		}},
 		{"Scheduled backups", []Setting{
-			{Key: "backup.dir", Value: text(&c.Backup.Dir),
+			{Key: "backup.dir", Value: Text(&c.Backup.Dir),
 				Help: "`directory` for scheduled backups of the store; nodes may share one (default: no backups)"},
 			{Key: "backup.every", Default: "24h", Needs: []string{"backup.dir"},
-				Value: duration(&c.Backup.Every, time.Second, year),
+				Value: Duration(&c.Backup.Every, time.Second, year),
 				Help:  "`interval` between backups"},
-			{Key: "backup.keep", Default: "7", Needs: []string{"backup.dir"}, Value: number(&c.Backup.Keep, 1, 10_000),
+			{Key: "backup.keep", Default: "7", Needs: []string{"backup.dir"}, Value: Number(&c.Backup.Keep, 1, 10_000),
 				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
 		}},
 		{"Security", []Setting{
-			{Key: "tls.cert", Reloaded: true, Value: words(&c.TLSCert, "paths of files", isText),
+			{Key: "tls.cert", Reloaded: true, Value: Words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},
-			{Key: "tls.key", Reloaded: true, Value: words(&c.TLSKey, "paths of files", isText),
+			{Key: "tls.key", Reloaded: true, Value: Words(&c.TLSKey, "paths of files", isText),
 				Help: "PEM private key `files`, in the order of the certificates"},
-			{Key: "api-tokens", Reloaded: true, Value: text(&c.APITokens),
+			{Key: "api-tokens", Reloaded: true, Value: Text(&c.APITokens),
 				Help: "token `file` with one line per API client; see klatch token new"},
-			{Key: "tls.client-ca", Reloaded: true, Value: text(&c.TLSClientCA),
+			{Key: "tls.client-ca", Reloaded: true, Value: Text(&c.TLSClientCA),
 				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
 			{Key: "insecure",
-				Value: words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
+				Value: Words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
 					func(what string) bool { return InsecureRisk(what) != "" }),
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
 		{"Redis protocol", []Setting{
-			{Key: "redis.listen", Short: "redis", Value: address(&c.Redis),
+			{Key: "redis.listen", Short: "redis", Value: Address(&c.Redis),
 				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
 			{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&c.RedisAdvertise),
 				Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 					"NAT or need a host name for TLS (default: the address that the client connected to)"},
-			{Key: "redis.sessions", Needs: []string{"redis.listen"},
-				Value: listOf(&c.RedisSessions,
+			{Key: "redis.sessions", Needs: []string{"redis.listen"}, MustAgree: true,
+				Value: ListOf(&c.RedisSessions,
 					"patterns of keys with their form, such as sess:*=json", sessionPattern),
 				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
-			{Key: "redis.consistency", Needs: []string{"redis.listen"},
-				Value: listOf(&c.RedisConsistency,
+			{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
+				Value: ListOf(&c.RedisConsistency,
 					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
-			{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, Value: size(&c.Quota.Redis, 0, unbounded),
+			{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
+				Value: Size(&c.Quota.Redis, 0, Unbounded),
 				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 					"unlimited"},
-			{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true,
-				Value: choice(&c.Quota.Policy, map[string]quota.Policy{
+			{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,
+				Value: Choice(&c.Quota.Policy, map[string]quota.Policy{
 					"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
 					"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
 				Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
 					"volatile-ttl"},
-			{Key: "redis.protected", Default: protectedKeys,
-				Value: words(&c.RedisProtected, "patterns of keys", isText),
+			{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
+				Value: Words(&c.RedisProtected, "patterns of keys", isText),
 				Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
 					"against --quota.sessions and are never evicted"},
 		}},
 		{"Sessions", []Setting{
-			{Key: "session.idle", Default: "30m", PerTenant: true, Value: lifetime(&sessions.Idle),
+			{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Value: lifetime(&sessions.Idle),
 				Help: "idle `timeout` of a session, or never"},
-			{Key: "session.first-idle", Default: "24h", PerTenant: true, Value: lifetime(&sessions.FirstIdle),
+			{Key: "session.first-idle", Default: "24h", PerTenant: true, MustAgree: true,
+				Value: lifetime(&sessions.FirstIdle),
 				Help: "cap on the idle `timeout` until the client's second request, so that crawler sessions expire; " +
 					"at most 10m while the store or quota.sessions is 70 % full, unless never"},
-			{Key: "session.absolute", Default: "never", PerTenant: true, Value: lifetime(&sessions.Absolute),
-				Help: "absolute `timeout` of a session, regardless of activity, or never"},
-			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, Value: size(&sessions.MaxBytes, 1<<10, 16<<20),
-				Help: "maximum size of a session in `bytes`"},
-			{Key: "session.per-user", Default: "1000", PerTenant: true, Value: number(&sessions.MaxSessions, 1, 10_000),
-				Help: "maximum `number` of sessions per user"},
-			{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true,
-				Value: choice(&sessions.OverLimit, map[string]session.OverLimit{
+			{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
+				Value: lifetime(&sessions.Absolute),
+				Help:  "absolute `timeout` of a session, regardless of activity, or never"},
+			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
+				Value: Size(&sessions.MaxBytes, 1<<10, 16<<20),
+				Help:  "maximum size of a session in `bytes`"},
+			{Key: "session.per-user", Default: "1000", PerTenant: true, MustAgree: true,
+				Value: Number(&sessions.MaxSessions, 1, 10_000),
+				Help:  "maximum `number` of sessions per user"},
+			{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
+				Value: Choice(&sessions.OverLimit, map[string]session.OverLimit{
 					"drop-oldest": session.DropOldest, "refuse": session.Refuse}),
 				Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
 					"refuse fails the login"},
 			{Key: "session.consistency", Default: "session", PerTenant: true,
-				Value: choice(&sessions.Consistency, map[string]record.Level{
+				Value: Choice(&sessions.Consistency, map[string]record.Level{
 					"local": record.Local, "session": record.Session, "latest": record.Latest}),
 				Help: "default consistency `level` of reads: local, session or latest"},
-			{Key: "session.write-behind", Default: "false", PerTenant: true, Value: yesNo(&sessions.WriteBehind),
-				Help: "acknowledge session writes before the store has them; a crash may lose them"},
-			{Key: "session.conflict", Default: "merge", PerTenant: true,
-				Value: choice(&sessions.Conflict, map[string]session.Conflict{
+			{Key: "session.write-behind", Default: "false", PerTenant: true, MustAgree: true,
+				Value: Bool(&sessions.WriteBehind),
+				Help:  "acknowledge session writes before the store has them; a crash may lose them"},
+			{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
+				Value: Choice(&sessions.Conflict, map[string]session.Conflict{
 					"merge": session.Merge, "strict": session.Strict}),
 				Help: "`policy` for concurrent writes to one attribute: merge (the last write wins) or strict (the " +
 					"second write fails)"},
-			{Key: "session.locking", Default: "optimistic", PerTenant: true,
-				Value: choice(&sessions.Locking, map[string]session.Locking{
+			{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
+				Value: Choice(&sessions.Locking, map[string]session.Locking{
 					"optimistic": session.Optimistic, "exclusive": session.Exclusive}),
 				Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
 					"(serialized)"},
@@ -189,32 +195,32 @@ func (c *Config) groups() []Group {
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
 			{Key: "session.lock-wait", Default: "5s", PerTenant: true,
-				Value: duration(&sessions.LeaseWait, 0, session.MaxLeaseWait),
+				Value: Duration(&sessions.LeaseWait, 0, session.MaxLeaseWait),
 				Help:  "maximum `time` that a request waits for a session lock"},
-			{Key: "session.mode", Default: "non-sticky", PerTenant: true,
-				Value: choice(&sessions.Sticky, map[string]bool{
+			{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true,
+				Value: Choice(&sessions.Sticky, map[string]bool{
 					"non-sticky": false, "sticky": true}),
 				Help: "load balancing `mode`: non-sticky (any node) or sticky (session affinity)"},
-			{Key: "cookie.name", Default: "klatch", PerTenant: true, Value: text(&cookie.CookieName),
+			{Key: "cookie.name", Default: "klatch", PerTenant: true, MustAgree: true, Value: Text(&cookie.CookieName),
 				Help: "session cookie `name`"},
-			{Key: "cookie.path", Default: "/", PerTenant: true,
-				Value: valueOf(&cookie.Path, "a path that begins with /", asIs, func(path string) bool {
+			{Key: "cookie.path", Default: "/", PerTenant: true, MustAgree: true,
+				Value: ValueOf(&cookie.Path, "a path that begins with /", asIs, func(path string) bool {
 					return strings.HasPrefix(path, "/")
 				}),
 				Help: "session cookie `path`"},
-			{Key: "cookie.domain", PerTenant: true, Value: text(&cookie.Domain),
+			{Key: "cookie.domain", PerTenant: true, MustAgree: true, Value: Text(&cookie.Domain),
 				Help: "session cookie `domain` (default: host-only)"},
-			{Key: "cookie.secure", Default: "auto", PerTenant: true,
-				Value: choice(&cookie.Secure, map[string]session.Secure{
+			{Key: "cookie.secure", Default: "auto", PerTenant: true, MustAgree: true,
+				Value: Choice(&cookie.Secure, map[string]session.Secure{
 					"auto": session.SecureAuto, "always": session.SecureAlways, "never": session.SecureNever}),
 				Help: "`mode` of the Secure attribute: auto (if the client uses TLS), always or never"},
-			{Key: "cookie.same-site", Default: "lax", PerTenant: true,
-				Value: choice(&cookie.SameSite, map[string]http.SameSite{
+			{Key: "cookie.same-site", Default: "lax", PerTenant: true, MustAgree: true,
+				Value: Choice(&cookie.SameSite, map[string]http.SameSite{
 					"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode}),
 				Help: "`value` of the SameSite attribute: lax, strict or none"},
 		}},
 		{"Caching proxy", []Setting{
-			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"}, Value: address(&c.Proxy),
+			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"}, Value: Address(&c.Proxy),
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
 			{Key: "origin.url", Short: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
@@ -224,96 +230,103 @@ func (c *Config) groups() []Group {
 				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
 					"mark an origin as down)"},
 			{Key: "origin.timeout", Default: "1m", Needs: proxy,
-				Value: duration(&c.OriginTimeout, time.Millisecond, time.Hour),
+				Value: Duration(&c.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
 			{Key: "origin.connections", Default: "4096", Needs: proxy,
-				Value: number(&c.OriginConnections, 1, unbounded),
+				Value: Number(&c.OriginConnections, 1, Unbounded),
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
-			{Key: tenant.RulesKey, Needs: proxy, PerTenant: true, Value: structured(&c.Rules, rules.Parse),
-				Help: "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
-			{Key: "tenant-rules", Needs: proxy, Value: structured(&c.TenantRules, parseTenantRules),
+			{Key: tenant.RulesKey, Needs: proxy, PerTenant: true, NotInherited: true,
+				Value: Structured(&c.Rules, rules.Parse),
+				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
+			{Key: "tenant-rules", Needs: proxy, Value: Structured(&c.TenantRules, parseTenantRules),
 				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
-			{Key: "trusted-proxies", Needs: proxy, Value: networks(&c.TrustedProxies),
+			{Key: "trusted-proxies", Needs: proxy, Value: Networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
-			{Key: "purge-from", Needs: proxy, Value: networks(&c.PurgeFrom),
+			{Key: "purge-from", Needs: proxy, Value: Networks(&c.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
 				Help: "`path` under which the proxy and app listeners serve /healthz and /readyz, so that the " +
 					"site can have its own (default: none)"},
-			{Key: "client.min-rate", Default: "500", Value: number(&c.ClientMinRate, 0, unbounded),
+			{Key: "client.min-rate", Default: "500", Value: Number(&c.ClientMinRate, 0, Unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
-				Value: size(&cache.MaxBytes, 0, unbounded),
+				Value: Size(&cache.MaxBytes, 0, Unbounded),
 				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
 			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
-				Value: size(&cache.MaxObjectBytes, 1, 1<<30),
+				Value: Size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a response in memory, in `bytes`; larger ones are cached only on disk"},
-			{Key: "cache.disk", Needs: proxy, Value: text(&cache.Disk),
+			{Key: "cache.disk", Needs: proxy, Value: Text(&cache.Disk),
 				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
 					"second request, or its first if it is too large for memory (default: none)"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
-				Value: size(&cache.DiskBytes, 1<<20, unbounded),
+				Value: Size(&cache.DiskBytes, 1<<20, Unbounded),
 				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
 			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
-				Value: duration(&cache.Policy.ErrorLifetime, 0, year),
+				Value: Duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
 					"poisoning: an error triggered by one client is served to others"},
-			{Key: "cache.compress", Default: "true", Needs: proxy, Value: yesNo(&cache.Policy.Compress),
+			{Key: "cache.compress", Default: "true", Needs: proxy, Value: Bool(&cache.Policy.Compress),
 				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
-			{Key: "cache.surrogate", Needs: proxy, Value: text(&cache.Policy.Surrogate),
+			{Key: "cache.surrogate", Needs: proxy, Value: Text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
-			{Key: "cache.details", Default: "false", Needs: proxy, Value: yesNo(&cache.Details),
+			{Key: "cache.details", Default: "false", Needs: proxy, Value: Bool(&cache.Details),
 				Help: "reveal to clients which node responded and why a response was not cached"},
 		}},
 		{"CouchDB change feed", []Setting{
-			{Key: "changes.feed", PerTenant: true, Value: httpURL(&changes.Feed,
+			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: httpURL(&changes.Feed,
 				"the URL of a database, such as http://127.0.0.1:5984/shop; "+
 					"user and password belong in --changes.credentials-file",
 				func(u *url.URL) bool { return strings.Trim(u.Path, "/") != "" }),
 				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
-			{Key: "changes.credentials-file", Value: text(&changes.CredentialsFile),
+			{Key: "changes.credentials-file", Value: Text(&changes.CredentialsFile),
 				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
 					"USER:PASSWORD"},
-			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.Match),
+			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: Text(&changes.Match),
 				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
 					"documents)"},
-			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"},
-				Value: words(&changes.URLs, "paths such as /shop/$0", isText),
+			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: Words(&changes.URLs, "paths such as /shop/$0", isText),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
-			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, Value: text(&changes.User),
-				Help: "`template` for the user ID of a document's owner, such as $1"},
+			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: Text(&changes.User),
+				Help:  "`template` for the user ID of a document's owner, such as $1"},
 		}},
 		{"Tenants and limits", []Setting{
-			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
+			{Key: "host", MustAgree: true,
+				Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
-			{Key: "quota.sessions", Default: "0", PerTenant: true, Value: size(&c.Quota.Sessions, 0, unbounded),
+			{Key: "quota.sessions", Default: "0", PerTenant: true, MustAgree: true,
+				Value: Size(&c.Quota.Sessions, 0, Unbounded),
 				Help: "store space for a tenant's sessions, and as much again for its protected Redis keys, in " +
 					"`bytes`; 0 means unlimited"},
-			{Key: "quota.documents", Default: "0", PerTenant: true, Value: size(&c.Quota.Documents, 0, unbounded),
-				Help: "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
-			{Key: "quota.idempotency", Default: "0", PerTenant: true, Value: size(&c.Quota.Idempotency, 0, unbounded),
-				Help: "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
+			{Key: "quota.documents", Default: "0", PerTenant: true, MustAgree: true,
+				Value: Size(&c.Quota.Documents, 0, Unbounded),
+				Help:  "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
+			{Key: "quota.idempotency", Default: "0", PerTenant: true, MustAgree: true,
+				Value: Size(&c.Quota.Idempotency, 0, Unbounded),
+				Help:  "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node, and the largest burst; 0 means unlimited"},
-			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: number(&c.Limits.Concurrent, 0, unbounded),
+			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: Number(&c.Limits.Concurrent, 0, Unbounded),
 				Help: "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
 		{"Near cache", []Setting{
-			{Key: "near.max-age", Default: "1m", Value: duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
+			{Key: "near.max-age", Default: "1m", Value: Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
-			{Key: "near.stale-if-error", Default: "5m", Value: duration(&c.Near.StaleIfError, 0, 24*time.Hour),
+			{Key: "near.stale-if-error", Default: "5m", Value: Duration(&c.Near.StaleIfError, 0, 24*time.Hour),
 				Help: "additional `time` for which entries are served during a store outage"},
-			{Key: "near.prefer", Default: "consistency", Value: choice(&c.Near.PreferAvailability, map[string]bool{
+			{Key: "near.prefer", Default: "consistency", Value: Choice(&c.Near.PreferAvailability, map[string]bool{
 				"consistency": false, "availability": true}),
 				Help: "`priority` when this node cannot reach the store but its peers may: consistency (fail with " +
 					"503) or availability (serve from memory, possibly including revoked sessions)"},
-			{Key: "replication", Default: "auto", Value: choice(&c.Replication, replicationNames),
+			{Key: "replication", Default: "auto", MustAgree: true, Value: Choice(&c.Replication, replicationNames),
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
-			{Key: "near.confirm-writes", Default: "false", Value: yesNo(&c.Near.ConfirmWrites),
+			{Key: "near.confirm-writes", Default: "false", MustAgree: true, Value: Bool(&c.Near.ConfirmWrites),
 				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation, so that " +
 					"every later read sees it; costs a network round trip"},
 		}},

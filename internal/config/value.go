@@ -22,9 +22,9 @@ import (
 	"klatch/proto"
 )
 
-// valueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
+// ValueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
 // the valid input in error messages.
-func valueOf[V any](field *V, accepts string, parse func(text string) (V, error), valid func(V) bool) Value {
+func ValueOf[V any](field *V, accepts string, parse func(text string) (V, error), valid func(V) bool) Value {
 	return Value{
 		set: func(text string) error {
 			v, err := parse(text)
@@ -43,16 +43,38 @@ func valueOf[V any](field *V, accepts string, parse func(text string) (V, error)
 	}
 }
 
+// Parsed accepts what parse accepts, and reports its error. Unlike [ValueOf], it does not echo the input, which may be
+// long or contain a password.
+func Parsed[V any](field *V, parse func(text string) (V, error)) Value {
+	v := ValueOf(field, "", parse, all)
+	v.set = func(text string) error {
+		value, err := parse(text)
+		if err != nil {
+			return fmt.Errorf("is invalid: %w", err)
+		}
+		*field = value
+		return nil
+	}
+	return v
+}
+
+// Structured accepts a YAML or JSON document.
+func Structured[V any](field *V, parse func([]byte) (V, error)) Value {
+	v := Parsed(field, func(text string) (V, error) { return parse([]byte(text)) })
+	v.IsYAML = true
+	return v
+}
+
 func asIs(text string) (string, error) { return text, nil }
 
 func all[V any](V) bool { return true }
 
-// text accepts any string.
-func text(field *string) Value { return valueOf(field, "", asIs, all) }
+// Text accepts any string.
+func Text(field *string) Value { return ValueOf(field, "", asIs, all) }
 
-// address accepts a listen address. An empty value disables the listener.
-func address(field *string) Value {
-	return valueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070",
+// Address accepts a listen address. An empty value disables the listener.
+func Address(field *string) Value {
+	return ValueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070",
 		asIs, isListenAddress)
 }
 
@@ -65,7 +87,7 @@ func isListenAddress(text string) bool {
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.
 func advertised(field *string) Value {
 	const accepts = "the IP address at which the other nodes reach this one, such as 10.0.0.2 or [fd00::2]:7946"
-	return valueOf(field, accepts, asIs, func(text string) bool {
+	return ValueOf(field, accepts, asIs, func(text string) bool {
 		ip, err := netip.ParseAddr(text)
 		if address, noPort := netip.ParseAddrPort(text); noPort == nil {
 			ip = address.Addr()
@@ -78,7 +100,7 @@ func advertised(field *string) Value {
 // dialable accepts a host and port that clients can connect to, or an empty value.
 func dialable(field *string) Value {
 	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxRedisAddress)
-	return valueOf(field, accepts, asIs, func(text string) bool {
+	return ValueOf(field, accepts, asIs, func(text string) bool {
 		host, port, _ := net.SplitHostPort(text)
 		ip, _ := netip.ParseAddr(host)
 		return text == "" || len(text) <= proto.MaxRedisAddress && isListenAddress(text) &&
@@ -88,7 +110,7 @@ func dialable(field *string) Value {
 
 // list accepts a comma-separated list and passes all its elements to parse.
 func list[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
-	v := valueOf(field, accepts, func(text string) (L, error) {
+	v := ValueOf(field, accepts, func(text string) (L, error) {
 		if text == "" {
 			return parse(nil)
 		}
@@ -98,11 +120,11 @@ func list[L any](field *L, accepts string, parse func(texts []string) (L, error)
 	return v
 }
 
-// errSyntax is returned by parsers that have no more specific error. valueOf replaces it with the accepted syntax.
+// errSyntax is returned by parsers that have no more specific error. ValueOf replaces it with the accepted syntax.
 var errSyntax = errors.New("invalid syntax")
 
-// listOf accepts a comma-separated list and parses each element.
-func listOf[E any](field *[]E, accepts string, parse func(text string) (E, error)) Value {
+// ListOf accepts a comma-separated list and parses each element.
+func ListOf[E any](field *[]E, accepts string, parse func(text string) (E, error)) Value {
 	return list(field, accepts, func(texts []string) (elements []E, err error) {
 		for _, text := range texts {
 			element, err := parse(text)
@@ -115,9 +137,9 @@ func listOf[E any](field *[]E, accepts string, parse func(text string) (E, error
 	})
 }
 
-// words accepts a comma-separated list of valid strings.
-func words(field *[]string, accepts string, valid func(text string) bool) Value {
-	return listOf(field, accepts, func(text string) (string, error) {
+// Words accepts a comma-separated list of valid strings.
+func Words(field *[]string, accepts string, valid func(text string) bool) Value {
+	return ListOf(field, accepts, func(text string) (string, error) {
 		if !valid(text) {
 			return "", errSyntax
 		}
@@ -156,9 +178,9 @@ func patterns(field *session.Patterns) Value {
 		})
 }
 
-// networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
-func networks(field *[]netip.Prefix) Value {
-	return listOf(field, "addresses or networks such as 10.0.0.0/8", func(text string) (netip.Prefix, error) {
+// Networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
+func Networks(field *[]netip.Prefix) Value {
+	return ListOf(field, "addresses or networks such as 10.0.0.0/8", func(text string) (netip.Prefix, error) {
 		if address, err := netip.ParseAddr(text); err == nil {
 			return address.Prefix(address.BitLen())
 		}
@@ -169,7 +191,7 @@ func networks(field *[]netip.Prefix) Value {
 // httpURL accepts an HTTP or HTTPS URL, or an empty value for none. Errors do not echo the input, which may contain a
 // password.
 func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
-	v := valueOf(field, accepts, func(text string) (*url.URL, error) {
+	v := ValueOf(field, accepts, func(text string) (*url.URL, error) {
 		if text == "" {
 			return nil, nil
 		}
@@ -190,35 +212,31 @@ func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
 
 // originList accepts a comma-separated list of origins.
 func originList(field **origins.List) Value {
-	return Value{IsList: true, check: func() error { return nil }, set: func(text string) error {
-		list, err := origins.Parse(text)
-		if err != nil {
-			return fmt.Errorf("is invalid: %w", err)
-		}
-		*field = list
-		return nil
-	}}
+	v := Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
+	v.IsList = true
+	return v
 }
 
 // requestTarget accepts a path with an optional query, or an empty value.
 func requestTarget(field *string) Value {
-	return valueOf(field, "a path such as /healthz", asIs, func(text string) bool {
+	return ValueOf(field, "a path such as /healthz", asIs, func(text string) bool {
 		_, err := url.ParseRequestURI(text)
 		return text == "" || err == nil && text[0] == '/' && isWord(text)
 	})
 }
 
-func yesNo(field *bool) Value {
-	v := valueOf(field, "true or false", strconv.ParseBool, all)
+// Bool accepts true or false.
+func Bool(field *bool) Value {
+	v := ValueOf(field, "true or false", strconv.ParseBool, all)
 	v.IsSwitch = true
 	return v
 }
 
-// choice accepts the names in values.
-func choice[V comparable](field *V, values map[string]V) Value {
+// Choice accepts the names in values.
+func Choice[V comparable](field *V, values map[string]V) Value {
 	names := slices.Sorted(maps.Keys(values))
 	last := len(names) - 1
-	return valueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
+	return ValueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
 		v, known := values[text]
 		if !known {
 			return v, errSyntax
@@ -230,7 +248,7 @@ func choice[V comparable](field *V, values map[string]V) Value {
 // requestRate accepts a number of requests per second.
 func requestRate(field *float64) Value {
 	const most = 1e9 // far more than a node can serve
-	return valueOf(field, "a number of requests per second, or 0 for no limit", func(text string) (float64, error) {
+	return ValueOf(field, "a number of requests per second, or 0 for no limit", func(text string) (float64, error) {
 		return strconv.ParseFloat(text, 64)
 	}, func(n float64) bool { return n >= 0 && n <= most })
 }
@@ -238,8 +256,8 @@ func requestRate(field *float64) Value {
 // integer is the constraint for numeric fields.
 type integer interface{ ~int | ~int64 | ~uint64 }
 
-// unbounded, passed as the maximum, means no upper bound.
-const unbounded = 1 << 50
+// Unbounded, passed as the maximum, means no upper bound.
+const Unbounded = 1 << 50
 
 // bounded accepts values from least to most, inclusive. format renders the bounds for errors and
 // docs/reference/settings.md.
@@ -247,24 +265,26 @@ func bounded[N integer](
 	field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string,
 ) Value {
 	bounds := "from " + format(least) + " to " + format(most)
-	if most == unbounded {
+	if most == Unbounded {
 		bounds = "no less than " + format(least)
 	}
-	v := valueOf(field, kind+" "+bounds, parse, func(n N) bool {
-		return n >= least && (n <= most || most == unbounded)
+	v := ValueOf(field, kind+" "+bounds, parse, func(n N) bool {
+		return n >= least && (n <= most || most == Unbounded)
 	})
 	v.Bounds = bounds
 	return v
 }
 
-func number(field *int, least, most int) Value {
+// Number accepts a whole number from least to most.
+func Number(field *int, least, most int) Value {
 	return bounded(field, "a whole number", least, most, strconv.Atoi, strconv.Itoa)
 }
 
 // zeroUnits shortens formatted durations, such as 1h0m0s to 1h.
 var zeroUnits = strings.NewReplacer("h0m0s", "h", "m0s", "m")
 
-func duration(field *time.Duration, least, most time.Duration) Value {
+// Duration accepts a duration from least to most.
+func Duration(field *time.Duration, least, most time.Duration) Value {
 	return bounded(field, "a duration such as 90s", least, most, time.ParseDuration, func(d time.Duration) string {
 		return zeroUnits.Replace(d.String())
 	})
@@ -276,8 +296,8 @@ var units = []struct {
 	bytes int64
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
-// size accepts a number of bytes, with or without a unit.
-func size[N integer](field *N, least, most N) Value {
+// Size accepts a number of bytes, with or without a unit.
+func Size[N integer](field *N, least, most N) Value {
 	return bounded(field, "bytes, such as 1048576 or 1MiB,", least, most, func(text string) (N, error) {
 		unit := int64(1)
 		for _, u := range units {
@@ -286,7 +306,7 @@ func size[N integer](field *N, least, most N) Value {
 			}
 		}
 		n, err := strconv.ParseInt(text, 10, 64)
-		if err == nil && (n < 0 || n > unbounded/unit) {
+		if err == nil && (n < 0 || n > Unbounded/unit) {
 			err = errSyntax
 		}
 		return N(n * unit), err
@@ -302,7 +322,7 @@ func size[N integer](field *N, least, most N) Value {
 
 // lifetime accepts a session timeout or "never".
 func lifetime(field *time.Duration) Value {
-	return valueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
+	return ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
 		if text == "never" {
 			return session.Never, nil
 		}
@@ -314,7 +334,7 @@ var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 
 // nodeName accepts a node name. An empty value selects the host name.
 func nodeName(field *string) Value {
-	return valueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
+	return ValueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
 		return cmp.Or(text, hostName()), nil
 	}, nodeNamePattern.MatchString)
 }
@@ -328,7 +348,7 @@ func hostName() string {
 
 // pathPrefix is a clean URL path without a trailing slash, or empty.
 func pathPrefix(field *string) Value {
-	return valueOf(field, "a path such as /.klatch", asIs, func(text string) bool {
+	return ValueOf(field, "a path such as /.klatch", asIs, func(text string) bool {
 		return text == "" || len(text) > 1 && path.Clean("/"+text) == text && !strings.ContainsAny(text, "?#% ")
 	})
 }
