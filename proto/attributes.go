@@ -128,7 +128,7 @@ func (a Attributes) With(set map[string]Attribute, remove map[string]bool) Attri
 }
 
 // attributes codes a flat array with the name, kind and data of each attribute.
-func (c *codec) attributes(a *Attributes) {
+func (c *Codec) attributes(a *Attributes) {
 	n := c.groups(a.Len(), 3)
 	if c.decoding {
 		*a = c.decodeAttributes(n)
@@ -138,12 +138,12 @@ func (c *codec) attributes(a *Attributes) {
 		one := a.at(i)
 		must(c.enc.EncodeString(string(one.name)))
 		must(c.enc.EncodeUint(uint64(one.Kind)))
-		c.bytes(&one.Data)
+		c.Bytes(&one.Data)
 	}
 }
 
 // decodeAttributes decodes n attributes, copying their bytes only once.
-func (c *codec) decodeAttributes(n int) Attributes {
+func (c *Codec) decodeAttributes(n int) Attributes {
 	all := make([]namedAttribute, 0, fewAttributes)
 	for i := 0; i < n && c.err == nil; i++ {
 		name := c.view()

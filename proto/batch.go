@@ -16,11 +16,11 @@ type Batch struct {
 
 func (Batch) kind() (number, fields int) { return 1, 5 }
 
-func (b Batch) wire(c *codec) Message {
+func (b Batch) wire(c *Codec) Message {
 	c.sender(&b.Sender)
-	c.uint(&b.Seq)
+	c.Uint(&b.Seq)
 	b.Unknown = c.items(&b.Items)
-	c.bool(&b.Confirm)
+	c.Bool(&b.Confirm)
 	return result[Message](c, b)
 }
 
@@ -38,18 +38,18 @@ func PackBatch(sender Sender, seq uint64, items [][]byte, confirm bool, limit in
 	c := newFrame()
 	encodeHeader(c, Batch{})
 	c.sender(&sender)
-	c.uint(&seq)
+	c.Uint(&seq)
 	c.array(packed, 0)
 	for _, item := range items[:packed] {
 		c.buf.Write(item)
 	}
-	c.bool(&confirm)
+	c.Bool(&confirm)
 	return c.finish(), packed
 }
 
 // items codes a list of notifications. A decoder skips those of unknown type and returns their number.
-func (c *codec) items(items *[]Notification) (unknown int) {
-	list(c, items, 1, func(c *codec, item *Notification) {
+func (c *Codec) items(items *[]Notification) (unknown int) {
+	List(c, items, 1, func(c *Codec, item *Notification) {
 		if c.decoding {
 			*item = decodeNotification(c)
 		} else {

@@ -32,23 +32,23 @@ func ChangeKey(tenant, database string) Key {
 }
 
 // Encode returns the msgpack encoding.
-func (r ChangeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
+func (r ChangeRecord) Encode() []byte { return EncodeRecord(r.wire, 0) }
 
 // DecodeChangeRecord decodes the output of [ChangeRecord.Encode].
 func DecodeChangeRecord(p []byte) (ChangeRecord, error) {
-	return byValue(decodeRecord(p, "changes of the origin", (*ChangeRecord).wire))
+	return byValue(DecodeRecord(p, "changes of the origin", (*ChangeRecord).wire))
 }
 
-func (r *ChangeRecord) wire(c *codec) {
-	c.record(changeSchema, changeRecordFields, 0)
+func (r *ChangeRecord) wire(c *Codec) {
+	c.Record(changeSchema, changeRecordFields, 0)
 	c.sender(&r.Holder)
-	c.uint(&r.Term)
-	c.string(&r.Sequence)
-	c.version(&r.Last)
-	tuples(c, &r.Pending, originChangeFields, func(c *codec, change *OriginChange) {
-		c.string(&change.ID)
-		c.bool(&change.Deleted)
-		c.version(&change.Version)
+	c.Uint(&r.Term)
+	c.String(&r.Sequence)
+	c.Version(&r.Last)
+	tuples(c, &r.Pending, originChangeFields, func(c *Codec, change *OriginChange) {
+		c.String(&change.ID)
+		c.Bool(&change.Deleted)
+		c.Version(&change.Version)
 	})
-	c.string(&r.Created)
+	c.String(&r.Created)
 }

@@ -12,14 +12,16 @@ import (
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// A codec either encodes or decodes msgpack in memory; below, "to code" means whichever of the two it does. Every type
+// A Codec either encodes or decodes msgpack in memory; below, "to code" means whichever of the two it does. Every type
 // describes its format once, in a method named wire that passes a pointer to each field, in order, to a method of the
 // codec. An encoder only reads through these pointers, so values can be shared while they are encoded. A decoder writes
 // through them.
 //
 // Encoding cannot fail. Decoding errors are sticky: after the first, all fields decode as zero, so a wire method needs
 // no error checks.
-type codec struct {
+//
+// The exported methods are for the packages that [Register] a kind of their own.
+type Codec struct {
 	decoding bool
 	extra    int // remaining elements of a record beyond the required ones
 
@@ -35,7 +37,7 @@ type codec struct {
 }
 
 var encoders = sync.Pool{New: func() any {
-	c := &codec{}
+	c := &Codec{}
 	c.enc = msgpack.NewEncoder(&c.buf)
 	return c
 }}
@@ -43,10 +45,10 @@ var encoders = sync.Pool{New: func() any {
 // maxPooledBytes is the largest buffer returned to the pool.
 const maxPooledBytes = 16 << 10
 
-func newEncoder() *codec { return encoders.Get().(*codec) }
+func newEncoder() *Codec { return encoders.Get().(*Codec) }
 
 // finish returns the encoded bytes. The encoder must not be used afterwards.
-func (c *codec) finish() []byte {
+func (c *Codec) finish() []byte {
 	if c.buf.Cap() > maxPooledBytes {
 		return c.buf.Bytes()
 	}
@@ -62,20 +64,24 @@ func must(err error) {
 	}
 }
 
-func newDecoder(p []byte) *codec {
-	c := &codec{}
-	c.startDecoding(p)
+func newDecoder(p []byte) *Codec {
+	c := &Codec{}
+	c.StartDecoding(p)
 	return c
 }
 
-func (c *codec) startDecoding(p []byte) {
+// StartDecoding makes c a decoder of p, for callers that read only the first fields of many records.
+func (c *Codec) StartDecoding(p []byte) {
 	c.decoding, c.input, c.err = true, p, nil
 	c.src.Reset(p)
 	c.dec.Reset(&c.src)
 }
 
+// Err returns the first decoding error.
+func (c *Codec) Err() error { return c.err }
+
 // fail records err, unless it is nil or another error came first.
-func (c *codec) fail(err error) {
+func (c *Codec) fail(err error) {
 	if c.err != nil || err == nil {
 		return
 	}
@@ -86,10 +92,10 @@ func (c *codec) fail(err error) {
 }
 
 // corrupt fails with ErrCorrupt and a description.
-func (c *codec) corrupt(format string, args ...any) { c.fail(fmt.Errorf(format, args...)) }
+func (c *Codec) corrupt(format string, args ...any) { c.fail(fmt.Errorf(format, args...)) }
 
 // expectEnd fails if any input remains, and returns the first decoding error.
-func (c *codec) expectEnd() error {
+func (c *Codec) expectEnd() error {
 	if c.src.Len() > 0 {
 		c.corrupt("%d bytes after the end", c.src.Len())
 	}
@@ -97,7 +103,7 @@ func (c *codec) expectEnd() error {
 }
 
 // read calls a msgpack decoder method, or returns the zero value if an error has already occurred.
-func read[T any](c *codec, verb func() (T, error)) T {
+func read[T any](c *Codec, verb func() (T, error)) T {
 	var zero T
 	if c.err != nil {
 		return zero
@@ -111,7 +117,7 @@ func read[T any](c *codec, verb func() (T, error)) T {
 }
 
 // view decodes a string or byte slice. The result aliases the input.
-func (c *codec) view() []byte {
+func (c *Codec) view() []byte {
 	n := read(c, c.dec.DecodeBytesLen)
 	if c.err != nil || n < 0 { // a negative length means nil
 		return nil
@@ -129,7 +135,7 @@ func (c *codec) view() []byte {
 const maxTrailing = 64 << 10
 
 // trailing reads n elements without decoding them, and returns their bytes.
-func (c *codec) trailing(n int) []byte {
+func (c *Codec) trailing(n int) []byte {
 	if n > 0 && c.src.Len() > maxTrailing {
 		c.corrupt("more than %d bytes of unknown elements", maxTrailing)
 	}
@@ -140,8 +146,8 @@ func (c *codec) trailing(n int) []byte {
 	return kept
 }
 
-// uint, bool, string and bytes code the primitive types of msgpack.
-func (c *codec) uint(n *uint64) {
+// Uint codes an unsigned integer.
+func (c *Codec) Uint(n *uint64) {
 	if c.decoding {
 		*n = read(c, c.dec.DecodeUint64)
 	} else {
@@ -149,7 +155,8 @@ func (c *codec) uint(n *uint64) {
 	}
 }
 
-func (c *codec) bool(b *bool) {
+// Bool codes a boolean.
+func (c *Codec) Bool(b *bool) {
 	if c.decoding {
 		*b = read(c, c.dec.DecodeBool)
 	} else {
@@ -157,7 +164,8 @@ func (c *codec) bool(b *bool) {
 	}
 }
 
-func (c *codec) string(s *string) {
+// String codes a string.
+func (c *Codec) String(s *string) {
 	if c.decoding {
 		*s = string(c.view())
 	} else {
@@ -165,7 +173,8 @@ func (c *codec) string(s *string) {
 	}
 }
 
-func (c *codec) bytes(p *[]byte) {
+// Bytes codes a byte slice. A decoded one does not alias the input.
+func (c *Codec) Bytes(p *[]byte) {
 	if c.decoding {
 		*p = bytes.Clone(c.view())
 	} else {
@@ -174,22 +183,22 @@ func (c *codec) bytes(p *[]byte) {
 }
 
 // set stores a decoded value in a field. An encoder leaves the field alone.
-func set[T any](c *codec, field *T, value T) {
+func set[T any](c *Codec, field *T, value T) {
 	if c.decoding {
 		*field = value
 	}
 }
 
-// clamped codes an integer of any type. A value above limit decodes as limit.
-func clamped[T ~uint8 | ~uint32 | ~int](c *codec, field *T, limit T) {
+// Clamped codes an integer of any type. A value above limit decodes as limit.
+func Clamped[T ~uint8 | ~uint32 | ~int](c *Codec, field *T, limit T) {
 	n := uint64(*field)
-	c.uint(&n)
+	c.Uint(&n)
 	set(c, field, T(min(n, uint64(limit))))
 }
 
 // bounded encodes n and returns it, or returns the decoded number. A decoded number above limit is an error.
-func (c *codec) bounded(what string, n, limit uint64) uint64 {
-	c.uint(&n)
+func (c *Codec) bounded(what string, n, limit uint64) uint64 {
+	c.Uint(&n)
 	if c.decoding && n > limit {
 		c.corrupt("%s %d is out of range", what, n)
 		return 0
@@ -197,7 +206,8 @@ func (c *codec) bounded(what string, n, limit uint64) uint64 {
 	return n
 }
 
-func (c *codec) version(v *Version) {
+// Version codes a version.
+func (c *Codec) Version(v *Version) {
 	set(c, v, Version(c.bounded("version", uint64(*v), uint64(MaxVersion))))
 }
 
@@ -205,24 +215,25 @@ func (c *codec) version(v *Version) {
 const maxMillis = 9e12
 
 // millis is like bounded for a number of milliseconds. A negative one is encoded as 0.
-func (c *codec) millis(ms int64) int64 {
+func (c *Codec) millis(ms int64) int64 {
 	return int64(c.bounded("time in ms", uint64(max(ms, 0)), maxMillis))
 }
 
-func (c *codec) duration(d *time.Duration) {
+// Duration codes a duration, with millisecond precision.
+func (c *Codec) Duration(d *time.Duration) {
 	set(c, d, time.Duration(c.millis(d.Milliseconds()))*time.Millisecond)
 }
 
-func (c *codec) time(t *time.Time) { set(c, t, time.UnixMilli(c.millis(t.UnixMilli()))) }
+func (c *Codec) time(t *time.Time) { set(c, t, time.UnixMilli(c.millis(t.UnixMilli()))) }
 
-// deadline codes an expiry time. The zero time means never, and is encoded as 0.
-func (c *codec) deadline(t *time.Time) {
+// Deadline codes an expiry time. The zero time means never, and is encoded as 0.
+func (c *Codec) Deadline(t *time.Time) {
 	if ms := c.millis(t.UnixMilli()); ms != 0 {
 		set(c, t, time.UnixMilli(ms))
 	}
 }
 
-func (c *codec) key(k *Key) {
+func (c *Codec) key(k *Key) {
 	if !c.decoding {
 		must(c.enc.EncodeString(k.Wire()))
 		return
@@ -233,7 +244,7 @@ func (c *codec) key(k *Key) {
 }
 
 // null reports whether a value is absent, which is encoded as nil. If it is not, the caller codes the value.
-func (c *codec) null(absent bool) bool {
+func (c *Codec) null(absent bool) bool {
 	if !c.decoding {
 		if absent {
 			must(c.enc.EncodeNil())
@@ -249,7 +260,7 @@ func (c *codec) null(absent bool) bool {
 
 // array encodes the array length n and returns it, or returns the decoded length. A decoded length is an error if it
 // is below atLeast or exceeds the remaining input, since each element takes at least one byte.
-func (c *codec) array(n, atLeast int) int {
+func (c *Codec) array(n, atLeast int) int {
 	if !c.decoding {
 		must(c.enc.EncodeArrayLen(n))
 		return n
@@ -263,7 +274,7 @@ func (c *codec) array(n, atLeast int) int {
 }
 
 // groups is like array for a flat array that holds n groups of width elements. It returns the number of groups.
-func (c *codec) groups(n, width int) int {
+func (c *Codec) groups(n, width int) int {
 	elements := c.array(n*width, 0)
 	if elements%width != 0 {
 		c.corrupt("array of %d elements, a multiple of %d expected", elements, width)
@@ -271,8 +282,8 @@ func (c *codec) groups(n, width int) int {
 	return elements / width
 }
 
-// list codes a slice as a flat array, in which each item takes width elements.
-func list[T any](c *codec, all *[]T, width int, item func(*codec, *T)) {
+// List codes a slice as a flat array, in which each item takes width elements.
+func List[T any](c *Codec, all *[]T, width int, item func(*Codec, *T)) {
 	if n := c.groups(len(*all), width); c.decoding {
 		*all = make([]T, n)
 	}
@@ -283,19 +294,19 @@ func list[T any](c *codec, all *[]T, width int, item func(*codec, *T)) {
 
 // tuples codes a slice as an array of arrays, each with the given number of elements. Extra elements from newer
 // releases are skipped.
-func tuples[T any](c *codec, all *[]T, elements int, item func(*codec, *T)) {
-	list(c, all, 1, func(c *codec, one *T) {
+func tuples[T any](c *Codec, all *[]T, elements int, item func(*Codec, *T)) {
+	List(c, all, 1, func(c *Codec, one *T) {
 		found := c.array(elements, elements)
 		item(c, one)
 		c.trailing(found - elements)
 	})
 }
 
-func (c *codec) strings(all *[]string) { list(c, all, 1, (*codec).string) }
+func (c *Codec) strings(all *[]string) { List(c, all, 1, (*Codec).String) }
 
 // optional codes a pointer to a struct, as nil or as an array of exactly the given number of elements. If it returns
 // true, the pointer is set, and the caller must code the elements.
-func optional[T any](c *codec, field **T, elements int) bool {
+func optional[T any](c *Codec, field **T, elements int) bool {
 	if c.null(*field == nil) {
 		return false
 	}

@@ -27,7 +27,7 @@ type Document struct {
 	Readers []Sender  // nodes that may hold a read lease on this version
 	Revoked time.Time // when a writer blocked new read leases; zero if none has
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // Clone returns a copy of d. Body is shared and must not be modified.
@@ -41,31 +41,31 @@ func (d *Document) Clone() *Document {
 func (d *Document) Stamp(v Version, writer uint64) {
 	d.Version, d.Writer = v, writer
 	d.Readers, d.Revoked = nil, time.Time{}
-	d.Writes = remember(d.Writes, Write{Version: v, Writer: writer})
+	d.Writes = Remember(d.Writes, Write{Version: v, Writer: writer})
 }
 
 // Encode returns the msgpack encoding.
-func (d *Document) Encode() []byte { return encodeRecord(d.wire, len(d.Body)) }
+func (d *Document) Encode() []byte { return EncodeRecord(d.wire, len(d.Body)) }
 
 // DecodeDocument decodes the output of [Document.Encode]. The result does not alias p.
 func DecodeDocument(p []byte) (*Document, error) {
-	return decodeRecord(p, "document record", (*Document).wire)
+	return DecodeRecord(p, "document record", (*Document).wire)
 }
 
-func (d *Document) wire(c *codec) {
-	c.record(documentSchema, documentFields, d.newer.len())
-	c.version(&d.Version)
-	c.uint(&d.Writer)
-	c.writes(&d.Writes)
-	c.string(&d.ID)
-	c.bool(&d.Deleted)
-	c.deadline(&d.Expires)
-	c.string(&d.ContentType)
-	c.bytes(&d.Body)
-	list(c, &d.Readers, 2, (*codec).sender)
-	c.deadline(&d.Revoked)
+func (d *Document) wire(c *Codec) {
+	c.Record(documentSchema, documentFields, d.newer.Len())
+	c.Version(&d.Version)
+	c.Uint(&d.Writer)
+	c.Writes(&d.Writes)
+	c.String(&d.ID)
+	c.Bool(&d.Deleted)
+	c.Deadline(&d.Expires)
+	c.String(&d.ContentType)
+	c.Bytes(&d.Body)
+	List(c, &d.Readers, 2, (*Codec).sender)
+	c.Deadline(&d.Revoked)
 	if len(d.Readers) == 0 {
 		set(c, &d.Readers, nil) // as after Stamp
 	}
-	c.newer(&d.newer)
+	c.Newer(&d.newer)
 }

@@ -36,7 +36,7 @@ func TestDocumentRoundTrip(t *testing.T) {
 func TestDocumentPreservesUnknownFields(t *testing.T) {
 	later := []byte{0x92, 0x01, 0xa1, 'x', 0xc0} // encodes [1,"x"], nil
 	record := sampleDocument()
-	record.newer = &newerElements{2, later}
+	record.newer = &NewerElements{2, later}
 	got, err := DecodeDocument(record.Encode())
 	if err != nil {
 		t.Fatal(err)

@@ -30,25 +30,25 @@ type Heartbeat struct {
 // maxMicros limits decoded durations, so that time.Duration does not overflow.
 const maxMicros = 9e15
 
-func (c *codec) micros(d *time.Duration) {
+func (c *Codec) micros(d *time.Duration) {
 	n := uint64(max(d.Microseconds(), 0))
-	c.uint(&n)
+	c.Uint(&n)
 	set(c, d, time.Duration(min(n, maxMicros))*time.Microsecond)
 }
 
 func (Heartbeat) kind() (number, fields int) { return 2, 11 }
 
-func (h Heartbeat) wire(c *codec) Message {
+func (h Heartbeat) wire(c *Codec) Message {
 	c.sender(&h.Sender)
-	c.uint(&h.Last)
-	c.uint(&h.To)
-	c.uint(&h.Sent)
-	c.uint(&h.Echo)
+	c.Uint(&h.Last)
+	c.Uint(&h.To)
+	c.Uint(&h.Sent)
+	c.Uint(&h.Echo)
 	c.micros(&h.Held)
-	c.uint(&h.Applied)
-	clamped(c, &h.Reply, ReplyStream)
+	c.Uint(&h.Applied)
+	Clamped(c, &h.Reply, ReplyStream)
 	c.micros(&h.StoreDownFor)
-	c.bool(&h.Expedite)
+	c.Bool(&h.Expedite)
 	return result[Message](c, h)
 }
 

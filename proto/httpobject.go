@@ -25,32 +25,32 @@ type HTTPObject struct {
 }
 
 // Encode returns the msgpack encoding.
-func (o HTTPObject) Encode() []byte { return encodeRecord(o.wire, len(o.Body)) }
+func (o HTTPObject) Encode() []byte { return EncodeRecord(o.wire, len(o.Body)) }
 
 // DecodeHTTPObject decodes the output of [HTTPObject.Encode]. The result does not alias p.
 func DecodeHTTPObject(p []byte) (HTTPObject, error) {
-	return byValue(decodeRecord(p, "HTTP object", (*HTTPObject).wire))
+	return byValue(DecodeRecord(p, "HTTP object", (*HTTPObject).wire))
 }
 
-func (o *HTTPObject) wire(c *codec) {
-	c.record(httpObjectSchema, httpObjectFields, 0)
-	c.string(&o.URL)
-	c.uint(&o.Epoch)
-	clamped(c, &o.Status, 999)
+func (o *HTTPObject) wire(c *Codec) {
+	c.Record(httpObjectSchema, httpObjectFields, 0)
+	c.String(&o.URL)
+	c.Uint(&o.Epoch)
+	Clamped(c, &o.Status, 999)
 	c.header(&o.Header)
 	c.header(&o.Selecting)
 	c.time(&o.Requested)
 	c.time(&o.Received)
-	c.bytes(&o.Body)
+	c.Bytes(&o.Body)
 }
 
 // header codes h as an array of arrays, each holding a field name followed by its values.
-func (c *codec) header(h *map[string][]string) {
+func (c *Codec) header(h *map[string][]string) {
 	var fields [][]string
 	for _, name := range slices.Sorted(maps.Keys(*h)) {
 		fields = append(fields, append([]string{name}, (*h)[name]...))
 	}
-	list(c, &fields, 1, (*codec).strings)
+	List(c, &fields, 1, (*Codec).strings)
 	if !c.decoding {
 		return
 	}

@@ -52,39 +52,39 @@ func IsIntent(value []byte) bool {
 }
 
 // Encode returns the msgpack encoding.
-func (i Intent) Encode() []byte { return encodeRecord(i.wire, len(i.Value)) }
+func (i Intent) Encode() []byte { return EncodeRecord(i.wire, len(i.Value)) }
 
 // DecodeIntent decodes the output of [Intent.Encode].
 func DecodeIntent(p []byte) (Intent, error) {
-	return byValue(decodeRecord(p, "intent", (*Intent).wire))
+	return byValue(DecodeRecord(p, "intent", (*Intent).wire))
 }
 
-func (i *Intent) wire(c *codec) {
-	c.record(intentSchema, intentFields, 0)
+func (i *Intent) wire(c *Codec) {
+	c.Record(intentSchema, intentFields, 0)
 	if !c.null(i.Commit == Key{}) {
 		c.key(&i.Commit)
 	}
-	c.bool(&i.Exists)
-	c.uint(&i.CAS)
-	c.deadline(&i.Expires)
-	c.bytes(&i.Value)
+	c.Bool(&i.Exists)
+	c.Uint(&i.CAS)
+	c.Deadline(&i.Expires)
+	c.Bytes(&i.Value)
 }
 
 // Encode returns the msgpack encoding.
-func (r Commit) Encode() []byte { return encodeRecord(r.wire, 0) }
+func (r Commit) Encode() []byte { return EncodeRecord(r.wire, 0) }
 
 // DecodeCommit decodes the output of [Commit.Encode].
 func DecodeCommit(p []byte) (Commit, error) {
-	return byValue(decodeRecord(p, "commit", (*Commit).wire))
+	return byValue(DecodeRecord(p, "commit", (*Commit).wire))
 }
 
-func (r *Commit) wire(c *codec) {
-	c.record(commitSchema, commitFields, 0)
-	c.bool(&r.Done)
-	tuples(c, &r.Changes, commitChangeFields, func(c *codec, change *CommitChange) {
+func (r *Commit) wire(c *Codec) {
+	c.Record(commitSchema, commitFields, 0)
+	c.Bool(&r.Done)
+	tuples(c, &r.Changes, commitChangeFields, func(c *Codec, change *CommitChange) {
 		c.key(&change.Key)
-		clamped(c, &change.Verb, math.MaxUint8)
-		c.deadline(&change.Expires)
-		c.bytes(&change.Value)
+		Clamped(c, &change.Verb, math.MaxUint8)
+		c.Deadline(&change.Expires)
+		c.Bytes(&change.Value)
 	})
 }

@@ -41,7 +41,7 @@ func TestNewKeyHashesUnsafeIDs(t *testing.T) {
 
 func TestKeyStringShowsOnlySessionIDs(t *testing.T) {
 	const id = "connect.sid:of-another-application"
-	if shown := NewKey("t", KindValue, id).String(); strings.Contains(shown, id) {
+	if shown := NewKey("t", KindDocument, id).String(); strings.Contains(shown, id) {
 		t.Errorf("String() = %q shows what a client may keep secret", shown)
 	}
 	if shown := NewKey("t", KindSession, "abc").String(); shown != "t/s/abc" {

@@ -15,8 +15,8 @@ func TestKindNamesAreDistinct(t *testing.T) {
 
 func TestDecodeRejectsCorruptRecordsOfEveryKnownFormat(t *testing.T) {
 	keys := []Key{TenantLogKey("t"), NodeIndexKey("t")}
-	for kind, known := range kinds {
-		if known.decode != nil && kind != KindNode {
+	for kind := Kind('a'); kind <= 'z'; kind++ {
+		if kind.Info().Decode != nil && kind != KindNode {
 			keys = append(keys, NewKey("t", kind, "a"))
 		}
 	}
@@ -27,5 +27,23 @@ func TestDecodeRejectsCorruptRecordsOfEveryKnownFormat(t *testing.T) {
 	}
 	if got, err := Decode(NewKey("t", 'k', "a"), []byte("garbage")); got != nil || err != nil {
 		t.Errorf("Decode(unknown kind) = %v, %v, want nil, nil", got, err)
+	}
+}
+
+func TestRegisterRejectsConflicts(t *testing.T) {
+	for kind, info := range map[Kind]KindInfo{
+		KindSession: {Name: "taken"},
+		'K':         {Name: "uppercase"},
+		'j':         {},
+		'l':         {Name: "second", Quota: Quota{Class: SessionQuota}},
+	} {
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Errorf("Register(%c, %q) returned, want a panic", kind, info.Name)
+				}
+			}()
+			Register(kind, info)
+		}()
 	}
 }

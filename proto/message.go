@@ -13,7 +13,7 @@ const MaxMessageBytes = 1200
 // Message is a message between nodes, such as [Batch] or [Heartbeat].
 type Message interface {
 	kind() (number, fields int) // see tagged
-	wire(c *codec) Message
+	wire(c *Codec) Message
 }
 
 // Messages returns the zero value of every message type, for exhaustive tests.
@@ -34,7 +34,7 @@ func EncodeMessage(m Message) []byte {
 }
 
 // newFrame starts encoding a message.
-func newFrame() *codec {
+func newFrame() *Codec {
 	c := newEncoder()
 	c.buf.WriteByte(WireVersion)
 	return c
@@ -67,9 +67,9 @@ type Sender struct {
 }
 
 // sender codes two fields.
-func (c *codec) sender(s *Sender) {
-	c.string(&s.Node)
-	c.uint(&s.Incarnation)
+func (c *Codec) sender(s *Sender) {
+	c.String(&s.Node)
+	c.Uint(&s.Incarnation)
 }
 
 // Point is a sender's highest batch number so far.
@@ -83,9 +83,9 @@ type Leave Point
 
 func (Leave) kind() (number, fields int) { return 3, 3 }
 
-func (l Leave) wire(c *codec) Message {
+func (l Leave) wire(c *Codec) Message {
 	c.sender(&l.Sender)
-	c.uint(&l.Last)
+	c.Uint(&l.Last)
 	return result[Message](c, l)
 }
 
@@ -98,9 +98,9 @@ type State struct {
 
 func (State) kind() (number, fields int) { return 4, 4 }
 
-func (s State) wire(c *codec) Message {
+func (s State) wire(c *Codec) Message {
 	c.sender(&s.Point.Sender)
-	c.uint(&s.Point.Last)
+	c.Uint(&s.Point.Last)
 	c.items(&s.Items)
 	return result[Message](c, s)
 }

@@ -51,20 +51,23 @@ type NodeMeta struct {
 	Channels Channels
 	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces.
 	Settings string
-	// Redis is the advertised or bound address of the Redis port, or empty. It has at most MaxRedisAddress bytes.
-	Redis string
+	// Endpoint is the address at which a module's clients reach the node, if the module tells them about other nodes.
+	// It has at most MaxEndpointBytes.
+	Endpoint string
+	// Kinds is the number of kinds of record that the node works with. It is higher on a node with more modules.
+	Kinds uint8
 }
 
-// MaxRedisAddress limits NodeMeta.Redis, so that the encoded form stays below MaxNodeMetaBytes.
-const MaxRedisAddress = 80
+// MaxEndpointBytes limits NodeMeta.Endpoint, so that the encoded form stays below MaxNodeMetaBytes.
+const MaxEndpointBytes = 80
 
-const nodeMetaFields = 12
+const nodeMetaFields = 13
 
 // maxStoreBytes limits NodeMeta.Store, so that the encoded form stays below MaxNodeMetaBytes.
 const maxStoreBytes = 160
 
 // Encode returns the msgpack encoding.
-func (m NodeMeta) Encode() []byte { return encodeRecord(m.wire, 0) }
+func (m NodeMeta) Encode() []byte { return EncodeRecord(m.wire, 0) }
 
 // shortened elides the middle of a long text with "…".
 func shortened(text string, most int) string {
@@ -78,22 +81,23 @@ func shortened(text string, most int) string {
 
 // DecodeNodeMeta decodes the output of [NodeMeta.Encode].
 func DecodeNodeMeta(p []byte) (NodeMeta, error) {
-	return byValue(decodeRecord(p, "node meta", (*NodeMeta).wire))
+	return byValue(DecodeRecord(p, "node meta", (*NodeMeta).wire))
 }
 
-func (m *NodeMeta) wire(c *codec) {
-	c.record(WireVersion, nodeMetaFields, 0)
-	c.string(&m.Release)
-	c.string(&m.HTTP)
-	c.string(&m.Admin)
+func (m *NodeMeta) wire(c *Codec) {
+	c.Record(WireVersion, nodeMetaFields, 0)
+	c.String(&m.Release)
+	c.String(&m.HTTP)
+	c.String(&m.Admin)
 	set(c, &m.State, NodeState(c.bounded("node state", uint64(m.State), math.MaxUint8)))
-	c.uint(&m.Started)
-	c.string(&m.StoreID)
+	c.Uint(&m.Started)
+	c.String(&m.StoreID)
 	store := shortened(m.Store, maxStoreBytes)
-	c.string(&store)
+	c.String(&store)
 	set(c, &m.Store, shortened(store, maxStoreBytes))
-	c.bool(&m.Application)
-	c.uint((*uint64)(&m.Channels))
-	c.string(&m.Settings)
-	c.string(&m.Redis)
+	c.Bool(&m.Application)
+	c.Uint((*uint64)(&m.Channels))
+	c.String(&m.Settings)
+	c.String(&m.Endpoint)
+	Clamped(c, &m.Kinds, math.MaxUint8)
 }

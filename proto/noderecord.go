@@ -37,31 +37,31 @@ func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#secrets"} }
 
 // Encode returns the msgpack encoding.
-func (r NodeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
+func (r NodeRecord) Encode() []byte { return EncodeRecord(r.wire, 0) }
 
 // DecodeNodeRecord decodes the output of [NodeRecord.Encode].
 func DecodeNodeRecord(p []byte) (NodeRecord, error) {
-	return byValue(decodeRecord(p, "node record", (*NodeRecord).wire))
+	return byValue(DecodeRecord(p, "node record", (*NodeRecord).wire))
 }
 
-func (r *NodeRecord) wire(c *codec) {
-	c.record(nodeSchema, nodeRecordFields, 0)
-	c.uint(&r.Incarnation)
-	c.string(&r.Address)
-	c.string(&r.PublicKey)
+func (r *NodeRecord) wire(c *Codec) {
+	c.Record(nodeSchema, nodeRecordFields, 0)
+	c.Uint(&r.Incarnation)
+	c.String(&r.Address)
+	c.String(&r.PublicKey)
 }
 
 // Encode returns the msgpack encoding.
-func (i NodeIndex) Encode() []byte { return encodeRecord(i.wire, 0) }
+func (i NodeIndex) Encode() []byte { return EncodeRecord(i.wire, 0) }
 
 // DecodeNodeIndex decodes the output of [NodeIndex.Encode].
 func DecodeNodeIndex(p []byte) (NodeIndex, error) {
-	return byValue(decodeRecord(p, "node index", (*NodeIndex).wire))
+	return byValue(DecodeRecord(p, "node index", (*NodeIndex).wire))
 }
 
-func (i *NodeIndex) wire(c *codec) {
-	c.record(nodeSchema, nodeIndexFields, 0)
+func (i *NodeIndex) wire(c *Codec) {
+	c.Record(nodeSchema, nodeIndexFields, 0)
 	c.strings(&i.Names)
-	c.uint(&i.Registrations)
-	tuples(c, &i.Recent, 2, (*codec).sender)
+	c.Uint(&i.Registrations)
+	tuples(c, &i.Recent, 2, (*Codec).sender)
 }

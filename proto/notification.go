@@ -14,7 +14,7 @@ type Notification interface {
 	Urgent() bool
 
 	kind() (number, fields int) // see tagged
-	wire(c *codec) Notification
+	wire(c *Codec) Notification
 }
 
 // Notifications returns the zero value of every notification type, for exhaustive tests.
@@ -35,7 +35,7 @@ func EncodeNotification(item Notification) []byte {
 }
 
 // decodeNotification decodes one notification. It skips one of unknown type and returns nil.
-func decodeNotification(c *codec) Notification {
+func decodeNotification(c *Codec) Notification {
 	item, _, unread := decodeTagged(c, notificationTypes)
 	c.trailing(unread)
 	return item
@@ -53,10 +53,10 @@ func (i Invalidate) Urgent() bool { return i.Dead }
 
 func (Invalidate) kind() (number, fields int) { return 1, 3 }
 
-func (i Invalidate) wire(c *codec) Notification {
+func (i Invalidate) wire(c *Codec) Notification {
 	c.key(&i.Key)
-	c.version(&i.Version)
-	c.bool(&i.Dead)
+	c.Version(&i.Version)
+	c.Bool(&i.Dead)
 	return result[Notification](c, i)
 }
 
@@ -68,7 +68,7 @@ func (Touched) Urgent() bool { return false }
 
 func (Touched) kind() (number, fields int) { return 2, 1 }
 
-func (t Touched) wire(c *codec) Notification {
+func (t Touched) wire(c *Codec) Notification {
 	c.key(&t.Key)
 	return result[Notification](c, t)
 }
@@ -85,10 +85,10 @@ func (Purge) Urgent() bool { return true }
 
 func (Purge) kind() (number, fields int) { return 3, 3 }
 
-func (p Purge) wire(c *codec) Notification {
-	c.string(&p.Tenant)
-	c.string(&p.Scope)
-	c.uint(&p.Epoch)
+func (p Purge) wire(c *Codec) Notification {
+	c.String(&p.Tenant)
+	c.String(&p.Scope)
+	c.Uint(&p.Epoch)
 	return result[Notification](c, p)
 }
 
@@ -105,11 +105,11 @@ func (l LeaseFreed) Urgent() bool { return l.Awaited }
 
 func (LeaseFreed) kind() (number, fields int) { return 4, 4 }
 
-func (l LeaseFreed) wire(c *codec) Notification {
+func (l LeaseFreed) wire(c *Codec) Notification {
 	c.key(&l.Key)
-	c.version(&l.Version)
-	c.uint(&l.NextHolder)
-	c.bool(&l.Awaited)
+	c.Version(&l.Version)
+	c.Uint(&l.NextHolder)
+	c.Bool(&l.Awaited)
 	return result[Notification](c, l)
 }
 
@@ -124,9 +124,9 @@ func (Waiting) Urgent() bool { return true }
 
 func (Waiting) kind() (number, fields int) { return 5, 2 }
 
-func (w Waiting) wire(c *codec) Notification {
+func (w Waiting) wire(c *Codec) Notification {
 	c.key(&w.Key)
-	c.string(&w.Holder)
+	c.String(&w.Holder)
 	return result[Notification](c, w)
 }
 
@@ -150,13 +150,13 @@ func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindOrigin }
 
 func (Event) kind() (number, fields int) { return 6, 7 }
 
-func (e Event) wire(c *codec) Notification {
-	c.uint(&e.Number)
+func (e Event) wire(c *Codec) Notification {
+	c.Uint(&e.Number)
 	c.key(&e.Key)
-	clamped(c, &e.Cause, math.MaxUint8)
-	c.version(&e.Version)
-	c.version(&e.Previous)
-	c.string(&e.User)
+	Clamped(c, &e.Cause, math.MaxUint8)
+	c.Version(&e.Version)
+	c.Version(&e.Previous)
+	c.String(&e.User)
 	c.strings(&e.URLs)
 	return result[Notification](c, e)
 }
@@ -205,9 +205,9 @@ func (EventCursor) Urgent() bool { return true }
 
 func (EventCursor) kind() (number, fields int) { return 7, 3 }
 
-func (e EventCursor) wire(c *codec) Notification {
-	c.uint(&e.Incarnation)
-	c.uint(&e.Number)
+func (e EventCursor) wire(c *Codec) Notification {
+	c.Uint(&e.Incarnation)
+	c.Uint(&e.Number)
 	c.time(&e.LastSeen)
 	return result[Notification](c, e)
 }
@@ -224,9 +224,9 @@ func (TenantChanged) Urgent() bool { return true }
 
 func (TenantChanged) kind() (number, fields int) { return 8, 3 }
 
-func (t TenantChanged) wire(c *codec) Notification {
-	c.string(&t.Name)
-	c.version(&t.Version)
-	c.bool(&t.Removed)
+func (t TenantChanged) wire(c *Codec) Notification {
+	c.String(&t.Name)
+	c.Version(&t.Version)
+	c.Bool(&t.Removed)
 	return result[Notification](c, t)
 }

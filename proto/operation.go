@@ -29,18 +29,18 @@ func OperationKey(tenant string, parts ...string) Key {
 }
 
 // Encode returns the msgpack encoding.
-func (o *Operation) Encode() []byte { return encodeRecord(o.wire, len(o.Body)) }
+func (o *Operation) Encode() []byte { return EncodeRecord(o.wire, len(o.Body)) }
 
 // DecodeOperation decodes the output of [Operation.Encode].
 func DecodeOperation(p []byte) (*Operation, error) {
-	return decodeRecord(p, "operation record", (*Operation).wire)
+	return DecodeRecord(p, "operation record", (*Operation).wire)
 }
 
-func (o *Operation) wire(c *codec) {
-	c.record(operationSchema, operationFields, 0)
-	c.bytes(&o.Content)
-	clamped(c, &o.Status, math.MaxInt)
+func (o *Operation) wire(c *Codec) {
+	c.Record(operationSchema, operationFields, 0)
+	c.Bytes(&o.Content)
+	Clamped(c, &o.Status, math.MaxInt)
 	c.strings(&o.Header)
-	c.bytes(&o.Body)
-	list(c, &o.Versions, 1, (*codec).version)
+	c.Bytes(&o.Body)
+	List(c, &o.Versions, 1, (*Codec).Version)
 }

@@ -51,22 +51,22 @@ func (l PurgeLink) Key(tenant string) Key {
 }
 
 // Encode returns the msgpack encoding.
-func (r PurgeRecord) Encode() []byte { return encodeRecord(r.wire, 0) }
+func (r PurgeRecord) Encode() []byte { return EncodeRecord(r.wire, 0) }
 
 // DecodePurgeRecord decodes the output of [PurgeRecord.Encode].
 func DecodePurgeRecord(p []byte) (PurgeRecord, error) {
-	return byValue(decodeRecord(p, "purge record", (*PurgeRecord).wire))
+	return byValue(DecodeRecord(p, "purge record", (*PurgeRecord).wire))
 }
 
-func (r *PurgeRecord) wire(c *codec) {
-	c.record(purgeSchema, purgeRecordFields, 0)
-	c.uint(&r.Epoch)
-	c.uint(&r.Floor)
-	tuples(c, &r.Generations, generationFields, func(c *codec, g *Generation) {
-		c.string(&g.Scope)
-		c.uint(&g.Epoch)
+func (r *PurgeRecord) wire(c *Codec) {
+	c.Record(purgeSchema, purgeRecordFields, 0)
+	c.Uint(&r.Epoch)
+	c.Uint(&r.Floor)
+	tuples(c, &r.Generations, generationFields, func(c *Codec, g *Generation) {
+		c.String(&g.Scope)
+		c.Uint(&g.Epoch)
 		c.time(&g.Time)
 	})
-	clamped(c, &r.Older.Level, math.MaxInt)
-	c.uint(&r.Older.Epoch)
+	Clamped(c, &r.Older.Level, math.MaxInt)
+	c.Uint(&r.Older.Epoch)
 }

@@ -2,26 +2,26 @@ package proto
 
 import "fmt"
 
-// encodeRecord returns the encoding of the record whose format is wire. payload is the size of its large fields, for
+// EncodeRecord returns the encoding of the record whose format is wire. payload is the size of its large fields, for
 // which space is reserved in advance.
-func encodeRecord(wire func(*codec), payload int) []byte {
+func EncodeRecord(wire func(*Codec), payload int) []byte {
 	c := newEncoder()
 	c.buf.Grow(payload + 1024) // 1 KiB for the other fields
 	wire(c)
 	return c.finish()
 }
 
-// decodeRecord decodes the record whose format is wire. Errors are prefixed with name.
-func decodeRecord[T any](p []byte, name string, wire func(*T, *codec)) (*T, error) {
+// DecodeRecord decodes the record whose format is wire. Errors are prefixed with name.
+func DecodeRecord[T any](p []byte, name string, wire func(*T, *Codec)) (*T, error) {
 	record := new(T)
-	if err := decodeInto(record, p, name, wire); err != nil {
+	if err := DecodeInto(record, p, name, wire); err != nil {
 		return nil, err
 	}
 	return record, nil
 }
 
-// decodeInto is like decodeRecord, for a zero record that the caller has allocated.
-func decodeInto[T any](record *T, p []byte, name string, wire func(*T, *codec)) error {
+// DecodeInto is like DecodeRecord, for a zero record that the caller has allocated.
+func DecodeInto[T any](record *T, p []byte, name string, wire func(*T, *Codec)) error {
 	c := newDecoder(p)
 	wire(record, c)
 	c.trailing(c.extra)
@@ -31,7 +31,7 @@ func decodeInto[T any](record *T, p []byte, name string, wire func(*T, *codec)) 
 	return nil
 }
 
-// byValue dereferences the result of decodeRecord.
+// byValue dereferences the result of DecodeRecord.
 func byValue[T any](record *T, err error) (T, error) {
 	if err != nil {
 		var zero T
@@ -40,11 +40,11 @@ func byValue[T any](record *T, err error) (T, error) {
 	return *record, nil
 }
 
-// record codes the start of a record. required is the number of elements that this release knows, including the
-// schema number. extra is the number that an encoder adds to these; see newer.
-func (c *codec) record(schema uint64, required, extra int) {
+// Record codes the start of a record. required is the number of elements that this release knows, including the
+// schema number. extra is the number that an encoder adds to these; see [Codec.Newer].
+func (c *Codec) Record(schema uint64, required, extra int) {
 	elements, found := c.array(required+extra, 1), schema
-	c.uint(&found)
+	c.Uint(&found)
 	switch {
 	case found == 0 || found > schema:
 		c.fail(fmt.Errorf("%w: schema %d, this release reads up to %d", ErrSchema, found, schema))
@@ -54,24 +54,25 @@ func (c *codec) record(schema uint64, required, extra int) {
 	c.extra = elements - required
 }
 
-// newerElements holds trailing elements that a newer release added to a record. They are preserved verbatim. Few
+// NewerElements holds trailing elements that a newer release added to a record. They are preserved verbatim. Few
 // records have any, so records hold a pointer, which is usually nil.
-type newerElements struct {
+type NewerElements struct {
 	count   int
 	encoded []byte
 }
 
-func (n *newerElements) len() int {
+// Len returns the number of elements. n may be nil.
+func (n *NewerElements) Len() int {
 	if n == nil {
 		return 0
 	}
 	return n.count
 }
 
-// newer codes the end of a record that preserves the elements of newer releases.
-func (c *codec) newer(n **newerElements) {
+// Newer codes the end of a record that preserves the elements of newer releases.
+func (c *Codec) Newer(n **NewerElements) {
 	if c.decoding && c.extra > 0 {
-		*n, c.extra = &newerElements{c.extra, c.trailing(c.extra)}, 0
+		*n, c.extra = &NewerElements{c.extra, c.trailing(c.extra)}, 0
 	} else if !c.decoding && *n != nil {
 		c.buf.Write((*n).encoded)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"reflect"
 	"testing"
-	"time"
 )
 
 // FuzzDecodeRecords tests the record types that have no fuzz test of their own.
@@ -17,10 +16,6 @@ func FuzzDecodeRecords(f *testing.F) {
 		&User{Version: 3, Epoch: 2, Sessions: []UserSession{{ID: "a", Label: "phone"}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},
 		sampleTenantLog().Recent[0],
-		&Value{
-			Version: 3, Writes: []Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true,
-			Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}},
-		},
 		Replica{Key: Key{"t", KindSession, "a"}, CAS: 7, Version: 3, Value: []byte("record")},
 		Intent{Commit: Key{"t", KindCommit, "x"}, CAS: 7, Exists: true, Value: []byte("old")},
 		Commit{Done: true, Changes: []CommitChange{{Key: Key{"t", KindDocument, "a"}, Verb: 2, Value: []byte("new")}}},
@@ -33,7 +28,6 @@ func FuzzDecodeRecords(f *testing.F) {
 		survives(t, p, DecodeUser)
 		survives(t, p, DecodeTenantShard)
 		survives(t, p, decodeTenant)
-		survives(t, p, DecodeValue)
 		survives(t, p, DecodeIntent)
 		survives(t, p, DecodeCommit)
 		survives(t, p, DecodeOperation)

@@ -13,11 +13,11 @@ type RepairRequest struct {
 
 func (RepairRequest) kind() (number, fields int) { return 5, 5 }
 
-func (r RepairRequest) wire(c *codec) Message {
+func (r RepairRequest) wire(c *Codec) Message {
 	c.sender(&r.From)
-	c.uint(&r.To)
+	c.Uint(&r.To)
 	c.ranges(&r.Missing)
-	clamped(c, &r.Reply, ReplyStream)
+	Clamped(c, &r.Reply, ReplyStream)
 	return result[Message](c, r)
 }
 
@@ -31,16 +31,16 @@ type RepairReply struct {
 
 func (RepairReply) kind() (number, fields int) { return 6, 4 }
 
-func (r RepairReply) wire(c *codec) Message {
+func (r RepairReply) wire(c *Codec) Message {
 	c.sender(&r.Sender)
-	list(c, &r.Batches, 1, (*codec).bytes)
+	List(c, &r.Batches, 1, (*Codec).Bytes)
 	c.ranges(&r.Gone)
 	return result[Message](c, r)
 }
 
-func (c *codec) ranges(all *[]Range) {
-	tuples(c, all, 2, func(c *codec, r *Range) {
-		c.uint(&r.First)
-		c.uint(&r.Last)
+func (c *Codec) ranges(all *[]Range) {
+	tuples(c, all, 2, func(c *Codec, r *Range) {
+		c.Uint(&r.First)
+		c.Uint(&r.Last)
 	})
 }

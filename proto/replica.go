@@ -14,17 +14,17 @@ const (
 )
 
 // Encode returns the msgpack encoding.
-func (r Replica) Encode() []byte { return encodeRecord(r.wire, len(r.Value)) }
+func (r Replica) Encode() []byte { return EncodeRecord(r.wire, len(r.Value)) }
 
 // DecodeReplica decodes the output of [Replica.Encode]. The result does not alias p.
 func DecodeReplica(p []byte) (Replica, error) {
-	return byValue(decodeRecord(p, "replica", (*Replica).wire))
+	return byValue(DecodeRecord(p, "replica", (*Replica).wire))
 }
 
-func (r *Replica) wire(c *codec) {
-	c.record(replicaSchema, replicaFields, 0)
+func (r *Replica) wire(c *Codec) {
+	c.Record(replicaSchema, replicaFields, 0)
 	c.key(&r.Key)
-	c.uint(&r.CAS)
-	c.version(&r.Version)
-	c.bytes(&r.Value)
+	c.Uint(&r.CAS)
+	c.Version(&r.Version)
+	c.Bytes(&r.Value)
 }

@@ -11,12 +11,12 @@ type Request struct {
 
 func (Request) kind() (number, fields int) { return 7, 6 }
 
-func (r Request) wire(c *codec) Message {
+func (r Request) wire(c *Codec) Message {
 	c.sender(&r.From)
-	c.uint(&r.ID)
-	c.string(&r.Method)
-	c.bytes(&r.Body)
-	clamped(c, &r.Reply, ReplyStream)
+	c.Uint(&r.ID)
+	c.String(&r.Method)
+	c.Bytes(&r.Body)
+	Clamped(c, &r.Reply, ReplyStream)
 	return result[Message](c, r)
 }
 
@@ -41,11 +41,11 @@ const (
 
 func (Reply) kind() (number, fields int) { return 8, 6 }
 
-func (r Reply) wire(c *codec) Message {
+func (r Reply) wire(c *Codec) Message {
 	c.sender(&r.From)
-	c.uint(&r.ID)
-	c.bytes(&r.Body)
-	c.string(&r.Error)
-	clamped(c, &r.Status, ReplyBusy)
+	c.Uint(&r.ID)
+	c.Bytes(&r.Body)
+	c.String(&r.Error)
+	Clamped(c, &r.Status, ReplyBusy)
 	return result[Message](c, r)
 }

@@ -54,7 +54,7 @@ type Session struct {
 
 	Successor *Successor // set once the ID has been rotated
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // Clone returns a shallow copy, on which the caller may set fields and call Stamp.
@@ -66,42 +66,42 @@ func (s *Session) Clone() *Session {
 // Stamp sets the version and writer for the next write, and records it in Writes.
 func (s *Session) Stamp(v Version, writer uint64) {
 	s.Version, s.Writer = v, writer
-	s.Writes = remember(s.Writes, Write{Version: v, Writer: writer})
+	s.Writes = Remember(s.Writes, Write{Version: v, Writer: writer})
 }
 
 // Encode returns the msgpack encoding, which is deterministic.
-func (s *Session) Encode() []byte { return encodeRecord(s.wire, s.Attributes.Size()) }
+func (s *Session) Encode() []byte { return EncodeRecord(s.wire, s.Attributes.Size()) }
 
 // DecodeSession decodes the output of [Session.Encode]. The result does not alias p.
 func DecodeSession(p []byte) (*Session, error) {
-	return decodeRecord(p, "session record", (*Session).wire)
+	return DecodeRecord(p, "session record", (*Session).wire)
 }
 
-func (s *Session) wire(c *codec) {
-	c.record(sessionSchema, sessionFields, s.newer.len())
-	c.version(&s.Version)
-	c.uint(&s.Writer)
-	c.version(&s.Changed)
-	c.writes(&s.Writes)
+func (s *Session) wire(c *Codec) {
+	c.Record(sessionSchema, sessionFields, s.newer.Len())
+	c.Version(&s.Version)
+	c.Uint(&s.Writer)
+	c.Version(&s.Changed)
+	c.Writes(&s.Writes)
 	c.time(&s.Created)
 	c.time(&s.LastAccess)
-	c.duration(&s.Idle)
-	c.duration(&s.Absolute)
-	c.string(&s.User)
-	c.uint(&s.UserEpoch)
-	c.string(&s.Route)
+	c.Duration(&s.Idle)
+	c.Duration(&s.Absolute)
+	c.String(&s.User)
+	c.Uint(&s.UserEpoch)
+	c.String(&s.Route)
 	if optional(c, &s.Lease, leaseFields) {
-		c.version(&s.Lease.Token)
-		c.string(&s.Lease.Holder)
-		c.uint(&s.Lease.Writer)
-		c.duration(&s.Lease.TTL)
-		c.version(&s.Lease.Renewed)
+		c.Version(&s.Lease.Token)
+		c.String(&s.Lease.Holder)
+		c.Uint(&s.Lease.Writer)
+		c.Duration(&s.Lease.TTL)
+		c.Version(&s.Lease.Renewed)
 	}
 	c.attributes(&s.Attributes)
 	if optional(c, &s.Successor, successorFields) {
-		c.string(&s.Successor.ID)
+		c.String(&s.Successor.ID)
 		c.time(&s.Successor.Until)
 	}
-	c.duration(&s.FirstIdle)
-	c.newer(&s.newer)
+	c.Duration(&s.FirstIdle)
+	c.Newer(&s.newer)
 }

@@ -46,7 +46,7 @@ func TestSessionPreservesUnknownFields(t *testing.T) {
 	// Encodes [1,"x",nil], 3.14…
 	later := []byte{0x93, 0x01, 0xa1, 'x', 0xc0, 0xcb, 0x40, 0x09, 0x21, 0xfb, 0x54, 0x44, 0x2d, 0x18}
 	record := sampleSession()
-	record.newer = &newerElements{2, later}
+	record.newer = &NewerElements{2, later}
 	encoded := record.Encode()
 
 	got, err := DecodeSession(encoded)
@@ -174,7 +174,7 @@ func TestUserRoundTrip(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	want.newer = &newerElements{1, []byte{0xa1, 'x'}}
+	want.newer = &NewerElements{1, []byte{0xa1, 'x'}}
 	if got, err = DecodeUser(want.Encode()); err != nil || !bytes.HasSuffix(got.Clone().Encode(), want.newer.encoded) {
 		t.Errorf("an element of a later release is lost: %v", err)
 	}

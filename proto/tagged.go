@@ -4,11 +4,11 @@ package proto
 // and its fields.
 type tagged[I any] interface {
 	kind() (number, fields int) // wire type number and field count
-	wire(c *codec) I            // codes the fields of a copy of the receiver, and passes that copy to result
+	wire(c *Codec) I            // codes the fields of a copy of the receiver, and passes that copy to result
 }
 
 // result returns a decoded value as the interface I. An encoder gets nil instead, which saves an allocation.
-func result[I, T any](c *codec, value T) (decoded I) {
+func result[I, T any](c *Codec, value T) (decoded I) {
 	if c.decoding {
 		decoded = any(value).(I)
 	}
@@ -16,7 +16,7 @@ func result[I, T any](c *codec, value T) (decoded I) {
 }
 
 // encodeHeader writes what precedes the fields of value.
-func encodeHeader(c *codec, value interface{ kind() (number, fields int) }) {
+func encodeHeader(c *Codec, value interface{ kind() (number, fields int) }) {
 	number, fields := value.kind()
 	c.array(1+fields, 0)
 	must(c.enc.EncodeUint(uint64(number)))
@@ -24,9 +24,9 @@ func encodeHeader(c *codec, value interface{ kind() (number, fields int) }) {
 
 // decodeTagged decodes a value of one of the given types, and skips the fields that a newer release has appended. If
 // the type is unknown, it returns nil, the type number, and the number of fields that it has left unread.
-func decodeTagged[I tagged[I]](c *codec, types []I) (value I, number uint64, unread int) {
+func decodeTagged[I tagged[I]](c *Codec, types []I) (value I, number uint64, unread int) {
 	elements := c.array(0, 1)
-	c.uint(&number)
+	c.Uint(&number)
 	for _, t := range types {
 		if own, fields := t.kind(); uint64(own) == number {
 			value = t.wire(c)

@@ -29,7 +29,7 @@ type Tenant struct {
 	// Settings override the node's settings of the same name. They may include keys from a newer release.
 	Settings map[string]string
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // Space returns the key prefix of the tenant's records. It is unique even if a name is reused, so a new tenant never
@@ -52,7 +52,7 @@ type TenantLog struct {
 	Compacted Version // the shards have all changes up to this version
 	Recent    []*Tenant
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // TenantShard is a record holding a subset of the tenants, partitioned by name.
@@ -60,7 +60,7 @@ type TenantShard struct {
 	Through Version // the shard has all changes up to this version
 	Tenants []*Tenant
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // TenantShards is the number of shards.
@@ -105,70 +105,70 @@ func (l *TenantLog) Without(through, version Version, writer uint64) *TenantLog 
 func (l *TenantLog) next(version Version, writer uint64, drop func(*Tenant) bool) *TenantLog {
 	next := *l
 	next.Version, next.Writer = version, writer
-	next.Writes = remember(l.Writes, Write{Version: version, Writer: writer})
+	next.Writes = Remember(l.Writes, Write{Version: version, Writer: writer})
 	next.Recent = slices.DeleteFunc(slices.Clone(l.Recent), drop)
 	return &next
 }
 
 // Encode returns the msgpack encoding.
-func (l *TenantLog) Encode() []byte { return encodeRecord(l.wire, 0) }
+func (l *TenantLog) Encode() []byte { return EncodeRecord(l.wire, 0) }
 
 // DecodeTenantLog decodes the output of [TenantLog.Encode].
 func DecodeTenantLog(p []byte) (*TenantLog, error) {
-	return decodeRecord(p, "tenant log", (*TenantLog).wire)
+	return DecodeRecord(p, "tenant log", (*TenantLog).wire)
 }
 
-func (l *TenantLog) wire(c *codec) {
-	c.record(tenantSchema, tenantLogFields, l.newer.len())
-	c.version(&l.Version)
-	c.uint(&l.Writer)
-	c.writes(&l.Writes)
-	c.version(&l.Compacted)
-	list(c, &l.Recent, 1, (*codec).tenant)
-	c.newer(&l.newer)
+func (l *TenantLog) wire(c *Codec) {
+	c.Record(tenantSchema, tenantLogFields, l.newer.Len())
+	c.Version(&l.Version)
+	c.Uint(&l.Writer)
+	c.Writes(&l.Writes)
+	c.Version(&l.Compacted)
+	List(c, &l.Recent, 1, (*Codec).tenant)
+	c.Newer(&l.newer)
 }
 
 // Encode returns the msgpack encoding.
-func (s *TenantShard) Encode() []byte { return encodeRecord(s.wire, 0) }
+func (s *TenantShard) Encode() []byte { return EncodeRecord(s.wire, 0) }
 
 // DecodeTenantShard decodes the output of [TenantShard.Encode].
 func DecodeTenantShard(p []byte) (*TenantShard, error) {
-	return decodeRecord(p, "tenant shard", (*TenantShard).wire)
+	return DecodeRecord(p, "tenant shard", (*TenantShard).wire)
 }
 
-func (s *TenantShard) wire(c *codec) {
-	c.record(tenantSchema, tenantShardFields, s.newer.len())
-	c.version(&s.Through)
-	list(c, &s.Tenants, 1, (*codec).tenant)
-	c.newer(&s.newer)
+func (s *TenantShard) wire(c *Codec) {
+	c.Record(tenantSchema, tenantShardFields, s.newer.Len())
+	c.Version(&s.Through)
+	List(c, &s.Tenants, 1, (*Codec).tenant)
+	c.Newer(&s.newer)
 }
 
 // Encode returns the msgpack encoding.
-func (t *Tenant) Encode() []byte { return encodeRecord(t.wire, 0) }
+func (t *Tenant) Encode() []byte { return EncodeRecord(t.wire, 0) }
 
 func decodeTenant(p []byte) (*Tenant, error) {
-	return decodeRecord(p, "tenant", (*Tenant).wire)
+	return DecodeRecord(p, "tenant", (*Tenant).wire)
 }
 
-func (t *Tenant) wire(c *codec) {
-	c.record(tenantSchema, tenantFields, t.newer.len())
-	c.string(&t.Name)
-	c.version(&t.Made)
-	c.version(&t.Version)
-	clamped(c, &t.State, math.MaxUint8)
+func (t *Tenant) wire(c *Codec) {
+	c.Record(tenantSchema, tenantFields, t.newer.Len())
+	c.String(&t.Name)
+	c.Version(&t.Made)
+	c.Version(&t.Version)
+	Clamped(c, &t.State, math.MaxUint8)
 	c.strings(&t.Hosts)
 	c.settings(&t.Settings)
-	c.newer(&t.newer)
+	c.Newer(&t.newer)
 }
 
 // settings codes a map as a flat array of keys and values, sorted by key.
-func (c *codec) settings(m *map[string]string) {
+func (c *Codec) settings(m *map[string]string) {
 	keys := slices.Sorted(maps.Keys(*m))
 	set(c, m, map[string]string{})
-	list(c, &keys, 2, func(c *codec, key *string) {
-		c.string(key)
+	List(c, &keys, 2, func(c *Codec, key *string) {
+		c.String(key)
 		value := (*m)[*key]
-		c.string(&value)
+		c.String(&value)
 		if c.decoding {
 			(*m)[*key] = value
 		}
@@ -176,9 +176,9 @@ func (c *codec) settings(m *map[string]string) {
 }
 
 // tenant codes a tenant as a byte string, so that newer releases can append elements to it.
-func (c *codec) tenant(t **Tenant) {
+func (c *Codec) tenant(t **Tenant) {
 	if !c.decoding {
-		c.bytes(new((*t).Encode()))
+		c.Bytes(new((*t).Encode()))
 		return
 	}
 	decoded, err := decodeTenant(c.view())

@@ -37,7 +37,7 @@ func TestTenantRecordsRoundTrip(t *testing.T) {
 
 func TestTenantPreservesUnknownFields(t *testing.T) {
 	later := sampleTenant()
-	later.newer = &newerElements{2, []byte{0xa1, 'x', 0x07}} // encodes "x", 7
+	later.newer = &NewerElements{2, []byte{0xa1, 'x', 0x07}} // encodes "x", 7
 	got, err := decodeTenant(later.Encode())
 	if err != nil || !reflect.DeepEqual(got, later) {
 		t.Errorf("got %+v, %v, want %+v", got, err, later)

@@ -20,7 +20,7 @@ type User struct {
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
 
-	newer *newerElements
+	newer *NewerElements
 }
 
 // UserSession is one session of a user.
@@ -38,21 +38,21 @@ func (u *User) Clone() *User {
 }
 
 // Encode returns the msgpack encoding.
-func (u *User) Encode() []byte { return encodeRecord(u.wire, 0) }
+func (u *User) Encode() []byte { return EncodeRecord(u.wire, 0) }
 
 // DecodeUser decodes the output of [User.Encode].
 func DecodeUser(p []byte) (*User, error) {
-	return decodeRecord(p, "user", (*User).wire)
+	return DecodeRecord(p, "user", (*User).wire)
 }
 
-func (u *User) wire(c *codec) {
-	c.record(userSchema, userFields, u.newer.len())
-	c.version(&u.Version)
-	c.uint(&u.Epoch)
-	tuples(c, &u.Sessions, memberFields, func(c *codec, s *UserSession) {
-		c.string(&s.ID)
-		c.string(&s.Label)
+func (u *User) wire(c *Codec) {
+	c.Record(userSchema, userFields, u.newer.Len())
+	c.Version(&u.Version)
+	c.Uint(&u.Epoch)
+	tuples(c, &u.Sessions, memberFields, func(c *Codec, s *UserSession) {
+		c.String(&s.ID)
+		c.String(&s.Label)
 		c.time(&s.Bound)
 	})
-	c.newer(&u.newer)
+	c.Newer(&u.newer)
 }

@@ -11,8 +11,8 @@ type Write struct {
 	Writer  uint64
 }
 
-// remember returns a copy of writes in which w replaces its writer's previous entry.
-func remember(writes []Write, w Write) []Write {
+// Remember returns a copy of writes in which w replaces its writer's previous entry.
+func Remember(writes []Write, w Write) []Write {
 	next := make([]Write, 0, len(writes)+1)
 	for _, known := range writes {
 		if known.Writer != w.Writer {
@@ -25,10 +25,11 @@ func remember(writes []Write, w Write) []Write {
 	return append(next, w)
 }
 
-func (c *codec) writes(all *[]Write) {
-	list(c, all, 2, func(c *codec, w *Write) {
-		c.version(&w.Version)
-		c.uint(&w.Writer)
+// Writes codes a record's list of recent writes.
+func (c *Codec) Writes(all *[]Write) {
+	List(c, all, 2, func(c *Codec, w *Write) {
+		c.Version(&w.Version)
+		c.Uint(&w.Writer)
 	})
 	if c.decoding && len(*all) > MaxWrites {
 		c.corrupt("list of %d writes", len(*all))

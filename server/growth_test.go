@@ -17,7 +17,6 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
-	"klatch/proto"
 	"klatch/session"
 )
 
@@ -198,7 +197,7 @@ func addKeys(t *testing.T, servers *Server, node *klatch.Node, names []string) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{{1}}}
+		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{{1}}}
 		err = errors.Join(err,
 			tenant.Values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(name), value) }))
 	}

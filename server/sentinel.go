@@ -30,7 +30,7 @@ func redisPeers(self redis.Node, members []cluster.Member) (peers []redis.Node) 
 	advertised, _ := netip.ParseAddrPort(self.Address)
 	published := advertised.Addr().IsLoopback()
 	for _, m := range members {
-		host, port, err := net.SplitHostPort(m.Meta.Redis)
+		host, port, err := net.SplitHostPort(m.Meta.Endpoint)
 		if m.Self || !m.Alive || err != nil {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 
 func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 	self := cluster.Member{Name: "a", Address: "10.0.0.1:7946", Self: true, Alive: true}
-	self.Meta.Redis = "10.0.0.1:6380"
+	self.Meta.Endpoint = "10.0.0.1:6380"
 	for _, c := range []struct{ gossip, redis, want string }{
 		{"10.0.0.2:7946", "192.168.0.2:6380", "192.168.0.2:6380"},
 		{"10.0.0.2:7946", "0.0.0.0:6380", "10.0.0.2:6380"},
@@ -27,7 +27,7 @@ func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 		{"10.0.0.2:7946", "127.0.0.1:6380", ""},
 		{"10.0.0.2:7946", "", ""},
 	} {
-		meta := proto.NodeMeta{Redis: c.redis, State: proto.Ready}
+		meta := proto.NodeMeta{Endpoint: c.redis, State: proto.Ready}
 		peers := redisPeers(redis.Node{}, []cluster.Member{
 			self,
 			{Name: "b", Address: c.gossip, Meta: meta, Alive: true},
@@ -46,7 +46,7 @@ func TestRedisPeersHaveReachableAddresses(t *testing.T) {
 func TestRedisPeersIncludePublishedContainerPorts(t *testing.T) {
 	peers := redisPeers(redis.Node{Address: "127.0.0.1:6381"}, []cluster.Member{
 		{Address: "172.17.0.2:7946", Self: true, Alive: true},
-		{Address: "172.17.0.3:7946", Meta: proto.NodeMeta{Redis: "127.0.0.1:6382"}, Alive: true},
+		{Address: "172.17.0.3:7946", Meta: proto.NodeMeta{Endpoint: "127.0.0.1:6382"}, Alive: true},
 	})
 	if len(peers) != 1 || peers[0].Address != "127.0.0.1:6382" {
 		t.Errorf("redisPeers() = %v, want 127.0.0.1:6382", peers)
@@ -57,7 +57,7 @@ func TestRedisPeerWithAnotherStoreIsNotReady(t *testing.T) {
 	for self, want := range map[redis.Node]bool{{Ready: true}: false, {Draining: true}: false, {}: true} {
 		peers := redisPeers(self, []cluster.Member{
 			{Meta: proto.NodeMeta{StoreID: "a"}, Self: true, Alive: true},
-			{Meta: proto.NodeMeta{StoreID: "b", Redis: "b:6380", State: proto.Ready}, Alive: true},
+			{Meta: proto.NodeMeta{StoreID: "b", Endpoint: "b:6380", State: proto.Ready}, Alive: true},
 		})
 		if len(peers) != 1 || peers[0].Ready != want {
 			t.Errorf("redisPeers(%+v) = %+v, want one peer with Ready = %v", self, peers, want)
@@ -88,7 +88,7 @@ func TestRedisPortAdvertisesItselfAndCountsUnsupportedCommands(t *testing.T) {
 	if got := strings.ReplaceAll(string(replies), "\r\n", " "); !strings.Contains(got, want) {
 		t.Errorf("replies = %q, want %q in them", got, want)
 	}
-	if got, want := servers.host.Bus.Members()[0].Meta.Redis, "web1.example:16380"; got != want {
+	if got, want := servers.host.Bus.Members()[0].Meta.Endpoint, "web1.example:16380"; got != want {
 		t.Errorf("gossiped address = %q, want %q", got, want)
 	}
 	metrics := httptest.NewRecorder()

@@ -138,7 +138,7 @@ func (c *Config) coreGroups() []Group {
 				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 					"peers, and cart:*=latest always reads from the store"},
 			{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
-				Value: Size(&c.Quota.Redis, 0, Unbounded),
+				Value: Size(&c.Quota.Cache, 0, Unbounded),
 				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 					"unlimited"},
 			{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,

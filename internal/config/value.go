@@ -99,11 +99,11 @@ func advertised(field *string) Value {
 
 // dialable accepts a host and port that clients can connect to, or an empty value.
 func dialable(field *string) Value {
-	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxRedisAddress)
+	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxEndpointBytes)
 	return ValueOf(field, accepts, asIs, func(text string) bool {
 		host, port, _ := net.SplitHostPort(text)
 		ip, _ := netip.ParseAddr(host)
-		return text == "" || len(text) <= proto.MaxRedisAddress && isListenAddress(text) &&
+		return text == "" || len(text) <= proto.MaxEndpointBytes && isListenAddress(text) &&
 			isWord(host) && !ip.IsUnspecified() && port != "0"
 	})
 }

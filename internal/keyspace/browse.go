@@ -20,13 +20,13 @@ import (
 // ErrNoKey is returned for a record ID that belongs to no key.
 var ErrNoKey = fmt.Errorf("%w: the key has expired, was deleted or never existed", store.ErrNotFound)
 
-var typeNames = map[proto.ValueType]string{
-	proto.StringValue: "string", proto.HashValue: "hash", proto.SetValue: "set", proto.SortedSetValue: "zset",
-	proto.ListValue: "list",
+var typeNames = map[ValueType]string{
+	StringValue: "string", HashValue: "hash", SetValue: "set", SortedSetValue: "zset",
+	ListValue: "list",
 }
 
 // TypeName returns the name of a type, as in the reply to TYPE.
-func TypeName(t proto.ValueType) string { return typeNames[t] }
+func TypeName(t ValueType) string { return typeNames[t] }
 
 // IsType reports whether [TypeName] returns name for any type.
 func IsType(name string) bool {
@@ -218,7 +218,7 @@ const maxContentBytes = 1 << 20
 func (m *Manager) Read(ctx context.Context, id string, from, limit int) (found Contents, err error) {
 	err = m.withKey(ctx, id, func(u *Txn, database int, name []byte, v *Value) error {
 		found = Contents{Summary: summarize(id, v), Length: 1}
-		if v.Type == proto.StringValue {
+		if v.Type == StringValue {
 			if from == 0 && limit > 0 {
 				found.Elements = []Element{{Data: v.Members[0]}}
 			}
@@ -226,7 +226,7 @@ func (m *Manager) Read(ctx context.Context, id string, from, limit int) (found C
 		}
 		c := Open(u, database, name, v.Type, v)
 		found.Length = c.Len()
-		if v.Type == proto.SortedSetValue {
+		if v.Type == SortedSetValue {
 			found.Length /= 2 // the second half of the items is in the order of the scores
 		}
 		first, size := c.Len()-found.Length+min(from, found.Length), 0
@@ -244,11 +244,11 @@ func (m *Manager) Read(ctx context.Context, id string, from, limit int) (found C
 
 func (c *Collection) element(item Item, rank int) Element {
 	switch {
-	case c.valueType == proto.ListValue:
+	case c.valueType == ListValue:
 		return Element{strconv.AppendInt(nil, int64(rank), 10), item.Data}
-	case c.valueType == proto.SetValue:
+	case c.valueType == SetValue:
 		return Element{Data: MemberName(item.Key)}
-	case c.valueType == proto.SortedSetValue:
+	case c.valueType == SortedSetValue:
 		return Element{strconv.AppendFloat(nil, DecodeScore(item.Key[1:]), 'f', -1, 64), item.Key[1+ScoreBytes:]}
 	case c.unsorted():
 		return Element{item.Key, item.Data}

@@ -11,7 +11,6 @@ import (
 
 	"klatch/internal/record/pager"
 	"klatch/internal/telemetry/redact"
-	"klatch/proto"
 )
 
 // browse returns all keys that a filter selects. Each page comes from another node.
@@ -109,7 +108,7 @@ func TestReadLoadsOnlyTheRequestedPages(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := n.store.Bytes()
-		listed, _ := n.browse(Filter{Type: TypeName(proto.ListValue)}, 10)
+		listed, _ := n.browse(Filter{Type: TypeName(ListValue)}, 10)
 		got, err := n.all[1].Read(t.Context(), listed[0].ID, length-2, 5)
 		if err != nil || got.Length != length || len(got.Elements) != 2 ||
 			!slices.Equal(got.Elements[1].Data, items[length-1].Data) {

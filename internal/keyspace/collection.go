@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sort"
 	"time"
-
-	"klatch/proto"
 )
 
 // Item is an element of a [Collection]. The slices of an item that was read are shared and must not be modified.
@@ -23,7 +21,7 @@ type Collection struct {
 	txn       *Txn
 	database  int
 	name      []byte
-	valueType proto.ValueType
+	valueType ValueType
 	expires   time.Time
 	members   [][]byte // if tree is nil
 	tree      *tree
@@ -32,7 +30,7 @@ type Collection struct {
 
 // Open returns the collection of type t at a key, whose current value is v. v must be nil or of that type. u may be nil
 // if v is not paged and the collection is only read.
-func Open(u *Txn, database int, name []byte, t proto.ValueType, v *Value) Collection {
+func Open(u *Txn, database int, name []byte, t ValueType, v *Value) Collection {
 	c := Collection{txn: u, database: database, name: name, valueType: t}
 	if v == nil {
 		return c

@@ -27,7 +27,7 @@ func withCollections(t *testing.T, test func(t *testing.T, n *nodes)) {
 	})
 }
 
-func useCollection(u *Txn, key string, kind proto.ValueType, use func(*Collection)) error {
+func useCollection(u *Txn, key string, kind ValueType, use func(*Collection)) error {
 	v, err := u.Get(0, []byte(key))
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (n *nodes) mustDo(node int, work func(*Txn) error) {
 
 func (n *nodes) splice(node int, key string, from, to int, items ...Item) error {
 	return n.all[node].Do(n.t.Context(), func(u *Txn) error {
-		return useCollection(u, key, proto.ListValue, func(c *Collection) { c.Splice(from, to, items...) })
+		return useCollection(u, key, ListValue, func(c *Collection) { c.Splice(from, to, items...) })
 	})
 }
 
@@ -54,7 +54,7 @@ func (n *nodes) expectItems(node int, key string, want []Item) {
 	n.t.Helper()
 	var got []Item
 	n.mustDo(node, func(u *Txn) error {
-		return useCollection(u, key, proto.ListValue, func(c *Collection) {
+		return useCollection(u, key, ListValue, func(c *Collection) {
 			got = slices.Collect(c.Range(0, c.Len(), false))
 		})
 	})
@@ -164,7 +164,7 @@ func randomStep(t *testing.T, u *Txn, r *rand.Rand, model map[string][]Item, poo
 	} else {
 		model[key] = want
 	}
-	return useCollection(u, key, proto.ListValue, func(c *Collection) {
+	return useCollection(u, key, ListValue, func(c *Collection) {
 		c.Splice(from, to, items...)
 		from, to := max(from-20, 0), min(from+20, len(want))
 		got := slices.Collect(c.Range(from, to, true))
@@ -218,7 +218,7 @@ func TestCollectorFencesSlowWriter(t *testing.T) {
 		})
 		want := wideItems(0, 400)
 		err := n.all[0].run(t.Context(), proto.Key{}, func(u *Txn) error {
-			return useCollection(u, "a", proto.ListValue, func(c *Collection) { c.Splice(0, 0, want...) })
+			return useCollection(u, "a", ListValue, func(c *Collection) { c.Splice(0, 0, want...) })
 		})
 		if err != nil || !stalled.Load() {
 			t.Fatalf("run = %v, stalled = %v, want nil, true", err, stalled.Load())
@@ -278,7 +278,7 @@ func TestReaderSeesWholeCollectionDespiteWriters(t *testing.T) {
 				for !stop.Load() {
 					err := managers[i].Do(t.Context(), func(u *Txn) error {
 						u.Writing(true)
-						return useCollection(u, "a", proto.ListValue, func(c *Collection) {
+						return useCollection(u, "a", ListValue, func(c *Collection) {
 							first := slices.Collect(c.Range(0, 1, false))
 							c.Splice(c.Len(), c.Len(), first...)
 							c.Splice(0, 1)
@@ -295,7 +295,7 @@ func TestReaderSeesWholeCollectionDespiteWriters(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 			var got []Item
 			err := managers[2].Do(t.Context(), func(u *Txn) error {
-				return useCollection(u, "a", proto.ListValue, func(c *Collection) {
+				return useCollection(u, "a", ListValue, func(c *Collection) {
 					time.Sleep(5 * time.Millisecond)
 					got = slices.Collect(c.Range(0, c.Len(), false))
 				})
@@ -332,7 +332,7 @@ func TestScanSurvivesChanges(t *testing.T) {
 		seen, cursor := map[string]int{}, uint64(0)
 		for round := 0; round == 0 || cursor != 0; round++ {
 			n.mustDo(round%3, func(u *Txn) error {
-				return useCollection(u, "h", proto.HashValue, func(c *Collection) {
+				return useCollection(u, "h", HashValue, func(c *Collection) {
 					for i := range 200 {
 						c.SetField(fmt.Append(nil, round, "/", i), nil)
 						if round > 1 {

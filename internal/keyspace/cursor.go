@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/proto"
 )
 
 // A scan walks a database in the order of its record IDs, which are "DB/" + prefix + hash. It pauses at a position: a
@@ -110,7 +109,7 @@ func (m *Manager) claim(ctx context.Context, number uint64, prefix string) (clai
 		}
 		expires := u.Now.Add(2 * cursorLife).Truncate(time.Millisecond)
 		return u.Set(bookmarkDatabase, name,
-			&Value{Type: proto.StringValue, Members: [][]byte{[]byte(prefix)}, Expires: expires})
+			&Value{Type: StringValue, Members: [][]byte{[]byte(prefix)}, Expires: expires})
 	})
 	return claimed, err
 }

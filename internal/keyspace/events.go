@@ -112,7 +112,7 @@ func (u *Txn) changeHeader(database int, change func(*header)) error {
 		return err
 	}
 	encoded := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(h.flushed)), uint16(h.events))
-	return u.Set(flushDatabase, name, &Value{Type: proto.StringValue, Members: [][]byte{encoded}})
+	return u.Set(flushDatabase, name, &Value{Type: StringValue, Members: [][]byte{encoded}})
 }
 
 // publish sends an event to the channels that the setting selects.

@@ -62,7 +62,7 @@ func (p *reclaimer) evict(ctx context.Context, candidates *sample) error {
 				flush()
 			}
 		}
-		if p.usage[quota.Redis] <= p.request.Target {
+		if p.usage[quota.Cache] <= p.request.Target {
 			return errEvicted
 		}
 		return nil
@@ -81,7 +81,7 @@ func (p *reclaimer) lowest(ctx context.Context, victims []victim, minBytes float
 	}
 	sortVictims(victims)
 	n := 0
-	for excess := float64(p.usage[quota.Redis] - p.request.Target); excess > 0 && n < len(victims); n++ {
+	for excess := float64(p.usage[quota.Cache] - p.request.Target); excess > 0 && n < len(victims); n++ {
 		excess -= max(float64(victims[n].bytes), minBytes)
 	}
 	return victims[:n]
@@ -143,7 +143,7 @@ func (m *Manager) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, lastReadMethod, func(_ context.Context, r lastReadRequest) ([]int64, error) {
 		times := make([]int64, len(r.IDs))
 		for i, id := range r.IDs {
-			times[i] = m.lastRead(proto.Key{Tenant: r.Tenant, Kind: proto.KindValue, ID: id})
+			times[i] = m.lastRead(proto.Key{Tenant: r.Tenant, Kind: Kind, ID: id})
 		}
 		return times, nil
 	})

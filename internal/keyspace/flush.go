@@ -22,7 +22,7 @@ func (m *Manager) Flush(ctx context.Context, database int) error {
 		return u.changeHeader(database, func(h *header) { h.flushed = max(h.flushed, version) })
 	})
 	if err == nil {
-		m.records.Quotas.Invalidate(m.opts.Tenant, proto.KindValue)
+		m.records.Quotas.Invalidate(m.opts.Tenant, Kind)
 		m.startSweep(database)
 	}
 	return err

@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"iter"
 	"slices"
-
-	"klatch/proto"
 )
 
 // A hash is a collection whose items are its fields. While it is a single record, they have the fields' names as keys
 // and are in insertion order, as in Redis. In a tree they are sorted by [MemberKey].
 
 // unsorted reports whether c is a hash in insertion order.
-func (c *Collection) unsorted() bool { return c.valueType == proto.HashValue && c.tree == nil }
+func (c *Collection) unsorted() bool { return c.valueType == HashValue && c.tree == nil }
 
 // Field returns the value of a hash's field, or nil if there is none.
 func (c *Collection) Field(name []byte) []byte {

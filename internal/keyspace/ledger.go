@@ -102,7 +102,7 @@ func (u *Txn) setInternal(name []byte, members ...[]byte) error {
 	}
 	v.now, v.written = nil, true
 	if len(members) > 0 {
-		v.now = &Value{Type: proto.StringValue, Members: members}
+		v.now = &Value{Type: StringValue, Members: members}
 	}
 	return nil
 }

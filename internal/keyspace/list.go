@@ -65,7 +65,7 @@ func errListing(ctx context.Context) error {
 // throughout. If visit returns an error, Scan stops and returns it.
 //
 // If the store refuses to write a bookmark, the page goes on to the next position that needs none, or to the end.
-func (l Listing) Scan(q Query, visit func(name string, t proto.ValueType) error) (next uint64, err error) {
+func (l Listing) Scan(q Query, visit func(name string, t ValueType) error) (next uint64, err error) {
 	literal, _ := literalPrefix(q.Pattern)
 	implied := string(Prefix(literal))
 	from, err := l.manager.positionOf(l.ctx, q.Cursor, implied)
@@ -90,7 +90,7 @@ func (l Listing) Scan(q Query, visit func(name string, t proto.ValueType) error)
 // page visits about q.Count keys from a position on, and more until mayPause accepts a position. It returns that
 // position, or "" at the end and after an error.
 func (l Listing) page(
-	q Query, from string, mayPause func(position string) bool, visit func(string, proto.ValueType) error,
+	q Query, from string, mayPause func(position string) bool, visit func(string, ValueType) error,
 ) (pause string, err error) {
 	var (
 		keys, records int
@@ -240,7 +240,7 @@ func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *
 		return replaced, err
 	}
 	var (
-		headers proto.HeaderDecoder
+		headers HeaderDecoder
 		found   revision
 	)
 	r := store.Range{Prefix: m.key(database + prefix), From: database + from, Expect: expect}

@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"klatch/internal/testkit/fake"
-	"klatch/proto"
 	"klatch/store"
 )
 
 // page returns one page of a scan of database 0.
 func (n *nodes) page(node int, q Query) (names []string, next uint64) {
 	n.t.Helper()
-	next, err := n.all[node].List(n.t.Context(), 0).Scan(q, func(name string, _ proto.ValueType) error {
+	next, err := n.all[node].List(n.t.Context(), 0).Scan(q, func(name string, _ ValueType) error {
 		names = append(names, name)
 		return nil
 	})
@@ -190,7 +189,7 @@ func TestScanDoesNotLengthenPagesUnderOverload(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.fill("a:%d", 20, text("v"))
 		n.store.Inject(writeMethods, fake.Fail(fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)))
-		ignore := func(string, proto.ValueType) error { return nil }
+		ignore := func(string, ValueType) error { return nil }
 		if _, err := n.all[0].List(t.Context(), 0).Scan(Query{Count: 2}, ignore); !errors.Is(err, store.ErrOverloaded) {
 			t.Errorf("Scan() = %v, want %v", err, store.ErrOverloaded)
 		}
@@ -293,7 +292,7 @@ func TestTxnListIncludesOwnWrites(t *testing.T) {
 			}
 			var got []string
 			for q, more := (Query{Count: 3}), true; more && err == nil; more = q.Cursor != 0 {
-				q.Cursor, err = u.List(0).Scan(q, func(name string, _ proto.ValueType) error {
+				q.Cursor, err = u.List(0).Scan(q, func(name string, _ ValueType) error {
 					got = append(got, name)
 					return nil
 				})

@@ -19,9 +19,6 @@ import (
 // ErrTooLarge is returned when a value exceeds the size limit. The write is not applied.
 var ErrTooLarge = errors.New("the value would be too large")
 
-// Value is the content of a key. Values are shared and must not be modified.
-type Value = proto.Value
-
 // Options configure a [Manager]. Records and Tenant are required.
 type Options struct {
 	Records  *record.Engine
@@ -86,7 +83,7 @@ func New(opts Options) (*Manager, error) {
 	m.expiries.deadlines.Limit = m.records.MaxTimers
 	m.life, m.end = context.WithCancel(context.Background())
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
-		ID: proto.KindValue, Decode: decode, Missing: absent,
+		ID: Kind, Decode: decode, Missing: absent,
 		// A client cannot repair a corrupt value, but it can set the key again.
 		Corrupt: func(error) (*revision, error) { return absent(), nil },
 		OnNotification: func(_ proto.Sender, n proto.Notification) {
@@ -202,7 +199,7 @@ func (m *Manager) GetCached(dst []*Value, database int, names [][]byte) []*Value
 }
 
 func (m *Manager) key(id string) proto.Key {
-	return proto.Key{Tenant: m.opts.Tenant, Kind: proto.KindValue, ID: id}
+	return proto.Key{Tenant: m.opts.Tenant, Kind: Kind, ID: id}
 }
 
 // keyOf returns the record key for a name.

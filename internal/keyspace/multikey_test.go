@@ -7,12 +7,11 @@ import (
 	"time"
 
 	"klatch/internal/testkit/fake"
-	"klatch/proto"
 	"klatch/store"
 )
 
 func withText(text string) *Value {
-	return &Value{Type: proto.StringValue, Members: [][]byte{[]byte(text)}, Expires: time.Now().Add(time.Hour)}
+	return &Value{Type: StringValue, Members: [][]byte{[]byte(text)}, Expires: time.Now().Add(time.Hour)}
 }
 
 func (n *nodes) do(node int, work func(*Txn) error) {

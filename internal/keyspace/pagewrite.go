@@ -283,7 +283,7 @@ func (w *treeWrite) encode(m *Manager, stamp proto.Version) (writes pageWrites) 
 		return members
 	}
 	for _, n := range w.nodes {
-		made := &revision{record: proto.Value{Type: proto.PageValue, Members: appendChildren(n.members, n)}}
+		made := &revision{record: Value{Type: PageValue, Members: appendChildren(n.members, n)}}
 		made.record.Stamp(stamp, m.records.Writer)
 		encoded := made.record.Encode()
 		write := record.Write[*revision]{

@@ -54,15 +54,15 @@ func (m *Manager) class(database int, name string) quota.Class {
 	text := unsafe.Slice(unsafe.StringData(name), len(name)) // Match does not modify it
 	for _, pattern := range m.opts.Protected {
 		if Match([]byte(pattern), text) {
-			return quota.RedisSessions
+			return quota.CacheSessions
 		}
 	}
-	return quota.Redis
+	return quota.Cache
 }
 
 // inLane returns the context for reading a key, so that a flood of cache misses does not shed the reads of sessions.
 func (m *Manager) inLane(ctx context.Context, database int, name []byte) context.Context {
-	if m.class(database, unsafe.String(unsafe.SliceData(name), len(name))) == quota.RedisSessions {
+	if m.class(database, unsafe.String(unsafe.SliceData(name), len(name))) == quota.CacheSessions {
 		return monitor.WithLane(ctx, monitor.SessionLane)
 	}
 	return ctx
@@ -73,7 +73,7 @@ func (m *Manager) inLane(ctx context.Context, database int, name []byte) context
 func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
 	class, old := m.class(v.database, v.name), valueOf(v.base, now, v.flushed)
 	exempt := func(value *Value) bool {
-		return class == quota.RedisSessions && value != nil && isLock(value) && len(v.name) <= maxLockBytes &&
+		return class == quota.CacheSessions && value != nil && isLock(value) && len(v.name) <= maxLockBytes &&
 			!value.Expires.IsZero() && value.Expires.Sub(now) <= maxExemptTTL
 	}
 	if exempt(old) && v.now != nil && !exempt(v.now) {
@@ -91,7 +91,7 @@ func isLock(v *Value) bool { return v.Lock && Size(v) <= maxLockBytes }
 func (m *Manager) Quota() (limits quota.Limits, used int64) {
 	limits, usage := m.records.Quotas.Status(m.opts.Tenant)
 	limits.Policy = cmp.Or(limits.Policy, quota.NoEviction)
-	return limits, usage[quota.Redis]
+	return limits, usage[quota.Cache]
 }
 
 // victim is a record that a pass may replace with a tombstone.
@@ -143,7 +143,7 @@ func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (
 		}
 		return nil
 	})
-	if err == nil && p.usage[quota.Redis] > r.Above {
+	if err == nil && p.usage[quota.Cache] > r.Above {
 		err = p.evict(ctx, &candidates)
 	}
 	if err != nil {
@@ -199,7 +199,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 		if database >= 0 {
 			v.stats = &p.found.Databases[database]
 		}
-		v.evictable = v.class == quota.Redis && p.mayEvict(value)
+		v.evictable = v.class == quota.Cache && p.mayEvict(value)
 		if v.evictable {
 			v.rank = p.rank(key, value)
 		}

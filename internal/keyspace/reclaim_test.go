@@ -86,7 +86,7 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 					if want := order[:min(len(order), int(5-left))]; evicted != want {
 						t.Fatalf("with room for %d keys: evicted %q, want %q", left, evicted, want)
 					}
-					if usage[quota.Redis] != each*int64(5-len(evicted)) || usage[quota.RedisSessions] != each {
+					if usage[quota.Cache] != each*int64(5-len(evicted)) || usage[quota.CacheSessions] != each {
 						t.Errorf("usage = %v after evicting %q, with %d bytes per key", usage, evicted, each)
 					}
 				}
@@ -144,10 +144,10 @@ func TestReclaimEvictsMoreKeysThanItSamples(t *testing.T) {
 					n.set(1, fmt.Sprint(i), text(strings.Repeat("x", size(i))))
 					time.Sleep(time.Millisecond)
 				}
-				before, s := n.reclaim(quota.NoEviction, math.MaxInt64)[quota.Redis], &countedList{Store: n.store}
+				before, s := n.reclaim(quota.NoEviction, math.MaxInt64)[quota.Cache], &countedList{Store: n.store}
 				r := quota.Reclaim{Tenant: "t", Policy: quota.AllKeysLRU, Target: before / 2}
 				usage, err := n.all[0].Reclaim(t.Context(), s, r)
-				left := usage[quota.Redis] * 100 / before
+				left := usage[quota.Cache] * 100 / before
 				if err != nil || left < 49 || left > 57 || s.listed > 2*keys {
 					t.Errorf("Reclaim() = %v: left %d%% after listing %d records, want about 50%% after at most %d",
 						err, left, s.listed, 2*keys)
@@ -202,7 +202,7 @@ func TestReclaimSparesKeyThatIsWrittenMeanwhile(t *testing.T) {
 			n.set(1, "k", text("new"))
 			return op.Apply()
 		})
-		if usage := n.reclaim(quota.AllKeysLRU, 0); usage[quota.Redis] == 0 {
+		if usage := n.reclaim(quota.AllKeysLRU, 0); usage[quota.Cache] == 0 {
 			t.Errorf("usage = %v, want the key counted", usage)
 		}
 		n.expect("k", "new")
@@ -267,7 +267,7 @@ func TestDeleteSucceedsInBatchWithRefusedWrite(t *testing.T) {
 		n.set(0, "k", text("v"))
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			time.Sleep(time.Millisecond)
-			if v, _ := proto.DecodeValue(op.Value); Size(v) > 1 {
+			if v, _ := DecodeValue(op.Value); Size(v) > 1 {
 				return fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverQuota)
 			}
 			return op.Apply()

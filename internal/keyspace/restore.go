@@ -6,18 +6,17 @@ import (
 	"klatch/proto"
 )
 
-// Restore finds the records that must keep their versions when a backup is restored, because other records refer to
-// them. The zero value is ready to use. It is safe for concurrent use after the last call to Observe.
-type Restore struct {
+// restoreRule implements proto.RestoreRule. Some records must keep their versions, because others refer to them.
+type restoreRule struct {
 	flushed map[proto.Key]proto.Version // by the prefix of a database's keys
 }
 
-// Observe must be called with each record of the backup. It ignores those that it cannot decode.
-func (r *Restore) Observe(key proto.Key, encoded []byte) {
-	if key.Kind != proto.KindValue || !strings.HasPrefix(key.ID, databasePrefix(flushDatabase)) {
+// Observe notes when each database was flushed.
+func (r *restoreRule) Observe(key proto.Key, encoded []byte) {
+	if !strings.HasPrefix(key.ID, databasePrefix(flushDatabase)) {
 		return
 	}
-	v, err := proto.DecodeValue(encoded)
+	v, err := DecodeValue(encoded)
 	if err != nil || len(v.Members) == 0 || len(v.Members[0]) < 8 {
 		return
 	}
@@ -28,9 +27,31 @@ func (r *Restore) Observe(key proto.Key, encoded []byte) {
 	r.flushed[key] = flushVersion(v)
 }
 
-// KeepsVersion reports whether v is a page, which its parent identifies by version, or a flushed value that has not
+// Version implements proto.RestoreRule.
+func (*restoreRule) Version(encoded []byte) proto.Version {
+	v, err := DecodeValue(encoded)
+	if err != nil {
+		return 0
+	}
+	return v.Version
+}
+
+// Renew implements proto.RestoreRule.
+func (r *restoreRule) Renew(key proto.Key, encoded []byte, next func(proto.Version) proto.Write) []byte {
+	v, err := DecodeValue(encoded)
+	if err != nil || r.keepsVersion(key, v) {
+		return encoded
+	}
+	write := next(v.Version)
+	v.Stamp(write.Version, write.Writer)
+	v.Changes = nil
+	v.ChangesAfter = v.Version
+	return v.Encode()
+}
+
+// keepsVersion reports whether v is a page, which its parent identifies by version, or a flushed value that has not
 // been removed yet, which a higher version would resurrect.
-func (r *Restore) KeepsVersion(key proto.Key, v *Value) bool {
+func (r *restoreRule) keepsVersion(key proto.Key, v *Value) bool {
 	key.ID = key.ID[:strings.IndexByte(key.ID, '/')+1]
-	return v.Type == proto.PageValue || v.Version <= r.flushed[key]
+	return v.Type == PageValue || v.Version <= r.flushed[key]
 }

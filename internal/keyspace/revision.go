@@ -14,7 +14,7 @@ import (
 // A hit in a large cache spends most of its time on CPU cache misses, one for each pointer that it follows. So the
 // record, and the list of members of a string, are part of the revision.
 type revision struct {
-	record proto.Value
+	record Value
 	member [1][]byte // backs record.Members if there is only one
 	size   int       // of the encoded record
 	// touched is the value with an extended deadline that has not been written. See movesDeadline.

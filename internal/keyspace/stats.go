@@ -3,8 +3,6 @@ package keyspace
 import (
 	"sync"
 	"time"
-
-	"klatch/proto"
 )
 
 // Stats describe a tenant's keys. They are a by-product of [Manager.Reclaim], so they lag behind the store.
@@ -49,7 +47,7 @@ func (t *tenantStats) publish(tenant string, pass Stats) {
 // Stats returns the tenant's statistics without reading the store. If they are due for renewal, it starts a pass in the
 // background, within the time budget that the quota meter allows for all passes.
 func (m *Manager) Stats() Stats {
-	m.records.Quotas.Refresh(m.opts.Tenant, proto.KindValue)
+	m.records.Quotas.Refresh(m.opts.Tenant, Kind)
 	m.stats.mu.Lock()
 	defer m.stats.mu.Unlock()
 	return m.stats.all[m.opts.Tenant]

@@ -333,7 +333,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	}
 	next.ChangesAfter = cmp.Or(value.ChangesAfter, next.Version)
 	next.Changes = value.Changes
-	if i := slices.IndexFunc(next.Changes, func(c proto.MemberChange) bool { return c.Version == 0 }); i >= 0 {
+	if i := slices.IndexFunc(next.Changes, func(c MemberChange) bool { return c.Version == 0 }); i >= 0 {
 		next.Changes = slices.Clone(next.Changes) // the transaction may be retried
 		for ; i < len(next.Changes); i++ {
 			next.Changes[i].Version = next.Version
@@ -353,7 +353,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 }
 
 // durability returns the durability of the write that stores next.
-func (v *usedValue) durability(next *proto.Value, now time.Time) store.Durability {
+func (v *usedValue) durability(next *Value, now time.Time) store.Durability {
 	if v.base == nil || v.database < 0 {
 		return store.Durable
 	}
@@ -368,4 +368,4 @@ func (v *usedValue) durability(next *proto.Value, now time.Time) store.Durabilit
 }
 
 // plain reports whether a record holds a whole value, and is neither a lock nor a tombstone.
-func plain(r *proto.Value) bool { return r.Type != 0 && !r.Lock && !r.Paged }
+func plain(r *Value) bool { return r.Type != 0 && !r.Lock && !r.Paged }

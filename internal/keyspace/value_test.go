@@ -67,7 +67,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 	})
 }
 
-func text(s string) *Value { return &Value{Type: proto.StringValue, Members: [][]byte{[]byte(s)}} }
+func text(s string) *Value { return &Value{Type: StringValue, Members: [][]byte{[]byte(s)}} }
 
 func (n *nodes) set(node int, key string, v *Value) {
 	n.t.Helper()
@@ -203,9 +203,9 @@ func TestReleaseIsVolatileOnlyForExpiringLock(t *testing.T) {
 			return op.Apply()
 		})
 		for i, held := range []*Value{
-			{Type: proto.StringValue, Lock: true, Expires: time.Now().Add(time.Minute)},
-			{Type: proto.StringValue, Lock: true},
-			{Type: proto.StringValue, Expires: time.Now().Add(time.Minute)},
+			{Type: StringValue, Lock: true, Expires: time.Now().Add(time.Minute)},
+			{Type: StringValue, Lock: true},
+			{Type: StringValue, Expires: time.Now().Add(time.Minute)},
 		} {
 			held.Members = [][]byte{[]byte("token")}
 			key := strconv.Itoa(i)

@@ -25,10 +25,10 @@ type redisWrites struct {
 
 // noteStored records the version of a Redis value that the store has accepted.
 func (w *redisWrites) noteStored(key proto.Key, data []byte) {
-	if key.Kind != proto.KindValue {
+	if key.Kind != keyspace.Kind {
 		return
 	}
-	if v, err := proto.DecodeValue(data); err == nil {
+	if v, err := keyspace.DecodeValue(data); err == nil {
 		w.versions.Store(string(v.Members[0]), v.Version)
 	}
 }
@@ -78,7 +78,7 @@ func (c *redisClient) set(at *chaosNode, key string, expect proto.Version) {
 	if expect != 0 {
 		o.Kind = history.CAS
 	}
-	value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{[]byte(o.Value)}}
+	value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{[]byte(o.Value)}}
 	c.performOn(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
 		current := expect
 		err := engine.values.Do(ctx, func(u *keyspace.Txn) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
+	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -69,7 +70,7 @@ func (r *rig) storedVersion(key proto.Key) proto.Version {
 		return value.Changed
 	case *proto.Document:
 		return value.Version
-	case *proto.Value:
+	case *keyspace.Value:
 		return value.Version
 	}
 	r.t.Fatalf("the coherence check does not know the type %T of %s", decoded, key)

@@ -128,6 +128,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 		return err
 	}
 	e.services.pushFunc(e.values.Close)
+	e.records.Quotas.SetReclaimer(e.reclaimValues)
 	e.services.pushFunc(e.records.Quotas.Close)
 	e.records.Quotas.SetLimits(proto.DefaultTenant, proto.DefaultTenant, cfg.Quota)
 	e.documents, err = document.New(document.Options{
@@ -164,6 +165,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	e.meta.Kinds = uint8(e.records.Kinds())
 	e.cluster, err = cluster.New(cluster.Options{
 		Name:        e.config.Name,
 		Label:       e.config.Cluster,

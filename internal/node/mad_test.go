@@ -160,7 +160,7 @@ func lieToNodes(r *rig, seed uint64) {
 	}
 	for _, name := range l.names {
 		for _, kind := range []proto.Kind{
-			proto.KindSession, proto.KindUser, proto.KindDocument, proto.KindValue, proto.KindPurges, proto.KindTenant,
+			proto.KindSession, proto.KindUser, proto.KindDocument, 'k', proto.KindPurges, proto.KindTenant,
 			proto.KindNode, proto.KindOrigin,
 		} {
 			if name == "" {

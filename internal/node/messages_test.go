@@ -51,7 +51,7 @@ func TestKeyspaceEventsCrossNodesWithoutReplication(t *testing.T) {
 		}
 		noError(t, writer.values.Do(ctx, func(u *keyspace.Txn) error {
 			expires := u.Now.Add(time.Second).Truncate(time.Millisecond)
-			return u.Set(0, []byte("k"), &proto.Value{Type: proto.StringValue, Members: [][]byte{{}}, Expires: expires})
+			return u.Set(0, []byte("k"), &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{{}}, Expires: expires})
 		}))
 		if time.Sleep(2 * time.Second); len(received) != 1 || string((<-received).Payload) != "k" {
 			t.Error("want exactly one event, for k")

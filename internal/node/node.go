@@ -166,8 +166,8 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 	n.meta = proto.NodeMeta{
 		Application: n.config.Application, Release: release, State: proto.Joining,
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
-		Redis:   cmp.Or(n.config.RedisAdvertise, n.servers.Address("redis")),
-		StoreID: n.storeWatch.known.id, Store: n.storeWatch.known.url, Settings: n.config.ClusterWide(),
+		Endpoint: cmp.Or(n.config.RedisAdvertise, n.servers.Address("redis")),
+		StoreID:  n.storeWatch.known.id, Store: n.storeWatch.known.url, Settings: n.config.ClusterWide(),
 	}
 	n.dataStore, n.nodeStore = n.corrupt, n.store
 	n.down, n.paused, n.sameStore = n.observed.Down, n.observed.Refuses, n.storePin.holds

@@ -17,7 +17,6 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
-	"klatch/proto"
 )
 
 // cachedKind is one record of a kind that nodes serve from memory.
@@ -44,7 +43,7 @@ func (r *rig) cacheEachKind() []cachedKind {
 		}
 	}
 	_, _, put := first.documents.Put(ctx, "doc", document.Draft{}, document.Condition{})
-	if err := errors.Join(err, put, set(first, &keyspace.Value{Type: proto.StringValue, Members: [][]byte{key}}),
+	if err := errors.Join(err, put, set(first, &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{key}}),
 		second(first.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"}))); err != nil {
 		r.t.Fatal(err)
 	}

@@ -85,7 +85,7 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 // setValues sets the Redis keys "0" to "n-1" to 10 KiB each.
 func (r *rig) setValues(values *keyspace.Manager, n int) {
 	r.t.Helper()
-	value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 10<<10)}}
+	value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 10<<10)}}
 	for i := range n {
 		r.must(values.Do(r.t.Context(), func(u *keyspace.Txn) error { return u.Set(0, fmt.Append(nil, i), value) }))
 	}
@@ -142,12 +142,12 @@ func TestCoherenceCheckCoversRedisValues(t *testing.T) {
 		r.wantCoherence(3, 0) // includes the cached absence of the flush marker
 
 		var keys []proto.Key
-		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindValue}
+		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: keyspace.Kind}
 		r.must(store.List(ctx, r.store, prefix, func(key proto.Key, _ store.Record) error {
 			keys = append(keys, key)
 			return nil
 		}))
-		newer := &proto.Value{}
+		newer := &keyspace.Value{}
 		newer.Stamp(r.nodes[0].running().records.Clock.Next(0), 99)
 		_, err := r.store.Put(ctx, keys[0], newer.Encode(), store.PutOptions{TTL: time.Hour})
 		r.must(errors.Join(err, r.store.Delete(ctx, keys[1], store.Any))) // garbage collection is not staleness
@@ -170,7 +170,7 @@ func TestTombstonesOutliveStaleIfError(t *testing.T) {
 		r.nodes[0].leave()
 
 		time.Sleep(outage + time.Minute)
-		for _, kind := range []proto.Kind{proto.KindDocument, proto.KindValue} {
+		for _, kind := range []proto.Kind{proto.KindDocument, keyspace.Kind} {
 			got := 0
 			count := func(proto.Key, store.Record) error { got++; return nil }
 			r.must(store.List(ctx, r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: kind}, count))

@@ -14,7 +14,6 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit"
-	"klatch/proto"
 )
 
 var visitorsTable = flag.Bool("visitors.table", false,
@@ -99,7 +98,7 @@ func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 	inReplicatingRig(t, 3, func(c *Config) { c.Redis, c.Near.MaxBytes = "127.0.0.1:0", 16<<20 }, func(r *rig) {
 		const keys = 250 // written once per second
 		writer, readers := r.nodes[0], r.nodes[1:]
-		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
+		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
 		// withheld returns the writes of the last second that were not replicated.
 		withheld := func(seconds int, read bool) (n uint64) {
 			for range seconds {

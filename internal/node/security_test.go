@@ -17,7 +17,6 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/secret"
-	"klatch/internal/storage/backup"
 )
 
 // The tests in this file verify claims made in SECURITY.md.
@@ -104,7 +103,7 @@ func TestRedisKeysAppearOnlyInUnencryptedRecords(t *testing.T) {
 			}
 		}
 		for where, text := range map[string]string{"log": found.all["logs"].String(), "backup": file} {
-			if got := strings.Contains(text, backup.RedisWarning[:50]); got == encrypted {
+			if got := strings.Contains(text, "not encrypted and contains Redis keys"); got == encrypted {
 				t.Errorf("encrypted %v: the %s has the warning: %v, want %v", encrypted, where, got, !encrypted)
 			}
 		}

@@ -18,19 +18,34 @@ func (e *engine) newMeter() *quota.Meter {
 		return nil
 	}
 	return quota.New(quota.Options{
-		Store: e.scanStore.Store, Paused: e.paused, Problems: e.problems, Values: e.reclaimValues,
+		Store: e.scanStore.Store, Paused: e.paused, Problems: e.problems,
 		Dead: func(key proto.Key, stored []byte) bool {
 			data, err := e.scanStore.Keys().Decrypt(key, stored)
 			return err == nil && e.records.Dead(key, data)
 		},
 		Nodes: func() (int, bool) {
 			ready := cluster.Ready(e.publisher)
-			return len(ready), len(ready) > 0 && ready[0] == e.config.Name
+			return len(ready), surveyor(e.publisher.Members(), ready) == e.config.Name
 		},
 	})
 }
 
-// reclaimValues implements quota.Options.Values. Only a node that serves Redis clients evicts: the others need not know
+// surveyor returns the node that measures idle tenants: the first of the ready nodes that know the most kinds of
+// record. A node cannot measure the records of a module that it lacks.
+func surveyor(members []cluster.Member, ready []string) (first string) {
+	kinds := map[string]uint8{}
+	for _, m := range members {
+		kinds[m.Name] = m.Meta.Kinds
+	}
+	for _, name := range ready {
+		if first == "" || kinds[name] > kinds[first] {
+			first = name
+		}
+	}
+	return first
+}
+
+// reclaimValues is a quota.Reclaimer. Only a node that serves Redis clients evicts: the others need not know
 // which keys are protected, and cannot even be given redis.sessions.
 func (e *engine) reclaimValues(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
 	if e.config.Redis == "" {
@@ -91,6 +106,9 @@ func writeUsage(tenants []quota.Tenant, out metrics.Writer) {
 	for _, t := range labeled {
 		for i, bytes := range t.Usage {
 			class := quota.Class(i)
+			if class.String() == "" { // its module is not linked
+				continue
+			}
 			out.Gauge("klatch_store_usage_bytes",
 				"Approximate size of the stored records, reported by one node. Tenants after the 20 largest are "+
 					"labeled other.",

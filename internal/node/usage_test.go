@@ -20,19 +20,19 @@ import (
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
-	n := startWithQuota(t, quota.Limits{Sessions: 1, Redis: 3 << 20})
+	n := startWithQuota(t, quota.Limits{Sessions: 1, Cache: 3 << 20})
 	for _, step := range []struct {
 		key  string
 		want error
 	}{{"a", nil}, {"b", store.ErrOverQuota}} {
-		value := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{make([]byte, 2<<20)}}
+		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 2<<20)}}
 		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(step.key), value) })
 		if !errors.Is(err, step.want) {
 			t.Errorf("setting %s to 2 MiB: got %v, want %v", step.key, err, step.want)
 		}
 	}
 	evictAll := quota.Reclaim{Tenant: proto.DefaultTenant, Policy: quota.AllKeysLRU}
-	if usage, err := n.reclaimValues(t.Context(), evictAll); err != nil || usage[quota.Redis] == 0 {
+	if usage, err := n.reclaimValues(t.Context(), evictAll); err != nil || usage[quota.Cache] == 0 {
 		t.Errorf("without a Redis listener, reclaimValues() = %v, %v, want no eviction", usage, err)
 	}
 	if _, err := n.sessions.Create(t.Context(), session.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
@@ -72,7 +72,7 @@ func TestIdempotencyQuotaSparesDeletes(t *testing.T) {
 }
 
 func TestSessionQuotaSparesShortLocks(t *testing.T) {
-	n := startWithQuota(t, quota.Limits{Sessions: 1, Redis: 1})
+	n := startWithQuota(t, quota.Limits{Sessions: 1, Cache: 1})
 	for _, c := range []struct {
 		key      string
 		bytes    int
@@ -86,7 +86,7 @@ func TestSessionQuotaSparesShortLocks(t *testing.T) {
 		{"cache:1", 20, 30 * time.Second, true, false},
 	} {
 		value := &keyspace.Value{
-			Type: proto.StringValue, Members: [][]byte{make([]byte, c.bytes)},
+			Type: keyspace.StringValue, Members: [][]byte{make([]byte, c.bytes)},
 			Expires: time.Now().Add(c.ttl), Lock: c.nx,
 		}
 		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(c.key), value) })
@@ -130,7 +130,7 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 
 func TestDescribeUsage(t *testing.T) {
 	got := describeUsage([]quota.Tenant{
-		{Name: "shop", Usage: quota.Usage{quota.Sessions: 1 << 20, quota.Redis: 5 << 20}},
+		{Name: "shop", Usage: quota.Usage{quota.Sessions: 1 << 20, quota.Cache: 5 << 20}},
 		{Name: "blog", Usage: quota.Usage{quota.Sessions: 1 << 19}},
 	})
 	if want := "sessions 1.5 MiB, redis 5.0 MiB. Largest tenants: shop 6.0 MiB, blog 0.5 MiB."; got != want {

@@ -72,7 +72,7 @@ func (r *rig) writePaths() []writePath {
 			r.must(err)
 		}, readDocument},
 		{"Redis key", func(n *chaosNode, value string) {
-			v := &keyspace.Value{Type: proto.StringValue, Members: [][]byte{[]byte(value)}}
+			v := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{[]byte(value)}}
 			r.must(n.running().values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, key, v) }))
 		}, func(n *chaosNode) string {
 			v, err := n.running().values.Get(ctx, 0, key)

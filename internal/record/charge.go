@@ -51,7 +51,7 @@ func isDelete(c quota.Charge) bool { return c.Old > 0 && c.New == 0 }
 func inLane(ctx context.Context, charges ...quota.Charge) context.Context {
 	switch {
 	case len(charges) == 0:
-	case charges[0].Class == quota.RedisSessions:
+	case charges[0].Class == quota.CacheSessions:
 		return monitor.WithLane(ctx, monitor.SessionLane)
 	case charges[0].New == 0:
 		return monitor.WithLane(ctx, monitor.ReleaseLane)

@@ -1,4 +1,4 @@
-// Package record is the engine beneath every kind of versioned record: sessions, users, documents and Redis values.
+// Package record is the engine beneath all versioned records: sessions, users, documents and those of modules.
 //
 // A node has one [Engine]. It owns the near cache and its memory budget, the staleness barrier, and the counters behind
 // the metrics. A service registers a [Kind] and gets a [Table]. From then on, invalidations from peers and the memory

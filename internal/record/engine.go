@@ -149,6 +149,12 @@ func (e *Engine) table(kind proto.Kind) (anyTable, bool) {
 	return t, ok
 }
 
+// Kinds returns the number of tables.
+func (e *Engine) Kinds() (n int) {
+	e.eachTable(func(anyTable) { n++ })
+	return n
+}
+
 func (e *Engine) eachTable(f func(anyTable)) {
 	for _, t := range e.tables.Range {
 		f(t.(anyTable))

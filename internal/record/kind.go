@@ -8,7 +8,8 @@ import (
 	"klatch/proto"
 )
 
-// Kind describes one kind of record. ID and Decode are required.
+// Kind describes one kind of record to the engine. ID and Decode are required. What holds for the kind even without
+// a table, such as its quota and its partition of the cache, is declared with [proto.Register].
 type Kind[V Value] struct {
 	ID proto.Kind
 

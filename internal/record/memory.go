@@ -11,10 +11,9 @@ import (
 
 // entryCache holds the cache entries of all kinds.
 type entryCache struct {
-	// Redis values are kept apart from the other kinds, so that neither can evict all entries of the other.
-	common, values partition
-	maxBytes       uint64        // of both partitions together
-	added          atomic.Uint64 // bytes ever cached; see balance
+	common, bulk partition     // see proto.Partition
+	maxBytes     uint64        // of both partitions together
+	added        atomic.Uint64 // bytes ever cached; see balance
 }
 
 // A partition is an [otterCache]. The interface saves build time: the compiler instantiates all methods of a generic
@@ -73,7 +72,7 @@ func newPartition(maxBytes uint64) partition {
 }
 
 func (m *entryCache) init(maxBytes uint64) {
-	m.common, m.values = newPartition(maxBytes), newPartition(maxBytes)
+	m.common, m.bulk = newPartition(maxBytes), newPartition(maxBytes)
 	m.maxBytes = maxBytes
 }
 
@@ -86,19 +85,19 @@ func (m *entryCache) balance(bytes uint64) {
 	}
 	total := m.maxBytes
 	leftBy := func(p partition) uint64 { return total - min((p.WeightedSize()+step-1)/step*step, total/2) }
-	m.common.SetMaximum(leftBy(m.values))
-	m.values.SetMaximum(leftBy(m.common))
+	m.common.SetMaximum(leftBy(m.bulk))
+	m.bulk.SetMaximum(leftBy(m.common))
 }
 
 // of returns the partition that holds a key.
 func (m *entryCache) of(key proto.Key) partition {
-	if key.Kind == proto.KindValue {
-		return m.values
+	if key.Kind.Partition() == proto.BulkPartition {
+		return m.bulk
 	}
 	return m.common
 }
 
-func (m *entryCache) partitions() []partition { return []partition{m.common, m.values} }
+func (m *entryCache) partitions() []partition { return []partition{m.common, m.bulk} }
 
 // size returns the bytes and the approximate number of all entries.
 func (m *entryCache) size() (bytes uint64, entries int) {

@@ -436,9 +436,13 @@ func TestPrefetchBoundsTheBytesRead(t *testing.T) {
 	}
 }
 
+const kindBulk proto.Kind = 'b'
+
+func init() { proto.Register(kindBulk, proto.KindInfo{Name: "bulk", Partition: proto.BulkPartition}) }
+
 func TestCollectGivesEachPartitionItsTurn(t *testing.T) {
 	runReplicated(t, func(t *testing.T, f *replicaFixture) {
-		for kind, entries := range map[proto.Kind]int{proto.KindDocument: 100, proto.KindValue: 3} {
+		for kind, entries := range map[proto.Kind]int{proto.KindDocument: 100, kindBulk: 3} {
 			for i := range entries {
 				keep(f.engine, proto.NewKey("t", kind, fmt.Sprint(i)), &Entry[*note]{Value: at(1, "")})
 			}
@@ -447,7 +451,7 @@ func TestCollectGivesEachPartitionItsTurn(t *testing.T) {
 		for _, key := range f.engine.collect(10, func(*slot) bool { return true }) {
 			got[key.Kind]++
 		}
-		if got[proto.KindDocument] != 7 || got[proto.KindValue] != 3 {
+		if got[proto.KindDocument] != 7 || got[kindBulk] != 3 {
 			t.Errorf("collected %v keys by kind, want 7 and 3", got)
 		}
 	})

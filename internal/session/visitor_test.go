@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -125,7 +124,6 @@ func TestFirstVisitsOfCrawlerLeaveRoomForLogins(t *testing.T) {
 		m := n.all[0]
 		meter := quota.New(quota.Options{
 			Store: n.store, Problems: health.New(zap.NewNop()),
-			Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
 		})
 		defer meter.Close()
 		meter.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 120 << 10})

@@ -9,7 +9,7 @@ import (
 )
 
 func TestFullnessFallsAfterDelete(t *testing.T) {
-	s, key := open(t, sqlite.Options{}), proto.NewKey("t", proto.KindValue, "a")
+	s, key := open(t, sqlite.Options{}), proto.NewKey("t", proto.KindDocument, "a")
 	if _, err := s.Put(t.Context(), key, make([]byte, 2<<20), store.PutOptions{TTL: store.Forever}); err != nil {
 		t.Fatal(err)
 	}

@@ -299,7 +299,7 @@ func TestOpenRejectsIncompleteFile(t *testing.T) {
 func TestVolatileWrites(t *testing.T) {
 	for _, volatile := range []bool{true, false} {
 		s := openInternal(t)
-		key := proto.NewKey("t", proto.KindValue, "lock")
+		key := proto.NewKey("t", proto.KindDocument, "lock")
 		for _, value := range []string{"before", "after"} {
 			opts := store.PutOptions{TTL: time.Hour, Durability: store.Relaxed}
 			if volatile == (value == "after") {

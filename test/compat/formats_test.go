@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/keyspace"
 	"klatch/internal/secret"
 	"klatch/proto"
 )
@@ -33,7 +34,7 @@ func formats() map[string]format {
 	all := map[string]format{
 		"record Session":      record(proto.DecodeSession),
 		"record Document":     record(proto.DecodeDocument),
-		"record Value":        record(proto.DecodeValue),
+		"record Value":        record(keyspace.DecodeValue),
 		"record User":         record(proto.DecodeUser),
 		"record PurgeRecord":  record(proto.DecodePurgeRecord),
 		"record ChangeRecord": record(proto.DecodeChangeRecord),

@@ -17,6 +17,10 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
+func init() {
+	proto.Register('k', proto.KindInfo{Name: "entry", Quota: proto.Quota{Class: proto.CacheQuota, Name: "cache"}})
+}
+
 func TestFullBucketIsNoSpace(t *testing.T) {
 	t.Parallel()
 	node := startNode(t, cbnode.Options{})
@@ -36,7 +40,6 @@ func TestQuotaAppliesIfServerHasRangeScans(t *testing.T) {
 		s := open(t, options(t, startNode(t, cbnode.Options{NoRangeScans: !scans}), slowMachine))
 		meter := quota.New(quota.Options{
 			Store: s, Problems: health.New(zap.NewNop()),
-			Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
 		})
 		t.Cleanup(meter.Close)
 		meter.SetLimits("t", "t", quota.Limits{Sessions: 10_500})
@@ -73,7 +76,6 @@ func TestQuotaMeasuresAllTenantsInOneScan(t *testing.T) {
 	}
 	meter := quota.New(quota.Options{
 		Store: s, Problems: health.New(zap.NewNop()),
-		Values: func(context.Context, quota.Reclaim) (quota.Usage, error) { return quota.Usage{}, nil },
 	})
 	t.Cleanup(meter.Close)
 	for i := range tenants {
@@ -85,28 +87,28 @@ func TestQuotaMeasuresAllTenantsInOneScan(t *testing.T) {
 	}
 }
 
-func TestQuotaOnRedisKeysMeasuresOnlyTenantsThatWrite(t *testing.T) {
+func TestQuotaOnCacheMeasuresOnlyTenantsThatWrite(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	meter := quota.New(quota.Options{
 		Store: open(t, options(t, startNode(t, cbnode.Options{}), slowMachine)), Problems: health.New(zap.NewNop()),
-		Values: func(_ context.Context, r quota.Reclaim) (quota.Usage, error) {
-			if r.Tenant != "writing" {
-				t.Errorf("measured the tenant %q, want only the one that writes", r.Tenant)
-			}
-			return quota.Usage{quota.Redis: 500}, nil
-		},
+	})
+	meter.SetReclaimer(func(_ context.Context, r quota.Reclaim) (quota.Usage, error) {
+		if r.Tenant != "writing" {
+			t.Errorf("measured the tenant %q, want only the one that writes", r.Tenant)
+		}
+		return quota.Usage{quota.Cache: 500}, nil
 	})
 	t.Cleanup(meter.Close)
 	for _, tenant := range []string{"idle", "writing"} {
-		meter.SetLimits(tenant, tenant, quota.Limits{Redis: 1000})
-		meter.Refresh(tenant, proto.KindValue) // as for INFO
+		meter.SetLimits(tenant, tenant, quota.Limits{Cache: 1000})
+		meter.Refresh(tenant, quota.Cache.Kind()) // as for INFO
 	}
-	if err := meter.Admit(t.Context(), quota.Charge{Tenant: "writing", Class: quota.Redis, New: 1}); err != nil {
+	if err := meter.Admit(t.Context(), quota.Charge{Tenant: "writing", Class: quota.Cache, New: 1}); err != nil {
 		t.Fatal(err)
 	}
 	testkit.WaitFor(t, maxWait, "a measurement", func() bool {
 		_, used := meter.Status("writing")
-		return used[quota.Redis] >= 500
+		return used[quota.Cache] >= 500
 	})
 }

@@ -17,7 +17,6 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/fake"
-	"klatch/proto"
 )
 
 // TestCrashLosesOnlyPlainUpdates runs random operations on a store in which each shard loses a random number of its
@@ -169,7 +168,7 @@ func (w *world) read(s subject) (state string) {
 		case s.kind == stringKind:
 			state = string(value.Members[0])
 		default:
-			hash, size := keyspace.Open(u, 0, []byte(s.id), proto.HashValue, value), 0
+			hash, size := keyspace.Open(u, 0, []byte(s.id), keyspace.HashValue, value), 0
 			for field := range hash.Fields(0, hash.Len()) {
 				size += len(field.Key)
 			}
@@ -258,7 +257,7 @@ func (w *world) set(value *keyspace.Value, subjects ...subject) {
 }
 
 func (w *world) text() *keyspace.Value {
-	return &keyspace.Value{Type: proto.StringValue, Members: [][]byte{w.unique()}}
+	return &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{w.unique()}}
 }
 
 func (w *world) changeString() {
@@ -308,11 +307,11 @@ func (w *world) changeHash() {
 	fields := []int{1, 1, 1, 200}[w.random.IntN(4)]
 	w.transact(func(u *keyspace.Txn) error {
 		if replace {
-			small := &keyspace.Value{Type: proto.HashValue, Members: [][]byte{w.unique(), w.unique()}}
+			small := &keyspace.Value{Type: keyspace.HashValue, Members: [][]byte{w.unique(), w.unique()}}
 			return u.Set(0, []byte(a.id), small)
 		}
 		value, err := u.Get(0, []byte(a.id))
-		hash := keyspace.Open(u, 0, []byte(a.id), proto.HashValue, value)
+		hash := keyspace.Open(u, 0, []byte(a.id), keyspace.HashValue, value)
 		for range fields {
 			hash.SetField(w.unique(), make([]byte, 400))
 		}

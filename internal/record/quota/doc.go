@@ -14,7 +14,7 @@
 // either. Errors do not accumulate, and a crash or a network partition loses nothing. A node also measures after its
 // estimate has grown by a quarter of the limit, which bounds the overshoot while peers write unevenly.
 //
-// Measuring Redis values reads all of them, and the same pass evicts keys and drops expired payloads. Other kinds are
+// A cache's owner measures it by reading all records, and evicts some in the same pass. Other kinds are
 // extrapolated from a sample, except for documents with a quota.
 //
 // # The reserve

@@ -8,24 +8,26 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
 
 const (
-	// A measurement is repeated after minInterval, or later if it was slow: all nodes together spend at most one part
-	// in valueShare of the time on a tenant's Redis values, and one in otherShare on each other kind.
+	// minInterval is the shortest time after which a measurement is repeated.
 	minInterval = 20 * time.Second
-	valueShare  = 20
-	otherShare  = 200
 	// A measurement justifies refusals for minFresh, or for freshShare times its duration.
 	minFresh   = time.Second
 	freshShare = 10
-	// measureTimeout limits one measurement.
-	measureTimeout = 10 * time.Minute
 	// An extrapolation reads sampleRecords records, or sampleBytes if that comes first.
 	sampleRecords = 200
 	sampleBytes   = 4 << 20
+)
+
+// A cache gets more of the store's time than other kinds, because its passes also free space.
+var (
+	cachePace = scanner.Pace{Interval: minInterval, Share: 20}
+	otherPace = scanner.Pace{Interval: minInterval, Share: 200}
 )
 
 // gauge measures one tenant's records of one kind.
@@ -95,7 +97,7 @@ func (m *Meter) measure(a *account, g *gauge, need int64) *pass {
 	if p := g.running.Load(); p != nil {
 		return p
 	}
-	if time.Since(g.failed) < minFresh || m.opts.Paused() {
+	if time.Since(g.failed) < minFresh || m.opts.Paused() || g.kind == m.kinds[Cache] && m.reclaimer.Load() == nil {
 		return nil
 	}
 	p, need := &pass{done: make(chan struct{})}, g.need
@@ -116,7 +118,7 @@ func (m *Meter) measure(a *account, g *gauge, need int64) *pass {
 
 // run measures the store and publishes the result.
 func (m *Meter) run(a *account, g *gauge, need int64) error {
-	ctx, cancel := context.WithTimeout(m.life, measureTimeout)
+	ctx, cancel := context.WithTimeout(m.life, scanner.Timeout)
 	defer cancel()
 	var seen Usage // the writes that the result will include
 	for c := range Internal {
@@ -124,12 +126,12 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	}
 	began := time.Now()
 	limits := a.limits.Load()
-	share := int64(otherShare)
+	pace := otherPace
 	var usage Usage
 	var err error
-	if g.kind == proto.KindValue {
-		share = valueShare
-		usage, err = m.opts.Values(ctx, limits.reclaim(a.tenant, need))
+	if ClassOf(g.kind) == Cache {
+		pace = cachePace
+		usage, err = (*m.reclaimer.Load())(ctx, limits.reclaim(a.tenant, need))
 	} else {
 		exact := ClassOf(g.kind) == Documents && limits.Documents > 0 // their IDs are not random, so a sample is biased
 		usage, err = m.size(ctx, proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
@@ -144,7 +146,7 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	defer g.mu.Unlock()
 	defer g.running.Store(nil)
 	if !g.outdated {
-		g.due.Store(now.Add(max(minInterval, took*time.Duration(share*m.nodes.Load()))).UnixNano())
+		g.due.Store(now.Add(pace.After(took, int(m.nodes.Load()))).UnixNano())
 	}
 	if err != nil { // store outages are reported elsewhere
 		g.failed = now
@@ -152,14 +154,14 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	}
 	g.usage = usage
 	for c := range Internal {
-		if classInfo[c].kind == g.kind {
+		if m.kinds[c] == g.kind {
 			used := &a.counters[c]
 			used.measured.Store(usage[c])
 			used.written.Add(-seen[c])
 			used.overlap.Store(max(0, used.committed.Add(-seen[c])))
 		}
 	}
-	g.exhausted.Store(usage[Redis]+need > limits.Redis)
+	g.exhausted.Store(usage[Cache]+need > limits.Cache)
 	if !g.outdated {
 		g.fresh.Store(now.Add(max(minFresh, took*freshShare)).UnixNano())
 	}
@@ -168,15 +170,15 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 
 // reclaim returns the request that leaves room for a write of need bytes.
 func (l *Limits) reclaim(tenant string, need int64) Reclaim {
-	if !l.evicts(Redis) {
+	if !l.evicts(Cache) {
 		return Reclaim{Tenant: tenant, Policy: NoEviction, Above: math.MaxInt64}
 	}
 	// Peers write unevenly, so the estimate that started this pass may be too high. Evicting from halfway between the
 	// two marks keeps such passes from following each other ever faster.
 	return Reclaim{
 		Tenant: tenant, Policy: l.Policy,
-		Above:  min(l.Redis/200*(evictAbovePercent+evictTargetPercent), l.Redis-need),
-		Target: min(l.Redis/100*evictTargetPercent, l.Redis-need),
+		Above:  min(l.Cache/200*(evictAbovePercent+evictTargetPercent), l.Cache-need),
+		Target: min(l.Cache/100*evictTargetPercent, l.Cache-need),
 	}
 }
 
@@ -189,8 +191,8 @@ var errSampled = errors.New("the sample is complete")
 
 // size returns the bytes of the keys and values under prefix. Unless exact is set, it extrapolates from the first ones.
 func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage Usage, err error) {
-	s, records := m.opts.Store.(measurable), int64(0)
-	err = s.List(ctx, store.Range{Prefix: prefix}, func(key proto.Key, r store.Record) error {
+	var records int64
+	err = scanner.Each(ctx, m.opts.Store, prefix, func(key proto.Key, r store.Record) error {
 		class := ClassOf(key.Kind)
 		if class != Internal && m.opts.Dead(key, r.Value) {
 			class = Internal
@@ -205,7 +207,7 @@ func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage U
 	if !errors.Is(err, errSampled) {
 		return usage, err
 	}
-	count, err := s.Count(ctx, prefix)
+	count, err := store.Count(ctx, m.opts.Store, prefix)
 	for class := range usage {
 		usage[class] = usage[class] * int64(count) / records
 	}

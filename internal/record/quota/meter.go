@@ -13,14 +13,12 @@ import (
 	"klatch/store"
 )
 
-// Options configure a [Meter]. Store and Values are required.
+// Options configure a [Meter]. Store is required.
 type Options struct {
 	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies. None
 	// does either while they return errors.ErrUnsupported.
 	Store store.Store
-	// Values measures a tenant's Redis values, and reclaims space while it does so.
-	Values func(context.Context, Reclaim) (Usage, error)
-	// Dead reports whether a stored record of another kind has expired or is a tombstone. Such a record counts as
+	// Dead reports whether a stored record outside the cache has expired or is a tombstone. Such a record counts as
 	// Internal. Default: never.
 	Dead func(key proto.Key, stored []byte) bool
 	// Nodes returns the number of nodes that may write, and whether this is the one that measures idle tenants.
@@ -32,19 +30,24 @@ type Options struct {
 	Problems *health.Problems
 }
 
-// Reclaim is a request to measure a tenant's Redis values.
+// Reclaim is a request to measure a tenant's cache.
 type Reclaim struct {
 	Tenant string
-	// If class Redis uses more than Above bytes, keys must be evicted by Policy until it uses at most Target.
+	// If class Cache uses more than Above bytes, keys must be evicted by Policy until it uses at most Target.
 	Policy        Policy
 	Above, Target int64
 }
+
+// A Reclaimer measures a tenant's cache, and reclaims space while it does so.
+type Reclaimer func(context.Context, Reclaim) (Usage, error)
 
 // Meter enforces the limits of all tenants on one node. It is safe for concurrent use. A nil Meter has no limits.
 type Meter struct {
 	opts       Options
 	measurable bool
-	scans      bool          // the store is a [store.Scanner]
+	scans      bool                // the store is a [store.Scanner]
+	kinds      [classes]proto.Kind // the results of Class.Kind
+	reclaimer  atomic.Pointer[Reclaimer]
 	accounts   sync.Map      // *account by tenant
 	slots      chan struct{} // semaphore for measurements
 
@@ -75,12 +78,22 @@ func New(opts Options) *Meter {
 		opts.Dead = func(proto.Key, []byte) bool { return false }
 	}
 	m := &Meter{opts: opts, scans: store.Scans(opts.Store), slots: make(chan struct{}, maxMeasuring)}
+	for c := range classes {
+		m.kinds[c] = c.Kind()
+	}
 	_, m.measurable = opts.Store.(measurable)
 	m.life, m.cancel = context.WithCancel(context.Background())
 	m.countNodes()
 	m.tasks.Go(m.watch)
 	m.tasks.Go(m.survey)
 	return m
+}
+
+// SetReclaimer makes the meter measure the cache. Without a reclaimer, it counts the cache as empty.
+func (m *Meter) SetReclaimer(r Reclaimer) {
+	if m != nil {
+		m.reclaimer.Store(&r)
+	}
 }
 
 // Close stops all measurements and waits for them.
@@ -269,7 +282,7 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 	if m.unsupported.Load() {
 		return nil
 	}
-	limits, g := a.limits.Load(), a.gauges[classInfo[c].kind]
+	limits, g := a.limits.Load(), a.gauges[m.kinds[c]]
 	limit, used := limits.Of(c), &a.counters[c]
 	var timeout <-chan time.Time
 	for growth <= limit {

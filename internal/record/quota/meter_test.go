@@ -20,6 +20,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+func init() {
+	proto.Register('k', proto.KindInfo{Name: "entry", Quota: proto.Quota{Class: proto.CacheQuota, Name: "cache"}})
+}
+
 // gauged is a store that reports a given fullness and counts the records that it lists.
 type gauged struct {
 	*memory.Store
@@ -45,9 +49,9 @@ func meters(t *testing.T, nodes int, limits Limits) (*gauged, []*Meter) {
 	for i := range all {
 		all[i] = New(Options{
 			Store: s, Problems: health.New(zap.NewNop()),
-			Values: func(context.Context, Reclaim) (Usage, error) { return Usage{}, nil },
-			Nodes:  func() (int, bool) { return nodes, i == 0 },
+			Nodes: func() (int, bool) { return nodes, i == 0 },
 		})
+		all[i].SetReclaimer(func(context.Context, Reclaim) (Usage, error) { return Usage{}, nil })
 		all[i].SetLimits("t", "shop", limits)
 		t.Cleanup(all[i].Close)
 	}
@@ -102,13 +106,13 @@ func TestMeterEnforcesQuotaAcrossNodes(t *testing.T) {
 
 func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, all := meters(t, 1, Limits{Sessions: 1, Documents: 1, Redis: 1, Idempotency: 1})
+		_, all := meters(t, 1, Limits{Sessions: 1, Documents: 1, Cache: 1, Idempotency: 1})
 		for class := range classes {
 			for _, c := range []struct {
 				old, new int64
 				refused  bool
 			}{
-				{0, 100, class != Internal}, {100, 200, class == Documents || class == Redis || class == Idempotency},
+				{0, 100, class != Internal}, {100, 200, class == Documents || class == Cache || class == Idempotency},
 				{100, 100, false}, {100, 0, false}, {0, 0, false},
 			} {
 				err := all[0].Admit(t.Context(), change(class, c.old, c.new))
@@ -148,8 +152,8 @@ func TestNoKindCanStopSessions(t *testing.T) {
 	}
 	for kind := range proto.TenantKinds {
 		floods := []Class{ClassOf(kind)}
-		if kind == proto.KindValue {
-			floods = []Class{Redis, RedisSessions}
+		if kind == Cache.Kind() {
+			floods = []Class{Cache, CacheSessions}
 		} else if floods[0] == Internal {
 			if bounded[kind] == "" {
 				t.Errorf("nothing bounds the records of kind %s", kind)
@@ -159,7 +163,7 @@ func TestNoKindCanStopSessions(t *testing.T) {
 		for _, class := range floods {
 			synctest.Test(t, func(t *testing.T) {
 				s, all := meters(t, 1, Limits{})
-				sessions, used := class == Sessions || class == RedisSessions, int64(0)
+				sessions, used := class == Sessions || class == CacheSessions, int64(0)
 				writes := []Charge{change(class, 0, 5000), change(class, 0, 1000), change(class, 100, 1000)}
 				if sessions {
 					writes = writes[:2]
@@ -174,13 +178,13 @@ func TestNoKindCanStopSessions(t *testing.T) {
 					t.Errorf("%s filled %d%% of the store, want at most 96%%", class, s.percent.Load())
 				}
 				needed := []Charge{
-					change(Sessions, 100, 5000), change(RedisSessions, 100, 5000), change(class, 5000, 0),
-					change(Internal, 0, 100), {Tenant: "t", Class: RedisSessions, New: 200, Exempt: true},
+					change(Sessions, 100, 5000), change(CacheSessions, 100, 5000), change(class, 5000, 0),
+					change(Internal, 0, 100), {Tenant: "t", Class: CacheSessions, New: 200, Exempt: true},
 				}
 				if !sessions {
-					needed = append(needed, change(Sessions, 0, 5000), change(RedisSessions, 0, 5000))
+					needed = append(needed, change(Sessions, 0, 5000), change(CacheSessions, 0, 5000))
 				}
-				if class == Redis || class == Documents {
+				if class == Cache || class == Documents {
 					needed = append(needed, change(Idempotency, 0, 200))
 				}
 				for _, c := range needed {
@@ -213,13 +217,13 @@ func TestMeterReservesSpaceForSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all := meters(t, 1, Limits{})
 		refusedFrom := map[Charge]int64{ // percent; 0 for never
-			change(Redis, 5000, 5000): 70, change(Redis, 0, 5000): 70,
-			change(Redis, 0, 200): 85, change(Redis, 200, 201): 85,
+			change(Cache, 5000, 5000): 70, change(Cache, 0, 5000): 70,
+			change(Cache, 0, 200): 85, change(Cache, 200, 201): 85,
 			change(Documents, 0, 200): 85, change(Documents, 200, 201): 85,
 			change(Idempotency, 0, 200): 90,
-			change(Sessions, 0, 200):    95, change(RedisSessions, 0, 5000): 95,
-			change(Redis, 200, 200): 0, change(Redis, 5000, 0): 0, change(Documents, 5000, 5000): 0,
-			change(Sessions, 200, 5000): 0, change(RedisSessions, 200, 5000): 0, change(Internal, 0, 200): 0,
+			change(Sessions, 0, 200):    95, change(CacheSessions, 0, 5000): 95,
+			change(Cache, 200, 200): 0, change(Cache, 5000, 0): 0, change(Documents, 5000, 5000): 0,
+			change(Sessions, 200, 5000): 0, change(CacheSessions, 200, 5000): 0, change(Internal, 0, 200): 0,
 		}
 		for _, percent := range []int64{0, 69, 70, 84, 85, 90, 94, 95, 120, 10} {
 			s.percent.Store(percent)
@@ -267,9 +271,9 @@ func TestMeterReportsUsageAndAlerts(t *testing.T) {
 
 func TestAdmitDoesNotAllocate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, all := meters(t, 1, Limits{Redis: 1 << 30})
+		_, all := meters(t, 1, Limits{Cache: 1 << 30})
 		tenant := string([]byte("t"))
-		admit := func() { _ = all[0].Admit(t.Context(), Charge{Tenant: tenant, Class: Redis, New: 100}) }
+		admit := func() { _ = all[0].Admit(t.Context(), Charge{Tenant: tenant, Class: Cache, New: 100}) }
 		admit()
 		synctest.Wait()
 		if got := testing.AllocsPerRun(100, admit); got != 0 {

@@ -15,8 +15,8 @@ type Class uint8
 const (
 	Sessions      Class = iota
 	Documents           // also kinds of client data that this release does not know
-	Redis               // Redis keys that count against maxmemory
-	RedisSessions       // Redis keys that are declared as sessions or locks
+	Cache               // the records of the kind with proto.CacheQuota, which may be evicted
+	CacheSessions       // those of its records that are declared as sessions or locks
 	Idempotency         // idempotency records
 	Internal            // metadata, tombstones and expired values; never refused
 	classes
@@ -25,34 +25,52 @@ const (
 // classInfo describes the classes. Their stops form the reserve: each class leaves room for those that stop later, and
 // the last 5 % are for the writes that are never refused.
 var classInfo = [classes]struct {
-	name    string
-	kind    proto.Kind // the records to measure
-	setting string
-	stop    float64 // the fullness of the store from which the class cannot grow
+	declared proto.QuotaClass // by the kind whose records are measured
+	stop     float64          // the fullness of the store from which the class cannot grow
 }{
-	Sessions:      {"sessions", proto.KindSession, "quota.sessions", 0.95},
-	Documents:     {"documents", proto.KindDocument, "quota.documents", 0.85},
-	Redis:         {"redis", proto.KindValue, "redis.maxmemory", 0.85},
-	RedisSessions: {"redis.sessions", proto.KindValue, "quota.sessions", 0.95},
-	Idempotency:   {"idempotency", proto.KindOperation, "quota.idempotency", 0.9},
-	Internal:      {name: "internal"},
+	Sessions:      {proto.SessionQuota, 0.95},
+	Documents:     {proto.DocumentQuota, 0.85},
+	Cache:         {proto.CacheQuota, 0.85},
+	CacheSessions: {proto.CacheQuota, 0.95},
+	Idempotency:   {proto.IdempotencyQuota, 0.9},
 }
 
-// String returns the name used in metrics and messages.
-func (c Class) String() string { return classInfo[c].name }
+// Kind returns the kind whose records are measured for the class. It is zero for Internal, and if no linked package
+// declares such a kind.
+func (c Class) Kind() proto.Kind { return classInfo[c].declared.Kind() }
 
-// ClassOf returns the class of a kind's records. Redis values have several, so their writes name their own.
-func ClassOf(kind proto.Kind) Class {
+// String returns the name used in metrics and messages. It is empty if no kind has the class.
+func (c Class) String() string {
+	name := c.Kind().Quota().Name
 	switch {
-	case kind == proto.KindSession:
-		return Sessions
-	case kind == proto.KindOperation:
-		return Idempotency
-	case kind.Class() == proto.ClientData:
-		return Documents
-	default:
-		return Internal
+	case c == Internal:
+		return "internal"
+	case c == CacheSessions && name != "":
+		return name + "-sessions"
 	}
+	return name
+}
+
+// setting returns the setting that raises the limit of the class.
+func (c Class) setting() string {
+	if c == CacheSessions {
+		c = Sessions
+	}
+	return c.Kind().Quota().Setting
+}
+
+// ClassOf returns the class of a kind's records. A write may name another in its [Charge].
+func ClassOf(kind proto.Kind) Class {
+	declared := kind.Quota().Class
+	for c := range Internal {
+		if classInfo[c].declared == declared {
+			return c
+		}
+	}
+	if kind.Class() == proto.ClientData {
+		return Documents
+	}
+	return Internal
 }
 
 // Usage is a number of bytes for each class.
@@ -73,10 +91,10 @@ func (u *Usage) Add(other Usage) {
 	}
 }
 
-// Policy selects the Redis keys to evict at the limit.
+// Policy selects the records of class Cache to evict at the limit.
 type Policy string
 
-// The policies, with the names and meanings that they have in Redis.
+// The policies. The volatile ones evict only records with a TTL.
 const (
 	NoEviction  Policy = "noeviction"
 	AllKeysLRU  Policy = "allkeys-lru"
@@ -86,23 +104,23 @@ const (
 
 // Limits are one tenant's limits, in bytes. Zero means unlimited.
 type Limits struct {
-	Sessions    int64 // applies to Sessions and to RedisSessions, separately
+	Sessions    int64 // applies to Sessions and to CacheSessions, separately
 	Documents   int64
 	Idempotency int64
-	Redis       int64
+	Cache       int64
 	Policy      Policy // default NoEviction
 }
 
 // Of returns the limit of a class.
 func (l *Limits) Of(c Class) int64 {
 	return Usage{
-		Sessions: l.Sessions, RedisSessions: l.Sessions, Documents: l.Documents, Redis: l.Redis,
+		Sessions: l.Sessions, CacheSessions: l.Sessions, Documents: l.Documents, Cache: l.Cache,
 		Idempotency: l.Idempotency,
 	}[c]
 }
 
 func (l *Limits) evicts(c Class) bool {
-	return c == Redis && l.Redis > 0 && l.Policy != "" && l.Policy != NoEviction
+	return c == Cache && l.Cache > 0 && l.Policy != "" && l.Policy != NoEviction
 }
 
 // Charge is the effect of one write on its tenant's usage.
@@ -116,7 +134,7 @@ type Charge struct {
 
 // refusable reports whether the write needs room in its quota and in the store. Existing sessions may always grow.
 func (c Charge) refusable() bool {
-	saved := c.Old > 0 && (c.Class == Sessions || c.Class == RedisSessions)
+	saved := c.Old > 0 && (c.Class == Sessions || c.Class == CacheSessions)
 	return c.New > c.Old && c.Class != Internal && !saved && !c.Exempt
 }
 
@@ -128,7 +146,7 @@ func Refused(err error) bool {
 func exceeded(c Class) error {
 	return &store.RefusedError{
 		Reason: fmt.Sprintf("the tenant is over its quota for %s: delete some data, or raise %s",
-			c, classInfo[c].setting),
+			c, c.setting()),
 		Cause: store.ErrOverQuota,
 	}
 }
@@ -148,6 +166,6 @@ var errReserved = &store.RefusedError{
 
 // reserved reports whether a write needs space that is reserved for more important ones.
 func (c Charge) reserved(fullness float64) bool {
-	return c.Class == Redis && c.New > smallBytes && fullness >= stopLarge ||
+	return c.Class == Cache && c.New > smallBytes && fullness >= stopLarge ||
 		c.refusable() && fullness >= classInfo[c.Class].stop
 }

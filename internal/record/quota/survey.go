@@ -57,7 +57,7 @@ func (m *Meter) survey() {
 		m.alert()
 		if began := time.Now(); began.After(next) && m.round() && m.scans {
 			// The next round costs another scan, however few tenants are due.
-			next = time.Now().Add(max(minInterval, time.Since(began)*time.Duration(valueShare*m.nodes.Load())))
+			next = time.Now().Add(cachePace.After(time.Since(began), int(m.nodes.Load())))
 		}
 	}
 }
@@ -89,19 +89,16 @@ func (m *Meter) round() (some bool) {
 }
 
 // surveys reports whether this node measures a tenant even while it is idle. If that takes a scan, the operator must
-// have asked for it with a quota. The limit on Redis keys does not count, because it has a default.
+// have asked for it with a quota. The limit on the cache does not count, because it has a default.
 func (m *Meter) surveys(a *account) bool {
 	limits := a.limits.Load()
 	return m.first.Load() && (!m.scans || limits.Sessions > 0 || limits.Documents > 0 || limits.Idempotency > 0)
 }
 
-// kinds are the keys of account.gauges, in order.
-var kinds = slices.Sorted(proto.TenantKinds)
-
 // measureDue measures the kinds of a tenant that are due on this node, and reports whether there were any.
 func (m *Meter) measureDue(a *account) (some bool) {
 	all := m.surveys(a) || m.unsupported.Load()
-	for _, kind := range kinds {
+	for kind := range proto.TenantKinds {
 		if g := a.gauges[kind]; (all || g.wanted.Load()) && g.isDue(time.Now()) {
 			some = m.measure(a, g, 0).succeeds(m.life, nil) || some
 		}
@@ -122,15 +119,15 @@ func (m *Meter) alert() {
 		a := found.(*account)
 		limits, used := m.Status(a.tenant)
 		for c := range Internal {
-			g := a.gauges[classInfo[c].kind]
-			if limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
+			g := a.gauges[m.kinds[c]]
+			if g == nil || limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
 				!m.surveys(a) && g.isDue(now.Add(-alertFor)) {
 				continue
 			}
 			if percent := used[c] * 100 / limits.Of(c); percent > highest {
 				highest = percent
 				text = fmt.Sprintf("tenant %s uses %d%% of its quota for %s, beyond which writes are refused: "+
-					"delete some data, or raise %s", a.name, percent, c, classInfo[c].setting)
+					"delete some data, or raise %s", a.name, percent, c, c.setting())
 			}
 		}
 	}

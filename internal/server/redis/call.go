@@ -6,7 +6,6 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 // call is one invocation of a command. Commands that may write run in a unit of work.
@@ -97,7 +96,7 @@ func (c *call) holdUnit() error {
 }
 
 // typed is like get, but fails the call and returns nil if the value is not of type t.
-func (c *call) typed(key []byte, t proto.ValueType) *keyspace.Value {
+func (c *call) typed(key []byte, t keyspace.ValueType) *keyspace.Value {
 	v := c.get(key)
 	if v != nil && v.Type != t {
 		c.fail(errWrongType)

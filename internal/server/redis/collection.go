@@ -5,7 +5,6 @@ import (
 	"iter"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 // collection is a [keyspace.Collection] with the sticky errors of a call: once the call has failed, it is empty and
@@ -23,7 +22,7 @@ type collection struct {
 var errNeedsUnit = errors.New("a large collection cannot be read here")
 
 // collection returns the collection at a key. It fails the call if the key holds another type.
-func (c *call) collection(key []byte, t proto.ValueType) *collection {
+func (c *call) collection(key []byte, t keyspace.ValueType) *collection {
 	v := c.typed(key, t)
 	if v != nil && v.Paged && c.unit == nil {
 		c.fail(errNeedsUnit)

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"klatch/proto"
+	"klatch/internal/keyspace"
 )
 
 // This file implements the unions, intersections and differences of both sets and sorted sets.
@@ -52,7 +52,7 @@ type input struct {
 }
 
 // combination opens keys, each of which must have one of the given types, and applies the defaults.
-func (c *call) combination(op operator, keys [][]byte, kinds ...proto.ValueType) *combination {
+func (c *call) combination(op operator, keys [][]byte, kinds ...keyspace.ValueType) *combination {
 	m := &combination{operator: op, aggregate: aggregates["sum"]}
 	for _, key := range keys {
 		if c.holds(len(m.inputs) * elementBytes) {
@@ -127,9 +127,9 @@ func (c *call) unite(m *combination) (result []element) {
 // combineSets returns the handler for SUNION, SINTER, SDIFF or one of their STORE forms.
 func combineSets(op operator, out output) func(*call) {
 	return func(c *call) {
-		result := c.combine(c.combination(op, c.operands(out), proto.SetValue))
+		result := c.combine(c.combination(op, c.operands(out), keyspace.SetValue))
 		if out == toKey {
-			c.store(c.args[0], proto.SetValue, result)
+			c.store(c.args[0], keyspace.SetValue, result)
 		} else {
 			c.out.members(len(result), slices.Values(result))
 		}
@@ -157,7 +157,7 @@ func sintercard(c *call) {
 			c.fail(errSyntax)
 		}
 	}
-	m := c.combination(intersection, keys, proto.SetValue)
+	m := c.combination(intersection, keys, keyspace.SetValue)
 	m.limit = limit
 	c.out.count(len(c.combine(m)))
 }
@@ -171,11 +171,11 @@ func combineSorted(op operator, out output) func(*call) {
 			c.failf("ERR at least 1 input key is needed for '%s' command", c.name)
 		}
 		keys, options := c.countedKeys(n, args[1:], errSyntax)
-		m := c.combination(op, keys, proto.SortedSetValue, proto.SetValue)
+		m := c.combination(op, keys, keyspace.SortedSetValue, keyspace.SetValue)
 		withScores := c.combineOptions(m, out, options)
 		switch result := c.combine(m); out {
 		case toKey:
-			c.store(c.args[0], proto.SortedSetValue, result)
+			c.store(c.args[0], keyspace.SortedSetValue, result)
 		case toCount:
 			c.out.count(len(result))
 		default:

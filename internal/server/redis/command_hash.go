@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 var hashCommands = []command{
@@ -14,7 +13,7 @@ var hashCommands = []command{
 	{"hgetall", 2, hgetall, reads},
 	{"hkeys", 2, hkeys, reads},
 	{"hvals", 2, hvals, reads},
-	{"hscan", -3, scanMembers(proto.HashValue), reads},
+	{"hscan", -3, scanMembers(keyspace.HashValue), reads},
 	{"hlen", 2, hlen, reads},
 	{"hexists", 3, hexists, reads},
 	{"hstrlen", 3, hstrlen, reads},
@@ -73,10 +72,10 @@ func fieldsOf(v *keyspace.Value) fields {
 	return v.Members
 }
 
-func newHash(f fields) *keyspace.Value { return &keyspace.Value{Type: proto.HashValue, Members: f} }
+func newHash(f fields) *keyspace.Value { return &keyspace.Value{Type: keyspace.HashValue, Members: f} }
 
 // hash returns the hash at the command's key.
-func (c *call) hash() *collection { return c.collection(c.args[0], proto.HashValue) }
+func (c *call) hash() *collection { return c.collection(c.args[0], keyspace.HashValue) }
 
 func hget(c *call)    { c.out.textOrNull(c.hash().Field(c.args[1])) }
 func hlen(c *call)    { c.out.count(c.hash().Len()) }

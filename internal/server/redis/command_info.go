@@ -66,7 +66,7 @@ func memoryInfo(c *call) []any {
 	limits, used := c.values.Quota()
 	return []any{
 		"used_memory", used, "used_memory_human", humanBytes(used),
-		"maxmemory", limits.Redis, "maxmemory_human", humanBytes(limits.Redis), "maxmemory_policy", limits.Policy,
+		"maxmemory", limits.Cache, "maxmemory_human", humanBytes(limits.Cache), "maxmemory_policy", limits.Policy,
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 var keyCommands = []command{
@@ -232,13 +231,13 @@ func objectInfo(c *call) {
 
 func encoding(v *keyspace.Value) string {
 	switch {
-	case v.Type == proto.ListValue:
+	case v.Type == keyspace.ListValue:
 		return "quicklist"
-	case v.Type == proto.SortedSetValue && v.Paged:
+	case v.Type == keyspace.SortedSetValue && v.Paged:
 		return "skiplist"
-	case v.Type == proto.SetValue, v.Paged:
+	case v.Type == keyspace.SetValue, v.Paged:
 		return "hashtable"
-	case v.Type != proto.StringValue:
+	case v.Type != keyspace.StringValue:
 		return "listpack"
 	}
 	if _, ok := integer(v.Members[0]); ok {

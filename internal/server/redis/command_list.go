@@ -6,11 +6,10 @@ import (
 	"slices"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 var listCommands = []command{
-	{"llen", 2, cardinality(proto.ListValue), reads},
+	{"llen", 2, cardinality(keyspace.ListValue), reads},
 	{"lindex", 3, lindex, reads},
 	{"lrange", 4, lrange, reads},
 	{"lpos", -3, lpos, reads},
@@ -26,7 +25,7 @@ var listCommands = []command{
 	{"ltrim", 4, ltrim, writes},
 	{"lmove", 5, lmove, writes | isolated},
 	{"rpoplpush", 3, lmove, writes | isolated},
-	{"lmpop", -4, popFirst(proto.ListValue, "left", "right"), writes | isolated},
+	{"lmpop", -4, popFirst(keyspace.ListValue, "left", "right"), writes | isolated},
 }
 
 // The ends of a list, as values of interval.reverse.
@@ -88,7 +87,7 @@ func (s sequence) find(text []byte, p interval, skip, count int64) (ranks []int)
 // push returns the handler for LPUSH, RPUSH or, if it must not create the list, LPUSHX or RPUSHX.
 func push(end, create bool) func(*call) {
 	return func(c *call) {
-		s := c.open(c.args[0], proto.ListValue)
+		s := c.open(c.args[0], keyspace.ListValue)
 		if create || s.len() > 0 {
 			s.push(end, c.args[1:]...)
 		}
@@ -104,7 +103,7 @@ func pop(end bool) func(*call) {
 			tooMany = errArguments(c.name)
 		}
 		count, given := c.popCount(tooMany)
-		switch s := c.open(c.args[0], proto.ListValue); {
+		switch s := c.open(c.args[0], keyspace.ListValue); {
 		case !given:
 			p := s.whole(end).limit(0, 1)
 			c.out.single(s.collect(p))
@@ -118,7 +117,7 @@ func pop(end bool) func(*call) {
 }
 
 func lindex(c *call) {
-	if s := c.open(c.args[0], proto.ListValue); s.len() > 0 { // Redis ignores the index if the key does not exist
+	if s := c.open(c.args[0], keyspace.ListValue); s.len() > 0 { // Redis ignores the index if the key does not exist
 		if rank, ok := s.index(c.args[1]); ok {
 			c.out.bulk(s.at(rank).text)
 			return
@@ -128,7 +127,7 @@ func lindex(c *call) {
 }
 
 func lset(c *call) {
-	s := c.open(c.args[0], proto.ListValue)
+	s := c.open(c.args[0], keyspace.ListValue)
 	if s.len() == 0 {
 		c.fail(errNoKey)
 	} else if rank, ok := s.index(c.args[1]); !ok {
@@ -140,12 +139,12 @@ func lset(c *call) {
 }
 
 func lrange(c *call) {
-	s, p := c.openRanks(c.args[0], proto.ListValue, c.args[1], c.args[2], false)
+	s, p := c.openRanks(c.args[0], keyspace.ListValue, c.args[1], c.args[2], false)
 	c.out.elements(p.len(), s.elements(p), bare)
 }
 
 func ltrim(c *call) {
-	s, p := c.openRanks(c.args[0], proto.ListValue, c.args[1], c.args[2], false)
+	s, p := c.openRanks(c.args[0], keyspace.ListValue, c.args[1], c.args[2], false)
 	s.cut(interval{from: p.to, to: s.len()})
 	s.cut(interval{to: p.from})
 	c.out.ok()
@@ -153,7 +152,7 @@ func ltrim(c *call) {
 
 func linsert(c *call) {
 	after := c.end(c.args[1], "before", "after")
-	s := c.open(c.args[0], proto.ListValue)
+	s := c.open(c.args[0], keyspace.ListValue)
 	switch ranks := s.find(c.args[2], s.whole(left), 0, 1); {
 	case len(ranks) > 0 && after:
 		s.replace(ranks[0]+1, ranks[0]+1, c.args[3])
@@ -168,7 +167,7 @@ func linsert(c *call) {
 
 func lrem(c *call) {
 	count := max(c.integer(c.args[1]), -math.MaxInt64)
-	s := c.open(c.args[0], proto.ListValue)
+	s := c.open(c.args[0], keyspace.ListValue)
 	ranks := s.find(c.args[2], s.whole(count < 0), 0, max(count, -count))
 	c.out.count(len(ranks))
 	slices.Sort(ranks)
@@ -205,7 +204,7 @@ func lpos(c *call) {
 			c.fail(errSyntax)
 		}
 	}
-	s := c.open(c.args[0], proto.ListValue)
+	s := c.open(c.args[0], keyspace.ListValue)
 	ranks := s.find(c.args[1], s.whole(rank < 0).limit(0, most), max(rank, -rank)-1, max(count, -count))
 	if count >= 0 {
 		c.out.array(len(ranks))
@@ -223,7 +222,7 @@ func lmove(c *call) {
 	if c.name == "lmove" {
 		fromEnd, toEnd = c.end(c.args[2], "left", "right"), c.end(c.args[3], "left", "right")
 	}
-	from := c.open(c.args[0], proto.ListValue)
+	from := c.open(c.args[0], keyspace.ListValue)
 	moved := from.collect(from.whole(fromEnd).limit(0, 1))
 	c.out.single(moved)
 	if len(moved) == 0 {
@@ -231,7 +230,7 @@ func lmove(c *call) {
 	}
 	to, rotates := from, bytes.Equal(c.args[0], c.args[1])
 	if !rotates {
-		to = c.open(c.args[1], proto.ListValue)
+		to = c.open(c.args[1], keyspace.ListValue)
 	}
 	to.push(toEnd, moved[0].text) // first, so that a rotated list is never empty and keeps its TTL
 	from.cut(from.whole(fromEnd).limit(0, 1))

@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 // listing returns the keys of the selected database, which include the writes of the unit of work.
@@ -92,7 +91,7 @@ func (c *call) page(cursor uint64, o scanOptions) (found []string, next uint64) 
 	}
 	const nameBytes = 16 // in found
 	held, query := 0, keyspace.Query{Cursor: cursor, Count: int(min(o.count, math.MaxInt32)), Pattern: o.match}
-	next, err := c.listing().Scan(query, func(name string, t proto.ValueType) error {
+	next, err := c.listing().Scan(query, func(name string, t keyspace.ValueType) error {
 		if c.matches(o.match, []byte(name)) && (o.typeName == nil || string(o.typeName) == keyspace.TypeName(t)) {
 			found = append(found, name)
 			held = held + nameBytes + len(name)

@@ -13,7 +13,6 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/keyspace"
 	"klatch/internal/server/redis/script"
-	"klatch/proto"
 )
 
 var scriptCommands = []command{
@@ -236,7 +235,7 @@ func scriptCommand(c *call) {
 		c.out.text(hash)
 		c.storeScript(hash, args[0])
 	case what == "exists" && len(args) > 0:
-		known := keyspace.Open(nil, scriptDatabase, scriptKey, proto.HashValue, c.getIn(scriptDatabase, scriptKey))
+		known := keyspace.Open(nil, scriptDatabase, scriptKey, keyspace.HashValue, c.getIn(scriptDatabase, scriptKey))
 		c.out.array(len(args))
 		for _, hash := range args {
 			c.out.truth(known.Field(lower(hash)) != nil)

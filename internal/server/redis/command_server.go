@@ -20,7 +20,7 @@ func config(c *call) {
 	c.use(asServer)
 	limits, _ := c.values.Quota()
 	settings := maps.Clone(fixedSettings)
-	settings["maxmemory"], settings["maxmemory-policy"] = fmt.Sprint(limits.Redis), string(limits.Policy)
+	settings["maxmemory"], settings["maxmemory-policy"] = fmt.Sprint(limits.Cache), string(limits.Policy)
 	switch args := c.args[1:]; c.subcommand() {
 	case "get":
 		var found []any

@@ -9,22 +9,21 @@ import (
 	"strconv"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 var setCommands = []command{
-	{"scard", 2, cardinality(proto.SetValue), reads},
+	{"scard", 2, cardinality(keyspace.SetValue), reads},
 	{"sismember", 3, sismember, reads},
 	{"smismember", -3, sismember, reads},
 	{"smembers", 2, smembers, reads},
-	{"srandmember", -2, randomMembers(proto.SetValue), reads},
-	{"sscan", -3, scanMembers(proto.SetValue), reads},
+	{"srandmember", -2, randomMembers(keyspace.SetValue), reads},
+	{"sscan", -3, scanMembers(keyspace.SetValue), reads},
 	{"sunion", -2, combineSets(union, toReply), reads},
 	{"sinter", -2, combineSets(intersection, toReply), reads},
 	{"sdiff", -2, combineSets(difference, toReply), reads},
 	{"sintercard", -3, sintercard, reads},
 	{"sadd", -3, sadd, writes},
-	{"srem", -3, removeMembers(proto.SetValue), writes},
+	{"srem", -3, removeMembers(keyspace.SetValue), writes},
 	{"spop", -2, spop, writes},
 	{"smove", 4, smove, writes | isolated},
 	{"sunionstore", -3, combineSets(union, toKey), writes | isolated},
@@ -51,13 +50,13 @@ func (c *call) atLeast(least int64, text []byte, err error) int64 {
 }
 
 // cardinality returns the handler for SCARD, ZCARD or LLEN.
-func cardinality(kind proto.ValueType) func(*call) {
+func cardinality(kind keyspace.ValueType) func(*call) {
 	return func(c *call) { c.out.count(c.open(c.args[0], kind).len()) }
 }
 
 // sismember implements SISMEMBER and SMISMEMBER.
 func sismember(c *call) {
-	s := c.open(c.args[0], proto.SetValue)
+	s := c.open(c.args[0], keyspace.SetValue)
 	if c.name == "smismember" {
 		c.out.array(len(c.args) - 1)
 	}
@@ -68,12 +67,12 @@ func sismember(c *call) {
 }
 
 func smembers(c *call) {
-	s := c.open(c.args[0], proto.SetValue)
+	s := c.open(c.args[0], keyspace.SetValue)
 	c.out.members(s.len(), s.elements(s.whole(false)))
 }
 
 func sadd(c *call) {
-	s, added := c.open(c.args[0], proto.SetValue), 0
+	s, added := c.open(c.args[0], keyspace.SetValue), 0
 	for _, member := range c.args[1:] {
 		if s.put(element{text: member}) {
 			added++
@@ -83,7 +82,7 @@ func sadd(c *call) {
 }
 
 // removeMembers returns the handler for SREM or ZREM.
-func removeMembers(kind proto.ValueType) func(*call) {
+func removeMembers(kind keyspace.ValueType) func(*call) {
 	return func(c *call) {
 		s, removed := c.open(c.args[0], kind), 0
 		for _, member := range c.args[1:] {
@@ -96,12 +95,12 @@ func removeMembers(kind proto.ValueType) func(*call) {
 }
 
 func smove(c *call) {
-	from, member := c.open(c.args[0], proto.SetValue), c.args[2]
+	from, member := c.open(c.args[0], keyspace.SetValue), c.args[2]
 	if from.len() == 0 { // Redis ignores the type of the destination
 		c.out.count(0)
 		return
 	}
-	to := c.open(c.args[1], proto.SetValue)
+	to := c.open(c.args[1], keyspace.SetValue)
 	if _, found := from.score(member); c.proceedIf(found) && !bytes.Equal(c.args[0], c.args[1]) {
 		from.remove(member)
 		to.put(element{text: member})
@@ -154,13 +153,13 @@ func (r *reply) single(all []element) {
 }
 
 // randomMembers returns the handler for SRANDMEMBER or ZRANDMEMBER.
-func randomMembers(kind proto.ValueType) func(*call) {
+func randomMembers(kind keyspace.ValueType) func(*call) {
 	return func(c *call) {
 		if len(c.args) == 1 {
 			c.out.single(c.open(c.args[0], kind).random(1))
 			return
 		}
-		if kind == proto.SetValue && len(c.args) > 2 {
+		if kind == keyspace.SetValue && len(c.args) > 2 {
 			c.fail(errSyntax)
 		}
 		count, withScores := c.integer(c.args[1]), len(c.args) == 3 && is(c.args[2], "withscores")
@@ -190,7 +189,7 @@ func (c *call) popCount(tooMany error) (count int64, given bool) {
 
 func spop(c *call) {
 	count, given := c.popCount(errSyntax)
-	s := c.open(c.args[0], proto.SetValue)
+	s := c.open(c.args[0], keyspace.SetValue)
 	chosen := s.random(count)
 	if given {
 		c.out.members(len(chosen), slices.Values(chosen))
@@ -207,7 +206,7 @@ func spop(c *call) {
 }
 
 // scanMembers returns the handler for HSCAN, SSCAN or ZSCAN.
-func scanMembers(kind proto.ValueType) func(*call) {
+func scanMembers(kind keyspace.ValueType) func(*call) {
 	return func(c *call) {
 		cursor := c.cursor(c.args[1])
 		s, o := c.open(c.args[0], kind), scanOptions{}
@@ -223,9 +222,9 @@ func scanMembers(kind proto.ValueType) func(*call) {
 				continue
 			}
 			found = append(found, item.Key)
-			if kind == proto.SortedSetValue {
+			if kind == keyspace.SortedSetValue {
 				found = append(found, []byte(formatDouble(keyspace.DecodeScore(item.Data))))
-			} else if kind == proto.HashValue {
+			} else if kind == keyspace.HashValue {
 				found = append(found, item.Data)
 			}
 		}

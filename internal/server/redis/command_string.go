@@ -10,7 +10,6 @@ import (
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
-	"klatch/proto"
 )
 
 var stringCommands = []command{
@@ -39,7 +38,7 @@ var stringCommands = []command{
 
 // text returns the string at a key, or nil if there is none.
 func (c *call) text(key []byte) []byte {
-	if v := c.typed(key, proto.StringValue); v != nil {
+	if v := c.typed(key, keyspace.StringValue); v != nil {
 		return v.Members[0]
 	}
 	return nil
@@ -47,7 +46,7 @@ func (c *call) text(key []byte) []byte {
 
 // newString returns a string value. It copies text, since arguments are valid only while their command runs.
 func newString(text []byte) *keyspace.Value {
-	return &keyspace.Value{Type: proto.StringValue, Members: [][]byte{append([]byte{}, text...)}}
+	return &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{append([]byte{}, text...)}}
 }
 
 func (r *reply) textOrNull(text []byte) {
@@ -58,7 +57,7 @@ func (r *reply) textOrNull(text []byte) {
 	}
 }
 
-func get(c *call) { c.show(c.args[0], c.typed(c.args[0], proto.StringValue)) }
+func get(c *call) { c.show(c.args[0], c.typed(c.args[0], keyspace.StringValue)) }
 
 // getCached executes a batch of the GETs at the start of a pipeline, as far as it can without waiting for the store,
 // the client or memory. It returns how many it has executed, and how many it has tried.
@@ -77,7 +76,7 @@ func (c *call) getCached(pipeline []request) (done, tried int) {
 		return 0, 0
 	}
 	for _, v := range c.values.GetCached(make([]*keyspace.Value, 0, record.MaxHits), c.database, keys) {
-		if c.out.full() || v != nil && (v.Type != proto.StringValue || len(v.Members[0]) > flushBytes/2) {
+		if c.out.full() || v != nil && (v.Type != keyspace.StringValue || len(v.Members[0]) > flushBytes/2) {
 			break
 		}
 		c.show(keys[done], v)
@@ -92,7 +91,7 @@ func (c *call) show(key []byte, v *keyspace.Value) {
 	if c.php.guards(c.database, key) {
 		c.php.saw(v)
 	}
-	if v == nil || v.Type != proto.StringValue {
+	if v == nil || v.Type != keyspace.StringValue {
 		c.out.null()
 	} else {
 		c.out.bulk(c.shown(key, v))
@@ -234,7 +233,7 @@ func getex(c *call) {
 			c.fail(errSyntax)
 		}
 	}
-	old := c.typed(c.args[0], proto.StringValue)
+	old := c.typed(c.args[0], keyspace.StringValue)
 	c.show(c.args[0], old)
 	if old != nil && (ttl.text != nil || persist && !old.Expires.IsZero()) {
 		c.expireAt(old, c.deadline(ttl))

@@ -7,11 +7,11 @@ import (
 	"sort"
 	"strconv"
 
-	"klatch/proto"
+	"klatch/internal/keyspace"
 )
 
 var sortedSetCommands = []command{
-	{"zcard", 2, cardinality(proto.SortedSetValue), reads},
+	{"zcard", 2, cardinality(keyspace.SortedSetValue), reads},
 	{"zscore", 3, zscore, reads},
 	{"zmscore", -3, zscore, reads},
 	{"zrank", 3, zrank, reads},
@@ -24,21 +24,21 @@ var sortedSetCommands = []command{
 	{"zrevrangebyscore", -4, zrange(scoreRange, true, toReply), reads},
 	{"zrangebylex", -4, zrange(lexRange, false, toReply), reads},
 	{"zrevrangebylex", -4, zrange(lexRange, true, toReply), reads},
-	{"zrandmember", -2, randomMembers(proto.SortedSetValue), reads},
-	{"zscan", -3, scanMembers(proto.SortedSetValue), reads},
+	{"zrandmember", -2, randomMembers(keyspace.SortedSetValue), reads},
+	{"zscan", -3, scanMembers(keyspace.SortedSetValue), reads},
 	{"zunion", -3, combineSorted(union, toReply), reads},
 	{"zinter", -3, combineSorted(intersection, toReply), reads},
 	{"zdiff", -3, combineSorted(difference, toReply), reads},
 	{"zintercard", -3, combineSorted(intersection, toCount), reads},
 	{"zadd", -4, zadd, writes},
 	{"zincrby", 4, zadd, writes},
-	{"zrem", -3, removeMembers(proto.SortedSetValue), writes},
+	{"zrem", -3, removeMembers(keyspace.SortedSetValue), writes},
 	{"zremrangebyrank", 4, zremrange(rankRange), writes},
 	{"zremrangebyscore", 4, zremrange(scoreRange), writes},
 	{"zremrangebylex", 4, zremrange(lexRange), writes},
 	{"zpopmin", -2, zpop, writes},
 	{"zpopmax", -2, zpop, writes},
-	{"zmpop", -4, popFirst(proto.SortedSetValue, "min", "max"), writes | isolated},
+	{"zmpop", -4, popFirst(keyspace.SortedSetValue, "min", "max"), writes | isolated},
 	{"zrangestore", -5, zrange(anyRange, false, toKey), writes | isolated},
 	{"zunionstore", -4, combineSorted(union, toKey), writes | isolated},
 	{"zinterstore", -4, combineSorted(intersection, toKey), writes | isolated},
@@ -47,7 +47,7 @@ var sortedSetCommands = []command{
 
 // zscore implements ZSCORE and ZMSCORE.
 func zscore(c *call) {
-	s := c.open(c.args[0], proto.SortedSetValue)
+	s := c.open(c.args[0], keyspace.SortedSetValue)
 	if c.name == "zmscore" {
 		c.out.array(len(c.args) - 1)
 	}
@@ -62,7 +62,7 @@ func zscore(c *call) {
 
 // zrank implements ZRANK and ZREVRANK.
 func zrank(c *call) {
-	s := c.open(c.args[0], proto.SortedSetValue)
+	s := c.open(c.args[0], keyspace.SortedSetValue)
 	switch score, found := s.score(c.args[1]); {
 	case !found:
 		c.out.null()
@@ -123,7 +123,7 @@ func zadd(c *call) {
 	for pair := range slices.Chunk(pairs, 2) { // an invalid score must leave the earlier members unchanged
 		c.double(pair[0], errNotFloat)
 	}
-	s := c.open(c.args[0], proto.SortedSetValue)
+	s := c.open(c.args[0], keyspace.SortedSetValue)
 	counted := 0
 	applied := false
 	var score float64
@@ -171,7 +171,7 @@ const (
 // and stop are in the order of the visit.
 func (c *call) openRange(key []byte, by rangeKind, start, stop []byte, reverse bool) (sequence, interval) {
 	if by == rankRange {
-		return c.openRanks(key, proto.SortedSetValue, start, stop, reverse)
+		return c.openRanks(key, keyspace.SortedSetValue, start, stop, reverse)
 	}
 	if reverse {
 		start, stop = stop, start
@@ -181,7 +181,7 @@ func (c *call) openRange(key []byte, by rangeKind, start, stop []byte, reverse b
 		parse = c.lexBound
 	}
 	low, high := parse(start, false), parse(stop, true)
-	s := c.open(key, proto.SortedSetValue)
+	s := c.open(key, keyspace.SortedSetValue)
 	if c.err != nil {
 		return s, interval{}
 	}
@@ -292,7 +292,7 @@ func zrange(by rangeKind, reverse bool, out output) func(*call) {
 		s, p := c.openRange(args[0], o.by, args[1], args[2], o.reverse)
 		p = p.limit(o.offset, o.count)
 		if out == toKey {
-			c.store(c.args[0], proto.SortedSetValue, s.collect(p))
+			c.store(c.args[0], keyspace.SortedSetValue, s.collect(p))
 		} else {
 			c.out.elements(p.len(), s.elements(p), c.out.layout(o.withScores))
 		}
@@ -313,7 +313,7 @@ func zpop(c *call) {
 	if given {
 		form = c.out.layout(true)
 	}
-	c.open(c.args[0], proto.SortedSetValue).pop(count, c.name == "zpopmax", form)
+	c.open(c.args[0], keyspace.SortedSetValue).pop(count, c.name == "zpopmax", form)
 }
 
 // end parses the name of one end of a sequence, and reports whether it is the last one.
@@ -325,9 +325,9 @@ func (c *call) end(text []byte, first, last string) bool {
 }
 
 // popFirst returns the handler for ZMPOP or LMPOP, which pop from the first of their keys that exists.
-func popFirst(kind proto.ValueType, first, last string) func(*call) {
+func popFirst(kind keyspace.ValueType, first, last string) func(*call) {
 	form := nested
-	if kind == proto.ListValue {
+	if kind == keyspace.ListValue {
 		form = bare
 	}
 	return func(c *call) {

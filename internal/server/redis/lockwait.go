@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 // lockRetryWindow is how long the reply to a failed lock attempt is delayed. Clients poll for locks (phpredis 5.3.7
@@ -26,7 +25,7 @@ const (
 // contendsFor reports whether a SET NX with the value offered, which failed because of held, is worth retrying. Caches
 // use the same command to add a value, and must not wait. A lock differs in that each client offers its own token.
 func contendsFor(held *keyspace.Value, offered []byte, now time.Time) bool {
-	return held != nil && held.Lock && held.Type == proto.StringValue && now.Sub(held.Version.Time()) < maxLockAge &&
+	return held != nil && held.Lock && held.Type == keyspace.StringValue && now.Sub(held.Version.Time()) < maxLockAge &&
 		isToken(held.Members[0]) && isToken(offered) && !bytes.Equal(held.Members[0], offered)
 }
 

@@ -20,9 +20,10 @@ func withQuota(t *testing.T, policy quota.Policy) (*testClient, *quota.Meter) {
 	s := memory.New(memory.Options{})
 	t.Cleanup(func() { s.Close() })
 	var values *keyspace.Manager
-	meter := quota.New(quota.Options{Store: s, Values: func(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
+	meter := quota.New(quota.Options{Store: s})
+	meter.SetReclaimer(func(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
 		return values.Reclaim(ctx, s, r)
-	}})
+	})
 	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1, Quotas: meter})
 	values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t", Protected: []string{"sess:*"}})
 	if err != nil {
@@ -30,7 +31,7 @@ func withQuota(t *testing.T, policy quota.Policy) (*testClient, *quota.Meter) {
 	}
 	t.Cleanup(values.Close)
 	t.Cleanup(meter.Close)
-	meter.SetLimits("t", "t", quota.Limits{Redis: 10_000, Policy: policy})
+	meter.SetLimits("t", "t", quota.Limits{Cache: 10_000, Policy: policy})
 	return connect(t, start(t, "", func(o *Options) { o.Values = values })), meter
 }
 
@@ -97,7 +98,7 @@ func TestEvictionKeepsCacheWithinLimit(t *testing.T) {
 				c.expect("set huge "+strings.Repeat("x", 10_000), oom)
 				c.expect("exists sess:a mutex", ":2")
 				time.Sleep(time.Minute)
-				if got := meter.Tenants()[0].Usage[quota.Redis]; got > 10_000 {
+				if got := meter.Tenants()[0].Usage[quota.Cache]; got > 10_000 {
 					t.Errorf("the keys take %d bytes, want at most 10000", got)
 				}
 			})

@@ -7,7 +7,6 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/keyspace"
-	"klatch/proto"
 )
 
 // sequence is a list, set or sorted set, seen as elements that are addressed by rank. It maps them to the items of a
@@ -19,7 +18,7 @@ import (
 //     n have the keys byScore + score + member. Its ranks are those of the second index.
 type sequence struct {
 	items *collection
-	kind  proto.ValueType
+	kind  keyspace.ValueType
 	call  *call
 }
 
@@ -39,12 +38,12 @@ type element struct {
 const elementBytes = 96
 
 // open returns the sequence at key, which is empty if the key does not exist. Any other type fails the call.
-func (c *call) open(key []byte, kind proto.ValueType) sequence {
+func (c *call) open(key []byte, kind keyspace.ValueType) sequence {
 	return sequence{c.collection(key, kind), kind, c}
 }
 
 // openAny is like open, but accepts several types.
-func (c *call) openAny(key []byte, kinds ...proto.ValueType) sequence {
+func (c *call) openAny(key []byte, kinds ...keyspace.ValueType) sequence {
 	if v := c.get(key); v != nil && slices.Contains(kinds, v.Type) {
 		return c.open(key, v.Type)
 	}
@@ -59,7 +58,7 @@ func (c *call) holds(size int) bool {
 
 // len returns the number of elements.
 func (s sequence) len() int {
-	if s.kind == proto.SortedSetValue {
+	if s.kind == keyspace.SortedSetValue {
 		return s.items.Len() / 2
 	}
 	return s.items.Len()
@@ -94,7 +93,7 @@ func (s sequence) whole(reverse bool) interval { return interval{0, s.len(), rev
 
 // openRanks is like open, and also returns the interval from one index to another, inclusive. Negative indexes count
 // from the end.
-func (c *call) openRanks(key []byte, kind proto.ValueType, from, to []byte, reverse bool) (sequence, interval) {
+func (c *call) openRanks(key []byte, kind keyspace.ValueType, from, to []byte, reverse bool) (sequence, interval) {
 	start, stop := c.integer(from), c.integer(to)
 	s := c.open(key, kind)
 	n := int64(s.len())
@@ -125,9 +124,9 @@ func (s sequence) elements(p interval) iter.Seq[element] {
 // decode returns the element that an item stands for.
 func (s sequence) decode(item keyspace.Item) element {
 	switch {
-	case s.kind == proto.ListValue:
+	case s.kind == keyspace.ListValue:
 		return element{text: item.Data}
-	case s.kind == proto.SetValue:
+	case s.kind == keyspace.SetValue:
 		return element{keyspace.MemberName(item.Key), 1}
 	case item.Key[0] == byMember:
 		return element{keyspace.MemberName(item.Key[1:]), keyspace.DecodeScore(item.Data)}
@@ -153,7 +152,7 @@ func (s sequence) collect(p interval) []element {
 
 // prefix returns the prefix of the keys by which members are found.
 func (s sequence) prefix() []byte {
-	if s.kind == proto.SortedSetValue {
+	if s.kind == keyspace.SortedSetValue {
 		return []byte{byMember}
 	}
 	return nil
@@ -179,7 +178,7 @@ func (s sequence) score(member []byte) (score float64, found bool) {
 func (s sequence) put(e element) (added bool) {
 	item := keyspace.Item{Key: s.memberKey(e.text)}
 	at, old, found := s.items.Search(item.Key)
-	if s.kind == proto.SetValue {
+	if s.kind == keyspace.SetValue {
 		if !found {
 			s.items.Splice(at, at, item)
 		}
@@ -201,7 +200,7 @@ func (s sequence) put(e element) (added bool) {
 // remove removes a member from a set or sorted set, and reports whether it was there.
 func (s sequence) remove(member []byte) bool {
 	item, found := s.deleteItem(s.memberKey(member))
-	if found && s.kind == proto.SortedSetValue {
+	if found && s.kind == keyspace.SortedSetValue {
 		s.deleteItem(scoreKey(s.decode(item)))
 	}
 	return found
@@ -221,7 +220,7 @@ func (s sequence) cut(p interval) {
 	case p.len() == 0:
 	case p.len() == s.len():
 		s.items.Splice(0, s.items.Len())
-	case s.kind == proto.SortedSetValue:
+	case s.kind == keyspace.SortedSetValue:
 		removed := s.collect(p)
 		s.items.Splice(s.first()+p.from, s.first()+p.to)
 		for _, e := range removed {
@@ -234,7 +233,7 @@ func (s sequence) cut(p interval) {
 
 // store replaces key, whatever its type and TTL, with a sequence of the given elements, and replies with their number.
 // Except in a list, they must be distinct.
-func (c *call) store(key []byte, kind proto.ValueType, all []element) {
+func (c *call) store(key []byte, kind keyspace.ValueType, all []element) {
 	c.out.count(len(all))
 	c.set(key, nil)
 	s, size := c.open(key, kind), 0
@@ -245,16 +244,16 @@ func (c *call) store(key []byte, kind proto.ValueType, all []element) {
 			return
 		}
 		switch kind {
-		case proto.ListValue:
+		case keyspace.ListValue:
 			items = append(items, keyspace.Item{Data: e.text})
-		case proto.SetValue:
+		case keyspace.SetValue:
 			items = append(items, keyspace.Item{Key: s.memberKey(e.text)})
 		default:
 			items = append(items, keyspace.Item{Key: s.memberKey(e.text), Data: keyspace.AppendScore(nil, e.score)},
 				keyspace.Item{Key: scoreKey(e)})
 		}
 	}
-	if kind != proto.ListValue {
+	if kind != keyspace.ListValue {
 		slices.SortFunc(items, func(a, b keyspace.Item) int { return bytes.Compare(a.Key, b.Key) })
 	}
 	s.items.Splice(0, 0, items...)

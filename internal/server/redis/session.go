@@ -171,7 +171,7 @@ func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 		c.fail(err)
 		return false
 	}
-	if old != nil && old.Type == proto.StringValue {
+	if old != nil && old.Type == keyspace.StringValue {
 		if current, ok := c.parseObject(old.Members[0]); ok {
 			merged, changes := mergeSession(current, sent, old, read)
 			next.Members[0] = merged.encode()
@@ -183,7 +183,9 @@ func (c *call) prepareSession(key []byte, next *keyspace.Value) (save bool) {
 
 // mergeSession applies a request's changes to the current session; members that the request left alone keep their
 // latest values. It also returns the updated change history.
-func mergeSession(current, sent object, old *keyspace.Value, read token) (merged object, changes []proto.MemberChange) {
+func mergeSession(
+	current, sent object, old *keyspace.Value, read token,
+) (merged object, changes []keyspace.MemberChange) {
 	changes = slices.Clone(old.Changes)
 	known := read.version >= old.ChangesAfter
 	seen := map[uint32]bool{}
@@ -192,7 +194,7 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 		if known && now == asRead(old.Changes, read, id, before) {
 			return false
 		}
-		changes = append(changes, proto.MemberChange{Request: read.request, Member: id, Before: before})
+		changes = append(changes, keyspace.MemberChange{Request: read.request, Member: id, Before: before})
 		return true
 	}
 	take := func(name string) bool {
@@ -225,7 +227,7 @@ func mergeSession(current, sent object, old *keyspace.Value, read token) (merged
 
 // asRead returns the hash of a member as the request last saw it, whether by reading or by saving it. current is the
 // hash of the member's current value.
-func asRead(changes []proto.MemberChange, read token, member, current uint32) uint32 {
+func asRead(changes []keyspace.MemberChange, read token, member, current uint32) uint32 {
 	from := 0
 	for i, c := range changes {
 		if c.Version != 0 && c.Version <= read.version || c.Request == read.request && c.Member == member {
@@ -242,8 +244,8 @@ func asRead(changes []proto.MemberChange, read token, member, current uint32) ui
 
 // trimChanges trims the change history and returns the version after which it is complete.
 func trimChanges(
-	changes []proto.MemberChange, after proto.Version, now time.Time,
-) ([]proto.MemberChange, proto.Version) {
+	changes []keyspace.MemberChange, after proto.Version, now time.Time,
+) ([]keyspace.MemberChange, proto.Version) {
 	for len(changes) > maxChanges ||
 		len(changes) > 0 && changes[0].Version != 0 && now.Sub(changes[0].Version.Time()) > changesKept {
 		after = max(after, changes[0].Version)

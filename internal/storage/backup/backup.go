@@ -53,14 +53,10 @@ type Summary struct {
 	Warning    string // why the file is sensitive; empty if it contains no credentials
 }
 
-// RedisWarning is the warning for a backup that contains unencrypted Redis keys.
-const RedisWarning = "the backup is not encrypted and contains Redis keys, which may contain session cookies " +
-	"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store.key-file"
-
 func (s *Summary) add(key proto.Key, value []byte) {
 	s.Records++
-	if key.Kind == proto.KindValue && !encryption.Encrypted(value) {
-		s.Warning = RedisWarning
+	if warning := key.Kind.Info().Warning; warning != "" && !encryption.Encrypted(value) {
+		s.Warning = warning
 	}
 }
 

@@ -88,7 +88,7 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	if err != nil {
 		return err
 	}
-	versions := newVersions(r.Keys, content.values)
+	versions := newVersions(r.Keys, content.rules)
 	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -223,10 +224,7 @@ func TestRestoreReplaceRaisesVersionsOfEveryKind(t *testing.T) {
 			func(v proto.Version) []byte { return (&proto.Document{Version: v}).Encode() },
 			func(b []byte) proto.Version { d, _ := proto.DecodeDocument(b); return d.Version },
 		},
-		proto.NewKey("default", proto.KindValue, "k"): {
-			func(v proto.Version) []byte { return (&proto.Value{Version: v}).Encode() },
-			func(b []byte) proto.Version { r, _ := proto.DecodeValue(b); return r.Version },
-		},
+		proto.NewKey("default", kindOfModule, "k"): {encodeVersion, new(versionRule).Version},
 		ofUser: {
 			func(v proto.Version) []byte { return (&proto.User{Version: v}).Encode() },
 			func(b []byte) proto.Version { p, _ := proto.DecodeUser(b); return p.Version },
@@ -364,15 +362,15 @@ func TestRestoreEncryptsPlaintextOnlyWithTheLineNone(t *testing.T) {
 	}
 }
 
-func TestWriteWarnsOfUnencryptedRedisKeys(t *testing.T) {
-	key := proto.NewKey("default", proto.KindValue, "hash")
-	value := (&proto.Value{Name: "PHPREDIS_SESSION:cookie"}).Encode()
+func TestWriteWarnsOfUnencryptedCredentials(t *testing.T) {
+	key := proto.NewKey("default", kindOfModule, "hash")
+	value := []byte("cookie")
 	for _, c := range []struct {
 		key   proto.Key
 		value []byte
 		want  string
 	}{
-		{key, value, backup.RedisWarning},
+		{key, value, "has cookies"},
 		{key, newKeys(t, secret.New().Encode()).Encrypt(key, value), ""},
 		{ofSession, value, ""},
 	} {
@@ -384,4 +382,32 @@ func TestWriteWarnsOfUnencryptedRedisKeys(t *testing.T) {
 			t.Errorf("backup of %s: warning %q, %v, want %q, also in the last line", c.key, got.Warning, err, c.want)
 		}
 	}
+}
+
+// kindOfModule is declared as a module would. Its records hold only a version.
+const kindOfModule proto.Kind = 'm'
+
+func init() {
+	proto.Register(kindOfModule, proto.KindInfo{
+		Name: "module", Warning: "has cookies", Restore: func() proto.RestoreRule { return new(versionRule) },
+	})
+}
+
+func encodeVersion(v proto.Version) []byte { return strconv.AppendUint(nil, uint64(v), 10) }
+
+// versionRule renews nothing unless it has observed the backup first.
+type versionRule struct{ observed bool }
+
+func (r *versionRule) Observe(proto.Key, []byte) { r.observed = true }
+
+func (*versionRule) Version(value []byte) proto.Version {
+	n, _ := strconv.ParseUint(string(value), 10, 64)
+	return proto.Version(n)
+}
+
+func (r *versionRule) Renew(_ proto.Key, value []byte, next func(proto.Version) proto.Write) []byte {
+	if !r.observed {
+		return value
+	}
+	return encodeVersion(next(r.Version(value)).Version)
 }

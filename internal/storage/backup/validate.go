@@ -8,7 +8,6 @@ import (
 	"os"
 	"time"
 
-	"klatch/internal/keyspace"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
@@ -44,7 +43,7 @@ type contents struct {
 	keys    map[proto.Key]bool
 	bytes   int64 // total size of keys and values
 	largest int   // size of the largest record
-	values  keyspace.Restore
+	rules   restoreRules
 }
 
 // growth is the most that a new version and encryption can add to a record, in bytes.
@@ -52,7 +51,7 @@ const growth = 128
 
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
-	content := contents{keys: map[proto.Key]bool{}}
+	content := contents{keys: map[proto.Key]bool{}, rules: newRestoreRules()}
 	var corrupt corruption
 	var plain int     // unencrypted records that the keys do not allow
 	var invalid error // reported only if the checksum matches
@@ -75,7 +74,9 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		}
 		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
 		content.keys[one.key] = true
-		content.values.Observe(one.key, value)
+		if rule := content.rules[one.key.Kind]; rule != nil {
+			rule.Observe(one.key, value)
+		}
 		content.bytes += int64(size)
 		content.largest = max(content.largest, size)
 		return nil

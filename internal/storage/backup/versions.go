@@ -5,17 +5,29 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/keyspace"
 	"klatch/internal/storage/encryption"
 	"klatch/proto"
 )
+
+// restoreRules holds the rules of the kinds that declare one, for one restore.
+type restoreRules map[proto.Kind]proto.RestoreRule
+
+func newRestoreRules() restoreRules {
+	rules := restoreRules{}
+	for kind := range proto.TenantKinds {
+		if newRule := kind.Info().Restore; newRule != nil {
+			rules[kind] = newRule()
+		}
+	}
+	return rules
+}
 
 // versions assigns restored records higher versions than any client has seen. Clients use versions as fencing tokens
 // and in preconditions, and a node looks for a cookie's version in the store. It is safe for concurrent use after the
 // last call to observe.
 type versions struct {
 	keys   encryption.Keys
-	values keyspace.Restore
+	rules  restoreRules
 	clock  *proto.Clock
 	writer uint64
 	// replaced holds the version, epoch or term of each replaced record. The clock alone is not enough, because a
@@ -25,8 +37,8 @@ type versions struct {
 	tenants func() proto.Version
 }
 
-func newVersions(keys encryption.Keys, values keyspace.Restore) *versions {
-	v := &versions{keys: keys, values: values, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
+func newVersions(keys encryption.Keys, rules restoreRules) *versions {
+	v := &versions{keys: keys, rules: rules, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
 	v.replaced = map[proto.Key]uint64{}
 	v.tenants = sync.OnceValue(func() proto.Version { return v.next(proto.TenantLogKey(idKey.Tenant), 0) })
 	return v
@@ -43,12 +55,13 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 		return
 	}
 	var version proto.Version
+	if rule := v.rules[key.Kind]; rule != nil {
+		version = rule.Version(value)
+	}
 	switch r := decoded.(type) {
 	case *proto.Session:
 		version = r.Version
 	case *proto.Document:
-		version = r.Version
-	case *proto.Value:
 		version = r.Version
 	case *proto.User:
 		version = r.Version
@@ -79,11 +92,16 @@ func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 }
 
 // renew returns the record with a new version. Leases are dropped, because their holders have lost them. A record of
-// another kind is restored as is. So is an undecodable one; nodes quarantine it when they read it.
+// an unknown kind is restored as is. So is an undecodable one; nodes quarantine it when they read it.
 //
 // The tenant shards and the tenant log advance together, as if the log had just been compacted and then modified. A
 // node with an older log therefore reloads all tenants.
 func (v *versions) renew(key proto.Key, value []byte) []byte {
+	if rule := v.rules[key.Kind]; rule != nil {
+		return rule.Renew(key, value, func(restored proto.Version) proto.Write {
+			return proto.Write{Version: v.next(key, restored), Writer: v.writer}
+		})
+	}
 	decoded, err := proto.Decode(key, value)
 	if err != nil {
 		return value
@@ -95,13 +113,6 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 		return r.Encode()
 	case *proto.Document:
 		r.Stamp(v.next(key, r.Version), v.writer)
-		return r.Encode()
-	case *proto.Value:
-		if v.values.KeepsVersion(key, r) {
-			return value
-		}
-		r.Stamp(v.next(key, r.Version), v.writer)
-		r.Changes, r.ChangesAfter = nil, r.Version
 		return r.Encode()
 	case *proto.User:
 		r.Version = v.next(key, r.Version)

@@ -183,7 +183,7 @@ func TestAdmissionKeepsThroughputAtTenTimesTheCapacity(t *testing.T) {
 
 func TestAdmissionProtectsOtherFlows(t *testing.T) {
 	others := map[string]proto.Key{
-		"tenant": proto.NewKey("other", key.Kind, "a"), "kind": proto.NewKey(key.Tenant, proto.KindValue, "a"),
+		"tenant": proto.NewKey("other", key.Kind, "a"), "kind": proto.NewKey(key.Tenant, 'k', "a"),
 	}
 	for _, c := range calls {
 		for name, other := range others {

@@ -12,7 +12,7 @@ const (
 	// ReleaseLane is for operations that free resources or finish earlier work: deletes, evictions, and the renewal and
 	// release of locks. [Store.Delete] always uses it.
 	ReleaseLane
-	// SessionLane is for the Redis keys that hold sessions and their locks.
+	// SessionLane is for the records of a cache that hold sessions and their locks.
 	SessionLane
 	// BackgroundLane is for reads that no request waits for.
 	BackgroundLane

@@ -12,7 +12,7 @@ import (
 var sink []byte
 
 func TestCaseDetectsExcessGrowth(t *testing.T) {
-	key := proto.Key{Tenant: "t", Kind: proto.KindValue, ID: "a"}
+	key := proto.Key{Tenant: "t", Kind: proto.KindDocument, ID: "a"}
 	for measure, operation := range map[string]func(*testing.T, *fake.Store, int){
 		"allocations": func(_ *testing.T, _ *fake.Store, n int) {
 			for range n {

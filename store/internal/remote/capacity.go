@@ -60,9 +60,9 @@ func (c *Client) Full() bool { return c.full.Load() }
 func (c *Client) RefuseWrites() { c.noDisk.Store(true) }
 
 // check returns an error if a node's disk is full, or if the store is full and changes would add client data.
-// Metadata is exempt, because there is little of it and destroying a session writes some. So are Redis values, because
-// FLUSHALL may have to create one; package quota stops them earlier. Rotating a session ID replaces a record, so it
-// needs no extra space.
+// Metadata is exempt, because there is little of it and destroying a session writes some. So is a cache, because
+// flushing it may have to create a record; package quota stops it earlier. Rotating a session ID replaces a record, so
+// it needs no extra space.
 func (c *Client) check(changes ...store.Change) error {
 	if c.noDisk.Load() {
 		return errNoDisk
@@ -74,7 +74,7 @@ func (c *Client) check(changes ...store.Change) error {
 	for _, change := range changes {
 		switch {
 		case change.Verb == store.Check:
-		case change.Key.Kind.Class() != proto.ClientData, change.Key.Kind == proto.KindValue:
+		case change.Key.Kind.Class() != proto.ClientData, change.Key.Kind.Quota().Class == proto.CacheQuota:
 		case change.CAS == store.Absent:
 			added++
 		default:

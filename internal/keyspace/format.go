@@ -1,9 +1,11 @@
-package proto
+package keyspace
 
 import (
 	"math"
 	"slices"
 	"time"
+
+	"klatch/proto"
 )
 
 const (
@@ -11,11 +13,12 @@ const (
 	valueFields = 13
 )
 
-// Value is the record of a Redis key, or its tombstone.
+// Value is the record of a Redis key, or its tombstone. Values that a [Manager] returns are shared, and must not be
+// modified.
 type Value struct {
-	Version Version // of the last write
-	Writer  uint64  // incarnation of the last writer
-	Writes  []Write // latest write of up to MaxWrites nodes, newest last
+	Version proto.Version // of the last write
+	Writer  uint64        // incarnation of the last writer
+	Writes  []proto.Write // latest write of up to proto.MaxWrites nodes, newest last
 
 	Name    string    // the Redis key; the record's key holds only its hash. Empty in a tombstone
 	Type    ValueType // zero for a tombstone
@@ -32,20 +35,20 @@ type Value struct {
 
 	// Changes lists all changes to a JSON session after version ChangesAfter, oldest first.
 	Changes      []MemberChange
-	ChangesAfter Version
+	ChangesAfter proto.Version
 
 	// MultiKey is the version of the last multi-key write, such as MSET, which readers must observe atomically.
-	MultiKey Version
+	MultiKey proto.Version
 
-	newer *newerElements
+	newer *proto.NewerElements
 }
 
 // MemberChange records a change to one member of a JSON object.
 type MemberChange struct {
-	Version Version // of the write
-	Request uint32  // identifies the request that made the change
-	Member  uint32  // a hash of the member's name
-	Before  uint32  // a hash of its value before the change
+	Version proto.Version // of the write
+	Request uint32        // identifies the request that made the change
+	Member  uint32        // a hash of the member's name
+	Before  uint32        // a hash of its value before the change
 }
 
 // ValueType is the type of a [Value].
@@ -73,9 +76,9 @@ func (v *Value) Clone() *Value {
 }
 
 // Stamp sets the version and writer for the next write, and records it in Writes.
-func (v *Value) Stamp(version Version, writer uint64) {
+func (v *Value) Stamp(version proto.Version, writer uint64) {
 	v.Version, v.Writer = version, writer
-	v.Writes = remember(v.Writes, Write{Version: version, Writer: writer})
+	v.Writes = proto.Remember(v.Writes, proto.Write{Version: version, Writer: writer})
 }
 
 // Encode returns the msgpack encoding.
@@ -84,61 +87,61 @@ func (v *Value) Encode() []byte {
 	for _, m := range v.Members {
 		size += len(m) + 5 // a header takes up to 5 bytes
 	}
-	return encodeRecord(v.wire, size)
+	return proto.EncodeRecord(v.wire, size)
 }
 
 // DecodeValue decodes the output of [Value.Encode]. The result does not alias p.
 func DecodeValue(p []byte) (*Value, error) {
-	return decodeRecord(p, "value record", (*Value).wire)
+	return proto.DecodeRecord(p, "value record", (*Value).wire)
 }
 
 // Decode is like [DecodeValue], but decodes into v, which must be zero. After an error, v is undefined.
-func (v *Value) Decode(p []byte) error { return decodeInto(v, p, "value record", (*Value).wire) }
+func (v *Value) Decode(p []byte) error { return proto.DecodeInto(v, p, "value record", (*Value).wire) }
 
 // HeaderDecoder decodes many values cheaply, for listings. The zero value is ready to use. It must not be copied or
 // used concurrently.
-type HeaderDecoder struct{ c codec }
+type HeaderDecoder struct{ c proto.Codec }
 
 // Decode sets the fields of v up to Slack, and zeroes the rest. It neither copies nor validates the payload.
 func (d *HeaderDecoder) Decode(v *Value, p []byte) error {
 	*v = Value{}
-	d.c.startDecoding(p)
+	d.c.StartDecoding(p)
 	v.wireHeader(&d.c)
-	return d.c.err
+	return d.c.Err()
 }
 
-func (v *Value) wireHeader(c *codec) {
-	c.record(valueSchema, valueFields, v.newer.len())
-	c.version(&v.Version)
-	c.uint(&v.Writer)
-	c.writes(&v.Writes)
-	c.string(&v.Name)
+func (v *Value) wireHeader(c *proto.Codec) {
+	c.Record(valueSchema, valueFields, v.newer.Len())
+	c.Version(&v.Version)
+	c.Uint(&v.Writer)
+	c.Writes(&v.Writes)
+	c.String(&v.Name)
 	v.wireType(c)
-	c.deadline(&v.Expires)
-	c.duration(&v.Slack)
-	c.bool(&v.Lock)
+	c.Deadline(&v.Expires)
+	c.Duration(&v.Slack)
+	c.Bool(&v.Lock)
 }
 
-func (v *Value) wire(c *codec) {
+func (v *Value) wire(c *proto.Codec) {
 	v.wireHeader(c)
-	list(c, &v.Members, 1, (*codec).bytes)
-	list(c, &v.Changes, 4, func(c *codec, change *MemberChange) {
-		c.version(&change.Version)
-		clamped(c, &change.Request, math.MaxUint32)
-		clamped(c, &change.Member, math.MaxUint32)
-		clamped(c, &change.Before, math.MaxUint32)
+	proto.List(c, &v.Members, 1, (*proto.Codec).Bytes)
+	proto.List(c, &v.Changes, 4, func(c *proto.Codec, change *MemberChange) {
+		c.Version(&change.Version)
+		proto.Clamped(c, &change.Request, math.MaxUint32)
+		proto.Clamped(c, &change.Member, math.MaxUint32)
+		proto.Clamped(c, &change.Before, math.MaxUint32)
 	})
-	c.version(&v.ChangesAfter)
-	c.version(&v.MultiKey)
-	c.newer(&v.newer)
+	c.Version(&v.ChangesAfter)
+	c.Version(&v.MultiKey)
+	c.Newer(&v.newer)
 }
 
-func (v *Value) wireType(c *codec) {
+func (v *Value) wireType(c *proto.Codec) {
 	t := v.Type
 	if v.Paged {
 		t |= pagedBit
 	}
-	clamped(c, &t, math.MaxUint8)
+	proto.Clamped(c, &t, math.MaxUint8)
 	if base, paged := t&^pagedBit, t&pagedBit != 0; base != v.Type || paged != v.Paged { // only when decoding
 		v.Type, v.Paged = base, paged
 	}

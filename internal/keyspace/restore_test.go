@@ -1,10 +1,11 @@
-package backup_test
+package keyspace_test
 
 import (
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"klatch/internal/keyspace"
 	"klatch/internal/record"
@@ -32,7 +33,7 @@ func appendItems(t *testing.T, m *keyspace.Manager, database int, name string, n
 	t.Helper()
 	err := m.Do(t.Context(), func(u *keyspace.Txn) error {
 		v, err := u.Get(database, []byte(name))
-		list := keyspace.Open(u, database, []byte(name), proto.ListValue, v)
+		list := keyspace.Open(u, database, []byte(name), keyspace.ListValue, v)
 		for i := range n {
 			list.Splice(list.Len(), list.Len(), keyspace.Item{Key: fmt.Append(nil, i)})
 		}
@@ -45,8 +46,41 @@ func appendItems(t *testing.T, m *keyspace.Manager, database int, name string, n
 	return items
 }
 
+// restore copies the values as the restore of a backup does.
+func restore(t *testing.T, from, to store.Store) {
+	t.Helper()
+	rule := keyspace.Kind.Info().Restore()
+	values := map[proto.Key][]byte{}
+	prefix := proto.Key{Tenant: "default", Kind: keyspace.Kind}
+	err := store.List(t.Context(), from, prefix, func(key proto.Key, r store.Record) error {
+		rule.Observe(key, r.Value)
+		values[key] = slices.Clone(r.Value)
+		return nil
+	})
+	clock := proto.NewClock(time.Now)
+	next := func(v proto.Version) proto.Write { return proto.Write{Version: clock.Next(v), Writer: 2} }
+	for key, value := range values {
+		_, failed := to.Put(t.Context(), key, rule.Renew(key, value, next), store.PutOptions{TTL: store.Forever})
+		err = errors.Join(err, failed)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRestoreRaisesVersion(t *testing.T) {
+	rule := keyspace.Kind.Info().Restore()
+	next := func(v proto.Version) proto.Write { return proto.Write{Version: v + 5} }
+	renewed := rule.Renew(proto.NewKey("default", keyspace.Kind, "0/k"), (&keyspace.Value{Version: 2}).Encode(), next)
+	if got := rule.Version(renewed); got != 7 {
+		t.Errorf("version after the restore = %d, want 7", got)
+	}
+}
+
 func TestRestoreKeepsCollectionsAndFlushes(t *testing.T) {
-	from, to := openFile(t), memory.New(memory.Options{})
+	from, to := memory.New(memory.Options{}), memory.New(memory.Options{})
+	defer from.Close()
+	defer to.Close()
 	before := newKeyspace(t, from)
 	appendItems(t, before, 0, "paged", 1000)
 	appendItems(t, before, 1, "flushed", 1)
@@ -56,9 +90,7 @@ func TestRestoreKeepsCollectionsAndFlushes(t *testing.T) {
 	}
 	appendItems(t, before, 1, "after the flush", 1)
 
-	if _, err := restore(t.Context(), to, taken(t, from)); err != nil {
-		t.Fatal(err)
-	}
+	restore(t, from, to)
 	after := newKeyspace(t, to)
 	for _, want := range []struct {
 		database int
