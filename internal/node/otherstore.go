@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/identity"
 	"klatch/proto"
 )
 
@@ -22,7 +22,7 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 func otherStore(members []cluster.Member) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
 		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining ||
-			backup.Restoring(m.Meta.StoreID) || strings.HasPrefix(m.Meta.StoreID, lostPrefix)
+			identity.ID(m.Meta.StoreID).Restoring() || strings.HasPrefix(m.Meta.StoreID, lostPrefix)
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
 	if self < 0 {

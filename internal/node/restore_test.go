@@ -14,6 +14,7 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -185,7 +186,7 @@ func TestStorePinStopsServingAfterAPause(t *testing.T) {
 	checked := time.Now()
 	pin.checked.Store(&checked)
 	for pause, want := range map[time.Duration]bool{
-		storeWatchInterval + identifyTimeout: true, backup.NoticeTime: false,
+		storeWatchInterval + identifyTimeout: true, identity.NoticeTime: false,
 	} {
 		if got := pin.holds(checked.Add(pause)); got != want {
 			t.Errorf("holds() after %v = %v, want %v", pause, got, want)

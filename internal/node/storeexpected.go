@@ -58,7 +58,7 @@ func readExpectedStore(c *config.Config) expectedStore {
 }
 
 // rememberStore records found as the expected store.
-func (n *Node) rememberStore(found identity) {
+func (n *Node) rememberStore(found storeIdentity) {
 	if n.storeWatch.lost.expected.id != found.bare() {
 		n.expectStore(expectedStore{found.bare(), now().UnixMilli()})
 	}

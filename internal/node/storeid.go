@@ -55,12 +55,12 @@ func parseAutomaticID(id string) (c creation, ok bool) {
 
 // replaces reports whether found was initialized in place of the expected store. A file initialized elsewhere must have
 // been moved there by an operator.
-func (c creation) replaces(expected expectedStore, found identity) bool {
+func (c creation) replaces(expected expectedStore, found storeIdentity) bool {
 	return c.at > expected.since && c.place == found.place()
 }
 
-// identity identifies a store. Two nodes share a store only if their ids are equal.
-type identity struct {
+// storeIdentity identifies a store. Two nodes share a store only if their ids are equal.
+type storeIdentity struct {
 	id  string // empty if not yet known
 	url string // for display; password redacted
 }
@@ -69,19 +69,19 @@ type identity struct {
 const fileMark = "@"
 
 // file returns the file identity part of the ID, if any.
-func (i identity) file() string {
+func (i storeIdentity) file() string {
 	_, file, _ := strings.Cut(i.id, fileMark)
 	return file
 }
 
 // bare returns the ID as stored, without the file identity.
-func (i identity) bare() string {
+func (i storeIdentity) bare() string {
 	id, _, _ := strings.Cut(i.id, fileMark)
 	return id
 }
 
 // place returns a hash of the store file's path and identity, or 0 if there is no file.
-func (i identity) place() uint32 {
+func (i storeIdentity) place() uint32 {
 	if i.file() == "" {
 		return 0
 	}
@@ -94,8 +94,8 @@ var errFileChanged = errors.New("the file of the store has changed")
 // identify returns the identity of an open store. It includes the file identity, because a copied file has the same
 // random ID as the original. If the store has no ID, identify assigns one if initialize is set, and otherwise returns
 // store.ErrNotFound.
-func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize bool) (identity, error) {
-	found := identity{url: store.Redact(cfg.Store)}
+func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize bool) (storeIdentity, error) {
+	found := storeIdentity{url: store.Redact(cfg.Store)}
 	file, isFile := s.(store.FileConn)
 	if isFile {
 		url, itself, err := file.Locate()
@@ -112,7 +112,7 @@ func identify(ctx context.Context, cfg *config.Config, s store.Conn, initialize 
 	}
 	id, err := storeID(ctx, s, first)
 	if err != nil {
-		return identity{url: found.url}, err
+		return storeIdentity{url: found.url}, err
 	}
 	found.id = id + found.id
 	return found, nil

@@ -58,7 +58,7 @@ func (n *Node) openNodeStore(ctx context.Context) (store.Conn, error) {
 	opened, err := openStore(ctx, n.config, opts)
 	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
 		l.absent = true
-		n.storeWatch.known = identity{id: lostPrefix + l.expected.String(), url: store.Redact(n.config.Store)}
+		n.storeWatch.known = storeIdentity{id: lostPrefix + l.expected.String(), url: store.Redact(n.config.Store)}
 		return memory.New(memory.Options{Now: now}), nil
 	}
 	return opened, err
@@ -66,11 +66,11 @@ func (n *Node) openNodeStore(ctx context.Context) (store.Conn, error) {
 
 // identifyStore returns the identity of the store currently at the configured URL. If the store is lost, it blocks all
 // store operations and returns errStoreLost.
-func (n *Node) identifyStore(ctx context.Context) (identity, error) {
+func (n *Node) identifyStore(ctx context.Context) (storeIdentity, error) {
 	l := &n.storeWatch.lost
 	wasLost := !l.checked.IsZero()
 	if wasLost && clock.Elapsed(l.checked, now()) < lostInterval {
-		return identity{}, errStoreLost
+		return storeIdentity{}, errStoreLost
 	}
 	found, err := n.findStore(ctx, n.store)
 	if l.absent || errors.Is(err, errFileChanged) {
@@ -78,7 +78,7 @@ func (n *Node) identifyStore(ctx context.Context) (identity, error) {
 	}
 	if reason, lost := errors.AsType[lostError](err); lost {
 		n.reportLost(reason)
-		return identity{}, errStoreLost
+		return storeIdentity{}, errStoreLost
 	}
 	if err == nil && wasLost {
 		l.checked = time.Time{} // checkStore clears the problem once the node can write again
@@ -93,18 +93,18 @@ type lostError string
 func (e lostError) Error() string { return string(e) }
 
 // findInPath identifies the file currently at the store's path, as opposed to the one that the node has open.
-func (n *Node) findInPath(ctx context.Context) (identity, error) {
+func (n *Node) findInPath(ctx context.Context) (storeIdentity, error) {
 	opened, err := OpenExistingStore(ctx, *n.config, n.logger)
 	switch {
 	case err == nil:
 	case errors.Is(err, fs.ErrNotExist):
-		return identity{}, lostError("its file is missing or empty")
+		return storeIdentity{}, lostError("its file is missing or empty")
 	case ctx.Err() != nil:
-		return identity{}, err
+		return storeIdentity{}, err
 	case errors.Is(err, sqlite.ErrForeignFile):
-		return identity{}, lostError("the file in its place is not a klatch store, and must be moved away first")
+		return storeIdentity{}, lostError("the file in its place is not a klatch store, and must be moved away first")
 	default:
-		return identity{}, lostError(fmt.Sprintf("the file in its place cannot be opened (%v)", err))
+		return storeIdentity{}, lostError(fmt.Sprintf("the file in its place cannot be opened (%v)", err))
 	}
 	defer opened.Close()
 	found, err := n.findStore(ctx, opened)
@@ -113,7 +113,7 @@ func (n *Node) findInPath(ctx context.Context) (identity, error) {
 }
 
 // findStore identifies an open store, and returns a lostError if it cannot be the expected one.
-func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
+func (n *Node) findStore(ctx context.Context, s store.Conn) (storeIdentity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	l := &n.storeWatch.lost
@@ -145,7 +145,7 @@ func (n *Node) findStore(ctx context.Context, s store.Conn) (identity, error) {
 }
 
 // learnFromPeers adopts a peer's expected store if found has replaced it. It reports whether a ready peer uses found.
-func (n *Node) learnFromPeers(found identity, created creation) (usedByPeer bool) {
+func (n *Node) learnFromPeers(found storeIdentity, created creation) (usedByPeer bool) {
 	if n.cluster == nil {
 		return false
 	}

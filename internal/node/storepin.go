@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // storePin ties a node's writes and cached state to one store ID. A restore changes the ID; the store then rejects the
-// node's writes, and the node stops serving from memory within [backup.NoticeTime].
+// node's writes, and the node stops serving from memory within [identity.NoticeTime].
 type storePin struct {
 	id      atomic.Pointer[string]    // the ID that writes require; nil until the node has read it
 	checked atomic.Pointer[time.Time] // when the last check of the ID began; nil before the first one
@@ -21,13 +21,13 @@ type storePin struct {
 }
 
 // set pins all later writes to a store.
-func (p *storePin) set(to identity) { p.id.Store(new(to.bare())) }
+func (p *storePin) set(to storeIdentity) { p.id.Store(new(to.bare())) }
 
 // holds reports whether cached state may be served. After a process pause it is false until the next check. Failed
 // checks count too, because store outages are handled separately.
 func (p *storePin) holds(now time.Time) bool {
 	checked := p.checked.Load()
-	return !p.foreign.Load() && (checked == nil || clock.Elapsed(*checked, now) < backup.NoticeTime)
+	return !p.foreign.Load() && (checked == nil || clock.Elapsed(*checked, now) < identity.NoticeTime)
 }
 
 // pin returns the pin for a write. A program may write before its node has identified the store.
@@ -42,20 +42,20 @@ func (n *Node) pin(ctx context.Context) (store.Pin, error) {
 		return pin, fmt.Errorf("%w: read the ID of the store: %v", store.ErrUnavailable, err)
 	}
 	pin.ID = string(record.Value)
-	if backup.Restoring(pin.ID) {
+	if identity.ID(pin.ID).Restoring() {
 		return pin, store.ErrReplaced
 	}
 	return pin, nil
 }
 
 // restoredInPlace reports whether the store's contents were replaced behind the node's open connection.
-func restoredInPlace(known, found identity) bool {
-	return !backup.Restoring(found.id) && found.file() == known.file()
+func restoredInPlace(known, found storeIdentity) bool {
+	return !identity.ID(found.id).Restoring() && found.file() == known.file()
 }
 
 // adoptRestoredStore switches to a restored store without a restart. Writes stay pinned to the old ID until all state
 // derived from the replaced records has been dropped.
-func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
+func (n *Node) adoptRestoredStore(ctx context.Context, found storeIdentity) error {
 	n.observed.Refuse(nil) // lets the tenants reload; the node stays not ready
 	w := &n.storeWatch
 	n.tenants.Reset()
@@ -66,7 +66,7 @@ func (n *Node) adoptRestoredStore(ctx context.Context, found identity) error {
 		return err
 	}
 	n.sessions.DiscardUnsaved()
-	if backup.Restoring(w.known.id) {
+	if identity.ID(w.known.id).Restoring() {
 		n.dropCachedRecords() // this node served nothing, so it observed no lost write
 	} else {
 		n.rollbacks.Report() // drops all cached state before it returns; peers follow within two seconds

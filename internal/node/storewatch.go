@@ -10,8 +10,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/clock"
-	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
@@ -28,8 +28,8 @@ const (
 
 // storeWatch detects when the node's store differs from the cluster's or is replaced at run time.
 type storeWatch struct {
-	known    identity // the store that the node's state belongs to
-	former   string   // the ID before the last restore
+	known    storeIdentity // the store that the node's state belongs to
+	former   string        // the ID before the last restore
 	lost     lostStore
 	agreed   chan struct{} // closed once the other nodes have the same store
 	replaced chan struct{} // closed when the known store has been replaced
@@ -87,7 +87,7 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 		}
 		return true
 	}
-	if !backup.Restoring(found.id) {
+	if !identity.ID(found.id).Restoring() {
 		n.storePin.set(found)
 	}
 	n.storePin.foreign.Store(false)
@@ -101,7 +101,7 @@ func (n *Node) checkStore(ctx context.Context) (identified bool) {
 }
 
 // followStore handles a change of store ID. It reports whether the store is usable now.
-func (n *Node) followStore(ctx context.Context, found identity) bool {
+func (n *Node) followStore(ctx context.Context, found storeIdentity) bool {
 	w := &n.storeWatch
 	if !n.storePin.foreign.Swap(true) && restoredInPlace(w.known, found) {
 		// The node missed the restore. Pause for one interval so that in-flight operations fail.
@@ -110,7 +110,7 @@ func (n *Node) followStore(ctx context.Context, found identity) bool {
 		return false
 	}
 	switch {
-	case backup.Restoring(found.id): // a restart would not help
+	case identity.ID(found.id).Restoring(): // a restart would not help
 		n.cluster.SetStore(found.id, found.url)
 		_ = n.checkUsable(ctx, found.id)
 	case restoredInPlace(w.known, found):
@@ -156,7 +156,7 @@ func (n *Node) checkUsableAtStart(ctx context.Context, id string) error {
 func (n *Node) checkUsable(ctx context.Context, id string) error {
 	var restoring, key string
 	var refusal *store.RefusedError
-	if backup.Restoring(id) {
+	if identity.ID(id).Restoring() {
 		restoring = "records are being copied into the store: this node becomes ready when that has ended. If it was " +
 			"interrupted, run it again: klatch store restore --replace FILE"
 		refusal = errRestoring

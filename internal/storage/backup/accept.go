@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"klatch/internal/storage/identity"
 	"klatch/store"
 )
 
@@ -14,8 +15,8 @@ func Accept(ctx context.Context, s store.Store) error {
 	if err != nil {
 		return err
 	}
-	if Restoring(t.id) {
+	if t.id.Restoring() {
 		return errors.New("a restore into this store has not finished: run that command again")
 	}
-	return t.mark(ctx, restored)
+	return t.mark(ctx, identity.Restored)
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -76,7 +77,7 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 		return summary, err
 	}
 	skipped, err := split(snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
-		if key == idKey && partial(string(value)) {
+		if key == idKey && identity.ID(value).Mark() == identity.Partial {
 			return errPartial
 		}
 		if key.Kind == proto.KindNode {

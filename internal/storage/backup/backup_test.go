@@ -15,6 +15,7 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -111,7 +112,7 @@ func TestRestoreKeepsRecordsAndRenewsVersions(t *testing.T) {
 	if _, err := to.Get(t.Context(), ofNode); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("Get(node record) = %v, want ErrNotFound", err)
 	}
-	if id := string(get(t, to, proto.StoreIDKey("default"))); id == "" || backup.Restoring(id) {
+	if id := string(get(t, to, proto.StoreIDKey("default"))); id == "" || identity.ID(id).Restoring() {
 		t.Errorf("store ID = %q, want that of a finished restore", id)
 	}
 }

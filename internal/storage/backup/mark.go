@@ -3,13 +3,12 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -17,21 +16,7 @@ import (
 // ErrInUse is returned for a target that is not empty.
 var ErrInUse = errors.New("the store is not empty")
 
-// These store ID prefixes signal a restore to the nodes. Nodes watch the ID and pin their writes to it (see
-// [store.Pin]), so a new ID fences their writes immediately.
-const (
-	restoring = "restoring-"          // nodes must not use the store; it may be incomplete
-	frozen    = restoring + "frozen-" // like restoring, but the original records are intact
-	restored  = "restored-"           // a restore has finished
-)
-
-// Restoring reports whether records are being restored into a store with this ID.
-func Restoring(storeID string) bool { return strings.HasPrefix(storeID, restoring) }
-
-// partial reports whether the ID marks a partially restored store.
-func partial(storeID string) bool { return Restoring(storeID) && !strings.HasPrefix(storeID, frozen) }
-
-var idKey = proto.StoreIDKey(proto.DefaultTenant)
+var idKey = identity.Key()
 
 const (
 	// maxFailing is how long a restore tolerates an unavailable store. It is long enough for nodes that hold
@@ -56,32 +41,32 @@ func retry(ctx context.Context, step func() error) error {
 // two commands race on one store, only the later one succeeds.
 type target struct {
 	store.Store
-	id string
+	id identity.ID
 }
 
 // newTarget reads the ID of s, which is "" if no node has used the store yet.
 func newTarget(ctx context.Context, s store.Store) (*target, error) {
-	known, err := s.Get(ctx, idKey)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return nil, fmt.Errorf("read the store ID: %w", err)
+	id, err := identity.Read(ctx, s)
+	if err != nil {
+		return nil, err
 	}
-	return &target{s, string(known.Value)}, nil
+	return &target{s, id}, nil
 }
 
 func (t *target) pinned(ctx context.Context) context.Context {
 	if t.id == "" {
 		return ctx
 	}
-	return store.WithPin(ctx, store.Pin{Tenant: idKey.Tenant, ID: t.id})
+	return store.WithPin(ctx, t.id.Pin())
 }
 
-// mark assigns a random store ID with the given prefix.
-func (t *target) mark(ctx context.Context, prefix string) error {
-	return t.setID(ctx, prefix+rand.Text())
+// mark assigns a random store ID with the given mark.
+func (t *target) mark(ctx context.Context, mark identity.Mark) error {
+	return t.setID(ctx, identity.NewID(mark))
 }
 
 // setID ignores cancellation, so that an interrupted command knows what state it leaves the store in.
-func (t *target) setID(ctx context.Context, id string) error {
+func (t *target) setID(ctx context.Context, id identity.ID) error {
 	ctx = context.WithoutCancel(ctx)
 	next := record{key: idKey, value: []byte(id)}
 	err := retry(ctx, func() error {
@@ -101,16 +86,16 @@ func (t *target) setID(ctx context.Context, id string) error {
 // claim marks the store as incomplete, so that its records may be replaced. First it stops all writes of nodes, and
 // calls release, which sees the final records. If release fails, nodes use the store again.
 func (t *target) claim(ctx context.Context, release func() error) error {
-	if partial(t.id) {
-		return t.mark(ctx, restoring) // the records come from an interrupted command
+	if t.id.Mark() == identity.Partial {
+		return t.mark(ctx, identity.Partial) // the records come from an interrupted command
 	}
 	before := t.id
-	if err := t.mark(ctx, frozen); err != nil {
+	if err := t.mark(ctx, identity.Frozen); err != nil {
 		return err
 	}
 	err := release()
 	if err == nil {
-		return t.mark(ctx, restoring)
+		return t.mark(ctx, identity.Partial)
 	}
 	if before == "" { // with an ID, nodes that have lost their store would adopt this empty one
 		failed := t.Delete(t.pinned(ctx), idKey, store.Any)
@@ -119,8 +104,8 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 		}
 		return errors.Join(err, failed)
 	}
-	if Restoring(before) {
-		before = restored + rand.Text() // the original ID is unknown
+	if before.Restoring() {
+		before = identity.NewID(identity.Restored) // the original ID is unknown
 	}
 	return errors.Join(err, t.setID(ctx, before))
 }
@@ -128,7 +113,7 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 // claimEmpty is like claim, and returns ErrInUse for a store with records. A store that cannot fence the writes of
 // nodes counts as empty only if no node has used it yet.
 func (t *target) claimEmpty(ctx context.Context) error {
-	if _, fences := t.Store.(store.Snapshotter); !fences && t.id != "" && !Restoring(t.id) {
+	if _, fences := t.Store.(store.Snapshotter); !fences && t.id != "" && !t.id.Restoring() {
 		return ErrInUse
 	}
 	check := func() error {
@@ -138,7 +123,7 @@ func (t *target) claimEmpty(ctx context.Context) error {
 		}
 		return cmp.Or(err, skipped)
 	}
-	if !partial(t.id) {
+	if t.id.Mark() != identity.Partial {
 		if err := check(); err != nil { // check first, to avoid disrupting a live store's nodes
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
@@ -19,10 +20,6 @@ import (
 // ErrUnfinished is wrapped by the error of a restore that has left the store marked. No node uses the store until a
 // restore has succeeded.
 var ErrUnfinished = errors.New("the restore is not finished, so nodes cannot use the store")
-
-// NoticeTime is how long a node may serve from its cache without checking the store ID. A restore takes at least this
-// long, so that no node serves replaced data afterwards.
-const NoticeTime = 4 * time.Second
 
 // Restorer restores a backup into a store, which may be live. Open and Keys are required.
 type Restorer struct {
@@ -71,7 +68,7 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 		if errors.Is(err, store.ErrReplaced) {
 			return 0, fmt.Errorf("another restore has taken over the store: %w", err)
 		}
-		if Restoring(to.id) || errors.Is(err, store.ErrAmbiguous) {
+		if to.id.Restoring() || errors.Is(err, store.ErrAmbiguous) {
 			err = fmt.Errorf("%w: %w", ErrUnfinished, err)
 		}
 		return 0, err
@@ -83,7 +80,7 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
 	nodes, err := liveNodes(ctx, to.Store)
 	// Nodes do not renew their liveness records while the store is marked.
-	watched := len(nodes) > 0 || errors.Is(err, store.ErrUnavailable) || Restoring(to.id)
+	watched := len(nodes) > 0 || errors.Is(err, store.ErrUnavailable) || to.id.Restoring()
 	marked, err := r.claim(ctx, to, content)
 	if err != nil {
 		return err
@@ -99,11 +96,11 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 		return err
 	}
 	if watched {
-		if err := clock.Sleep(ctx, NoticeTime-time.Since(marked)); err != nil {
+		if err := clock.Sleep(ctx, identity.NoticeTime-time.Since(marked)); err != nil {
 			return err
 		}
 	}
-	return to.mark(ctx, restored)
+	return to.mark(ctx, identity.Restored)
 }
 
 // savedKey is the record in which a restore notes where it saved the replaced records.
@@ -112,7 +109,7 @@ var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
 // claim fences all node writes and saves the records about to be replaced. It returns a time by which writes had
 // stopped.
 func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
-	if partial(to.id) {
+	if to.id.Mark() == identity.Partial {
 		if saved, err := to.Get(ctx, savedKey); err == nil {
 			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s",
 				saved.Value))

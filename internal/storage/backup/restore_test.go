@@ -19,6 +19,7 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
@@ -131,12 +132,12 @@ func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 			_, err := first.Restore(t.Context(), bytes.NewReader(file))
 			if finished = err == nil; !finished {
 				id := string(get(t, s, ofStore))
-				if got := errors.Is(err, backup.ErrUnfinished); got != backup.Restoring(id) {
+				if got := errors.Is(err, backup.ErrUnfinished); got != identity.ID(id).Restoring() {
 					t.Errorf("after %d writes: error %q with the store ID %q", allowed, err, id)
 				}
 				if got := recordsOf(t, s); !maps.Equal(got, live) {
 					if _, err := backup.Write(t.Context(), s, time.Now(), new(bytes.Buffer)); err == nil ||
-						!backup.Restoring(id) {
+						!identity.ID(id).Restoring() {
 						t.Errorf("after %d writes: the partial store %v with the ID %q can be used or backed up",
 							allowed, got, id)
 					}
@@ -187,8 +188,8 @@ func TestRestoreReplaceStopsWritesOfNodes(t *testing.T) {
 		if got, want := len(recordsOfFile(t, r.SaveTo)), int(acknowledged.Load()); got != want || want == 0 {
 			t.Errorf("saved records = %d, want the %d acknowledged ones", got, want)
 		}
-		if got := time.Since(began); got < backup.NoticeTime {
-			t.Errorf("the restore has ended after %v, want %v for nodes to notice it", got, backup.NoticeTime)
+		if got := time.Since(began); got < identity.NoticeTime {
+			t.Errorf("the restore has ended after %v, want %v for nodes to notice it", got, identity.NoticeTime)
 		}
 		get(t, s, ofNode)
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
@@ -105,12 +106,12 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 // checkTarget returns an error if a restore into this store would fail, or leave data that its nodes cannot read.
 func (r Restorer) checkTarget(ctx context.Context, to *target, content contents) error {
 	if r.Replace {
-		if _, ok := to.Store.(store.Snapshotter); !ok && !partial(to.id) {
+		if _, ok := to.Store.(store.Snapshotter); !ok && to.id.Mark() != identity.Partial {
 			if _, err := checkStopped(ctx, to.Store); err != nil {
 				return fmt.Errorf("%w; or restore into a new bucket or collection, without --replace", err)
 			}
 		}
-		if _, err := os.Lstat(r.SaveTo); err == nil && !partial(to.id) {
+		if _, err := os.Lstat(r.SaveTo); err == nil && to.id.Mark() != identity.Partial {
 			return fmt.Errorf("%s exists: name a new file with --save-to", r.SaveTo)
 		}
 	}
