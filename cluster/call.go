@@ -103,6 +103,9 @@ func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, 
 	case reply.Status == proto.ReplyBusy:
 		return nil, fmt.Errorf("%w: %w", ErrRefused, ErrBusy)
 	case reply.Error != "":
+		if unknown := unknownMethod(method.Name); reply.Error == unknown.Error() {
+			return nil, fmt.Errorf("%w: %w", ErrRefused, unknown)
+		}
 		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Error)
 	}
 	return reply.Body, nil

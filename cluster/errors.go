@@ -34,6 +34,9 @@ var (
 	// a few milliseconds.
 	ErrBusy = errors.New("busy: too many requests at once")
 
+	// ErrUnknownMethod is returned by [Call], together with ErrRefused, if the member has no handler for the method.
+	ErrUnknownMethod = errors.New("unknown method")
+
 	// ErrAlive is returned by [Cluster.RemoveMember] if the node is a live member.
 	ErrAlive = errors.New("the node is alive")
 

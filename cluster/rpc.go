@@ -125,7 +125,7 @@ func Handle[Req, Resp any](mux *Mux, m Method[Req, Resp], handler func(context.C
 func (mux *Mux) Serve(ctx context.Context, method string, request []byte) ([]byte, error) {
 	serve, ok := mux.handlers[method]
 	if !ok {
-		return nil, fmt.Errorf("unknown method %.40q; the node may run another release or lack this feature", method)
+		return nil, unknownMethod(method)
 	}
 	return serve(ctx, request)
 }
@@ -165,4 +165,9 @@ func decode[T any](p []byte) (T, error) {
 		return zero, fmt.Errorf("decode %T: %w", v, err)
 	}
 	return v, nil
+}
+
+// unknownMethod returns the error for a method without a handler. Callers on other nodes recognize it by its text.
+func unknownMethod(name string) error {
+	return fmt.Errorf("%w %.40q; the node may run another release or lack this feature", ErrUnknownMethod, name)
 }

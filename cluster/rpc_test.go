@@ -60,6 +60,7 @@ func TestCallErrors(t *testing.T) {
 			{a, "b", "", ErrRefused, "nothing to echo"},
 			{b, "b", "", ErrRefused, "nothing to echo"},
 			{b, "a", "hello", ErrRefused, `unknown method "test.echo"`},
+			{b, "a", "hello", ErrUnknownMethod, `unknown method "test.echo"`},
 			{a, "c", "hello", ErrUnreachable, "call test.echo on c"},
 		} {
 			_, err := Call(t.Context(), test.from, test.to, echoOverTCP, test.text)

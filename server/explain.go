@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/http/inbound"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/node"
@@ -44,7 +45,7 @@ func (h *host) explainer(peers cluster.Peers) inspect.Explainer {
 				return x, err
 			}
 		}
-		x, err = inspect.Combine(q.Tenant, inspect.SurveyAll(ctx, peers, inspect.ExplainMethod, q))
+		x, err = inspect.Combine(q.Tenant, agent.SurveyAll(ctx, peers, inspect.ExplainMethod, q))
 		x.Fetched = fetched
 		return x, err
 	}

@@ -11,6 +11,8 @@ import (
 
 	"klatch"
 	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
 	"klatch/internal/config"
@@ -42,6 +44,7 @@ type host struct {
 	serving   sync.WaitGroup
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
+	admin     *admin.Service
 	api       *api.API
 	console   *console.Console // nil before Serve
 	proxy     *proxy.Proxy     // nil without a proxy listener or an origin
@@ -102,6 +105,12 @@ func (h *host) Serve(members node.Membership) error {
 	if err := h.followChanges(); err != nil {
 		return err
 	}
+	h.admin = &admin.Service{
+		Node: h.node, Cluster: members, Problems: h.Problems, Guard: h.guard, Logger: h.logger,
+		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry,
+		Events: h.Events, Purges: h.Purges, Announce: h.announce,
+	}
+	h.OnStop(h.admin.Close)
 	h.api, h.console = h.newAPI(members), h.newConsole(members)
 	for _, l := range h.config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
@@ -139,27 +148,23 @@ func (h *host) Shutdown(ctx context.Context) error {
 
 func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
-		Node: h.node, Membership: members, Keys: members.Keys, Peers: members.Cluster,
-		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events, Purges: h.Purges,
-		Problems: h.Problems, Guard: h.guard, Buffers: h.buffers,
+		Service: h.admin, Keys: members.Keys, Buffers: h.buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
-		Overview: func(ctx context.Context) any { return h.console.Summary(ctx) },
-		Backup:   h.node.WriteBackup, Announce: h.announce, Explain: h.explainer(members.Cluster),
-		Metrics: prometheus.Handler(h.writeMetrics), Logger: h.logger, Browser: h.browser(members),
+		Backup: h.node.WriteBackup, Explain: h.explainer(members.Cluster),
+		Metrics: prometheus.Handler(h.writeMetrics), Browser: h.browser(members),
 	})
 }
 
 func (h *host) newConsole(members node.Membership) *console.Console {
 	return console.New(console.Options{
-		Node: h.config.Name, Cluster: members, Guard: h.guard, Hosts: h.adminHosts(), Logger: h.logger,
-		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry, Events: h.Events,
-		Settings: h.config.Explain, CountSessions: h.node.CountSessions, Purge: h.purgePages, Buffers: h.buffers,
-		Explain: h.explainer(members.Cluster), Browser: h.browser(members),
+		Service: h.admin, Hosts: h.adminHosts(), Buffers: h.buffers,
+		Settings: h.config.Explain, CountSessions: h.node.CountSessions,
+		Sets: []page.Set{console.KeyPages(h.browser(members)), console.CachePages(h.explainer(members.Cluster))},
 	})
 }
 
 func (h *host) browser(members node.Membership) *browse.Browser {
-	return &browse.Browser{Peers: members.Cluster, Purges: h.Purges, Secrets: members.Keys.Secrets}
+	return &browse.Browser{Secrets: members.Keys.Secrets}
 }
 
 func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }

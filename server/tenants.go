@@ -12,7 +12,7 @@ import (
 // apiTenants resolves the tenant of an API request.
 type apiTenants struct{ *node.Tenants }
 
-// ByHost implements api.Tenants. Unless a tenant claims them, localhost and IP addresses select the default tenant:
+// ByHost implements admin.Tenants. Unless a tenant claims them, localhost and IP addresses select the default tenant:
 // clients use them to call the API of a particular node.
 func (t apiTenants) ByHost(host string) (*node.Tenant, error) {
 	found, err := t.Tenants.ByHost(host)

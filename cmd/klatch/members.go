@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/server/console"
+	"klatch/internal/admin"
 )
 
 func newMembers() *cobra.Command {
@@ -30,7 +30,7 @@ func newMembers() *cobra.Command {
 		return client.print(text, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\tRELEASE")
 			for _, m := range result.Members {
-				state := console.StateLabel(m.State)
+				state := admin.StateLabel(m.State)
 				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, state, m.HTTP, m.Admin, m.Address, m.Release)
 			}
 		})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/server/console"
+	"klatch/internal/admin"
 	"klatch/internal/terminal"
 )
 
@@ -30,7 +30,7 @@ func newStatus() *cobra.Command {
 		if client.form == "json" {
 			return client.print(text, nil)
 		}
-		var summary console.Summary
+		var summary admin.Overview
 		if _, err := client.get(ctx, "/v1/overview", &summary); err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func newStatus() *cobra.Command {
 	})
 }
 
-func statusLines(summary console.Summary, result clusterResponse) []terminal.Line {
+func statusLines(summary admin.Overview, result clusterResponse) []terminal.Line {
 	headline := terminal.Line{Style: terminal.Red, Text: summary.Sentence}
 	if summary.Well {
 		headline.Style = terminal.Green

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/events"
 	"klatch/internal/tenant"
 	"klatch/proto"
@@ -71,8 +72,10 @@ func TestOperationsRequireScope(t *testing.T) {
 		"admin:blog")
 	headers["wrong"], headers["none"] = "Bearer x", ""
 	headers["basic"] = strings.Replace(headers["admin"], "Bearer", "Basic", 1)
-	a := New(Options{Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
-		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+		Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}},
+		Guard:   guard, Node: &fakeNode{}, Logger: zap.NewNop(),
+	}})
 	sent := 0
 	smaller := map[access.Scope]string{access.Read: "metrics", access.Write: "read", access.Admin: "write"}
 	for listener, find := range map[string]finder{"public": a.byHost, "admin": a.byHeader} {
@@ -132,8 +135,10 @@ func TestHealthNeedsNoToken(t *testing.T) {
 // A single-tenant caller must not be able to enumerate other tenants.
 func TestAuthorizationHidesUnknownTenants(t *testing.T) {
 	guard, headers := callers(t, "read:shop", "read")
-	a := New(Options{Tenants: sites{"blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{},
-		Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+		Tenants: sites{"blog": {Name: "blog"}},
+		Guard:   guard, Node: &fakeNode{}, Logger: zap.NewNop(),
+	}})
 	for _, name := range []string{"blog", "nothing"} {
 		for caller, want := range map[string]int{"read:shop": http.StatusForbidden,
 			"read": map[string]int{"blog": http.StatusBadRequest, "nothing": http.StatusMisdirectedRequest}[name]} {
@@ -154,8 +159,10 @@ func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 		guard, headers := callers(t, "read:shop")
 		log := events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
 		defer log.Close()
-		a := New(Options{Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log,
-			Node: &fakeNode{}, Metrics: http.NotFoundHandler(), Logger: zap.NewNop()})
+		a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+			Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log,
+			Node: &fakeNode{}, Logger: zap.NewNop(),
+		}})
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/events?topic=tenant", nil)
 		r.Header.Set("Klatch-Tenant", "shop")
 		r.Header.Set("Authorization", headers["read:shop"])

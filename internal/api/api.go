@@ -13,20 +13,14 @@ import (
 	"sync"
 	"time"
 
-	"go.uber.org/zap"
-
-	"klatch/cluster"
-	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/budget"
-	"klatch/internal/events"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/purge"
 	"klatch/internal/server/browse"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/tenant"
 )
 
 const (
@@ -36,39 +30,10 @@ const (
 	responseTimeout = 30 * time.Second
 )
 
-// Node is the part of a node that the API uses.
-type Node interface {
-	Name() string
-	// Ready reports whether load balancers should route to this node, and the name of the node's state.
-	Ready() (ready bool, state string)
-	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
-	// until load balancers have seen its readiness check fail.
-	Drain(waitForBalancers bool)
-	// DescribeStore summarizes where the data is stored and which failures it tolerates, or returns "" if the store
-	// provides no description.
-	DescribeStore(ctx context.Context) string
-}
-
-// Membership is the part of the cluster that the API uses.
-type Membership interface {
-	Members() []cluster.Member
-	Join(ctx context.Context, addresses ...string) (int, error)
-	RemoveMember(ctx context.Context, name string) error
-}
-
 // Options configures an [API]. All fields except PublicHosts, AdminHosts, Routes and Buffers are required.
 type Options struct {
-	Tenants    Tenants
-	Registry   *tenant.Registry[Tenant] // manages tenants
-	Events     *events.Log
-	Purges     *purge.Register
-	Keys       *keyring.Rotation
-	Node       Node
-	Problems   *health.Problems
-	Membership Membership
-	// Announce publishes an event to the subscribers of the URLs and, if user is not empty, of that user.
-	Announce func(space string, urls []string, user string)
-	Guard    *access.Guard
+	*admin.Service
+	Keys *keyring.Rotation
 	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
 	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool
@@ -76,11 +41,8 @@ type Options struct {
 	// Backup writes all of the store's records to out.
 	Backup func(ctx context.Context, out io.Writer) error
 
-	// Overview returns the response body for GET /v1/overview.
-	Overview func(ctx context.Context) any
-	Peers    cluster.Peers
-	Explain  inspect.Explainer
-	Browser  *browse.Browser
+	Explain inspect.Explainer
+	Browser *browse.Browser
 
 	// Routes are the operations that modules add to the admin listener.
 	Routes Routes
@@ -89,7 +51,6 @@ type Options struct {
 	Buffers *budget.Budget
 
 	Metrics http.Handler // serves GET /metrics on the admin listener
-	Logger  *zap.Logger
 }
 
 // API serves a node's public and admin listeners.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -10,40 +11,7 @@ import (
 	"klatch/store"
 )
 
-// memberBody is the JSON representation of a cluster member.
-type memberBody struct {
-	Name    string `json:"name"`
-	Address string `json:"address"` // gossip address
-	HTTP    string `json:"http"`
-	Admin   string `json:"admin"`
-	Release string `json:"release"`
-	State   string `json:"state"`
-	Self    bool   `json:"self"`
-}
-
-func (c Call) getCluster() error {
-	ready, state := c.Node.Ready()
-	members := []memberBody{}
-	for _, m := range c.Membership.Members() {
-		members = append(members, memberBody{
-			Name:    m.Name,
-			Address: m.Address,
-			HTTP:    m.Meta.HTTP,
-			Admin:   m.Meta.Admin,
-			Release: m.Meta.Release,
-			State:   m.StateName(),
-			Self:    m.Self,
-		})
-	}
-	return c.WriteJSON(http.StatusOK, map[string]any{
-		"node":     c.Node.Name(),
-		"ready":    ready,
-		"state":    state,
-		"members":  members,
-		"store":    c.Node.DescribeStore(c.Context()),
-		"problems": c.problems(),
-	})
-}
+func (c Call) getCluster() error { return c.WriteJSON(http.StatusOK, c.Status(c.Context())) }
 
 func (c Call) getOverview() error {
 	return c.WriteJSON(http.StatusOK, c.Overview(c.Context()))
@@ -65,7 +33,7 @@ func (c Call) joinCluster() error {
 		return problem.BadRequest(`Field "addresses" must list 1 to 64 gossip addresses, such as "10.0.0.7:7946".`)
 	}
 	annotateList(c, "addresses", body.Addresses, redact.Name)
-	joined, err := c.Membership.Join(c.Context(), body.Addresses...)
+	joined, err := c.Cluster.Join(c.Context(), body.Addresses...)
 	if err != nil && joined == 0 {
 		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
 			"%v. Give the gossip address of a running node of this cluster.", err)
@@ -85,13 +53,14 @@ func (c Call) removeMember() error {
 		return problem.BadRequest(`Field "name" must be the name of a node.`)
 	}
 	c.Annotate(nameField("member", body.Name))
-	err := c.Membership.RemoveMember(c.Context(), body.Name)
+	err := c.Cluster.RemoveMember(c.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.Is(err, cluster.ErrAlive):
+		member, _ := c.Member(body.Name) // it may have left since
 		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
 			"%s is a live member. To stop it, use its own admin address: "+
-				"klatch drain --admin %s, or POST /v1/cluster/drain.", body.Name, c.adminOf(body.Name))
+				"klatch drain --admin %s, or POST /v1/cluster/drain.", body.Name, cmp.Or(member.Meta.Admin, "URL"))
 	case errors.Is(err, cluster.ErrNotMissed):
 		return problem.New(http.StatusNotFound, "node-not-missed", "There is no such node to remove",
 			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)
@@ -104,16 +73,6 @@ func (c Call) removeMember() error {
 	default:
 		return c.WriteJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
 	}
-}
-
-// adminOf returns the admin address of a member.
-func (c Call) adminOf(name string) string {
-	for _, m := range c.Membership.Members() {
-		if m.Name == name && m.Meta.Admin != "" {
-			return m.Meta.Admin
-		}
-	}
-	return "URL"
 }
 
 // drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits

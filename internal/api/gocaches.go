@@ -18,7 +18,7 @@ func (c Call) invalidateGoCache() error {
 	}
 	name := query.Get("cache")
 	c.Annotate(zap.String("subject", fmt.Sprintf("the Go cache %.64q", name)))
-	unconfirmed, err := c.Browser.InvalidateGoCache(c.Context(), name)
+	unconfirmed, err := c.InvalidateGoCache(c.Context(), name)
 	if errors.Is(err, store.ErrNotFound) {
 		return problem.New(http.StatusNotFound, "entry-gone", "No such key or cache", "%v.", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/admin"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -23,7 +24,9 @@ func TestReadiness(t *testing.T) {
 // With a bare "option httpchk", HAProxy's health check is OPTIONS / without a Host header.
 func TestReadinessServesHAProxyDefaultCheck(t *testing.T) {
 	r := newRig(t)
-	own := New(Options{Node: r.node}).WithProbes("", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	own := New(Options{Service: &admin.Service{
+		Node: r.node,
+	}}).WithProbes("", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusTeapot)
 	}))
 	for _, c := range []struct {

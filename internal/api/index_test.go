@@ -9,11 +9,14 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 )
 
 // The API must be discoverable from its address alone, without a token.
 func TestIndexLinksToDocumentation(t *testing.T) {
-	a := New(Options{Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler()})
+	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+		Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()),
+	}})
 	for path, want := range map[string]string{
 		"/":                           `"/docs/openapi.yaml"`,
 		"/docs/openapi.yaml":          "openapi: 3",

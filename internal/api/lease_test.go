@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit/fake"
@@ -144,10 +145,10 @@ func onVirtualTime(
 		if err != nil {
 			t.Fatal(err)
 		}
-		api := New(Options{
+		api := New(Options{Service: &admin.Service{
 			Tenants: only{&Tenant{Sessions: *manager}}, Guard: access.NewGuard(zap.NewNop()), Node: &fakeNode{},
 			Logger: zap.NewNop(),
-		})
+		}})
 		server := netsim.NewServer(t, api.Public())
 		test(t, server.URL+"/v1/sessions/"+s.ID(), server.Client())
 	})

@@ -7,17 +7,16 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
 	"klatch/internal/record/pager"
 	"klatch/internal/session"
 )
 
-// Listing returns an operation that pages through the selected tenant's data. It takes the admin scope, because it
-// discloses the IDs that the other operations require.
+// Listing returns an operation that pages through the selected tenant's data.
 func Listing(handle func(Call, pager.Paging) error, filters ...string) Operation {
-	return OfTenant(access.Admin, func(c Call) error {
+	return feature(admin.ManageData, func(c Call) error {
 		limit, err := c.Positive("limit", pager.MaxLimit)
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/http/problem"
 )
 
@@ -43,6 +44,14 @@ func OfNode(scope access.Scope, handle Handler, parameters ...string) Operation 
 // OfTenant returns an operation on the data of the selected tenant.
 func OfTenant(scope access.Scope, handle Handler, parameters ...string) Operation {
 	return Operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
+}
+
+// feature returns an operation that serves a feature of the admin service, on the cluster or the selected tenant.
+func feature(need admin.Permission, handle Handler, parameters ...string) Operation {
+	if need.OfTenant {
+		return OfTenant(need.Scope, handle, parameters...)
+	}
+	return OfNode(need.Scope, handle, parameters...)
 }
 
 // OfNamedTenant returns an operation on the tenant that {name} in the path stands for.
@@ -150,11 +159,10 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 // Authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
 // name is disclosed only to authorized callers.
 func (c Call) Authorize(scope access.Scope, tenant string) error {
-	if c.Caller.Allows(scope, tenant) {
+	if c.Allows(c.Request, c.Caller, scope, tenant) {
 		c.SetHeader("Klatch-Node", c.Node.Name())
 		return nil
 	}
-	c.Guard.Refuse(c.Context(), c.RemoteAddr, access.OtherScope, c.Caller.Name)
 	c.SetHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))
 	needed := fmt.Sprintf("%s for all tenants", scope)
 	if tenant != "" {

@@ -15,6 +15,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/purge"
@@ -43,7 +44,7 @@ func (n *fakeNode) Ready() (bool, string) {
 func (n *fakeNode) Drain(waitForBalancers bool)          { n.drained <- waitForBalancers }
 func (n *fakeNode) DescribeStore(context.Context) string { return "The data is on n1." }
 
-type members struct{}
+type members struct{ cluster.Caller }
 
 func (members) Members() []cluster.Member {
 	return []cluster.Member{
@@ -125,11 +126,11 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		Make:    func(*tenant.Site[Tenant]) Tenant { return Tenant{} },
 	})
 	t.Cleanup(registry.Close)
-	r.api = New(Options{
+	r.api = New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
-		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Membership: members{},
-		Guard: access.NewGuard(zap.NewNop()), Metrics: http.NotFoundHandler(), Logger: zap.NewNop(),
-	})
+		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Cluster: members{},
+		Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
+	}})
 	t.Cleanup(func() { r.manager.Close() })
 	r.server = netsim.NewServer(t, r.api.Admin())
 	return r

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/membership/keyring"
 )
 
@@ -57,9 +58,9 @@ func adminRoutes() Routes {
 
 		"POST /v1/cache/explain": OfTenantInBody(access.Read, Call.explain),
 
-		"GET /v1/tenants":           OfNode(access.Read, Call.getTenants, "after", "limit"),
+		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),
-		"GET /v1/tenants/{name}":    OfNamedTenant(access.Read, Call.getTenant),
+		"GET /v1/tenants/{name}":    OfNamedTenant(admin.ViewTenant.Scope, Call.getTenant),
 		"PUT /v1/tenants/{name}":    OfNamedTenant(access.Admin, Call.putTenant),
 		"DELETE /v1/tenants/{name}": OfNode(access.Admin, Call.deleteTenant),
 
@@ -67,15 +68,15 @@ func adminRoutes() Routes {
 		"PUT /v1/tenants/{name}/rules":    OfNode(access.Admin, Call.putRules),
 		"DELETE /v1/tenants/{name}/rules": OfNode(access.Admin, Call.deleteRules),
 
-		"GET /v1/cluster":         OfNode(access.Read, Call.getCluster, anyQuery),
-		"POST /v1/cluster/join":   OfNode(access.Admin, Call.joinCluster, anyQuery),
-		"POST /v1/cluster/drain":  OfNode(access.Admin, Call.drain, "now"),
-		"POST /v1/cluster/forget": OfNode(access.Admin, Call.removeMember),
+		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),
+		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
+		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
+		"POST /v1/cluster/forget": feature(admin.ManageMembers, Call.removeMember),
 
-		"GET /v1/overview":     OfNode(access.Read, Call.getOverview, anyQuery),
+		"GET /v1/overview":     feature(admin.ViewCluster, Call.getOverview, anyQuery),
 		"GET /v1/store/backup": OfNode(access.Admin, Call.getBackup),
 
-		"DELETE /v1/go-caches/entries": OfNode(access.Admin, Call.invalidateGoCache, "cache"),
+		"DELETE /v1/go-caches/entries": feature(admin.ManageGoCaches, Call.invalidateGoCache, "cache"),
 
 		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring),
 		"POST /v1/keyring/install": OfNode(access.Admin, Call.installSecret),

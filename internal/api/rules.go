@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin/agent"
 	"klatch/internal/cache/rules"
 	"klatch/internal/http/problem"
 	"klatch/internal/membership/inspect"
@@ -25,7 +26,7 @@ type rulesBody struct {
 // getRules responds with the rules in force. Every node rereads the tenants before it replies.
 func (c Call) getRules() error {
 	name := c.PathValue("name")
-	nodes := inspect.SurveyAll(c.Context(), c.Peers, inspect.RulesMethod, inspect.Subject{Tenant: name})
+	nodes := agent.SurveyAll(c.Context(), c.Cluster, inspect.RulesMethod, agent.Subject{Tenant: name})
 	found, err := c.Tenants.ByName(name)
 	if err != nil {
 		return problem.OfTenant(err)

@@ -12,14 +12,6 @@ const tenantHeader = "Klatch-Tenant"
 // Tenant is a node's per-tenant state.
 type Tenant = node.Tenant
 
-// Tenants resolves the tenant of a request.
-type Tenants interface {
-	// ByHost returns the tenant that serves host.
-	ByHost(host string) (*Tenant, error)
-	// ByName returns the named tenant, or the default tenant if name is empty.
-	ByName(name string) (*Tenant, error)
-}
-
 // finder resolves a request's tenant from its host or its Klatch-Tenant header.
 type finder func(*http.Request) (*Tenant, error)
 

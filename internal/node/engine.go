@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/cache"
 	"klatch/internal/config"
 	"klatch/internal/document"
@@ -72,6 +73,7 @@ type engine struct {
 	keys      *keyring.Rotation
 	liveness  *liveness.Monitor
 	listing   listing
+	sources   agent.Sources
 
 	unusableReplicas atomic.Uint64 // received without a time, or malformed
 

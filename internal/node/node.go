@@ -13,8 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/disk"
+	"klatch/internal/membership/inspect"
 	"klatch/internal/record/corruption"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
@@ -51,8 +53,7 @@ type Node struct {
 	discovery  discovery
 	warm       chan struct{} // closed when warmUp has ended
 
-	// Data for the console.
-	vitals       *vitals.Recorder
+	agent        *agent.Agent
 	sessionCount atomic.Pointer[int] // stored sessions; nil if another node counts them or the store cannot
 
 	files   Reloader
@@ -88,7 +89,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 		storeWatch: storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})},
 		leaving:    make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
-	n.vitals = vitals.New(n.counts, now)
+	n.sources.Add(agent.Source{Counts: func(c *vitals.Counts) { c.Sessions = n.sessionCount.Load() }})
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
 		if ctx.Err() != nil && cfg.Peered() { // a requested shutdown; the store may already depend on this node
@@ -176,7 +177,10 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 	}
 	n.register = func(mux *cluster.Mux) {
 		cluster.Handle(mux, storeReportMethod, n.storeReport)
-		n.responder().Register(mux)
+		cluster.Handle(mux, inspect.ExplainMethod, agent.Bounded(n.explainRequest))
+		cluster.Handle(mux, inspect.RulesMethod, agent.Bounded(n.rulesInForce))
+		n.agent = newAgent(n)
+		n.agent.Register(mux)
 	}
 	return n.engine.start(ctx)
 }
@@ -188,7 +192,7 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		n.followSecrets,
 		n.tryRegisteredNodes,
 		n.watchDescriptors,
-		n.vitals.Run,
+		n.agent.Run,
 		n.watchDurability,
 		n.rollbacks.Run,
 		n.expireRollbackWarning,
@@ -261,10 +265,10 @@ func (n *Node) Address(setting string) string {
 // Sessions returns the sessions of the default tenant.
 func (n *Node) Sessions() *session.Manager { return n.sessions }
 
-// Name implements api.Node.
+// Name implements agent.Node.
 func (n *Node) Name() string { return n.config.Name }
 
-// DescribeStore implements api.Node.
+// DescribeStore implements agent.Node.
 func (n *Node) DescribeStore(ctx context.Context) string {
 	if described, ok := n.store.(store.Describer); ok {
 		return described.Describe(ctx)
@@ -272,7 +276,7 @@ func (n *Node) DescribeStore(ctx context.Context) string {
 	return ""
 }
 
-// Drain implements api.Node. It makes Run drain the node and return.
+// Drain implements agent.Node. It makes Run drain the node and return.
 func (n *Node) Drain(waitForBalancers bool) {
 	select {
 	case n.leaving <- waitForBalancers:

@@ -65,7 +65,7 @@ type Membership struct {
 	store store.Conn
 }
 
-// RemoveMember implements api.Membership. It also removes the node from the embedded store, if it was a member.
+// RemoveMember implements admin.Cluster. It also removes the node from the embedded store, if it was a member.
 func (m Membership) RemoveMember(ctx context.Context, name string) error {
 	err := m.Cluster.RemoveMember(ctx, name)
 	members, ok := m.store.(store.Peered)

@@ -16,7 +16,7 @@ import (
 // because each node checks deadlines and generates record versions with its own clock.
 const maxClockError = time.Second
 
-// Ready implements api.Node. A joined node is ready unless it has a node-local problem, in which case state is the
+// Ready implements agent.Node. A joined node is ready unless it has a node-local problem, in which case state is the
 // problem's name. Ready takes no locks and does no I/O, so /readyz responds even if the rest of the node hangs.
 func (n *Node) Ready() (ready bool, state string) {
 	s := proto.NodeState(n.state.Load())

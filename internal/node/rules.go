@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin/agent"
 	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/tenant"
@@ -66,11 +67,25 @@ func (e *engine) overriddenDefault(overrides *tenant.Site[Tenant]) Tenant {
 }
 
 // rulesInForce rereads the tenants before it replies, so the reply also confirms any earlier change.
-func (n *Node) rulesInForce(ctx context.Context, about inspect.Subject) (inspect.Rules, error) {
+func (n *Node) rulesInForce(ctx context.Context, about agent.Subject) (inspect.Rules, error) {
 	_ = n.tenants.Refresh(ctx) // during a store outage, the known rules stay in force
 	found, err := n.tenants.ByName(about.Tenant)
 	if err != nil {
 		return inspect.Rules{}, err
 	}
 	return found.Rules, nil
+}
+
+func (n *Node) explainRequest(ctx context.Context, q inspect.CacheQuery) (report inspect.CacheReport, err error) {
+	found, err := n.tenants.ByName(q.Tenant)
+	if err != nil || n.proxy == nil {
+		return report, err
+	}
+	r, err := q.Request.HTTP(ctx)
+	if err != nil {
+		return report, err
+	}
+	report = n.proxy.Explain(r, &found.Upstream)
+	report.Rules = found.Rules
+	return report, nil
 }

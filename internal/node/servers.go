@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/events"
 	"klatch/internal/keyspace/pubsub"
@@ -49,6 +50,7 @@ type Services struct {
 	Purges   *purge.Register
 	Versions *proto.Clock
 	Bus      Bus
+	Agent    *agent.Sources // what the node reports to operators
 	Problems *health.Problems
 	Now      func() time.Time
 	// OnStop registers a function to run after the listeners have closed, while the services still work. The functions
@@ -79,7 +81,7 @@ func (e *engine) startServers(context.Context) (err error) {
 	}
 	e.proxy, err = e.servers.Start(Services{
 		Self: e.self(), Store: e.dataStore, Tenants: e.tenants, Events: e.events, Purges: e.purges,
-		Versions: e.versions, Messages: &e.messages,
+		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
 		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
 	})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"klatch/internal/clock"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
+	"klatch/store"
 )
 
 // countShare throttles counting: the pause between counts is this multiple of the last count's duration.
@@ -49,4 +51,12 @@ func (n *Node) spaces() []string {
 		all = append(all, t.Value().Space)
 	}
 	return all
+}
+
+// CountSessions returns the number of stored sessions in a tenant's space. The count is not worth a scan.
+func (n *Node) CountSessions(ctx context.Context, space string) (int, error) {
+	if store.Scans(n.store) || n.observed.Refuses() {
+		return 0, errors.ErrUnsupported
+	}
+	return store.Count(ctx, n.store, proto.Key{Tenant: space, Kind: proto.KindSession})
 }

@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"klatch/cluster"
 	"klatch/internal/record/quota"
@@ -58,33 +56,6 @@ func (e *engine) reclaimValues(ctx context.Context, r quota.Reclaim) (quota.Usag
 func (e *engine) clockTrusted() bool {
 	return !e.problems.Has(health.ClockOff) && !e.problems.Has(health.ClocksDiffer)
 }
-
-// describeUsage summarizes the usage of tenants, which are sorted by size. It returns "" if there are none.
-func describeUsage(tenants []quota.Tenant) string {
-	if len(tenants) == 0 {
-		return ""
-	}
-	var sum quota.Usage
-	for _, t := range tenants {
-		sum.Add(t.Usage)
-	}
-	var classes, largest []string
-	for class, bytes := range sum {
-		if bytes > 0 {
-			classes = append(classes, fmt.Sprintf("%s %s", quota.Class(class), mebibytes(bytes)))
-		}
-	}
-	text := strings.Join(classes, ", ") + "."
-	if len(tenants) == 1 {
-		return text
-	}
-	for _, t := range tenants[:min(len(tenants), 3)] {
-		largest = append(largest, t.Name+" "+mebibytes(t.Usage.Total()))
-	}
-	return text + " Largest tenants: " + strings.Join(largest, ", ") + "."
-}
-
-func mebibytes(bytes int64) string { return fmt.Sprintf("%.1f MiB", max(float64(bytes)/(1<<20), 0.1)) }
 
 // labeledTenants limits the cardinality of the usage metrics.
 const labeledTenants = 20

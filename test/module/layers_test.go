@@ -21,10 +21,10 @@ var layers = [][]string{
 	{"internal/demo", "internal/bench"},
 	{"module"},
 	{"server", "klatchtest"},
-	{"internal/server", "internal/api", "internal/access", "internal/testapp"},
+	{"internal/server", "internal/api", "internal/admin", "internal/access", "internal/testapp"},
 	{"."},
 	{"internal/node", "internal/config"},
-	{"internal/http"},
+	{"internal/http", "internal/admin/agent"},
 	{
 		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",

@@ -11,7 +11,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -107,7 +106,7 @@ func (m *Meter) end(a *recorder, listener int, r *http.Request) {
 	if m.log != nil && !untraced[r.URL.Path] {
 		m.log.write(a, r, Listeners[listener])
 	}
-	if a.took >= SlowAfter || inspect.IsFailure(a.status) {
+	if a.took >= SlowAfter || isFailure(a.status) {
 		// Skip health checks, which fail by design, and profiles and backups, which are always slow.
 		if a.space != "" || !untraced[r.URL.Path] && Listeners[listener] != "admin" {
 			m.slow.add(a, r, Listeners[listener])

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/telemetry/tracing"
 )
@@ -29,7 +28,7 @@ type slowRequests struct {
 
 // slowRequest is masked only when it is read, since all requests may be failing.
 type slowRequest struct {
-	inspect.SlowRequest
+	SlowRequest
 	ofSite bool // not a request to klatch's API, so its path may contain a credential
 }
 
@@ -37,7 +36,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request, listener string) {
 	path, _, _ := strings.Cut(r.URL.Path, ";") // path parameters such as ;jsessionid= may be secret
 	// Clamp to took, since a request may keep waiting after its response starts.
 	part := func(cause tracing.Cause) time.Duration { return min(a.waits.For(cause), a.took) }
-	slow := inspect.SlowRequest{
+	slow := SlowRequest{
 		Finished: a.began.Add(a.took), Space: a.space, Line: fmt.Sprintf("%.16s %.80s%.160s", r.Method, r.Host, path),
 		Status: a.status, Took: a.took,
 		Lock: part(tracing.Lock), Store: part(tracing.Store), Origin: part(tracing.Origin),
@@ -49,7 +48,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request, listener string) {
 }
 
 // Slow returns the recent slow or failed requests, in no particular order. The paths of sites are masked.
-func (m *Meter) Slow() (all []inspect.SlowRequest) {
+func (m *Meter) Slow() (all []SlowRequest) {
 	m.slow.mu.Lock()
 	recent := slices.Clone(m.slow.ring[:min(m.slow.added, MaxSlow)])
 	m.slow.mu.Unlock()
@@ -60,4 +59,30 @@ func (m *Meter) Slow() (all []inspect.SlowRequest) {
 		all = append(all, r.SlowRequest)
 	}
 	return all
+}
+
+// SlowRequest describes a slow or failed request.
+type SlowRequest struct {
+	Finished time.Time     `json:"answered"`
+	Space    string        `json:"space"` // tenant key prefix; empty if none
+	Line     string        `json:"line"`  // method, host and path, truncated
+	Status   int           `json:"status"`
+	Took     time.Duration `json:"took"` // time to first byte
+
+	// Portions of Took spent waiting.
+	Lock   time.Duration `json:"lock"`
+	Store  time.Duration `json:"store"`
+	Origin time.Duration `json:"origin"`
+}
+
+// Failed reports whether the request failed.
+func (r SlowRequest) Failed() bool { return isFailure(r.Status) }
+
+// Rest returns the portion of Took not spent waiting, such as time reading the request body.
+func (r SlowRequest) Rest() time.Duration { return max(r.Took-r.Lock-r.Store-r.Origin, 0) }
+
+// isFailure reports whether a response status puts a request on the list of slow and failed requests. Client errors,
+// including 429, do not, because a single client could flood the list with them.
+func isFailure(status int) bool {
+	return status >= http.StatusInternalServerError || status == http.StatusLocked
 }

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/membership/inspect"
 	"klatch/internal/telemetry/tracing"
 )
 
@@ -36,7 +35,7 @@ func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 				time.Sleep(time.Second)
 				background.End()
 			})
-			want := inspect.SlowRequest{
+			want := SlowRequest{
 				Finished: time.Now(), Space: "shop~1", Line: "GET example.com/slow", Status: 200, Took: time.Second,
 				Lock: time.Second,
 			}

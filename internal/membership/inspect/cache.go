@@ -1,3 +1,4 @@
+// Package inspect defines the RPCs that report on the HTTP cache of a node.
 package inspect
 
 import (
@@ -14,6 +15,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/authority"
 	"klatch/internal/cache/rules"
 )
@@ -84,6 +87,9 @@ func (q CacheRequest) HTTP(ctx context.Context) (*http.Request, error) {
 	}
 	return r.WithContext(ctx), nil
 }
+
+// ExplainMethod reports how a node would handle a request.
+var ExplainMethod = cluster.Method[CacheQuery, CacheReport]{Name: "proxy.explain"}
 
 // CacheQuery is the argument of ExplainMethod.
 type CacheQuery struct {
@@ -196,7 +202,7 @@ type Fetched struct {
 var ErrNoProxy = errors.New("no HTTP cache is running; see the settings proxy and origin")
 
 // Combine builds an explanation from the nodes' reports.
-func Combine(tenant string, reports Survey[CacheReport]) (Explanation, error) {
+func Combine(tenant string, reports agent.Survey[CacheReport]) (Explanation, error) {
 	x := Explanation{Tenant: tenant, Unconfirmed: reports.Missing}
 	for _, reply := range reports.Replies {
 		reply.Value.Node = reply.Member

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 )
 
 func TestCombineSummarizesTheMostInformativeNode(t *testing.T) {
@@ -19,7 +20,7 @@ func TestCombineSummarizesTheMostInformativeNode(t *testing.T) {
 		}},
 	} {
 		replies := []cluster.Result[CacheReport]{{Member: "n1", Value: empty}, {Member: "n2", Value: other}}
-		if got, err := Combine("shop", Survey[CacheReport]{Replies: replies}); got.Summary != want || err != nil {
+		if got, err := Combine("shop", agent.Survey[CacheReport]{Replies: replies}); got.Summary != want || err != nil {
 			t.Errorf("Combine() = %q, %v, want %q", got.Summary, err, want)
 		}
 	}

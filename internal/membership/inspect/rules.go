@@ -4,8 +4,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
+	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/cache/rules"
 )
+
+// RulesMethod reports the rules in force on a node.
+var RulesMethod = cluster.Method[agent.Subject, Rules]{Name: "proxy.rules"}
 
 // Rules identifies the cache rules in force for a tenant on one node.
 type Rules struct {

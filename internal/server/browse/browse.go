@@ -1,5 +1,4 @@
-// Package browse lists, reads and deletes Redis keys, and summarizes and invalidates Go caches, for the API and the
-// console. Its types are the API's JSON.
+// Package browse lists, reads and deletes Redis keys for the API and the console. Its types are the API's JSON.
 //
 // Names may contain cookies, so nothing that this package returns contains the part of a name that package redact
 // masks: neither items, nor their IDs, nor cursors, nor errors. Revealed values are the exception, and are verbatim.
@@ -11,8 +10,6 @@ import (
 	"errors"
 	"unicode/utf8"
 
-	"klatch/cluster"
-	"klatch/internal/purge"
 	"klatch/internal/secret"
 )
 
@@ -21,8 +18,6 @@ var ErrInvalidFilter = errors.New("invalid filter")
 
 // Browser is safe for concurrent use. All fields are required.
 type Browser struct {
-	Peers  cluster.Peers
-	Purges *purge.Register
 	// Secrets returns the cluster's secrets, primary first.
 	Secrets func() []secret.Secret
 }

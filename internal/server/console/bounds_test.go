@@ -9,16 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap"
-
-	"klatch/internal/access"
 	"klatch/internal/budget"
 	"klatch/internal/testkit/netsim"
 )
 
 func TestStalledFormTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := New(Options{Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()})
+		c := withoutCluster()
 		defer c.Close()
 		server := netsim.NewServer(t, c.Handler(http.NotFoundHandler()))
 		conn, err := server.Listener.(*netsim.Listener).Dial(t.Context(), "", "")
@@ -38,7 +35,8 @@ func TestStalledFormTimesOut(t *testing.T) {
 }
 
 func TestLargePageNeedsTheBudget(t *testing.T) {
-	c := New(Options{Buffers: budget.New(0), Logger: zap.NewNop()})
+	c := withoutCluster()
+	c.Buffers = budget.New(0)
 	defer c.Close()
 	for size, want := range map[int]int{100: http.StatusOK, budget.Small: http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin/page"
 	"klatch/internal/document"
 	"klatch/internal/record/pager"
 	"klatch/internal/session"
@@ -102,7 +103,7 @@ func TestListsRejectBadInput(t *testing.T) {
 func TestOversizedFormIsRejected(t *testing.T) {
 	_, server, _ := start(t, "")
 	form := url.Values{"tenant": {"shop"}, "prefix": {strings.Repeat("a", maxForm)}}
-	for _, path := range []string{"/sessions/find", "/keys/find", "/cache?url=http://shop.test/"} {
+	for _, path := range []string{"/sessions/find", "/site?host=shop.test"} {
 		response, body := open(t, server).send(http.MethodPost, path, form)
 		if response.StatusCode != http.StatusBadRequest || !strings.Contains(body, "exceeds 4096 bytes") {
 			t.Errorf("POST %s = %s, want 400 with the limit: %s", path, response.Status, body)
@@ -111,17 +112,17 @@ func TestOversizedFormIsRejected(t *testing.T) {
 }
 
 func TestListSaysWhatItLacks(t *testing.T) {
-	r := request{Console: &Console{}, Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
-	for want, page := range map[string]pager.Page[session.UserSummary]{
+	r := request{Console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
+	for want, found := range map[string]pager.Page[session.UserSummary]{
 		"No users yet.":           {},
 		"the next page continues": {Next: "a"},
 	} {
-		l, err := r.list("users")
+		l, err := r.forPage(t.Context()).List("users")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.render("users", "main", frame{Data: fill(l, page)}); !strings.Contains(got, want) {
-			t.Errorf("%+v renders as %s, %v; want %q", page, got, err, want)
+		if got, err := r.render("users", "main", frame{Data: page.Fill(l, found)}); !strings.Contains(got, want) {
+			t.Errorf("%+v renders as %s, %v; want %q", found, got, err, want)
 		}
 	}
 }
@@ -152,7 +153,7 @@ func TestDocumentIsRevealedAndDeletedWithAuditEntries(t *testing.T) {
 // A new page or action is covered as soon as it is in the route tables.
 func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 	token, line, _ := access.NewToken("keeper", "admin:shop")
-	for pattern := range (&Console{}).Routes() {
+	for pattern := range withoutCluster().Routes() {
 		method, path, _ := strings.Cut(strings.TrimSuffix(pattern, "{$}"), " ")
 		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout"}, path) {
 			continue

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/admin"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -120,20 +121,20 @@ type total struct {
 type chartRange struct {
 	Name, Label string // Name is the value of the query parameter "range"
 	step        int64  // intervals per sample
-	samples     func(node) []vitals.Sample
+	samples     func(admin.Node) []vitals.Sample
 }
 
 // chartRanges lists the default first.
 var chartRanges = []chartRange{
-	{"15m", "15 minutes", 1, func(n node) []vitals.Sample { return n.Samples }},
-	{"24h", "24 hours", vitals.DayStep, func(n node) []vitals.Sample { return n.Day }},
+	{"15m", "15 minutes", 1, func(n admin.Node) []vitals.Sample { return n.Samples }},
+	{"24h", "24 hours", vitals.DayStep, func(n admin.Node) []vitals.Sample { return n.Day }},
 }
 
 // reportDelay is the time allowed after an interval ends for all nodes to report it.
 const reportDelay = 2 * time.Second
 
 // totals sums the nodes' samples into one total per step of the range, oldest first.
-func (r chartRange) totals(nodes []node, now time.Time) []total {
+func (r chartRange) totals(nodes []admin.Node, now time.Time) []total {
 	newest := vitals.Number(now.Add(-reportDelay)) / r.step
 	all := make([]total, vitals.Kept)
 	for i := range all {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/admin"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -20,7 +21,7 @@ func TestChartsFillTheirWidthWithAnyHistory(t *testing.T) {
 					Errors: uint64(10 * shown.step), Memory: 30e6,
 				})
 			}
-			nodes := make([]node, 2)
+			nodes := make([]admin.Node, 2)
 			for i := range nodes {
 				nodes[i].Samples, nodes[i].Day = samples, samples
 			}

@@ -2,69 +2,65 @@ package console
 
 import (
 	"context"
+	"html/template"
 	"net/http"
 	"strings"
 
-	"go.uber.org/zap"
-
-	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
 	"klatch/internal/config"
-	"klatch/internal/events"
 	"klatch/internal/http/inbound"
-	"klatch/internal/membership/inspect"
-	"klatch/internal/purge"
-	"klatch/internal/server/browse"
-	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
-// Options configures a [Console]. All fields except Hosts and Buffers are required.
+// Options configures a [Console]. All fields except Sets, Hosts and Buffers are required.
 type Options struct {
-	Node    string // this node's name
-	Cluster Cluster
-	Guard   *access.Guard
+	*admin.Service
+	Sets []page.Set // of the other modules
 	// Hosts reports whether a Host header is allowed; see inbound.LocalOnly. If nil, all hosts are accepted.
-	Hosts  func(host string) bool
-	Logger *zap.Logger
+	Hosts func(host string) bool
 	// Buffers bounds the memory for large pages. If it is nil, there is no bound.
 	Buffers *budget.Budget
 
-	Tenants  api.Tenants
-	Registry *tenant.Registry[api.Tenant]
-	Events   *events.Log
 	// Settings returns a tenant's effective settings on this node. A nil argument selects the default tenant.
 	Settings func(*proto.Tenant) []config.Effective
 	// CountSessions returns the number of sessions in a tenant's space.
 	CountSessions func(ctx context.Context, space string) (int, error)
-	Explain       inspect.Explainer
-	Browser       *browse.Browser
-	// Purge invalidates cached pages on all nodes and returns the names of those that have not acknowledged.
-	Purge func(ctx context.Context, tenant string, pages purge.Selector) (unconfirmed []string, err error)
 }
 
 // Console serves the web console. It is safe for concurrent use.
 type Console struct {
 	Options
-	reports reports
-	logins  logins
-	open    context.Context // canceled by Close
-	close   context.CancelFunc
+	pages     []page.Page
+	actions   []page.Action
+	templates map[string]func() *template.Template // by name; parsed on first use
+
+	logins logins
+	open   context.Context // canceled by Close
+	close  context.CancelFunc
 }
 
 // New returns a Console. Call Close to terminate its live-update streams.
 func New(opts Options) *Console {
-	c := &Console{Options: opts, reports: reports{cluster: opts.Cluster}}
+	c := &Console{Options: opts, templates: map[string]func() *template.Template{}}
+	for _, name := range []string{"login", "message", "confirm"} {
+		c.addTemplate(files, name)
+	}
+	for _, set := range append([]page.Set{c.ownPages()}, opts.Sets...) {
+		c.pages = append(c.pages, set.Pages...)
+		c.actions = append(c.actions, set.Actions...)
+		for _, p := range set.Pages {
+			c.addTemplate(set.Templates, templateName(p))
+		}
+	}
 	c.open, c.close = context.WithCancel(context.Background())
 	return c
 }
 
 // Close terminates the live-update streams, which would otherwise block the listener's shutdown.
-func (c *Console) Close() {
-	c.close()
-	c.reports.calls.Wait()
-}
+func (c *Console) Close() { c.close() }
 
 // Handler serves the console to browsers. It passes API requests and unknown paths to next.
 func (c *Console) Handler(next http.Handler) http.Handler {
@@ -86,22 +82,25 @@ func (c *Console) Handler(next http.Handler) http.Handler {
 // Routes returns the handlers behind [Console.Handler], by their [http.ServeMux] pattern.
 func (c *Console) Routes() map[string]http.Handler {
 	all := map[string]http.Handler{
-		"GET /assets/":        assets(),
-		"GET " + loginPath:    c.handle(request.showLogin),
-		"POST " + loginPath:   c.handle(request.logIn),
-		"POST /logout":        c.handle(request.logOut),
-		"POST /sessions/find": c.with(forTenant(access.Admin), request.findSessions),
-		"POST /keys/find":     c.with(forTenant(access.Admin), request.findKeys),
+		"GET /assets/":      assets(),
+		"GET " + loginPath:  c.handle(request.showLogin),
+		"POST " + loginPath: c.handle(request.logIn),
+		"POST /logout":      c.handle(request.logOut),
 	}
-	for _, p := range pages {
-		all["GET "+exactly(p.Path)] = c.with(p.need, p.serve)
-		if p.form {
-			all["POST "+p.Path] = c.with(p.need, p.serve)
+	for _, p := range c.pages {
+		show := c.with(p.Need, p.Host, func(r request) { r.servePage(p, p.Load) })
+		all["GET "+exactly(p.Path)] = show
+		if p.Form {
+			all["POST "+p.Path] = show
+		}
+		if p.Find != nil {
+			all["POST "+p.Path+"/find"] = c.with(p.Need, p.Host, func(r request) { r.servePage(p, p.Find) })
 		}
 	}
-	for _, a := range actions {
-		all["GET "+a.path] = c.with(a.need, a.serve)
-		all["POST "+a.path] = c.with(a.need, a.serve)
+	for _, a := range c.actions {
+		act := c.with(a.Need, a.Host, func(r request) { r.serveAction(a) })
+		all["GET "+a.Path] = act
+		all["POST "+a.Path] = act
 	}
 	return all
 }

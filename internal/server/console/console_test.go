@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"go.uber.org/zap"
@@ -22,13 +23,14 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
+	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/membership/inspect"
-	"klatch/internal/purge"
+	"klatch/internal/http/traffic"
 	"klatch/internal/record"
-	"klatch/internal/server/browse"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
@@ -40,10 +42,10 @@ import (
 type fakeCluster struct {
 	mu       sync.Mutex // guards the fields below
 	dead     string
-	problems []inspect.Problem
+	problems []agent.Problem
 	drained  []string
 	removed  []string
-	purged   []string
+	reset    []string
 
 	sessions  *session.Manager
 	documents *document.Manager
@@ -64,31 +66,32 @@ func (f *fakeCluster) Members() (members []cluster.Member) {
 func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	responder := inspect.Responder{
-		Report: func(after int64) inspect.Report {
-			r := inspect.Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info",
-				Delays: map[string]time.Duration{"n2": time.Millisecond}}
-			for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
-				if number > after {
-					r.Samples = append(r.Samples,
-						vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
-				}
-			}
-			return r
-		},
-		Drain:       func() { f.drained = append(f.drained, member) },
-		SetLogLevel: func(string) error { return nil },
-		Queue: func(context.Context, inspect.Subject) (inspect.Queue, error) {
-			return inspect.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
-		},
-		Slow: func(context.Context, inspect.Subject) ([]inspect.SlowRequest, error) {
-			return nil, context.DeadlineExceeded
-		},
-	}
 	var mux cluster.Mux
-	responder.Register(&mux)
+	cluster.Handle(&mux, agent.ReportMethod, func(_ context.Context, after int64) (agent.Report, error) {
+		r := agent.Report{Ready: true, State: "ready", Problems: f.problems, LogLevel: "info",
+			Delays: map[string]time.Duration{"n2": time.Millisecond}}
+		for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
+			if number > after {
+				r.Samples = append(r.Samples,
+					vitals.Sample{Number: number, Requests: vitals.Times{80: 50}, Reads: 10, Hits: 9})
+			}
+		}
+		return r, nil
+	})
+	cluster.Handle(&mux, agent.DrainMethod, func(context.Context, struct{}) (struct{}, error) {
+		f.drained = append(f.drained, member)
+		return struct{}{}, nil
+	})
+	cluster.Handle(&mux, agent.QueueMethod, func(context.Context, agent.Subject) (agent.Queue, error) {
+		return agent.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
+	})
+	cluster.Handle(&mux, agent.SlowMethod, func(context.Context, agent.Subject) ([]traffic.SlowRequest, error) {
+		return nil, context.DeadlineExceeded
+	})
 	return mux.Serve(ctx, m.Name, body)
 }
+
+func (*fakeCluster) Join(context.Context, ...string) (int, error) { return 0, errors.ErrUnsupported }
 
 func (f *fakeCluster) RemoveMember(_ context.Context, name string) error {
 	f.mu.Lock()
@@ -128,11 +131,34 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	return &fakeCluster{sessions: sessions, documents: documents}
 }
 
-func (f *fakeCluster) purge(_ context.Context, tenant string, purge purge.Selector) ([]string, error) {
-	for _, path := range purge.Paths() {
-		f.purged = append(f.purged, tenant+path)
+// modulePages stands in for another module. The host in the query selects the tenant of its page and its action.
+func (f *fakeCluster) modulePages() page.Set {
+	host := func(query url.Values) string { return query.Get("host") }
+	load := func(r page.Request) (any, error) { return r.TenantName(), nil }
+	reset := func(r page.Request) (page.Plan, error) {
+		return page.Plan{Title: "Reset " + r.TenantName() + "?", Run: func() (string, error) {
+			f.reset = append(f.reset, r.Selected)
+			return r.Receipt([]string{"n3"}, nil)
+		}}, nil
 	}
-	return []string{"n3"}, nil
+	return page.Set{
+		Templates: fstest.MapFS{"pages/site.html": {Data: []byte(`{{define "main"}}Tenant {{.Data}}{{end}}`)}},
+		Pages: []page.Page{
+			{Path: "/site", Title: "Site", Need: admin.ViewTenant, Host: host, Form: true, Data: true, Load: load},
+		},
+		Actions: []page.Action{{Path: "/site/reset", Need: admin.ManageData, Host: host, Prepare: reset}},
+	}
+}
+
+// fakeNode is the node n1.
+type fakeNode struct{ agent.Node }
+
+func (fakeNode) Name() string { return "n1" }
+
+// withoutCluster returns a console that can only render templates and log visitors in.
+func withoutCluster() *Console {
+	service := &admin.Service{Node: fakeNode{}, Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()}
+	return New(Options{Service: service, Sets: []page.Set{new(fakeCluster).modulePages()}})
 }
 
 // start serves a console. tokens is the content of the token file; if it is empty, no login is required.
@@ -150,20 +176,12 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 		}
 	}
 	f := newFakeCluster(t)
-	c := New(Options{
-		Node: "n1", Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
-		Events: events.New(proto.Sender{}, time.Now), Purge: f.purge, Browser: &browse.Browser{Peers: f},
-		Explain: func(_ context.Context, q inspect.CacheQuery) (inspect.Explanation, error) {
-			return inspect.Explanation{
-				Summary: fmt.Sprint("tenant ", q.Tenant, " ", q.Request),
-				Nodes: []inspect.CacheReport{{
-					Entries:   []inspect.CacheEntry{{Variant: "Accept-Language: de"}},
-					NotStored: []inspect.NotStored{{Reason: "the page is for one user"}},
-				}},
-				Fetched: &inspect.Fetched{},
-			}, nil
-		},
-	})
+	service := &admin.Service{
+		Node: fakeNode{}, Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
+		Events: events.New(proto.Sender{}, time.Now),
+	}
+	t.Cleanup(service.Close)
+	c := New(Options{Service: service, Sets: []page.Set{f.modulePages()}})
 	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "for programs")
 	})))
@@ -232,7 +250,7 @@ func TestOverviewShowsClusterHealth(t *testing.T) {
 	b.expect("/", "n2 has failed.", "2 of 3 nodes are ready.", "start it again")
 
 	f.mu.Lock()
-	f.dead, f.problems = "", []inspect.Problem{{Name: "store-down", Text: "the store is unavailable: look at its load"}}
+	f.dead, f.problems = "", []agent.Problem{{Name: "store-down", Text: "the store is unavailable: look at its load"}}
 	f.mu.Unlock()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if _, body := b.send(http.MethodGet, "/", nil); strings.Contains(body, "look at its load") {
@@ -380,23 +398,15 @@ func TestSessionsPageEndsUserSessions(t *testing.T) {
 	b.expect("/sessions?user=ann", "No sessions match.")
 }
 
-func TestCachePagePurges(t *testing.T) {
+func TestModuleAddsPageAndAction(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
-	b.expect("/cache?url=http://shop.example/tea", "the page is for one user")
-	b.expect("/cache/purge?by=prefix&what=/shop", "Everything below /shop")
-	_, body := b.send(http.MethodPost, "/cache/purge?by=prefix&what=/shop", url.Values{})
-	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Contains(f.purged, "/shop/*") {
-		t.Errorf("purged %v, want /shop/* and a receipt: %s", f.purged, body)
-	}
-	b.expect("/cache/purge?by=url&what=no+path", "neither a URL")
-}
-
-func TestPurgeSelectsTenantByURL(t *testing.T) {
-	f, server, _ := start(t, "")
-	open(t, server).send(http.MethodPost, "/cache/purge?what=http://SHOP.example/tea", url.Values{})
-	if !slices.Equal(f.purged, []string{"shop/tea"}) {
-		t.Errorf("purged %v, want [shop/tea]", f.purged)
+	b.expect("/nodes", `<a href="/site">Site</a>`)
+	b.expect("/site?host=shop.example", "Tenant shop")
+	b.expect("/site/reset?host=shop.example", "Reset shop?", `href="/site?tenant=shop">Cancel`)
+	_, body := b.send(http.MethodPost, "/site/reset?host=shop.example", url.Values{})
+	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Equal(f.reset, []string{"shop"}) {
+		t.Errorf("reset %v, want [shop] and a receipt: %s", f.reset, body)
 	}
 }
 
@@ -411,18 +421,5 @@ func TestLoginLimitIsPerToken(t *testing.T) {
 	}
 	if all.add(&access.Token{Name: "ops"}, time.Now()) == "" {
 		t.Error("ops cannot log in")
-	}
-}
-
-func TestCachePageBlocksCrossSiteFetch(t *testing.T) {
-	_, server, _ := start(t, "")
-	const path = "/cache?fetch&headers=A:1&url=http://example.org/tea"
-	open(t, server).expect(path, "GET [] false")
-	form := url.Values{"method": {"GET"}, "headers": {"A: 1\r\nB: 2\r\n"}, "fetch": {""}}
-	for site, want := range map[string]bool{"same-origin": true, "cross-site": false} {
-		_, body := open(t, server).send(http.MethodPost, path, form, "Sec-Fetch-Site: "+site)
-		if strings.Contains(body, "GET [A: 1 B: 2] true") != want {
-			t.Errorf("%s: origin requested = %t, want %t: %s", site, !want, want, body)
-		}
 	}
 }

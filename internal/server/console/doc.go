@@ -13,8 +13,8 @@
 //     Content Security Policy forbids inline styles and scripts.
 //  2. Write NAME.go with a method of request that returns the template's data, as nodes.go does. Anything it needs from
 //     the local node is a field of [Options], set in server/host.go. For cluster-wide data, call reports.nodes, which
-//     returns every node's report, and extend [inspect.Report] if necessary. To query all nodes about one session, URL
-//     or tenant, call [inspect.SurveyAll].
+//     returns every node's report, and extend [agent.Report] if necessary. To query all nodes about one session, URL
+//     or tenant, call [agent.SurveyAll].
 //  3. Add the page to the pages table in routes.go, which drives the navigation and declares the required permission.
 //  4. Add actions, such as ending a session, to the actions table in routes.go. The console asks for confirmation,
 //     checks the scope and writes an audit log entry. Pages link to an action by path and query, as in

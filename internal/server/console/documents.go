@@ -6,61 +6,62 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin/page"
 	"klatch/internal/document"
 	"klatch/internal/telemetry/redact"
 )
 
-func (r request) documents() (any, error) {
-	l, err := r.list("documents", filter{Name: "prefix", Label: "ID or prefix", Hint: "orders/"})
+func listDocuments(r page.Request) (any, error) {
+	l, err := r.List("documents", page.Filter{Name: "prefix", Label: "ID or prefix", Hint: "orders/"})
 	if err != nil {
 		return nil, err
 	}
-	tenant, err := r.Tenants.ByName(r.tenant)
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	page, err := tenant.Documents.Browse(r.ctx, r.query.Get("prefix"), l.Paging)
-	return fill(l, page), err
+	found, err := tenant.Documents.Browse(r.Context(), r.Query.Get("prefix"), l.Paging)
+	return page.Fill(l, found), err
 }
 
 // documentDetails is a document with its body hidden or revealed.
 type documentDetails struct {
 	document.Summary
-	Body *values
+	Body *page.Values
 }
 
-// document shows the document whose ID is in the query.
-func (r request) document() (any, error) {
-	tenant, err := r.Tenants.ByName(r.tenant)
+// showDocument shows the document whose ID is in the query.
+func showDocument(r page.Request) (any, error) {
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	d, err := tenant.Documents.Get(r.ctx, r.query.Get("id"), document.ReadOptions{})
+	d, err := tenant.Documents.Get(r.Context(), r.Query.Get("id"), document.ReadOptions{})
 	if err != nil {
 		return nil, err
 	}
-	body, err := r.reveal("Body", zap.String("document", redact.Name(d.ID)), func() ([]value, error) {
-		return []value{newValue("", d.Body)}, nil
+	body, err := r.Reveal("Body", zap.String("document", redact.Name(d.ID)), func() ([]page.Value, error) {
+		return []page.Value{page.NewValue("", d.Body)}, nil
 	})
 	return documentDetails{document.Summary{
 		ID: d.ID, ContentType: d.ContentType, Bytes: len(d.Body), Version: d.Version, Expires: d.Expires,
 	}, body}, err
 }
 
-func (r request) deleteDocument() (plan, error) {
-	id := r.query.Get("id")
+func deleteDocument(r page.Request) (page.Plan, error) {
+	id := r.Query.Get("id")
 	if id == "" {
-		return plan{}, errors.New("specify a document")
+		return page.Plan{}, errors.New("specify a document")
 	}
-	tenant, err := r.Tenants.ByName(r.tenant)
-	return plan{
+	tenant, err := r.Tenant()
+	return page.Plan{
 		Title:   "Delete this document?",
-		Text:    fmt.Sprintf("The document %.256q of the tenant %s is deleted on all nodes.", id, r.Tenant()),
+		Text:    fmt.Sprintf("The document %.256q of the tenant %s is deleted on all nodes.", id, r.TenantName()),
 		Do:      "Delete",
-		subject: redact.Name(id),
-		run: func() (string, error) {
-			_, unconfirmed, err := tenant.Documents.Delete(r.ctx, id, document.Condition{})
-			return r.receipt(unconfirmed, err)
+		Subject: redact.Name(id),
+		Run: func() (string, error) {
+			_, unconfirmed, err := tenant.Documents.Delete(r.Context(), id, document.Condition{})
+			return r.Receipt(unconfirmed, err)
 		},
 	}, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"klatch/internal/admin"
 	"klatch/internal/terminal"
 )
 
@@ -24,8 +25,9 @@ var functions = template.FuncMap{
 	"age":      age,
 	"ago":      func(t time.Time) string { return age(time.Since(t)) },
 	"expiry":   expiry,
-	"sentence": sentence,
+	"sentence": admin.Sentence,
 	"join":     strings.Join,
+	"look":     look,
 	"clock":    clock,
 	"name":     shortName,
 }
@@ -122,16 +124,4 @@ func expiry(t time.Time) string {
 		}
 	}
 	return age(time.Since(t)) + " ago"
-}
-
-// sentence turns a log-style message into a sentence by capitalizing it and adding a period.
-func sentence(text string) string {
-	if text == "" {
-		return ""
-	}
-	text = strings.TrimSuffix(text, ".") + "."
-	if first, _, _ := strings.Cut(text[:len(text)-1], " "); strings.ContainsAny(first, "0123456789-_./") {
-		return text // starts with a node, setting or file name
-	}
-	return strings.ToUpper(text[:1]) + text[1:]
 }

@@ -3,26 +3,27 @@ package console
 import (
 	"fmt"
 
-	"klatch/internal/server/browse"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 )
 
 // goCachesPage is the data of the Go caches page.
 type goCachesPage struct {
-	Caches  []browse.GoCacheSummary
+	Caches  []admin.GoCacheSummary
 	Missing []string // nodes that did not reply
 }
 
-func (r request) goCaches() (any, error) {
-	caches, missing := r.Browser.GoCaches(r.ctx)
+func listGoCaches(r page.Request) (any, error) {
+	caches, missing := r.Admin.GoCaches(r.Context())
 	return goCachesPage{Caches: caches, Missing: missing}, nil
 }
 
-func (r request) invalidateGoCache() (plan, error) {
-	name := r.query.Get("cache")
-	return plan{
+func invalidateGoCache(r page.Request) (page.Plan, error) {
+	name := r.Query.Get("cache")
+	return page.Plan{
 		Title: fmt.Sprintf("Invalidate the whole cache %.64q?", name),
 		Text:  "All nodes drop all of its entries, so the load on its source will rise until it has filled again.",
 		Do:    "Invalidate",
-		run:   func() (string, error) { return r.receipt(r.Browser.InvalidateGoCache(r.ctx, name)) },
+		Run:   func() (string, error) { return r.Receipt(r.Admin.InvalidateGoCache(r.Context(), name)) },
 	}, nil
 }

@@ -10,20 +10,39 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/record/pager"
 	"klatch/internal/server/browse"
 	"klatch/internal/telemetry/redact"
 )
 
+// keyPages are the console's pages for Redis keys.
+type keyPages struct{ browser *browse.Browser }
+
+// KeyPages returns the console's pages for Redis keys.
+func KeyPages(browser *browse.Browser) page.Set {
+	p := keyPages{browser}
+	return page.Set{
+		Templates: files,
+		Pages: []page.Page{
+			page.Search("/keys", "Redis keys", p.keys, p.findKeys),
+			page.Detail("/keys/detail", "Redis key", p.key),
+		},
+		Actions: []page.Action{{Path: "/keys/delete", Need: admin.ManageData, Prepare: p.deleteKey}},
+	}
+}
+
 // findKeys handles the filter form, whose prefix may contain a cookie. It redirects to the list with the prefix masked,
 // which keeps the cookie out of the browser's history. If a masked prefix is a key's whole name, it opens that key
 // instead, since the list might need a scan to find it.
-func (r request) findKeys() {
+func (p keyPages) findKeys(r page.Request) (any, error) {
 	f := keyFilter(r.PostForm)
-	if tenant, err := r.Tenants.ByName(r.tenant); err == nil && redact.Filter(f.Prefix) != f.Prefix {
-		if page, err := r.Browser.Keys(r.ctx, tenant.Values, f, pager.Paging{}); err == nil && len(page.Items) == 1 {
-			r.redirect("/keys/detail?" + url.Values{"id": {page.Items[0].ID}, "tenant": {tenant.Name}}.Encode())
-			return
+	if tenant, err := r.Tenant(); err == nil && redact.Filter(f.Prefix) != f.Prefix {
+		found, err := p.browser.Keys(r.Context(), tenant.Values, f, pager.Paging{})
+		if err == nil && len(found.Items) == 1 {
+			query := url.Values{"id": {found.Items[0].ID}, "tenant": {tenant.Name}}
+			return page.Redirect("/keys/detail?" + query.Encode()), nil
 		}
 	}
 	query := url.Values{}
@@ -34,58 +53,65 @@ func (r request) findKeys() {
 			query.Set(name, text)
 		}
 	}
-	r.redirect("/keys?" + query.Encode()) // the list reports any error
+	return page.Redirect("/keys?" + query.Encode()), nil // the list reports any error
 }
 
 func keyFilter(form url.Values) browse.KeyFilter {
 	return browse.KeyFilter{Prefix: form.Get("prefix"), Type: form.Get("type"), Database: form.Get("database")}
 }
 
-func (r request) keys() (any, error) {
-	types := []choice{
-		{"string", "string"}, {"hash", "hash"}, {"list", "list"}, {"set", "set"}, {"zset", "sorted set"},
+func (p keyPages) keys(r page.Request) (any, error) {
+	types := []page.Choice{
+		{Value: "string", Label: "string"},
+		{Value: "hash", Label: "hash"},
+		{Value: "list", Label: "list"},
+		{Value: "set", Label: "set"},
+		{Value: "zset", Label: "sorted set"},
 	}
-	prefix := redact.Filter(r.query.Get("prefix"))
-	r.query.Set("prefix", prefix)
-	l, err := r.list("Redis keys",
-		filter{Name: "prefix", Label: "Name or prefix", Hint: "cart:"},
-		filter{Name: "type", Label: "Type", Choices: types},
-		filter{Name: "database", Label: "Database", Hint: "any", Short: true})
+	prefix := redact.Filter(r.Query.Get("prefix"))
+	r.Query.Set("prefix", prefix)
+	l, err := r.List("Redis keys",
+		page.Filter{Name: "prefix", Label: "Name or prefix", Hint: "cart:"},
+		page.Filter{Name: "type", Label: "Type", Choices: types},
+		page.Filter{Name: "database", Label: "Database", Hint: "any", Short: true})
 	if err != nil {
 		return nil, err
 	}
 	l.PostTo = "/keys/find"
 	l.Masked = strings.Contains(prefix, redact.Ellipsis)
-	tenant, err := r.Tenants.ByName(r.tenant)
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	page, err := r.Browser.Keys(r.ctx, tenant.Values, keyFilter(r.query), l.Paging)
-	return fill(l, page), err
+	found, err := p.browser.Keys(r.Context(), tenant.Values, keyFilter(r.Query), l.Paging)
+	if errors.Is(err, browse.ErrInvalidFilter) {
+		return nil, page.BadInput(err)
+	}
+	return page.Fill(l, found), err
 }
 
 // keyDetails is a Redis key with one page of its elements.
 type keyDetails struct {
 	browse.KeyContents
-	Shown *values
+	Shown *page.Values
 	Next  int // rank of the next page's first element; 0 on the last page
 }
 
-func (r request) key() (any, error) {
-	from, err := strconv.Atoi(cmp.Or(r.query.Get("from"), "0"))
+func (p keyPages) key(r page.Request) (any, error) {
+	from, err := strconv.Atoi(cmp.Or(r.Query.Get("from"), "0"))
 	if err != nil || from < 0 {
-		return nil, badInput{errors.New("from must be the index of an element")}
+		return nil, page.BadInput(errors.New("from must be the index of an element"))
 	}
-	tenant, err := r.Tenants.ByName(r.tenant)
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
 	var d keyDetails
-	if d.KeyContents, err = r.Browser.Key(r.ctx, tenant.Values, r.query.Get("id"), 0, 0); err != nil {
+	if d.KeyContents, err = p.browser.Key(r.Context(), tenant.Values, r.Query.Get("id"), 0, 0); err != nil {
 		return nil, err
 	}
-	d.Shown, err = r.reveal("Value", zap.String("key", d.Label()), func() ([]value, error) {
-		part, err := r.Browser.Key(r.ctx, tenant.Values, d.ID, from, pager.DefaultLimit)
+	d.Shown, err = r.Reveal("Value", zap.String("key", d.Label()), func() ([]page.Value, error) {
+		part, err := p.browser.Key(r.Context(), tenant.Values, d.ID, from, pager.DefaultLimit)
 		if from < part.Length-len(part.Values) {
 			d.Next = from + len(part.Values)
 		}
@@ -94,25 +120,25 @@ func (r request) key() (any, error) {
 	return d, err
 }
 
-func revealed(parts []browse.Value) (all []value) {
+func revealed(parts []browse.Value) (all []page.Value) {
 	for _, v := range parts {
-		all = append(all, newValue(v.Name, v.Data()))
+		all = append(all, page.NewValue(v.Name, v.Data()))
 	}
 	return all
 }
 
-func (r request) deleteKey() (plan, error) {
-	tenant, err := r.Tenants.ByName(r.tenant)
+func (p keyPages) deleteKey(r page.Request) (page.Plan, error) {
+	tenant, err := r.Tenant()
 	if err != nil {
-		return plan{}, err
+		return page.Plan{}, err
 	}
-	key, err := r.Browser.Key(r.ctx, tenant.Values, r.query.Get("id"), 0, 0)
-	return plan{
+	key, err := p.browser.Key(r.Context(), tenant.Values, r.Query.Get("id"), 0, 0)
+	return page.Plan{
 		Title: fmt.Sprintf("Delete the key %s?", key.Name),
 		Text: fmt.Sprintf("This %s in database %d of the tenant %s will be deleted on all nodes. It cannot be undone.",
 			key.Type, key.Database, tenant.Name),
 		Do:      "Delete",
-		subject: key.Label(),
-		run:     func() (string, error) { return "", r.Browser.DeleteKey(r.ctx, tenant.Values, key.ID) },
+		Subject: key.Label(),
+		Run:     func() (string, error) { return "", p.browser.DeleteKey(r.Context(), tenant.Values, key.ID) },
 	}, err
 }

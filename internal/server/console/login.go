@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/preauth"
 	"klatch/proto"
 )
@@ -112,7 +114,7 @@ func (all *logins) remove(id string) {
 
 // cookieName returns the name of the login cookie. It differs per node, because cookies are not isolated by port.
 func (c *Console) cookieName() string {
-	return fmt.Sprintf("klatch-console-%.4x", sha256.Sum256([]byte(c.Node)))
+	return fmt.Sprintf("klatch-console-%.4x", sha256.Sum256([]byte(c.Node.Name())))
 }
 
 // identify sets the visitor's token and login, and reports whether the request is authenticated.
@@ -130,11 +132,11 @@ func (r *request) identify() bool {
 }
 
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
-func (c *Console) with(need permission, serve func(request)) http.Handler {
+func (c *Console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
 	return c.handle(func(r request) {
 		switch {
 		case r.identify():
-			r.authorize(need, serve)
+			r.authorize(need, host, serve)
 		case r.Method == http.MethodGet && !isStream(r.Request):
 			r.redirect(loginPath + "?to=" + url.QueryEscape(r.URL.RequestURI()))
 		default:
@@ -172,16 +174,16 @@ func (r request) logIn() {
 		Name: r.cookieName(), Value: id, Path: "/",
 		HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
-	r.redirect(ownPage(to))
+	r.redirect(r.ownPage(to))
 }
 
 // ownPage returns the URL of the page or confirmation prompt that to names, and "/" if there is none. To prevent an
 // open redirect, the URL is rebuilt from the console's route and the re-encoded query: browsers, net/url and
 // [http.Redirect] each normalize a URL differently, so no check of the text itself is reliable.
-func ownPage(to string) string {
+func (c *Console) ownPage(to string) string {
 	path, rawQuery, _ := strings.Cut(to, "?")
-	if !slices.ContainsFunc(pages, func(p *page) bool { return p.Path == path }) &&
-		!slices.ContainsFunc(actions, func(a action) bool { return a.path == path }) {
+	if !slices.ContainsFunc(c.pages, func(p page.Page) bool { return p.Path == path }) &&
+		!slices.ContainsFunc(c.actions, func(a page.Action) bool { return a.Path == path }) {
 		return "/"
 	}
 	query, _ := url.ParseQuery(rawQuery) // malformed parameters are dropped, as the page itself would do

@@ -26,7 +26,8 @@ func newLoginHandler(t *testing.T) (_ *Console, _ http.Handler, token string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := New(Options{Guard: guard, Logger: zap.NewNop()})
+	c := withoutCluster()
+	c.Guard = guard
 	t.Cleanup(c.Close)
 	return c, c.Handler(http.NotFoundHandler()), token
 }
@@ -44,11 +45,11 @@ func afterLogin(t *testing.T, to string) string {
 
 func TestLoginReturnsToTheRequestedPage(t *testing.T) {
 	for to, want := range map[string]string{
-		"/nodes":                          "/nodes",
-		"/nodes/drain?node=n2":            "/nodes/drain?node=n2",
-		"/cache?url=http://shop.example/": "/cache?url=http%3A%2F%2Fshop.example%2F",
-		"/v1/store/backup":                "/",
-		"":                                "/",
+		"/nodes":                         "/nodes",
+		"/nodes/drain?node=n2":           "/nodes/drain?node=n2",
+		"/site?url=http://shop.example/": "/site?url=http%3A%2F%2Fshop.example%2F",
+		"/v1/store/backup":               "/",
+		"":                               "/",
 	} {
 		if got := afterLogin(t, to); got != want {
 			t.Errorf("login with to=%q redirects to %q, want %q", to, got, want)

@@ -5,19 +5,20 @@ import (
 	"slices"
 	"time"
 
-	"klatch/cluster"
-	"klatch/internal/membership/inspect"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
+	"klatch/internal/telemetry/vitals"
 )
 
 // row is one node on the Nodes page.
 type row struct {
-	node
+	admin.Node
 	load
 	Delays map[string]time.Duration // to each peer; 0 if unknown
 }
 
-func (r request) nodes() (any, error) {
-	nodes := r.reports.nodes(r.ctx)
+func listNodes(r page.Request) (any, error) {
+	nodes := r.Admin.Nodes(r.Context())
 	var rows []row
 	for _, n := range nodes {
 		delays := map[string]time.Duration{}
@@ -25,7 +26,7 @@ func (r request) nodes() (any, error) {
 			delays[other.Name] = n.Delays[other.Name]
 		}
 		delete(delays, n.Name)
-		rows = append(rows, row{n, n.load(), delays})
+		rows = append(rows, row{n, loadOf(n), delays})
 	}
 	return struct {
 		Rows   []row
@@ -34,63 +35,64 @@ func (r request) nodes() (any, error) {
 }
 
 // Started returns the node's start time.
-func (n node) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
+func (n row) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
 
 // levels lists the selectable log levels.
 var levels = []string{"debug", "info", "warn", "error"}
 
-// member returns the member named in the query.
-func (r request) member() (cluster.Member, error) {
-	name := r.query.Get("node")
-	for _, m := range r.Cluster.Members() {
-		if m.Name == name {
-			return m, nil
-		}
-	}
-	return cluster.Member{}, fmt.Errorf("there is no node %.40q", name)
-}
-
-func (r request) drain() (plan, error) {
-	n, err := r.member()
-	return plan{
+func drain(r page.Request) (page.Plan, error) {
+	n, err := r.Admin.Member(r.Query.Get("node"))
+	return page.Plan{
 		Title: "Drain " + n.Name + "?",
 		Text: "The node fails its readiness check, finishes its requests and exits. Users stay logged in. " +
 			"To bring it back, restart it on its machine.",
-		Do: "Drain " + n.Name,
-		run: func() (string, error) {
-			_, err := cluster.Call(r.ctx, r.Cluster, n.Name, inspect.DrainMethod, struct{}{})
-			return "", err
-		},
+		Do:  "Drain " + n.Name,
+		Run: func() (string, error) { return "", r.Admin.Drain(r.Context(), n.Name) },
 	}, err
 }
 
-func (r request) removeMember() (plan, error) {
-	n, err := r.member()
+func removeMember(r page.Request) (page.Plan, error) {
+	n, err := r.Admin.Member(r.Query.Get("node"))
 	if n.Alive {
 		err = fmt.Errorf("node %s is alive: drain it", n.Name)
 	}
-	return plan{
+	return page.Plan{
 		Title: "Remove " + n.Name + "?",
 		Text: "The other nodes stop trying to reconnect to it. Do this only if it is gone for good. " +
 			"If it is restarted, it joins as a new node.",
 		Do:  "Remove " + n.Name,
-		run: func() (string, error) { return "", r.Cluster.RemoveMember(r.ctx, n.Name) },
+		Run: func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
 	}, err
 }
 
-func (r request) setLogLevel() (plan, error) {
-	n, err := r.member()
-	level := r.query.Get("level")
+func setLogLevel(r page.Request) (page.Plan, error) {
+	n, err := r.Admin.Member(r.Query.Get("node"))
+	level := r.Query.Get("level")
 	if err == nil && !slices.Contains(levels, level) {
 		err = fmt.Errorf("there is no level %.40q", level)
 	}
-	return plan{
+	return page.Plan{
 		Title: fmt.Sprintf("Set the log level of %s to %s?", n.Name, level),
 		Text:  "The node will log at this level and above. A restart restores the configured level.",
 		Do:    "Set log level",
-		run: func() (string, error) {
-			_, err := cluster.Call(r.ctx, r.Cluster, n.Name, inspect.LogLevelMethod, level)
-			return "", err
-		},
+		Run:   func() (string, error) { return "", r.Admin.SetLogLevel(r.Context(), n.Name, level) },
 	}, err
+}
+
+// load is a node's activity during its latest sample.
+type load struct {
+	Requests              float64       // per second
+	Notifications         float64       // per second, to each peer
+	Cores                 float64       // CPU usage
+	Latency, StoreLatency time.Duration // p99; 0 if there was no traffic
+	Memory                uint64
+}
+
+func loadOf(n admin.Node) load {
+	s, interval := n.Latest(), vitals.Interval.Seconds()
+	return load{
+		Requests: float64(s.Requests.Count()) / interval, Notifications: float64(s.Notifications) / interval,
+		Cores: s.CPU.Seconds() / interval, Memory: s.Memory,
+		Latency: s.Requests.Quantile(0.99), StoreLatency: s.Store.Quantile(0.99),
+	}
 }

@@ -8,11 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/telemetry/vitals"
 )
 
 type overview struct {
-	Summary
+	admin.Overview
 	Picture template.HTML
 	Charts  []chart
 
@@ -22,17 +24,17 @@ type overview struct {
 	Shown  time.Duration // from there to the present
 }
 
-func (r request) overview() (any, error) {
-	name := cmp.Or(r.query.Get("range"), chartRanges[0].Name)
+func showOverview(r page.Request) (any, error) {
+	name := cmp.Or(r.Query.Get("range"), chartRanges[0].Name)
 	i := slices.IndexFunc(chartRanges, func(c chartRange) bool { return c.Name == name })
 	if i < 0 {
-		return nil, badInput{errors.New("the range must be 15m or 24h")}
+		return nil, page.BadInput(errors.New("the range must be 15m or 24h"))
 	}
-	return newOverview(r.reports.nodes(r.ctx), chartRanges[i], time.Now()), nil
+	return newOverview(r.Admin.Nodes(r.Context()), chartRanges[i], time.Now()), nil
 }
 
-func newOverview(nodes []node, shown chartRange, now time.Time) overview {
-	o := overview{Summary: summarize(nodes), Picture: picture(nodes), Ranges: chartRanges, Range: shown}
+func newOverview(nodes []admin.Node, shown chartRange, now time.Time) overview {
+	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes), Ranges: chartRanges, Range: shown}
 	all := shown.totals(nodes, now)
 	current := charts(chartRanges[0].totals(nodes, now))
 	for i, c := range charts(all) {

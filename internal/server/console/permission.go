@@ -8,32 +8,12 @@ import (
 	"slices"
 
 	"klatch/internal/access"
-	"klatch/internal/membership/inspect"
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 )
 
-// permission is the access required to view a page or perform an action.
-type permission struct {
-	scope access.Scope
-	// ofTenant means that the scope on a single tenant suffices. The handler must then confine itself to the visitor's
-	// tenant.
-	ofTenant bool
-	// urlField names a query parameter. If it holds a URL with a host, that host selects the tenant.
-	urlField string
-}
-
-// forCluster requires the scope on all tenants.
-func forCluster(scope access.Scope) permission { return permission{scope: scope} }
-
-// forTenant requires the scope on the request's tenant.
-func forTenant(scope access.Scope) permission { return permission{scope: scope, ofTenant: true} }
-
-// forURL requires the scope on the tenant that serves the URL in the given query parameter.
-func forURL(scope access.Scope, field string) permission {
-	return permission{scope: scope, ofTenant: true, urlField: field}
-}
-
 // authorize calls serve if the visitor has the permission.
-func (r request) authorize(need permission, serve func(request)) {
+func (r request) authorize(need admin.Permission, host page.HostFunc, serve func(request)) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	r.ctx, r.query = ctx, r.URL.Query()
@@ -43,10 +23,10 @@ func (r request) authorize(need permission, serve func(request)) {
 			"the klatch command accepts longer input", maxForm))
 		return
 	}
-	switch err := r.chooseTenant(need); {
+	switch err := r.chooseTenant(need, host); {
 	case err != nil:
 		r.fail(http.StatusBadRequest, err)
-	case r.token.Allows(need.scope, r.tenant):
+	case r.Allows(r.WithContext(ctx), r.token, need.Scope, r.tenant):
 		serve(r)
 	case r.URL.Path == "/" && r.token.FirstTenant(access.Read) != "": // landing page for a single-tenant token
 		r.redirect("/tenants")
@@ -55,29 +35,28 @@ func (r request) authorize(need permission, serve func(request)) {
 		if r.tenant != "" {
 			whose = "this tenant"
 		}
-		r.Guard.Refuse(ctx, r.RemoteAddr, access.OtherScope, r.Name())
 		text := fmt.Sprintf("Your token %s lacks the scope %s for %s. Log in with another one.",
-			r.Name(), need.scope, whose)
+			r.Name(), need.Scope, whose)
 		r.write(http.StatusForbidden, "message", frame{Title: "Not allowed", Data: text})
 	}
 }
 
 // chooseTenant sets the visitor's tenant, and puts it into the query so that a confirmation form posts to the same
 // tenant. An empty name means that the request is not tenant-specific and requires the scope on all tenants.
-func (r *request) chooseTenant(need permission) error {
-	if !need.ofTenant {
+func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error {
+	if !need.OfTenant {
 		return nil
 	}
 	name := r.FormValue("tenant")
-	if target, err := inspect.ParseURL(r.query.Get(need.urlField)); need.urlField != "" && err == nil {
-		found, err := r.Tenants.ByHost(target.Host)
+	if host != nil && host(r.query) != "" {
+		found, err := r.Tenants.ByHost(host(r.query))
 		if err != nil {
 			return err
 		}
 		name = found.Name
 	}
-	if name == "" && !r.token.Allows(need.scope, "") {
-		name = r.token.FirstTenant(need.scope)
+	if name == "" && !r.token.Allows(need.Scope, "") {
+		name = r.token.FirstTenant(need.Scope)
 	}
 	r.tenant = name
 	r.query.Set("tenant", name)
@@ -89,17 +68,17 @@ func (r *request) chooseTenant(need permission) error {
 // link is an entry of the navigation.
 type link struct{ Path, Title, URL string }
 
-// Navigation returns the pages that the visitor may open, in two groups: the cluster and a tenant's data. Empty groups
+// navigation returns the pages that the visitor may open, in two groups: the cluster and a tenant's data. Empty groups
 // are omitted.
-func (v visitor) Navigation() [][]link {
+func (v visitor) navigation(pages []page.Page) [][]link {
 	var cluster, data []link
 	for _, p := range pages {
 		switch {
-		case v.token == nil || p.Path != p.section():
-		case !v.token.Allows(p.need.scope, "") && (!p.need.ofTenant || v.token.FirstTenant(p.need.scope) == ""):
-		case !p.data:
+		case v.token == nil || p.Path != section(p.Path):
+		case !v.token.Allows(p.Need.Scope, "") && (!p.Need.OfTenant || v.token.FirstTenant(p.Need.Scope) == ""):
+		case !p.Data:
 			cluster = append(cluster, link{p.Path, p.Title, p.Path})
-		case v.token.Allows(p.need.scope, v.tenant):
+		case v.token.Allows(p.Need.Scope, v.tenant):
 			data = append(data, link{p.Path, p.Title, v.inTenant(p.Path)})
 		default:
 			data = append(data, link{p.Path, p.Title, p.Path})

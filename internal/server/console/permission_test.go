@@ -24,11 +24,11 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"POST /sessions/detail?id=ID&tenant=default", "shop", "has never had it"},
 		{"POST /sessions/find?tenant=shop", "default", refused},
 		{"POST /sessions/end?user=ann&tenant=default", "", refused},
-		{"GET /cache?url=http://blog.example/", "", "Tenant blog"},
-		{"POST /cache?url=http://bank.example/", "shop", refused},
-		{"GET /cache?url=http://bank.example/&tenant=shop", "", refused},
-		{"POST /cache/purge?what=http://blog.example/&tenant=shop", "", refused},
-		{"GET /cache/purge?what=/tea", "", "tenant &#34;shop&#34;"},
+		{"GET /site?host=blog.example", "", "Tenant blog"},
+		{"POST /site?host=bank.example", "shop", refused},
+		{"GET /site?host=bank.example&tenant=shop", "", refused},
+		{"POST /site/reset?host=blog.example&tenant=shop", "", refused},
+		{"GET /site/reset", "", "Reset shop?"},
 		{"GET /requests?tenant=", "", "requests of shop"},
 		{"GET /requests?tenant=default", "", refused},
 		{"GET /tenants?tenant=default", "", refused},
@@ -40,7 +40,7 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 			form.Set("tenant", c.formTenant)
 		}
 		b := open(t, server)
-		b.send(http.MethodPost, "/login", url.Values{"token": {token}, "to": {"/cache"}})
+		b.send(http.MethodPost, "/login", url.Values{"token": {token}, "to": {"/site"}})
 		_, body := b.send(method, path, form)
 		if !strings.Contains(body, c.want) || strings.Contains(body, `href="/nodes"`) {
 			t.Errorf("%+v: got %s", c, body)

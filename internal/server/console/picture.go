@@ -5,6 +5,8 @@ import (
 	"html/template"
 	"math"
 	"strings"
+
+	"klatch/internal/admin"
 )
 
 const (
@@ -14,7 +16,7 @@ const (
 )
 
 // picture draws the nodes in a ring. The width of a link reflects the traffic between its two nodes.
-func picture(nodes []node) template.HTML {
+func picture(nodes []admin.Node) template.HTML {
 	var svg strings.Builder
 	fmt.Fprintf(&svg, `<svg class="picture" viewBox="0 0 %g %g" role="img" aria-label="The nodes of the cluster">`,
 		pictureWidth, pictureHeight)
@@ -50,21 +52,21 @@ func place(i, of int) point {
 	return point{middle.x + 150*math.Cos(angle), middle.y + 84*math.Sin(angle)}
 }
 
-func drawLink(svg *strings.Builder, a, b node, from, to point) {
+func drawLink(svg *strings.Builder, a, b admin.Node, from, to point) {
 	if !a.Alive || !b.Alive {
 		return
 	}
-	traffic := a.load().Notifications + b.load().Notifications
+	traffic := loadOf(a).Notifications + loadOf(b).Notifications
 	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g">`+
 		`<title>%s and %s exchange %s changes per second</title></line>`,
 		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic),
 		template.HTMLEscapeString(a.Name), template.HTMLEscapeString(b.Name), amount(traffic))
 }
 
-func drawNode(svg *strings.Builder, n node, at point, radius float64) {
-	name, below := template.HTMLEscapeString(n.Name), StateLabel(n.StateName())
+func drawNode(svg *strings.Builder, n admin.Node, at point, radius float64) {
+	name, below := template.HTMLEscapeString(n.Name), admin.StateLabel(n.StateName())
 	if n.Alive && len(n.Samples) > 0 {
-		below = amount(n.load().Requests) + "/s"
+		below = amount(loadOf(n).Requests) + "/s"
 	}
 	inside, outside := name, ""
 	if len(n.Name) > 6 { // too long for the circle
@@ -72,12 +74,12 @@ func drawNode(svg *strings.Builder, n node, at point, radius float64) {
 	}
 	fmt.Fprintf(svg, `<a href="/nodes#%s" class="node %s"><circle cx="%.4g" cy="%.4g" r="%.3g"/>`+
 		`<text class="name" x="%.4g" y="%.4g">%s</text><text x="%.4g" y="%.4g">%s%s</text></a>`,
-		template.URLQueryEscaper(n.Name), n.Look(), at.x, at.y, radius,
+		template.URLQueryEscaper(n.Name), look(n), at.x, at.y, radius,
 		at.x, at.y+5, inside, at.x, at.y+radius+16, outside, below)
 }
 
-// Look returns the CSS class for the node's state: "well", "moving" or "wrong".
-func (n node) Look() string {
+// look returns the CSS class for the node's state: "well", "moving" or "wrong".
+func look(n admin.Node) string {
 	switch {
 	case !n.Alive, n.Silent, len(n.Problems) > 0:
 		return "wrong"

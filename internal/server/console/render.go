@@ -19,11 +19,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
 	"klatch/internal/document"
 	"klatch/internal/record/pager"
-	"klatch/internal/server/browse"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
@@ -40,7 +41,8 @@ type frame struct {
 	Others []other // the other nodes' consoles
 
 	// Set by render.
-	Node string
+	Node       string
+	Navigation [][]link
 	visitor
 }
 
@@ -58,16 +60,14 @@ var build = sync.OnceValue(func() string {
 	return hex.EncodeToString(all.Sum(nil)[:6])
 })
 
-// templates returns the parsed page templates, keyed by path.
-var templates = sync.OnceValue(func() map[string]*template.Template {
-	all := map[string]*template.Template{}
-	names, _ := fs.Glob(files, "pages/*.html") // fails only for a malformed pattern
-	for _, name := range names {
-		parts := []string{"pages/frame.html", "pages/browse.html", name}
-		all[name] = template.Must(template.New("").Funcs(functions).ParseFS(files, parts...))
-	}
-	return all
-})
+// addTemplate registers the template pages/NAME.html of fsys, which may use the parts that all pages share.
+func (c *Console) addTemplate(fsys fs.FS, name string) {
+	c.templates[name] = sync.OnceValue(func() *template.Template {
+		t := template.New("").Funcs(functions)
+		template.Must(t.ParseFS(files, "pages/frame.html", "pages/browse.html"))
+		return template.Must(t.ParseFS(fsys, "pages/"+name+".html"))
+	})
+}
 
 // assets serves the style sheet, the script and the icon.
 func assets() http.Handler {
@@ -82,15 +82,17 @@ func assets() http.Handler {
 
 // render executes a part of the template pages/NAME.html: "frame.html" for the whole page, or "main" for its content.
 func (r request) render(name, part string, f frame) (string, error) {
-	f.Node, f.visitor = r.Node, r.visitor
+	f.Node = r.Node.Name()
+	f.Navigation = r.navigation(r.pages)
+	f.visitor = r.visitor
 	var text strings.Builder
-	err := templates()["pages/"+name+".html"].ExecuteTemplate(&text, part, f)
+	err := r.templates[name]().ExecuteTemplate(&text, part, f)
 	return text.String(), err
 }
 
 // write responds with a page.
 func (r request) write(status int, name string, f frame) {
-	page, err := r.render(name, "frame.html", f)
+	text, err := r.render(name, "frame.html", f)
 	if err != nil {
 		r.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
 		http.Error(r.w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
@@ -98,23 +100,20 @@ func (r request) write(status int, name string, f frame) {
 	}
 	held := budget.Reservation{Budget: r.Buffers, Account: "web console"}
 	defer held.Release()
-	if !held.Grow(len(page)) {
+	if !held.Grow(len(text)) {
 		http.Error(r.w, "This node has no memory for such a large page now. Try again.", http.StatusServiceUnavailable)
 		return
 	}
 	r.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	r.w.WriteHeader(status)
-	_, _ = io.WriteString(r.w, page) // fails only if the visitor is gone
+	_, _ = io.WriteString(r.w, text) // fails only if the visitor is gone
 }
-
-// badInput marks an error that the request caused.
-type badInput struct{ error }
 
 // statusOf returns the HTTP status for the error of a page or an action.
 func statusOf(err error) int {
 	switch {
-	case errors.As(err, new(badInput)), errors.Is(err, pager.ErrInvalidPaging), errors.Is(err, store.ErrInvalid),
-		errors.Is(err, browse.ErrInvalidFilter), errors.Is(err, document.ErrInvalid):
+	case errors.As(err, new(page.InputError)), errors.Is(err, pager.ErrInvalidPaging),
+		errors.Is(err, store.ErrInvalid), errors.Is(err, document.ErrInvalid):
 		return http.StatusBadRequest
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound), errors.Is(err, tenant.ErrNotFound):
 		return http.StatusNotFound
@@ -124,34 +123,40 @@ func statusOf(err error) int {
 
 // fail responds with an error page.
 func (r request) fail(status int, err error) {
-	r.write(status, "message", frame{Title: "Not done", Data: sentence(err.Error())})
+	r.write(status, "message", frame{Title: "Not done", Data: admin.Sentence(err.Error())})
 }
 
-// template returns the name of the page's template.
-func (p *page) template() string { return cmp.Or(strings.ReplaceAll(p.Path[1:], "/", "-"), "overview") }
+// templateName returns the name of the page's template.
+func templateName(p page.Page) string {
+	return cmp.Or(strings.ReplaceAll(p.Path[1:], "/", "-"), "overview")
+}
 
-// section returns the path of the navigation entry that the page belongs to.
-func (p *page) section() string {
-	first, _, _ := strings.Cut(p.Path[1:], "/")
+// section returns the path of the navigation entry that a page or an action belongs to.
+func section(path string) string {
+	first, _, _ := strings.Cut(path[1:], "/")
 	return "/" + first
 }
 
-// serve responds with the page, or with its live-update stream.
-func (p *page) serve(r request) {
-	if isStream(r.Request) && !p.static {
-		p.stream(r)
+// servePage responds with the page, or with its live-update stream.
+func (r request) servePage(p page.Page, load page.Loader) {
+	if isStream(r.Request) && p.Live {
+		r.stream(p)
 		return
 	}
-	data, err := p.load(r)
+	data, err := load(r.forPage(r.ctx))
 	if err != nil {
 		r.fail(statusOf(err), err)
 		return
 	}
-	f := frame{Title: p.Title, Path: p.section(), Data: data, Live: !p.static}
+	if to, ok := data.(page.Redirect); ok {
+		r.redirect(string(to))
+		return
+	}
+	f := frame{Title: p.Title, Path: section(p.Path), Data: data, Live: p.Live}
 	if f.Live {
 		f.Others = others(r.Cluster.Members(), r.TLS != nil)
 	}
-	r.write(http.StatusOK, p.template(), f)
+	r.write(http.StatusOK, templateName(p), f)
 }
 
 const (
@@ -162,22 +167,21 @@ const (
 )
 
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
-func (p *page) stream(r request) {
+func (r request) stream(p page.Page) {
 	api.BeginStream(r.w)
 	api.SetResponseDeadline(r.w, r.Request, api.Forever)
 	ctx, cancel := context.WithCancel(r.Context()) // without requestTimeout
 	defer cancel()
 	defer context.AfterFunc(r.open, cancel)()
-	r.ctx = ctx
 	tick := time.NewTicker(redrawEvery)
 	defer tick.Stop()
 	last, sent := "", time.Time{}
-	for r.identify() && r.token.Allows(p.need.scope, "") { // otherwise the browser reconnects and gets the error
-		data, err := p.load(r)
+	for r.identify() && r.token.Allows(p.Need.Scope, "") { // otherwise the browser reconnects and gets the error
+		data, err := p.Load(r.forPage(ctx))
 		if err != nil {
 			return
 		}
-		now, err := r.render(p.template(), "main", frame{Title: p.Title, Data: data})
+		now, err := r.render(templateName(p), "main", frame{Title: p.Title, Data: data})
 		switch {
 		case err != nil:
 		case now != last:

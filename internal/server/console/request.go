@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin/page"
 )
 
 // requestTimeout is the timeout for an action or a page load.
@@ -37,4 +38,11 @@ func (r request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.St
 // audit records a visitor's action in the log.
 func (r request) audit(message string, fields ...zap.Field) {
 	access.Audit(r.Logger, r.Name(), r.RemoteAddr, message, fields...)
+}
+
+// forPage returns the request as a page or an action receives it.
+func (r request) forPage(ctx context.Context) page.Request {
+	return page.Request{
+		Request: r.WithContext(ctx), Query: r.query, Admin: r.Service, Caller: r.token, Selected: r.tenant,
+	}
 }

@@ -4,26 +4,27 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/admin/agent"
+	"klatch/internal/admin/page"
 	"klatch/internal/http/traffic"
-	"klatch/internal/membership/inspect"
 	"klatch/proto"
 )
 
 // slowRequest is a row on the Requests page.
 type slowRequest struct {
-	inspect.SlowRequest
+	traffic.SlowRequest
 	Node string
 }
 
 // Tenant returns the name of the request's tenant.
 func (r slowRequest) Tenant() string { return proto.TenantName(r.Space) }
 
-// requests lists recent slow or failed requests from all nodes, newest first.
-func (r request) requests() (any, error) {
-	if _, err := r.Tenants.ByName(r.tenant); err != nil {
+// listRequests lists recent slow or failed requests from all nodes, newest first.
+func listRequests(r page.Request) (any, error) {
+	if _, err := r.Tenant(); err != nil {
 		return nil, err
 	}
-	all := inspect.SurveyAll(r.ctx, r.Cluster, inspect.SlowMethod, inspect.Subject{Tenant: r.tenant})
+	all := agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.SlowMethod, agent.Subject{Tenant: r.Selected})
 	var rows []slowRequest
 	for _, reply := range all.Replies {
 		for _, slow := range reply.Value {
@@ -36,5 +37,5 @@ func (r request) requests() (any, error) {
 		Rows      []slowRequest
 		Missing   []string
 		SlowAfter time.Duration
-	}{r.tenant, rows[:min(len(rows), traffic.MaxSlow)], all.Missing, traffic.SlowAfter}, nil
+	}{r.Selected, rows[:min(len(rows), traffic.MaxSlow)], all.Missing, traffic.SlowAfter}, nil
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 
-	"klatch/internal/api"
+	"klatch/internal/admin/agent"
+	"klatch/internal/admin/page"
 	"klatch/internal/events"
-	"klatch/internal/membership/inspect"
+	"klatch/internal/node"
 	"klatch/internal/session"
 	"klatch/proto"
 )
@@ -23,32 +24,32 @@ type sessionDetails struct {
 	ID         string
 	Session    *session.Session // nil if expired, deleted or unknown
 	History    []events.Past
-	Attributes *values // nil if there are none
+	Attributes *page.Values // nil if there are none
 	Lease      *proto.Lease
-	Queues     inspect.Survey[inspect.Queue]
+	Queues     agent.Survey[agent.Queue]
 }
 
-// session shows the session whose ID is in the query.
-func (r request) session() (any, error) {
-	id := r.query.Get("id")
+// showSession shows the session whose ID is in the query.
+func showSession(r page.Request) (any, error) {
+	id := r.Query.Get("id")
 	if !session.ValidID(id) {
-		return nil, badInput{errors.New("this is not a session ID")}
+		return nil, page.BadInput(errors.New("this is not a session ID"))
 	}
-	tenant, err := r.Tenants.ByName(r.tenant)
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	details, err := r.readSession(tenant, id)
+	details, err := readSession(r, tenant, id)
 	if err != nil {
 		return nil, err
 	}
-	subject := inspect.Subject{Tenant: tenant.Name, Session: id}
-	details.Queues = inspect.SurveyAll(r.ctx, r.Cluster, inspect.QueueMethod, subject)
+	subject := agent.Subject{Tenant: tenant.Name, Session: id}
+	details.Queues = agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.QueueMethod, subject)
 	if s := details.Session; s != nil && s.Len() > 0 {
 		title := english.Plural(s.Len(), "attribute", "")
-		details.Attributes, err = r.reveal(title, zap.String("session", id), func() (all []value, _ error) {
+		details.Attributes, err = r.Reveal(title, zap.String("session", id), func() (all []page.Value, _ error) {
 			for name, v := range s.All() {
-				all = append(all, newValue(name, v.Data))
+				all = append(all, page.NewValue(name, v.Data))
 			}
 			return all, nil
 		})
@@ -57,10 +58,10 @@ func (r request) session() (any, error) {
 }
 
 // readSession loads a session and its history without resetting its idle timeout.
-func (r request) readSession(tenant *api.Tenant, id string) (*sessionDetails, error) {
+func readSession(r page.Request, tenant *node.Tenant, id string) (*sessionDetails, error) {
 	key := proto.NewKey(tenant.Space, proto.KindSession, id)
-	details := &sessionDetails{ID: id, History: r.Events.History(key, maxHistory)}
-	s, err := tenant.Sessions.Load(r.ctx, id, session.LoadOptions{Level: session.Latest, Passive: true})
+	details := &sessionDetails{ID: id, History: r.Admin.Events.History(key, maxHistory)}
+	s, err := tenant.Sessions.Load(r.Context(), id, session.LoadOptions{Level: session.Latest, Passive: true})
 	if err == nil {
 		details.Session = s
 		details.Lease = s.Lease()
@@ -112,11 +113,11 @@ func (d *sessionDetails) NodeName(incarnation uint64) string {
 	return name
 }
 
-func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue inspect.Queue) {
+func (d *sessionDetails) nodeOf(incarnation uint64) (name string, queue agent.Queue) {
 	for _, reply := range d.Queues.Replies {
 		if reply.Value.Incarnation == incarnation {
 			return reply.Member, reply.Value
 		}
 	}
-	return "", inspect.Queue{}
+	return "", agent.Queue{}
 }

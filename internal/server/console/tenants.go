@@ -1,10 +1,9 @@
 package console
 
 import (
-	"klatch/internal/cache/rules"
+	"klatch/internal/admin/agent"
+	"klatch/internal/admin/page"
 	"klatch/internal/config"
-	"klatch/internal/membership/inspect"
-	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
@@ -23,17 +22,17 @@ type tenantDetails struct {
 	Hosts    []string
 	Sessions int // -1 if the store cannot count them
 	Settings []config.Effective
-	Use      inspect.Survey[inspect.Use]
+	Use      agent.Survey[agent.Use]
 }
 
-// tenants shows the tenant named in the query, or the tenant list if there is none.
-func (r request) tenants() (any, error) {
-	if r.tenant != "" {
-		one, err := r.describeTenant(r.tenant)
+// showTenants shows the tenant named in the query, or the tenant list if there is none.
+func (c *Console) showTenants(r page.Request) (any, error) {
+	if r.Selected != "" {
+		one, err := c.describeTenant(r, r.Selected)
 		return tenantsPage{One: one}, err
 	}
-	after := r.query.Get("after")
-	list, more, err := r.Registry.List(r.ctx, after, tenantsPerPage)
+	after := r.Query.Get("after")
+	list, more, err := r.Admin.Registry.List(r.Context(), after, tenantsPerPage)
 	data := tenantsPage{List: list, After: after}
 	if more {
 		data.Next = list[len(list)-1].Name
@@ -41,28 +40,28 @@ func (r request) tenants() (any, error) {
 	return data, err
 }
 
-func (r request) describeTenant(name string) (_ *tenantDetails, err error) {
+func (c *Console) describeTenant(r page.Request, name string) (_ *tenantDetails, err error) {
 	details, space := &tenantDetails{Name: name}, proto.DefaultTenant
 	var record *proto.Tenant // nil for the default tenant
 	if name != proto.DefaultTenant {
-		if record, err = r.Registry.Get(r.ctx, name); err != nil {
+		if record, err = r.Admin.Registry.Get(r.Context(), name); err != nil {
 			return nil, err
 		}
 		details.Hosts = record.Hosts
 		space = record.Space()
 	}
-	found, err := r.Tenants.ByName(name)
+	found, err := r.Admin.Tenants.ByName(name)
 	if err != nil {
 		return nil, err
 	}
-	row := config.Effective{Key: tenant.RulesKey, Help: "cache rules; klatch cache rules get prints them"}
-	if found.Rules.Source != rules.NoSource {
-		row.Value = found.Rules.Digest
-		row.Source = found.Rules.Source.Describe()
+	details.Settings = c.Settings(record)
+	for _, set := range c.Sets {
+		if set.TenantSettings != nil {
+			details.Settings = append(details.Settings, set.TenantSettings(found)...)
+		}
 	}
-	details.Settings = append(r.Settings(record), row)
-	details.Use = inspect.SurveyAll(r.ctx, r.Cluster, inspect.UseMethod, inspect.Subject{Tenant: name})
-	if details.Sessions, err = r.CountSessions(r.ctx, space); err != nil {
+	details.Use = agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.UseMethod, agent.Subject{Tenant: name})
+	if details.Sessions, err = c.CountSessions(r.Context(), space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
 	}
 	return details, nil

@@ -1,15 +1,17 @@
 package console
 
-// users lists users. A user's detail page is the list of that user's sessions.
-func (r request) users() (any, error) {
-	l, err := r.list("users", filter{Name: "prefix", Label: "Name or prefix", Hint: "ann"})
+import "klatch/internal/admin/page"
+
+// listUsers lists users. A user's detail page is the list of that user's sessions.
+func listUsers(r page.Request) (any, error) {
+	l, err := r.List("users", page.Filter{Name: "prefix", Label: "Name or prefix", Hint: "ann"})
 	if err != nil {
 		return nil, err
 	}
-	tenant, err := r.Tenants.ByName(r.tenant)
+	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	page, err := tenant.Sessions.Users().Browse(r.ctx, r.query.Get("prefix"), l.Paging)
-	return fill(l, page), err
+	found, err := tenant.Sessions.Users().Browse(r.Context(), r.Query.Get("prefix"), l.Paging)
+	return page.Fill(l, found), err
 }

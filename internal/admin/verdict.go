@@ -1,4 +1,4 @@
-package console
+package admin
 
 import (
 	"fmt"
@@ -9,22 +9,23 @@ import (
 	"klatch/proto"
 )
 
-// verdict summarizes the cluster's health.
-type verdict struct {
+// Verdict summarizes the cluster's health.
+type Verdict struct {
 	Well     bool      `json:"well"`
 	Sentence string    `json:"sentence"`
 	Ready    string    `json:"ready"` // ready count, plus any node that is starting or draining
-	Troubles []trouble `json:"troubles,omitempty"`
+	Troubles []Trouble `json:"troubles,omitempty"`
 }
 
-// trouble is a problem that affects one or more nodes.
-type trouble struct {
+// Trouble is a problem that affects one or more nodes.
+type Trouble struct {
 	Name  string   `json:"name"`  // a health.Kind name, "vanished" or "silent"
 	Nodes []string `json:"nodes"` // affected nodes
 	Text  string   `json:"text"`  // description and remedy
 }
 
-func (t trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
+// String returns the affected nodes and the text.
+func (t Trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
 
 // Problems that are observed by peers rather than self-reported.
 const (
@@ -41,13 +42,13 @@ func StateLabel(state string) string {
 }
 
 // judge assesses the cluster's health.
-func judge(nodes []node) verdict {
-	var troubles []trouble
+func judge(nodes []Node) Verdict {
+	var troubles []Trouble
 	note := func(name, node, text string) {
-		i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == name })
+		i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == name })
 		if i < 0 {
 			i = len(troubles)
-			troubles = append(troubles, trouble{Name: name, Text: text})
+			troubles = append(troubles, Trouble{Name: name, Text: text})
 		}
 		troubles[i].Nodes = append(troubles[i].Nodes, node)
 	}
@@ -73,10 +74,10 @@ func judge(nodes []node) verdict {
 		}
 	}
 	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect.
-	if i := slices.IndexFunc(troubles, func(t trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
+	if i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
 		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
 	}
-	v := verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
+	v := Verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
 	switch {
 	case !v.Well:
 		v.Sentence = troubles[0].headline(len(nodes))
@@ -97,7 +98,7 @@ func judge(nodes []node) verdict {
 }
 
 // headline describes the problem without its remedy.
-func (t trouble) headline(nodes int) string {
+func (t Trouble) headline(nodes int) string {
 	who := enumerate(t.Nodes)
 	has := " has"
 	does := " does"
@@ -112,7 +113,7 @@ func (t trouble) headline(nodes int) string {
 	}
 	what, _, _ := strings.Cut(t.Text, ": ")
 	if len(t.Nodes) == nodes || t.Name == health.NoQuorum.Name {
-		return sentence(what)
+		return Sentence(what)
 	}
 	return who + ": " + what + "."
 }
@@ -123,4 +124,16 @@ func enumerate(names []string) string {
 		return strings.Join(names, "")
 	}
 	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}
+
+// Sentence turns a log-style message into a sentence by capitalizing it and adding a period.
+func Sentence(text string) string {
+	if text == "" {
+		return ""
+	}
+	text = strings.TrimSuffix(text, ".") + "."
+	if first, _, _ := strings.Cut(text[:len(text)-1], " "); strings.ContainsAny(first, "0123456789-_./") {
+		return text // starts with a node, setting or file name
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
 }

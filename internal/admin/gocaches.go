@@ -1,4 +1,4 @@
-package browse
+package admin
 
 import (
 	"context"
@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"klatch/internal/admin/agent"
 	"klatch/internal/cache"
-	"klatch/internal/membership/inspect"
 	"klatch/store"
 )
 
@@ -23,8 +23,9 @@ type GoCacheSummary struct {
 }
 
 // GoCaches returns the Go caches of all nodes, sorted by name, and the nodes that did not reply.
-func (b *Browser) GoCaches(ctx context.Context) (all []GoCacheSummary, missing []string) {
-	survey, byName := inspect.SurveyAll(ctx, b.Peers, inspect.GoCachesMethod, struct{}{}), map[string]GoCacheSummary{}
+func (s *Service) GoCaches(ctx context.Context) (all []GoCacheSummary, missing []string) {
+	survey := agent.SurveyAll(ctx, s.Cluster, agent.GoCachesMethod, struct{}{})
+	byName := map[string]GoCacheSummary{}
 	for _, reply := range survey.Replies {
 		for _, c := range reply.Value {
 			sum := byName[c.Name]
@@ -42,10 +43,10 @@ func (b *Browser) GoCaches(ctx context.Context) (all []GoCacheSummary, missing [
 
 // InvalidateGoCache drops all entries of a Go cache on all nodes, and returns the nodes that have not confirmed it. It
 // returns store.ErrNotFound unless some node has the cache.
-func (b *Browser) InvalidateGoCache(ctx context.Context, name string) (unconfirmed []string, err error) {
-	if all, _ := b.GoCaches(ctx); !slices.ContainsFunc(all, func(c GoCacheSummary) bool { return c.Name == name }) {
+func (s *Service) InvalidateGoCache(ctx context.Context, name string) (unconfirmed []string, err error) {
+	if all, _ := s.GoCaches(ctx); !slices.ContainsFunc(all, func(c GoCacheSummary) bool { return c.Name == name }) {
 		return nil, fmt.Errorf("%w: no node has a Go cache named %.64q", store.ErrNotFound, name)
 	}
-	receipt, err := b.Purges.Purge(ctx, cache.PurgeSpace(name), "") // the empty scope covers the whole space
+	receipt, err := s.Purges.Purge(ctx, cache.PurgeSpace(name), "") // the empty scope covers the whole space
 	return receipt.Unconfirmed, err
 }

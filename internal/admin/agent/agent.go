@@ -1,0 +1,162 @@
+// Package agent is the part of the admin service that runs on every node, including Go programs without a listener. It
+// serves the RPCs with which the admin service of any member inspects and controls the node.
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"klatch/cluster"
+	"klatch/internal/cache"
+	"klatch/internal/http/traffic"
+	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/vitals"
+	"klatch/internal/tenant"
+)
+
+// Node is the part of a node that operators inspect and control.
+type Node interface {
+	Name() string
+	// Ready reports whether load balancers should route to this node, and the name of the node's state.
+	Ready() (ready bool, state string)
+	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
+	// until load balancers have seen its readiness check fail.
+	Drain(waitForBalancers bool)
+	// DescribeStore summarizes where the data is stored and which failures it tolerates, or returns "" if the store
+	// provides no description.
+	DescribeStore(ctx context.Context) string
+}
+
+// Tenant is the part of a node's per-tenant state that the agent reports on.
+type Tenant struct {
+	Name, Space string
+	Limiter     *tenant.Limiter
+	Traffic     *traffic.Tenant
+	// Queued returns the number of requests that hold or await a session's lock.
+	Queued func(id string) int
+}
+
+// Source is a module's contribution to what a node reports. Each function is optional, and adds to its argument.
+type Source struct {
+	Report func(*Report)
+	Counts func(*vitals.Counts)
+	Use    func(tenant string, use *Use)
+}
+
+// Sources collects the contributions of a node's modules.
+type Sources []Source
+
+// Add adds a source. It must be called before the node joins the cluster.
+func (all *Sources) Add(s Source) { *all = append(*all, s) }
+
+// Options configures an [Agent]. All fields except LogLevel and Sources are required.
+type Options struct {
+	Node        Node
+	Incarnation uint64
+	Cluster     *cluster.Cluster
+	Store       *monitor.Store
+	Records     *record.Engine
+	Caches      *cache.Hub
+	Traffic     *traffic.Meter
+	Problems    *health.Problems
+	LogLevel    *zap.AtomicLevel // nil if a Go program controls logging
+	Sources     Sources
+	Now         func() time.Time
+	// Tenant returns the named tenant, or the default tenant if name is empty.
+	Tenant func(name string) (Tenant, error)
+}
+
+// Agent reports on one node. It is safe for concurrent use.
+type Agent struct {
+	Options
+	vitals *vitals.Recorder
+}
+
+// New returns an Agent. Call Run to start sampling.
+func New(opts Options) *Agent {
+	a := &Agent{Options: opts}
+	a.vitals = vitals.New(a.counts, opts.Now)
+	return a
+}
+
+// Run samples the node's activity until ctx is done.
+func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
+
+// Register adds the agent's RPC handlers to mux.
+func (a *Agent) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, ReportMethod, a.report)
+	cluster.Handle(mux, QueueMethod, a.lockQueue)
+	cluster.Handle(mux, SlowMethod, a.slowRequests)
+	cluster.Handle(mux, UseMethod, a.tenantUse)
+	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
+		a.Node.Drain(true)
+		return struct{}{}, nil
+	})
+	cluster.Handle(mux, LogLevelMethod, func(_ context.Context, level string) (struct{}, error) {
+		return struct{}{}, a.setLogLevel(level)
+	})
+	cluster.Handle(mux, GoCachesMethod, func(context.Context, struct{}) ([]cache.Summary, error) {
+		return a.Caches.Summaries(), nil
+	})
+}
+
+func (a *Agent) setLogLevel(text string) error {
+	level, err := zapcore.ParseLevel(text)
+	if err != nil {
+		return err
+	}
+	if a.LogLevel == nil {
+		return fmt.Errorf("node %s is embedded in a Go program, which controls logging", a.Node.Name())
+	}
+	a.LogLevel.SetLevel(level)
+	return nil
+}
+
+func (a *Agent) lockQueue(_ context.Context, about Subject) (Queue, error) {
+	found, err := a.Tenant(about.Tenant)
+	if err != nil {
+		return Queue{}, err
+	}
+	return Queue{Incarnation: a.Incarnation, Requests: found.Queued(about.Session)}, nil
+}
+
+func (a *Agent) slowRequests(_ context.Context, about Subject) ([]traffic.SlowRequest, error) {
+	all := a.Traffic.Slow()
+	if about.Tenant == "" {
+		return all, nil
+	}
+	found, err := a.Tenant(about.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(r traffic.SlowRequest) bool { return r.Space != found.Space }), nil
+}
+
+func (a *Agent) tenantUse(_ context.Context, about Subject) (use Use, err error) {
+	found, err := a.Tenant(about.Tenant)
+	if err != nil {
+		return use, err
+	}
+	use.Limits, use.Running, use.BurstUsed = found.Limiter.Usage(time.Now())
+	use.Counted = !a.Traffic.Shared(found.Traffic)
+	if use.Counted {
+		use.Requests, use.Errors = found.Traffic.Total()
+		commands := &found.Traffic.Redis
+		use.Requests += commands.Latency.Read().Count
+		use.Errors += commands.Failed.Load()
+		use.Limited = found.Traffic.Limited.Load() + commands.Limited.Load()
+		for _, source := range a.Sources {
+			if source.Use != nil {
+				source.Use(found.Name, &use)
+			}
+		}
+	}
+	return use, nil
+}

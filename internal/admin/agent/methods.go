@@ -1,0 +1,86 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/cache"
+	"klatch/internal/http/traffic"
+	"klatch/internal/telemetry/vitals"
+	"klatch/internal/tenant"
+)
+
+// The RPCs that every node serves.
+var (
+	// ReportMethod takes the number of the caller's latest sample.
+	ReportMethod   = cluster.Method[int64, Report]{Name: "admin.report"}
+	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain"}
+	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level"}
+
+	QueueMethod = cluster.Method[Subject, Queue]{Name: "admin.queue"}
+	SlowMethod  = cluster.Method[Subject, []traffic.SlowRequest]{Name: "admin.slow"}
+	UseMethod   = cluster.Method[Subject, Use]{Name: "admin.use"}
+
+	GoCachesMethod = cluster.Method[struct{}, []cache.Summary]{Name: "admin.go-caches"}
+)
+
+// Report is a node's self-reported status.
+type Report struct {
+	Ready    bool                     `json:"ready"`
+	State    string                   `json:"state"` // see Node.Ready
+	Problems []Problem                `json:"problems"`
+	Store    string                   `json:"store"`    // see Node.DescribeStore
+	Usage    string                   `json:"usage"`    // store space by class and tenant, from one node
+	Ahead    time.Duration            `json:"ahead"`    // clock offset from the cluster median
+	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
+	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
+	Samples  []vitals.Sample          `json:"samples"`
+	Day      []vitals.Sample          `json:"day"` // see vitals.Recorder.DayAfter
+
+	Unsupported map[string]uint64 `json:"unsupported"` // calls of commands that a module does not support, by name
+}
+
+// Problem is an active health problem on a node.
+type Problem struct {
+	Name  string    `json:"name"`
+	Text  string    `json:"text"` // what is wrong, and what to do about it
+	Since time.Time `json:"since"`
+}
+
+// Bounded adds a timeout to a handler that may read the store or the disk, and leaves it time to reply.
+func Bounded[Q, T any](handle func(context.Context, Q) (T, error)) func(context.Context, Q) (T, error) {
+	return func(ctx context.Context, request Q) (T, error) {
+		ctx, cancel := context.WithTimeout(ctx, Timeout/2)
+		defer cancel()
+		return handle(ctx, request)
+	}
+}
+
+// Subject identifies the tenant or session that a request is about.
+type Subject struct {
+	Tenant  string `json:"tenant"`
+	Session string `json:"session,omitempty"` // session ID
+}
+
+// Timeout bounds a survey of all nodes.
+const Timeout = 3 * time.Second
+
+// Queue counts one node's requests that hold or await a session lock.
+type Queue struct {
+	Incarnation uint64 `json:"boot"` // identifies the node in leases and events
+	Requests    int    `json:"requests"`
+}
+
+// Use is a tenant's resource usage on one node.
+type Use struct {
+	Limits    tenant.Limits `json:"limits"`
+	Running   int           `json:"running"`   // requests in flight
+	BurstUsed int           `json:"burstUsed"` // requests are rejected at Limits.Burst
+
+	// Request counters since the node started. A node keeps them only for its first tenants.
+	Counted  bool   `json:"counted"`
+	Requests uint64 `json:"requests"`
+	Errors   uint64 `json:"errors"`  // 5xx responses and failed Redis commands
+	Limited  uint64 `json:"limited"` // rejected by a limit
+}

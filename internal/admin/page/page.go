@@ -1,0 +1,127 @@
+// Package page is the contract between the console and the modules that add pages to it. A module declares its pages
+// and actions in a [Set]. The console authenticates the visitor, checks the permission, renders the template, asks for
+// confirmation and writes the audit log.
+package page
+
+import (
+	"cmp"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/config"
+	"klatch/internal/node"
+	"klatch/proto"
+)
+
+// Set is a module's part of the console.
+type Set struct {
+	// Templates has a file pages/NAME.html for each page, where NAME is the page's path with dashes between its
+	// elements. The file defines the template "main", which finds the page's data in .Data.
+	Templates fs.FS
+	Pages     []Page
+	Actions   []Action
+	// TenantSettings, if set, returns more rows for the table of a tenant's settings.
+	TenantSettings func(*node.Tenant) []config.Effective
+}
+
+// Loader returns a template's data, or a [Redirect]. Errors are shown to the visitor; see [BadInput].
+type Loader func(Request) (any, error)
+
+// Redirect is the result of a [Loader] that sends the browser to another URL of the console.
+type Redirect string
+
+// HostFunc returns the host that a query is about, or "". That host's tenant replaces the one that the visitor chose.
+type HostFunc func(query url.Values) string
+
+// Page is a console page. The navigation has a tab for each page whose path has a single element.
+type Page struct {
+	Path  string
+	Title string
+	Need  admin.Permission
+	Host  HostFunc // optional
+
+	Live bool // an open page is updated, for which Load runs four times a second; only for cluster-wide pages
+	Form bool // also accepts POST, for input that must stay out of URLs
+	Data bool // shows a tenant's data; the navigation groups these pages and keeps the tenant between them
+
+	Load Loader
+	// Find, if set, handles a form that is posted to Path + "/find"; see [Listing.PostTo].
+	Find Loader
+}
+
+// List returns a page that lists a tenant's data; see [Listing].
+func List(path, title string, load Loader) Page {
+	return Page{Path: path, Title: title, Need: admin.ManageData, Data: true, Load: load}
+}
+
+// Search returns a list whose filter form may contain a secret, and is therefore posted to find.
+func Search(path, title string, load, find Loader) Page {
+	p := List(path, title, load)
+	p.Find = find
+	return p
+}
+
+// Detail returns a page that shows one item of a list, and reveals its values on POST; see [Request.Reveal].
+func Detail(path, title string, load Loader) Page {
+	p := List(path, title, load)
+	p.Form = true
+	return p
+}
+
+// Action is an operation that a visitor can perform. GET on its path shows a confirmation prompt, and POST executes it.
+// The visitor then returns to the page that the first element of the path names.
+type Action struct {
+	Path string
+	Need admin.Permission
+	Host HostFunc // optional
+	// Prepare validates the query and describes what will happen. It changes nothing.
+	Prepare func(Request) (Plan, error)
+}
+
+// Plan is a validated action with its confirmation prompt.
+type Plan struct {
+	Title string // for example, "Drain n2?"
+	Text  string // what will happen
+	Do    string // button label
+	// Subject, if set, replaces the query in the audit log, because that is opaque or may contain a secret.
+	Subject string
+	Back    string // if set, replaces the URL of the action's page
+	// Run executes the action and returns an optional message for the visitor.
+	Run func() (note string, err error)
+}
+
+// Request is an authorized request for a page or an action. Its form is parsed, and its context has a timeout.
+type Request struct {
+	*http.Request
+	Query  url.Values
+	Admin  *admin.Service
+	Caller *access.Token
+	// Selected names the tenant on which the caller has the permission. It is empty if the caller has it on all
+	// tenants and has chosen none.
+	Selected string
+}
+
+// TenantName returns the name of the tenant whose data the page shows.
+func (r Request) TenantName() string { return cmp.Or(r.Selected, proto.DefaultTenant) }
+
+// Tenant returns the tenant whose data the page shows.
+func (r Request) Tenant() (*node.Tenant, error) { return r.Admin.Tenants.ByName(r.Selected) }
+
+// Receipt describes which nodes have acknowledged a change, as the result of [Plan.Run]. It passes err through.
+func (r Request) Receipt(unconfirmed []string, err error) (string, error) {
+	text := "Confirmed by " + strings.Join(r.Admin.Receipt(unconfirmed).Acknowledged, ", ") + "."
+	if len(unconfirmed) > 0 {
+		text += " Not yet by " + strings.Join(unconfirmed, ", ") + ": it takes three seconds at most."
+	}
+	return text, err
+}
+
+// InputError is an error that the request caused.
+type InputError struct{ error }
+
+// BadInput marks err as an [InputError].
+func BadInput(err error) error { return InputError{err} }
