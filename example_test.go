@@ -46,7 +46,7 @@ func ExampleNode_Events() {
 			http.Error(w, "log in first", http.StatusForbidden)
 			return
 		}
-		changes, err := node.Events(r.Context(), "principal:"+user)
+		changes, err := node.Events(r.Context(), "user:"+user)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

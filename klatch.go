@@ -117,7 +117,7 @@ type Event struct {
 	URLs []string // paths whose cached responses have changed
 }
 
-// Events subscribes to subsequent changes on all nodes. A topic is "session:ID", "principal:USER" for all of a user's
+// Events subscribes to subsequent changes on all nodes. A topic is "session:ID", "user:NAME" for all of a user's
 // sessions, "document:ID", "url:/PATH", or "tenant" for everything. The returned iterator ends when ctx is done or the
 // node is closed. Events returns an error if a topic is invalid or there are too many subscribers.
 //
@@ -125,7 +125,7 @@ type Event struct {
 // events before forwarding them to it.
 func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], error) {
 	if len(topics) == 0 {
-		return nil, errors.New("klatch: Events needs a topic, such as principal:ann")
+		return nil, errors.New("klatch: Events needs a topic, such as user:ann")
 	}
 	subscriber, err := n.node().Subscribe(topics...)
 	if err != nil {

@@ -140,7 +140,7 @@ func TestEventsReportUserSessions(t *testing.T) {
 	if _, err := node.Events(t.Context(), "weather"); err == nil {
 		t.Error("Events(weather) succeeded, want an error")
 	}
-	changes, err := node.Events(t.Context(), "principal:ann")
+	changes, err := node.Events(t.Context(), "user:ann")
 	if err != nil {
 		t.Fatal(err)
 	}

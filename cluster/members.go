@@ -26,10 +26,10 @@ type Member struct {
 	Incarnation uint64 // see [proto.Sender]
 }
 
-// StateName returns the state for the API and metrics: the name of the member's NodeState, or "vanished" if it failed.
+// StateName returns the state for the API and metrics: the name of the member's NodeState, or "failed".
 func (m Member) StateName() string {
 	if !m.Alive {
-		return "vanished"
+		return "failed"
 	}
 	return m.Meta.State.String()
 }

@@ -16,7 +16,7 @@ const (
 	BarrierFirstContact = "first-contact" // first message from a node, whose earlier notifications are unknown
 	BarrierGap          = "gap"           // a batch was lost and could not be repaired
 	BarrierDropped      = "dropped"       // notifications arrived faster than the Handler applied them
-	BarrierNodeFailed   = "vanished"      // a node failed without leaving
+	BarrierNodeFailed   = "failed"        // a node failed without leaving
 )
 
 // maxInbox is the capacity of the inbox.

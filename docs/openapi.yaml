@@ -78,7 +78,7 @@ paths:
                 attributes: { $ref: "#/components/schemas/Attributes" }
                 idle: { $ref: "#/components/schemas/Duration" }
                 absolute: { $ref: "#/components/schemas/Duration" }
-                principal: { type: string, maxLength: 256 }
+                user: { type: string, maxLength: 256 }
                 label: { $ref: "#/components/schemas/Label" }
                 remember: { $ref: "#/components/schemas/Remember" }
       responses:
@@ -218,7 +218,7 @@ paths:
       operationId: listUsers
       security: [{ token: [admin] }]
       summary: List the users who have logged in
-      description: Admin listener only. Other operations call a user a principal.
+      description: Admin listener only.
       parameters:
         - $ref: "#/components/parameters/Prefix"
         - $ref: "#/components/parameters/Limit"
@@ -237,11 +237,11 @@ paths:
                       users: { type: array, items: { $ref: "#/components/schemas/UserSummary" } }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/principals/{name}/sessions:
+  /v1/users/{name}/sessions:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string, maxLength: 256 } }
     get:
-      operationId: listPrincipalSessions
+      operationId: listUserSessions
       security: [{ token: [read] }]
       summary: List a user's live sessions, oldest first
       responses:
@@ -252,7 +252,7 @@ paths:
               schema:
                 type: object
                 properties:
-                  principal: { type: string }
+                  user: { type: string }
                   sessions:
                     type: array
                     items:
@@ -265,7 +265,7 @@ paths:
                         route: { type: string, description: The node that last saved the session. }
         "503": { $ref: "#/components/responses/Problem" }
     delete:
-      operationId: deletePrincipalSessions
+      operationId: deleteUserSessions
       security: [{ token: [write] }]
       summary: Revoke all of a user's sessions on all nodes
       description: Costs one write regardless of the number of sessions. Later logins are unaffected.
@@ -376,16 +376,16 @@ paths:
       security: [{ token: [write] }]
       summary: Rotate a session's secret and ID
       description: |
-        Call this at every login to prevent session fixation, with `principal` set to the user. The new secret is
+        Call this at every login to prevent session fixation, with the name in `user`. The new secret is
         returned only in `Klatch-Set-Cookie`. Requests that loaded the session earlier can still save to it, but do not
         learn the new ID or secret. For ten seconds, the old cookie gives read-only access to the previous state; after
         that, it is invalid.
 
-        If the session belongs to a different principal, it is destroyed instead, and the response is a new session that
+        If the session belongs to a different user, it is destroyed instead, and the response is a new session that
         inherits no attributes, timeouts, label or `remember`.
 
-        If another request has already rotated the session, a call with `principal` creates a second session from the
-        state visible to the old cookie. A call without `principal` fails with 409 `session-replaced`.
+        If another request has already rotated the session, a call with `user` creates a second session from the
+        state visible to the old cookie. A call without `user` fails with 409 `session-replaced`.
       requestBody:
         required: false
         content:
@@ -393,7 +393,7 @@ paths:
             schema:
               type: object
               properties:
-                principal: { type: string, maxLength: 256 }
+                user: { type: string, maxLength: 256 }
                 label: { $ref: "#/components/schemas/Label" }
                 remember: { $ref: "#/components/schemas/Remember" }
       responses:
@@ -598,9 +598,9 @@ paths:
       summary: Subscribe to changes as server-sent events
       description: |
         Streams changes to sessions, documents and cached pages. `event` is `created`, `changed`, `destroyed`, `expired`
-        or `rotated`. `data` contains the version and either the `session` and its principal or the `document`. To read
+        or `rotated`. `data` contains the version and either the `session` and its user or the `document`. To read
         a state that includes the change, send `Klatch-After: VERSION`. For cached pages, `data` contains the changed
-        paths in `urls`, and the principal if known.
+        paths in `urls`, and the user if known.
 
         Each event is delivered once. Events for one session or document are delivered in order, regardless of which
         node published them. To resume a stream, send `Last-Event-ID` to any node. A `reset` event means that events may
@@ -612,7 +612,7 @@ paths:
         - name: topic
           in: query
           required: true
-          description: "`session:ID`, `document:ID`, `principal:NAME`, `url:/PATH`, `url:/PATH*` or `tenant`. Up to 64."
+          description: "`session:ID`, `document:ID`, `user:NAME`, `url:/PATH`, `url:/PATH*` or `tenant`. Up to 64."
           schema: { type: array, items: { type: string } }
         - { name: Last-Event-ID, in: header, schema: { type: string } }
       responses:
@@ -1121,7 +1121,7 @@ paths:
                   type: string
                   description: "A path prefix. `/a` matches `/a`, `/a?b` and `/a/b`, but not `/ab`."
                 all: { type: boolean }
-                principal:
+                user:
                   type: string
                   description: "A user whose subscribers are notified, in addition to those of the URLs and prefix."
                 soft:
@@ -1489,7 +1489,7 @@ components:
         "…"}`.
     Session:
       type: object
-      required: [id, version, created, lastAccess, idle, absolute, principal, route, attributes]
+      required: [id, version, created, lastAccess, idle, absolute, user, route, attributes]
       properties:
         id: { type: string, description: The session ID. It is not a credential and cannot be used to log in. }
         version: { $ref: "#/components/schemas/Version" }
@@ -1497,7 +1497,7 @@ components:
         lastAccess: { type: string, format: date-time }
         idle: { $ref: "#/components/schemas/Duration" }
         absolute: { $ref: "#/components/schemas/Duration" }
-        principal: { type: string }
+        user: { type: string }
         route: { type: string }
         attributes: { $ref: "#/components/schemas/Attributes" }
     Lease:
@@ -1532,7 +1532,7 @@ components:
         http: { type: string }
         admin: { type: string }
         release: { type: string }
-        state: { enum: [joining, ready, draining, vanished], description: "`vanished` means that the node has failed." }
+        state: { enum: [joining, ready, draining, failed] }
         self: { type: boolean }
     DocumentID: { type: string, minLength: 1, description: "The document ID, unencoded, of 1 to 1024 bytes." }
     DocumentIfMatch: { type: string, description: "The required version, or `*` to require that the document exists." }

@@ -10,7 +10,7 @@ const (
 	KindSession    Kind = 's'
 	KindDocument   Kind = 'd'
 	KindTenant     Kind = 't'
-	KindUser       Kind = 'p' // called a principal in the HTTP API and in metrics
+	KindUser       Kind = 'p'
 	KindPurges     Kind = 'x'
 	KindNode       Kind = 'n'
 	KindOrigin     Kind = 'o' // change feed checkpoint of the proxy's origin database
@@ -99,14 +99,14 @@ var kinds = [256]KindInfo{
 		Name: "document", Class: ClientData, Decode: decoding(DecodeDocument),
 		Quota: Quota{DocumentQuota, "documents", "quota.documents"},
 	},
-	KindUser:   {Name: "principal", Class: TenantMetadata, Decode: decoding(DecodeUser)},
+	KindUser:   {Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser)},
 	KindPurges: {Name: "stamps", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
 	KindOrigin: {Name: "origin", Class: TenantMetadata, Decode: decoding(DecodeChangeRecord)},
 	KindOperation: {
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),
 		Quota: Quota{IdempotencyQuota, "idempotency", "quota.idempotency"},
 	},
-	KindQuarantine: {Name: "damaged", Class: TenantMetadata},
+	KindQuarantine: {Name: "corrupt", Class: TenantMetadata},
 	KindTenant:     {Name: "tenant", Class: ClusterMetadata, Decode: decodeTenantRecord},
 	KindNode:       {Name: "node", Class: ClusterMetadata, Decode: decodeNodeIndexOnly},
 	KindCommit:     {Name: "commit", Class: ClusterMetadata},

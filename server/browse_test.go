@@ -344,7 +344,7 @@ func browseAccess(o *operator) {
 		o.send("GET "+path+"?tenant=blog", 404, "text/html")
 	}
 	var created struct{ ID string }
-	o.api(`POST /v1/sessions {"principal":"Calm\u0020Seal"}`, 201, &created)
+	o.api(`POST /v1/sessions {"user":"Calm\u0020Seal"}`, 201, &created)
 	o.page("GET /sessions/end?id="+created.ID, `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	_, keys := o.list("/v1/keys?")

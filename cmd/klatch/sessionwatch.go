@@ -40,7 +40,7 @@ attributes.`,
 			}
 			topic = "session:" + id
 		case user != "":
-			topic = "principal:" + user
+			topic = "user:" + user
 		}
 		return client.watch(ctx, topic)
 	})
@@ -51,7 +51,7 @@ type sessionEvent struct {
 	Time    time.Time `json:"time"` // when the event arrived
 	Event   string    `json:"event"`
 	Session string    `json:"session,omitempty"`
-	User    string    `json:"principal,omitempty"`
+	User    string    `json:"user,omitempty"`
 	Version string    `json:"version,omitempty"`
 }
 

@@ -47,7 +47,7 @@ The exit status is 1 if a record is corrupt.`,
 // checkedStore is the result of klatch store check.
 type checkedStore struct {
 	Records  int           `json:"records"` // number of records read
-	Corrupt  []corruptPart `json:"damaged"`
+	Corrupt  []corruptPart `json:"corrupt"`
 	Warnings []string      `json:"warnings,omitempty"`
 }
 

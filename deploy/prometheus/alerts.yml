@@ -42,7 +42,7 @@ groups:
           runbook: docs/reference/alerts.md#klatchnoquorum
 
       - alert: KlatchNodeDown
-        expr: max by (job) (klatch_cluster_members{state="vanished"}) > 0
+        expr: max by (job) (klatch_cluster_members{state="failed"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -28,7 +28,7 @@ tests:
   - interval: 1m
     input_series: # everything has failed
       - {series: 'up{job="klatch",instance="n1"}', values: "1x60"}
-      - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="vanished"}', values: "1x60"}
+      - {series: 'klatch_cluster_members{job="klatch",instance="n1",state="failed"}', values: "1x60"}
       - {series: 'process_start_time_seconds{job="klatch",instance="n2"}', values: "0+60x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-down"}', values: "1x60"}
       - {series: 'klatch_problem{job="klatch",instance="n1",problem="store-partial"}', values: "1x60"}

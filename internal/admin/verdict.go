@@ -19,7 +19,7 @@ type Verdict struct {
 
 // Trouble is a problem that affects one or more nodes.
 type Trouble struct {
-	Name  string   `json:"name"`  // a health.Kind name, "vanished" or "silent"
+	Name  string   `json:"name"`  // a health.Kind name, "failed" or "silent"
 	Nodes []string `json:"nodes"` // affected nodes
 	Text  string   `json:"text"`  // description and remedy
 }
@@ -29,13 +29,13 @@ func (t Trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
 
 // Problems that are observed by peers rather than self-reported.
 const (
-	vanished = "vanished"
-	silent   = "silent"
+	failed = "failed"
+	silent = "silent"
 )
 
 // StateLabel returns the word that operators read for a node's state in the API.
 func StateLabel(state string) string {
-	if state == vanished {
+	if state == failed {
 		return "failed"
 	}
 	return state
@@ -56,7 +56,7 @@ func judge(nodes []Node) Verdict {
 	for _, n := range nodes {
 		switch {
 		case !n.Alive:
-			note(vanished, n.Name, "it crashed or is partitioned: start it again. "+
+			note(failed, n.Name, "it crashed or is partitioned: start it again. "+
 				"If it is gone for good, run klatch members remove NAME")
 			continue
 		case n.Silent:
@@ -106,7 +106,7 @@ func (t Trouble) headline(nodes int) string {
 		has, does = " have", " do"
 	}
 	switch t.Name {
-	case vanished:
+	case failed:
 		return who + has + " failed."
 	case silent:
 		return who + does + " not report."

@@ -57,7 +57,7 @@ func (c Call) pathSubject() zap.Field {
 		return sessionField(id)
 	case strings.HasPrefix(c.Pattern, "/v1/documents/"):
 		return zap.String("document", redact.Name(id))
-	case strings.HasPrefix(c.Pattern, "/v1/principals/"):
+	case strings.HasPrefix(c.Pattern, "/v1/users/"):
 		return nameField("user", c.PathValue("name"))
 	case strings.HasPrefix(c.Pattern, "/v1/tenants/"):
 		return nameField("tenant", c.PathValue("name"))

@@ -58,9 +58,9 @@ func TestAuditNamesSubjectsWithoutSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, test := range []struct{ request, body, want string }{
-		{"POST /v1/sessions", `{"principal":"ann"}`, "user:ann"},
+		{"POST /v1/sessions", `{"user":"ann"}`, "user:ann"},
 		{"DELETE /v1/session", "", "session:" + created.body["id"].(string)[:8]},
-		{"DELETE /v1/principals/ann/sessions", "", "user:ann"},
+		{"DELETE /v1/users/ann/sessions", "", "user:ann"},
 		{"PUT /v1/documents/reset:SECRET", "SECRET", "document:reset:"},
 		{"POST /v1/transactions", `{"writes":[{"document":"reset:SECRET","delete":true}]}`, "documents:[reset:"},
 		{"POST /v1/purge", `{"urls":["/a?token=SECRET"]}`, "urls:[/a?token=…"},

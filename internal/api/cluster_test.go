@@ -10,7 +10,7 @@ import (
 func TestClusterEndpoints(t *testing.T) {
 	r := newRig(t)
 	a := r.expect(http.StatusOK, http.MethodGet, "/v1/cluster", "")
-	for _, want := range []string{`"name":"n1"`, `"state":"ready"`, `"state":"vanished"`} {
+	for _, want := range []string{`"name":"n1"`, `"state":"ready"`, `"state":"failed"`} {
 		if !strings.Contains(a.text, want) {
 			t.Errorf("GET /v1/cluster = %s, want it to contain %s", a.text, want)
 		}

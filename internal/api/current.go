@@ -31,7 +31,7 @@ func (c *Call) readCookie() error {
 // body.
 func (c Call) rotateSession() error {
 	var login struct {
-		User     string `json:"principal"`
+		User     string `json:"user"`
 		Label    string `json:"label"`
 		Remember bool   `json:"remember"`
 	}

@@ -38,20 +38,20 @@ func (b *browser) do(status int, method, path, body string, headers ...string) (
 	return a, a.header.Get("Klatch-Set-Cookie") != ""
 }
 
-func TestRotateToAnotherPrincipalStartsEmptySession(t *testing.T) {
+func TestRotateToAnotherUserStartsEmptySession(t *testing.T) {
 	for _, login := range []struct {
 		body              string
 		inherit, remember bool
 	}{
 		{`{}`, true, true},
-		{`{"principal":"ann"}`, true, true},
-		{`{"principal":"bob"}`, false, false},
-		{`{"principal":"bob","remember":true}`, false, true},
+		{`{"user":"ann"}`, true, true},
+		{`{"user":"bob"}`, false, false},
+		{`{"user":"bob","remember":true}`, false, true},
 	} {
 		r := newRig(t)
 		_, created := r.create(`{"attributes":{"admin":true}}`)
 		b := newBrowser(r, created)
-		b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"principal":"ann","remember":true}`)
+		b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"user":"ann","remember":true}`)
 		got, _ := b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", login.body)
 		if strings.Contains(got.text, "admin") != login.inherit || (b.cookie.MaxAge > 0) != login.remember {
 			t.Errorf("%s: got %s with Max-Age %d, want values kept = %t and a persistent cookie = %t",
@@ -78,7 +78,7 @@ func TestCookieSessionLifecycle(t *testing.T) {
 		{http.MethodPatch, "/v1/session", `{"n":2}`, 200, `"n":2`, true},
 		{http.MethodPatch, "/v1/session", `{"n":2}`, 200, `"n":2`, false},
 		{http.MethodPut, "/v1/session", `{"m":3}`, 200, `"m":3`, true},
-		{http.MethodPost, "/v1/session/rotate", `{"principal":"ann"}`, 200, `"principal":"ann"`, true},
+		{http.MethodPost, "/v1/session/rotate", `{"user":"ann"}`, 200, `"user":"ann"`, true},
 		{http.MethodGet, "/v1/session?passive=true", "", 200, `"m":3`, false},
 		{http.MethodPost, "/v1/session/lease", `{}`, 200, `"token":`, false},
 		{http.MethodDelete, "/v1/session", "", 204, "", true},
@@ -112,7 +112,7 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 	_, created := r.create(`{"remember":true,"absolute":"720h"}`)
 	b := newBrowser(r, created)
 	for _, step := range [][2]string{{"", ""}, {http.MethodPatch, `{"n":2}`},
-		{http.MethodPost, `{"principal":"ann"}`}} {
+		{http.MethodPost, `{"user":"ann"}`}} {
 		switch step[0] {
 		case http.MethodPatch:
 			b.do(http.StatusOK, step[0], "/v1/session", step[1])
@@ -127,7 +127,7 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 	if b = newBrowser(r, created); b.cookie.MaxAge != 0 {
 		t.Errorf("default Max-Age = %d, want 0", b.cookie.MaxAge)
 	}
-	b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"principal":"ann","remember":true}`)
+	b.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"user":"ann","remember":true}`)
 	if b.cookie.MaxAge == 0 {
 		t.Error("Max-Age = 0 after a login with remember, want a persistent cookie")
 	}

@@ -39,7 +39,7 @@ func TestBadRequestsHaveNoEffect(t *testing.T) {
 		{400, "bad-request", "POST", "/v1/sessions", `{"idle":-1}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"idle":1e300}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", `{"idle":"1ms"}`, ""},
-		{400, "bad-request", "POST", "/v1/sessions", `{"principal":7}`, ""},
+		{400, "bad-request", "POST", "/v1/sessions", `{"user":7}`, ""},
 		{400, "bad-request", "POST", "/v1/sessions", "{\"attributes\":{\"x\":\"\xff\"}}", ""},
 		{413, "too-large", "POST", "/v1/sessions", `{"attributes":{"x":"` + big + `"}}`, ""},
 		{413, "too-large", "PATCH", path, `{"x":"` + big + `"}`, ""},

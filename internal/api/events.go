@@ -29,7 +29,7 @@ const (
 type eventBody struct {
 	Session  string `json:"session,omitempty"`
 	Document string `json:"document,omitempty"`
-	User     string `json:"principal,omitempty"`
+	User     string `json:"user,omitempty"`
 	Version  string `json:"version,omitempty"`
 	// URLs lists the paths of changed pages. The caching proxies have already purged them, so a read after the event
 	// returns the new page.
@@ -41,7 +41,7 @@ func (c Call) getEvents() error {
 	names := c.URL.Query()["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
 		return problem.BadRequest(
-			"Send 1 to %d topics: topic=session:ID, document:ID, principal:NAME, url:/PATH or tenant.", maxTopics)
+			"Send 1 to %d topics: topic=session:ID, document:ID, user:NAME, url:/PATH or tenant.", maxTopics)
 	}
 	topics := make([]events.Topic, len(names))
 	for i, name := range names {

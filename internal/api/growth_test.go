@@ -19,7 +19,7 @@ import (
 // samples has valid request bodies for each route. A group in angle brackets can repeat, with # standing for its
 // number. The routes below /v1/session use the samples of /v1/sessions/{id}.
 var samples = map[string][]string{
-	"POST /v1/sessions":              {`{"attributes":{<"a#":1>}}`, `{"principal":"bob"}`},
+	"POST /v1/sessions":              {`{"attributes":{<"a#":1>}}`, `{"user":"bob"}`},
 	"GET /v1/sessions/{id}":          {""},
 	"PATCH /v1/sessions/{id}":        {`{<"a#":2>}`, `{<"a#":null>}`, `{"new":{<"a#":{}>}}`},
 	"PUT /v1/sessions/{id}":          {`{<"b#":2>}`, `{"a":[<"#">]}`},
@@ -29,14 +29,14 @@ var samples = map[string][]string{
 	"POST /v1/sessions/{id}/lease":   {""},
 	"PUT /v1/sessions/{id}/lease":    {""},
 	"DELETE /v1/sessions/{id}/lease": {""},
-	"POST /v1/sessions/{id}/rotate":  {`{"principal":"bob"}`},
+	"POST /v1/sessions/{id}/rotate":  {`{"user":"bob"}`},
 
 	"GET /v1/sessions":  {""},
 	"GET /v1/users":     {""},
 	"GET /v1/documents": {""},
 
-	"GET /v1/principals/{name}/sessions":    {""},
-	"DELETE /v1/principals/{name}/sessions": {""},
+	"GET /v1/users/{name}/sessions":    {""},
+	"DELETE /v1/users/{name}/sessions": {""},
 
 	"GET /v1/documents/{id}":    {""},
 	"PUT /v1/documents/{id}":    {"<#>"},
@@ -107,7 +107,7 @@ func TestRouteGrowth(t *testing.T) {
 				}
 				check("records", 10, want, func(n int) (data, int) { return data{n, 1, 0}, 1 })
 			}
-			if strings.Contains(route, "/v1/principals") || strings.Contains(body, "principal") {
+			if strings.Contains(route, "/v1/users") || strings.Contains(body, "user") {
 				check("devices", 20, growth.Linear, func(n int) (data, int) { return data{0, 1, n}, 1 })
 			}
 			switch {
@@ -139,14 +139,14 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 		return w.Header()
 	}
 	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", d.records)) {
-		must("POST", "/v1/sessions", `{"principal":"`+name+`"}`)
+		must("POST", "/v1/sessions", `{"user":"`+name+`"}`)
 		must("PUT", "/v1/documents/"+name, "1")
 		if strings.Contains(route, "/v1/tenants") {
 			must("PUT", "/v1/tenants/"+name, `{"hosts":["`+name+`.test"]}`)
 		}
 	}
 	for range d.devices {
-		must("POST", "/v1/sessions", `{"principal":"bob"}`)
+		must("POST", "/v1/sessions", `{"user":"bob"}`)
 	}
 	attributes := "{" + growth.Repeat(`"a#":1`, ",", d.attributes) + "}"
 	must("PUT", "/v1/documents/bob", attributes)

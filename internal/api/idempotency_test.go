@@ -48,7 +48,7 @@ func expectSame(t *testing.T, first, again testResponse) {
 func TestIdempotencyReplaysResponse(t *testing.T) {
 	nodes := newCluster(t, 2)
 	path, created := nodes[0].create(`{"attributes":{"n":1,"list":[]}}`)
-	nodes[0].create(`{"principal":"ann"}`)
+	nodes[0].create(`{"user":"ann"}`)
 	cookie := "Klatch-Session: " + strings.TrimPrefix(strings.Split(created.header.Get("Klatch-Set-Cookie"), ";")[0],
 		"klatch=")
 	version := func(path string) string {
@@ -73,7 +73,7 @@ func TestIdempotencyReplaysResponse(t *testing.T) {
 			`{"reads":[{"document":"b","ifNoneMatch":"*"}],"writes":[{"document":"a","json":1,"ifNoneMatch":"*"}]}`,
 			false},
 		{200, "POST", "/v1/purge", `{"urls":["/a"]}`, false},
-		{204, "DELETE", "/v1/principals/ann/sessions", "", false},
+		{204, "DELETE", "/v1/users/ann/sessions", "", false},
 		{204, "DELETE", path, "", true},
 	} {
 		headers := []string{fmt.Sprintf(`Idempotency-Key: "%d"`, i)}
@@ -348,7 +348,7 @@ func TestIdempotencyWithWriteBehind(t *testing.T) {
 func TestIdempotencyRecordIsSmall(t *testing.T) {
 	r := newRig(t)
 	large, id := `"`+strings.Repeat("private", 2000)+`"`, strings.Repeat("private", 100)
-	path, _ := r.create(`{"principal":"private","attributes":{"n":0,"large":` + large + `}}`)
+	path, _ := r.create(`{"user":"private","attributes":{"n":0,"large":` + large + `}}`)
 	requests := []struct{ method, path, body string }{
 		{"PATCH", path, `{"more":` + large + `}`},
 		{"PATCH", path, `{}`},
@@ -362,7 +362,7 @@ func TestIdempotencyRecordIsSmall(t *testing.T) {
 			`{"document":"` + id + `1","json":` + large + `},{"document":"` + id + `2","delete":true}]}`},
 		{"POST", "/v1/purge", `{"tags":[` + large + `]}`},
 		{"DELETE", path, ""},
-		{"DELETE", "/v1/principals/private/sessions", ""},
+		{"DELETE", "/v1/users/private/sessions", ""},
 	}
 	for i, c := range requests {
 		key := fmt.Sprintf(`Idempotency-Key: "%d"`, i)

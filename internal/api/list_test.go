@@ -46,7 +46,7 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 		tenant := []string{"shop", "shop2"}[i%2]
 		header, name := tenantHeader+": "+tenant, fmt.Sprint("u", i)
 		created := r.expect(http.StatusCreated, "POST", "/v1/sessions",
-			`{"principal":"`+name+`","attributes":{"private":"private"}}`, header)
+			`{"user":"`+name+`","attributes":{"private":"private"}}`, header)
 		r.expect(http.StatusCreated, "PUT", "/v1/documents/"+name, "private", header)
 		hidden = append(hidden, created.body["secret"].(string))
 		ids[tenant], names[tenant] = append(ids[tenant], created.body["id"].(string)), append(names[tenant], name)
@@ -130,7 +130,7 @@ func TestOnlyTheAdminListenerListsAndAudits(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{}`)
 	secret, logs := created.body["secret"].(string), r.observeAudit()
-	deletes := []string{"/v1/sessions/" + secret, "/v1/documents/" + secret, "/v1/principals/ann/sessions"}
+	deletes := []string{"/v1/sessions/" + secret, "/v1/documents/" + secret, "/v1/users/ann/sessions"}
 
 	public := func(method, path string) int {
 		w := httptest.NewRecorder()

@@ -16,7 +16,7 @@ import (
 func (c Call) purge() error {
 	var body struct {
 		purge.Selector
-		User string `json:"principal"` // this user's subscribers are notified too
+		User string `json:"user"` // this user's subscribers are notified too
 	}
 	if err := c.ReadJSON(&body); err != nil {
 		return err

@@ -43,9 +43,9 @@ func TestPurgeNotifiesSubscribers(t *testing.T) {
 			[]string{"/a?b=1 /c%20d "}},
 		"a prefix":              {`{"prefix":"/a/"}`, http.StatusOK, []string{"/a /a/* "}},
 		"everything":            {`{"all":true}`, http.StatusOK, []string{"/* "}},
-		"tags of a principal":   {`{"tags":["cart"],"principal":"ann"}`, http.StatusOK, []string{"ann"}},
+		"tags of a user":        {`{"tags":["cart"],"user":"ann"}`, http.StatusOK, []string{"ann"}},
 		"tags alone":            {`{"tags":["cart"]}`, http.StatusOK, nil},
-		"nothing to purge":      {`{"principal":"ann"}`, http.StatusBadRequest, nil},
+		"nothing to purge":      {`{"user":"ann"}`, http.StatusBadRequest, nil},
 		"what is no URL at all": {`{"urls":["a"]}`, http.StatusBadRequest, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestOriginEventsListURLs(t *testing.T) {
 	lines := bufio.NewScanner(response.Body)
 	for lines.Scan() {
 		if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-			if want := `{"principal":"ann","urls":["/shop/cart"]}`; data != want {
+			if want := `{"user":"ann","urls":["/shop/cart"]}`; data != want {
 				t.Errorf("got %s, want %s", data, want)
 			}
 			return

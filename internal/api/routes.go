@@ -20,8 +20,8 @@ func tenantRoutes() Routes {
 		"POST /v1/sessions":       OfTenant(access.Write, Call.createSession),
 		"POST /v1/session/rotate": OfTenant(access.Write, Call.rotateSession).withCookie(),
 
-		"GET /v1/principals/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
-		"DELETE /v1/principals/{name}/sessions": repeatable(Call.revokeAll),
+		"GET /v1/users/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
+		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
 
 		"GET /v1/documents/{id}":    OfTenant(access.Read, Call.getDocument, "consistency"),
 		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl"),

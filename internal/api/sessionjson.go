@@ -29,7 +29,7 @@ func sessionJSON(s *session.Session, secret session.Secret) []byte {
 	date("lastAccess", s.LastAccess())
 	field("idle", duration(s.Idle()).String())
 	field("absolute", duration(s.Absolute()).String())
-	field("principal", s.User())
+	field("user", s.User())
 	field("route", s.Route())
 	text = append(appendName(text, "attributes"), '{')
 	for name, v := range attributes.All() {

@@ -45,7 +45,7 @@ func (c Call) createSession() error {
 		Attributes attributes `json:"attributes"`
 		Idle       duration   `json:"idle"`
 		Absolute   duration   `json:"absolute"`
-		User       string     `json:"principal"`
+		User       string     `json:"user"`
 		Label      string     `json:"label"`
 		Remember   bool       `json:"remember"`
 	}

@@ -14,7 +14,7 @@ import (
 
 func TestSessionLifecycle(t *testing.T) {
 	r := newRig(t)
-	path, created := r.create(`{"attributes":{"cart":{"items":[1]}},"idle":"10m","absolute":3600,"principal":"ann"}`)
+	path, created := r.create(`{"attributes":{"cart":{"items":[1]}},"idle":"10m","absolute":3600,"user":"ann"}`)
 	if created.header.Get("ETag") != `"`+created.body["version"].(string)+`"` ||
 		created.header.Get("Klatch-Node") != "n1" {
 		t.Errorf("POST headers = %v, want the version as ETag and Klatch-Node n1", created.header)
@@ -22,7 +22,7 @@ func TestSessionLifecycle(t *testing.T) {
 	if path != "/v1/sessions/"+created.body["id"].(string) {
 		t.Errorf("Location = %q, want the path of the new session", path)
 	}
-	for member, want := range map[string]string{"idle": "10m", "absolute": "1h", "principal": "ann", "route": "n1"} {
+	for member, want := range map[string]string{"idle": "10m", "absolute": "1h", "user": "ann", "route": "n1"} {
 		if created.body[member] != want {
 			t.Errorf("%s is %v, want %s", member, created.body[member], want)
 		}

@@ -78,7 +78,7 @@ func (c *cluster) deliverTo(s sent, nodes ...int) {
 func (c *cluster) subscribe(node int, lastID string, topics ...string) *Subscriber {
 	c.t.Helper()
 	if len(topics) == 0 {
-		topics = []string{"principal:ann"}
+		topics = []string{"user:ann"}
 	}
 	var parsed []Topic
 	for _, s := range topics {

@@ -221,7 +221,7 @@ func TestLogDeduplicatesFeedReplay(t *testing.T) {
 }
 
 func TestTopics(t *testing.T) {
-	for _, s := range []string{"", "session:", "session", "tenant:x", "url:x", "principal:"} {
+	for _, s := range []string{"", "session:", "session", "tenant:x", "url:x", "user:"} {
 		if _, err := ParseTopic("default", s); !errors.Is(err, ErrTopic) ||
 			!strings.Contains(err.Error(), "session:ID") {
 			t.Errorf("ParseTopic(%q) = %v, want ErrTopic with a usage hint", s, err)
@@ -229,7 +229,7 @@ func TestTopics(t *testing.T) {
 	}
 	e := proto.Event{Key: proto.NewKey("default", proto.KindDocument, "d:1"), User: "ann"}
 	for s, want := range map[string]bool{
-		"document:d:1": true, "session:d:1": false, "principal:ann": true, "principal:bob": false, "tenant": true,
+		"document:d:1": true, "session:d:1": false, "user:ann": true, "user:bob": false, "tenant": true,
 	} {
 		if topic, err := ParseTopic("default", s); err != nil || topic.covers(e) != want {
 			t.Errorf("topic %s: covers() = %v, %v, want %v", s, topic.covers(e), err, want)

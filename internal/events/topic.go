@@ -22,7 +22,7 @@ type Topic struct {
 	all    bool      // all events of the tenant
 }
 
-// ParseTopic parses a tenant's topic: session:ID, document:ID, principal:NAME, url:PATH, url:PATH* or tenant.
+// ParseTopic parses a tenant's topic: session:ID, document:ID, user:NAME, url:PATH, url:PATH* or tenant.
 func ParseTopic(tenant, s string) (Topic, error) {
 	what, name, _ := strings.Cut(s, ":")
 	t := Topic{tenant: tenant}
@@ -31,14 +31,14 @@ func ParseTopic(tenant, s string) (Topic, error) {
 		t.key = proto.NewKey(tenant, proto.KindSession, name)
 	case what == "document" && name != "":
 		t.key = proto.NewKey(tenant, proto.KindDocument, name)
-	case what == "principal" && name != "":
+	case what == "user" && name != "":
 		t.user = name
 	case what == "url" && strings.HasPrefix(name, "/"):
 		t.url = plainPath(name)
 	case s == "tenant":
 		t.all = true
 	default:
-		return t, fmt.Errorf("%w %.64q: use session:ID, document:ID, principal:NAME, url:/PATH, url:/PATH* or tenant",
+		return t, fmt.Errorf("%w %.64q: use session:ID, document:ID, user:NAME, url:/PATH, url:/PATH* or tenant",
 			ErrTopic, s)
 	}
 	return t, nil

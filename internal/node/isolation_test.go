@@ -76,7 +76,7 @@ func (n *Node) send(t *testing.T, listener, host, method, path, body string, hea
 func TestTenantDataIsIsolated(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	made := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
-		`{"attributes":{"secret":1},"principal":"ann"}`)
+		`{"attributes":{"secret":1},"user":"ann"}`)
 	var session struct{ ID, Secret, Version string }
 	if err := json.Unmarshal([]byte(made.text), &session); err != nil || made.status != http.StatusCreated {
 		t.Fatalf("create session = %d %s, want 201", made.status, made.text)
@@ -124,8 +124,8 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		"change under the lease": {
 			"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, []string{"Klatch-Lease: " + lease.Token},
 		},
-		"list a user's sessions":   {"http", http.MethodGet, "/v1/principals/USER/sessions", "", nil},
-		"revoke a user's sessions": {"http", http.MethodDelete, "/v1/principals/USER/sessions", "", nil},
+		"list a user's sessions":   {"http", http.MethodGet, "/v1/users/USER/sessions", "", nil},
+		"revoke a user's sessions": {"http", http.MethodDelete, "/v1/users/USER/sessions", "", nil},
 		"read a document":          {"http", http.MethodGet, "/v1/documents/DOC", "", nil},
 		"delete a document":        {"http", http.MethodDelete, "/v1/documents/DOC", "", []string{"If-Match: *"}},
 		"by the admin listener":    {"admin", http.MethodGet, "/v1/sessions/ID", "", []string{"Klatch-Tenant: b"}},
@@ -174,7 +174,7 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet,
-		"http://"+n.Address("http")+"/v1/events?topic=tenant&topic=document:same&topic=principal:ann", nil)
+		"http://"+n.Address("http")+"/v1/events?topic=tenant&topic=document:same&topic=user:ann", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	defer stream.Body.Close()
 	for _, host := range []string{"a.example", "b.example"} {
 		n.send(t, "http", host, http.MethodPut, "/v1/documents/same", host)
-		n.send(t, "http", host, http.MethodPost, "/v1/sessions", `{"principal":"ann"}`)
+		n.send(t, "http", host, http.MethodPost, "/v1/sessions", `{"user":"ann"}`)
 		n.send(t, "http", host, http.MethodPut, "/v1/documents/last-of-"+host, "")
 	}
 	received, buffer := "", make([]byte, 4096)
@@ -316,11 +316,11 @@ func TestTenantHasItsOwnSettings(t *testing.T) {
 	}
 	put()
 	if got := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
-		`{"principal":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
+		`{"user":"ann"}`); !strings.Contains(got.text, `"idle":"7m"`) {
 		t.Errorf("session.idle: %s", got.text)
 	}
 	if got := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions",
-		`{"principal":"ann"}`); got.status != http.StatusConflict {
+		`{"user":"ann"}`); got.status != http.StatusConflict {
 		t.Errorf("session.per-user: %d %s", got.status, got.text)
 	}
 	if got := n.send(t, "app", "a.example", http.MethodPost, "/app",

@@ -76,8 +76,8 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 			Name: name, Alive: true, Meta: proto.NodeMeta{StoreID: store, Store: store, Started: started, State: state},
 		}
 	}
-	vanished := member("n0", "B", 0, proto.Ready)
-	vanished.Alive = false
+	failed := member("n0", "B", 0, proto.Ready)
+	failed.Alive = false
 	for name, test := range map[string]struct {
 		self   cluster.Member
 		others []cluster.Member
@@ -102,7 +102,7 @@ func TestStoreMismatchFavorsOldestNode(t *testing.T) {
 		"the other node leaves": {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, "",
 		},
-		"the other node has failed": {member("n2", "A", 2, proto.Joining), []cluster.Member{vanished}, ""},
+		"the other node has failed": {member("n2", "A", 2, proto.Joining), []cluster.Member{failed}, ""},
 		"the other store is not known": {
 			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, "",
 		},

@@ -132,11 +132,11 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	a, b, listener := startTapped(t, dir, found)
 	s := &suspect{t: t, evidence: found, secrets: map[session.Secret]bool{}}
 	s.follow(a, "topic=tenant")
-	s.follow(b, "topic=principal:ann")
+	s.follow(b, "topic=user:ann")
 
 	var made struct{ ID, Version string }
 	if err := json.Unmarshal([]byte(s.send(a, "http", "POST", "/v1/sessions",
-		`{"attributes":{"n":1},"principal":"ann","label":"phone"}`).text), &made); err != nil {
+		`{"attributes":{"n":1},"user":"ann","label":"phone"}`).text), &made); err != nil {
 		t.Fatal(err)
 	}
 	byID := "/v1/sessions/" + made.ID
@@ -160,12 +160,12 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(204, b, "http", "DELETE", "/v1/session/lease", "", "Klatch-Lease: "+lease)
 
 	before := s.cookie
-	s.expect(200, b, "http", "POST", "/v1/session/rotate", `{"principal":"ann","label":"phone"}`)
+	s.expect(200, b, "http", "POST", "/v1/session/rotate", `{"user":"ann","label":"phone"}`)
 	for _, n := range []*Node{a, b} {
 		s.expect(200, n, "http", "GET", byID, "")
 		s.expect(409, n, "http", "PATCH", byID, `{"n":7}`)
 		s.expect(409, n, "http", "POST", "/v1/session/rotate", "", "Klatch-Session: "+before)
-		s.expect(200, n, "http", "GET", "/v1/principals/ann/sessions", "")
+		s.expect(200, n, "http", "GET", "/v1/users/ann/sessions", "")
 	}
 	s.expect(200, a, "app", "GET", "/app", "")
 	s.expect(200, b, "app", "PUT", "/app?name=x&value=1", "")
@@ -174,8 +174,8 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(404, a, "app", "PUT", "/app", "")
 	s.expect(404, a, "http", "PATCH", "/v1/session", "{}")
 
-	s.send(a, "http", "POST", "/v1/sessions", `{"principal":"bob"}`)
-	s.expect(204, b, "http", "DELETE", "/v1/principals/bob/sessions", "")
+	s.send(a, "http", "POST", "/v1/sessions", `{"user":"bob"}`)
+	s.expect(204, b, "http", "DELETE", "/v1/users/bob/sessions", "")
 	s.expect(404, a, "http", "GET", "/v1/session", "")
 	s.send(a, "http", "POST", "/v1/sessions", `{}`)
 	corrupt, _ := session.ParseToken(s.cookie)
@@ -184,9 +184,9 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
-	b.records.RaiseBarrier()                                         // b may have a replica of the intact record
-	s.expect(404, b, "app", "GET", "/app", "")                       // the visitor can start a new session
-	s.send(b, "http", "POST", "/v1/sessions", `{"principal":"ann"}`) // this session lives until the test ends
+	b.records.RaiseBarrier()                                    // b may have a replica of the intact record
+	s.expect(404, b, "app", "GET", "/app", "")                  // the visitor can start a new session
+	s.send(b, "http", "POST", "/v1/sessions", `{"user":"ann"}`) // this session lives until the test ends
 	alive, _ := session.ParseToken(s.cookie)
 
 	s.expect(200, a, "http", "POST", "/v1/purge", `{"all":true}`)

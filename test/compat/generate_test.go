@@ -69,7 +69,7 @@ func fillSessions(n *node) []exchange {
 	login := func(host, user string) map[string]string {
 		_, body, _ := strings.Cut(n.send(exchange{
 			Request: "POST /v1/sessions", Header: map[string]string{"Host": host}, Want: []string{"201 Created"},
-			Body: `{"principal":"` + user + `","label":"laptop","idle":"never","attributes":{"cart":["tea"]}}`,
+			Body: `{"user":"` + user + `","label":"laptop","idle":"never","attributes":{"cart":["tea"]}}`,
 		}), "\n")
 		var created struct{ Secret string }
 		check(n.t, json.Unmarshal([]byte(body), &created))
@@ -79,19 +79,19 @@ func fillSessions(n *node) []exchange {
 	for _, header := range []map[string]string{ann, ben, shopper} {
 		n.send(exchange{Request: "POST /v1/session/add", Header: header, Body: `{"visits":1}`, Want: ok()})
 	}
-	n.send(exchange{Request: "DELETE /v1/principals/ben/sessions"})
+	n.send(exchange{Request: "DELETE /v1/users/ben/sessions"})
 	once := exchange{
 		Request: "POST /v1/session/add", Body: `{"visits":10}`, Want: ok(`"visits":11`),
 		Header: map[string]string{"Klatch-Session": ann["Klatch-Session"], "Idempotency-Key": "once"},
 	}
 	n.send(once)
 	return []exchange{
-		{Request: "GET /v1/session", Header: ann, Want: ok(`"principal":"ann"`, `"cart":["tea"]`, `"visits":11`)},
+		{Request: "GET /v1/session", Header: ann, Want: ok(`"user":"ann"`, `"cart":["tea"]`, `"visits":11`)},
 		once,
 		{Request: "POST /v1/session/add", Header: ann, Body: `{"visits":1}`, Want: ok(`"visits":12`)},
-		{Request: "GET /v1/principals/ann/sessions", Want: ok(`"label":"laptop"`)},
+		{Request: "GET /v1/users/ann/sessions", Want: ok(`"label":"laptop"`)},
 		{Request: "GET /v1/session", Header: ben, Want: []string{"404 Not Found"}},
-		{Request: "GET /v1/session", Header: shopper, Want: ok(`"principal":"cat"`)},
+		{Request: "GET /v1/session", Header: shopper, Want: ok(`"user":"cat"`)},
 		{Request: "GET /v1/tenants/shop", Want: ok(`"shop.example"`, `"cookie.name":"shopsid"`)},
 	}
 }

@@ -170,7 +170,7 @@ func TestChangeFeedReachesAllDevicesOfAUser(t *testing.T) {
 	devices := make([]*device, 3)
 	leave := make([]func(), 3)
 	for i, n := range s.nodes {
-		devices[i] = &device{t: t, topic: "principal:ann"}
+		devices[i] = &device{t: t, topic: "user:ann"}
 		leave[i] = devices[i].connect(n)
 	}
 	for i := range changes {

@@ -115,7 +115,7 @@ func startShop(t *testing.T) (all nodes, site string) {
 	all.waitHealthy()
 
 	logIn := func(user, label string) {
-		body := fmt.Sprintf(`{"principal":%q,"label":%q,"attributes":{"cart":["oolong"]}}`, user, label)
+		body := fmt.Sprintf(`{"user":%q,"label":%q,"attributes":{"cart":["oolong"]}}`, user, label)
 		all[1].do(http.MethodPost, "/v1/sessions", body, []int{http.StatusCreated})
 	}
 	logIn("grace", "phone")

@@ -70,7 +70,7 @@ func TestConsoleWorksInABrowser(t *testing.T) {
 
 func (o operator) findsASessionByItsCookie() (session string) {
 	made := o.all[1].do(http.MethodPost, "/v1/sessions",
-		`{"principal":"ann","label":"Firefox on Android","attributes":{"cart":["oolong","sencha"]}}`,
+		`{"user":"ann","label":"Firefox on Android","attributes":{"cart":["oolong","sencha"]}}`,
 		[]int{http.StatusCreated})
 	session = "/v1/sessions/" + made.session.ID
 	o.open("/sessions")

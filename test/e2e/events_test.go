@@ -96,12 +96,12 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 		const changes = 60
 		cluster := startNodesOn(t, 3, store)
 		created := cluster[0].do(http.MethodPost, "/v1/sessions",
-			`{"attributes":{"n":0},"principal":"ann","label":"phone"}`, []int{http.StatusCreated})
+			`{"attributes":{"n":0},"user":"ann","label":"phone"}`, []int{http.StatusCreated})
 		path := "/v1/sessions/" + created.session.ID
 		devices := make([]*device, 3)
 		leave := make([]func(), 3)
 		for i, n := range cluster {
-			devices[i] = &device{t: t, topic: "principal:ann"}
+			devices[i] = &device{t: t, topic: "user:ann"}
 			leave[i] = devices[i].connect(n)
 		}
 		var want []string
@@ -130,7 +130,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 		}
 
 		var accepted sync.WaitGroup
-		ended := cluster[1].do(http.MethodDelete, "/v1/principals/ann/sessions", "", []int{http.StatusNoContent})
+		ended := cluster[1].do(http.MethodDelete, "/v1/users/ann/sessions", "", []int{http.StatusNoContent})
 		if len(ended.unconfirmed) > 0 {
 			time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
 		}
@@ -147,7 +147,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 			})
 		}
 		accepted.Wait()
-		again := cluster[2].do(http.MethodPost, "/v1/sessions", `{"principal":"ann"}`, []int{http.StatusCreated})
+		again := cluster[2].do(http.MethodPost, "/v1/sessions", `{"user":"ann"}`, []int{http.StatusCreated})
 		for _, n := range cluster {
 			n.Kill()
 			n.Restart()

@@ -135,7 +135,7 @@ func (n *node) visitOnce() error {
 	if err != nil {
 		return err
 	}
-	rotated, err := n.call(http.MethodPost, "/v1/session/rotate", `{"principal":"anna"}`,
+	rotated, err := n.call(http.MethodPost, "/v1/session/rotate", `{"user":"anna"}`,
 		"Klatch-Session: "+created.session.Secret)
 	if err != nil {
 		return err

@@ -269,7 +269,7 @@ func corruptRecord(t *testing.T, url string, key proto.Key) {
 		t.Fatal(err)
 	}
 	defer opened.Close()
-	if _, err := opened.Put(t.Context(), key, []byte("damaged"), store.PutOptions{TTL: time.Hour}); err != nil {
+	if _, err := opened.Put(t.Context(), key, []byte("corrupt"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 }

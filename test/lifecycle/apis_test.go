@@ -213,7 +213,7 @@ var churnAPIs = []churnAPI{
 	}},
 	{name: "logout everywhere", create: logIn, read: readSession, remove: func(p *process, id string) error {
 		user, _, _ := strings.Cut(id, "/")
-		return deletePath(p, "/v1/principals/"+user+"/sessions")
+		return deletePath(p, "/v1/users/"+user+"/sessions")
 	}},
 	{
 		name: "deleted document",
@@ -233,7 +233,7 @@ var churnAPIs = []churnAPI{
 // logIn creates a session for a new user and returns "USER/SESSION".
 func logIn(p *process) (string, error) {
 	user := rand.Text()
-	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"principal":"`+user+`"}`)
+	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"user":"`+user+`"}`)
 	return user + "/" + created.ID, err
 }
 

@@ -108,7 +108,7 @@ func (s *site) restartCold() *process {
 
 // logInAndLock creates a session, and updates it under its lock.
 func (l *ledger) logInAndLock(p *process) error {
-	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"principal":"`+rand.Text()+`"}`)
+	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"user":"`+rand.Text()+`"}`)
 	if err != nil {
 		return err
 	}

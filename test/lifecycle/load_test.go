@@ -135,7 +135,7 @@ func (c *clients) visit(p *process) error {
 	if err != nil {
 		return err
 	}
-	login := fmt.Sprintf(`{"principal":%q}`, anyName("user", 100))
+	login := fmt.Sprintf(`{"user":%q}`, anyName("user", 100))
 	rotated, err := p.call(requestTimeout, http.MethodPost, apiPort+"/v1/session/rotate", login,
 		"Klatch-Session", strings.TrimPrefix(created.cookie(), "klatch="))
 	if err != nil {

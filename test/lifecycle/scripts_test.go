@@ -212,7 +212,7 @@ func (s *site) partitionedLogout() {
 
 	wait := s.beginAdd(victim, "klatch="+created.Secret, 2*time.Second, sessionLoaded)
 	s.isolate(victim, others)
-	for _, path := range []string{"/v1/sessions/" + created.ID, "/v1/principals/" + user + "/sessions"} {
+	for _, path := range []string{"/v1/sessions/" + created.ID, "/v1/users/" + user + "/sessions"} {
 		got := s.wantStatus(http.StatusNoContent, others[0], http.MethodDelete, apiPort+path)
 		s.wantIn("Klatch-Unconfirmed", got.header.Get("Klatch-Unconfirmed"), victim.name)
 	}

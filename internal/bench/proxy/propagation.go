@@ -14,7 +14,7 @@ import (
 
 const (
 	devices      = 3 // of the user
-	eventsPath   = "/v1/events?topic=principal%3A" + user
+	eventsPath   = "/v1/events?topic=user%3A" + user
 	eventTimeout = 30 * time.Second
 )
 

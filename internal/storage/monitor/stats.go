@@ -40,7 +40,7 @@ var (
 	verbNames    = [verbs]string{"get", "get_many", "put", "delete", "transact", "list"}
 	spanNames    = [verbs]string{"store get", "store get many", "store put", "store delete", "store transact"}
 	outcomeNames = [outcomes]string{
-		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "damaged", "full", "overloaded",
+		"ok", "not_found", "conflict", "refused", "unavailable", "ambiguous", "corrupt", "full", "overloaded",
 	}
 )
 
@@ -104,7 +104,7 @@ func (s *Store) count(o operation, write bool) {
 type Count struct {
 	Kind    string // see proto.Kind
 	Verb    string // get, get_many, put, delete, transact or list
-	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, damaged, full or overloaded
+	Outcome string // ok, not_found, conflict, refused, unavailable, ambiguous, corrupt, full or overloaded
 	N       uint64
 }
 
