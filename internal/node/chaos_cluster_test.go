@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/cluster"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record"
 	"klatch/internal/secret"
@@ -37,8 +38,6 @@ type rig struct {
 	voters    func() []string // see engine
 	// onReplica receives the replicas in place of the record engine; may be nil.
 	onReplica func(*chaosEngine, proto.Sender, proto.Replica, time.Time)
-	// onPut is called after the store has accepted a single write; may be nil.
-	onPut func(proto.Key, []byte)
 	// onStart is called with each new incarnation; may be nil.
 	onStart func(*chaosEngine)
 
@@ -67,9 +66,10 @@ var simSecret = aSecret(0)
 // chaosEngine is one incarnation of a node, from a start to the next crash or shutdown.
 type chaosEngine struct {
 	engine
-	store    *faultyStore
-	requests atomic.Int32 // of chaos clients, in flight
-	drained  atomic.Bool  // the node accepts no more of them
+	store     *faultyStore
+	registers registers
+	requests  atomic.Int32 // of chaos clients, in flight
+	drained   atomic.Bool  // the node accepts no more of them
 }
 
 // newRig starts n nodes and waits for the cluster to converge.
@@ -142,6 +142,7 @@ func (c *chaosNode) start() {
 		now:         skewedClock(c.clock, c.drift),
 		logger:      zap.NewNop(),
 	}
+	e.register = func(*cluster.Mux) { e.registers = newRegisters(e.records) } // before any message arrives
 	if on := c.rig.onReplica; on != nil {
 		e.interceptReplica = func(from proto.Sender, r proto.Replica, began time.Time) { on(e, from, r, began) }
 	}

@@ -15,12 +15,10 @@ import (
 	"klatch/proto"
 )
 
-// recordWorkload uses sessions, locks, documents and Redis keys, and checks the history against every guarantee.
+// recordWorkload uses sessions, locks, documents and registers, and checks the history against every guarantee.
 func recordWorkload(s *simulation) {
 	s.sticky = s.random.IntN(2) == 0
 	s.disturbReplicas(s.seed)
-	redis := &redisWrites{}
-	s.onPut = redis.noteStored
 	s.begin()
 
 	recorder := history.NewRecorder(time.Now)
@@ -44,7 +42,7 @@ func recordWorkload(s *simulation) {
 		s.clients.Go(func() { c.run(s.until) })
 	}
 	for i := range 2 {
-		c := &redisClient{client("r", 9+i), redis}
+		c := &registerClient{client("r", 9+i)}
 		s.clients.Go(func() { c.run(s.until) })
 	}
 	s.inject(commonFaults...)
@@ -64,7 +62,7 @@ func (r *rig) check(h history.History, keys *keys) {
 	t, givenUp := r.t, writesGivenUp(h)
 	r.agree(keys, givenUp)
 	final, err := keys.final(r.nodes[0])
-	if err := errors.Join(err, r.finalDocuments(final, givenUp), r.finalRedisKeys(final, givenUp)); err != nil {
+	if err := errors.Join(err, r.finalDocuments(final, givenUp), r.finalRegisters(final, givenUp)); err != nil {
 		t.Fatal(err)
 	}
 	var broken history.Violations

@@ -137,11 +137,7 @@ func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Re
 // Put implements store.Store.
 func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	return change(ctx, s, key, func(ctx context.Context) (store.CAS, error) {
-		cas, err := s.store.Put(ctx, key, value, opts)
-		if on := s.node.rig.onPut; on != nil && err == nil {
-			on(key, value)
-		}
-		return cas, err
+		return s.store.Put(ctx, key, value, opts)
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -40,7 +39,7 @@ func (r *rig) checkCoherence(wait time.Duration, nodes ...*chaosNode) coherence 
 				continue
 			}
 			total.served++
-			// Documents and Redis values leave tombstones, so a missing one was only garbage-collected.
+			// Documents and registers leave tombstones, so a missing one was only garbage-collected.
 			deleted := stored == 0 && key.Kind == proto.KindSession
 			if deleted || served < stored {
 				total.stale++
@@ -69,8 +68,6 @@ func (r *rig) storedVersion(key proto.Key) proto.Version {
 	case *proto.Session:
 		return value.Changed
 	case *proto.Document:
-		return value.Version
-	case *keyspace.Value:
 		return value.Version
 	}
 	r.t.Fatalf("the coherence check does not know the type %T of %s", decoded, key)

@@ -30,7 +30,6 @@ import (
 func inWarmRig(t *testing.T, test func(r *rig, kinds []cachedKind)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 2, netsim.Options{Seed: anySeed})
-		r.configure = func(c *Config) { c.Redis = "127.0.0.1:0" }
 		r.start()
 		test(r, r.cacheEachKind())
 	})
@@ -60,7 +59,7 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 		e := c.running()
 		n := &Node{engine: engine{
 			logger: zap.NewNop(), problems: health.New(zap.NewNop()),
-			records: e.records, sessions: e.sessions, documents: e.documents, values: e.values,
+			records: e.records, sessions: e.sessions, documents: e.documents,
 			tenants: e.tenants, purges: e.purges, events: e.events,
 		}}
 		n.handleRollback(rollback.Event{Lost: time.Now()})

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch/cluster"
 	"klatch/internal/document"
-	"klatch/internal/keyspace"
+	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
@@ -33,17 +32,14 @@ func (r *rig) cacheEachKind() []cachedKind {
 	r.t.Helper()
 	ctx, first := context.Background(), r.nodes[0].running()
 	login, err := first.sessions.Create(ctx, session.Draft{User: "alice"})
-	id, key := r.nodes[0].create("v"), []byte("key")
-	set := func(e *chaosEngine, v *keyspace.Value) error {
-		return e.values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, key, v) })
-	}
+	id := r.nodes[0].create("v")
 	load := func(id string) func(*chaosEngine) error {
 		return func(e *chaosEngine) error {
 			return second(e.sessions.Load(ctx, id, session.LoadOptions{Passive: true}))
 		}
 	}
 	_, _, put := first.documents.Put(ctx, "doc", document.Draft{}, document.Condition{})
-	if err := errors.Join(err, put, set(first, &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{key}}),
+	if err := errors.Join(err, put, first.registers.set(ctx, "key", "v"),
 		second(first.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"}))); err != nil {
 		r.t.Fatal(err)
 	}
@@ -58,12 +54,12 @@ func (r *rig) cacheEachKind() []cachedKind {
 			_, _, err := e.documents.Delete(ctx, "doc", document.Condition{})
 			return err
 		}},
-		{"Redis key", func(e *chaosEngine) error {
-			if v, err := e.values.Get(ctx, 0, key); v != nil || err != nil {
+		{"register", func(e *chaosEngine) error {
+			if v, err := e.registers.get(ctx, "key", record.Local); len(v.Body) > 0 || err != nil {
 				return err
 			}
 			return errRemoved
-		}, func(e *chaosEngine) error { return set(e, nil) }},
+		}, func(e *chaosEngine) error { return e.registers.set(ctx, "key", "") }},
 		{"cached response", func(e *chaosEngine) error {
 			if _, err := e.purges.Latest(ctx, "t"); err != nil || e.purges.Alive("t", 0, "tag") {
 				return err
@@ -154,7 +150,7 @@ func inOutageRigs(t *testing.T, name string, embedded, available bool, test func
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				r := makeRig(t, 4, netsim.Options{Seed: anySeed})
-				r.configure = func(c *Config) { c.Redis, c.Near.PreferAvailability = "127.0.0.1:0", available }
+				r.configure = func(c *Config) { c.Near.PreferAvailability = available }
 				if embedded {
 					r.voters = func() []string { return []string{"n1", "n2", "n3"} }
 				}
@@ -289,24 +285,6 @@ func TestOutagePrefersAvailabilityIfConfigured(t *testing.T) {
 	})
 }
 
-func TestRedisTrackingInvalidatesDuringAPartition(t *testing.T) {
-	t.Parallel()
-	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
-		var notified atomic.Bool
-		tracker := r.n3.running().values.NewTracker(func([]string) { notified.Store(true) })
-		defer tracker.Close()
-		tracker.Track(0, []byte("cached"))
-		time.Sleep(10 * time.Second)
-		if notified.Load() {
-			r.t.Error("got an invalidation in a healthy cluster, want none")
-		}
-		r.isolate()
-		if r.n1.removeAll(r.kinds); !notified.Load() {
-			r.t.Error("got no invalidation within the staleness bound, want one")
-		}
-	})
-}
-
 func TestTenantRemovalArrivesThroughTheStoreDuringAPartition(t *testing.T) {
 	t.Parallel()
 	inOutageRigs(t, "gossip only", false, false, func(r *outageRig) {
@@ -323,7 +301,7 @@ func TestOutageOfZeroServesNothingBeyondMaxAge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
-		r.configure = func(c *Config) { c.Redis, c.Near.MaxAge, c.Near.StaleIfError = "127.0.0.1:0", 20*time.Second, 0 }
+		r.configure = func(c *Config) { c.Near.MaxAge, c.Near.StaleIfError = 20*time.Second, 0 }
 		n := r.nodes[0]
 		n.down = n.faults.isDown
 		r.start()

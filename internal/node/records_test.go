@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
@@ -82,17 +81,16 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 	})
 }
 
-// setValues sets the Redis keys "0" to "n-1" to 10 KiB each.
-func (r *rig) setValues(values *keyspace.Manager, n int) {
+// setRegisters sets the registers "0" to "n-1" to 10 KiB each.
+func (r *rig) setRegisters(e *chaosEngine, n int) {
 	r.t.Helper()
-	value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 10<<10)}}
 	for i := range n {
-		r.must(values.Do(r.t.Context(), func(u *keyspace.Txn) error { return u.Set(0, fmt.Append(nil, i), value) }))
+		r.must(e.registers.set(r.t.Context(), fmt.Sprint(i), strings.Repeat("x", 10<<10)))
 	}
 	synctest.Wait()
 }
 
-func TestRedisValuesMayUseTheWholeNearCache(t *testing.T) {
+func TestBulkKindsMayUseTheWholeNearCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 1 << 20
@@ -100,14 +98,14 @@ func TestRedisValuesMayUseTheWholeNearCache(t *testing.T) {
 		r.configure = func(c *Config) { c.Near.MaxBytes = budget }
 		r.start()
 		node := r.nodes[0].running()
-		r.setValues(node.values, 200)
+		r.setRegisters(node, 200)
 		if got := node.records.Stats().Bytes; got < budget*9/10 || got > budget {
 			t.Errorf("the near cache holds %d bytes, want just under %d", got, budget)
 		}
 	})
 }
 
-func TestRedisValuesCannotEvictAllOtherKinds(t *testing.T) {
+func TestBulkKindsCannotEvictAllOtherKinds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const budget, documents = 1 << 20, 40 // the documents need just under half
@@ -120,8 +118,8 @@ func TestRedisValuesCannotEvictAllOtherKinds(t *testing.T) {
 			_, _, err := node.documents.Put(t.Context(), fmt.Sprint(i), draft, document.Condition{})
 			r.must(err)
 		}
-		for range 8 { // makes the values more popular than the documents
-			r.setValues(node.values, 120)
+		for range 8 { // makes the registers more popular than the documents
+			r.setRegisters(node, 120)
 		}
 		before := node.records.Stats()
 		for i := range documents {
@@ -134,24 +132,24 @@ func TestRedisValuesCannotEvictAllOtherKinds(t *testing.T) {
 	})
 }
 
-func TestCoherenceCheckCoversRedisValues(t *testing.T) {
+func TestCoherenceCheckCoversKindsOfModules(t *testing.T) {
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {
 		ctx := r.t.Context()
-		r.setValues(r.nodes[0].running().values, 2)
-		r.wantCoherence(3, 0) // includes the cached absence of the flush marker
+		r.setRegisters(r.nodes[0].running(), 2)
+		r.wantCoherence(2, 0)
 
 		var keys []proto.Key
-		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: keyspace.Kind}
+		prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: kindRegister}
 		r.must(store.List(ctx, r.store, prefix, func(key proto.Key, _ store.Record) error {
 			keys = append(keys, key)
 			return nil
 		}))
-		newer := &keyspace.Value{}
+		newer := &proto.Document{}
 		newer.Stamp(r.nodes[0].running().records.Clock.Next(0), 99)
 		_, err := r.store.Put(ctx, keys[0], newer.Encode(), store.PutOptions{TTL: time.Hour})
 		r.must(errors.Join(err, r.store.Delete(ctx, keys[1], store.Any))) // garbage collection is not staleness
-		r.wantCoherence(3, 1)
+		r.wantCoherence(2, 1)
 	})
 }
 
@@ -163,20 +161,14 @@ func TestTombstonesOutliveStaleIfError(t *testing.T) {
 		r.configure = func(c *Config) { c.Near.StaleIfError = outage }
 		r.start()
 		node, ctx := r.nodes[0].running(), t.Context()
-		r.setValues(node.values, 1)
-		r.must(node.values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, []byte("0"), nil) }))
 		_, _, err := node.documents.Delete(ctx, "a", document.Condition{})
 		r.must(err)
 		r.nodes[0].leave()
 
 		time.Sleep(outage + time.Minute)
-		for _, kind := range []proto.Kind{proto.KindDocument, keyspace.Kind} {
-			got := 0
-			count := func(proto.Key, store.Record) error { got++; return nil }
-			r.must(store.List(ctx, r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: kind}, count))
-			if got != 1 {
-				t.Errorf("the store has %d tombstones of kind %s after %s, want 1", got, kind, outage)
-			}
+		got, err := store.Count(ctx, r.store, proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindDocument})
+		if got != 1 || err != nil {
+			t.Errorf("tombstones after %s = %d, %v, want 1", outage, got, err)
 		}
 	})
 }

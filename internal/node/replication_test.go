@@ -4,13 +4,13 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"klatch/internal/config"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit"
@@ -41,9 +41,9 @@ func (r *rig) storeReads() (misses, revalidated uint64) {
 
 func TestReplicasServeEveryKind(t *testing.T) {
 	t.Parallel()
-	inReplicatingRig(t, 2, func(c *Config) { c.Redis = "127.0.0.1:0" }, func(r *rig) {
+	inReplicatingRig(t, 2, nil, func(r *rig) {
 		kinds := r.cacheEachKind()
-		// Two sessions, a user, a document and a Redis key.
+		// Two sessions, a user, a document and a register.
 		if used := r.nodes[1].near().ReplicasUsed; used != 5 {
 			r.t.Errorf("%d replicas were used, want 5", used)
 		}
@@ -95,24 +95,22 @@ func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
 func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	inReplicatingRig(t, 3, func(c *Config) { c.Redis, c.Near.MaxBytes = "127.0.0.1:0", 16<<20 }, func(r *rig) {
+	inReplicatingRig(t, 3, func(c *Config) { c.Near.MaxBytes = 16 << 20 }, func(r *rig) {
 		const keys = 250 // written once per second
 		writer, readers := r.nodes[0], r.nodes[1:]
-		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 12<<10)}}
+		value := strings.Repeat("x", 12<<10)
 		// withheld returns the writes of the last second that were not replicated.
 		withheld := func(seconds int, read bool) (n uint64) {
 			for range seconds {
 				n = writer.near().ReplicasWithheld
 				for i := range keys {
-					key := []byte(fmt.Sprint(i))
+					key := fmt.Sprint(i)
 					for _, reader := range readers {
 						if read {
-							noError(r.t, second(reader.running().values.Get(r.t.Context(), 0, key)))
+							noError(r.t, second(reader.running().registers.get(r.t.Context(), key, record.Local)))
 						}
 					}
-					noError(r.t, writer.running().values.Do(r.t.Context(), func(u *keyspace.Txn) error {
-						return u.Set(0, key, value)
-					}))
+					noError(r.t, writer.running().registers.set(r.t.Context(), key, value))
 					time.Sleep(time.Second / keys)
 				}
 			}

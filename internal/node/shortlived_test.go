@@ -15,7 +15,7 @@ import (
 func withProgram(t *testing.T, test func(server, program *chaosNode, kinds []cachedKind)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 2, netsim.Options{Seed: anySeed})
-		r.configure = func(c *Config) { c.Redis, c.Join = "127.0.0.1:0", nil }
+		r.configure = func(c *Config) { c.Join = nil }
 		server, program := r.nodes[0], r.nodes[1]
 		r.network.Partition(addrs(server), addrs(program))
 		server.start()

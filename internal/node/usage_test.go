@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"testing"
 	"time"
@@ -11,7 +10,6 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/session"
@@ -20,21 +18,7 @@ import (
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
-	n := startWithQuota(t, quota.Limits{Sessions: 1, Cache: 3 << 20})
-	for _, step := range []struct {
-		key  string
-		want error
-	}{{"a", nil}, {"b", store.ErrOverQuota}} {
-		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{make([]byte, 2<<20)}}
-		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(step.key), value) })
-		if !errors.Is(err, step.want) {
-			t.Errorf("setting %s to 2 MiB: got %v, want %v", step.key, err, step.want)
-		}
-	}
-	evictAll := quota.Reclaim{Tenant: proto.DefaultTenant, Policy: quota.AllKeysLRU}
-	if usage, err := n.reclaimValues(t.Context(), evictAll); err != nil || usage[quota.Cache] == 0 {
-		t.Errorf("without a Redis listener, reclaimValues() = %v, %v, want no eviction", usage, err)
-	}
+	n := startWithQuota(t, quota.Limits{Sessions: 1})
 	if _, err := n.sessions.Create(t.Context(), session.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
 		t.Errorf("Create() = %v, want over-quota", err)
 	}
@@ -43,7 +27,8 @@ func TestNodeAppliesQuotas(t *testing.T) {
 // startWithQuota starts a node on an empty store.
 func startWithQuota(t *testing.T, limits quota.Limits) *Node {
 	config := valid()
-	config.Store, config.Quota, config.RedisProtected = "memory:", limits, []string{"sess:*"}
+	config.Store = "memory:"
+	config.Quota = limits
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
@@ -68,31 +53,6 @@ func TestIdempotencyQuotaSparesDeletes(t *testing.T) {
 	}
 	if _, _, err := n.documents.Delete(once("c"), "d", document.Condition{}); err != nil {
 		t.Errorf("Delete() with an idempotency key = %v, want nil", err)
-	}
-}
-
-func TestSessionQuotaSparesShortLocks(t *testing.T) {
-	n := startWithQuota(t, quota.Limits{Sessions: 1, Cache: 1})
-	for _, c := range []struct {
-		key      string
-		bytes    int
-		ttl      time.Duration
-		nx, want bool
-	}{
-		{"sess:1_LOCK", 20, 30 * time.Second, true, true},
-		{"sess:plain", 20, 30 * time.Second, false, false},
-		{"sess:large", 300, 30 * time.Second, true, false},
-		{"sess:lasting", 20, time.Hour, true, false},
-		{"cache:1", 20, 30 * time.Second, true, false},
-	} {
-		value := &keyspace.Value{
-			Type: keyspace.StringValue, Members: [][]byte{make([]byte, c.bytes)},
-			Expires: time.Now().Add(c.ttl), Lock: c.nx,
-		}
-		err := n.values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(c.key), value) })
-		if (err == nil) != c.want {
-			t.Errorf("setting %s = %v, want success: %v", c.key, err, c.want)
-		}
 	}
 }
 

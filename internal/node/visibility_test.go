@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/testkit/netsim"
@@ -28,7 +27,7 @@ type writePath struct {
 
 // writePaths covers each kind of record, and each entry point of the record engine.
 func (r *rig) writePaths() []writePath {
-	ctx, id, key := context.Background(), r.nodes[0].create(""), []byte("key")
+	ctx, id := context.Background(), r.nodes[0].create("")
 	readSession := func(n *chaosNode) string { return n.read(id, record.Session) }
 	readDocument := func(n *chaosNode) string {
 		d, err := n.running().documents.Get(ctx, "doc", document.ReadOptions{})
@@ -71,14 +70,6 @@ func (r *rig) writePaths() []writePath {
 				[]document.Change{{ID: "other", Draft: draft}, {ID: "doc", Draft: draft}})
 			r.must(err)
 		}, readDocument},
-		{"Redis key", func(n *chaosNode, value string) {
-			v := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{[]byte(value)}}
-			r.must(n.running().values.Do(ctx, func(u *keyspace.Txn) error { return u.Set(0, key, v) }))
-		}, func(n *chaosNode) string {
-			v, err := n.running().values.Get(ctx, 0, key)
-			r.must(err)
-			return string(v.Members[0])
-		}},
 	}
 }
 
@@ -86,11 +77,7 @@ func inVisibilityRig(t *testing.T, confirm bool, test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: oneWay}})
-		r.configure = func(c *Config) {
-			if c.Near.ConfirmWrites = confirm; !confirm {
-				c.RedisConsistency = []keyspace.Rule{{Pattern: "*", Mode: keyspace.Async}}
-			}
-		}
+		r.configure = func(c *Config) { c.Near.ConfirmWrites = confirm }
 		r.start()
 		test(r)
 	})

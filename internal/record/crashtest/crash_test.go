@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/keyspace"
 	"klatch/internal/record"
 	"klatch/internal/session"
 	"klatch/internal/storage/intent"
+	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 )
 
@@ -26,32 +25,30 @@ func TestCrashLosesOnlyPlainUpdates(t *testing.T) {
 	lost := map[kind]int{}
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
-			w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), states: map[subject][]string{}}
+			w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0))}
+			w.Model = crash.NewModel(w.read)
 			w.start()
 			defer func() { w.stop() }()
-			steps := []func(){w.changeSession, w.changeDocument, w.changeString, w.changeHash}
+			steps := []func(){w.changeSession, w.changeDocument}
 			for range 20 {
-				for range 20 {
+				for range 10 {
 					steps[w.random.IntN(len(steps))]()
-					time.Sleep(300 * time.Millisecond) // the collector runs after a second
+					time.Sleep(300 * time.Millisecond)
 				}
 				w.stop()
 				w.shards.Crash(func(n int) int { return w.random.IntN(n + 1) })
 				w.start()
-				for s, allowed := range w.states {
-					got := w.read(s)
-					if !slices.Contains(allowed, got) {
-						t.Fatalf("seed %d: %v is %q after a crash, want one of %q", seed, s, got, allowed)
-					}
-					if got != allowed[len(allowed)-1] {
-						lost[s.kind]++
-					}
-					w.states[s] = []string{got}
+				undone, err := w.Check()
+				if err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+				for _, s := range undone {
+					lost[s.kind]++
 				}
 			}
 		})
 	}
-	if len(lost) != 4 {
+	if len(lost) != 2 {
 		t.Errorf("lost updates = %v, want some of each kind", lost)
 	}
 }
@@ -61,8 +58,6 @@ type kind string
 const (
 	sessionKind  kind = "session"
 	documentKind kind = "document"
-	stringKind   kind = "string"
-	hashKind     kind = "hash"
 )
 
 // subject is something that a client can read.
@@ -71,21 +66,17 @@ type subject struct {
 	id   string
 }
 
-// absent is the state of a subject that does not exist.
-const absent = "absent"
-
 // world is one node, its store, and the model.
 type world struct {
+	*crash.Model[subject]
 	t      *testing.T
 	random *rand.Rand
 	shards fake.Shards
 
 	sessions  *session.Manager
 	documents *document.Manager
-	values    *keyspace.Manager
 	stop      func()
 
-	states  map[subject][]string // that a crash may leave, the current one last
 	cookies [2]session.Secret
 	counter uint64
 }
@@ -99,12 +90,9 @@ func (w *world) start() {
 	w.check(err)
 	w.documents, err = document.New(document.Options{Records: engine, Tenant: "t"})
 	w.check(err)
-	w.values, err = keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
-	w.check(err)
 	w.stop = func() {
 		w.check(w.sessions.Close())
 		w.documents.Close()
-		w.values.Close()
 		engine.Close()
 		transactions.Close()
 	}
@@ -128,56 +116,25 @@ func (w *world) pair(k kind) (a, b subject) {
 	return subject{k, fmt.Sprint(k, i)}, subject{k, fmt.Sprint(k, 1-i)}
 }
 
-// keep notes that the current state of the subjects must survive a crash.
-func (w *world) keep(subjects ...subject) {
-	for _, s := range subjects {
-		w.states[s] = []string{w.read(s)}
-	}
-}
-
-// updated notes a write that a crash may undo, unless it has created the subject.
-func (w *world) updated(s subject) {
-	w.states[s] = slices.DeleteFunc(w.states[s], func(state string) bool { return state == absent })
-	w.states[s] = append(w.states[s], w.read(s))
-}
-
-func (w *world) read(s subject) (state string) {
+func (w *world) read(s subject) string {
 	ctx := w.t.Context()
 	switch s.kind {
 	case sessionKind:
 		found, err := w.sessions.Load(ctx, s.id, session.LoadOptions{Passive: true})
 		if errors.Is(err, session.ErrNotFound) || err == nil && w.sessions.Rotated(ctx, found) {
-			return absent
+			return crash.Absent
 		}
 		w.check(err)
 		value, _ := found.Get("a")
 		return fmt.Sprintf("%s %s, locked: %t", found.User(), value.Data, found.Lease() != nil)
-	case documentKind:
+	default:
 		found, err := w.documents.Get(ctx, s.id, document.ReadOptions{})
 		if errors.As(err, new(*document.AbsentError)) {
-			return absent
+			return crash.Absent
 		}
 		w.check(err)
 		return string(found.Body)
 	}
-	w.transact(func(u *keyspace.Txn) error {
-		value, err := u.Get(0, []byte(s.id))
-		switch {
-		case value == nil:
-			state = absent
-		case s.kind == stringKind:
-			state = string(value.Members[0])
-		default:
-			hash, size := keyspace.Open(u, 0, []byte(s.id), keyspace.HashValue, value), 0
-			for field := range hash.Fields(0, hash.Len()) {
-				size += len(field.Key)
-			}
-			state = fmt.Sprintf("%d fields of %d bytes", hash.Len(), size)
-			return hash.Err()
-		}
-		return err
-	})
-	return state
 }
 
 func (w *world) changeSession() {
@@ -189,7 +146,7 @@ func (w *world) changeSession() {
 		s, err = w.sessions.Create(ctx, session.Draft{Idle: 24 * time.Hour})
 		w.check(err)
 		*cookie = s.Token().Secret
-		w.keep(subject{sessionKind, s.ID()})
+		w.Keep(subject{sessionKind, s.ID()})
 		return
 	}
 	w.check(err)
@@ -213,11 +170,11 @@ func (w *world) changeSession() {
 		time.Sleep(2 * time.Second)
 	default:
 		w.check(w.sessions.Commit(ctx, s, session.CommitOptions{}))
-		w.updated(current)
+		w.Updated(current)
 		return
 	}
 	w.check(err)
-	w.keep(current, subject{sessionKind, s.ID()})
+	w.Keep(current, subject{sessionKind, s.ID()})
 }
 
 func (w *world) changeDocument() {
@@ -227,95 +184,17 @@ func (w *world) changeDocument() {
 	switch w.random.IntN(8) {
 	case 0:
 		_, _, err = w.documents.Delete(ctx, a.id, document.Condition{})
-		w.keep(a)
+		w.Keep(a)
 	case 1:
 		_, _, err = w.documents.Transact(ctx, []document.Change{{ID: a.id, Draft: &draft}, {ID: b.id, Draft: &draft}})
-		w.keep(a, b)
+		w.Keep(a, b)
 	case 2: // a retry would find the idempotency record
 		once := record.WithOperation(ctx, w.documents.Operation(nil, string(w.unique())))
 		_, _, err = w.documents.Put(once, a.id, draft, document.Condition{})
-		w.keep(a)
+		w.Keep(a)
 	default:
 		_, _, err = w.documents.Put(ctx, a.id, draft, document.Condition{})
-		w.updated(a)
+		w.Updated(a)
 	}
 	w.check(err)
-}
-
-func (w *world) transact(work func(*keyspace.Txn) error) {
-	w.t.Helper()
-	w.check(w.values.Do(w.t.Context(), work))
-}
-
-func (w *world) set(value *keyspace.Value, subjects ...subject) {
-	w.transact(func(u *keyspace.Txn) (err error) {
-		for _, s := range subjects {
-			err = errors.Join(err, u.Set(0, []byte(s.id), value))
-		}
-		return err
-	})
-}
-
-func (w *world) text() *keyspace.Value {
-	return &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{w.unique()}}
-}
-
-func (w *world) changeString() {
-	a, b := w.pair(stringKind)
-	value := w.text()
-	switch w.random.IntN(14) {
-	case 0:
-		w.set(nil, a)
-	case 1:
-		w.set(value, a, b)
-		w.keep(b)
-	case 2:
-		value.Lock = true
-		w.set(value, a)
-	case 3: // a delete that finds nothing
-		value.Expires = time.Now().Add(time.Second)
-		w.set(value, a)
-		time.Sleep(time.Second)
-		w.set(nil, a)
-	case 4: // a write that depends on a read
-		w.transact(func(u *keyspace.Txn) error {
-			defer u.Isolate()
-			_, err := u.Get(0, []byte(b.id))
-			return errors.Join(err, u.Set(0, []byte(a.id), value))
-		})
-		w.keep(b)
-	case 5: // a pipeline
-		w.transact(func(u *keyspace.Txn) error {
-			return errors.Join(u.Set(0, []byte(a.id), nil), u.Set(0, []byte(a.id), value))
-		})
-	case 6:
-		w.check(w.values.Flush(w.t.Context(), 0))
-		w.keep(b)
-		w.keep(w.pair(hashKind))
-	default:
-		w.set(value, a)
-		w.updated(a)
-		return
-	}
-	w.keep(a)
-}
-
-// changeHash adds fields, possibly enough to need pages, or replaces the hash with a small one.
-func (w *world) changeHash() {
-	a, _ := w.pair(hashKind)
-	replace := w.random.IntN(4) == 0
-	fields := []int{1, 1, 1, 200}[w.random.IntN(4)]
-	w.transact(func(u *keyspace.Txn) error {
-		if replace {
-			small := &keyspace.Value{Type: keyspace.HashValue, Members: [][]byte{w.unique(), w.unique()}}
-			return u.Set(0, []byte(a.id), small)
-		}
-		value, err := u.Get(0, []byte(a.id))
-		hash := keyspace.Open(u, 0, []byte(a.id), keyspace.HashValue, value)
-		for range fields {
-			hash.SetField(w.unique(), make([]byte, 400))
-		}
-		return errors.Join(err, hash.Err())
-	})
-	w.updated(a)
 }

@@ -10,6 +10,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/session"
+	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -33,8 +34,6 @@ func TestDeletesWorkWithoutSpace(t *testing.T) {
 		w.check(err)
 		_, _, err = w.documents.Put(ctx, "d", document.Draft{}, document.Condition{})
 		w.check(err)
-		text := subject{stringKind, "s"}
-		w.set(w.text(), text)
 		full.Store(true)
 
 		_, err = w.sessions.DeleteCookie(ctx, first.Token())
@@ -47,12 +46,11 @@ func TestDeletesWorkWithoutSpace(t *testing.T) {
 		time.Sleep(7 * time.Second)
 		_, _, err = w.documents.Delete(ctx, "d", document.Condition{})
 		w.check(err)
-		w.set(nil, text)
 
-		deleted := []subject{{sessionKind, first.ID()}, {sessionKind, second.ID()}, {documentKind, "d"}, text}
+		deleted := []subject{{sessionKind, first.ID()}, {sessionKind, second.ID()}, {documentKind, "d"}}
 		for _, source := range []string{"cache", "store"} {
 			for _, s := range deleted {
-				if got := w.read(s); got != absent {
+				if got := w.read(s); got != crash.Absent {
 					t.Errorf("%v is %q in the %s, want it absent", s, got, source)
 				}
 			}
