@@ -99,7 +99,7 @@ func TestRevalidatedGzipIsNotForEveryClient(t *testing.T) {
 			p := newSimulatedProxy(t, origin.serve, compressing)
 			send(p, http.MethodGet, textURL, acceptsGzip)
 			send(p, method, textURL, "Cache-Control: no-cache")
-			head := p.memory.get(cacheKey{"shop", textURL}).objects[0].Head
+			head := p.cache.memory.get(cacheKey{"shop", textURL}).objects[0].Head
 			restored := newSimulatedProxy(t, origin.serve).opts.Policy.Restore(head) // without compression
 			if restored.Matches(http.Header{}) {
 				t.Errorf("after %s, the gzip body matches a request without Accept-Encoding", method)
@@ -125,7 +125,7 @@ func TestDecompressionHasItsOwnBudget(t *testing.T) {
 		origin := &textOrigin{gzip: "if asked"}
 		p := newSimulatedProxy(t, origin.serve, compressing)
 		send(p, http.MethodGet, textURL, acceptsGzip)
-		p.codecs.budget.AllowN(time.Now(), p.codecs.budget.Burst())
+		p.replier.codecs.budget.AllowN(time.Now(), p.replier.codecs.budget.Burst())
 		wantPage(t, send(p, http.MethodGet, textURL, "Accept-Encoding: zstd"), "")
 		wantPage(t, send(p, http.MethodGet, textURL), "")
 		wantCounts(t, p, origin, 1, 1)

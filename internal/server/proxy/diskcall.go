@@ -9,15 +9,15 @@ const (
 	maxOverdue = 16
 )
 
-// callDisk returns the result of call, or nil if that takes longer than diskTimeout or the disk is skipped. File system
-// calls cannot be canceled, so call may outlive callDisk.
-func (p *Proxy) callDisk(call func() *object) *object {
+// call returns the result of do, or nil if that takes longer than diskTimeout or the disk is skipped. File system
+// calls cannot be canceled, so do may still be running afterwards.
+func (d *diskTier) call(do func() *object) *object {
 	result, abandoned := make(chan *object), make(chan struct{})
-	started := p.disk.overdue.Load() < maxOverdue && p.tasks.Go(func() {
+	started := d.overdue.Load() < maxOverdue && d.tasks.Go(func() {
 		select {
-		case result <- call():
+		case result <- do():
 		case <-abandoned:
-			p.disk.overdue.Add(-1)
+			d.overdue.Add(-1)
 		}
 	})
 	if !started {
@@ -27,9 +27,9 @@ func (p *Proxy) callDisk(call func() *object) *object {
 	case o := <-result:
 		return o
 	case <-time.After(diskTimeout):
-		p.disk.overdue.Add(1)
+		d.overdue.Add(1)
 		close(abandoned)
-		p.opts.Logger.Warn("the disk cache is not responding; requests go to peers or the origin")
+		d.logger.Warn("the disk cache is not responding; requests go to peers or the origin")
 		return nil
 	}
 }

@@ -36,7 +36,7 @@ func TestProxySkipsHungDisk(t *testing.T) {
 		}
 		<-recovered
 		synctest.Wait()
-		if n := p.disk.overdue.Load(); n != 0 {
+		if n := p.cache.disk.overdue.Load(); n != 0 {
 			t.Errorf("%d calls are overdue after the recovery, want 0", n)
 		}
 	})

@@ -23,7 +23,9 @@ import (
 // A response with Vary takes two files: the response, keyed by URL and variant, and a marker holding only the Vary
 // field, keyed by URL alone. After a restart, the marker is read first to determine which variant a request selects.
 type diskTier struct {
-	files *filecache.Cache
+	files  *filecache.Cache
+	tasks  *tasks
+	logger *zap.Logger
 	// storeID returns the ID of the store that holds the purge epochs. It is part of every file key, so switching
 	// stores orphans the old objects, whose purges the new store does not know about.
 	storeID func(context.Context) (string, error)
@@ -34,7 +36,7 @@ type diskTier struct {
 	maxBytes int64        // limit on queued
 
 	allowance allowance    // for large bodies
-	overdue   atomic.Int64 // see callDisk
+	overdue   atomic.Int64 // see call
 
 	written, dropped atomic.Uint64 // object counts
 }
@@ -60,20 +62,21 @@ const (
 )
 
 // newDiskTier opens the file cache. The caller must call run, and close the files once it returns.
-func newDiskTier(opts Options) (*diskTier, error) {
+func newDiskTier(opts *Options, tasks *tasks) (*diskTier, error) {
 	files, err := filecache.Open(opts.Disk)
 	if err != nil {
 		return nil, err
 	}
 	return &diskTier{
-		files: files, storeID: opts.StoreID, queue: make(chan queuedObject, maxQueued),
+		files: files, tasks: tasks, logger: opts.Logger, storeID: opts.StoreID,
+		queue:     make(chan queuedObject, maxQueued),
 		maxBytes:  int64(opts.MaxBytes / queueShare),
 		allowance: allowance{capacity: opts.Disk.MaxBytes / allowanceShare},
 	}, nil
 }
 
 // run writes queued objects until ctx is done.
-func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
+func (d *diskTier) run(ctx context.Context) {
 	trim := time.NewTicker(trimInterval)
 	defer trim.Stop()
 	failing := false
@@ -88,9 +91,9 @@ func (d *diskTier) run(ctx context.Context, logger *zap.Logger) {
 			}
 			d.queued.Add(-one.size())
 			if err != nil && !failing {
-				logger.Warn("disk cache write failed; responses stay in memory only", zap.Error(err))
+				d.logger.Warn("disk cache write failed; responses stay in memory only", zap.Error(err))
 			} else if err == nil && failing {
-				logger.Info("disk cache writes recovered")
+				d.logger.Info("disk cache writes recovered")
 			}
 			failing = err != nil
 		case <-trim.C:
@@ -157,16 +160,16 @@ func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
 
 // fetchFromDisk returns an object from disk that can be served for m, or nil. If it finds a large object that is
 // stale, it sets m.stored, so that the body is not downloaded again if it is unchanged.
-func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
+func (c *cache) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
 	if m.stored != nil {
 		return nil
 	}
-	o := p.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
-	if !p.servable(o, m.client.Header) {
+	o := c.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
+	if !c.servable(o, m.client.Header) {
 		if o != nil && o.file != nil && o.Matches(m.client.Header) {
 			m.stored = o
-			if p.softPurged(o) {
-				m.stored = p.withBodyOf(o, m.key, o.Expire(p.opts.Now()), o.epoch.Load())
+			if c.softPurged(o) {
+				m.stored = c.withBodyOf(o, m.key, o.Expire(c.opts.Now()), o.epoch.Load())
 			}
 		}
 		return nil
@@ -178,29 +181,29 @@ func (p *Proxy) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *objec
 
 // readFromDisk loads a variant from disk, or returns nil if it is missing or purged. If it finds a marker, it loads the
 // variant that request selects instead.
-func (p *Proxy) readFromDisk(
+func (c *cache) readFromDisk(
 	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
 ) *object {
-	if p.disk == nil {
+	if c.disk == nil {
 		return nil
 	}
-	return p.callDisk(func() *object { return p.loadFromDisk(ctx, key, variant, request, epoch) })
+	return c.disk.call(func() *object { return c.loadFromDisk(ctx, key, variant, request, epoch) })
 }
 
 // loadFromDisk is readFromDisk without a timeout.
-func (p *Proxy) loadFromDisk(
+func (c *cache) loadFromDisk(
 	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
 ) *object {
-	record, ok := p.disk.read(ctx, key, variant)
+	record, ok := c.disk.read(ctx, key, variant)
 	if ok && record.Status == 0 { // a marker
-		variant, _ = p.opts.Policy.VariantFor(request, record.Header["Vary"])
-		record, ok = p.disk.read(ctx, key, variant)
+		variant, _ = c.opts.Policy.VariantFor(request, record.Header["Vary"])
+		record, ok = c.disk.read(ctx, key, variant)
 	}
 	// A record epoch ahead of the store's means that the store was restored from a backup and has lost purges.
 	if !ok || record.Status == 0 || record.Epoch > epoch {
 		return nil
 	}
-	if o := p.restore(key, record.HTTPObject); o != nil && p.alive(o) {
+	if o := c.restore(key, record.HTTPObject); o != nil && c.alive(o) {
 		o.file = record.file
 		if o.hasBody() {
 			return o

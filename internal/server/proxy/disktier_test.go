@@ -25,10 +25,10 @@ func onDisk(dir, storeID string) func(*Options) {
 func written(t *testing.T, p *testProxy) uint64 {
 	t.Helper()
 	synctest.Wait()
-	if queued := p.disk.queued.Load(); queued != 0 {
+	if queued := p.cache.disk.queued.Load(); queued != 0 {
 		t.Fatalf("%d bytes wait to be written, want 0", queued)
 	}
-	return p.disk.written.Load()
+	return p.cache.disk.written.Load()
 }
 
 func TestDiskTierWritesOnlyAfterHit(t *testing.T) {

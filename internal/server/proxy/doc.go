@@ -3,25 +3,27 @@
 //
 // Package httpcache makes the caching decisions; this package stores, fetches and serves:
 //
-//	Serve                  serve.go      rejects malformed requests, handles PURGE
+//	Proxy.Serve              serve.go      rejects malformed requests, and hands PURGE to the purger (purge.go)
 //	│
-//	├─ applyRules          rules.go      matches the site's rules, removes what they ignore
+//	├─ ingress.screenFields  fields.go     removes the fields that the client must not send
+//	├─ applyRules            rules.go      matches the site's rules, removes what they ignore
+//	├─ cache.lookup          cache.go      looks in memory, checks purges, consults the policy
+//	│  └─ replier            reply.go      a hit: served from memory, compressed if possible (transcode.go)
 //	│
-//	├─ lookup              lookup.go     looks in memory, checks purges, consults the policy
-//	│  └─ serveHit         reply.go      a hit: served from memory, compressed if possible (transcode.go)
-//	│
-//	└─ forward             forward.go    a miss or a write: via httputil.ReverseProxy, whose transport is
+//	└─ forwarder.forward     forward.go    a miss or a write: via httputil.ReverseProxy, which calls
 //	   │
-//	   RoundTrip           transport.go  collapses concurrent requests into one flight (flight.go)
+//	   transport.RoundTrip   transport.go  collapses concurrent requests into one flight (flight.go)
 //	   │
-//	   run, fetch          fetch.go      fetches the response for all waiters, trying in order:
-//	   ├─ fetchFromDisk    disktier.go     the local disk
-//	   ├─ fetchFromPeer    peer.go         a peer that has the response or is fetching it
-//	   └─ fetchFromOrigin  fetch.go        an origin (origin.go, package upstream)
+//	   fetcher.fetch         fetch.go      fetches the response for all waiters, trying in order:
+//	   ├─ diskTier           disktier.go     the local disk
+//	   ├─ peers              peer.go         a peer that has the response or is fetching it
+//	   └─ originClient       origin.go       an origin (package upstream)
 //	   │
-//	   receive             fetch.go      streams the body to all clients through a spool (spool.go)
-//	                                     and caches the response in memory (memory.go); a large body goes
-//	                                     through a file instead (large.go), and ranges are cut from either (ranges.go)
+//	   fetcher.receive       fetch.go      streams the body to all clients through a spool (spool.go)
+//	                                       and caches the response in memory (memory.go); a large body goes
+//	                                       through a file (large.go), and ranges are cut from either (ranges.go)
+//
+// No part refers back to the Proxy or to a part that calls it.
 //
 // Explain (explain.go) takes the same steps up to the lookup, and reports the result instead of acting on it.
 //

@@ -36,9 +36,9 @@ func newPhase() phase {
 // responses, so they run until shortly before the deadline. Then a GET or HEAD without a response gets 503, and a body
 // of unknown length is aborted. Drain never interrupts a body of known length, or a write that awaits its response.
 func (p *Proxy) Drain(ctx context.Context) {
-	p.draining.begin()
+	p.forwarder.draining.begin()
 	if deadline, ok := ctx.Deadline(); ok {
-		timer := time.AfterFunc(time.Until(deadline)-drainMargin, p.overdue.begin)
+		timer := time.AfterFunc(time.Until(deadline)-drainMargin, p.forwarder.overdue.begin)
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	}
 }
@@ -57,22 +57,22 @@ func (m *miss) neverInterrupt() {
 }
 
 // drainRequest decides when a shutdown interrupts a request that has no response yet.
-func (p *Proxy) drainRequest(m *miss) {
+func (fw *forwarder) drainRequest(m *miss) {
 	if m.client.Method == http.MethodGet || m.client.Method == http.MethodHead {
-		m.interruptAt(p.overdue)
+		m.interruptAt(fw.overdue)
 	}
 }
 
 // drainResponse decides when a shutdown interrupts a response.
-func (p *Proxy) drainResponse(m *miss, response *http.Response) {
+func (fw *forwarder) drainResponse(m *miss, response *http.Response) {
 	switch {
 	case response.StatusCode == http.StatusSwitchingProtocols:
-		m.interruptAt(p.draining)
+		m.interruptAt(fw.draining)
 	case m.client.Method == http.MethodGet && isEventStream(response): // clients do not repeat other methods
-		m.interruptAt(p.draining)
+		m.interruptAt(fw.draining)
 		response.Body = eventStream{response.Body, response.Request.Context()}
 	case response.ContentLength < 0:
-		m.interruptAt(p.overdue)
+		m.interruptAt(fw.overdue)
 	default:
 		m.neverInterrupt()
 	}

@@ -13,19 +13,19 @@ import (
 
 // entries describes this node's unpurged responses for a key. The disk tier cannot enumerate variants, so it is checked
 // only for those in memory. onDisk is the variant on disk that r selects, or nil.
-func (p *Proxy) entries(r *http.Request, key cacheKey, onDisk *object, epoch uint64) []inspect.CacheEntry {
+func (c *cache) entries(r *http.Request, key cacheKey, onDisk *object, epoch uint64) []inspect.CacheEntry {
 	entries := map[string]inspect.CacheEntry{} // by variant
 	if onDisk != nil {
-		found := p.describe(onDisk, r.Header)
+		found := c.describe(onDisk, r.Header)
 		found.Disk = true
 		entries[onDisk.variant] = found
 	}
-	if e, ok := p.memory.entries.GetEntryQuietly(key); ok {
+	if e, ok := c.memory.entries.GetEntryQuietly(key); ok {
 		for _, o := range e.Value.objects {
-			if p.alive(o) && o.hasBody() {
-				found := p.describe(o, r.Header)
+			if c.alive(o) && o.hasBody() {
+				found := c.describe(o, r.Header)
 				found.Memory = o.file == nil
-				found.Disk = o.file != nil || p.readFromDisk(r.Context(), key, o.variant, nil, epoch) != nil
+				found.Disk = o.file != nil || c.readFromDisk(r.Context(), key, o.variant, nil, epoch) != nil
 				entries[o.variant] = found
 			}
 		}
@@ -35,13 +35,13 @@ func (p *Proxy) entries(r *http.Request, key cacheKey, onDisk *object, epoch uin
 	})
 }
 
-func (p *Proxy) describe(o *object, request http.Header) inspect.CacheEntry {
-	now := p.opts.Now()
+func (c *cache) describe(o *object, request http.Header) inspect.CacheEntry {
+	now := c.opts.Now()
 	found := inspect.CacheEntry{
 		Variant: o.describeVariant(), Selected: o.Matches(request), Status: o.Status, Bytes: uint64(o.length()),
 		Age: int64(o.Age(now) / time.Second),
 	}
-	if ttl := o.TTL(now); ttl > 0 && !p.softPurged(o) {
+	if ttl := o.TTL(now); ttl > 0 && !c.softPurged(o) {
 		found.TTL = int64((ttl + time.Second - 1) / time.Second)
 	}
 	return found

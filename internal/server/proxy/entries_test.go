@@ -28,7 +28,7 @@ func TestEntriesReportsVariantsAndTiers(t *testing.T) {
 			}
 		}
 		hit := func(fields ...string) {
-			for hits := p.countsOf(tenant).Hits.Load(); p.countsOf(tenant).Hits.Load() == hits; {
+			for hits := p.counters.of(tenant).Hits.Load(); p.counters.of(tenant).Hits.Load() == hits; {
 				send(p, http.MethodGet, "/tea", fields...)
 			}
 			written(t, p)
@@ -39,7 +39,7 @@ func TestEntriesReportsVariantsAndTiers(t *testing.T) {
 		expect("Accept-Language: de; X-Key: (hidden) memory=true disk=false",
 			"without Accept-Language, X-Key memory=true disk=true")
 
-		p.memory.entries.InvalidateAll()
+		p.cache.memory.entries.InvalidateAll()
 		expect("without Accept-Language, X-Key memory=false disk=true")
 
 		hit()

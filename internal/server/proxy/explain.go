@@ -27,18 +27,18 @@ func (p *Proxy) Explain(r *http.Request, site *Site) inspect.CacheReport {
 		report.Outcome, report.Reason = inspect.Bypass, whyUncacheable(uncacheable, effect, report.Matched)
 		return report
 	}
-	found := p.lookup(r, site, effect)
+	found := p.cache.lookup(r, p.ingress.keyOf(r, site, effect), effect)
 	if !found.known {
 		report.Outcome, report.Reason = inspect.Bypass, "this node cannot check for purges, because the store is down"
 		return report
 	}
 	m := p.newMiss(r, site, found)
 	epoch := max(found.latest, found.epoch)
-	onDisk := p.readFromDisk(r.Context(), m.key, "", r.Header, epoch)
-	report.Outcome, report.Reason = outcomeOf(found, m, p.servable(onDisk, r.Header))
+	onDisk := p.cache.readFromDisk(r.Context(), m.key, "", r.Header, epoch)
+	report.Outcome, report.Reason = outcomeOf(found, m, p.cache.servable(onDisk, r.Header))
 	report.Key = m.key.url
-	report.NotStored = p.notStored.find(m.key, m.credentials)
-	report.Entries = p.entries(r, m.key, onDisk, epoch)
+	report.NotStored = p.cache.notStored.find(m.key, m.credentials)
+	report.Entries = p.cache.entries(r, m.key, onDisk, epoch)
 	return report
 }
 

@@ -51,7 +51,7 @@ func TestExplainPredictsServe(t *testing.T) {
 			field := pick("A: 1", "A: 1", "A: 1", "Accept-Language: de", "Cookie: a=1", "Authorization: x",
 				"Cache-Control: no-cache", "Cache-Control: only-if-cached")
 			if time.Sleep(time.Second); random.IntN(40) == 0 {
-				p.memory.entries.InvalidateAll()
+				p.cache.memory.entries.InvalidateAll()
 			}
 			before := fetches.Load()
 			report := explain(p, method, target, field)
@@ -138,14 +138,14 @@ func TestNoteStorageIsCheapAndKeepsKeysApart(t *testing.T) {
 	now := time.Now()
 	p := newLocalProxy(t, nil, func(o *Options) { o.Now = func() time.Time { return now } })
 	m, response := &miss{}, localResponse(200, nil, "Cache-Control: private")
-	for i := range 3 * len(p.notStored) {
+	for i := range 3 * len(p.cache.notStored) {
 		m.key = cacheKey{"shop", fmt.Sprint("http://a/", i)}
-		p.noteStorage(m, response, "private")
+		p.cache.noteStorage(m, response, "private")
 	}
-	if found := p.notStored.find(cacheKey{"blog", m.key.url}, httpcache.Anonymous); found != nil {
+	if found := p.cache.notStored.find(cacheKey{"blog", m.key.url}, httpcache.Anonymous); found != nil {
 		t.Errorf("another tenant finds %+v, want nothing", found)
 	}
-	if n := testing.AllocsPerRun(100, func() { p.noteStorage(m, response, "private") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { p.cache.noteStorage(m, response, "private") }); n != 0 {
 		t.Errorf("repeating a note allocates %v times, want 0", n)
 	}
 }

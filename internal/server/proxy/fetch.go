@@ -19,28 +19,39 @@ var (
 	errTruncated = errors.New("origin response truncated")
 )
 
+// fetcher obtains the response of a flight from the nearest source, and stores it.
+type fetcher struct {
+	opts    *Options
+	tasks   *tasks
+	cache   *cache
+	flights *flights
+	peers   *peers
+	origin  *originClient
+	replier *replier
+}
+
 // run executes a flight: it fetches the response, delivers it to the waiters and stores it.
-func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
+func (fe *fetcher) run(m *miss, f *flight, out *http.Request) {
 	// The fetch outlives the client, since other requests may be waiting and the response will be cached.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(out.Context()))
 	f.cancel = cancel
-	defer context.AfterFunc(p.life, cancel)()
+	defer context.AfterFunc(fe.tasks.life, cancel)()
 	defer close(f.done)
-	defer p.closeFlight(f)
-	defer p.recoverFlight(f)
+	defer fe.flights.close(f)
+	defer fe.recoverFlight(f)
 
-	result, err := p.fetch(ctx, m, f, out)
+	result, err := fe.fetch(ctx, m, f, out)
 	switch r := result.(type) {
 	case *ownResponse:
 		context.AfterFunc(out.Context(), cancel) // not shareable, so cancel along with the request
-		p.watchUncacheable(m, r.response, cancel)
-		p.closeFlight(f)
+		fe.origin.watchUncacheable(m, r.response, cancel)
+		fe.flights.close(f)
 		f.finish(r, nil)
 	case *streamingResponse:
 		defer cancel()
 		r.first, _ = r.body.reader(out.Context()) // cannot fail: nothing has been dropped yet
 		f.finish(r, nil)
-		f.kept = p.receive(m, f, r)
+		f.kept = fe.receive(m, f, r)
 	default:
 		defer cancel()
 		if r, ok := r.(*wholeResponse); ok && r.receive != nil {
@@ -48,19 +59,19 @@ func (p *Proxy) run(m *miss, f *flight, out *http.Request) {
 			r.receive()
 			return
 		}
-		p.closeFlight(f)
+		fe.flights.close(f)
 		f.finish(result, err)
 	}
 }
 
 // recoverFlight fails a flight whose fetch panicked, so that an origin response cannot crash the node.
-func (p *Proxy) recoverFlight(f *flight) {
+func (fe *fetcher) recoverFlight(f *flight) {
 	cause := recover()
 	if cause == nil {
 		return
 	}
 	f.cancel()
-	p.opts.Logger.Error("panic during fetch; this is a bug in klatch", zap.Any("cause", cause), zap.Stack("stack"))
+	fe.opts.Logger.Error("panic during fetch; this is a bug in klatch", zap.Any("cause", cause), zap.Stack("stack"))
 	err := fmt.Errorf("fetch panicked: %v", cause)
 	if r, ok := f.result.(*streamingResponse); ok { // clients are already reading the body
 		r.body.finish(err)
@@ -72,34 +83,34 @@ func (p *Proxy) recoverFlight(f *flight) {
 }
 
 // fetch tries memory, the disk, peers and finally the origin.
-func (p *Proxy) fetch(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
+func (fe *fetcher) fetch(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
 	if m.needsOrigin() {
-		return p.fetchFromOrigin(ctx, m, f, out)
+		return fe.fetchFromOrigin(ctx, m, f, out)
 	}
 	request := m.client.Header
-	if e := p.memory.get(m.key); e != nil { // may have been stored since lookup
-		if o := e.find(request); o != m.stored && p.servable(o, request) {
+	if e := fe.cache.memory.get(m.key); e != nil { // may have been stored since lookup
+		if o := e.find(request); o != m.stored && fe.cache.servable(o, request) {
 			return &wholeResponse{object: o, source: "memory"}, nil
 		}
 	}
-	if o := p.fetchFromDisk(ctx, m, f.epoch); o != nil {
-		p.keep(m.key, o)
+	if o := fe.cache.fetchFromDisk(ctx, m, f.epoch); o != nil {
+		fe.cache.keep(m.key, o)
 		return &wholeResponse{object: o, source: "disk"}, nil
 	}
-	o, err := p.fetchFromPeer(ctx, m, f.epoch)
+	o, err := fe.peers.fetch(ctx, m, f.epoch)
 	switch {
 	case err != nil:
-		p.dontShare(m, f)
+		fe.dontShare(m, f)
 		return nil, err
 	case o != nil:
-		p.keep(m.key, o)
+		fe.cache.keep(m.key, o)
 		return &wholeResponse{object: o, source: "node"}, nil
 	}
-	return p.fetchFromOrigin(ctx, m, f, out)
+	return fe.fetchFromOrigin(ctx, m, f, out)
 }
 
 // fetchFromOrigin forwards the request to the origin, conditionally if there is a stored response.
-func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
+func (fe *fetcher) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *http.Request) (result, error) {
 	request := out.Clone(ctx)
 	switch {
 	case m.stored != nil:
@@ -110,28 +121,28 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 		request.Header.Del("If-Range")
 		request.Header.Del("Range")
 	}
-	switch response, exchange, err := p.callOrigin(m, request); {
+	switch response, exchange, err := fe.origin.call(m, request); {
 	case err != nil:
-		p.noteStorage(m, nil, "origin-failed")
-		return p.useStale(m, nil, err)
+		fe.cache.noteStorage(m, nil, "origin-failed")
+		return fe.useStale(m, nil, err)
 	case m.stored != nil && response.StatusCode == http.StatusNotModified:
 		response.Body.Close()
-		p.noteStorage(m, response, "")
-		if validated := p.validated(m, f, exchange); validated != nil {
+		fe.cache.noteStorage(m, response, "")
+		if validated := fe.validated(m, f, exchange); validated != nil {
 			return validated, nil
 		}
 		// The 304 does not match the stored response. Retry unconditionally.
-		p.replace(m.key, m.stored, nil)
+		fe.replace(m.key, m.stored, nil)
 		m.stored = nil
-		return p.fetchFromOrigin(ctx, m, f, out)
+		return fe.fetchFromOrigin(ctx, m, f, out)
 	case m.stored != nil &&
 		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
-		p.noteStorage(m, response, "request-status")
-		return p.useStale(m, response, nil)
+		fe.cache.noteStorage(m, response, "request-status")
+		return fe.useStale(m, response, nil)
 	default:
-		r, err := p.received(m, f, response, exchange)
+		r, err := fe.received(m, f, response, exchange)
 		if own, ok := r.(*ownResponse); ok && m.hasRange() && request.Header["Range"] == nil {
-			return p.ownRange(ctx, m, own, out)
+			return fe.ownRange(ctx, m, own, out)
 		}
 		return r, err
 	}
@@ -139,27 +150,27 @@ func (p *Proxy) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out *ht
 
 // validated updates the stored response from a 304. It returns nil if the 304 does not match, or if the body
 // has been evicted meanwhile.
-func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
-	reply, keep := p.opts.Policy.Freshen(m.stored.Response, exchange)
+func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
+	reply, keep := fe.opts.Policy.Freshen(m.stored.Response, exchange)
 	if reply == nil || !m.stored.hasBody() {
 		return nil
 	}
-	own := p.withBodyOf(m.stored, m.key, reply, f.epoch)
+	own := fe.cache.withBodyOf(m.stored, m.key, reply, f.epoch)
 	switch keep {
 	case reply:
-		p.replace(m.key, m.stored, own)
+		fe.replace(m.key, m.stored, own)
 		return &wholeResponse{object: own}
 	case m.stored.Response: // the update applies only to this client
 		f.separate = m.credentials
 		return &ownResponse{object: own}
 	case nil: // no longer storable
-		p.noteStorage(m, &http.Response{StatusCode: exchange.Status, Header: exchange.Header}, "revalidated")
-		p.replace(m.key, m.stored, nil)
-		p.dontShare(m, f)
+		fe.cache.noteStorage(m, &http.Response{StatusCode: exchange.Status, Header: exchange.Header}, "revalidated")
+		fe.replace(m.key, m.stored, nil)
+		fe.dontShare(m, f)
 		return &ownResponse{object: own}
 	}
-	shared := p.withBodyOf(m.stored, m.key, keep, f.epoch)
-	p.replace(m.key, m.stored, shared)
+	shared := fe.cache.withBodyOf(m.stored, m.key, keep, f.epoch)
+	fe.replace(m.key, m.stored, shared)
 	return &wholeResponse{object: shared, own: own}
 }
 
@@ -168,33 +179,33 @@ func (p *Proxy) validated(m *miss, f *flight, exchange httpcache.Exchange) resul
 const maxAwaited = minSpool
 
 // received decides whether to store and share a new response.
-func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
-	storage := p.opts.Policy.Store(exchange)
-	if r := p.receivedLarge(m, f, response, storage.Response); r != nil {
-		p.noteStorage(m, response, "")
+func (fe *fetcher) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
+	storage := fe.opts.Policy.Store(exchange)
+	if r := fe.receivedLarge(m, f, response, storage.Response); r != nil {
+		fe.cache.noteStorage(m, response, "")
 		return r, nil
 	}
-	tooLong := response.ContentLength > int64(p.opts.MaxObject) || isEventStream(response)
-	reloaded := m.stored != nil && p.isFresh(m.stored, nil)
+	tooLong := response.ContentLength > int64(fe.opts.MaxObject) || isEventStream(response)
+	reloaded := m.stored != nil && fe.cache.isFresh(m.stored, nil)
 	// A refusal without HitForMiss is specific to this request, and must not affect others, whatever the length.
 	if storage.HitForMiss || tooLong && storage.Response != nil {
-		p.dontShare(m, f)
+		fe.dontShare(m, f)
 		if reloaded && m.credentials == httpcache.Anonymous {
-			p.replace(m.key, m.stored, nil)
+			fe.replace(m.key, m.stored, nil)
 		}
 	}
 	if isEventStream(response) {
 		storage.Reason = "event-stream" // no other header would make it cacheable
 	}
 	if storage.Response == nil || tooLong {
-		p.noteStorage(m, response, cmp.Or(storage.Reason, "too-large"))
+		fe.cache.noteStorage(m, response, cmp.Or(storage.Reason, "too-large"))
 		return &ownResponse{response: response, reason: storage.Reason}, nil
 	}
-	p.noteStorage(m, response, "")
-	p.watchCacheable(m, f, response, storage.Shared)
+	fe.cache.noteStorage(m, response, "")
+	fe.watchCacheable(m, f, response, storage.Shared)
 	r := &streamingResponse{
 		stored: storage.Response, shared: storage.Shared, original: response, trailer: response.Trailer.Clone(),
-		body: newSpool(p.opts.MaxObject, f.cancel, p.opts.Buffers),
+		body: newSpool(fe.opts.MaxObject, f.cancel, fe.opts.Buffers),
 	}
 	if reloaded {
 		r.replaced = m.stored
@@ -202,21 +213,21 @@ func (p *Proxy) received(m *miss, f *flight, response *http.Response, exchange h
 	if m.stored == nil || response.ContentLength < 0 || response.ContentLength > maxAwaited {
 		return r, nil
 	}
-	if o := p.receive(m, f, r); o != nil {
+	if o := fe.receive(m, f, r); o != nil {
 		return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"]}, nil
 	}
-	return p.useStale(m, nil, fmt.Errorf("%w: %w", errTruncated, r.body.err))
+	return fe.useStale(m, nil, fmt.Errorf("%w: %w", errTruncated, r.body.err))
 }
 
 // useStale handles an origin failure. It returns the stored response if the policy allows, and otherwise the origin's
 // response, or err if there is none.
-func (p *Proxy) useStale(m *miss, response *http.Response, err error) (result, error) {
+func (fe *fetcher) useStale(m *miss, response *http.Response, err error) (result, error) {
 	action, status := httpcache.Fetch, 0
 	if response != nil {
 		status = response.StatusCode
 	}
 	if m.stored != nil {
-		action = p.opts.Policy.OnError(m.client.Header, m.stored.Response, status, p.opts.Now())
+		action = fe.opts.Policy.OnError(m.client.Header, m.stored.Response, status, fe.opts.Now())
 	}
 	switch {
 	case action == httpcache.Fetch && response != nil:
@@ -234,33 +245,33 @@ func (p *Proxy) useStale(m *miss, response *http.Response, err error) (result, e
 
 // receive reads the body and stores the response, unless it was purged during the fetch. It returns nil if the body was
 // truncated or too large.
-func (p *Proxy) receive(m *miss, f *flight, r *streamingResponse) (kept *object) {
+func (fe *fetcher) receive(m *miss, f *flight, r *streamingResponse) (kept *object) {
 	defer r.original.Body.Close()
 	r.body.fill(r.original.Body, r.original.ContentLength, func(whole []byte) *object {
-		kept = p.newObject(m.key, r.stored, whole, f.epoch)
-		if !p.alive(kept) {
-			p.noteStorage(m, r.original, "purged")
+		kept = fe.cache.newObject(m.key, r.stored, whole, f.epoch)
+		if !fe.cache.alive(kept) {
+			fe.cache.noteStorage(m, r.original, "purged")
 		}
 		if r.replaced != nil {
-			p.replace(m.key, r.replaced, kept)
+			fe.replace(m.key, r.replaced, kept)
 		} else {
-			p.keep(m.key, kept)
+			fe.cache.keep(m.key, kept)
 		}
-		p.closeFlight(f)
+		fe.flights.close(f)
 		return kept
 	})
-	if r.body.exceeds(p.opts.MaxObject) {
-		p.markNotShared(m)
-		p.noteStorage(m, r.original, "too-large")
+	if r.body.exceeds(fe.opts.MaxObject) {
+		fe.cache.markNotShared(m)
+		fe.cache.noteStorage(m, r.original, "too-large")
 	} else if kept == nil {
-		p.noteStorage(m, r.original, "incomplete")
+		fe.cache.noteStorage(m, r.original, "incomplete")
 	}
 	return kept
 }
 
 // dontShare marks a flight's response as not shareable. Its waiters fetch their own responses, as do new requests for
 // the URL for notSharedTime.
-func (p *Proxy) dontShare(m *miss, f *flight) {
+func (fe *fetcher) dontShare(m *miss, f *flight) {
 	f.separate = m.credentials
-	p.markNotShared(m)
+	fe.cache.markNotShared(m)
 }

@@ -40,8 +40,8 @@ const clientCert = "Client-Cert"
 
 // screenFields removes the fields that the origin must not see, and marks the request as authorized if it has an
 // identity. It must precede the cache lookup, or a client could select another user's variant with a forged field.
-func (p *Proxy) screenFields(r *http.Request) {
-	trusted := len(p.opts.Trusted) > 0 && p.isTrusted(r.RemoteAddr)
+func (in *ingress) screenFields(r *http.Request) {
+	trusted := len(in.trusted) > 0 && in.isTrusted(r.RemoteAddr)
 	authorized := !trusted && r.TLS != nil && len(r.TLS.PeerCertificates) > 0
 	for name, values := range r.Header {
 		switch kind := kindOf(r.Method, name); {
@@ -156,14 +156,14 @@ func mentionsForwarding(name string) bool {
 
 // forwardedKey returns the cache key's suffix for the keyed fields of a screened request, or "" if they only repeat its
 // URL. The suffix is a URL fragment, which purges ignore, and a hash, since keys are stored on disk and sent to peers.
-func (p *Proxy) forwardedKey(r *http.Request) string {
-	if len(p.opts.Trusted) == 0 {
+func (in *ingress) forwardedKey(r *http.Request) string {
+	if len(in.trusted) == 0 {
 		return ""
 	}
 	var fields []string
 	for name, values := range r.Header {
 		if strings.HasPrefix(name, "X-Forwarded-") && kindOf(r.Method, name) == keyedField &&
-			!p.repeatsURL(r, name, values) {
+			!in.repeatsURL(r, name, values) {
 			fields = append(fields, fmt.Sprintf("%s%q", name, values))
 		}
 	}
@@ -176,12 +176,12 @@ func (p *Proxy) forwardedKey(r *http.Request) string {
 }
 
 // repeatsURL reports whether a keyed field states only the request's own host or port, as load balancers do.
-func (p *Proxy) repeatsURL(r *http.Request, name string, values []string) bool {
+func (in *ingress) repeatsURL(r *http.Request, name string, values []string) bool {
 	switch {
 	case len(values) != 1:
 		return false
 	case name == "X-Forwarded-Host":
-		scheme := p.schemeOf(r)
+		scheme := in.schemeOf(r)
 		return publicHost(r, scheme) == authority.WithoutDefaultPort(scheme, r.Host)
 	case name != "X-Forwarded-Port":
 		return false
@@ -189,7 +189,7 @@ func (p *Proxy) repeatsURL(r *http.Request, name string, values []string) bool {
 	if colon := strings.LastIndexByte(r.Host, ':'); colon > strings.LastIndexByte(r.Host, ']') {
 		return values[0] == r.Host[colon+1:]
 	}
-	if p.schemeOf(r) == "https" {
+	if in.schemeOf(r) == "https" {
 		return values[0] == "443"
 	}
 	return values[0] == "80"

@@ -88,7 +88,7 @@ func TestForwardedFieldsAreInTheKey(t *testing.T) {
 			check("the origin", p, 9)
 			check("memory", p, 9)
 			written(t, p)
-			p.memory.entries.InvalidateAll()
+			p.cache.memory.entries.InvalidateAll()
 			check("disk", p, 9)
 		})
 	}
@@ -101,7 +101,7 @@ func TestLoadBalancerFieldsShareTheKey(t *testing.T) {
 	set(r.Header, "X-Forwarded-For: 9.9.9.9", "X-Forwarded-Proto: https", "X-Forwarded-Host: shop.example",
 		"X-Forwarded-Port: 443", "X-Forwarded-Server: pod-7", "X-Real-Ip: 9.9.9.9", "X-Request-Id: 1")
 	allocations := testing.AllocsPerRun(10, func() {
-		if p.screenFields(r); p.forwardedKey(r) != "" {
+		if p.ingress.screenFields(r); p.ingress.forwardedKey(r) != "" {
 			t.Errorf("%v changes the key", r.Header)
 		}
 	})

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"klatch/httpcache"
 	"klatch/internal/singleflight"
@@ -76,20 +77,58 @@ func (*staleResponse) isResult()     {}
 func (*streamingResponse) isResult() {}
 func (*ownResponse) isResult()       {}
 
-func (p *Proxy) newFlight(key flightKey, epoch uint64) *flight {
+// flights tracks the fetches that requests and peers can still join.
+type flights struct {
+	opts  *Options
+	cache *cache
+
+	open singleflight.Group[flightKey, *flight]
+}
+
+// begin returns a flight that no other request can find.
+func (g *flights) begin(key flightKey, epoch uint64) *flight {
 	return &flight{
-		Call: singleflight.Begin(p.opts.Now()),
+		Call: singleflight.Begin(g.opts.Now()),
 		key:  key, epoch: epoch, separate: httpcache.Authorized, done: make(chan struct{}),
 	}
 }
 
-// closeFlight stops further requests from joining f. Call it before any client has the full response, or that client's
+// join joins the flight for key if it is still useful, and otherwise makes the caller the leader of a new one. A
+// flight that is replaced continues for the requests that have already joined it.
+func (g *flights) join(key flightKey, epoch uint64) (f *flight, leader bool) {
+	now := g.opts.Now()
+	old := g.open.Get(key)
+	if old != nil && (old.isStale(now) || g.isPurged(old)) {
+		g.close(old)
+	}
+	cutoff := singleflight.Cutoff{MaxAge: g.opts.Timeout, Now: now}
+	if old.isDownloading(now) {
+		cutoff = singleflight.Cutoff{}
+	}
+	return g.open.Join(key, cutoff, func() *flight { return g.begin(key, epoch) })
+}
+
+// isStale reports whether f's response has expired while its body is still arriving.
+func (f *flight) isStale(now time.Time) bool {
+	if o := f.download(); o != nil {
+		return o.TTL(now) <= 0
+	}
+	select {
+	case <-f.Done():
+		r, ok := f.result.(*streamingResponse)
+		return ok && r.shared && r.stored.TTL(now) <= 0
+	default:
+		return false
+	}
+}
+
+// close stops further requests from joining f. Call it before any client has the full response, or that client's
 // reload could rejoin the flight and get the old page.
-func (p *Proxy) closeFlight(f *flight) { p.flights.Remove(f.key, f) }
+func (g *flights) close(f *flight) { g.open.Remove(f.key, f) }
 
 // isPurged reports whether f's URL has been purged since f began.
-func (p *Proxy) isPurged(f *flight) bool {
-	return !p.aliveSince(f.epoch, f.key.cacheKey, &httpcache.Response{})
+func (g *flights) isPurged(f *flight) bool {
+	return !g.cache.aliveSince(f.epoch, f.key.cacheKey, &httpcache.Response{})
 }
 
 // finish delivers the result or error to all waiters.

@@ -15,10 +15,21 @@ import (
 	"klatch/internal/server/proxy/upstream"
 )
 
-// forward handles a miss. [httputil.ReverseProxy] implements the protocol and calls [Proxy.RoundTrip] for the response.
-func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
+// forwarder relays a miss between the client and the [transport]. [httputil.ReverseProxy] implements the protocol.
+type forwarder struct {
+	opts     *Options
+	ingress  *ingress
+	hop      *hop
+	counters *counters
+
+	reverse           *httputil.ReverseProxy
+	draining, overdue phase // see Proxy.Drain
+}
+
+// forward handles a miss.
+func (fw *forwarder) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	m.site = m.site.routed(m.effect)
-	p.countsOf(m.site.Tenant).Miss(m.reason)
+	fw.counters.of(m.site.Tenant).Miss(m.reason)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	m.reply = w.Header()
@@ -26,22 +37,22 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m *miss) {
 	if !r.ProtoAtLeast(1, 1) {
 		w = finalOnly{w}
 	}
-	p.drainRequest(m)
+	fw.drainRequest(m)
 	defer m.neverInterrupt()
-	p.reverse.ServeHTTP(w, r.WithContext(context.WithValue(ctx, missKey{}, m)))
+	fw.reverse.ServeHTTP(w, r.WithContext(context.WithValue(ctx, missKey{}, m)))
 }
 
-func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
+func (fw *forwarder) newReverseProxy(t *transport) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
-		Transport:    p,
+		Transport:    t,
 		BufferPool:   copyBuffers,
-		Rewrite:      p.rewrite,
-		ErrorHandler: p.writeOriginError,
+		Rewrite:      fw.rewrite,
+		ErrorHandler: fw.writeOriginError,
 
 		ModifyResponse: func(response *http.Response) error {
-			p.opts.Policy.PrepareResponse(response.Header)
+			fw.opts.Policy.PrepareResponse(response.Header)
 			m := missOf(response.Request)
-			p.drainResponse(m, response)
+			fw.drainResponse(m, response)
 			closeAfterUpload(m.client, m.reply)
 			if body := pacedBody(m.client); body != nil {
 				body.StopPacing() // the client may now wait for output before it sends more
@@ -51,27 +62,27 @@ func (p *Proxy) newReverseProxy() *httputil.ReverseProxy {
 			}
 			return nil
 		},
-		ErrorLog: zap.NewStdLog(p.opts.Logger.Named("proxy")),
+		ErrorLog: zap.NewStdLog(fw.opts.Logger.Named("proxy")),
 	}
 }
 
 // rewrite directs a request to its origin. It preserves the client's Host, which may affect the response and is part of
 // the cache key.
-func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
+func (fw *forwarder) rewrite(r *httputil.ProxyRequest) {
 	query := r.In.URL.RawQuery // SetURL drops unparsable parts, but they are in the cache key
 	r.SetURL(missOf(r.In).site.Origin.Base())
 	r.Out.URL.RawQuery = query
-	p.setForwarded(r)
-	p.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
-	if missOf(r.In).cacheable && p.opts.Policy.Compresses() {
+	fw.ingress.setForwarded(r)
+	fw.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
+	if missOf(r.In).cacheable && fw.opts.Policy.Compresses() {
 		r.Out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(r.In.Header).String()}
 	}
 	missOf(r.In).effect.Forward(r.Out)
-	r.Out.Header.Add("Via", p.via)
+	r.Out.Header.Add("Via", fw.hop.via)
 }
 
 // writeOriginError writes the error response for a failed origin request.
-func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err error) {
+func (fw *forwarder) writeOriginError(w http.ResponseWriter, r *http.Request, err error) {
 	m := missOf(r)
 	closeAfterUpload(m.client, w.Header())
 	if body := pacedBody(m.client); body != nil && body.Slow() {
@@ -91,7 +102,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 		nodeStopping.WriteToVisitor(w, r)
 		return
 	}
-	p.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
+	fw.hop.addStatus(w.Header(), httpcache.Status{Forward: m.reason, Detail: "origin-failed"})
 	failed, advice := originUnreachable, "check that the server runs at the address in --origin"
 	if errors.Is(err, upstream.ErrBusy) {
 		failed, advice = originBusy, "check whether the server is slow, or raise --origin.connections"
@@ -102,7 +113,7 @@ func (p *Proxy) writeOriginError(w http.ResponseWriter, r *http.Request, err err
 	} else if isMalformed(err) {
 		failed, advice = originMalformed, "fix the server's response, or check the scheme and port in --origin"
 	}
-	p.opts.Logger.Warn("the origin failed", zap.String("advice", advice),
+	fw.opts.Logger.Warn("the origin failed", zap.String("advice", advice),
 		zap.String("tenant", m.site.Tenant), zap.Stringer("origin", m.site.Origin), zap.Error(err))
 	failed.WriteToVisitor(w, r)
 }

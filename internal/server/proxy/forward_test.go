@@ -216,7 +216,7 @@ func TestProxyStreamsOversizedBodyUncached(t *testing.T) {
 			t.Errorf("got %d bytes, want %d", n, parts*len(part))
 		}
 	}
-	if size := p.memory.entries.WeightedSize(); size > limit {
+	if size := p.cache.memory.entries.WeightedSize(); size > limit {
 		t.Errorf("cached %d bytes, want at most %d", size, limit)
 	}
 }

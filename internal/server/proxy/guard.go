@@ -103,13 +103,5 @@ func removesFields(header http.Header) bool {
 // 7.6.3). It is greater than one because a node in another cluster may have the same name.
 const maxVisits = 3
 
-// visits counts the occurrences of this node in the Via field.
-func (p *Proxy) visits(header http.Header) (visits int) {
-	for _, line := range header["Via"] {
-		visits += strings.Count(line+",", p.via+",")
-	}
-	return visits
-}
-
 var loopDetected = problem.New(http.StatusLoopDetected, "loop", "The origin of this proxy leads back to it",
 	"The site is misconfigured. Try again later.")

@@ -163,7 +163,7 @@ func TestProxyCollapsesAfterRequestWithCredentials(t *testing.T) {
 	for _, credentials := range []string{"Authorization: Basic YTpi", "Cookie: user=ann"} {
 		p.ServeHTTP(httptest.NewRecorder(), send(credentials))
 		others := send("Accept: */*")
-		if p.newMiss(others, site, p.lookup(others, site, nil)).fetchAlone {
+		if p.newMiss(others, site, p.cache.lookup(others, p.ingress.keyOf(others, site, nil), nil)).fetchAlone {
 			t.Errorf("after a request with %q, anonymous requests are no longer collapsed", credentials)
 		}
 	}
@@ -219,7 +219,7 @@ func TestProxyWithholdsVaryCookieFromPeers(t *testing.T) {
 		set(request.Header, "Cookie: secret=1")
 		nodes["n1"].ServeHTTP(httptest.NewRecorder(), request)
 		q := peerRequest{Tenant: "shop", Key: "http://shop.example/", Credentials: httpcache.Known}
-		if got, err := nodes["n1"].serveToPeer(t.Context(), q); err != nil || got.Kind != replyNothing {
+		if got, err := nodes["n1"].peers.serveToPeer(t.Context(), q); err != nil || got.Kind != replyNothing {
 			t.Errorf("serveToPeer = %q, %v, want nothing", got.Record, err)
 		}
 		again := httptest.NewRecorder()

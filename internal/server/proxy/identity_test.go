@@ -47,7 +47,7 @@ func TestOrdinaryFieldsAreNoIdentity(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, pageURL, nil)
 		r.RemoteAddr = "127.0.0.1:1"
 		r.Header.Set(name, "1")
-		if n := testing.AllocsPerRun(1, func() { p.screenFields(r) }); n != 0 || len(r.Header) != 1 {
+		if n := testing.AllocsPerRun(1, func() { p.ingress.screenFields(r) }); n != 0 || len(r.Header) != 1 {
 			t.Errorf("%s: screened to %v with %v allocations, want no change and none", name, r.Header, n)
 		}
 	}
@@ -64,6 +64,6 @@ func BenchmarkScreenFields(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		p.screenFields(r)
+		p.ingress.screenFields(r)
 	}
 }

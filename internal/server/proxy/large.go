@@ -85,21 +85,16 @@ func (o *object) length() int64 {
 // hasBody reports whether o's body can be read, which is not the case if its file was evicted or found to be corrupt.
 func (o *object) hasBody() bool { return o.file == nil || o.file.Touch() }
 
-// withBodyOf returns an object with the given response and the body of old.
-func (p *Proxy) withBodyOf(old *object, key cacheKey, response *httpcache.Response, epoch uint64) *object {
-	o := p.newObject(key, response, old.body, epoch)
-	o.file, o.charge = old.file, old.charge
-	return o
-}
-
 // receivedLarge returns the result for a response that is too large for memory but can be stored on disk, or else nil.
-func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, stored *httpcache.Response) *wholeResponse {
-	d, size := p.disk, response.ContentLength
-	if d == nil || size <= int64(p.opts.MaxObject) || size > p.opts.Disk.MaxBytes/largeShare ||
+func (fe *fetcher) receivedLarge(
+	m *miss, f *flight, response *http.Response, stored *httpcache.Response,
+) *wholeResponse {
+	d, size := fe.cache.disk, response.ContentLength
+	if d == nil || size <= int64(fe.opts.MaxObject) || size > fe.opts.Disk.MaxBytes/largeShare ||
 		stored == nil || stored.Status != http.StatusOK || !belongsOnDisk(stored) {
 		return nil
 	}
-	charge := d.allowance.take(size, p.opts.Now())
+	charge := d.allowance.take(size, fe.opts.Now())
 	if charge == nil {
 		d.dropped.Add(1)
 		return nil
@@ -107,32 +102,32 @@ func (p *Proxy) receivedLarge(m *miss, f *flight, response *http.Response, store
 	file, err := d.files.Create(size)
 	if err != nil {
 		charge.refund(size)
-		p.largeFailed(err)
+		fe.cache.disk.largeFailed(err)
 		return nil
 	}
-	p.watchCacheable(m, f, response, true)
-	o := p.newObject(m.key, stored, nil, f.epoch)
+	fe.watchCacheable(m, f, response, true)
+	o := fe.cache.newObject(m.key, stored, nil, f.epoch)
 	o.file, o.charge = file, charge
 	old := m.stored
-	if !p.reusable(o) {
+	if !fe.cache.reusable(o) {
 		// No request can join this download. Forward their ranges meanwhile, or each seek would start another one, as
 		// would a revalidation of the old response.
-		p.memory.markNotShared(m.key, httpcache.Anonymous, p.opts.Now().Add(notSharedTime))
-		p.memory.drop(m.key, old)
+		fe.cache.memory.markNotShared(m.key, httpcache.Anonymous, fe.opts.Now().Add(notSharedTime))
+		fe.cache.memory.drop(m.key, old)
 	}
 	return &wholeResponse{object: o, cookies: response.Header["Set-Cookie"], receive: func() {
 		defer response.Body.Close()
 		received, err := file.Fill(response.Body, func(err error) {
 			switch {
 			case errors.Is(err, filecache.ErrWrite):
-				p.largeFailed(err)
-				p.markNotShared(m) // so that clients can resume from the origin
-			case err == nil && old != nil && p.isFresh(old, nil):
-				p.replace(m.key, old, o)
+				fe.cache.disk.largeFailed(err)
+				fe.cache.markNotShared(m) // so that clients can resume from the origin
+			case err == nil && old != nil && fe.cache.isFresh(old, nil):
+				fe.replace(m.key, old, o)
 			case err == nil:
-				p.keep(m.key, o)
+				fe.cache.keep(m.key, o)
 			}
-			p.closeFlight(f)
+			fe.flights.close(f)
 		})
 		charge.refund(size - received)
 		if err == nil {
@@ -163,9 +158,9 @@ func (f *flight) isDownloading(now time.Time) bool {
 }
 
 // largeFailed records a failure to write a large body.
-func (p *Proxy) largeFailed(err error) {
-	p.disk.dropped.Add(1)
-	p.opts.Logger.Warn("disk cache write failed; a large response is not cached", zap.Error(err))
+func (d *diskTier) largeFailed(err error) {
+	d.dropped.Add(1)
+	d.logger.Warn("disk cache write failed; a large response is not cached", zap.Error(err))
 }
 
 // fileBody is a response body that is read from a file.
@@ -176,7 +171,7 @@ type fileBody struct {
 }
 
 // bodyFromFile returns the given pieces of o's file. Reads block while it is being written, until ctx is done.
-func (p *Proxy) bodyFromFile(ctx context.Context, o *object, pieces []httpcache.Piece) io.ReadCloser {
+func bodyFromFile(ctx context.Context, o *object, pieces []httpcache.Piece) io.ReadCloser {
 	reader := o.file.NewReader(ctx)
 	return &fileBody{joinPieces(pieces, reader.Section), reader, o.charge}
 }

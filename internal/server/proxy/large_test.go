@@ -113,7 +113,7 @@ func TestLargeObjectIsNeverEmpty(t *testing.T) {
 		if files := len(largeFiles(t, p.opts.Disk.Dir)); files != 1 {
 			t.Errorf("%d bodies on disk, want 1", files)
 		}
-		if reply := p.storedForPeer(peerRequest{Tenant: "shop", Key: videoURL}); reply.Record != nil {
+		if reply := p.peers.storedForPeer(peerRequest{Tenant: "shop", Key: videoURL}); reply.Record != nil {
 			t.Errorf("a peer gets a record of %d bytes, want none", len(reply.Record))
 		}
 	})
@@ -168,7 +168,7 @@ func TestLargeObjectStalledFetchFails(t *testing.T) {
 		}, withLargeObjects(t.TempDir(), 1<<20))
 		start := time.Now()
 		send(p, http.MethodGet, videoURL)
-		if took, used := time.Since(start), p.disk.files.Bytes(); took > 2*p.opts.Timeout || used != 0 {
+		if took, used := time.Since(start), p.cache.disk.files.Bytes(); took > 2*p.opts.Timeout || used != 0 {
 			t.Errorf("ended after %v with %d bytes on disk, want about %v and 0", took, used, p.opts.Timeout)
 		}
 	})
@@ -184,7 +184,7 @@ func TestLargeObjectTruncatedFetchLeavesNothing(t *testing.T) {
 			t.Errorf("got %d bytes, want a proper prefix of the body", len(got))
 		}
 		origin.settle()
-		if files, used := largeFiles(t, dir), p.disk.files.Bytes(); files != nil || used != 0 {
+		if files, used := largeFiles(t, dir), p.cache.disk.files.Bytes(); files != nil || used != 0 {
 			t.Errorf("files = %v, with %d bytes accounted for; want none", files, used)
 		}
 		origin.breakAt = 0

@@ -195,33 +195,6 @@ func (o *object) newerThan(other *object) bool {
 	return own > others || own == others && o.Requested.After(other.Requested)
 }
 
-// RaiseEpochs advances all of a tenant's unpurged objects to epoch, after which the purge generations up to that epoch
-// can be discarded.
-func (p *Proxy) RaiseEpochs(tenant string, epoch uint64) {
-	for key, e := range p.memory.entries.All() {
-		if key.tenant != tenant {
-			continue
-		}
-		for _, o := range e.objects {
-			if !p.alive(o) {
-				continue
-			}
-			softPurged := p.softPurged(o)
-			raise(&o.epoch, epoch)
-			o.offered.Store(false) // rewrite it: the file has the old epoch
-			if !softPurged {
-				raise(&o.softEpoch, epoch)
-			}
-		}
-	}
-}
-
-// raise atomically increases value to at least epoch.
-func raise(value *atomic.Uint64, epoch uint64) {
-	for old := value.Load(); old < epoch && !value.CompareAndSwap(old, epoch); old = value.Load() {
-	}
-}
-
 // drop removes one object.
 func (m *memory) drop(key cacheKey, o *object) {
 	m.entries.ComputeIfPresent(key, func(old *entry) (*entry, otter.ComputeOp) {

@@ -32,11 +32,11 @@ func TestObjectSizeMatchesHeapUsage(t *testing.T) {
 				return m.HeapAlloc
 			}
 			send(p, http.MethodGet, "http://shop.example/")
-			before, weighed := used(), p.memory.entries.WeightedSize()
+			before, weighed := used(), p.cache.memory.entries.WeightedSize()
 			for i := range c.objects {
 				send(p, http.MethodGet, fmt.Sprint("http://shop.example/products/of/the/shop/", i))
 			}
-			taken, weight := used()-before, p.memory.entries.WeightedSize()-weighed
+			taken, weight := used()-before, p.cache.memory.entries.WeightedSize()-weighed
 			t.Logf("%d bytes for each object, which weighs %d", taken/uint64(c.objects), weight/uint64(c.objects))
 			if taken > weight*5/4 {
 				t.Errorf("objects take %d bytes and weigh %d", taken, weight)
@@ -65,7 +65,7 @@ func TestMemoryBoundsVariants(t *testing.T) {
 		}
 		in(fmt.Sprint("x-", i))
 	}
-	if bytes := p.memory.entries.WeightedSize(); bytes > limit/variantShare*5/4 {
+	if bytes := p.cache.memory.entries.WeightedSize(); bytes > limit/variantShare*5/4 {
 		t.Errorf("one URL uses %d bytes, want at most %d", bytes, limit/variantShare*5/4)
 	}
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"sync"
 
 	"klatch/internal/http/traffic"
 	"klatch/internal/server/proxy/filecache"
@@ -14,17 +15,23 @@ type counts struct {
 	*traffic.Cache
 }
 
-// countsOf returns the counters of a tenant.
-func (p *Proxy) countsOf(tenant string) *counts {
-	if known, ok := p.counts.Load(tenant); ok {
+// counters holds the counters of all tenants.
+type counters struct {
+	opts     *Options
+	byTenant sync.Map // tenant -> *counts
+}
+
+// of returns the counters of a tenant.
+func (c *counters) of(tenant string) *counts {
+	if known, ok := c.byTenant.Load(tenant); ok {
 		return known.(*counts)
 	}
-	known, _ := p.counts.LoadOrStore(tenant, &counts{tenant, p.opts.Counts(tenant)})
+	known, _ := c.byTenant.LoadOrStore(tenant, &counts{tenant, c.opts.Counts(tenant)})
 	return known.(*counts)
 }
 
 // RemoveTenant drops a deleted tenant's counters.
-func (p *Proxy) RemoveTenant(tenant string) { p.counts.Delete(tenant) }
+func (p *Proxy) RemoveTenant(tenant string) { p.counters.byTenant.Delete(tenant) }
 
 // WriteMetrics writes the metrics of the cache, and the proxy counters of tenants.
 func (p *Proxy) WriteMetrics(out metrics.Writer, tenants []*traffic.Tenant) {
@@ -50,15 +57,17 @@ func (p *Proxy) WriteMetrics(out metrics.Writer, tenants []*traffic.Tenant) {
 			c.Refreshes.Load(), tenant...)
 	}
 	p.origin.WriteMetrics(out)
-	out.Gauge("klatch_http_cache_bytes", "Memory used by cached responses.", float64(p.memory.entries.WeightedSize()))
+	memory := p.cache.memory
+	out.Gauge("klatch_http_cache_bytes", "Memory used by cached responses.", float64(memory.entries.WeightedSize()))
 	out.Gauge("klatch_http_cache_objects", "URLs with cached responses, or known to be uncacheable.",
-		float64(p.memory.entries.EstimatedSize()))
+		float64(memory.entries.EstimatedSize()))
 	out.Counter("klatch_http_cache_evictions_total", "URLs evicted because memory was full.",
-		p.memory.evictions.Load())
+		memory.evictions.Load())
+	codecs := p.replier.codecs
 	out.Counters("klatch_http_cache_conversions_total",
 		"Compressions and decompressions of cached bodies: run, or deferred to limit CPU time.",
-		"outcome", metrics.Counts{"run": p.codecs.converted.Load(), "deferred": p.codecs.deferred.Load()})
-	disk := cmp.Or(p.disk, &diskTier{files: &filecache.Cache{}}) // report zeros if there is no disk tier
+		"outcome", metrics.Counts{"run": codecs.converted.Load(), "deferred": codecs.deferred.Load()})
+	disk := cmp.Or(p.cache.disk, &diskTier{files: &filecache.Cache{}}) // report zeros if there is no disk tier
 	const name = "klatch_http_cache_disk_bytes"
 	const help = "Size of the responses in the disk cache, written or queued."
 	out.Gauge(name, help, float64(disk.files.Bytes()), "state", "written")

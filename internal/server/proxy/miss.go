@@ -46,7 +46,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 		m.variant, m.local = p.opts.Policy.VariantFor(r.Header, latest.Vary())
 		m.local = m.local || isLocalOnly(latest.Response, latest.length())
 	}
-	if p.visits(r.Header) > 0 {
+	if p.hop.visits(r.Header) > 0 {
 		m.fetchAlone = true // a looping request could deadlock on its own flight
 	}
 	if found.decision.Action == httpcache.Validate {
@@ -65,13 +65,6 @@ func (m *miss) isPersonal() bool {
 
 // needsOrigin reports whether m must go to the origin, without trying the disk and peers.
 func (m *miss) needsOrigin() bool { return m.fetchAlone || m.reload }
-
-// markNotShared disables collapsing for requests like m for notSharedTime.
-func (p *Proxy) markNotShared(m *miss) {
-	if !m.isPersonal() {
-		p.memory.markNotShared(m.key, m.credentials, p.opts.Now().Add(notSharedTime))
-	}
-}
 
 type missKey struct{}
 

@@ -70,8 +70,8 @@ func (l *notStoredLog) slot(key cacheKey, class httpcache.Credentials) (*atomic.
 }
 
 // noteStorage records why the response for m is not stored, or, if code is empty, that it is. response may be nil.
-func (p *Proxy) noteStorage(m *miss, response *http.Response, code string) {
-	slot, hash := p.notStored.slot(m.key, m.credentials)
+func (c *cache) noteStorage(m *miss, response *http.Response, code string) {
+	slot, hash := c.notStored.slot(m.key, m.credentials)
 	old := slot.Load()
 	same := old != nil && old.hash == hash
 	if code == "" {
@@ -80,7 +80,7 @@ func (p *Proxy) noteStorage(m *miss, response *http.Response, code string) {
 		}
 		return
 	}
-	now := p.opts.Now()
+	now := c.opts.Now()
 	if same && old.code == code && now.Sub(old.at) < time.Second {
 		return // a busy URL allocates once a second
 	}

@@ -37,6 +37,17 @@ const (
 	maxHolders = 3
 )
 
+// peers exchanges objects with the proxies of other nodes.
+type peers struct {
+	opts    *Options
+	tasks   *tasks
+	cache   *cache
+	flights *flights
+
+	leases   *leases
+	searches searches
+}
+
 // peerReply is the reply to fetchMethod.
 type peerReply struct {
 	Kind   replyKind
@@ -65,9 +76,9 @@ type peerRequest struct {
 
 func (q peerRequest) cacheKey() cacheKey { return cacheKey{q.Tenant, q.Key} }
 
-// fetchFromPeer returns an object that a peer has or is fetching, or nil if the caller must go to the origin. It
+// fetch returns an object that a peer has or is fetching, or nil if the caller must go to the origin. It
 // returns errNotShared if a peer reports that responses for the URL are not shareable.
-func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*object, error) {
+func (p *peers) fetch(ctx context.Context, m *miss, epoch uint64) (*object, error) {
 	if p.opts.Peers == nil || m.local {
 		return nil, nil
 	}
@@ -86,7 +97,7 @@ func (p *Proxy) fetchFromPeer(ctx context.Context, m *miss, epoch uint64) (*obje
 			return nil, nil
 		}
 		if holder.Node == p.opts.Node {
-			return p.searchPeers(ctx, m, q, members), nil
+			return p.search(ctx, m, q, members), nil
 		}
 		if o, err := p.objectFrom(ctx, holder.Node, fetchMethod, m, &q); o != nil || err != nil {
 			return o, err
@@ -101,21 +112,21 @@ type objectMethod = cluster.Method[peerRequest, peerReply]
 
 // objectFrom returns a peer's object if it can be served for m, and otherwise nil or errNotShared. It corrects
 // q.Variant if the peer reveals the URL's Vary field.
-func (p *Proxy) objectFrom(
+func (p *peers) objectFrom(
 	ctx context.Context, peer string, method objectMethod, m *miss, q *peerRequest,
 ) (*object, error) {
 	request := m.client.Header
-	kind, record := p.callPeer(ctx, peer, method, *q)
+	kind, record := p.call(ctx, peer, method, *q)
 	if kind == replyVaries {
 		if variant, _ := p.opts.Policy.VariantFor(request, record.Header["Vary"]); variant != q.Variant {
 			q.Variant = variant
-			kind, record = p.callPeer(ctx, peer, method, *q)
+			kind, record = p.call(ctx, peer, method, *q)
 		}
 	}
 	switch kind {
 	case replyObject:
 		record.Epoch = min(record.Epoch, q.Epoch) // clamp, so that a faulty peer cannot exempt the object from purges
-		if o := p.restore(m.key, record); p.servable(o, request) {
+		if o := p.cache.restore(m.key, record); p.cache.servable(o, request) {
 			o.counts.FromPeer.Add(1)
 			return o, nil
 		}
@@ -125,8 +136,8 @@ func (p *Proxy) objectFrom(
 	return nil, nil
 }
 
-// callPeer calls method and returns the reply's kind and record, if any.
-func (p *Proxy) callPeer(
+// call calls method and returns the reply's kind and record, if any.
+func (p *peers) call(
 	ctx context.Context, peer string, method objectMethod, q peerRequest,
 ) (replyKind, proto.HTTPObject) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
@@ -142,8 +153,8 @@ func (p *Proxy) callPeer(
 	return reply.Kind, record
 }
 
-// Register adds the RPC handlers of p to mux.
-func (p *Proxy) Register(mux *cluster.Mux) {
+// register adds the RPC handlers of p to mux.
+func (p *peers) register(mux *cluster.Mux) {
 	cluster.Handle(mux, leaseMethod, p.leases.grant)
 	cluster.Handle(mux, fetchMethod, p.serveToPeer)
 	cluster.Handle(mux, searchMethod, p.searchForPeer)
@@ -151,14 +162,14 @@ func (p *Proxy) Register(mux *cluster.Mux) {
 }
 
 // serveToPeer serves fetchMethod. If this node is still fetching the object, it waits for it.
-func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, error) {
+func (p *peers) serveToPeer(ctx context.Context, q peerRequest) (peerReply, error) {
 	// A flight stores its object before closing, so checking in this order cannot miss both.
 	f := cmp.Or(
-		p.flights.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}),
-		p.flights.Get(flightKey{cacheKey: q.cacheKey()}),
+		p.flights.open.Get(flightKey{cacheKey: q.cacheKey(), variant: q.Variant}),
+		p.flights.open.Get(flightKey{cacheKey: q.cacheKey()}),
 	)
 	stored := p.storedForPeer(q)
-	if f == nil || stored.Kind == replyObject || p.isPurged(f) {
+	if f == nil || stored.Kind == replyObject || p.flights.isPurged(f) {
 		return stored, nil
 	}
 	if err := cluster.Detach(ctx); err != nil {
@@ -173,14 +184,14 @@ func (p *Proxy) serveToPeer(ctx context.Context, q peerRequest) (peerReply, erro
 }
 
 // storedForPeer builds a reply from what is in memory. The peer checks it against its own purge generations.
-func (p *Proxy) storedForPeer(q peerRequest) peerReply {
-	e := p.memory.get(q.cacheKey())
+func (p *peers) storedForPeer(q peerRequest) peerReply {
+	e := p.cache.memory.get(q.cacheKey())
 	reply, now := peerReply{Kind: replyNothing}, p.opts.Now()
 	if e == nil {
 		return reply
 	}
 	for _, o := range e.objects {
-		if o.TTL(now) > 0 && !o.VariesByCredentials() && p.alive(o) && !p.softPurged(o) {
+		if o.TTL(now) > 0 && !o.VariesByCredentials() && p.cache.alive(o) && !p.cache.softPurged(o) {
 			reply = replyWith(o, q)
 			if reply.Kind == replyObject {
 				return reply
@@ -194,11 +205,11 @@ func (p *Proxy) storedForPeer(q peerRequest) peerReply {
 }
 
 // fetchedForPeer builds a reply from a finished flight, waiting for the body if necessary.
-func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
+func (p *peers) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	separate := f.separate
 	switch r := f.result.(type) {
 	case *wholeResponse:
-		if p.reusable(r.object) {
+		if p.cache.reusable(r.object) {
 			return replyWith(r.object, q)
 		}
 		separate = httpcache.Anonymous
@@ -221,11 +232,11 @@ func (p *Proxy) fetchedForPeer(f *flight, q peerRequest) peerReply {
 
 // streamedForPeer builds a reply from a flight whose body is still arriving. It waits only briefly, since the peer
 // could be streaming from the origin instead.
-func (p *Proxy) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) peerReply {
+func (p *peers) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) peerReply {
 	if refusal, refused := refusalFor(r.stored, r.original.ContentLength, q); refused {
 		return refusal
 	}
-	ctx, cancel := context.WithTimeout(p.life, bodyTime)
+	ctx, cancel := context.WithTimeout(p.tasks.life, bodyTime)
 	defer cancel()
 	if r.body.arrives(ctx, maxPeerObject) && wait(ctx, f.done) == nil && f.kept != nil {
 		return replyWith(f.kept, q)

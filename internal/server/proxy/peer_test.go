@@ -77,7 +77,7 @@ func TestPeersDoNotWaitForLargeObjects(t *testing.T) {
 				q := peerRequest{Tenant: "shop", Key: target}
 				synctest.Wait() // n1 has the first part of the body
 				began := time.Now()
-				reply, err := nodes["n1"].serveToPeer(t.Context(), q)
+				reply, err := nodes["n1"].peers.serveToPeer(t.Context(), q)
 				if err != nil || reply.Kind != replyNothing {
 					t.Errorf("serveToPeer = %d bytes, %v, want nothing", len(reply.Record), err)
 				}

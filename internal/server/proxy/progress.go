@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/singleflight"
 	"klatch/internal/telemetry/redact"
 )
 
@@ -28,35 +27,6 @@ const minOriginRate = 500
 // errStalled is the timeout error of a body that has stopped arriving.
 var errStalled = fmt.Errorf("origin response stalled: %w", os.ErrDeadlineExceeded)
 
-// joinFlight joins the flight for key if it is still useful, and otherwise makes the caller the leader of a new one. A
-// flight that is replaced continues for the requests that have already joined it.
-func (p *Proxy) joinFlight(key flightKey, epoch uint64) (f *flight, leader bool) {
-	now := p.opts.Now()
-	old := p.flights.Get(key)
-	if old != nil && (old.isStale(now) || p.isPurged(old)) {
-		p.closeFlight(old)
-	}
-	cutoff := singleflight.Cutoff{MaxAge: p.opts.Timeout, Now: now}
-	if old.isDownloading(now) {
-		cutoff = singleflight.Cutoff{}
-	}
-	return p.flights.Join(key, cutoff, func() *flight { return p.newFlight(key, epoch) })
-}
-
-// isStale reports whether f's response has expired while its body is still arriving.
-func (f *flight) isStale(now time.Time) bool {
-	if o := f.download(); o != nil {
-		return o.TTL(now) <= 0
-	}
-	select {
-	case <-f.Done():
-		r, ok := f.result.(*streamingResponse)
-		return ok && r.shared && r.stored.TTL(now) <= 0
-	default:
-		return false
-	}
-}
-
 // isEventStream reports whether a response consists of server-sent events. Such a response is never stored or shared:
 // it may idle for days, and a client that joined it would get all past events again.
 func isEventStream(response *http.Response) bool {
@@ -65,30 +35,30 @@ func isEventStream(response *http.Response) bool {
 }
 
 // watchCacheable bounds the wait for a body that f is going to store.
-func (p *Proxy) watchCacheable(m *miss, f *flight, response *http.Response, shared bool) {
+func (fe *fetcher) watchCacheable(m *miss, f *flight, response *http.Response, shared bool) {
 	if response.ContentLength < 0 && !shared {
 		return
 	}
-	body := p.watch(m, response, f.cancel)
-	body.failed = func() { p.closeFlight(f) } // before a client sees the error and retries
+	body := fe.origin.watch(m, response, f.cancel)
+	body.failed = func() { fe.flights.close(f) } // before a client sees the error and retries
 	if response.ContentLength >= 0 {
-		body.quota = int(minOriginRate * p.opts.Timeout / time.Second)
+		body.quota = int(minOriginRate * fe.opts.Timeout / time.Second)
 	}
 }
 
 // watchUncacheable bounds the wait for a body that has a single client. cancel must abort the origin request.
-func (p *Proxy) watchUncacheable(m *miss, response *http.Response, cancel func()) {
+func (c *originClient) watchUncacheable(m *miss, response *http.Response, cancel func()) {
 	if response != nil && response.ContentLength > 0 && response.StatusCode != http.StatusSwitchingProtocols {
-		p.watch(m, response, cancel)
+		c.watch(m, response, cancel)
 	}
 }
 
 // watch replaces the body of response with a watchedBody.
-func (p *Proxy) watch(m *miss, response *http.Response, cancel func()) *watchedBody {
+func (c *originClient) watch(m *miss, response *http.Response, cancel func()) *watchedBody {
 	tenant, host, path := m.site.Tenant, m.client.Host, m.client.URL.Path // the query may contain secrets
-	body := &watchedBody{ReadCloser: response.Body, timeout: p.opts.Timeout, left: p.opts.Timeout}
+	body := &watchedBody{ReadCloser: response.Body, timeout: c.opts.Timeout, left: c.opts.Timeout}
 	body.abort = func() {
-		p.opts.Logger.Warn("the origin stalled in a response body; check the origin, or raise --origin.timeout",
+		c.opts.Logger.Warn("the origin stalled in a response body; check the origin, or raise --origin.timeout",
 			zap.String("tenant", tenant), zap.String("host", host), zap.String("path", redact.URL(path)))
 		cancel()
 	}

@@ -2,9 +2,7 @@ package proxy
 
 import (
 	"context"
-	"net/http/httputil"
 	"net/netip"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,8 +15,6 @@ import (
 	"klatch/internal/http/traffic"
 	"klatch/internal/purge"
 	"klatch/internal/server/proxy/filecache"
-	"klatch/internal/server/proxy/upstream"
-	"klatch/internal/singleflight"
 	"klatch/internal/task"
 	"klatch/internal/telemetry/health"
 )
@@ -86,32 +82,29 @@ type Site struct {
 	SessionCookie string // name of the cookie that makes a request private; empty for none
 }
 
-// Proxy is the caching reverse proxy of one node. It is safe for concurrent use.
+// Proxy is the caching reverse proxy of one node. It serves hits itself, and hands misses to its forwarder. It is safe
+// for concurrent use.
 type Proxy struct {
-	opts        Options
-	name        string   // cache name in Cache-Status
-	via         string   // Via entry for requests, used for loop detection
-	responseVia []string // Via field for responses
+	opts      Options
+	tasks     tasks
+	ingress   ingress
+	counters  counters
+	hop       *hop
+	cache     *cache
+	replier   *replier
+	forwarder *forwarder
+	purger    *purger
+	peers     *peers
+	origin    *originClient
 
-	memory  *memory
-	disk    *diskTier // nil if there is none
-	flights singleflight.Group[flightKey, *flight]
-	reverse *httputil.ReverseProxy
-	origin  *upstream.Client
-	leases  *leases
-	codecs  *codecs
-	counts  sync.Map // tenant -> *counts
-
-	notStored notStoredLog
-
-	searches          searches
-	draining, overdue phase // see Drain
-
-	life       context.Context // canceled by Close
-	end        context.CancelFunc
-	tasks      task.Group
 	refreshing chan struct{} // semaphore for background refreshes
-	purging    chan struct{} // semaphore for purge retries
+}
+
+// tasks owns the goroutines that outlive a request.
+type tasks struct {
+	task.Group
+	life context.Context // canceled by Proxy.Close
+	end  context.CancelFunc
 }
 
 // maxBackground limits concurrent background refreshes and, separately, purge retries.
@@ -119,39 +112,63 @@ const maxBackground = 256
 
 // New returns a proxy with an empty in-memory cache. Call Close after the last request.
 func New(opts Options) (*Proxy, error) {
-	name, node := "klatch", "klatch-"+opts.Node
-	if opts.Details {
-		name = node
-	}
 	p := &Proxy{
-		opts: opts, name: name, via: "1.1 " + node, responseVia: []string{"1.1 " + name},
-		memory: newMemory(opts.MaxBytes), origin: newOriginClient(opts),
-		leases:     newLeases(),
-		codecs:     newCodecs(opts.MaxObject),
-		refreshing: make(chan struct{}, maxBackground), purging: make(chan struct{}, maxBackground),
+		opts: opts, ingress: ingress{trusted: opts.Trusted}, hop: newHop(opts.Node, opts.Details),
+		refreshing: make(chan struct{}, maxBackground),
 	}
+	p.counters.opts = &p.opts
+	p.tasks.life, p.tasks.end = context.WithCancel(context.Background())
+	p.cache = &cache{opts: &p.opts, hop: p.hop, counters: &p.counters}
 	if opts.Disk.Dir != "" {
-		var err error
-		if p.disk, err = newDiskTier(opts); err != nil {
+		disk, err := newDiskTier(&p.opts, &p.tasks)
+		if err != nil {
 			return nil, err
 		}
+		p.cache.disk = disk
+		p.tasks.Go(func() { disk.run(p.tasks.life) })
 	}
-	p.life, p.end = context.WithCancel(context.Background())
-	p.draining, p.overdue = newPhase(), newPhase()
-	p.reverse = p.newReverseProxy()
-	if p.disk != nil {
-		p.tasks.Go(func() { p.disk.run(p.life, opts.Logger) })
-	}
+	p.cache.memory = newMemory(opts.MaxBytes)
+	p.replier = &replier{opts: &p.opts, memory: p.cache.memory, codecs: newCodecs(opts.MaxObject)}
+	p.buildMissPath()
 	return p, nil
 }
 
+// buildMissPath creates the parts that a miss passes through, from the origin up to the client.
+func (p *Proxy) buildMissPath() {
+	opts, tasks := &p.opts, &p.tasks
+	p.origin = newOriginClient(opts, &p.counters)
+	flights := &flights{opts: opts, cache: p.cache}
+	p.peers = &peers{opts: opts, tasks: tasks, cache: p.cache, flights: flights, leases: newLeases()}
+	p.purger = &purger{
+		opts: opts, tasks: tasks, ingress: &p.ingress, cache: p.cache, retries: make(chan struct{}, maxBackground),
+	}
+	fetcher := &fetcher{
+		opts: opts, tasks: tasks, cache: p.cache, flights: flights,
+		peers: p.peers, origin: p.origin, replier: p.replier,
+	}
+	p.forwarder = &forwarder{
+		opts: opts, ingress: &p.ingress, hop: p.hop, counters: &p.counters, draining: newPhase(), overdue: newPhase(),
+	}
+	p.forwarder.reverse = p.forwarder.newReverseProxy(&transport{
+		opts: opts, tasks: tasks, hop: p.hop, counters: &p.counters, cache: p.cache, flights: flights,
+		fetcher: fetcher, origin: p.origin, replier: p.replier, purger: p.purger,
+	})
+}
+
+// Register adds the RPC handlers of p to mux.
+func (p *Proxy) Register(mux *cluster.Mux) { p.peers.register(mux) }
+
+// RaiseEpochs advances all of a tenant's unpurged objects to epoch, after which the purge generations up to that epoch
+// can be discarded.
+func (p *Proxy) RaiseEpochs(tenant string, epoch uint64) { p.cache.raiseEpochs(tenant, epoch) }
+
 // Close cancels all fetches and waits for them to exit. Serve must not be called afterwards.
 func (p *Proxy) Close() {
-	p.end()
+	p.tasks.end()
 	p.tasks.Close()
-	if p.disk != nil {
-		_ = p.disk.files.Close() // no writes are pending
+	if p.cache.disk != nil {
+		_ = p.cache.disk.files.Close() // no writes are pending
 	}
 	p.origin.Close()
-	p.memory.entries.StopAllGoroutines()
+	p.cache.memory.entries.StopAllGoroutines()
 }

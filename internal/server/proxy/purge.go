@@ -4,19 +4,31 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/httpcache"
 	"klatch/internal/clock"
 	"klatch/internal/http/problem"
 	"klatch/internal/purge"
 )
 
-// purge handles PURGE, BAN and their variants by removing the selected responses from all nodes' caches.
-func (p *Proxy) purge(w http.ResponseWriter, r *http.Request, site *Site) {
+// purger turns PURGE requests and writes into purges.
+type purger struct {
+	opts    *Options
+	tasks   *tasks
+	ingress *ingress
+	cache   *cache
+
+	retries chan struct{} // semaphore for retries of failed purges
+}
+
+// serve handles PURGE, BAN and their variants by removing the selected responses from all nodes' caches.
+func (p *purger) serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if !p.mayPurge(r) {
 		problem.New(http.StatusForbidden, "purge-forbidden", "This address may not purge",
 			"The setting purge-from has the addresses that may send PURGE and BAN. "+
@@ -64,14 +76,14 @@ func requestedScopes(r *http.Request, site *Site) (scopes []string, err error) {
 
 // mayPurge reports whether r comes directly from an address allowed to purge. Proxied requests are rejected, since they
 // could originate from any client.
-func (p *Proxy) mayPurge(r *http.Request) bool {
+func (p *purger) mayPurge(r *http.Request) bool {
 	return contains(p.opts.Purgers, r.RemoteAddr) &&
 		r.Header["X-Forwarded-For"] == nil && r.Header["Forwarded"] == nil && r.Header["Via"] == nil
 }
 
 // invalidate purges the responses invalidated by a write (RFC 9111, section 4.4), before the write is acknowledged to
 // the client. It returns a Cache-Status detail naming any nodes that did not confirm the purge.
-func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
+func (p *purger) invalidate(m *miss, response *http.Response) (detail string) {
 	client, tenant := m.client, m.site.Tenant
 	targets, labels := p.invalidated(m, response)
 	var scopes, paths []string
@@ -97,9 +109,9 @@ func (p *Proxy) invalidate(m *miss, response *http.Response) (detail string) {
 		return "unconfirmed by " + strings.Join(receipt.Unconfirmed, " ")
 	}
 	for _, target := range targets {
-		p.memory.entries.Invalidate(p.anonymousKey(m, target))
+		p.cache.memory.entries.Invalidate(p.anonymousKey(m, target))
 	}
-	retrying := p.tasks.Try(p.purging, purgeTime, func(ctx context.Context) {
+	retrying := p.tasks.Try(p.retries, purgeTime, func(ctx context.Context) {
 		p.retryPurge(ctx, tenant, scopes, paths)
 	})
 	p.opts.Logger.Warn("purge after write failed; other nodes may serve stale responses",
@@ -114,17 +126,17 @@ const (
 )
 
 // announceChange invokes the Changed callback, if any.
-func (p *Proxy) announceChange(tenant string, paths []string) {
+func (p *purger) announceChange(tenant string, paths []string) {
 	if p.opts.Changed != nil && len(paths) > 0 {
 		p.opts.Changed(tenant, paths)
 	}
 }
 
 // retryPurge retries a purge until it succeeds or ctx is done.
-func (p *Proxy) retryPurge(ctx context.Context, tenant string, scopes, paths []string) {
+func (p *purger) retryPurge(ctx context.Context, tenant string, scopes, paths []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(p.life, cancel)()
+	defer context.AfterFunc(p.tasks.life, cancel)()
 	for clock.Sleep(ctx, purgePause) == nil {
 		if _, err := p.opts.Purges.PurgePaced(ctx, tenant, scopes...); err == nil {
 			p.announceChange(tenant, paths)
@@ -133,4 +145,41 @@ func (p *Proxy) retryPurge(ctx context.Context, tenant string, scopes, paths []s
 	}
 	p.opts.Logger.Error("purge after write failed permanently; purge these scopes manually",
 		zap.String("tenant", tenant), zap.Strings("scopes", scopes))
+}
+
+// invalidated returns what a write outdates, as amended by m's rules: URLs in all their stored forms, and the scopes of
+// tags and groups.
+func (p *purger) invalidated(m *miss, response *http.Response) (targets []*url.URL, labels []string) {
+	client, scheme := m.client, p.ingress.schemeOf(m.client)
+	outdated := httpcache.Invalidate(client.Method, scheme, publicHost(client, scheme), client.URL,
+		response.StatusCode, response.Header)
+	if outdated.Keys == nil { // the request is safe or has failed
+		return nil, nil
+	}
+	for _, tag := range m.outcome.PurgeTags {
+		labels = append(labels, purge.ScopeOfTag(tag))
+	}
+	if m.outcome.SkipInvalidation {
+		return nil, labels
+	}
+	for _, key := range outdated.Keys {
+		if target, err := url.Parse(key); err == nil {
+			targets = append(append(targets, target), m.site.Rules.Canonical(client.Host, target)...)
+		}
+	}
+	for _, group := range outdated.Groups {
+		labels = append(labels, purge.ScopeOfGroup(group))
+	}
+	return targets, labels
+}
+
+// anonymousKey returns the key of a GET of target that takes the same route as m, but has no cookies.
+func (p *purger) anonymousKey(m *miss, target *url.URL) cacheKey {
+	r := m.client.Clone(m.client.Context())
+	r.Method = http.MethodGet
+	r.URL = new(*target)
+	r.ContentLength = 0
+	delete(r.Header, "Cookie")
+	effect, _ := applyRules(r, m.site)
+	return p.ingress.keyOf(r, m.site, effect)
 }

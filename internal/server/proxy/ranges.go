@@ -27,23 +27,9 @@ const (
 // hasRange reports whether the client requested part of the response.
 func (m *miss) hasRange() bool { return m.client.Header["Range"] != nil }
 
-// rangesInIdentity makes a range request ask for the identity coding, for the cache and the origin alike. Otherwise
-// some ranges of a URL could be cut from the origin's gzip, and others not.
-//
-// It leaves a request with a date in If-Range alone. All codings have the same date, so Accept-Encoding is the only
-// sign that the client may hold compressed bytes.
-func (p *Proxy) rangesInIdentity(r *http.Request) {
-	if r.Header["Range"] == nil || !p.opts.Policy.Compresses() {
-		return
-	}
-	if condition := r.Header.Get("If-Range"); condition == "" || strings.HasSuffix(condition, `"`) {
-		delete(r.Header, "Accept-Encoding")
-	}
-}
-
 // replyFor evaluates m's preconditions and ranges against a response whose body has the given size.
-func (p *Proxy) replyFor(m *miss, r *httpcache.Response, size int64) httpcache.Reply {
-	return r.Reply(http.Header{}, http.MethodGet, m.client.Header, size, p.opts.Now())
+func (rp *replier) replyFor(m *miss, r *httpcache.Response, size int64) httpcache.Reply {
+	return r.Reply(http.Header{}, http.MethodGet, m.client.Header, size, rp.opts.Now())
 }
 
 // isSequential reports whether reply can be produced in a single pass over the body.
@@ -97,16 +83,16 @@ func joinPieces(pieces []httpcache.Piece, section func(offset, length int64) io.
 
 // cut reduces a whole response, described by head, to the ranges that m requests. It leaves the response unchanged if
 // that takes more than one pass over the body, or if the length is unknown.
-func (p *Proxy) cut(m *miss, head *httpcache.Response, response *http.Response) *http.Response {
+func (rp *replier) cut(m *miss, head *httpcache.Response, response *http.Response) *http.Response {
 	size := response.ContentLength
 	if !m.hasRange() || size < 0 {
 		return response
 	}
-	if reply := p.replyFor(m, head, size); reply.Whole || !isSequential(reply) {
+	if reply := rp.replyFor(m, head, size); reply.Whole || !isSequential(reply) {
 		return response
 	}
 	hasAge := response.Header["Age"] != nil
-	reply := head.Reply(response.Header, http.MethodGet, m.client.Header, size, p.opts.Now())
+	reply := head.Reply(response.Header, http.MethodGet, m.client.Header, size, rp.opts.Now())
 	if !hasAge {
 		delete(response.Header, "Age") // it would mean that the origin was not contacted
 	}
@@ -149,25 +135,26 @@ func (s *streamSection) Read(p []byte) (n int, err error) {
 
 // ownRange serves a range request from own, a whole response that turned out not to be cacheable. If the ranges are
 // not near the start of its body, it abandons the response and requests them from the origin.
-func (p *Proxy) ownRange(ctx context.Context, m *miss, own *ownResponse, out *http.Request) (result, error) {
+func (fe *fetcher) ownRange(ctx context.Context, m *miss, own *ownResponse, out *http.Request) (result, error) {
 	whole := own.response
 	if whole.StatusCode != http.StatusOK {
 		return own, nil
 	}
 	if whole.ContentLength >= 0 {
-		now := p.opts.Now()
-		head := p.opts.Policy.Restore(httpcache.Head{
+		now := fe.opts.Now()
+		head := fe.opts.Policy.Restore(httpcache.Head{
 			Status: whole.StatusCode, Header: whole.Header.Clone(), Requested: now, Received: now,
 		})
-		if reply := p.replyFor(m, head, whole.ContentLength); isSequential(reply) && lastStart(reply) <= maxSkipped {
-			p.cut(m, head, whole)
+		reply := fe.replier.replyFor(m, head, whole.ContentLength)
+		if isSequential(reply) && lastStart(reply) <= maxSkipped {
+			fe.replier.cut(m, head, whole)
 			return own, nil
 		}
 	} else if m.client.Header.Get("Range") == "bytes=0-" {
 		return own, nil // a 206 would need the length
 	}
 	whole.Body.Close()
-	response, _, err := p.callOrigin(m, out.Clone(ctx))
+	response, _, err := fe.origin.call(m, out.Clone(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +163,7 @@ func (p *Proxy) ownRange(ctx context.Context, m *miss, own *ownResponse, out *ht
 
 // isFarAhead reports whether m requests a range that the finished flight f will not receive soon. It waits for up to
 // seekTime. If the length of the body is unknown, no range can be served before its end.
-func (p *Proxy) isFarAhead(ctx context.Context, m *miss, f *flight) bool {
+func (t *transport) isFarAhead(ctx context.Context, m *miss, f *flight) bool {
 	if !m.hasRange() {
 		return false
 	}
@@ -185,14 +172,14 @@ func (p *Proxy) isFarAhead(ctx context.Context, m *miss, f *flight) bool {
 	switch r := f.result.(type) {
 	case *wholeResponse:
 		if o := r.object; o.file != nil {
-			return o.file.Await(ctx, lastStart(p.replyFor(m, o.Response, o.length()))-nearBytes) != nil
+			return o.file.Await(ctx, lastStart(t.replier.replyFor(m, o.Response, o.length()))-nearBytes) != nil
 		}
 	case *streamingResponse:
 		size := r.original.ContentLength
 		if size < 0 {
-			return r.stored.Status == http.StatusOK && !r.body.arrives(ctx, p.opts.MaxObject)
+			return r.stored.Status == http.StatusOK && !r.body.arrives(ctx, t.opts.MaxObject)
 		}
-		if near := lastStart(p.replyFor(m, r.stored, size)) - nearBytes; near > 0 {
+		if near := lastStart(t.replier.replyFor(m, r.stored, size)) - nearBytes; near > 0 {
 			return !r.body.arrives(ctx, int(near)) && ctx.Err() != nil
 		}
 	}

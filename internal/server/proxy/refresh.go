@@ -33,7 +33,7 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	started := p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
 		defer nextRefresh.Store(now + int64(refreshPause))
 		request = request.WithContext(ctx)
-		p.forward(&HeadRecorder{Fields: http.Header{}}, request, p.newMiss(request, site, found))
+		p.forwarder.forward(&HeadRecorder{Fields: http.Header{}}, request, p.newMiss(request, site, found))
 	})
 	if !started {
 		nextRefresh.Store(now + int64(refreshPause))

@@ -90,7 +90,7 @@ func TestRulesDoNotStoreRemovedPrivateFields(t *testing.T) {
 			`Cache-Control: max-age=60, private="X-User"`, "Set-Cookie: id=ann", "X-User: ann")
 		s.miss("/")
 		s.hit("/")
-		for _, e := range s.memory.entries.All() {
+		for _, e := range s.cache.memory.entries.All() {
 			for name, values := range e.objects[0].Header {
 				if strings.Contains(values[0], "ann") {
 					t.Errorf("stored %s: %s", name, values)

@@ -338,7 +338,7 @@ func TestRulesChangeOrphansOnlyAffectedResponses(t *testing.T) {
 				}
 				switch tier {
 				case "disk":
-					s.memory.entries.InvalidateAll()
+					s.cache.memory.entries.InvalidateAll()
 				case "peer":
 					s.testProxy = nodes["n2"]
 				}

@@ -43,9 +43,9 @@ func (s *searches) begin(members []cluster.Member) bool {
 
 func (s *searches) found() { s.fruitless.Store(0) }
 
-// searchPeers looks for m's object on up to maxHolders of the members, for at most ackTimeout. It returns nil if it
+// search looks for m's object on up to maxHolders of the members, for at most ackTimeout. It returns nil if it
 // finds none.
-func (p *Proxy) searchPeers(ctx context.Context, m *miss, q peerRequest, members []string) *object {
+func (p *peers) search(ctx context.Context, m *miss, q peerRequest, members []string) *object {
 	if m.stored != nil || m.purged || !p.searches.begin(p.opts.Peers.Members()) {
 		return nil // the peers' entries have expired or been purged along with this node's
 	}
@@ -66,6 +66,6 @@ func (p *Proxy) searchPeers(ctx context.Context, m *miss, q peerRequest, members
 }
 
 // searchForPeer serves searchMethod.
-func (p *Proxy) searchForPeer(_ context.Context, q peerRequest) (peerReply, error) {
+func (p *peers) searchForPeer(_ context.Context, q peerRequest) (peerReply, error) {
 	return p.storedForPeer(q), nil
 }

@@ -77,10 +77,10 @@ func (m *memory) reweigh(key cacheKey) {
 
 // negotiate returns o in the best available coding for a request. It returns nil if the client cannot decode the
 // stored body and the node cannot convert it; the request must then be passed to the origin.
-func (p *Proxy) negotiate(key cacheKey, o *object, request http.Header) *object {
+func (rp *replier) negotiate(key cacheKey, o *object, request http.Header) *object {
 	best, storedOK := o.Negotiate(request, o.length())
 	if best != o.Coding() && o.transcoded != nil {
-		if converted := p.inCoding(key, o, best); converted != nil {
+		if converted := rp.inCoding(key, o, best); converted != nil {
 			return converted
 		}
 	}
@@ -88,18 +88,18 @@ func (p *Proxy) negotiate(key cacheKey, o *object, request http.Header) *object 
 		return o
 	}
 	if best == httpcache.Zstd && o.transcoded != nil { // decompression has its own budget
-		return p.inCoding(key, o, httpcache.Identity)
+		return rp.inCoding(key, o, httpcache.Identity)
 	}
 	return nil
 }
 
 // inCoding returns o converted to c, or nil.
-func (p *Proxy) inCoding(key cacheKey, o *object, c httpcache.Coding) *object {
+func (rp *replier) inCoding(key cacheKey, o *object, c httpcache.Coding) *object {
 	slot := &o.transcoded.objects[c]
 	if converted := slot.Load(); converted != nil {
 		return converted
 	}
-	body := p.convertOnce(key, o, c)
+	body := rp.convertOnce(key, o, c)
 	if body == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (p *Proxy) inCoding(key cacheKey, o *object, c httpcache.Coding) *object {
 }
 
 // convertOnce returns o's body in coding c. It returns nil if the body cannot be converted, or not now.
-func (p *Proxy) convertOnce(key cacheKey, o *object, c httpcache.Coding) []byte {
+func (rp *replier) convertOnce(key cacheKey, o *object, c httpcache.Coding) []byte {
 	once := &o.transcoded.bodies[c]
 	if body := once.body.Load(); body != nil {
 		return *body
@@ -120,15 +120,15 @@ func (p *Proxy) convertOnce(key cacheKey, o *object, c httpcache.Coding) []byte 
 	}
 	source := o.body
 	if o.Coding() == httpcache.Gzip && c != httpcache.Identity {
-		source = p.convertOnce(key, o, httpcache.Identity)
+		source = rp.convertOnce(key, o, httpcache.Identity)
 		if source == nil {
 			return nil
 		}
 	}
-	body, attempted := p.codecs.convert(source, c, p.opts.Now())
+	body, attempted := rp.codecs.convert(source, c, rp.opts.Now())
 	if attempted {
 		once.body.Store(&body)
-		p.memory.reweigh(key)
+		rp.memory.reweigh(key)
 	}
 	return body
 }
@@ -144,7 +144,7 @@ const (
 
 // awaitTranscoded returns the complete response if m is better served in another coding than the one that is arriving.
 // It returns nil if the caller should stream the body, and sets m.undecodable if the client could not use that.
-func (p *Proxy) awaitTranscoded(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
+func awaitTranscoded(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
 	length := r.original.ContentLength
 	best, storedOK := r.stored.Negotiate(m.client.Header, length)
 	if best != r.stored.Coding() && length <= maxTranscoded && (len(r.trailer) == 0 || !storedOK) {
@@ -160,17 +160,6 @@ func (p *Proxy) awaitTranscoded(ctx context.Context, m *miss, f *flight, r *stre
 	}
 	m.undecodable = !storedOK
 	return nil
-}
-
-// shareDecodable is like share, but passes the request to the origin if the shared response is in a coding that the
-// client cannot decode.
-func (p *Proxy) shareDecodable(m *miss, out *http.Request) (*http.Response, error) {
-	response, err := p.share(m, out)
-	if err != nil || !m.undecodable {
-		return response, err
-	}
-	response.Body.Close()
-	return p.passThrough(m, out.Clone(out.Context())) // the flight may still be using out
 }
 
 // setCodingFields adjusts the header of a response that is streamed in the origin's coding to match that of a hit.

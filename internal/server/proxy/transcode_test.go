@@ -117,7 +117,7 @@ func (o *textOrigin) serve(w http.ResponseWriter, r *http.Request) {
 
 func wantCounts(t *testing.T, p *testProxy, origin *textOrigin, fetches, conversions int) {
 	t.Helper()
-	if f, c := int(origin.fetches.Load()), int(p.codecs.converted.Load()); f != fetches || c != conversions {
+	if f, c := int(origin.fetches.Load()), int(p.replier.codecs.converted.Load()); f != fetches || c != conversions {
 		t.Errorf("got %d fetches and %d conversions, want %d and %d", f, c, fetches, conversions)
 	}
 }
@@ -230,7 +230,7 @@ func TestCompressionLeavesResponsesAlone(t *testing.T) {
 						t.Errorf("got %d bytes with %v, want the origin's response", reply.Body.Len(), reply.Header())
 					}
 				}
-				if n := p.codecs.converted.Load(); n > 1 {
+				if n := p.replier.codecs.converted.Load(); n > 1 {
 					t.Errorf("got %d conversions, want at most 1", n)
 				}
 			})
@@ -276,8 +276,8 @@ func TestCompressedBodyFollowsItsResponse(t *testing.T) {
 		origin := &textOrigin{}
 		p := newSimulatedProxy(t, origin.serve, compressing)
 		weight := func() int {
-			p.memory.entries.(interface{ CleanUp() }).CleanUp()
-			return int(p.memory.entries.WeightedSize())
+			p.cache.memory.entries.(interface{ CleanUp() }).CleanUp()
+			return int(p.cache.memory.entries.WeightedSize())
 		}
 		send(p, http.MethodGet, textURL)
 		before := weight()
@@ -420,7 +420,7 @@ func TestCompressionIsDeferredOverBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		origin := &textOrigin{}
 		p := newSimulatedProxy(t, origin.serve, compressing)
-		p.codecs.budget.AllowN(time.Now(), p.codecs.budget.Burst()-3*len(textPage))
+		p.replier.codecs.budget.AllowN(time.Now(), p.replier.codecs.budget.Burst()-3*len(textPage))
 		for i := range 10 {
 			send(p, http.MethodGet, fmt.Sprint(textURL, "?", i), acceptsGzip)
 		}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"klatch/httpcache"
-	"klatch/internal/purge"
 	"klatch/internal/server/proxy/upstream"
 	"klatch/internal/telemetry/tracing"
 )
@@ -22,13 +21,27 @@ import (
 // a different variant.
 const maxRounds = 3
 
+// transport finds the response for one miss: it starts a flight, joins one, or passes the request to the origin.
+type transport struct {
+	opts     *Options
+	tasks    *tasks
+	hop      *hop
+	counters *counters
+	cache    *cache
+	flights  *flights
+	fetcher  *fetcher
+	origin   *originClient
+	replier  *replier
+	purger   *purger
+}
+
 // RoundTrip implements [http.RoundTripper] for [httputil.ReverseProxy].
-func (p *Proxy) RoundTrip(out *http.Request) (response *http.Response, err error) {
+func (t *transport) RoundTrip(out *http.Request) (response *http.Response, err error) {
 	m := missOf(out)
 	if m.cacheable {
-		response, err = p.shareDecodable(m, out)
+		response, err = t.shareDecodable(m, out)
 	} else {
-		response, err = p.passThrough(m, out)
+		response, err = t.passThrough(m, out)
 	}
 	if err == nil {
 		response.Request = out
@@ -66,19 +79,30 @@ type resumedBody struct {
 	io.Closer
 }
 
+// shareDecodable is like share, but passes the request to the origin if the shared response is in a coding that the
+// client cannot decode.
+func (t *transport) shareDecodable(m *miss, out *http.Request) (*http.Response, error) {
+	response, err := t.share(m, out)
+	if err != nil || !m.undecodable {
+		return response, err
+	}
+	response.Body.Close()
+	return t.passThrough(m, out.Clone(out.Context())) // the flight may still be using out
+}
+
 // share returns the response for a cacheable request. The first request for a URL starts a flight; later ones wait for
 // it and use its response if it matches.
-func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
+func (t *transport) share(m *miss, out *http.Request) (*http.Response, error) {
 	key := flightKey{cacheKey: m.key, variant: m.variant}
 	for round := 0; round < maxRounds && !m.fetchAlone; round++ {
-		f, first := p.joinFlight(key, m.epoch)
+		f, first := t.flights.join(key, m.epoch)
 		if first {
 			if key.attempt > 0 {
 				f.separate = httpcache.Anonymous // waiters that miss a second time fetch their own
 			}
-			return p.startFlight(m, f, out)
+			return t.startFlight(m, f, out)
 		}
-		response, err := p.waitForFlight(m, f, out)
+		response, err := t.waitForFlight(m, f, out)
 		if response != nil || err != nil && (key.attempt > 0 || !worthRetry(err)) {
 			return response, err
 		}
@@ -88,7 +112,7 @@ func (p *Proxy) share(m *miss, out *http.Request) (*http.Response, error) {
 			key.attempt++
 		}
 	}
-	return p.startFlight(m, p.newFlight(key, m.epoch), out)
+	return t.startFlight(m, t.flights.begin(key, m.epoch), out)
 }
 
 // worthRetry reports whether err may have been caused by the initiating client's request, in which case the waiters
@@ -99,25 +123,25 @@ func worthRetry(err error) bool {
 }
 
 // passThrough forwards an uncacheable request, such as a write.
-func (p *Proxy) passThrough(m *miss, out *http.Request) (*http.Response, error) {
+func (t *transport) passThrough(m *miss, out *http.Request) (*http.Response, error) {
 	waiting := tracing.WaitFor(out.Context(), tracing.Origin)
-	response, exchange, err := p.callOrigin(m, out)
+	response, exchange, err := t.origin.call(m, out)
 	waiting.End()
 	if err != nil {
 		return nil, err
 	}
-	p.watchUncacheable(m, response, func() { m.cancel(errStalled) })
-	detail := p.invalidate(m, response)
-	p.updateFromHead(m, exchange)
+	t.origin.watchUncacheable(m, response, func() { m.cancel(errStalled) })
+	detail := t.purger.invalidate(m, response)
+	t.fetcher.updateFromHead(m, exchange)
 	if response.StatusCode != http.StatusSwitchingProtocols {
-		p.addStatus(response.Header, httpcache.Status{Forward: m.reason, Detail: detail})
+		t.hop.addStatus(response.Header, httpcache.Status{Forward: m.reason, Detail: detail})
 	}
 	return response, nil
 }
 
 // startFlight runs a flight and returns the initiating request's response.
-func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
-	if !p.tasks.Go(func() { p.run(m, f, out) }) { // the proxy is closing
+func (t *transport) startFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
+	if !t.tasks.Go(func() { t.fetcher.run(m, f, out) }) { // the proxy is closing
 		f.finish(nil, context.Canceled)
 		close(f.done)
 	}
@@ -126,20 +150,20 @@ func (p *Proxy) startFlight(m *miss, f *flight, out *http.Request) (*http.Respon
 	}
 	if errors.Is(f.Err(), errNotShared) {
 		m.fetchAlone = true
-		return p.startFlight(m, p.newFlight(f.key, m.epoch), out)
+		return t.startFlight(m, t.flights.begin(f.key, m.epoch), out)
 	}
 	if f.Err() != nil {
 		return nil, f.Err()
 	}
-	if p.isFarAhead(out.Context(), m, f) {
+	if t.isFarAhead(out.Context(), m, f) {
 		if r, ok := f.result.(*streamingResponse); ok {
 			r.first.Close()
 		}
-		return p.passThrough(m, out)
+		return t.passThrough(m, out)
 	}
-	response, status := p.resultForFirst(out.Context(), m, f)
+	response, status := t.resultForFirst(out.Context(), m, f)
 	m.stored = nil // do not retain it for a slow client
-	p.addStatus(response.Header, status)
+	t.hop.addStatus(response.Header, status)
 	return response, nil
 }
 
@@ -150,7 +174,7 @@ func awaitResult(ctx context.Context, f *flight) error {
 }
 
 // resultForFirst converts f's result to a response for the initiating request.
-func (p *Proxy) resultForFirst(
+func (t *transport) resultForFirst(
 	ctx context.Context, m *miss, f *flight,
 ) (response *http.Response, status httpcache.Status) {
 	status = httpcache.Status{Forward: m.reason}
@@ -164,20 +188,20 @@ func (p *Proxy) resultForFirst(
 		if r.source != "" {
 			status.Detail = "from " + r.source
 		}
-		response = p.responseFrom(m, cmp.Or(r.own, r.object), r.cookies)
+		response = t.replier.responseFrom(m, cmp.Or(r.own, r.object), r.cookies)
 	case *staleResponse:
-		response = p.responseFrom(m, r.object, nil)
+		response = t.replier.responseFrom(m, r.object, nil)
 	case *streamingResponse:
 		status.Stored = true
-		if whole := p.awaitWhole(ctx, m, f, r); whole != nil {
-			response = p.responseFrom(m, whole, nil)
+		if whole := t.awaitWhole(ctx, m, f, r); whole != nil {
+			response = t.replier.responseFrom(m, whole, nil)
 			r.addWithheld(response.Header)
 		} else {
-			response = p.cut(m, r.stored, r.firstResponse())
+			response = t.replier.cut(m, r.stored, r.firstResponse())
 		}
 	case *ownResponse:
 		if r.object != nil {
-			response = p.responseFrom(m, r.object, nil)
+			response = t.replier.responseFrom(m, r.object, nil)
 		} else {
 			status.Detail = cmp.Or(status.Detail, r.reason)
 			response = r.response
@@ -187,7 +211,7 @@ func (p *Proxy) resultForFirst(
 }
 
 // waitForFlight waits for another request's flight and returns its response, or nil, nil if m cannot use it.
-func (p *Proxy) waitForFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
+func (t *transport) waitForFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
 	ctx := out.Context()
 	if err := awaitResult(ctx, f); err != nil {
 		return nil, err
@@ -195,39 +219,39 @@ func (p *Proxy) waitForFlight(m *miss, f *flight, out *http.Request) (*http.Resp
 	if f.Err() != nil && !errors.Is(f.Err(), errNotShared) {
 		return nil, f.Err()
 	}
-	if p.isFarAhead(ctx, m, f) {
-		return p.passThrough(m, out)
+	if t.isFarAhead(ctx, m, f) {
+		return t.passThrough(m, out)
 	}
-	response := p.resultForWaiting(ctx, m, f)
+	response := t.resultForWaiting(ctx, m, f)
 	if response == nil {
 		return nil, nil
 	}
 	m.stored = nil // do not retain it for a slow client
-	p.countsOf(m.site.Tenant).Collapsed.Add(1)
-	p.addStatus(response.Header, httpcache.Status{Forward: m.reason, Collapsed: true})
+	t.counters.of(m.site.Tenant).Collapsed.Add(1)
+	t.hop.addStatus(response.Header, httpcache.Status{Forward: m.reason, Collapsed: true})
 	return response, nil
 }
 
 // resultForWaiting converts f's result to a response for a waiter, or returns nil if it is unusable. It sets
 // m.fetchAlone if another flight would not help either.
-func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (response *http.Response) {
+func (t *transport) resultForWaiting(ctx context.Context, m *miss, f *flight) (response *http.Response) {
 	switch r := f.result.(type) {
 	case *wholeResponse:
-		if !p.matchesWaiter(m, r.object.Response) || !p.alive(r.object) || p.softPurged(r.object) {
+		if !t.matchesWaiter(m, r.object.Response) || !t.cache.alive(r.object) || t.cache.softPurged(r.object) {
 			return nil
 		}
 		validated := r.source == "" // just now, by the origin, so it satisfies a reload too
-		if validated && p.reusable(r.object) || !validated && p.isFresh(r.object, m.client.Header) {
-			response = p.responseFrom(m, r.object, nil)
+		if validated && t.cache.reusable(r.object) || !validated && t.cache.isFresh(r.object, m.client.Header) {
+			response = t.replier.responseFrom(m, r.object, nil)
 		} else if validated {
 			m.fetchAlone = true
 		}
 	case *staleResponse:
-		if !p.matchesWaiter(m, r.object.Response) || !p.alive(r.object) {
+		if !t.matchesWaiter(m, r.object.Response) || !t.cache.alive(r.object) {
 			return nil
 		}
-		if p.opts.Policy.OnError(m.client.Header, r.object.Response, r.status, p.opts.Now()) == httpcache.Use {
-			response = p.responseFrom(m, r.object, nil)
+		if t.opts.Policy.OnError(m.client.Header, r.object.Response, r.status, t.opts.Now()) == httpcache.Use {
+			response = t.replier.responseFrom(m, r.object, nil)
 		} else {
 			m.fetchAlone = true
 		}
@@ -235,8 +259,8 @@ func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (respo
 		switch {
 		case !r.shared:
 			m.fetchAlone = m.credentials >= f.separate
-		case p.matchesWaiter(m, r.stored) && p.aliveSince(f.epoch, m.key, r.stored):
-			response = p.streamedResponse(ctx, m, f, r)
+		case t.matchesWaiter(m, r.stored) && t.cache.aliveSince(f.epoch, m.key, r.stored):
+			response = t.streamedResponse(ctx, m, f, r)
 			m.fetchAlone = response == nil // too large to share; another flight would not help
 		}
 	default:
@@ -247,34 +271,26 @@ func (p *Proxy) resultForWaiting(ctx context.Context, m *miss, f *flight) (respo
 
 // matchesWaiter reports whether r matches a waiter's request. If not, it records in m what the request needs instead:
 // a different variant or, because of its credentials, its own fetch.
-func (p *Proxy) matchesWaiter(m *miss, r *httpcache.Response) bool {
+func (t *transport) matchesWaiter(m *miss, r *httpcache.Response) bool {
 	if r.Matches(m.client.Header) {
 		return true
 	}
-	m.variant, _ = p.opts.Policy.VariantFor(m.client.Header, r.Vary())
+	m.variant, _ = t.opts.Policy.VariantFor(m.client.Header, r.Vary())
 	m.fetchAlone = m.variant == r.Variant()
 	return false
 }
 
-// aliveSince reports whether response is unaffected by hard and soft purges after epoch. Before the response arrives
-// its tags and groups are unknown, so only URL and path purges are checked.
-func (p *Proxy) aliveSince(epoch uint64, key cacheKey, response *httpcache.Response) bool {
-	target := key.parse()
-	return p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf("", target, response)...) &&
-		p.opts.Purges.Alive(key.tenant, epoch, purge.ScopesOf(purge.SoftPrefix, target, response)...)
-}
-
 // awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams, or if it
 // is to be converted. It returns nil for other requests, and if the body is too large.
-func (p *Proxy) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
-	if whole := p.awaitTranscoded(ctx, m, f, r); whole != nil || m.undecodable {
+func (t *transport) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
+	if whole := awaitTranscoded(ctx, m, f, r); whole != nil || m.undecodable {
 		return whole
 	}
 	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
 	if size := r.original.ContentLength; size >= 0 {
-		needed = isConditional(m.client.Header) && !isSequential(p.replyFor(m, r.stored, size))
+		needed = isConditional(m.client.Header) && !isSequential(t.replier.replyFor(m, r.stored, size))
 	}
-	if !needed || !r.body.arrives(ctx, p.opts.MaxObject) || wait(ctx, f.done) != nil {
+	if !needed || !r.body.arrives(ctx, t.opts.MaxObject) || wait(ctx, f.done) != nil {
 		return nil
 	}
 	return f.kept
@@ -292,9 +308,9 @@ func (r *streamingResponse) firstResponse() *http.Response {
 }
 
 // streamedResponse returns a waiter's response, or nil if the spool has discarded the start of the body.
-func (p *Proxy) streamedResponse(ctx context.Context, m *miss, f *flight, r *streamingResponse) *http.Response {
-	if whole := p.awaitWhole(ctx, m, f, r); whole != nil {
-		return p.responseFrom(m, whole, nil)
+func (t *transport) streamedResponse(ctx context.Context, m *miss, f *flight, r *streamingResponse) *http.Response {
+	if whole := t.awaitWhole(ctx, m, f, r); whole != nil {
+		return t.replier.responseFrom(m, whole, nil)
 	}
 	body, ok := r.body.reader(ctx)
 	if !ok {
@@ -305,11 +321,11 @@ func (p *Proxy) streamedResponse(ctx context.Context, m *miss, f *flight, r *str
 		Header: r.stored.Header.Clone(), Body: body,
 	}
 	r.setCodingFields(response.Header)
-	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(p.opts.Now())/time.Second)))
+	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(t.opts.Now())/time.Second)))
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))
 	}
-	return p.cut(m, r.stored, response)
+	return t.replier.cut(m, r.stored, response)
 }
 
 // conditionalFields are the range and precondition request fields.

@@ -34,7 +34,8 @@ func TestProxyWithholdsFieldsMeantForIt(t *testing.T) {
 				}
 			}
 		}
-		if tags := nodes["n2"].memory.get(cacheKey{"shop", "http://shop.example/"}).objects[0].Tags; len(tags) != 2 {
+		tags := nodes["n2"].cache.memory.get(cacheKey{"shop", "http://shop.example/"}).objects[0].Tags
+		if len(tags) != 2 {
 			t.Errorf("tags of the peer's copy = %q, want a and b", tags)
 		}
 	})
