@@ -2,6 +2,9 @@ package node
 
 import (
 	"klatch/cluster"
+	"klatch/internal/purge"
+	"klatch/internal/record"
+	"klatch/internal/session"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
@@ -22,16 +25,18 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 			oneIf(refused), "setting", setting)
 	}
 	out.Gauge("klatch_tenants", "Tenants known to this node, excluding the default tenant.", float64(n.tenants.Len()))
-	n.writeStoreMetrics(out)
+	writeStoreMetrics(n, out)
 	writeUsage(n.records.Quotas.Tenants(), out)
-	n.writeCacheMetrics(out)
+	near := n.records.Stats()
+	near.ReplicasDropped += n.unusableReplicas.Load()
+	writeCacheMetrics(near, n.purges.Stats(), out)
 	n.caches.WriteMetrics(out)
-	n.writeSessionMetrics(out)
-	n.writeClusterMetrics(out)
+	writeSessionMetrics(n.sessions.Stats(), out)
+	writeClusterMetrics(n.cluster, out)
 	writeTraffic(n.tenants.traffic, out)
 }
 
-func (n *Node) writeStoreMetrics(out metrics.Writer) {
+func writeStoreMetrics(n *Node, out metrics.Writer) {
 	for _, c := range n.observed.Counts() {
 		out.Counter("klatch_store_operations_total",
 			"Store operations by record kind, verb and outcome. get_many counts each key.",
@@ -78,8 +83,7 @@ func (n *Node) writeStoreMetrics(out metrics.Writer) {
 	}
 }
 
-func (n *Node) writeCacheMetrics(out metrics.Writer) {
-	near := n.records.Stats()
+func writeCacheMetrics(near record.Stats, purges purge.Stats, out metrics.Writer) {
 	out.Counters("klatch_near_reads_total",
 		"Near-cache reads by result: hit, miss, or joined (shared an in-flight store read).",
 		"result", metrics.Counts{"hit": near.Hits, "miss": near.Misses - near.Joins, "joined": near.Joins})
@@ -89,12 +93,11 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 			"refused as possibly stale, or used by a request.",
 		"event", metrics.Counts{
 			"withheld": near.ReplicasWithheld, "accepted": near.ReplicasAccepted,
-			"refused": near.ReplicasDropped + n.unusableReplicas.Load(), "used": near.ReplicasUsed,
+			"refused": near.ReplicasDropped, "used": near.ReplicasUsed,
 		})
 	out.Gauge("klatch_near_bytes", "Memory used by the near cache.", float64(near.Bytes))
 	out.Gauge("klatch_near_entries", "Entries in the near cache.", float64(near.Entries))
 
-	purges := n.purges.Stats()
 	out.Counters("klatch_purges_total",
 		"Purges issued here, applied from peers, or compacted.",
 		"event", metrics.Counts{
@@ -102,8 +105,7 @@ func (n *Node) writeCacheMetrics(out metrics.Writer) {
 		})
 }
 
-func (n *Node) writeSessionMetrics(out metrics.Writer) {
-	s := n.sessions.Stats()
+func writeSessionMetrics(s session.Stats, out metrics.Writer) {
 	out.Gauge("klatch_sessions_alive",
 		"Live sessions, each counted by the node that last wrote it. "+
 			"A restarted node rediscovers them as they are used.",
@@ -132,21 +134,21 @@ func (n *Node) writeSessionMetrics(out metrics.Writer) {
 	out.Histogram(name, help, s.WaitedForLease, "holder", "other")
 }
 
-func (n *Node) writeClusterMetrics(out metrics.Writer) {
+func writeClusterMetrics(c *cluster.Cluster, out metrics.Writer) {
 	states := map[string]float64{}
-	for _, m := range n.cluster.Members() {
+	for _, m := range c.Members() {
 		states[m.StateName()]++
 	}
 	for state, count := range states {
 		out.Gauge("klatch_cluster_members", "Cluster members by state.", count, "state", state)
 	}
-	if ahead, clocks := n.cluster.Clock(); clocks > 2 {
+	if ahead, clocks := c.Clock(); clocks > 2 {
 		out.Gauge("klatch_clock_ahead_seconds",
 			"Offset of this node's clock from the cluster median. Reported with two or more peers.",
 			ahead.Seconds())
 	}
 
-	bus := n.cluster.Stats()
+	bus := c.Stats()
 	out.Counters("klatch_bus_notifications_total",
 		"Notifications, each counted once regardless of the number of peers.",
 		"direction", metrics.Counts{"sent": bus.ItemsSent, "received": bus.ItemsReceived})
