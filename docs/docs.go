@@ -1,9 +1,13 @@
-// Package docs embeds the manual, which the HTTP API serves under /docs/.
+// Package docs has no API. It links the manual into the server, because only a package in this directory can embed it.
 package docs
 
-import "embed"
+import (
+	"embed"
 
-// Files holds the manual by path, such as reference/http-api.md.
-//
+	"klatch/internal/manual"
+)
+
 //go:embed README.md getting-started how-to reference design openapi.yaml
-var Files embed.FS
+var files embed.FS
+
+func init() { manual.Register(files) }

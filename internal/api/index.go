@@ -3,7 +3,8 @@ package api
 import (
 	"net/http"
 
-	"klatch/docs"
+	_ "klatch/docs" // the files of package manual
+	"klatch/internal/manual"
 )
 
 // getIndex returns a handler that describes the API, for discovery. It requires no token because its response is the
@@ -21,7 +22,7 @@ func getIndex(paths []string) Handler {
 
 // getDocumentation serves a file of the embedded documentation.
 func (c Call) getDocumentation() error {
-	text, err := docs.Files.ReadFile(c.PathValue("name"))
+	text, err := manual.ReadFile(c.PathValue("name"))
 	if err != nil {
 		return c.notFound()
 	}
