@@ -8,6 +8,6 @@ import (
 )
 
 //go:embed README.md getting-started how-to reference design openapi.yaml
-var files embed.FS
+var embedded embed.FS
 
-func init() { manual.Register(files) }
+func init() { manual.Register(embedded) }

@@ -36,8 +36,6 @@ func browseProblem(err error) error {
 	return err
 }
 
-func same[T any](item T) T { return item }
-
 func (c Call) listKeys(paging pager.Paging) error {
 	query := c.URL.Query()
 	filter := browse.KeyFilter{Prefix: query.Get("prefix"), Type: query.Get("type"), Database: query.Get("database")}
@@ -45,7 +43,7 @@ func (c Call) listKeys(paging pager.Paging) error {
 	if err != nil {
 		return browseProblem(err)
 	}
-	return WritePage(c, "keys", page, same)
+	return WritePage(c, "keys", page)
 }
 
 func (c Call) getKey() error {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"klatch/internal/admin"
-	"klatch/internal/document"
 	"klatch/internal/http/problem"
 	"klatch/internal/record/pager"
 	"klatch/internal/session"
@@ -25,13 +24,9 @@ func Listing(handle func(Call, pager.Paging) error, filters ...string) Operation
 	}, append(filters, "limit", "cursor")...)
 }
 
-// WritePage responds with a page whose items, converted by body, are in the field name.
-func WritePage[T, B any](c Call, name string, page pager.Page[T], body func(T) B) error {
-	items := make([]B, len(page.Items))
-	for i, item := range page.Items {
-		items[i] = body(item)
-	}
-	response := map[string]any{name: items}
+// WritePage responds with a page whose items are in the field name.
+func WritePage[T any](c Call, name string, page pager.Page[T]) error {
+	response := map[string]any{name: append([]T{}, page.Items...)} // never null
 	if page.Next != "" {
 		response["next"] = page.Next
 	}
@@ -64,18 +59,6 @@ func (c Call) age(name string) (time.Duration, error) {
 	return age, nil
 }
 
-// sessionItem is the JSON representation of a session in a listing.
-type sessionItem struct {
-	ID         string    `json:"id"`
-	User       string    `json:"user"`
-	Label      string    `json:"label,omitempty"`
-	Route      string    `json:"route"`
-	Created    time.Time `json:"created"`
-	LastAccess time.Time `json:"lastAccess"`
-	Expires    time.Time `json:"expires,omitzero"`
-	Bytes      int       `json:"bytes"`
-}
-
 func (c Call) listSessions(paging pager.Paging) error {
 	minAge, errMinAge := c.age("minAge")
 	maxAge, errMaxAge := c.age("maxAge")
@@ -87,54 +70,25 @@ func (c Call) listSessions(paging pager.Paging) error {
 		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
 	}
 	filter := session.Filter{User: c.URL.Query().Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
-	page, err := c.Sessions.Browse(c.Context(), filter, paging)
+	page, err := admin.ListSessions(c.Context(), c.Tenant, filter, paging)
 	if err != nil {
 		return err
 	}
-	return WritePage(c, "sessions", page, func(s session.Summary) sessionItem {
-		return sessionItem{
-			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes,
-			Created: s.Created.UTC(), LastAccess: s.LastAccess.UTC(), Expires: s.Expires.UTC(),
-		}
-	})
-}
-
-// userItem is the JSON representation of a user in a listing.
-type userItem struct {
-	Name      string    `json:"name"`
-	Sessions  int       `json:"sessions"`
-	LastLogin time.Time `json:"lastLogin,omitzero"`
+	return WritePage(c, "sessions", page)
 }
 
 func (c Call) listUsers(paging pager.Paging) error {
-	page, err := c.Sessions.Users().Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
+	page, err := admin.ListUsers(c.Context(), c.Tenant, c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err
 	}
-	return WritePage(c, "users", page, func(u session.UserSummary) userItem {
-		return userItem{Name: u.Name, Sessions: u.Sessions, LastLogin: u.LastLogin.UTC()}
-	})
-}
-
-// documentItem is the JSON representation of a document in a listing.
-type documentItem struct {
-	ID          string    `json:"id"`
-	Version     string    `json:"version"`
-	ContentType string    `json:"contentType"`
-	Bytes       int       `json:"bytes"`
-	Modified    time.Time `json:"modified"`
-	Expires     time.Time `json:"expires,omitzero"`
+	return WritePage(c, "users", page)
 }
 
 func (c Call) listDocuments(paging pager.Paging) error {
-	page, err := c.Documents.Browse(c.Context(), c.URL.Query().Get("prefix"), paging)
+	page, err := admin.ListDocuments(c.Context(), c.Tenant, c.URL.Query().Get("prefix"), paging)
 	if err != nil {
 		return err
 	}
-	return WritePage(c, "documents", page, func(d document.Summary) documentItem {
-		return documentItem{
-			ID: d.ID, Version: d.Version.String(), ContentType: d.ContentType, Bytes: d.Bytes,
-			Modified: d.Version.Time().UTC(), Expires: d.Expires.UTC(),
-		}
-	})
+	return WritePage(c, "documents", page)
 }

@@ -3,18 +3,15 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
-	"strings"
 
 	"klatch/internal/access"
-	"klatch/internal/document"
+	"klatch/internal/admin"
 	"klatch/internal/http/problem"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"
-	"klatch/proto"
 )
 
 // draftBody is the request body that creates or replaces a tenant.
@@ -52,40 +49,16 @@ func (t *settingText) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// tenantBody is the JSON representation of a tenant.
-type tenantBody struct {
-	Name     string            `json:"name"`
-	Version  string            `json:"version"`
-	Hosts    []string          `json:"hosts"`
-	Settings map[string]string `json:"settings"`
-}
-
-func bodyOf(t *proto.Tenant) tenantBody {
-	return tenantBody{t.Name, t.Version.String(), t.Hosts, t.Settings}
-}
-
-func bodiesOf(all []*proto.Tenant) []tenantBody {
-	bodies := make([]tenantBody, len(all))
-	for i, t := range all {
-		bodies[i] = bodyOf(t)
-	}
-	return bodies
-}
-
 func (c Call) getTenants() error {
 	limit, err := c.Positive("limit", tenant.MaxBatchSize)
 	if err != nil {
 		return err
 	}
-	page, more, err := c.Registry.List(c.Context(), c.URL.Query().Get("after"), cmp.Or(limit, tenant.MaxBatchSize))
+	page, err := c.ListTenants(c.Context(), c.URL.Query().Get("after"), cmp.Or(limit, tenant.MaxBatchSize))
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	resp := map[string]any{"tenants": bodiesOf(page)}
-	if more {
-		resp["next"] = page[len(page)-1].Name
-	}
-	return c.WriteJSON(http.StatusOK, resp)
+	return WritePage(c, "tenants", page)
 }
 
 // putTenants creates or replaces several tenants in one request.
@@ -105,7 +78,11 @@ func (c Call) putTenants() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"tenants": bodiesOf(changed)})
+	all := make([]admin.Tenant, len(changed))
+	for i, t := range changed {
+		all[i] = admin.DescribeTenant(t)
+	}
+	return c.WriteJSON(http.StatusOK, map[string]any{"tenants": all})
 }
 
 func (c Call) getTenant() error {
@@ -116,7 +93,7 @@ func (c Call) getTenant() error {
 	if c.notModified(known.Version) {
 		return nil
 	}
-	return c.WriteJSON(http.StatusOK, bodyOf(known))
+	return c.WriteJSON(http.StatusOK, admin.DescribeTenant(known))
 }
 
 func (c Call) putTenant() error {
@@ -134,48 +111,19 @@ func (c Call) putTenant() error {
 			body.Name, name)
 	}
 	body.Name = name
-	draft := body.draft()
-	if !c.Caller.Allows(access.Admin, "") {
-		if err := c.checkTenantAdmin(draft, &condition); err != nil {
-			return err
-		}
+	changed, err := c.PutTenant(c.Context(), c.Caller, body.draft(), tenant.Condition(condition))
+	if errors.Is(err, admin.ErrRestricted) {
+		return c.Authorize(access.Admin, "")
 	}
-	changed, err := c.Registry.Put(c.Context(), tenant.Condition(condition), draft)
 	if err != nil {
 		return problem.OfTenant(err)
 	}
 	status := http.StatusOK
-	if changed[0].Made == changed[0].Version {
+	if changed.Made == changed.Version {
 		status = http.StatusCreated
 	}
-	c.SetETag(changed[0].Version)
-	return c.WriteJSON(status, bodyOf(changed[0]))
-}
-
-// checkTenantAdmin returns an error unless a single tenant's admin may make the change. Such an admin may change only
-// session and cookie settings, because hosts, the origin, rules, memory and limits affect other tenants.
-//
-// It also pins condition to the tenant version that it checked, so a concurrent update makes the change fail.
-func (c Call) checkTenantAdmin(draft tenant.Draft, condition *document.Condition) error {
-	known, err := c.Registry.Get(c.Context(), draft.Name)
-	if err != nil {
-		return problem.OfTenant(err)
-	}
-	condition.Version = cmp.Or(condition.Version, known.Version)
-	if !slices.Equal(known.Hosts, draft.Hosts) ||
-		!maps.Equal(restrictedSettings(known.Settings), restrictedSettings(draft.Settings)) {
-		return c.Authorize(access.Admin, "")
-	}
-	return nil
-}
-
-// restrictedSettings returns the settings that a single tenant's admin may not change.
-func restrictedSettings(settings map[string]string) map[string]string {
-	given := maps.Clone(settings)
-	maps.DeleteFunc(given, func(key, _ string) bool {
-		return strings.HasPrefix(key, "session.") || strings.HasPrefix(key, "cookie.")
-	})
-	return given
+	c.SetETag(changed.Version)
+	return c.WriteJSON(status, admin.DescribeTenant(changed))
 }
 
 func (c Call) deleteTenant() error {

@@ -193,7 +193,7 @@ func TestReplicaStatesAreCounted(t *testing.T) {
 		nodes[0].cluster.Send(proto.ChannelReplicas, []byte("malformed"), time.Now())
 		time.Sleep(100 * time.Millisecond)
 		var got replicaCounts
-		nodes[1].writeCacheMetrics(&got)
+		nodes[1].WriteMetrics(&got)
 		want := metrics.Counts{"accepted": 3, "used": 1, "refused": 1, "withheld": 0}
 		if !maps.Equal(got.counts, want) {
 			t.Errorf("klatch_near_replicas_total = %v, want %v", got.counts, want)

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/document"
 	"klatch/internal/telemetry/redact"
@@ -20,7 +21,7 @@ func listDocuments(r page.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := tenant.Documents.Browse(r.Context(), r.Query.Get("prefix"), l.Paging)
+	found, err := admin.ListDocuments(r.Context(), tenant, r.Query.Get("prefix"), l.Paging)
 	return page.Fill(l, found), err
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
@@ -65,7 +66,7 @@ func listSessions(r page.Request) (any, error) {
 	age, _ := time.ParseDuration(r.Query.Get("age")) // both are empty or one of the choices
 	bytes, _ := strconv.Atoi(r.Query.Get("size"))
 	selected := session.Filter{User: r.Query.Get("user"), MinAge: max(age, 0), MaxAge: max(-age, 0), MinBytes: bytes}
-	found, err := tenant.Sessions.Browse(r.Context(), selected, l.Paging)
+	found, err := admin.ListSessions(r.Context(), tenant, selected, l.Paging)
 	return sessionsPage{List: page.Fill(l, found), User: selected.User}, err
 }
 

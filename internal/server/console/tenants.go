@@ -1,6 +1,7 @@
 package console
 
 import (
+	"klatch/internal/admin"
 	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
 	"klatch/internal/config"
@@ -13,7 +14,7 @@ const tenantsPerPage = 50
 // tenantsPage holds either one tenant or one page of the list.
 type tenantsPage struct {
 	One         *tenantDetails
-	List        []*proto.Tenant
+	List        []admin.Tenant
 	After, Next string // pagination cursors; Next is empty on the last page
 }
 
@@ -32,12 +33,8 @@ func (c *Console) showTenants(r page.Request) (any, error) {
 		return tenantsPage{One: one}, err
 	}
 	after := r.Query.Get("after")
-	list, more, err := r.Admin.Registry.List(r.Context(), after, tenantsPerPage)
-	data := tenantsPage{List: list, After: after}
-	if more {
-		data.Next = list[len(list)-1].Name
-	}
-	return data, err
+	list, err := r.Admin.ListTenants(r.Context(), after, tenantsPerPage)
+	return tenantsPage{List: list.Items, After: after, Next: list.Next}, err
 }
 
 func (c *Console) describeTenant(r page.Request, name string) (_ *tenantDetails, err error) {

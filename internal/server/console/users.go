@@ -1,6 +1,9 @@
 package console
 
-import "klatch/internal/admin/page"
+import (
+	"klatch/internal/admin"
+	"klatch/internal/admin/page"
+)
 
 // listUsers lists users. A user's detail page is the list of that user's sessions.
 func listUsers(r page.Request) (any, error) {
@@ -12,6 +15,6 @@ func listUsers(r page.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := tenant.Sessions.Users().Browse(r.Context(), r.Query.Get("prefix"), l.Paging)
+	found, err := admin.ListUsers(r.Context(), tenant, r.Query.Get("prefix"), l.Paging)
 	return page.Fill(l, found), err
 }
