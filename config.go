@@ -72,7 +72,8 @@ type Config struct {
 
 // Servers is implemented by the Server type in package klatch/server.
 type Servers interface {
-	Hooks() node.Servers
+	// Address returns the host and port of a listener, such as "admin", or "" if the node has no such listener.
+	Address(listener string) string
 }
 
 // node converts c to a node configuration. The error lists every invalid setting.
@@ -116,7 +117,7 @@ func (c *Config) node() (config.Config, error) {
 			texts["origin.url"] = c.Origin // the setting requires a listener, but Origin does not
 		}
 	}
-	cfg, err := config.Parse(texts, problems...)
+	cfg, err := node.ServersOf(c.Servers).Schema().Parse(texts, problems...)
 	cfg.StorePassword = password
 	cfg.Origin = cmp.Or(origin, cfg.Origin)
 	cfg.Cookie.OnError = c.OnError

@@ -51,10 +51,7 @@ func Open(config Config) (*Node, error) {
 
 func (c *Config) start(settings config.Config) (*Node, error) {
 	settings.Application = true
-	var servers node.Servers
-	if c.Servers != nil {
-		servers = c.Servers.Hooks()
-	}
+	servers := node.ServersOf(c.Servers)
 	started, err := node.Start(context.Background(), settings, servers, "", c.logger())
 	if err != nil {
 		return nil, openError{err}

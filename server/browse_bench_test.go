@@ -42,7 +42,7 @@ func BenchmarkBrowse(b *testing.B) {
 	}
 	defer node.Close()
 	defer http.DefaultClient.CloseIdleConnections()
-	public, admin := "http://"+servers.Hooks().Address("http"), "http://"+servers.Hooks().Address("admin")
+	public, admin := "http://"+servers.Address("http"), "http://"+servers.Address("admin")
 
 	const row = "/sessions/detail?"
 	pages := []struct {

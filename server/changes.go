@@ -62,13 +62,13 @@ func readLogins(c *config.ChangesConfig) (all logins, err error) {
 
 // followChanges starts watching the change feed of every tenant that configures one for its origin database.
 func (h *host) followChanges() error {
-	logins, err := readLogins(&h.config.Changes)
+	logins, err := readLogins(&h.Config.Changes)
 	if err != nil {
 		return config.Invalid(err)
 	}
 	all := feeds{host: h, logins: logins, watchers: map[*proto.Tenant]*changefeed.Watcher{}}
-	if h.config.Changes.Feed != nil {
-		if all.watchers[nil], err = all.follow(proto.DefaultTenant, &h.config.Changes); err != nil {
+	if h.Config.Changes.Feed != nil {
+		if all.watchers[nil], err = all.follow(proto.DefaultTenant, &h.Config.Changes); err != nil {
 			return err
 		}
 	}
@@ -85,7 +85,7 @@ func (h *host) followChanges() error {
 // hasFeed reports whether the tenant that owns space has a change feed.
 func (h *host) hasFeed(space string) bool {
 	if space == proto.DefaultTenant {
-		return h.config.Changes.Feed != nil
+		return h.Config.Changes.Feed != nil
 	}
 	site := h.Tenants.InSpace(space)
 	return site != nil && site.Settings[feedKey] != ""
@@ -125,13 +125,13 @@ func (f *feeds) update() {
 		if _, known := f.watchers[t]; known || t == nil {
 			continue
 		}
-		cfg, _, err := f.config.ForTenant(t.Settings)
+		cfg, _, err := f.Config.ForTenant(t.Settings)
 		f.watchers[t] = nil
 		if cfg.Changes.Feed != nil { // nil if only a node that runs another release accepts the URL
 			f.watchers[t], err = f.follow(t.Space(), &cfg.Changes)
 		}
 		if err != nil {
-			f.logger.Warn("cannot follow a tenant's change feed: correct its changes.* settings",
+			f.Logger.Warn("cannot follow a tenant's change feed: correct its changes.* settings",
 				zap.String("tenant", t.Name), zap.Error(err))
 		}
 	}
@@ -164,7 +164,7 @@ func (f *feeds) follow(space string, cfg *config.ChangesConfig) (*changefeed.Wat
 		Database: &database, Mapping: mapping, Store: f.Store, Tenant: space, Self: f.Self, Gone: f.Bus.Gone,
 		Purge:     func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
 		Publisher: f.Bus, Clock: f.Versions, Stats: &f.feedStats, Now: f.Now,
-		Logger: f.logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
+		Logger: f.Logger.Named("changes").With(zap.String("database", cfg.Feed.String())),
 	}), nil
 }
 

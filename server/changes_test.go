@@ -25,7 +25,7 @@ func TestChangeFeedSendsPasswordOnlyToItsServer(t *testing.T) {
 		}
 		cfg := config.Default()
 		cfg.Changes.CredentialsFile = file
-		err := node.Check(&cfg, New(Options{}).Hooks())
+		err := node.Check(&cfg, node.ServersOf(New(Options{})))
 		if (err == nil) != valid ||
 			err != nil && (!errors.Is(err, config.ErrInvalid) || strings.Contains(err.Error(), "ann")) {
 			t.Errorf("Check(%q) = %v, want valid = %t and no credentials in the error", text, err, valid)

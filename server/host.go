@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -12,12 +13,12 @@ import (
 	"klatch"
 	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/pace"
+	"klatch/internal/module"
 	"klatch/internal/node"
 	"klatch/internal/server/browse"
 	"klatch/internal/server/console"
@@ -30,21 +31,17 @@ import (
 
 // host runs the servers of one node.
 type host struct {
-	opts   Options
-	node   *node.Node
-	config *config.Config
-	logger *zap.Logger
-	node.Services
+	module.Host
+	modules module.Set
+	site    func(*klatch.Node) http.Handler // see Options.Site
 
-	guard     *access.Guard
 	transport transport
-	buffers   *budget.Budget                // shared by all listeners
 	sockets   map[string]net.Listener       // keyed by setting name
 	shutdowns []func(context.Context) error // one per HTTP server
 	serving   sync.WaitGroup
+	stopTasks context.CancelFunc // ends the tasks of Go
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
-	admin     *admin.Service
 	api       *api.API
 	console   *console.Console // nil before Serve
 	proxy     *proxy.Proxy     // nil without a proxy listener or an origin
@@ -52,12 +49,18 @@ type host struct {
 	feedStats changefeed.Stats
 }
 
+// Schema implements node.Servers.
+func (h *host) Schema() config.Schema { return h.modules.Schema() }
+
 // Check implements node.Servers.
 func (h *host) Check(cfg *config.Config) (problems []error) {
 	var files node.Reloader
-	trial := host{config: cfg, logger: zap.NewNop(), guard: access.NewGuard(zap.NewNop())}
+	trial := host{Host: module.Host{Config: cfg, Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop())}}
 	if len(cfg.TLSCert) == len(cfg.TLSKey) { // a mismatch is reported by package config
 		problems = append(problems, trial.transport.watch(cfg, &files))
+	}
+	for m := range module.Each[module.Checker](h.modules) {
+		problems = append(problems, m.Check(cfg)...)
 	}
 	_, err := readLogins(&cfg.Changes)
 	return append(problems, trial.watchTokens(&files), err)
@@ -65,9 +68,15 @@ func (h *host) Check(cfg *config.Config) (problems []error) {
 
 // Bind implements node.Servers.
 func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logger *zap.Logger) error {
-	h.node, h.config, h.logger = n, cfg, logger
-	h.buffers = budget.New(cfg.BufferBytes)
-	h.guard = access.NewGuard(logger)
+	background, cancel := context.WithCancel(context.Background())
+	h.stopTasks = cancel
+	h.Host = module.Host{
+		Node: n, Config: cfg, Logger: logger, RequestLogger: sampled(logger),
+		Guard: access.NewGuard(logger), Buffers: budget.New(cfg.BufferBytes), Listener: h.rawListener,
+		Go: func(task func(context.Context)) {
+			h.serving.Go(func() { task(background) })
+		},
+	}
 	h.sockets = map[string]net.Listener{}
 	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files)); err != nil {
 		return err
@@ -90,9 +99,24 @@ func (h *host) Address(setting string) string {
 	return ""
 }
 
-// Start implements node.Servers.
-func (h *host) Start(services node.Services) (node.ResponseCache, error) {
+// Init implements node.Servers.
+func (h *host) Init(services *node.Services) error {
 	h.Services = services
+	for m := range module.Each[module.Initializer](h.modules) {
+		if err := m.Init(&h.Host); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Start implements node.Servers.
+func (h *host) Start() (node.ResponseCache, error) {
+	for _, m := range h.modules {
+		if err := m.Start(&h.Host); err != nil {
+			return nil, err
+		}
+	}
 	if err := h.startProxy(); err != nil || h.proxy == nil {
 		return nil, err
 	}
@@ -105,14 +129,24 @@ func (h *host) Serve(members node.Membership) error {
 	if err := h.followChanges(); err != nil {
 		return err
 	}
-	h.admin = &admin.Service{
-		Node: h.node, Cluster: members, Problems: h.Problems, Guard: h.guard, Logger: h.logger,
+	h.Admin = &admin.Service{
+		Node: h.Node, Cluster: members, Problems: h.Problems, Guard: h.Guard, Logger: h.Logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry,
 		Events: h.Events, Purges: h.Purges, Announce: h.announce,
 	}
-	h.OnStop(h.admin.Close)
+	h.OnStop(h.Admin.Close)
+	h.Members = members
+	h.AdminHosts = h.namedHosts("admin", h.Config.Hosts.Has)
+	for m := range module.Each[module.PageProvider](h.modules) {
+		h.Pages = append(h.Pages, m.Pages())
+	}
+	for m := range module.Each[module.Server](h.modules) {
+		if err := m.Serve(); err != nil {
+			return err
+		}
+	}
 	h.api, h.console = h.newAPI(members), h.newConsole(members)
-	for _, l := range h.config.HTTPListeners() {
+	for _, l := range h.Config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
 	}
 	if socket := h.sockets["redis"]; socket != nil {
@@ -129,6 +163,9 @@ func (h *host) Shutdown(ctx context.Context) error {
 	if h.proxy != nil {
 		h.proxy.Drain(ctx)
 	}
+	for m := range module.Each[module.Drainer](h.modules) {
+		m.Drain(ctx)
+	}
 	if h.stopSite != nil {
 		h.stopSite()
 	}
@@ -142,24 +179,32 @@ func (h *host) Shutdown(ctx context.Context) error {
 	if h.redis != nil {
 		h.redis.Close(ctx)
 	}
+	for m := range module.Each[module.Shutdowner](h.modules) {
+		m.Shutdown(ctx)
+	}
+	h.stopTasks()
 	h.serving.Wait()
 	return errors.Join(errs...)
 }
 
 func (h *host) newAPI(members node.Membership) *api.API {
+	routes := api.Routes{}
+	for m := range module.Each[module.Router](h.modules) {
+		maps.Copy(routes, m.Routes())
+	}
 	return api.New(api.Options{
-		Service: h.admin, Keys: members.Keys, Buffers: h.buffers,
-		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.adminHosts(),
-		Backup: h.node.WriteBackup, Explain: h.explainer(members.Cluster),
+		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers,
+		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
+		Backup: h.Node.WriteBackup, Explain: h.explainer(members.Cluster),
 		Metrics: prometheus.Handler(h.writeMetrics), Browser: h.browser(members),
 	})
 }
 
 func (h *host) newConsole(members node.Membership) *console.Console {
 	return console.New(console.Options{
-		Service: h.admin, Hosts: h.adminHosts(), Buffers: h.buffers,
-		Settings: h.config.Explain, CountSessions: h.node.CountSessions,
-		Sets: []page.Set{console.KeyPages(h.browser(members)), console.CachePages(h.explainer(members.Cluster))},
+		Service: h.Admin, Hosts: h.AdminHosts, Buffers: h.Buffers,
+		Settings: h.Config.Explain, CountSessions: h.Node.CountSessions,
+		Sets: append(h.Pages, console.KeyPages(h.browser(members)), console.CachePages(h.explainer(members.Cluster))),
 	})
 }
 
@@ -167,54 +212,62 @@ func (h *host) browser(members node.Membership) *browse.Browser {
 	return &browse.Browser{Secrets: members.Keys.Secrets}
 }
 
-func (h *host) adminHosts() func(string) bool { return h.namedHosts("admin", h.config.Hosts.Has) }
-
 // handler returns the full handler chain for the HTTP listener configured by the setting key.
 func (h *host) handler(key string) http.Handler {
 	measured := func(next http.Handler) http.Handler {
 		return h.Tenants.Traffic().Handler(key, inbound.Check(h.closeWhileDraining(next)))
 	}
 	site := func(next http.Handler) http.Handler {
-		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.config.ProbePrefix, next)))))
+		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.Config.ProbePrefix, next)))))
 	}
 	switch key {
 	case "http":
-		return measured(h.api.Public())
+		return measured(h.withModules(key, h.api.Public()))
 	case "admin":
-		return measured(h.console.Handler(h.api.Admin()))
+		return measured(h.console.Handler(h.withModules(key, h.api.Admin())))
 	case "app":
-		return site(h.application())
-	default:
+		return site(h.withModules(key, h.application()))
+	case "proxy":
 		return site(h.proxied())
+	default:
+		return site(h.withModules(key, http.NotFoundHandler()))
 	}
+}
+
+// withModules lets each module wrap or replace the handler of a listener.
+func (h *host) withModules(listener string, handler http.Handler) http.Handler {
+	for m := range module.Each[module.HTTPHandler](h.modules) {
+		handler = m.Handler(listener, handler)
+	}
+	return handler
 }
 
 // application returns the test application, combined with Options.Site if that is set.
 func (h *host) application() http.Handler {
 	test := testapp.New(testapp.Options{
-		Middleware: h.node.SessionHandler, Node: h.config.Name, Buffers: h.buffers,
+		Middleware: h.Node.SessionHandler, Node: h.Config.Name, Buffers: h.Buffers,
 	})
-	if h.opts.Site == nil {
+	if h.site == nil {
 		return test
 	}
 	var stopping context.Context
 	stopping, h.stopSite = context.WithCancel(context.Background())
 	mux := http.NewServeMux()
 	mux.Handle("/app", test)
-	mux.Handle("/", endStreams(stopping, h.opts.Site((*klatch.Node)(h.node))))
+	mux.Handle("/", endStreams(stopping, h.site((*klatch.Node)(h.Node))))
 	return mux
 }
 
 // paced rejects clients that send a request body too slowly. The API needs no pacing: its requests have a timeout.
 func (h *host) paced(next http.Handler) http.Handler {
-	return pace.Handler(h.config.ClientMinRate, next)
+	return pace.Handler(h.Config.ClientMinRate, next)
 }
 
 // closeWhileDraining disables keep-alive while the node drains, so that clients reconnect to other nodes before the
 // listeners close.
 func (h *host) closeWhileDraining(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if h.node.Draining() {
+		if h.Node.Draining() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
@@ -73,9 +74,18 @@ func endStreams(stopping context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// requestLogger returns a logger for messages that every request can cause. It writes each at most ten times a second.
-func (h *host) requestLogger() *zap.Logger {
-	return h.logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+// rawListener implements module.Host.Listener.
+func (h *host) rawListener(key string) net.Listener {
+	socket := h.sockets[key]
+	if secure := h.transport.config(key); socket != nil && secure != nil {
+		return tls.NewListener(socket, secure)
+	}
+	return socket
+}
+
+// sampled returns a logger that writes each message at most ten times a second.
+func sampled(logger *zap.Logger) *zap.Logger {
+	return logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(core, time.Second, 10, 0)
 	}))
 }
@@ -103,10 +113,10 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 // shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
 // connections and returns an error.
 func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) {
-	server := newHTTPServer(key, h.logger)
+	server := newHTTPServer(key, h.Logger)
 	server.Handler = h.handler(key)
 	server.TLSConfig = h.transport.config(key)
-	socket := pace.Listener(h.sockets[key], h.config.ClientMinRate)
+	socket := pace.Listener(h.sockets[key], h.Config.ClientMinRate)
 	h.serving.Go(func() {
 		var err error
 		if server.TLSConfig == nil {
@@ -115,7 +125,7 @@ func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) 
 			err = server.ServeTLS(socket, "", "")
 		}
 		if !errors.Is(err, http.ErrServerClosed) {
-			h.logger.Error("a listener failed", zap.String("listener", key), zap.Error(err))
+			h.Logger.Error("a listener failed", zap.String("listener", key), zap.Error(err))
 		}
 	})
 	return func(ctx context.Context) error {

@@ -1,11 +1,17 @@
 package server
 
-import "klatch/internal/telemetry/metrics"
+import (
+	"klatch/internal/module"
+	"klatch/internal/telemetry/metrics"
+)
 
 // writeMetrics writes the metrics of the node and of its servers.
 func (h *host) writeMetrics(out metrics.Writer) {
-	h.node.WriteMetrics(out)
-	for reason, n := range h.guard.Refusals() {
+	h.Node.WriteMetrics(out)
+	for m := range module.Each[module.MetricsWriter](h.modules) {
+		m.WriteMetrics(out)
+	}
+	for reason, n := range h.Guard.Refusals() {
 		out.Counter("klatch_api_refusals_total",
 			"API requests rejected for a missing token, an unknown token or an insufficient scope.",
 			n, "reason", string(reason))
@@ -15,7 +21,7 @@ func (h *host) writeMetrics(out metrics.Writer) {
 			"Expiry of a listener's certificate, in Unix time.",
 			float64(end.Unix()), "file", path)
 	}
-	buffered, refusals := h.buffers.Stats()
+	buffered, refusals := h.Buffers.Stats()
 	out.Gauge("klatch_buffer_bytes", "Memory reserved for large requests and responses in flight.", float64(buffered))
 	out.Counter("klatch_buffer_refusals_total",
 		"Requests refused because there was no memory for them or their response.", refusals)

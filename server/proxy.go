@@ -20,17 +20,17 @@ const originIdleTimeout = time.Second
 
 // startProxy creates the caching proxy, if the node has a proxy listener or an origin.
 func (h *host) startProxy() (err error) {
-	if h.config.Proxy == "" && h.config.Origin == nil {
+	if h.Config.Proxy == "" && h.Config.Origin == nil {
 		return nil
 	}
 	h.proxy, err = proxy.New(proxy.Options{
-		Purges: h.Purges, Peers: h.Bus, Node: h.config.Name, Now: h.Now, Logger: h.requestLogger(),
-		Trusted: h.config.TrustedProxies, Purgers: h.config.PurgeFrom,
-		Timeout: h.config.OriginTimeout, MaxConnections: h.config.OriginConnections,
+		Purges: h.Purges, Peers: h.Bus, Node: h.Config.Name, Now: h.Now, Logger: h.RequestLogger,
+		Trusted: h.Config.TrustedProxies, Purgers: h.Config.PurgeFrom,
+		Timeout: h.Config.OriginTimeout, MaxConnections: h.Config.OriginConnections,
 		IdleTimeout: originIdleTimeout, Problems: h.Problems,
-		Policy: httpcache.New(h.config.Cache.Policy), MaxBytes: h.config.Cache.MaxBytes,
-		MaxObject: h.config.Cache.MaxObjectBytes, Buffers: h.buffers,
-		Details: h.config.Cache.Details, Disk: cacheDisk(h.config), Counts: h.cacheCounts,
+		Policy: httpcache.New(h.Config.Cache.Policy), MaxBytes: h.Config.Cache.MaxBytes,
+		MaxObject: h.Config.Cache.MaxObjectBytes, Buffers: h.Buffers,
+		Details: h.Config.Cache.Details, Disk: cacheDisk(h.Config), Counts: h.cacheCounts,
 		StoreID: h.StoreID,
 		Changed: func(space string, paths []string) {
 			if !h.hasFeed(space) { // a change feed announces the changes itself
@@ -43,7 +43,7 @@ func (h *host) startProxy() (err error) {
 
 // proxied returns a handler that proxies each request to its tenant's origin.
 func (h *host) proxied() http.Handler {
-	return h.node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
+	return h.Node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
 		h.proxy.Serve(w, r, (*proxy.Site)(&t.Upstream))
 	})
 }

@@ -16,13 +16,13 @@ import (
 // serveRedis serves Redis clients on socket until Shutdown.
 func (h *host) serveRedis(socket net.Listener) {
 	options := redis.Options{
-		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.config.RedisSessions,
-		Logger:  h.requestLogger(),
-		Buffers: h.buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
+		Login: h.loginRedis, Tenant: h.redisUsage, Sessions: h.Config.RedisSessions,
+		Logger:  h.RequestLogger,
+		Buffers: h.Buffers, Unsupported: &h.Tenants.Traffic().Unsupported,
 		Topology: h.redisTopology,
 		Hub:      h.Messages, IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
 	}
-	if h.config.APITokens == "" {
+	if h.Config.APITokens == "" {
 		options.Values = h.Tenants.Default().Values
 	}
 	if secure := h.transport.config("redis"); secure != nil {
@@ -40,16 +40,16 @@ func (h *host) serveRedis(socket net.Listener) {
 // loginRedis authenticates a Redis client, whose user name and password are a token's name and secret. A single-tenant
 // token grants that tenant's keyspace.
 func (h *host) loginRedis(ctx context.Context, address, name, password string) redis.Grant {
-	token := h.guard.Login(name, password)
+	token := h.Guard.Login(name, password)
 	if token == nil {
-		h.guard.Refuse(ctx, address, access.UnknownToken, name)
+		h.Guard.Refuse(ctx, address, access.UnknownToken, name)
 		return nil
 	}
 	if h.valuesOf(token) == nil {
-		h.guard.Refuse(ctx, address, access.OtherScope, name)
+		h.Guard.Refuse(ctx, address, access.OtherScope, name)
 		return nil
 	}
-	return func() *keyspace.Manager { return h.valuesOf(h.guard.Renew(token)) }
+	return func() *keyspace.Manager { return h.valuesOf(h.Guard.Renew(token)) }
 }
 
 // valuesOf returns the keyspace that token may write to, or nil.

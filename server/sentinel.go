@@ -15,8 +15,8 @@ import (
 
 // redisTopology returns the view of the cluster that the node has as a Sentinel.
 func (h *host) redisTopology() (self redis.Node, peers []redis.Node) {
-	self = redis.Node{ID: runID(h.Self), Address: h.config.RedisAdvertise, Draining: h.node.Draining()}
-	self.Ready, _ = h.node.Ready()
+	self = redis.Node{ID: runID(h.Self), Address: h.Config.RedisAdvertise, Draining: h.Node.Draining()}
+	self.Ready, _ = h.Node.Ready()
 	return self, redisPeers(self, h.Bus.Members())
 }
 

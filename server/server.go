@@ -17,12 +17,22 @@ import (
 	"klatch"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
+	"klatch/internal/module"
 	"klatch/internal/node"
 	"klatch/internal/telemetry/metrics/prometheus"
 )
 
+// Module is an optional part of a server. Each package under klatch/module has a function New that returns one. Other
+// implementations are not supported. Any number of servers can use the same Module.
+type Module interface {
+	// Name returns the name of the module's package.
+	Name() string
+}
+
 // Options configures a [Server]. The zero value is valid.
 type Options struct {
+	// Modules are the modules to run. The node accepts the settings of a module only if it is listed here.
+	Modules []Module
 	// Site returns the handler for the app listener. The test application remains at /app. Site is called once, during
 	// node startup. When the node shuts down, it cancels the contexts of EventSource and WebSocket requests.
 	Site func(*klatch.Node) http.Handler
@@ -30,13 +40,30 @@ type Options struct {
 
 // Server holds the servers of one node. Pass it to klatch.Open in Config.Servers, once, before you call its methods.
 // Closing the node stops it.
-type Server struct{ host host }
+type Server struct {
+	handle
+	host *host
+}
+
+// handle lets klatch.Open reach the host. The alias keeps the embedded field unexported.
+type handle = node.Handle
 
 // New returns a Server that is not attached to a node yet.
-func New(opts Options) *Server { return &Server{host{opts: opts}} }
+func New(opts Options) *Server {
+	h := &host{site: opts.Site, modules: module.NewSet(opts.Modules)}
+	return &Server{handle: node.NewHandle(h), host: h}
+}
 
-// Hooks implements [klatch.Servers]. Programs do not call it.
-func (s *Server) Hooks() node.Servers { return &s.host }
+// Address returns the host and port of a listener, such as "admin", or "" if the node has no such listener. Port 0 in
+// the setting is resolved to the actual port.
+func (s *Server) Address(listener string) string { return s.host.Address(listener) }
+
+// Handler returns the handler for a module's HTTP listener, such as "proxy", whether or not that listener is enabled.
+// Without the module, the response is 404.
+func (s *Server) Handler(listener string) http.Handler {
+	handler := s.host.withModules(listener, http.NotFoundHandler())
+	return inbound.Check(s.host.paced(inbound.DropKlatchHeaders(handler)))
+}
 
 // API returns the HTTP API for applications: all paths of docs/openapi.yaml except the admin paths. Mount it at "/v1/",
 // outside of the node's Middleware.

@@ -11,10 +11,10 @@ import (
 
 // watchTokens loads the token file, and reloads it whenever it changes.
 func (h *host) watchTokens(files *node.Reloader) error {
-	if h.config.APITokens == "" {
+	if h.Config.APITokens == "" {
 		return nil
 	}
-	return files.Add("api-tokens", h.useTokens, node.File{Path: h.config.APITokens, Read: secret.ReadFile})
+	return files.Add("api-tokens", h.useTokens, node.File{Path: h.Config.APITokens, Read: secret.ReadFile})
 }
 
 // useTokens replaces the tokens that the API accepts.
@@ -23,12 +23,12 @@ func (h *host) useTokens(texts [][]byte) error {
 	if err != nil {
 		return err
 	}
-	if err := h.guard.SetTokens(tokens); err != nil {
+	if err := h.Guard.SetTokens(tokens); err != nil {
 		return err
 	}
 	if len(tokens) == 0 {
-		h.logger.Warn("the token file is empty, so the API refuses all requests",
-			zap.String("file", h.config.APITokens))
+		h.Logger.Warn("the token file is empty, so the API refuses all requests",
+			zap.String("file", h.Config.APITokens))
 	}
 	return nil
 }
@@ -36,8 +36,8 @@ func (h *host) useTokens(texts [][]byte) error {
 // namedHosts returns a listener's Host header check: named for a loopback listener without tokens, and nil (any host)
 // otherwise. Without the check, a web page could reach such a listener's API through a local browser.
 func (h *host) namedHosts(key string, named func(host string) bool) func(string) bool {
-	for _, l := range h.config.HTTPListeners() {
-		if l.Key == key && h.config.APITokens == "" && config.IsLoopback(l.Address) {
+	for _, l := range h.Config.HTTPListeners() {
+		if l.Key == key && h.Config.APITokens == "" && config.IsLoopback(l.Address) {
 			return named
 		}
 	}

@@ -9,11 +9,12 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/config"
+	"klatch/internal/module"
 )
 
 // An operator revokes a leaked token by deleting its line, which must work even if that leaves the file empty.
 func TestReloadRevokesLastTokenOfFile(t *testing.T) {
-	h := &host{config: &config.Config{}, guard: access.NewGuard(zap.NewNop()), logger: zap.NewNop()}
+	h := &host{Host: module.Host{Config: &config.Config{}, Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()}}
 	secret, line, err := access.NewToken("ops", "admin")
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +28,7 @@ func TestReloadRevokesLastTokenOfFile(t *testing.T) {
 		if err := h.useTokens([][]byte{[]byte(c.text)}); err != nil {
 			t.Errorf("useTokens(%.20q) = %v", c.text, err)
 		}
-		if _, reason := h.guard.Identify(caller); reason != c.reason {
+		if _, reason := h.Guard.Identify(caller); reason != c.reason {
 			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)
 		}
 	}

@@ -34,7 +34,7 @@ func startCache(t *testing.T, origin, rules string) func(want string, args ...st
 	if err != nil {
 		t.Fatal(err)
 	}
-	admin := servers.Hooks().Address("admin")
+	admin := servers.Address("admin")
 	t.Cleanup(func() {
 		if err := node.Close(); err != nil {
 			t.Error(err)

@@ -29,7 +29,7 @@ If the node would not start, the command lists all errors and exits with status 
 			if err != nil {
 				return err
 			}
-			if err := node.Check(&cfg, server.New(server.Options{}).Hooks()); err != nil {
+			if err := node.Check(&cfg, node.ServersOf(server.New(server.Options{Modules: modules()}))); err != nil {
 				return err
 			}
 			return printf(cmd, "a node can start with these settings\n")

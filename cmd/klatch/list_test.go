@@ -26,7 +26,7 @@ func openAdmin(t *testing.T) (*klatch.Node, string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Close() })
-	return node, servers.Hooks().Address("admin")
+	return node, servers.Address("admin")
 }
 
 func TestListCommands(t *testing.T) {

@@ -84,7 +84,7 @@ func openEncrypted(t *testing.T, store, keyFile string) (*klatch.Node, string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Close() })
-	return node, servers.Hooks().Address("admin")
+	return node, servers.Address("admin")
 }
 
 // visit passes a request through the node's middleware, and returns the cookies of the response.

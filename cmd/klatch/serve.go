@@ -26,6 +26,7 @@ import (
 )
 
 func newServe(servers server.Options) *cobra.Command {
+	servers.Modules = modules()
 	var printConfig bool
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -118,7 +119,7 @@ func runNode(
 	ctx context.Context, cfg config.Config, servers *server.Server,
 	hangups <-chan os.Signal, manager *systemd, logger *zap.Logger,
 ) (again bool, err error) {
-	n, err := node.Start(ctx, cfg, servers.Hooks(), release, logger)
+	n, err := node.Start(ctx, cfg, node.ServersOf(servers), release, logger)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return false, nil // stopped while waiting for its secret or store
 	}

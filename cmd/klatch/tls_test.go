@@ -32,7 +32,7 @@ func startNode(t *testing.T, args ...string) (adminPort string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Start(t.Context(), cfg, server.New(server.Options{}).Hooks(), "test", zap.NewNop())
+	n, err := node.Start(t.Context(), cfg, node.ServersOf(server.New(server.Options{})), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

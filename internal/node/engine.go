@@ -68,6 +68,7 @@ type engine struct {
 	tenants   *Tenants
 	proxy     ResponseCache // nil if the node has none
 	caches    *cache.Hub
+	offered   Services // to the servers
 	mux       cluster.Mux
 	cluster   *cluster.Cluster
 	keys      *keyring.Rotation
@@ -92,6 +93,7 @@ func (e *engine) start(ctx context.Context) error {
 	for _, start := range []func(context.Context) error{
 		e.startRecords,
 		e.startPurging,
+		e.initServers,
 		e.startTenants,
 		e.startServers,
 		e.claimName,
@@ -250,6 +252,11 @@ func (e *engine) startLiveness(context.Context) error {
 func (e *engine) raiseEpochs(tenant string, epoch uint64) {
 	if p := e.startedProxy(); p != nil {
 		p.RaiseEpochs(tenant, epoch)
+	}
+	if e.joined.Load() {
+		for _, raise := range e.offered.onRaiseEpochs {
+			raise(tenant, epoch)
+		}
 	}
 	e.caches.Renew(tenant, epoch)
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/ed25519"
+	"maps"
 	"time"
 
 	"klatch/cluster"
@@ -32,6 +33,7 @@ func (e *engine) replicator() func(proto.Replica, time.Time) {
 // channels returns the value of cluster.Options.Channels.
 func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
 	channels := map[proto.Channel]cluster.ChannelHandler{}
+	maps.Copy(channels, e.offered.Channels)
 	if e.replicates() {
 		channels[proto.ChannelReplicas] = e.receiveReplica
 	}

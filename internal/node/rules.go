@@ -62,6 +62,7 @@ func (e *engine) warnOfUnusedRules() (stop func()) {
 // overriddenDefault returns the default tenant with its stored rules.
 func (e *engine) overriddenDefault(overrides *tenant.Site[Tenant]) Tenant {
 	made := *e.tenants.defaultTenant
+	e.offered.fillSlots(&made, e.config, overrides.Tenant)
 	e.setRules(&made, overrides.Tenant)
 	return made
 }

@@ -15,21 +15,26 @@ import (
 	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/purge"
+	"klatch/internal/record"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// Servers serve the clients of one node. Package server implements the interface. [Start] calls Check, Bind, Start and
-// Serve once each, in this order.
+// Servers serve the clients of one node. Package server implements the interface. [Start] calls Check, Bind, Init,
+// Start and Serve once each, in this order.
 type Servers interface {
+	// Schema returns the settings of the modules.
+	Schema() config.Schema
 	// Check returns the problems with the settings and files that the servers need. Nil errors are ignored.
 	Check(*config.Config) []error
 	// Bind binds the listen addresses before the store is opened, so that a port in use is reported at once. Servers
 	// register their reloadable files with files.
 	Bind(n *Node, cfg *config.Config, files *Reloader, logger *zap.Logger) error
+	// Init is called once the record engine runs, before the tenants are loaded.
+	Init(*Services) error
 	// Start is called before the node joins the cluster. It returns the HTTP cache, or nil if there is none.
-	Start(Services) (ResponseCache, error)
+	Start() (ResponseCache, error)
 	// Serve starts accepting requests. The node has joined the cluster, but may not be ready yet.
 	Serve(Membership) error
 	// Address returns the bound address of a listener, or an empty string.
@@ -39,12 +44,30 @@ type Servers interface {
 	Shutdown(ctx context.Context) error
 }
 
+// Handle lets a public type carry [Servers] without exporting them: the type embeds a Handle.
+type Handle struct{ servers Servers }
+
+// NewHandle returns a handle for servers.
+func NewHandle(servers Servers) Handle { return Handle{servers} }
+
+func (h Handle) unwrap() Servers { return h.servers }
+
+// ServersOf returns the servers of a value that embeds a [Handle]. For any other value, including nil, it returns
+// servers that refuse the settings for listeners.
+func ServersOf(public any) Servers {
+	if handle, ok := public.(interface{ unwrap() Servers }); ok {
+		return handle.unwrap()
+	}
+	return noServers{}
+}
+
 // Services are the parts of a node that servers build on.
 type Services struct {
 	Self     proto.Sender
 	Store    store.Store
 	StoreID  func(context.Context) (string, error)
-	Tenants  *Tenants
+	Tenants  *Tenants // nil during Init
+	Records  *record.Engine
 	Events   *events.Log
 	Messages *pubsub.Hub
 	Purges   *purge.Register
@@ -56,6 +79,29 @@ type Services struct {
 	// OnStop registers a function to run after the listeners have closed, while the services still work. The functions
 	// run in reverse order of registration.
 	OnStop func(func())
+
+	Paused       func() bool // reports whether store access is suspended
+	ClockTrusted func() bool // reports whether the node's clock agrees with those of its peers
+
+	// Servers may modify these until Start returns.
+	Mux      *cluster.Mux
+	Meta     *proto.NodeMeta
+	Channels map[proto.Channel]cluster.ChannelHandler
+
+	slots           []func(*Tenant, *config.Config, *proto.Tenant) any
+	onTenantRemoved []func(space string)
+	onRaiseEpochs   []func(space string, epoch uint64)
+}
+
+// OnTenantRemoved registers a function that frees the memory of a removed tenant. Call it before Start returns.
+func (s *Services) OnTenantRemoved(f func(space string)) {
+	s.onTenantRemoved = append(s.onTenantRemoved, f)
+}
+
+// OnRaiseEpochs registers a function that advances the epoch of a tenant's valid cache entries before old purges are
+// compacted. Call it before Start returns.
+func (s *Services) OnRaiseEpochs(f func(space string, epoch uint64)) {
+	s.onRaiseEpochs = append(s.onRaiseEpochs, f)
 }
 
 // Bus connects a node to its peers. Notifications are buffered until the node has joined the cluster.
@@ -75,16 +121,27 @@ type ResponseCache interface {
 	RemoveTenant(space string)
 }
 
+func (e *engine) initServers(context.Context) error {
+	if e.servers == nil {
+		return nil
+	}
+	e.offered = Services{
+		Self: e.self(), Store: e.dataStore, Records: e.records, Events: e.events, Purges: e.purges,
+		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
+		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
+		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
+		Paused:  e.paused, ClockTrusted: e.clockTrusted,
+		Mux: &e.mux, Meta: &e.meta, Channels: map[proto.Channel]cluster.ChannelHandler{},
+	}
+	return e.servers.Init(&e.offered)
+}
+
 func (e *engine) startServers(context.Context) (err error) {
 	if e.servers == nil {
 		return nil
 	}
-	e.proxy, err = e.servers.Start(Services{
-		Self: e.self(), Store: e.dataStore, Tenants: e.tenants, Events: e.events, Purges: e.purges,
-		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
-		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
-		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
-	})
+	e.offered.Tenants = e.tenants
+	e.proxy, err = e.servers.Start()
 	return err
 }
 
@@ -108,8 +165,10 @@ func (noServers) Check(c *config.Config) (problems []error) {
 	return problems
 }
 
+func (noServers) Schema() config.Schema                                    { return nil }
 func (noServers) Bind(*Node, *config.Config, *Reloader, *zap.Logger) error { return nil }
-func (noServers) Start(Services) (ResponseCache, error)                    { return nil, nil }
+func (noServers) Init(*Services) error                                     { return nil }
+func (noServers) Start() (ResponseCache, error)                            { return nil, nil }
 func (noServers) Serve(Membership) error                                   { return nil }
 func (noServers) Address(string) string                                    { return "" }
 func (noServers) Shutdown(context.Context) error                           { return nil }

@@ -7,5 +7,5 @@ import (
 
 // Package server imports package node, so only an external test file can import it.
 func init() {
-	node.NewServers = func() node.Servers { return server.New(server.Options{}).Hooks() }
+	node.NewServers = func() node.Servers { return node.ServersOf(server.New(server.Options{})) }
 }

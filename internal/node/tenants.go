@@ -44,6 +44,8 @@ type Tenant struct {
 	Upstream    Upstream
 	Rules       inspect.Rules // describes Upstream.Rules
 	Version     proto.Version // of the stored definition; 0 if there is none
+
+	slots []any // see Slot
 }
 
 // Upstream identifies the origin of a tenant.
@@ -194,6 +196,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Upstream: newUpstream(proto.DefaultTenant, config),
 		Values:   e.values,
 	}
+	e.offered.fillSlots(e.tenants.defaultTenant, config, nil)
 	e.setRules(e.tenants.defaultTenant, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Logger: logger.Named("tenants"),
@@ -245,6 +248,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Values:   e.values.Tenant(space),
 		Upstream: newUpstream(space, &config),
 	}
+	e.offered.fillSlots(&made, &config, t.Tenant)
 	e.setRules(&made, t.Tenant)
 	if len(t.Settings) > 0 {
 		made.Middleware = e.tenants.sessionMiddleware(&config)
@@ -264,6 +268,11 @@ func (e *engine) closeTenant(t *Tenant) {
 	e.tenants.traffic.RemoveTenant(t.Space)
 	if p := e.startedProxy(); p != nil {
 		p.RemoveTenant(t.Space)
+	}
+	if e.joined.Load() {
+		for _, remove := range e.offered.onTenantRemoved {
+			remove(t.Space)
+		}
 	}
 	t.Sessions.Unregister()
 	e.records.Quotas.Remove(t.Space)

@@ -99,7 +99,7 @@ func runNode(t *testing.T, name, storeURL, gossip, seed string) *embedded.Node {
 	cfg := config.Default()
 	cfg.Name, cfg.Cluster, cfg.Store, cfg.DrainGrace = name, "test", storeURL, 0
 	cfg.HTTP, cfg.Admin, cfg.Gossip, cfg.Join = "127.0.0.1:0", "127.0.0.1:0", gossip, []string{seed}
-	n, err := embedded.Start(t.Context(), cfg, server.New(server.Options{}).Hooks(), "test", zap.NewNop())
+	n, err := embedded.Start(t.Context(), cfg, embedded.ServersOf(server.New(server.Options{})), "test", zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,10 @@
+package main
+
+import (
+	"klatch/server"
+)
+
+// modules returns the modules of the binary. No other file imports one.
+func modules() []server.Module {
+	return []server.Module{}
+}
