@@ -177,8 +177,10 @@ type replicaCounts struct {
 	counts metrics.Counts
 }
 
-func (*replicaCounts) Counter(string, string, uint64, ...string) {}
-func (*replicaCounts) Gauge(string, string, float64, ...string)  {}
+func (*replicaCounts) Counter(string, string, uint64, ...string)                 {}
+func (*replicaCounts) Gauge(string, string, float64, ...string)                  {}
+func (*replicaCounts) Seconds(string, string, time.Duration, ...string)          {}
+func (*replicaCounts) Histogram(string, string, metrics.Distribution, ...string) {}
 
 func (r *replicaCounts) Counters(name, _, _ string, counts metrics.Counts, _ ...string) {
 	if name == "klatch_near_replicas_total" {
