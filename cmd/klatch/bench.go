@@ -15,10 +15,11 @@ import (
 	"klatch/internal/bench/report"
 	"klatch/internal/bench/sessions"
 	"klatch/internal/bench/tenants"
+	"klatch/internal/cli"
 )
 
 func newBench() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "bench",
 		Short:   "Benchmark sessions, caches and tenants",
 		Example: "  klatch bench sessions -h\n  klatch bench tenants\n  klatch bench cache --workload html",
@@ -139,7 +140,7 @@ Each request's latency is split into server time, store time and the remainder. 
 		Use:    "server FILE ADDRESS GOSSIP SEED",
 		Short:  "Run a server for klatch bench house",
 		Hidden: true,
-		Args:   arguments(4, 4),
+		Args:   cli.Arguments(4, 4),
 		RunE:   func(_ *cobra.Command, args []string) error { return house.Serve(args[0], args[1], args[2], args[3]) },
 	})
 	return benchmark(cmd, func(r *bench.Runner, result *house.Result) {
@@ -155,7 +156,7 @@ func benchmark[R report.Result](cmd *cobra.Command, measure func(*bench.Runner, 
 	output := report.Output{Version: release}
 	cmd.Flags().StringVarP(&output.Format, "output", "o", "text", "`format` of the report: text, csv or json")
 	output.AddFlags(cmd.Flags())
-	cmd.Args = noArguments
+	cmd.Args = cli.NoArguments
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		logf := log.New(cmd.ErrOrStderr(), "", 0).Printf
 		run := func() (R, error) { return bench.Run(cmd.Context(), logf, measure) }

@@ -13,12 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/terminal"
 )
 
 func newCacheExplain() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var request inspect.CacheRequest
 	cmd := &cobra.Command{
 		Use:   "explain URL",
@@ -28,23 +29,23 @@ responses, and why the origin's latest response was not cached. The URL's host s
 Without --fetch, nothing is sent to the origin.`,
 		Example: `  klatch cache explain https://shop.example/tea
   klatch cache explain https://shop.example/tea -H 'Cookie: cart=1' --fetch`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 	}
 	cmd.Flags().StringArrayVarP(&request.Headers, "header", "H", nil,
 		"request `header`, as 'Name: value'; may be repeated")
 	cmd.Flags().StringVarP(&request.Method, "method", "X", http.MethodGet, "request `method`")
 	cmd.Flags().BoolVar(&request.Fetch, "fetch", false, "first send the request through the proxy; GET and HEAD only")
-	return client.command(cmd, func(ctx context.Context, args []string) error {
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
 		request.URL = args[0]
 		if _, err := request.HTTP(ctx); err != nil {
-			return usagef("%w (see klatch cache explain --help)", err)
+			return cli.Usagef("%w (see klatch cache explain --help)", err)
 		}
 		var x inspect.Explanation
-		text, err := client.call(ctx, http.MethodPost, "/v1/cache/explain", request, &x)
+		text, err := client.Call(ctx, http.MethodPost, "/v1/cache/explain", request, &x)
 		if err != nil {
 			return err
 		}
-		return client.print(text, func(w io.Writer) { writeExplanation(w, x) })
+		return client.Print(text, func(w io.Writer) { writeExplanation(w, x) })
 	})
 }
 

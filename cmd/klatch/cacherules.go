@@ -14,12 +14,13 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
+	"klatch/internal/cli"
 	"klatch/internal/membership/inspect"
 	"klatch/proto"
 )
 
 func newCache() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "cache",
 		Short:   "Inspect the HTTP cache and manage its rules",
 		Example: "  klatch cache explain https://shop.example/tea\n  klatch cache rules get",
@@ -31,21 +32,21 @@ func newCacheRules() *cobra.Command {
 		Use:     "get",
 		Short:   "Print the rules in force as YAML, and where they come from",
 		Example: "  klatch cache rules get > rules.yaml\n  klatch cache rules get --tenant shop",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, http.MethodGet)
 	set := rulesCommand(&cobra.Command{
 		Use:     "set FILE",
 		Short:   "Replace the rules on all nodes with those in a YAML file; - is standard input",
 		Example: "  klatch cache rules set rules.yaml",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, http.MethodPut)
 	reset := rulesCommand(&cobra.Command{
 		Use:     "reset",
 		Short:   "Return to the rules in the nodes' configuration files",
 		Example: "  klatch cache rules reset --tenant shop",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, http.MethodDelete)
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:   "rules",
 		Short: "Show or change a tenant's cache rules on all nodes",
 		Long: `Show or change a tenant's cache rules on all nodes.
@@ -58,9 +59,9 @@ docs/reference/rules.md describes the format.`,
 
 // rulesCommand makes cmd send a request for a tenant's rules. An argument names the file with the request body.
 func rulesCommand(cmd *cobra.Command, method string) *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	name := cmd.Flags().String("tenant", proto.DefaultTenant, "`name` of the tenant")
-	return client.command(cmd, func(ctx context.Context, args []string) (err error) {
+	return client.Command(cmd, func(ctx context.Context, args []string) (err error) {
 		var body any
 		switch {
 		case len(args) == 0:
@@ -73,19 +74,19 @@ func rulesCommand(cmd *cobra.Command, method string) *cobra.Command {
 			return err
 		}
 		var result rulesResponse
-		text, err := client.call(ctx, method, tenantPath(*name)+"/rules", body, &result)
+		text, err := client.Call(ctx, method, tenantPath(*name)+"/rules", body, &result)
 		if err != nil {
 			return err
 		}
 		summary := result.summary()
 		if method != http.MethodGet {
-			return client.printf(text, "%s\n", strings.Join(summary, "\n"))
+			return client.Printf(text, "%s\n", strings.Join(summary, "\n"))
 		}
 		list, err := toYAML(result.List)
 		if err != nil {
 			return err
 		}
-		return client.printf(text, "# %s\n%s", strings.Join(summary, "\n# "), list)
+		return client.Printf(text, "# %s\n%s", strings.Join(summary, "\n# "), list)
 	})
 }
 

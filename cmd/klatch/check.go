@@ -3,12 +3,13 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/server"
 )
 
 func newCheck() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "check",
 		Short:   "Check a configuration",
 		Example: "  klatch check config --config /etc/klatch.yaml",
@@ -16,23 +17,23 @@ func newCheck() *cobra.Command {
 }
 
 func newCheckConfig() *cobra.Command {
-	return addAllSettings(&cobra.Command{
+	return cli.AddAllSettings(schema(), &cobra.Command{
 		Use:   "config",
 		Short: "Validate a node's configuration without starting it",
 		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
 If the node would not start, the command lists all errors and exits with status 2.`,
 		Example: `  klatch check config --config /etc/klatch.yaml
   KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := readConfig(cmd)
+			cfg, err := cli.ReadConfig(cmd, schema())
 			if err != nil {
 				return err
 			}
 			if err := node.Check(&cfg, node.ServersOf(server.New(server.Options{Modules: modules()}))); err != nil {
 				return err
 			}
-			return printf(cmd, "a node can start with these settings\n")
+			return cli.Printf(cmd, "a node can start with these settings\n")
 		},
 	})
 }

@@ -2,14 +2,17 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"klatch"
+	"klatch/internal/cli"
 	"klatch/internal/demo"
 	"klatch/internal/demo/web"
 	"klatch/server"
@@ -18,7 +21,7 @@ import (
 func newDemo() *cobra.Command {
 	var opts demo.Options
 	var client demo.Client
-	var out printer
+	var out cli.Printer
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local three-node cluster with a demo application",
@@ -36,7 +39,7 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
   KLATCH_SESSION_LOCKING=exclusive klatch demo
   klatch demo kill n2
   klatch demo add`,
-		Args:   noArguments,
+		Args:   cli.NoArguments,
 		PreRun: outliveTerminal,
 	}
 	cmd.PersistentFlags().IntVar(&client.BasePort, "base-port", demo.DefaultBasePort, "first `port` of the demo")
@@ -45,49 +48,49 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 		"store `URL`, or cluster: for the embedded store (default: a SQLite file)")
 	cmd.Flags().StringVar(&opts.Dir, "dir", "",
 		"`directory` for the store and the logs, kept afterwards (default: a temporary one)")
-	cmd.AddCommand(newDemoNode(&client), out.command(&cobra.Command{
+	cmd.AddCommand(newDemoNode(&client), out.Command(&cobra.Command{
 		Use:     "add",
 		Short:   "Restart a stopped node of a running demo, or add a new one",
 		Example: "  klatch demo add",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		info, err := client.Add(ctx)
 		if err != nil {
 			return err
 		}
-		return out.printf(info, "%s has joined: %s\n", info.Name, info.App)
-	}), out.command(&cobra.Command{
+		return out.Printf(info, "%s has joined: %s\n", info.Name, info.App)
+	}), out.Command(&cobra.Command{
 		Use:     "kill NAME",
 		Short:   "Kill a node of a running demo to simulate a crash",
 		Example: "  klatch demo kill n2",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
 		if err := client.Kill(ctx, args[0]); err != nil {
 			return err
 		}
-		return out.printf(map[string]string{"killed": args[0]}, "%s was killed\n", args[0])
-	}), out.command(&cobra.Command{
+		return out.Printf(map[string]string{"killed": args[0]}, "%s was killed\n", args[0])
+	}), out.Command(&cobra.Command{
 		Use:     "nodes",
 		Short:   "List the nodes of a running demo",
 		Example: "  klatch demo nodes -o json",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		nodes, err := client.Nodes(ctx)
 		if err != nil {
 			return err
 		}
-		return out.print(nodes, func(w io.Writer) {
+		return out.Print(nodes, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tPID\tAPI\tAPP\tADMIN\tGOSSIP")
 			for _, n := range nodes {
 				fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", n.Name, n.PID, n.API, n.App, n.Admin, n.Gossip)
 			}
 		})
 	}))
-	return out.command(cmd, func(ctx context.Context, _ []string) (err error) {
+	return out.Command(cmd, func(ctx context.Context, _ []string) (err error) {
 		if opts.Binary, err = os.Executable(); err != nil {
 			return err
 		}
-		opts.BasePort, opts.JSON, opts.Stdout = client.BasePort, out.form == "json", out.out
+		opts.BasePort, opts.JSON, opts.Stdout = client.BasePort, out.Format == "json", out.Out
 		return demo.Run(ctx, opts)
 	})
 }
@@ -99,4 +102,18 @@ func newDemoNode(client *demo.Client) *cobra.Command {
 	}})
 	cmd.Use, cmd.Short, cmd.Hidden = "node", "Run one node of the demo", true
 	return cmd
+}
+
+// suggestDemo improves the error for a refused connection with the address of the demo, if that is running.
+func suggestDemo(ctx context.Context, running demo.Client, err error) error {
+	refused, ok := errors.AsType[cli.NoNodeError](err)
+	if !ok {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if admin, ok := running.Admin(ctx); ok {
+		return fmt.Errorf("no node is listening at %s: for the running klatch demo, use --admin %s", refused.URL, admin)
+	}
+	return err
 }

@@ -4,10 +4,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/cli"
 )
 
 func newDocument() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "document",
 		Short:   "List documents",
 		Example: "  klatch document list --prefix prices",
@@ -26,9 +28,9 @@ func newDocumentList() *cobra.Command {
 		Bytes             int
 		Modified, Expires time.Time
 	}
-	return listing[item]{
-		path: "/v1/documents", field: "documents", filters: map[string]string{"prefix": "prefix"},
-		columns: []string{"ID", "TYPE", "BYTES", "MODIFIED", "EXPIRES"},
-		row:     func(d item) []any { return []any{d.ID, d.ContentType, d.Bytes, d.Modified, d.Expires} },
-	}.command(cmd)
+	return cli.Listing[item]{
+		Path: "/v1/documents", Field: "documents", Filters: map[string]string{"prefix": "prefix"},
+		Columns: []string{"ID", "TYPE", "BYTES", "MODIFIED", "EXPIRES"},
+		Row:     func(d item) []any { return []any{d.ID, d.ContentType, d.Bytes, d.Modified, d.Expires} },
+	}.Command(cmd)
 }

@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/cli"
 )
 
 func newHealth() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var live bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -24,19 +26,19 @@ func newHealth() *cobra.Command {
 		Long: `Exit with status 0 if the node is ready, and 1 if it is not ready or unreachable. The command
 requests /readyz, or /healthz with --live. It needs no token, and is meant for container health checks.`,
 		Example: "  klatch health\n  klatch health --live --admin http://127.0.0.1:8012",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}
 	cmd.Flags().BoolVar(&live, "live", false, "check liveness instead of readiness")
 	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Second, "request `timeout`")
-	return client.command(cmd, func(ctx context.Context, _ []string) error {
+	return client.Command(cmd, func(ctx context.Context, _ []string) error {
 		if timeout <= 0 {
-			return usagef("--timeout %s: use a duration above zero, such as 2s", timeout)
+			return cli.Usagef("--timeout %s: use a duration above zero, such as 2s", timeout)
 		}
 		path := "/readyz"
 		if live {
 			path = "/healthz"
 		}
-		return client.health(ctx, path, timeout)
+		return health(ctx, &client, path, timeout)
 	})
 }
 
@@ -68,21 +70,21 @@ func (a healthResponse) String() string { return a.State + a.Status + a.Problems
 
 // health prints the node's state, or returns an error unless the node responds with 200. It bypasses call because a
 // node that is not ready returns 503 without a problem document.
-func (c *nodeClient) health(ctx context.Context, path string, timeout time.Duration) error {
+func health(ctx context.Context, c *cli.Client, path string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Base+path, nil)
 	if err != nil {
 		return err
 	}
-	response, err := c.http.Do(request)
+	response, err := c.HTTP.Do(request)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("no node is listening at %s", c.base)
+		return fmt.Errorf("no node is listening at %s", c.Base)
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("%s did not respond within %s", c.base, timeout)
+		return fmt.Errorf("%s did not respond within %s", c.Base, timeout)
 	case err != nil:
-		return c.tls.explain(c.base, err)
+		return c.TLS.Explain(c.Base, err)
 	}
 	defer response.Body.Close()
 	const most = 64 << 10
@@ -92,10 +94,10 @@ func (c *nodeClient) health(ctx context.Context, path string, timeout time.Durat
 	}
 	var result healthResponse
 	if json.Unmarshal(text, &result) != nil || result.Node == "" {
-		return c.notNode(response.Status, text)
+		return c.NotNode(response.Status, text)
 	}
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("node %s is not ready: %s", result.Node, result)
 	}
-	return c.printf(text, "node %s is %s\n", result.Node, result)
+	return c.Printf(text, "node %s is %s\n", result.Node, result)
 }

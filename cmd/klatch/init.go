@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/secret"
 	"klatch/store/embedded"
 )
@@ -34,18 +35,18 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
   klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if secretsDir != "" {
-				return arguments(0, 64)(cmd, args)
+				return cli.Arguments(0, 64)(cmd, args)
 			}
-			return arguments(1, 64)(cmd, args)
+			return cli.Arguments(1, 64)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config, err := readConfig(cmd)
+			config, err := cli.ReadConfig(cmd, schema())
 			if err != nil {
 				return err
 			}
 			if secretsDir != "" {
 				if config.SecretFile != "" {
-					return usagef("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")
+					return cli.Usagef("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")
 				}
 				config.SecretFile = filepath.Join(secretsDir, clusterSecretName)
 				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil || len(args) == 0 {
@@ -66,9 +67,9 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			}
 			name, _ := os.Hostname() // only used in an example
 			if config.SecretFile != "" {
-				return printf(cmd, "%s\n", title)
+				return cli.Printf(cmd, "%s\n", title)
 			}
-			return printf(cmd, `%s
+			return cli.Printf(cmd, `%s
 
 To copy its secret to another machine, such as web2:
   ssh web2 mkdir -p %[2]s && scp %[3]s web2:%[3]s
@@ -78,7 +79,7 @@ To start a node, on each machine, with the names of all of them:
 `, title, dir, filepath.Join(dir, secret.FileName), cmp.Or(name, "web1"))
 		},
 	}
-	addSomeSettings(cmd, "secret-file")
+	cli.AddSomeSettings(cmd, "secret-file")
 	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
 	return cmd
 }

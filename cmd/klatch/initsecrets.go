@@ -14,12 +14,11 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/atomicfile"
+	"klatch/internal/cli"
 	"klatch/internal/secret"
 )
 
 const (
-	// suppliedPrefix is the prefix of the environment variables that supply secrets to klatch init.
-	suppliedPrefix = "KLATCH_INIT_"
 	// minSupplied is the minimum length of a supplied secret. Nodes store tokens as unsalted hashes.
 	minSupplied = 16
 
@@ -44,7 +43,7 @@ var deploymentSecrets = []deploymentSecret{
 	{"couchbase_admin_password", 0o600, ""},
 }
 
-func (s deploymentSecret) variable() string { return suppliedPrefix + strings.ToUpper(s.name) }
+func (s deploymentSecret) variable() string { return cli.SuppliedPrefix + strings.ToUpper(s.name) }
 
 func (s deploymentSecret) generate() string {
 	if s.name == clusterSecretName {
@@ -87,7 +86,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 		switch supplied := getenv(s.variable()); {
 		case supplied != "" && supplied != value:
 			if err := s.check(supplied); err != nil {
-				return usagef("%s: %w", s.variable(), err)
+				return cli.Usagef("%s: %w", s.variable(), err)
 			}
 			value = supplied
 			writes = append(writes, write{s.name, value, "Supplied", s.mode})
@@ -99,7 +98,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 			continue
 		}
 		if other := owners[value]; other != "" {
-			return usagef("%s and %s are equal: give each token its own value", other, s.name)
+			return cli.Usagef("%s and %s are equal: give each token its own value", other, s.name)
 		}
 		owners[value] = s.name
 		line, err := access.TokenLine(strings.TrimSuffix(s.name, "_token"), value, s.scope)

@@ -4,17 +4,19 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/cli"
 )
 
 func newJoin() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     "join ADDRESS…",
 		Short:   "Join a node to peers, given their gossip addresses",
 		Example: "  klatch join 10.0.0.2:7946",
-		Args:    arguments(1, 64),
+		Args:    cli.Arguments(1, 64),
 	}, func(ctx context.Context, args []string) error {
 		body := map[string]any{"addresses": args}
-		return client.changeCluster(ctx, "join", body, "joined; klatch members shows the cluster")
+		return changeCluster(ctx, &client, "join", body, "joined; klatch members shows the cluster")
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
@@ -21,7 +22,7 @@ import (
 )
 
 func newKeyring() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:   "keyring",
 		Short: "List or rotate the cluster secrets",
 		Long: `List or rotate the cluster secrets without downtime. Secrets are identified by their fingerprints.
@@ -39,46 +40,46 @@ On a cluster: store, install and remove wait until each member has restarted, ab
 }
 
 func newKeyringList() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     "list",
 		Short:   "List the fingerprints of the secrets on all nodes",
 		Example: "  klatch keyring list\n  klatch keyring list -o json",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		var ring keyringResponse
-		text, err := client.get(ctx, "/v1/keyring", &ring)
+		text, err := client.Get(ctx, "/v1/keyring", &ring)
 		if err != nil {
 			return err
 		}
-		return client.printKeyring(text, ring)
+		return printKeyring(&client, text, ring)
 	})
 }
 
 func newKeyringInstall() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	cmd := &cobra.Command{
 		Use:     "install FILE",
 		Short:   "Install an additional secret on all nodes; - reads standard input",
 		Example: "  (umask 077; head -c 32 /dev/urandom | base64 > new.secret)\n  klatch keyring install new.secret",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}
-	return client.command(cmd, func(ctx context.Context, args []string) error {
-		if !client.private() {
-			return usagef("--admin %s would carry the secret over the network in clear text: use https, "+
-				"or run this on the node's own machine", client.base)
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
+		if !private(&client) {
+			return cli.Usagef("--admin %s would carry the secret over the network in clear text: use https, "+
+				"or run this on the node's own machine", client.Base)
 		}
 		text, err := readSecret(args[0], cmd.InOrStdin())
 		if err != nil {
 			return err
 		}
-		return client.rotate(ctx, "install", map[string]any{"secret": text})
+		return rotate(ctx, &client, "install", map[string]any{"secret": text})
 	})
 }
 
 // private reports whether requests to the node use TLS or loopback, and so can safely carry a secret.
-func (c *nodeClient) private() bool {
-	u, err := url.Parse(c.base)
+func private(c *cli.Client) bool {
+	u, err := url.Parse(c.Base)
 	return err == nil && (u.Scheme == "https" || config.IsLoopback(u.Hostname()))
 }
 
@@ -97,14 +98,14 @@ func readSecret(path string, stdin io.Reader) (string, error) {
 }
 
 func newKeyringStep(step, short string) *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     step + " FINGERPRINT",
 		Short:   short,
 		Example: "  klatch keyring " + step + " 1f0c9a",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		return client.rotate(ctx, step, map[string]any{"fingerprint": args[0]})
+		return rotate(ctx, &client, step, map[string]any{"fingerprint": args[0]})
 	})
 }
 
@@ -115,13 +116,13 @@ const restartTimeout = 2 * time.Minute
 type keyringResponse struct{ Nodes []keyring.Node }
 
 // rotate performs a rotation step, prints the response, and waits for the step to take effect in the store.
-func (c *nodeClient) rotate(ctx context.Context, step string, body any) error {
+func rotate(ctx context.Context, c *cli.Client, step string, body any) error {
 	var ring keyringResponse
-	text, err := c.call(ctx, http.MethodPost, "/v1/keyring/"+step, body, &ring)
+	text, err := c.Call(ctx, http.MethodPost, "/v1/keyring/"+step, body, &ring)
 	if err != nil {
 		return err
 	}
-	if err := c.printKeyring(text, ring); err != nil {
+	if err := printKeyring(c, text, ring); err != nil {
 		return err
 	}
 	for began := time.Now(); ; {
@@ -137,7 +138,7 @@ func (c *nodeClient) rotate(ctx context.Context, step string, body any) error {
 			return err
 		}
 		ring.Nodes = nil // decoding into the old elements would keep the fields that the response omits
-		if _, err := c.get(ctx, "/v1/keyring", &ring); err != nil {
+		if _, err := c.Get(ctx, "/v1/keyring", &ring); err != nil {
 			return err
 		}
 	}
@@ -145,13 +146,13 @@ func (c *nodeClient) rotate(ctx context.Context, step string, body any) error {
 
 // printKeyring prints the fingerprints of the secrets that each node accepts. It returns an error if any node reports a
 // keyring problem.
-func (c *nodeClient) printKeyring(text []byte, ring keyringResponse) error {
-	err := c.print(text, func(w io.Writer) {
+func printKeyring(c *cli.Client, text []byte, ring keyringResponse) error {
+	err := c.Print(text, func(w io.Writer) {
 		fmt.Fprintln(w, "NODE\tUSES\tACCEPTS ALSO\tPROBLEM")
 		for _, n := range ring.Nodes {
 			primary := min(1, len(n.Secrets))
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n",
-				n.Name, orDash(n.Secrets[:primary]), orDash(n.Secrets[primary:]), cmp.Or(n.Problem, "-"))
+				n.Name, cli.OrDash(n.Secrets[:primary]), cli.OrDash(n.Secrets[primary:]), cmp.Or(n.Problem, "-"))
 		}
 	})
 	if err == nil && slices.ContainsFunc(ring.Nodes, func(n keyring.Node) bool { return n.Problem != "" }) {

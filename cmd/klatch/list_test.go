@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"klatch"
+	"klatch/internal/cli"
 	"klatch/server"
 	"klatch/session"
 )
@@ -47,9 +48,9 @@ func TestListCommands(t *testing.T) {
 		}
 		ids = append(ids, s.ID())
 	}
-	client := nodeClient{base: "http://" + admin, http: &http.Client{}}
-	defer client.http.CloseIdleConnections()
-	if _, err := client.call(t.Context(), http.MethodPut, "/v1/documents/prices", []byte("123"), nil); err != nil {
+	client := cli.Client{Base: "http://" + admin, HTTP: &http.Client{}}
+	defer client.HTTP.CloseIdleConnections()
+	if _, err := client.Call(t.Context(), http.MethodPut, "/v1/documents/prices", []byte("123"), nil); err != nil {
 		t.Fatal(err)
 	}
 

@@ -14,8 +14,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/bench"
+	"klatch/internal/cli"
 	"klatch/internal/config"
 	"klatch/internal/demo"
+	"klatch/internal/module"
 	"klatch/internal/telemetry/output"
 	"klatch/server"
 )
@@ -35,6 +37,7 @@ func main() {
 	root := newRoot()
 	root.SetArgs(idsLast(os.Args[1:]))
 	err := root.ExecuteContext(ctx)
+	err = suggestDemo(ctx, demo.Client{}, err)
 	stop()
 	if err != nil {
 		os.Exit(printError(err))
@@ -59,7 +62,7 @@ func printError(err error) int {
 	out := output.New(os.Stderr, nil)
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
-	var usage usageError
+	var usage cli.UsageError
 	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) ||
 		errors.Is(err, bench.ErrOptions) {
 		return exitUsage
@@ -83,14 +86,8 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// usageError reports invalid flags or arguments.
-type usageError struct{ error }
-
-// usagef returns a usageError with a message formatted as by [fmt.Errorf].
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
-
 func newRoot() *cobra.Command {
-	root := parent(&cobra.Command{
+	root := cli.Parent(&cobra.Command{
 		Use:   "klatch",
 		Short: "A clustered session store and shared cache for servers behind a load balancer",
 		Long: `klatch stores HTTP sessions and cached responses for application servers behind a load balancer. All
@@ -105,37 +102,30 @@ Start with: klatch demo`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-			return noArguments(cmd, args) // the flag was meant for a command that does not exist
+			return cli.NoArguments(cmd, args) // the flag was meant for a command that does not exist
 		}
 		hint := ""
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			var known []string
 			cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
-			hint = didYouMean("--"+unknown.GetSpecifiedName(), known)
+			hint = cli.DidYouMean("--"+unknown.GetSpecifiedName(), known)
 		}
-		return usagef("%w%s (see %s --help)", err, hint, cmd.CommandPath())
+		return cli.Usagef("%w%s (see %s --help)", err, hint, cmd.CommandPath())
 	})
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
 	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}), newCheck())
 	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
-	addGroup(root, "Manage data",
+	data := addGroup(root, "Manage data",
 		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore(), newRedis())
+	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
-	rejectRepeatedFlags(root)
+	cli.RejectRepeatedFlags(root)
 	return root
-}
-
-// parent adds subcommands to cmd, which only prints its help when it is run itself.
-func parent(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
-	cmd.Args = noArguments
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-	cmd.AddCommand(subcommands...)
-	return cmd
 }
 
 // addGroup adds commands that the help lists under a title, and returns the group's ID.
@@ -148,28 +138,19 @@ func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) str
 	return title
 }
 
-// noArguments rejects positional arguments. For a mistyped subcommand, it suggests the closest match.
-func noArguments(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	if cmd.HasSubCommands() {
-		var known []string
-		for _, c := range cmd.Commands() {
-			known = append(known, c.Name())
+// addModuleCommands adds the commands of all modules. The help lists new top-level commands in the given group.
+func addModuleCommands(root *cobra.Command, group string) {
+	for m := range module.Each[cli.Commander](module.NewSet(modules())) {
+		for _, cmd := range m.Commands(schema()) {
+			if existing, _, _ := root.Find([]string{cmd.Name()}); existing != root {
+				existing.AddCommand(cmd.Commands()...)
+				continue
+			}
+			cmd.GroupID = group
+			root.AddCommand(cmd)
 		}
-		return usagef("unknown command %q for %s%s (see %[2]s --help)",
-			args[0], cmd.CommandPath(), didYouMean(args[0], known))
 	}
-	return usagef("%s takes no arguments (see %[1]s --help)", cmd.CommandPath())
 }
 
-// arguments returns a validator that accepts between least and most arguments.
-func arguments(least, most int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
-			return usagef("usage: %s", cmd.UseLine())
-		}
-		return nil
-	}
-}
+// schema returns the settings of all modules.
+func schema() config.Schema { return module.NewSet(modules()).Schema() }

@@ -4,30 +4,32 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
+	"klatch/internal/cli"
 )
 
 func newMembers() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "List the members of the cluster",
 		Example: `  klatch members
   klatch members --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
   klatch members -o json`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 	}
 	cmd.AddCommand(newMembersRemove())
-	return client.command(cmd, func(ctx context.Context, _ []string) error {
+	return client.Command(cmd, func(ctx context.Context, _ []string) error {
 		var result clusterResponse
-		text, err := client.get(ctx, "/v1/cluster", &result)
+		text, err := client.Get(ctx, "/v1/cluster", &result)
 		if err != nil {
 			return err
 		}
-		return client.print(text, func(w io.Writer) {
+		return client.Print(text, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\tRELEASE")
 			for _, m := range result.Members {
 				state := admin.StateLabel(m.State)
@@ -38,16 +40,38 @@ func newMembers() *cobra.Command {
 }
 
 func newMembersRemove() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a failed node from the cluster permanently",
 		Long: `Remove a failed node that will not return. Otherwise its peers keep trying to reach it for a day, and
 the cluster secret cannot be rotated during that time. If the node held data of a cluster: store, another
 node replaces it immediately. A node that was stopped with SIGTERM or klatch drain removes itself.`,
 		Example: "  klatch members remove n3",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		return client.changeCluster(ctx, "forget", map[string]any{"name": args[0]}, "removed")
+		return changeCluster(ctx, &client, "forget", map[string]any{"name": args[0]}, "removed")
 	})
+}
+
+// changeCluster posts a membership operation and, if it succeeds, prints message.
+func changeCluster(ctx context.Context, c *cli.Client, operation string, body any, message string) error {
+	text, err := c.Call(ctx, http.MethodPost, "/v1/cluster/"+operation, body, nil)
+	if err != nil {
+		return err
+	}
+	return c.Printf(text, "%s\n", message)
+}
+
+// clusterResponse is the response body of GET /v1/cluster.
+type clusterResponse struct {
+	Node    string
+	State   string
+	Ready   bool
+	Members []struct {
+		Name, Address, HTTP, Admin, Release, State string
+		Self                                       bool
+	}
+	Store    string // the store's self-description, if any
+	Problems problems
 }

@@ -9,11 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/purge"
 )
 
 func newPurge() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var selector purge.Selector
 	cmd := &cobra.Command{
 		Use:   "purge [URL…]",
@@ -32,20 +33,20 @@ to the origin. A response that is in flight during the purge is not cached.`,
 	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")
 	cmd.Flags().BoolVar(&selector.Soft, "soft", false,
 		"mark responses stale instead, so that stale-while-revalidate applies")
-	return client.command(cmd, func(ctx context.Context, args []string) error {
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
 		selector.URLs = args
 		if _, err := selector.Scopes(); err != nil {
-			return usagef("%w (see klatch purge --help)", err)
+			return cli.Usagef("%w (see klatch purge --help)", err)
 		}
 		var receipt struct {
 			Epoch, Bound              string
 			Acknowledged, Unconfirmed []string
 		}
-		text, err := client.call(ctx, http.MethodPost, "/v1/purge", selector, &receipt)
+		text, err := client.Call(ctx, http.MethodPost, "/v1/purge", selector, &receipt)
 		if err != nil {
 			return err
 		}
-		return client.print(text, func(w io.Writer) {
+		return client.Print(text, func(w io.Writer) {
 			fmt.Fprintf(w, "purged on %s, epoch %s\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
 			if selector.Prefix != "" && !strings.HasSuffix(selector.Prefix, "/") && !selector.All {
 				fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/secret"
 	"klatch/internal/shell"
 	"klatch/proto"
@@ -30,9 +31,9 @@ If the lost machines can return in time, wait for them instead: then no write is
 If several machines survive, use the one that shows the highest number of changes. The others rejoin automatically.
 If the command fails or is interrupted, run it again.`,
 		Example: "  klatch store recover /var/lib/klatch\n  klatch store recover --yes /var/lib/klatch",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config, err := readConfig(cmd)
+			config, err := cli.ReadConfig(cmd, schema())
 			if err != nil {
 				return err
 			}
@@ -52,11 +53,11 @@ If the command fails or is interrupted, run it again.`,
 			if err := recovery.Run(cmd.Context(), proto.StoreIDKey(proto.DefaultTenant), zap.NewNop()); err != nil {
 				return fmt.Errorf("%w: correct this, then run the command again", err)
 			}
-			return printf(cmd, "This machine has a new store now. Start klatch here as before. "+
+			return cli.Printf(cmd, "This machine has a new store now. Start klatch here as before. "+
 				"New or emptied machines join it.\nThe previous data is in %s.\n", filepath.Join(dir, "etcd.old"))
 		},
 	}
-	addSomeSettings(cmd, "secret-file")
+	cli.AddSomeSettings(cmd, "secret-file")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&empty, "empty", false,
 		"if no node has intact data: move the corrupt data aside, and start with an empty store")
@@ -68,7 +69,7 @@ func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
 	if err != nil {
 		return err
 	}
-	return printf(cmd, "Any previous data is now in %s. Start klatch here as before: it has an "+
+	return cli.Printf(cmd, "Any previous data is now in %s. Start klatch here as before: it has an "+
 		"empty store, which the other nodes join. Then run klatch store restore --replace --store %s FILE.\n",
 		old, shell.Quote("cluster:"+dir))
 }

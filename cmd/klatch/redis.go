@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/cmd/klatch/internal/redisimport"
+	"klatch/internal/cli"
 	"klatch/internal/secret"
 )
 
@@ -23,7 +24,7 @@ import (
 const redisPasswordEnv = "REDISCLI_AUTH"
 
 func newRedis() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "redis",
 		Short:   "List Redis keys, or migrate from Redis",
 		Example: "  klatch redis keys\n  klatch redis import 127.0.0.1:6379",
@@ -35,7 +36,7 @@ type redisImport struct {
 	to, tokenFile string
 	passwordFile  string
 	replace       bool
-	tls           tlsFiles
+	tls           cli.TLSFiles
 }
 
 // source returns the URL of the Redis server at address, with its password.
@@ -50,7 +51,7 @@ func (i *redisImport) source(address string) (*url.URL, error) {
 	}
 	source, err := parseRedis(address, password)
 	if err != nil {
-		return nil, usageError{err}
+		return nil, cli.Usagef("%w", err)
 	}
 	return source, nil
 }
@@ -70,18 +71,19 @@ Existing keys are kept, so an interrupted import can be run again. With --replac
 		Example: `  klatch redis import 127.0.0.1:6379
   klatch redis import rediss://app@redis.example:6380/0 --password-file redis.password ` +
 			`--to rediss://web1:6380 --token-file shop.token`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return i.run(cmd.Context(), args[0], cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&i.to, "to", "127.0.0.1:6380", "Redis `address` of a node (klatch serve --redis)")
-	flags.StringVar(&i.tokenFile, "token-file", "", "`file` with the token for the node (default: $"+tokenFileEnv+")")
+	flags.StringVar(&i.tokenFile, "token-file", "",
+		"`file` with the token for the node (default: $"+cli.TokenFileEnv+")")
 	flags.BoolVar(&i.replace, "replace", false, "overwrite existing keys")
 	flags.StringVar(&i.passwordFile, "password-file", "",
 		"`file` with the Redis password (default: $"+redisPasswordEnv+")")
-	i.tls.addFlags(flags)
+	i.tls.AddFlags(flags)
 	return cmd
 }
 
@@ -90,13 +92,13 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	if err != nil {
 		return err
 	}
-	token, err := readToken(i.tokenFile)
+	token, err := cli.ReadToken(i.tokenFile)
 	if err != nil {
 		return err
 	}
 	target, err := parseRedis(i.to, token)
 	if err != nil {
-		return usagef("--to: %w", err)
+		return cli.Usagef("--to: %w", err)
 	}
 	if strings.Trim(target.Path, "/") == "" {
 		target.Path = source.Path // keep the database number, so that applications only change the address
@@ -118,7 +120,7 @@ func (i *redisImport) run(ctx context.Context, address string, out, report io.Wr
 	if err != nil {
 		return fmt.Errorf("counting the keys of Redis: %w", err)
 	}
-	progress := newProgress(report, fmt.Sprintf("of %d keys read", all), 1)
+	progress := cli.NewProgress(report, fmt.Sprintf("of %d keys read", all), 1)
 	before := evictedKeys(to)
 	result, err := redisimport.Copy(from, to, i.replace, progress)
 	if ctx.Err() != nil {
@@ -160,7 +162,7 @@ func parseRedis(address, password string) (*url.URL, error) {
 }
 
 func (i *redisImport) connect(ctx context.Context, server *url.URL) (redis.Conn, error) {
-	config, err := i.tls.config()
+	config, err := i.tls.Config()
 	if err != nil {
 		return nil, err
 	}

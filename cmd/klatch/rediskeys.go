@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/server/browse"
 )
 
@@ -17,10 +18,10 @@ func newRedisKeys() *cobra.Command {
 	cmd.Flags().String("prefix", "", "list only names that start with this `text`")
 	cmd.Flags().String("type", "", "list only this `type`: string, hash, list, set or zset")
 	cmd.Flags().String("database", "", "list only the database with this `number`")
-	return listing[browse.Key]{
-		path: "/v1/keys", field: "keys",
-		filters: map[string]string{"prefix": "prefix", "type": "type", "database": "database"},
-		columns: []string{"NAME", "DATABASE", "TYPE", "BYTES", "EXPIRES"},
-		row:     func(k browse.Key) []any { return []any{k.Name, k.Database, k.Type, k.Bytes, k.Expires} },
-	}.command(cmd)
+	return cli.Listing[browse.Key]{
+		Path: "/v1/keys", Field: "keys",
+		Filters: map[string]string{"prefix": "prefix", "type": "type", "database": "database"},
+		Columns: []string{"NAME", "DATABASE", "TYPE", "BYTES", "EXPIRES"},
+		Row:     func(k browse.Key) []any { return []any{k.Name, k.Database, k.Type, k.Bytes, k.Expires} },
+	}.Command(cmd)
 }

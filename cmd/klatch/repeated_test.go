@@ -2,17 +2,20 @@ package main
 
 import (
 	"errors"
-	"maps"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"klatch/internal/config"
 )
 
 func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {
+	settings := map[string]config.Setting{}
+	for _, s := range schema().Settings() {
+		settings[s.Flag()] = s
+	}
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		for _, sub := range cmd.Commands() {
@@ -26,14 +29,15 @@ func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {
 			// Each flag needs a command in which no other flag is repeated.
 			fresh, _, err := newRoot().Find(strings.Fields(cmd.CommandPath())[1:])
 			arg := "--" + f.Name + "=" + f.DefValue
-			setting, _ := f.Value.(*settingFlag)
-			if setting != nil {
+			setting, isSetting := settings[f.Name]
+			isSetting = isSetting && f.Value.Type() == "text"
+			if isSetting {
 				arg = "--" + f.Name + "=x"
 			}
 			if err := errors.Join(err, fresh.ParseFlags([]string{arg, arg})); err != nil {
 				t.Fatalf("%s %s: %v", cmd.CommandPath(), arg, err)
 			}
-			if setting != nil && setting.setting.IsList {
+			if isSetting && setting.IsList {
 				if got := fresh.Flag(f.Name).Value.String(); got != "x,x" {
 					t.Errorf("%s %s %[2]s = %q, want x,x", cmd.CommandPath(), arg, got)
 				}
@@ -60,29 +64,8 @@ func TestBenchSessionsRejectsRepeats(t *testing.T) {
 }
 
 func TestCompletionWorksAfterAFlag(t *testing.T) {
-	out, err := run(t, "__complete", "serve", "--name", "n1", "--origin-h")
-	if !strings.Contains(out, "--origin.health") {
-		t.Errorf("got %q, %v; want --origin.health", out, err)
-	}
-}
-
-func TestRepeatedListKeysAccumulate(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "klatch.yaml")
-	const file = "origin.url:\norigin.url: http://a\norigin.url: [http://b, http://c]\n"
-	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	want := map[string]string{"origin.url": "http://a,http://b,http://c"}
-	if got, err := readFile(path); err != nil || !maps.Equal(got, want) {
-		t.Errorf("readFile = %v, %v; want %v", got, err, want)
-	}
-	if got, err := parseAssignments([]string{"origin.url=http://a", "origin.url=http://b,http://c"}); !maps.Equal(got, want) {
-		t.Errorf("parseAssignments = %v, %v; want %v", got, err, want)
-	}
-	if got, err := parseAssignments([]string{"session.idle=1h", "session.idle=1h"}); got["session.idle"] != "1h" {
-		t.Errorf("parseAssignments = %v, %v; want 1h", got, err)
-	}
-	if got, err := parseAssignments([]string{"session.idle=1h", "session.idle=2h"}); err == nil {
-		t.Errorf("parseAssignments = %v, want an error", got)
+	out, err := run(t, "__complete", "serve", "--name", "n1", "--session.id")
+	if !strings.Contains(out, "--session.idle") {
+		t.Errorf("got %q, %v; want --session.idle", out, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/internal/cli"
 	"klatch/internal/config"
 	"klatch/internal/demo"
 	"klatch/internal/node"
@@ -42,15 +43,15 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
   klatch serve --name n3 --join 10.0.0.1:7946,10.0.0.2:7946 --config /etc/klatch.yaml
   KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store postgres://db1/shop   # on every host
   klatch serve --print-config`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, texts, err := readConfigTexts(cmd)
+			cfg, texts, err := cli.ReadConfigTexts(cmd, schema())
 			if err != nil {
 				return err
 			}
 			if printConfig {
 				texts["name"], texts["store.url"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
-				return writeConfig(cmd.OutOrStdout(), texts)
+				return cli.WriteConfig(schema(), cmd.OutOrStdout(), texts)
 			}
 			if cfg.Peered() {
 				if err := bypassProxyForPeers(); err != nil {
@@ -81,7 +82,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 		},
 	}
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the merged settings and exit")
-	return addAllSettings(cmd)
+	return cli.AddAllSettings(schema(), cmd)
 }
 
 // heapFloor is the size of a GC ballast. Without it, a node with little data collects after every 4 MiB of garbage,

@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/config"
 	"klatch/server"
 	"klatch/store/embedded"
 )
@@ -17,8 +16,9 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	if _, err := embedded.Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := config.Parse(map[string]string{
-		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store.url": "cluster:" + dir,
+	cfg, err := schema().Parse(map[string]string{
+		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0",
+		"store.url": "cluster:" + dir,
 	})
 	if err != nil {
 		t.Fatal(err)

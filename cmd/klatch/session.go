@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/session"
 	"klatch/internal/terminal"
 )
@@ -33,7 +34,7 @@ func idsLast(args []string) []string {
 }
 
 func newSession() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:   "session",
 		Short: "List, inspect, watch or destroy sessions",
 		Example: `  klatch session list --user ann
@@ -43,19 +44,19 @@ func newSession() *cobra.Command {
 	}, newSessionList(), newSessionGet(), newSessionWatch(), newSessionDelete())
 }
 
-// session reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A
+// getSession reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A
 // secret looks like an ID, and is tried first to keep it out of URLs. id is empty only if arg is malformed.
-func (c *nodeClient) session(ctx context.Context, arg string) (id string, text []byte, err error) {
+func getSession(ctx context.Context, c *cli.Client, arg string) (id string, text []byte, err error) {
 	value := arg[strings.Index(arg, "=")+1:]
 	ids := []string{session.Secret(value).ID(), value}
 	if token, ok := session.ParseToken(value); !ok {
-		return "", nil, usagef("use a cookie value, or a whole session ID as klatch session list prints it")
+		return "", nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")
 	} else if !session.ValidID(value) {
 		ids = []string{token.Secret.ID()}
 	}
 	for _, id = range ids {
-		text, err = c.get(ctx, "/v1/sessions/"+id+"?consistency=latest&passive=true", nil)
-		if !isProblem(err, "session-gone") {
+		text, err = c.Get(ctx, "/v1/sessions/"+id+"?consistency=latest&passive=true", nil)
+		if !cli.IsProblem(err, "session-gone") {
 			break
 		}
 	}
@@ -81,27 +82,27 @@ The other filters may have to page through all sessions.`,
 		Created, LastAccess, Expires time.Time
 		Bytes                        int
 	}
-	return listing[item]{
-		path: "/v1/sessions", field: "sessions",
-		filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
-		columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
-		row:     func(s item) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
-	}.command(cmd)
+	return cli.Listing[item]{
+		Path: "/v1/sessions", Field: "sessions",
+		Filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
+		Columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
+		Row:     func(s item) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
+	}.Command(cmd)
 }
 
 func newSessionGet() *cobra.Command {
-	var client nodeClient
-	return client.tenantCommand(&cobra.Command{
+	var client cli.Client
+	return client.TenantCommand(&cobra.Command{
 		Use:     "get ID",
 		Short:   "Read a session from the store without extending it",
 		Example: "  klatch session get Zk3J…",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		_, text, err := client.session(ctx, args[0])
+		_, text, err := getSession(ctx, &client, args[0])
 		if err != nil {
 			return err
 		}
-		return client.print(text, func(w io.Writer) {
+		return client.Print(text, func(w io.Writer) {
 			for line := range strings.SplitSeq(string(indentJSON(bytes.TrimSpace(text))), "\n") {
 				fmt.Fprintln(w, terminal.Escape(line))
 			}
@@ -110,25 +111,25 @@ func newSessionGet() *cobra.Command {
 }
 
 func newSessionDelete() *cobra.Command {
-	var client nodeClient
-	return client.tenantCommand(&cobra.Command{
+	var client cli.Client
+	return client.TenantCommand(&cobra.Command{
 		Use:     "delete ID",
 		Short:   "Destroy a session on all nodes; succeeds if it does not exist",
 		Example: "  klatch session delete Zk3J…",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		id, _, err := client.session(ctx, args[0])
-		gone := isProblem(err, "session-gone")
-		if err != nil && !gone && !isProblem(err, "session-corrupt") {
+		id, _, err := getSession(ctx, &client, args[0])
+		gone := cli.IsProblem(err, "session-gone")
+		if err != nil && !gone && !cli.IsProblem(err, "session-corrupt") {
 			return err
 		}
 		// Even if it is gone: an earlier attempt may have failed before its delete was durable.
-		if _, err := client.call(ctx, http.MethodDelete, "/v1/sessions/"+id, nil, nil); err != nil {
+		if _, err := client.Call(ctx, http.MethodDelete, "/v1/sessions/"+id, nil, nil); err != nil {
 			return err
 		}
 		if gone {
-			return client.printf([]byte(`{"deleted":false}`), "this tenant has no such session; nothing to do\n")
+			return client.Printf([]byte(`{"deleted":false}`), "this tenant has no such session; nothing to do\n")
 		}
-		return client.printf([]byte(`{"deleted":true}`), "deleted\n")
+		return client.Printf([]byte(`{"deleted":true}`), "deleted\n")
 	})
 }

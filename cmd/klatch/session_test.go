@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/cli"
 	"klatch/session"
 )
 
@@ -36,7 +37,8 @@ func TestSessionDeleteReportsWhatItDid(t *testing.T) {
 				t.Errorf("session delete by %s = %q, %v, want success and %q: %t", form, out, err, want, valid)
 			}
 		}
-		if _, err := run(t, "session", "get", "--admin", admin, "--", s.ID()); isProblem(err, "session-gone") != valid {
+		_, err := run(t, "session", "get", "--admin", admin, "--", s.ID())
+		if cli.IsProblem(err, "session-gone") != valid {
 			t.Errorf("session get after a delete by %s = %v, want gone: %t", form, err, valid)
 		}
 	}

@@ -11,11 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/terminal"
 )
 
 func newSessionWatch() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var user string
 	cmd := &cobra.Command{
 		Use:   "watch [ID]",
@@ -24,17 +25,17 @@ func newSessionWatch() *cobra.Command {
 Watch one session, one user's sessions, or all. Each line has the session ID and the user; klatch session get shows
 attributes.`,
 		Example: "  klatch session watch\n  klatch session watch --user ann\n  klatch session watch Zk3J… -o json",
-		Args:    arguments(0, 1),
+		Args:    cli.Arguments(0, 1),
 	}
 	cmd.Flags().StringVar(&user, "user", "", "watch only the sessions of the user with this `name`")
-	return client.tenantCommand(cmd, func(ctx context.Context, args []string) error {
+	return client.TenantCommand(cmd, func(ctx context.Context, args []string) error {
 		topic := "tenant"
 		switch {
 		case len(args) == 1 && user != "":
-			return usagef("name a session or --user, not both")
+			return cli.Usagef("name a session or --user, not both")
 		case len(args) == 1:
 			// Fail early: with a mistyped ID, the command would wait forever.
-			id, _, err := client.session(ctx, args[0])
+			id, _, err := getSession(ctx, &client, args[0])
 			if err != nil {
 				return err
 			}
@@ -42,7 +43,7 @@ attributes.`,
 		case user != "":
 			topic = "user:" + user
 		}
-		return client.watch(ctx, topic)
+		return watch(ctx, &client, topic)
 	})
 }
 
@@ -56,25 +57,25 @@ type sessionEvent struct {
 }
 
 // watch prints a topic's session events until ctx is done.
-func (c *nodeClient) watch(ctx context.Context, topic string) error {
-	stream, err := c.open(ctx, http.MethodGet, "/v1/events?topic="+url.QueryEscape(topic), nil)
+func watch(ctx context.Context, c *cli.Client, topic string) error {
+	stream, err := c.Open(ctx, http.MethodGet, "/v1/events?topic="+url.QueryEscape(topic), nil)
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	fmt.Fprintln(c.notes, "watching; press Ctrl-C to stop")
+	fmt.Fprintln(c.Notes, "watching; press Ctrl-C to stop")
 	lines := bufio.NewScanner(stream)
-	lines.Buffer(nil, maxResponse)
+	lines.Buffer(nil, cli.MaxResponse)
 	var e sessionEvent
 	for lines.Scan() && ctx.Err() == nil {
 		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {
 		case "event":
 			e = sessionEvent{Time: time.Now(), Event: value}
 		case "data":
-			if err := c.decode([]byte(value), &e); err != nil {
+			if err := c.Decode([]byte(value), &e); err != nil {
 				return err
 			}
-			if err := c.printEvent(e); err != nil {
+			if err := printEvent(&c.Printer, e); err != nil {
 				return err
 			}
 		}
@@ -83,10 +84,10 @@ func (c *nodeClient) watch(ctx context.Context, topic string) error {
 		return nil
 	}
 	return fmt.Errorf("%s sends no more events: the node has stopped, the token or the tenant was removed, "+
-		"or the output was too slow", c.base)
+		"or the output was too slow", c.Base)
 }
 
-func (p *printer) printEvent(e sessionEvent) error {
+func printEvent(p *cli.Printer, e sessionEvent) error {
 	what := strings.TrimSpace(e.Session + "  " + e.User)
 	switch {
 	case e.Event == "reset":
@@ -97,7 +98,7 @@ func (p *printer) printEvent(e sessionEvent) error {
 	styles := map[string]terminal.Style{
 		"created": terminal.Green, "destroyed": terminal.Red, "expired": terminal.Faint, "reset": terminal.Yellow,
 	}
-	return p.printLine(e, terminal.Line{
+	return p.PrintLine(e, terminal.Line{
 		Style: styles[e.Event], Text: fmt.Sprintf("%s  %-9s  %s", e.Time.Format("15:04:05.000"), e.Event, what),
 	})
 }

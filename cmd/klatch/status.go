@@ -9,32 +9,33 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
+	"klatch/internal/cli"
 	"klatch/internal/terminal"
 )
 
 func newStatus() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:   "status",
 		Short: "Show cluster health and the status of one node",
 		Example: `  klatch status
   klatch status --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
   klatch status -o json`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		var result clusterResponse
-		text, err := client.get(ctx, "/v1/cluster", &result)
+		text, err := client.Get(ctx, "/v1/cluster", &result)
 		if err != nil {
 			return err
 		}
-		if client.form == "json" {
-			return client.print(text, nil)
+		if client.Format == "json" {
+			return client.Print(text, nil)
 		}
 		var summary admin.Overview
-		if _, err := client.get(ctx, "/v1/overview", &summary); err != nil {
+		if _, err := client.Get(ctx, "/v1/overview", &summary); err != nil {
 			return err
 		}
-		return terminal.New(client.out).Print(statusLines(summary, result)...)
+		return terminal.New(client.Out).Print(statusLines(summary, result)...)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/internal/storage/backup"
 	"klatch/proto"
@@ -20,7 +21,7 @@ import (
 )
 
 func newStore() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:   "store",
 		Short: "Back up, restore, recover, encrypt, check and measure the store",
 		Example: `  klatch store backup klatch.backup
@@ -30,8 +31,8 @@ func newStore() *cobra.Command {
 }
 
 func newStoreBackup() *cobra.Command {
-	var client nodeClient
-	cmd := addStoreFlags(&cobra.Command{
+	var client cli.Client
+	cmd := cli.AddStoreFlags(&cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the store",
 		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants
@@ -50,23 +51,23 @@ only this way, and only while no node runs; use cbbackupmgr otherwise.`,
 		Example: `  klatch store backup klatch.backup
   klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup
   klatch store backup --store couchbase://db1/klatch --store.user klatch klatch.backup`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 	})
-	return client.command(cmd, func(ctx context.Context, args []string) error {
-		write := func(out io.Writer) error { return client.downloadBackup(ctx, out) }
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
+		write := func(out io.Writer) error { return downloadBackup(ctx, &client, out) }
 		if cmd.Flags().Changed("store") || cmd.Flags().Changed("config") {
 			write = func(out io.Writer) error { return writeBackup(ctx, cmd, out) }
 		}
 		if args[0] == "-" {
-			return client.streamBackup(write)
+			return streamBackup(&client, write)
 		}
-		return client.saveBackup(args[0], write)
+		return saveBackup(&client, args[0], write)
 	})
 }
 
 // writeBackup writes a backup of the store that the flags of cmd name.
 func writeBackup(ctx context.Context, cmd *cobra.Command, out io.Writer) error {
-	config, err := readConfig(cmd)
+	config, err := cli.ReadConfig(cmd, schema())
 	if err != nil {
 		return err
 	}
@@ -84,8 +85,8 @@ func writeBackup(ctx context.Context, cmd *cobra.Command, out io.Writer) error {
 }
 
 // downloadBackup copies a backup from the node to out.
-func (c *nodeClient) downloadBackup(ctx context.Context, out io.Writer) error {
-	body, err := c.open(ctx, http.MethodGet, "/v1/store/backup", nil)
+func downloadBackup(ctx context.Context, c *cli.Client, out io.Writer) error {
+	body, err := c.Open(ctx, http.MethodGet, "/v1/store/backup", nil)
 	if err != nil {
 		return err
 	}
@@ -97,34 +98,34 @@ func (c *nodeClient) downloadBackup(ctx context.Context, out io.Writer) error {
 }
 
 // saveBackup writes a backup to a file, which is renamed to path only once it is complete.
-func (c *nodeClient) saveBackup(path string, write func(io.Writer) error) error {
+func saveBackup(c *cli.Client, path string, write func(io.Writer) error) error {
 	saved, summary, err := backup.Save(path, func(file io.Writer) error {
-		return write(io.MultiWriter(file, newProgress(c.notes, "MB copied", 1<<20)))
+		return write(io.MultiWriter(file, cli.NewProgress(c.Notes, "MB copied", 1<<20)))
 	})
 	if err != nil {
 		return err
 	}
-	c.warnAbout(summary)
+	warnAbout(c, summary)
 	if summary.Corruption != "" {
 		return fmt.Errorf("%s: the other %d records are in %s, which can be restored; a backup in %s stays as it is",
 			summary.Corruption, summary.Records, saved, path)
 	}
 	result := map[string]any{"file": path, "records": summary.Records}
-	return c.printf(result, "%d records are in %s\n", summary.Records, path)
+	return c.Printf(result, "%d records are in %s\n", summary.Records, path)
 }
 
 // streamBackup writes a backup to standard output, verifying it on the fly.
-func (c *nodeClient) streamBackup(write func(io.Writer) error) error {
+func streamBackup(c *cli.Client, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()
 	var writing errgroup.Group
 	writing.Go(func() error {
 		defer writer.Close()
 		return write(writer)
 	})
-	summary, err := backup.Check(io.TeeReader(reader, c.out))
+	summary, err := backup.Check(io.TeeReader(reader, c.Out))
 	reader.CloseWithError(err)
 	err = cmp.Or(writing.Wait(), err)
-	c.warnAbout(summary)
+	warnAbout(c, summary)
 	if err == nil && summary.Corruption != "" {
 		return fmt.Errorf("%s: the output has the other %d records, and can be restored",
 			summary.Corruption, summary.Records)
@@ -132,32 +133,8 @@ func (c *nodeClient) streamBackup(write func(io.Writer) error) error {
 	return err
 }
 
-func (c *nodeClient) warnAbout(summary backup.Summary) {
+func warnAbout(c *cli.Client, summary backup.Summary) {
 	if summary.Warning != "" {
-		fmt.Fprintln(c.notes, "warning: "+summary.Warning)
+		fmt.Fprintln(c.Notes, "warning: "+summary.Warning)
 	}
-}
-
-// progress adds n to a running count.
-type progress func(n int)
-
-// newProgress returns a progress that prints its count, divided by unit, at most once a second.
-func newProgress(out io.Writer, what string, unit int) progress {
-	done, shown := 0, time.Now()
-	return func(n int) {
-		done += n
-		if time.Since(shown) >= time.Second {
-			shown = time.Now()
-			fmt.Fprintf(out, "%d %s\n", done/unit, what)
-		}
-	}
-}
-
-// step adds one to the count.
-func (p progress) step() { p(1) }
-
-// Write implements io.Writer by counting the bytes.
-func (p progress) Write(b []byte) (int, error) {
-	p(len(b))
-	return len(b), nil
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/internal/storage/backup"
 	"klatch/store"
 )
 
 func newStoreAccept() *cobra.Command {
-	return addStoreFlags(&cobra.Command{
+	return cli.AddStoreFlags(&cobra.Command{
 		Use:   "accept",
 		Short: "Continue with an empty store after the old one was lost",
 		Long: `Make the nodes use the store as it is now, even if it is empty. If it does not exist, create it. The
@@ -22,9 +23,9 @@ Nodes whose store is missing or empty report the problem store-lost, and respond
 back, restore a backup, or run this command. It deletes nothing, but users whose sessions are not in the store are
 logged out.`,
 		Example: "  klatch store accept\n  klatch store accept --store postgres://klatch@db1/klatch",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := nodesConfig(cmd)
+			config, err := cli.NodesConfig(cmd, schema())
 			if err != nil {
 				return err
 			}
@@ -35,7 +36,7 @@ logged out.`,
 			if err := errors.Join(backup.Accept(cmd.Context(), opened), opened.Close()); err != nil {
 				return err
 			}
-			return printf(cmd, "Nodes now use %s as it is\n", store.Redact(config.Store))
+			return cli.Printf(cmd, "Nodes now use %s as it is\n", store.Redact(config.Store))
 		},
 	})
 }

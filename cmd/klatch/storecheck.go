@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/internal/storage/encryption"
 	"klatch/proto"
@@ -18,7 +19,7 @@ import (
 )
 
 func newStoreCheck() *cobra.Command {
-	var out printer
+	var out cli.Printer
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the store for corruption",
@@ -29,15 +30,15 @@ sessions get new ones; restore a backup if you need the old data.
 The exit status is 1 if a record is corrupt.`,
 		Example: `  klatch store check
   klatch store check --store sqlite:/var/lib/klatch/klatch.db -o json`,
-		Args: arguments(0, 0),
+		Args: cli.Arguments(0, 0),
 	}
-	addStoreFlags(cmd)
-	return out.command(cmd, func(context.Context, []string) error {
+	cli.AddStoreFlags(cmd)
+	return out.Command(cmd, func(context.Context, []string) error {
 		checked, err := checkStore(cmd)
 		if err != nil {
 			return err
 		}
-		if err := out.print(checked, checked.table); err != nil || len(checked.Corrupt) == 0 {
+		if err := out.Print(checked, checked.table); err != nil || len(checked.Corrupt) == 0 {
 			return err
 		}
 		return errors.New("the store is corrupt: check its disk, and restore a backup if you need what is listed")
@@ -58,13 +59,13 @@ type corruptPart struct {
 
 func checkStore(cmd *cobra.Command) (checkedStore, error) {
 	checked := checkedStore{Corrupt: []corruptPart{}}
-	config, err := readConfig(cmd)
+	config, err := cli.ReadConfig(cmd, schema())
 	if err != nil {
 		return checked, err
 	}
 	connector, err := store.Parse(config.Store)
 	if err != nil {
-		return checked, usageError{err}
+		return checked, cli.Usagef("%w", err)
 	}
 	keys, err := config.StoreKeys()
 	if err != nil {

@@ -6,12 +6,13 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/internal/storage/backup"
 )
 
 func newStoreEncrypt() *cobra.Command {
-	return addStoreFlags(&cobra.Command{
+	return cli.AddStoreFlags(&cobra.Command{
 		Use:   "encrypt",
 		Short: "Encrypt all records with the first key of the key file, while nodes run",
 		Long: `Encrypt all records with the first key of the key file, while nodes run. The other keys can then be
@@ -19,14 +20,14 @@ deleted. All nodes must have the same file. The command finds the store and the 
 the environment or --config. If it fails, run it again.`,
 		Example: `  klatch store encrypt --store.key-file store.key
   klatch store encrypt --config /etc/klatch/klatch.yaml`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := readConfig(cmd)
+			config, err := cli.ReadConfig(cmd, schema())
 			if err != nil {
 				return err
 			}
 			if config.StoreKeyFile == "" {
-				return usagef("name the key file of the nodes with --store.key-file")
+				return cli.Usagef("name the key file of the nodes with --store.key-file")
 			}
 			keys, err := config.StoreKeys()
 			if err != nil {
@@ -36,12 +37,12 @@ the environment or --config. If it fails, run it again.`,
 			if err != nil {
 				return err
 			}
-			read := newProgress(cmd.ErrOrStderr(), "records read", 1)
-			written, err := backup.Encrypt(cmd.Context(), opened, keys, read.step)
+			read := cli.NewProgress(cmd.ErrOrStderr(), "records read", 1)
+			written, err := backup.Encrypt(cmd.Context(), opened, keys, read.Step)
 			if err := errors.Join(err, opened.Close()); err != nil {
 				return err
 			}
-			return printf(cmd, "%d records were written again. "+
+			return cli.Printf(cmd, "%d records were written again. "+
 				"The store needs only the first key now; older backups still need theirs.\n", written)
 		},
 	})

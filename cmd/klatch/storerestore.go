@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/shell"
@@ -43,16 +44,16 @@ time of the backup: users who have logged out since then are logged in again, un
 		Example: `  klatch store restore --replace klatch.backup
   klatch store restore --replace --store cluster:/var/lib/klatch - < klatch.backup
   klatch store restore --store couchbase://db1/klatch --store.user klatch klatch.backup`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if restorer.SaveTo != "" && !restorer.Replace {
-				return usagef("--save-to needs --replace")
+				return cli.Usagef("--save-to needs --replace")
 			}
-			load := readConfig
+			load := cli.ReadConfig
 			if restorer.Replace {
-				load = nodesConfig
+				load = cli.NodesConfig
 			}
-			config, err := load(cmd)
+			config, err := load(cmd, schema())
 			if err != nil {
 				return err
 			}
@@ -66,11 +67,11 @@ time of the backup: users who have logged out since then are logged in again, un
 			case err != nil:
 				return err
 			}
-			return printf(cmd, "%d records are restored in %s\n",
+			return cli.Printf(cmd, "%d records are restored in %s\n",
 				records, store.Redact(config.Store))
 		},
 	}
-	addStoreFlags(cmd)
+	cli.AddStoreFlags(cmd)
 	cmd.Flags().BoolVar(&restorer.Replace, "replace", false,
 		"save the records of the store to a file, and replace them")
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
@@ -98,7 +99,7 @@ func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path stri
 	}
 	defer file.Close()
 	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, cfg, zap.NewNop()) }
-	r.Written = newProgress(cmd.ErrOrStderr(), "records restored", 1).step
+	r.Written = cli.NewProgress(cmd.ErrOrStderr(), "records restored", 1).Step
 	r.Say = func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), text) }
 	return r.Restore(cmd.Context(), file)
 }
@@ -118,7 +119,7 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 		if names, err := file.Readdirnames(0); err == nil { // a directory; list it, since containers have no ls
 			names = slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".backup" })
 			slices.Sort(names)
-			return nil, usagef("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))
+			return nil, cli.Usagef("%s is a directory: name one of its backups: %s", path, strings.Join(names, " "))
 		}
 		in = file
 	}

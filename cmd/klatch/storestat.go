@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/proto"
 	"klatch/store"
@@ -23,7 +24,7 @@ import (
 const maxLargest = 10
 
 func newStoreStat() *cobra.Command {
-	var out printer
+	var out cli.Printer
 	var since string
 	cmd := &cobra.Command{
 		Use:   "stat",
@@ -36,11 +37,11 @@ overhead.`,
 		Example: `  klatch store stat
   klatch store stat -o json > monday.json
   klatch store stat --since monday.json`,
-		Args: noArguments,
+		Args: cli.NoArguments,
 	}
-	addStoreFlags(cmd)
+	cli.AddStoreFlags(cmd)
 	cmd.Flags().StringVar(&since, "since", "", "`file` with an earlier report in JSON, to show the growth since then")
-	return out.command(cmd, func(ctx context.Context, _ []string) error {
+	return out.Command(cmd, func(ctx context.Context, _ []string) error {
 		stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
 		var before storeStat
 		if since != "" {
@@ -52,7 +53,7 @@ overhead.`,
 				return fmt.Errorf("%s is not a report of klatch store stat -o json", since)
 			}
 		}
-		config, err := readConfig(cmd)
+		config, err := cli.ReadConfig(cmd, schema())
 		if err != nil {
 			return err
 		}
@@ -64,7 +65,7 @@ overhead.`,
 		if err := errors.Join(err, opened.Close()); err != nil {
 			return err
 		}
-		return out.print(stat, func(w io.Writer) { stat.table(w, &before) })
+		return out.Print(stat, func(w io.Writer) { stat.table(w, &before) })
 	})
 }
 

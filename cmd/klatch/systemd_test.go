@@ -42,7 +42,7 @@ func listenAsSystemd(t *testing.T) (expectState func(want string)) {
 
 func nodeInMemory(t *testing.T) config.Config {
 	t.Helper()
-	cfg, err := config.Parse(map[string]string{
+	cfg, err := schema().Parse(map[string]string{
 		"name": "n1", "http": "127.0.0.1:0", "admin": "127.0.0.1:0", "gossip": "127.0.0.1:0", "store.url": "memory:",
 		"drain-grace": "0s",
 	})

@@ -11,11 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/cli"
 	"klatch/internal/tenant"
 )
 
 func newTenant() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:   "tenant",
 		Short: "Manage tenants: sites with their own sessions, settings and limits",
 		Long: `Manage tenants: sites with their own sessions, settings and limits.
@@ -38,40 +39,40 @@ type tenantResponse struct {
 }
 
 func newTenantAdd() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var hosts, settings []string
 	cmd := &cobra.Command{
 		Use:     "add NAME",
 		Short:   "Create a tenant; fails if it exists",
 		Example: "  klatch tenant add shop --host shop.example.com --set session.locking=exclusive",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}
 	cmd.Flags().StringArrayVar(&hosts, "host", nil,
 		"`host` of the tenant; *.example.com matches one label; may be repeated")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "setting to override, as `key=value`; may be repeated")
-	return client.command(cmd, func(ctx context.Context, args []string) error {
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
 		wanted := tenantResponse{Hosts: hosts, Settings: map[string]string{}}
-		return client.putTenant(ctx, args[0], wanted, settings, "If-None-Match: *")
+		return putTenant(ctx, &client, args[0], wanted, settings, "If-None-Match: *")
 	})
 }
 
 func newTenantSet() *cobra.Command {
-	var client nodeClient
+	var client cli.Client
 	var hosts, settings, unset []string
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Update a tenant's settings or hosts",
 		Example: `  klatch tenant set shop --set limits.rate=500 --unset session.idle
   klatch tenant set shop --host shop.example.com --host shop.example.org`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 	}
 	cmd.Flags().StringArrayVar(&hosts, "host", nil,
 		"`host` that replaces the current ones; may be repeated; '' for none")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` to set; may be repeated")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` to reset to the nodes' value; may be repeated")
-	return client.command(cmd, func(ctx context.Context, args []string) error {
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
 		var known tenantResponse
-		if _, err := client.get(ctx, tenantPath(args[0]), &known); err != nil {
+		if _, err := client.Get(ctx, tenantPath(args[0]), &known); err != nil {
 			return err
 		}
 		if cmd.Flags().Changed("host") {
@@ -79,23 +80,23 @@ func newTenantSet() *cobra.Command {
 		}
 		for _, key := range unset {
 			if _, ok := known.Settings[key]; !ok {
-				return usagef("--unset %s: %s has no such setting of its own; "+
+				return cli.Usagef("--unset %s: %s has no such setting of its own; "+
 					"klatch tenant show %[2]s lists what it has", key, args[0])
 			}
 			delete(known.Settings, key)
 		}
 		condition := `If-Match: "` + known.Version + `"` // fails on a concurrent update
-		return client.putTenant(ctx, args[0], known, settings, condition)
+		return putTenant(ctx, &client, args[0], known, settings, condition)
 	})
 }
 
 func newTenantList() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     "list",
 		Short:   "List all tenants",
 		Example: "  klatch tenant list\n  klatch tenant list -o json",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		all := []tenantResponse{}
 		for after, more := "", true; more; more = after != "" {
@@ -103,50 +104,50 @@ func newTenantList() *cobra.Command {
 				Tenants []tenantResponse
 				Next    string
 			}
-			if _, err := client.get(ctx, "/v1/tenants?after="+url.QueryEscape(after), &page); err != nil {
+			if _, err := client.Get(ctx, "/v1/tenants?after="+url.QueryEscape(after), &page); err != nil {
 				return err
 			}
 			all = append(all, page.Tenants...)
 			after = page.Next
 		}
-		return client.print(map[string]any{"tenants": all}, func(w io.Writer) {
+		return client.Print(map[string]any{"tenants": all}, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tHOSTS\tSETTINGS")
 			for _, t := range all {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, orDash(t.Hosts), orDash(t.settings("=")))
+				fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, cli.OrDash(t.Hosts), cli.OrDash(t.settings("=")))
 			}
 		})
 	})
 }
 
 func newTenantShow() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     "show NAME",
 		Short:   "Show one tenant",
 		Example: "  klatch tenant show shop",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
 		var known tenantResponse
-		text, err := client.get(ctx, tenantPath(args[0]), &known)
+		text, err := client.Get(ctx, tenantPath(args[0]), &known)
 		if err != nil {
 			return err
 		}
-		return client.print(text, known.table)
+		return client.Print(text, known.table)
 	})
 }
 
 func newTenantRemove() *cobra.Command {
-	var client nodeClient
-	return client.command(&cobra.Command{
+	var client cli.Client
+	return client.Command(&cobra.Command{
 		Use:     "remove NAME",
 		Short:   "Delete a tenant and all its data",
 		Example: "  klatch tenant remove shop",
-		Args:    arguments(1, 1),
+		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		if _, err := client.call(ctx, http.MethodDelete, tenantPath(args[0]), nil, nil); err != nil {
+		if _, err := client.Call(ctx, http.MethodDelete, tenantPath(args[0]), nil, nil); err != nil {
 			return err
 		}
-		return client.printf([]byte(`{"removed":true}`), "removed\n")
+		return client.Printf([]byte(`{"removed":true}`), "removed\n")
 	})
 }
 
@@ -154,25 +155,25 @@ func tenantPath(name string) string { return "/v1/tenants/" + url.PathEscape(nam
 
 // putTenant writes wanted, with settings given as key=value added, and prints the result. condition is a precondition
 // header such as If-Match.
-func (c *nodeClient) putTenant(
-	ctx context.Context, name string, wanted tenantResponse, settings []string, condition string,
+func putTenant(
+	ctx context.Context, c *cli.Client, name string, wanted tenantResponse, settings []string, condition string,
 ) error {
-	texts, err := parseAssignments(settings)
+	texts, err := cli.ParseAssignments(schema(), settings)
 	if err != nil {
 		return err
 	}
 	maps.Copy(wanted.Settings, texts)
 	var made tenantResponse
 	body := map[string]any{"hosts": wanted.Hosts, "settings": wanted.Settings}
-	text, err := c.call(ctx, http.MethodPut, tenantPath(name), body, &made, condition)
+	text, err := c.Call(ctx, http.MethodPut, tenantPath(name), body, &made, condition)
 	if err != nil {
 		return err
 	}
-	return c.print(text, made.table)
+	return c.Print(text, made.table)
 }
 
 func (t tenantResponse) table(w io.Writer) {
-	fmt.Fprintf(w, "name\t%s\nversion\t%s\nhosts\t%s\n", t.Name, t.Version, orDash(t.Hosts))
+	fmt.Fprintf(w, "name\t%s\nversion\t%s\nhosts\t%s\n", t.Name, t.Version, cli.OrDash(t.Hosts))
 	for _, row := range t.settings("\t") {
 		fmt.Fprintln(w, row)
 	}

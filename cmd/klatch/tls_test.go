@@ -8,10 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"klatch/internal/config"
+	"klatch/internal/cli"
 	"klatch/internal/node"
 	"klatch/internal/testkit/testcert"
 	"klatch/server"
@@ -20,15 +19,13 @@ import (
 // startNode starts a node with the given flags and returns its admin port on 127.0.0.1.
 func startNode(t *testing.T, args ...string) (adminPort string) {
 	t.Helper()
-	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	addSettings(flags, config.Settings())
+	cmd := newServe(server.Options{})
 	args = append([]string{"--name", "n1", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--store", "memory:", "--drain-grace", "0s"}, args...)
-	if err := flags.Parse(args); err != nil {
+	if err := cmd.ParseFlags(args); err != nil {
 		t.Fatal(err)
 	}
-	texts, problems := readSettings(flags, nil)
-	cfg, err := config.Parse(texts, problems...)
+	cfg, err := cli.ReadConfig(cmd, schema())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,31 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/access"
+	"klatch/internal/cli"
 	"klatch/internal/secret"
 )
 
-// tokenFileEnv is the environment variable that provides the default for --token-file.
-const tokenFileEnv = "KLATCH_TOKEN_FILE"
-
-// readToken reads a token from path, or else from the file that tokenFileEnv names. It returns "" if neither is set.
-func readToken(path string) (string, error) {
-	path = cmp.Or(path, os.Getenv(tokenFileEnv))
-	if path == "" {
-		return "", nil
-	}
-	text, err := secret.ReadFile(path)
-	if err != nil {
-		return "", fmt.Errorf("--token-file (%s): %w", tokenFileEnv, err)
-	}
-	token := strings.TrimSpace(string(text))
-	if token == "" || strings.ContainsAny(token, " \t\r\n") {
-		return "", fmt.Errorf("--token-file (%s): %s must hold one token and nothing else", tokenFileEnv, path)
-	}
-	return token, nil
-}
-
 func newToken() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "token",
 		Short:   "Manage API tokens",
 		Example: "  klatch token new shop --scope write",
@@ -48,23 +28,23 @@ func newTokenShow() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show [FILE]",
 		Short: "Print the token in a file, for containers without a shell",
-		Long:  "Print the token or password in FILE. The default is the file that " + tokenFileEnv + " names.",
+		Long:  "Print the token or password in FILE. The default is the file that " + cli.TokenFileEnv + " names.",
 		Example: `  docker compose exec klatch1 /klatch token show
   docker compose exec klatch1 /klatch token show /run/secrets/app_token`,
-		Args: arguments(0, 1),
+		Args: cli.Arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			path := os.Getenv(tokenFileEnv)
+			path := os.Getenv(cli.TokenFileEnv)
 			if len(args) > 0 {
 				path = args[0]
 			}
 			if path == "" {
-				return usagef("name a file, or set %s", tokenFileEnv)
+				return cli.Usagef("name a file, or set %s", cli.TokenFileEnv)
 			}
 			lines, err := secret.ReadLines(path)
 			if err != nil {
 				return err
 			}
-			return printf(cmd, "%s\n", strings.Join(lines, "\n"))
+			return cli.Printf(cmd, "%s\n", strings.Join(lines, "\n"))
 		},
 	}
 }
@@ -72,7 +52,7 @@ func newTokenShow() *cobra.Command {
 func newTokenNew() *cobra.Command {
 	var scopes []string
 	var path string
-	var out printer
+	var out cli.Printer
 	cmd := &cobra.Command{
 		Use:   "new NAME",
 		Short: "Create a token; its secret is shown only once",
@@ -90,27 +70,27 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
   klatch token new prometheus --scope metrics --append-to /etc/klatch/tokens
   (umask 077; klatch token new ops --scope admin --append-to /etc/klatch/tokens > ops.token)   ` +
 			`# for --token-file ops.token`,
-		Args: arguments(1, 1),
+		Args: cli.Arguments(1, 1),
 	}
 	cmd.Flags().StringSliceVar(&scopes, "scope", nil,
 		"`scope` of the token: metrics, read, write or admin; may be repeated")
 	cmd.Flags().StringVar(&path, "append-to", "", "token `file` to append the line to; only the secret is printed")
-	return out.command(cmd, func(_ context.Context, args []string) error {
+	return out.Command(cmd, func(_ context.Context, args []string) error {
 		if len(scopes) == 0 {
-			return usagef("--scope is missing: use metrics, read, write or admin")
+			return cli.Usagef("--scope is missing: use metrics, read, write or admin")
 		}
 		made, line, err := access.NewToken(args[0], scopes...)
 		if err != nil {
-			return usageError{err}
+			return cli.Usagef("%w", err)
 		}
 		result := map[string]string{"name": args[0], "secret": made, "line": line}
 		if path == "" {
-			return out.printf(result, "secret\t%s\nline\t%s\n", made, line)
+			return out.Printf(result, "secret\t%s\nline\t%s\n", made, line)
 		}
 		if err := appendToken(path, line); err != nil {
 			return fmt.Errorf("--append-to: %w", err)
 		}
-		return out.printf(result, "%s\n", made) // only the token, so that the output can be a --token-file
+		return out.Printf(result, "%s\n", made) // only the token, so that the output can be a --token-file
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/cli"
 )
 
 // run executes a command and returns its output.
@@ -80,8 +81,8 @@ func TestTokenNewPrintsTokenFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte(printed), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if token, err := readToken(path); err != nil || token != strings.TrimSpace(printed) {
-		t.Errorf("readToken() = %q, %v, want the printed token", token, err)
+	if token, err := cli.ReadToken(path); err != nil || token != strings.TrimSpace(printed) {
+		t.Errorf("cli.ReadToken() = %q, %v, want the printed token", token, err)
 	}
 }
 
@@ -130,7 +131,7 @@ func TestClientSendsTokenFromFile(t *testing.T) {
 				args = append(args, "--token-file", filepath.Join(dir, c.flag))
 			}
 			if c.env != "" {
-				t.Setenv(tokenFileEnv, filepath.Join(dir, c.env))
+				t.Setenv(cli.TokenFileEnv, filepath.Join(dir, c.env))
 			}
 			_, err := run(t, args...)
 			if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {

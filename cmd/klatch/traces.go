@@ -14,6 +14,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.uber.org/zap"
+
+	"klatch/internal/cli"
 )
 
 // newTraces returns a tracer provider that exports to an OTLP collector, or nil if the environment configures none. The
@@ -36,14 +38,14 @@ func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.Trace
 		err = fmt.Errorf("%q is not supported: use http/protobuf or grpc", protocol)
 	}
 	if err != nil {
-		return nil, usagef("OTEL_EXPORTER_OTLP_PROTOCOL: %w", err)
+		return nil, cli.Usagef("OTEL_EXPORTER_OTLP_PROTOCOL: %w", err)
 	}
 	about, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
 		attribute.String("service.name", "klatch"), attribute.String("service.version", release),
 		attribute.String("service.instance.id", node),
 	), resource.WithFromEnv())
 	if err != nil {
-		return nil, usagef("OTEL_RESOURCE_ATTRIBUTES: %w", err)
+		return nil, cli.Usagef("OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
 	return sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(about)), nil
 }

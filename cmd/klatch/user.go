@@ -4,10 +4,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/cli"
 )
 
 func newUser() *cobra.Command {
-	return parent(&cobra.Command{
+	return cli.Parent(&cobra.Command{
 		Use:     "user",
 		Short:   "List the users who have logged in",
 		Example: "  klatch user list --prefix an",
@@ -29,9 +31,9 @@ The number may include expired sessions. klatch session list --user shows the li
 		Sessions  int
 		LastLogin time.Time
 	}
-	return listing[item]{
-		path: "/v1/users", field: "users", filters: map[string]string{"prefix": "prefix"},
-		columns: []string{"NAME", "SESSIONS", "LAST LOGIN"},
-		row:     func(u item) []any { return []any{u.Name, u.Sessions, u.LastLogin} },
-	}.command(cmd)
+	return cli.Listing[item]{
+		Path: "/v1/users", Field: "users", Filters: map[string]string{"prefix": "prefix"},
+		Columns: []string{"NAME", "SESSIONS", "LAST LOGIN"},
+		Row:     func(u item) []any { return []any{u.Name, u.Sessions, u.LastLogin} },
+	}.Command(cmd)
 }

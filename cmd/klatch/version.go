@@ -6,19 +6,21 @@ import (
 	"runtime"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/cli"
 )
 
 // versionLine returns the output of klatch version and klatch --version.
 func versionLine() string { return fmt.Sprintf("klatch %s (%s)\n", release, runtime.Version()) }
 
 func newVersion() *cobra.Command {
-	var out printer
-	return out.command(&cobra.Command{
+	var out cli.Printer
+	return out.Command(&cobra.Command{
 		Use:     "version",
 		Short:   "Print the version",
 		Example: "  klatch version\n  klatch version -o json",
-		Args:    noArguments,
+		Args:    cli.NoArguments,
 	}, func(_ context.Context, _ []string) error {
-		return out.printf(map[string]string{"release": release, "go": runtime.Version()}, "%s", versionLine())
+		return out.Printf(map[string]string{"release": release, "go": runtime.Version()}, "%s", versionLine())
 	})
 }

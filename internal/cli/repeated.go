@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"slices"
@@ -25,9 +25,9 @@ func (f *singleFlag) Set(text string) error {
 	return f.Value.Set(text)
 }
 
-// rejectRepeatedFlags makes cmd and its subcommands fail if a flag with a single value is given different ones. The
+// RejectRepeatedFlags makes cmd and its subcommands fail if a flag with a single value is given different ones. The
 // check is not part of parsing, because shell completion parses the flags twice.
-func rejectRepeatedFlags(cmd *cobra.Command) {
+func RejectRepeatedFlags(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch f.Value.(type) {
 		case pflag.SliceValue, *settingFlag, *singleFlag:
@@ -42,7 +42,7 @@ func rejectRepeatedFlags(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
 		cmd.Flags().Visit(func(f *pflag.Flag) {
 			if hasConflict(f.Value) {
-				err = usagef("--%s is given more than once, but takes one value: keep one", f.Name)
+				err = Usagef("--%s is given more than once, but takes one value: keep one", f.Name)
 			}
 		})
 		if err != nil || validate == nil {
@@ -51,7 +51,7 @@ func rejectRepeatedFlags(cmd *cobra.Command) {
 		return validate(cmd, args)
 	}
 	for _, sub := range cmd.Commands() {
-		rejectRepeatedFlags(sub)
+		RejectRepeatedFlags(sub)
 	}
 }
 
@@ -70,8 +70,8 @@ func differ(texts []string) bool {
 }
 
 // isListSetting reports whether key is a setting that takes a list.
-func isListSetting(key string) bool {
-	return slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsList })
+func isListSetting(schema config.Schema, key string) bool {
+	return slices.ContainsFunc(schema.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsList })
 }
 
 // joinLists concatenates two comma-separated lists, either of which may be empty.
@@ -82,18 +82,18 @@ func joinLists(first, second string) string {
 	return first + "," + second
 }
 
-// parseAssignments parses the values of --set, which have the form key=value.
-func parseAssignments(assignments []string) (map[string]string, error) {
+// ParseAssignments parses the values of --set, which have the form key=value.
+func ParseAssignments(schema config.Schema, assignments []string) (map[string]string, error) {
 	texts := map[string]string{}
 	for _, assignment := range assignments {
 		key, value, ok := strings.Cut(assignment, "=")
 		if !ok {
-			return nil, usagef("--set %q: use key=value, such as session.idle=2h", assignment)
+			return nil, Usagef("--set %q: use key=value, such as session.idle=2h", assignment)
 		}
-		if previous, twice := texts[key]; isListSetting(key) {
+		if previous, twice := texts[key]; isListSetting(schema, key) {
 			value = joinLists(previous, value)
 		} else if twice && value != previous {
-			return nil, usagef("--set %s is given more than once, but takes one value: keep one", key)
+			return nil, Usagef("--set %s is given more than once, but takes one value: keep one", key)
 		}
 		texts[key] = value
 	}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"crypto/tls"
@@ -16,20 +16,21 @@ import (
 	"klatch/internal/secret"
 )
 
-// tlsFiles holds the paths of a command's TLS client files.
-type tlsFiles struct{ authority, cert, key string }
+// TLSFiles holds the paths of a command's TLS client files.
+type TLSFiles struct{ authority, cert, key string }
 
-func (f *tlsFiles) addFlags(flags *pflag.FlagSet) {
+// AddFlags adds the flags that set the paths.
+func (f *TLSFiles) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.authority, "ca-file", "",
 		"PEM `file` with the CA of the node's certificate (default: system roots)")
 	flags.StringVar(&f.cert, "cert-file", "", "PEM `file` with a client certificate to use instead of a token")
 	flags.StringVar(&f.key, "key-file", "", "PEM `file` with the client certificate's key")
 }
 
-// config returns the TLS client configuration.
-func (f *tlsFiles) config() (*tls.Config, error) {
+// Config returns the TLS client configuration.
+func (f *TLSFiles) Config() (*tls.Config, error) {
 	if (f.cert == "") != (f.key == "") {
-		return nil, usagef("--cert-file and --key-file must be used together")
+		return nil, Usagef("--cert-file and --key-file must be used together")
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.authority != "" {
@@ -63,8 +64,8 @@ func (f *tlsFiles) config() (*tls.Config, error) {
 }
 
 // client returns an HTTP client that uses the TLS configuration.
-func (f *tlsFiles) client() (*http.Client, error) {
-	config, err := f.config()
+func (f *TLSFiles) client() (*http.Client, error) {
+	config, err := f.Config()
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +76,8 @@ func (f *tlsFiles) client() (*http.Client, error) {
 	return &http.Client{Transport: transport}, nil
 }
 
-// explain adds a remedy to TLS errors and returns other errors unchanged.
-func (f *tlsFiles) explain(base string, err error) error {
+// Explain adds a remedy to TLS errors and returns other errors unchanged.
+func (f *TLSFiles) Explain(base string, err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
 	var invalid x509.CertificateInvalidError

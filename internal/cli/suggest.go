@@ -1,10 +1,10 @@
-package main
+package cli
 
 import "fmt"
 
-// didYouMean returns an error message suffix that suggests the known word closest to unknown, or "" if none is close
+// DidYouMean returns an error message suffix that suggests the known word closest to unknown, or "" if none is close
 // enough.
-func didYouMean(unknown string, known []string) string {
+func DidYouMean(unknown string, known []string) string {
 	best, least := "", min(3, len(unknown)/2)+1
 	for _, word := range known {
 		if d := editDistance(unknown, word); d < least {

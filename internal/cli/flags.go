@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -58,18 +58,18 @@ func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 	}
 }
 
-// addSomeSettings adds flags for the given settings only.
-func addSomeSettings(cmd *cobra.Command, keys ...string) {
+// AddSomeSettings adds flags for the given settings of the core.
+func AddSomeSettings(cmd *cobra.Command, keys ...string) {
 	addSettings(cmd.Flags(), slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
 		return !slices.Contains(keys, s.Key)
 	}))
 }
 
-// addAllSettings adds --config and flags for all settings, which the help lists by group.
-func addAllSettings(cmd *cobra.Command) *cobra.Command {
-	addSettings(cmd.Flags(), config.Settings())
-	addConfigFlag(cmd)
-	cmd.SetUsageFunc(printSettings)
+// AddAllSettings adds --config and flags for all settings, which the help lists by group.
+func AddAllSettings(schema config.Schema, cmd *cobra.Command) *cobra.Command {
+	addSettings(cmd.Flags(), schema.Settings())
+	AddConfigFlag(cmd)
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return printSettings(cmd, schema) })
 	return cmd
 }
 
@@ -77,7 +77,7 @@ func addAllSettings(cmd *cobra.Command) *cobra.Command {
 const helpWidth = 120
 
 // printSettings prints the usage of klatch serve, with the settings listed by group.
-func printSettings(cmd *cobra.Command) error {
+func printSettings(cmd *cobra.Command, schema config.Schema) error {
 	out := cmd.OutOrStderr()
 	fmt.Fprintf(out, "Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)
 	others := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -86,7 +86,7 @@ func printSettings(cmd *cobra.Command) error {
 			others.AddFlag(f)
 		}
 	})
-	for _, group := range config.Groups() {
+	for _, group := range schema.Groups() {
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 		flags.SortFlags = false
 		addSettings(flags, group.Settings)

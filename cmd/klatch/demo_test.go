@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/cli"
 	"klatch/internal/demo"
 )
 
@@ -26,13 +27,13 @@ func TestRefusedRecommendsOnlyRunningDemo(t *testing.T) {
 			}))
 			defer control.Close()
 			port := control.Listener.Addr().(*net.TCPAddr).Port
-			client := nodeClient{base: "http://127.0.0.1:7071", demo: demo.Client{BasePort: port}}
+			err := suggestDemo(t.Context(), demo.Client{BasePort: port}, cli.NoNodeError{URL: "http://127.0.0.1:7071"})
 			want := "specify another with --admin"
 			if test.recommends {
 				want = fmt.Sprintf("--admin http://127.0.0.1:%d", port+3)
 			}
-			if got := client.refused(t.Context()).Error(); !strings.HasSuffix(got, want) {
-				t.Errorf("refused() = %q, want it to end with %q", got, want)
+			if got := err.Error(); !strings.HasSuffix(got, want) {
+				t.Errorf("suggestDemo() = %q, want it to end with %q", got, want)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -24,42 +24,47 @@ const (
 	storePasswordEnv = "KLATCH_STORE_PASSWORD"
 )
 
+// SuppliedPrefix is the prefix of the environment variables that supply secrets to klatch init.
+const SuppliedPrefix = "KLATCH_INIT_"
+
 // notSettings lists the KLATCH_ environment variables that are not settings.
 var notSettings = map[string]bool{
 	"KLATCH_PARENT_FD": true, // set by klatch demo for its nodes
-	tokenFileEnv:       true, // used by the client commands
+	TokenFileEnv:       true, // used by the client commands
 	storePasswordEnv:   true, // not a setting, because --print-config must not show it
 }
 
-// addConfigFlag adds the flag that names the file for readConfig.
-func addConfigFlag(cmd *cobra.Command) { cmd.Flags().String("config", "", "YAML `file` with settings") }
+// AddConfigFlag adds the flag that names the file for ReadConfig.
+func AddConfigFlag(cmd *cobra.Command) { cmd.Flags().String("config", "", "YAML `file` with settings") }
 
-// readConfig returns the node configuration from the flags of cmd, the environment and the --config file.
-func readConfig(cmd *cobra.Command) (config.Config, error) {
-	cfg, _, err := readConfigTexts(cmd)
+// ReadConfig returns the node configuration from the flags of cmd, the environment and the --config file.
+func ReadConfig(cmd *cobra.Command, schema config.Schema) (config.Config, error) {
+	cfg, _, err := ReadConfigTexts(cmd, schema)
 	return cfg, err
 }
 
-// readConfigTexts is like readConfig, and also returns the raw values of the explicitly given settings.
-func readConfigTexts(cmd *cobra.Command) (config.Config, map[string]string, error) {
-	texts, problems := readSettings(cmd.Flags(), os.Environ())
-	cfg, err := config.Parse(texts, problems...)
+// ReadConfigTexts is like ReadConfig, and also returns the raw values of the explicitly given settings.
+func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, map[string]string, error) {
+	texts, problems := readSettings(schema, cmd.Flags(), os.Environ())
+	cfg, err := schema.Parse(texts, problems...)
 	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
 	return cfg, texts, err
 }
 
 // readSettings merges raw settings from the flags, the environment and a file, in that order of precedence. It returns
 // errors in any source as problems.
-func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]string, problems []error) {
+func readSettings(
+	schema config.Schema, flags *pflag.FlagSet, environ []string,
+) (texts map[string]string, problems []error) {
 	texts = map[string]string{}
 	keys, variables := []string{}, map[string]string{}
-	for _, s := range config.Settings() {
+	for _, s := range schema.Settings() {
 		keys = append(keys, s.Key)
 		variables[variable(s.Key)] = s.Key
 		variables[variable(s.Flag())] = s.Key
 	}
 	if path, _ := flags.GetString("config"); path != "" { // some commands have no such flag
-		fromFile, err := readFile(path)
+		fromFile, err := readFile(schema, path)
 		if err != nil {
 			problems = append(problems, fmt.Errorf("--config: %w", err))
 		}
@@ -73,7 +78,7 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 				return strings.HasPrefix(k, key+".")
 			})
 			if !empty {
-				hint := didYouMean(cmp.Or(variables[variable(key)], key), keys) // store suggests store.url
+				hint := DidYouMean(cmp.Or(variables[variable(key)], key), keys) // store suggests store.url
 				problems = append(problems, fmt.Errorf("--config %s: there is no setting %q%s", path, key, hint))
 			}
 		}
@@ -81,7 +86,7 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 	setBy := map[string]string{} // the variable that set each key
 	for _, entry := range environ {
 		name, text, _ := strings.Cut(entry, "=")
-		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, suppliedPrefix) {
+		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, SuppliedPrefix) {
 			continue
 		}
 		if serviceLink.MatchString(entry) {
@@ -89,7 +94,7 @@ func readSettings(flags *pflag.FlagSet, environ []string) (texts map[string]stri
 		}
 		if variables[name] == "" {
 			problems = append(problems, fmt.Errorf("environment: there is no setting %s%s",
-				name, didYouMean(name, slices.Sorted(maps.Keys(variables)))))
+				name, DidYouMean(name, slices.Sorted(maps.Keys(variables)))))
 			continue
 		}
 		key := variables[name]
@@ -119,7 +124,7 @@ func variable(name string) string {
 }
 
 // readFile reads settings from a YAML file. Keys may be dotted, as in session.idle, or nested.
-func readFile(path string) (map[string]string, error) {
+func readFile(schema config.Schema, path string) (map[string]string, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -139,7 +144,7 @@ func readFile(path string) (map[string]string, error) {
 		if root.Kind != yaml.MappingNode {
 			return nil, fmt.Errorf("%s: write each setting as name: value, such as session.idle: 2h", path)
 		}
-		if err := flatten(root, "", texts, lines); err != nil {
+		if err := flatten(schema, root, "", texts, lines); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
@@ -147,18 +152,18 @@ func readFile(path string) (map[string]string, error) {
 }
 
 // flatten adds the settings under n to texts and their line numbers to lines, joining nested keys with dots.
-func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
-	nested := slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML })
+func flatten(schema config.Schema, n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
+	nested := slices.ContainsFunc(schema.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML })
 	if n.Kind == yaml.MappingNode && len(n.Content) > 0 && !nested {
 		for i := 0; i < len(n.Content); i += 2 {
-			if err := flatten(n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,
+			if err := flatten(schema, n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,
 				lines); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if first, twice := lines[key]; twice && !isListSetting(key) {
+	if first, twice := lines[key]; twice && !isListSetting(schema, key) {
 		return fmt.Errorf("%s is set on line %d and on line %d: keep one", key, first, n.Line)
 	}
 	if nested && n.Kind != yaml.ScalarNode {
@@ -187,10 +192,10 @@ func flatten(n *yaml.Node, key string, texts map[string]string, lines map[string
 	return nil
 }
 
-// writeConfig writes all settings in configuration file format.
-func writeConfig(out io.Writer, texts map[string]string) error {
+// WriteConfig writes all settings in configuration file format.
+func WriteConfig(schema config.Schema, out io.Writer, texts map[string]string) error {
 	var file bytes.Buffer
-	for _, group := range config.Groups() {
+	for _, group := range schema.Groups() {
 		fmt.Fprintf(&file, "# %s\n", group.Title)
 		for _, s := range group.Settings {
 			text := s.Text(texts)

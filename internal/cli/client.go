@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// Client calls the admin API of one node.
+type Client struct {
+	Base      string // URL of the admin API
+	tokenFile string
+	Tenant    string // empty for the default tenant
+	TLS       TLSFiles
+	HTTP      *http.Client
+	Printer
+}
+
+// Command adds the flags common to all commands that call a node, and makes cmd set up c and call run.
+func (c *Client) Command(cmd *cobra.Command, run Action) *cobra.Command {
+	cmd.Flags().StringVar(&c.Base, "admin", "http://127.0.0.1:7071", "`URL` of the node's admin API")
+	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: $"+TokenFileEnv+")")
+	c.TLS.AddFlags(cmd.Flags())
+	return c.Printer.Command(cmd, func(ctx context.Context, args []string) (err error) {
+		if !strings.Contains(c.Base, "://") {
+			c.Base = "http://" + c.Base
+		}
+		if u, err := url.Parse(c.Base); err != nil || u.Host == "" {
+			return Usagef("--admin %q is not a URL, such as http://127.0.0.1:7071", c.Base)
+		}
+		c.Base = strings.TrimSuffix(c.Base, "/")
+		if c.HTTP, err = c.TLS.client(); err != nil {
+			return err
+		}
+		defer c.HTTP.CloseIdleConnections()
+		return run(ctx, args)
+	})
+}
+
+// TenantCommand is like Command, and adds the --tenant flag.
+func (c *Client) TenantCommand(cmd *cobra.Command, run Action) *cobra.Command {
+	cmd.Flags().StringVar(&c.Tenant, "tenant", "", "`name` of the tenant (default: the default tenant)")
+	return c.Command(cmd, run)
+}
+
+// MaxResponse caps the size of a response that is read into memory.
+const MaxResponse = 64 << 20
+
+// Call sends a request, decodes the response body into result unless that is nil, and returns the body. Headers have
+// the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail. body is sent
+// as JSON, unless it is a []byte.
+func (c *Client) Call(
+	ctx context.Context, method, path string, body, result any, headers ...string,
+) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	response, err := c.Open(ctx, method, path, body, headers...)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Close()
+	text, err := io.ReadAll(io.LimitReader(response, MaxResponse))
+	if err == nil && result != nil {
+		err = c.Decode(text, result)
+	}
+	return text, err
+}
+
+// Get is Call for a GET request.
+func (c *Client) Get(ctx context.Context, path string, result any) ([]byte, error) {
+	return c.Call(ctx, http.MethodGet, path, nil, result)
+}
+
+// Open is like Call but streams the response, with no timeout. The caller must close the body.
+func (c *Client) Open(
+	ctx context.Context, method, path string, body any, headers ...string,
+) (io.ReadCloser, error) {
+	var payload io.Reader
+	if text, raw := body.([]byte); raw {
+		payload = bytes.NewReader(text)
+	} else if body != nil {
+		text, err := json.Marshal(body)
+		if err != nil {
+			return nil, err
+		}
+		payload = bytes.NewReader(text)
+	}
+	request, err := http.NewRequestWithContext(ctx, method, c.Base+path, payload)
+	if err != nil {
+		return nil, err
+	}
+	token, err := ReadToken(c.tokenFile)
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	if c.Tenant != "" {
+		request.Header.Set("Klatch-Tenant", c.Tenant)
+	}
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		request.Header.Set(name, value)
+	}
+	response, err := c.HTTP.Do(request)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, NoNodeError{URL: c.Base}
+	}
+	if err != nil {
+		return nil, c.TLS.Explain(c.Base, err)
+	}
+	if response.StatusCode < 300 {
+		return response.Body, nil
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, MaxResponse))
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case response.StatusCode == http.StatusUnauthorized && token == "" && c.TLS.cert == "":
+		return nil, fmt.Errorf("the node at %s requires a token: set --token-file or %s; "+
+			"create one with klatch token new", c.Base, TokenFileEnv)
+	case response.StatusCode == http.StatusUnauthorized && token != "":
+		return nil, fmt.Errorf("the node at %s rejected the token: use another with --token-file or %s, "+
+			"or add its line to the node's token file", c.Base, TokenFileEnv)
+	}
+	var document apiError
+	if json.Unmarshal(text, &document) != nil || document.Title == "" {
+		return nil, c.NotNode(response.Status, text)
+	}
+	if IsProblem(document, "not-found") { // also returned by the application API
+		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address?", c.Base, path)
+	}
+	return nil, document
+}
+
+// apiError is a problem document from a node.
+type apiError struct{ Type, Title, Detail string }
+
+func (e apiError) Error() string { return e.Title + ": " + e.Detail }
+
+// IsProblem reports whether err is a problem document with the given name.
+func IsProblem(err error, name string) bool {
+	document, _ := errors.AsType[apiError](err)
+	return document.Type == "urn:klatch:error:"+name
+}
+
+// NotNode returns the error for a response that did not come from a node's admin API.
+func (c *Client) NotNode(status string, text []byte) error {
+	if strings.Contains(string(text), plainToTLS) {
+		return fmt.Errorf("the node at %s speaks TLS: use https:// in --admin", c.Base)
+	}
+	return fmt.Errorf("%s returned %s; is it the admin address of a node?", c.Base, status)
+}
+
+// Decode unmarshals a JSON response into v.
+func (c *Client) Decode(text []byte, v any) error {
+	if err := json.Unmarshal(text, v); err != nil {
+		return fmt.Errorf("unexpected response from %s: %w", c.Base, err)
+	}
+	return nil
+}
+
+// NoNodeError reports that the connection to a node was refused.
+type NoNodeError struct{ URL string }
+
+func (e NoNodeError) Error() string {
+	return fmt.Sprintf("no node is listening at %s: start one with klatch serve, or specify another with --admin",
+		e.URL)
+}

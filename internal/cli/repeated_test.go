@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestRepeatedListKeysAccumulate(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "klatch.yaml")
+	const file = "join:\njoin: a\njoin: [b, c]\n"
+	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]string{"join": "a,b,c"}
+	if got, err := readFile(nil, path); err != nil || !maps.Equal(got, want) {
+		t.Errorf("readFile = %v, %v; want %v", got, err, want)
+	}
+	if got, err := ParseAssignments(nil, []string{"join=a", "join=b,c"}); !maps.Equal(got, want) {
+		t.Errorf("ParseAssignments = %v, %v; want %v", got, err, want)
+	}
+	if got, err := ParseAssignments(nil, []string{"session.idle=1h", "session.idle=1h"}); got["session.idle"] != "1h" {
+		t.Errorf("ParseAssignments = %v, %v; want 1h", got, err)
+	}
+	if got, err := ParseAssignments(nil, []string{"session.idle=1h", "session.idle=2h"}); err == nil {
+		t.Errorf("ParseAssignments = %v, want an error", got)
+	}
+}
