@@ -8,7 +8,7 @@ import (
 
 	"klatch/internal/cli"
 	"klatch/internal/node"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/identity"
 	"klatch/store"
 )
 
@@ -33,7 +33,7 @@ logged out.`,
 			if err != nil {
 				return err
 			}
-			if err := errors.Join(backup.Accept(cmd.Context(), opened), opened.Close()); err != nil {
+			if err := errors.Join(identity.Accept(cmd.Context(), opened), opened.Close()); err != nil {
 				return err
 			}
 			return cli.Printf(cmd, "Nodes now use %s as it is\n", store.Redact(config.Store))

@@ -5,7 +5,7 @@ import "klatch/internal/admin/agent"
 // newAgent returns the agent that reports on n. The node's services and its cluster must exist.
 func newAgent(n *Node) *agent.Agent {
 	return agent.New(agent.Options{
-		Node: n, Incarnation: n.incarnation, Cluster: n.cluster, Store: n.observed, Records: n.records,
+		Node: n, Incarnation: n.incarnation, Cluster: n.cluster, Store: n.storage.observed, Records: n.records,
 		Caches: n.caches, Traffic: n.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
 		Sources: n.sources, Now: now,
 		Tenant: func(name string) (agent.Tenant, error) {

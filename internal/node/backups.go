@@ -7,14 +7,14 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/storage/backup"
-	"klatch/internal/telemetry/health"
+	"klatch/internal/storage/identity"
 	"klatch/store"
 )
 
 // WriteBackup writes a backup of the store to out and logs any warning.
 func (n *Node) WriteBackup(ctx context.Context, out io.Writer) error {
-	if n.problems.Has(health.StoreLost) || n.storeWatch.lost.absent { // an empty backup would replace a good one
-		return errStoreLost
+	if n.storage.identity.Lost() { // an empty backup would replace a good one
+		return identity.ErrLost
 	}
 	if store.Scans(n.store) {
 		return fmt.Errorf("%w: then run klatch store backup --store URL FILE, or use the backup tools of the database",

@@ -19,7 +19,7 @@ import (
 )
 
 // loadSecrets returns the cluster secrets and the file that persists them. If the file is missing and the node has no
-// seeds, it generates the first secret. A node without a file gets a random secret; see also startDiscovery.
+// seeds, it generates the first secret. A node without a file gets a random secret; see also discovery.
 func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([]secret.Secret, keyring.Keeper, error) {
 	file, others := cfg.SecretPath(), cfg.Others()
 	if file == "" {

@@ -15,7 +15,7 @@ var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.re
 
 // storeReport serves storeReportMethod.
 func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {
-	report := n.observed.Report()
+	report := n.storage.observed.Report()
 	ready, _ := n.Ready()
 	// In a partial outage, this node's probes may have missed the failing shards by chance.
 	report.Ready = report.Ready && ready && !n.problems.Has(health.StorePartial)

@@ -34,14 +34,14 @@ func checkDescriptors() error {
 
 // watchDescriptors reports a problem while the process is close to its file descriptor limit. The problem is
 // raised at 85% of the limit and cleared below 75%; the hysteresis keeps it from flapping in the log.
-func (n *Node) watchDescriptors(ctx context.Context) {
+func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
 			open, percent := openDescriptors(limit), 85
-			if n.problems.Has(health.FilesLow) {
+			if problems.Has(health.FilesLow) {
 				percent = 75
 			}
-			n.problems.SetIf(open >= limit*percent/100, health.FilesLow,
+			problems.SetIf(open >= limit*percent/100, health.FilesLow,
 				"%d of at most %d files and connections are open, and at the limit the node refuses clients; %s",
 				open, limit, moreDescriptors)
 		}

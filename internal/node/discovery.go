@@ -7,10 +7,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/cluster"
 	"klatch/internal/clock"
+	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
-	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/store"
 )
@@ -18,118 +20,142 @@ import (
 // Nodes that share a database server need no other configuration. Their liveness records are the seed list, and the
 // store holds the cluster secret. See docs/design/decisions/0025-discovery-through-the-store.md.
 
-// discovery is the progress of a node's search for its peers.
+// discovery finds a node's peers and their secret through the store.
 type discovery struct {
+	config  *config.Config
+	logger  *zap.Logger
+	storage *storage
+	stored  keyring.Stored
+	keys    *keyring.Rotation // nil until followSecrets runs
+
 	keyed chan struct{} // closed once the node has the cluster secret
 	tried chan struct{} // closed once the node has tried to join the nodes that the store lists
 }
 
-// startDiscovery obtains the cluster secret if the store holds it. If the store is unavailable, the node starts with a
-// random secret, and followSecrets replaces it.
-func (n *Node) startDiscovery(ctx context.Context) {
-	n.discovery = discovery{keyed: make(chan struct{}), tried: make(chan struct{})}
-	if !n.config.SecretInStore() {
-		close(n.discovery.keyed)
-		return
+func newDiscovery(cfg *config.Config, s *storage, logger *zap.Logger) *discovery {
+	d := &discovery{
+		config: cfg, logger: logger, storage: s, stored: keyring.Stored{Store: *s.scans},
+		keyed: make(chan struct{}), tried: make(chan struct{}),
 	}
-	stored := keyring.Stored{Store: encryption.Store{Store: n.store, Keys: n.scanStore.Keys}}
-	n.keeper = stored
-	if n.storeWatch.known.id == "" {
-		return
+	if !cfg.SecretInStore() {
+		close(d.keyed)
 	}
-	if secrets, err := n.agreeOnSecrets(ctx, stored, n.secrets); err == nil {
-		n.secrets = secrets
-		n.logger.Info("secret of the cluster", zap.String("file", "none; the store holds it"),
-			zap.String("fingerprint", secrets[0].Fingerprint()))
-		close(n.discovery.keyed)
+	return d
+}
+
+// firstSecrets returns the secrets in the store. If the store is unavailable, the node starts with the random ones, and
+// followSecrets replaces them.
+func (d *discovery) firstSecrets(ctx context.Context, random []secret.Secret) []secret.Secret {
+	if d.storage.identity.ID() == "" {
+		return random
 	}
+	secrets, err := d.agreeOnSecrets(ctx, random)
+	if err != nil {
+		return random
+	}
+	d.logger.Info("secret of the cluster", zap.String("file", "none; the store holds it"),
+		zap.String("fingerprint", secrets[0].Fingerprint()))
+	close(d.keyed)
+	return secrets
 }
 
 // agreeOnSecrets returns the secrets in the store. If they are missing, unreadable or include a removed one, it first
 // writes own. Of several nodes that do so at once, one wins. A node that must not write to the store only reads.
-func (n *Node) agreeOnSecrets(
-	ctx context.Context, stored keyring.Stored, own []secret.Secret,
-) ([]secret.Secret, error) {
-	secrets, cas, problem := n.readSecrets(ctx, stored)
+func (d *discovery) agreeOnSecrets(ctx context.Context, own []secret.Secret) ([]secret.Secret, error) {
+	secrets, cas, problem := d.readSecrets(ctx)
 	invalid := errors.Is(problem, keyring.ErrUnreadable) || errors.Is(problem, keyring.ErrRemoved)
-	if !invalid && !errors.Is(problem, store.ErrNotFound) || n.observed.Refuses() {
+	if !invalid && !errors.Is(problem, store.ErrNotFound) || d.storage.observed.Refuses() {
 		return secrets, problem
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*storeWatchInterval)
+	ctx, cancel := context.WithTimeout(ctx, 2*identity.CheckInterval)
 	defer cancel()
 	// If this node lacks a key that is in use, the record is not at fault.
-	if err := keyregistry.Register(ctx, n.store, stored.Store.Keys(), n.config.Name); err != nil {
+	if err := keyregistry.Register(ctx, d.storage.scans.Store, d.storage.scans.Keys(), d.config.Name); err != nil {
 		return nil, err
 	}
-	switch err := stored.Write(ctx, own, cas); {
+	switch err := d.stored.Write(ctx, own, cas); {
 	case errors.Is(err, store.ErrConflict):
-		secrets, _, err = n.readSecrets(ctx, stored)
+		secrets, _, err = d.readSecrets(ctx)
 		return secrets, err
 	case err != nil:
 		return nil, err
 	case invalid:
-		n.logger.Error("replaced the cluster secret in the store with the secret of this node", zap.Error(problem))
+		d.logger.Error("replaced the cluster secret in the store with the secret of this node", zap.Error(problem))
 	}
 	return own, nil
 }
 
 // readSecrets is like stored.Read, but also returns keyring.ErrRemoved.
-func (n *Node) readSecrets(ctx context.Context, stored keyring.Stored) ([]secret.Secret, store.CAS, error) {
-	secrets, cas, err := stored.Read(ctx)
-	if err == nil && n.keys != nil { // nil during startup
-		err = n.keys.CheckRemoved(secrets)
+func (d *discovery) readSecrets(ctx context.Context) ([]secret.Secret, store.CAS, error) {
+	secrets, cas, err := d.stored.Read(ctx)
+	if err == nil && d.keys != nil {
+		err = d.keys.CheckRemoved(secrets)
 	}
 	return secrets, cas, err
 }
 
 // followSecrets keeps this node's secrets equal to those in the store, until ctx is done. This reunites nodes that
 // missed a rotation, or that started while the store was unavailable or empty.
-func (n *Node) followSecrets(ctx context.Context) {
-	stored, ok := n.keeper.(keyring.Stored)
-	for ok {
-		interval := joinWatchInterval
-		if closed(n.discovery.keyed) {
-			interval = storeWatchInterval
+func (d *discovery) followSecrets(ctx context.Context, keys *keyring.Rotation) {
+	if !d.config.SecretInStore() {
+		return
+	}
+	d.keys = keys
+	for {
+		interval := identity.RetryInterval
+		if closed(d.keyed) {
+			interval = identity.CheckInterval
 		}
 		if clock.Sleep(ctx, interval) != nil {
 			return
 		}
-		err := n.keys.Follow(func(own []secret.Secret) ([]secret.Secret, error) {
-			secrets, err := n.agreeOnSecrets(ctx, stored, own)
+		err := d.keys.Follow(func(own []secret.Secret) ([]secret.Secret, error) {
+			secrets, err := d.agreeOnSecrets(ctx, own)
 			if err == nil && !slices.Equal(secrets, own) {
-				n.logger.Info("adopted the cluster secret in the store",
+				d.logger.Info("adopted the cluster secret in the store",
 					zap.String("fingerprint", secrets[0].Fingerprint()))
 			}
 			return secrets, err
 		})
 		// The health probes report store failures. A full or read-only store must still serve reads.
-		if (err == nil || store.IsReadOnly(err)) && !closed(n.discovery.keyed) {
-			close(n.discovery.keyed)
+		if (err == nil || store.IsReadOnly(err)) && !closed(d.keyed) {
+			close(d.keyed)
 		}
 	}
 }
 
 // tryRegisteredNodes joins the nodes that the store lists, if the store is this node's seed list. Each node registers
 // before it reads the list, so of any two nodes that start together, at least one finds the other.
-func (n *Node) tryRegisteredNodes(ctx context.Context) {
-	if !await(ctx, n.discovery.keyed) {
+func (d *discovery) tryRegisteredNodes(ctx context.Context, peers *cluster.Cluster, registered <-chan struct{}) {
+	if !await(ctx, d.keyed) {
 		return
 	}
-	if n.config.SeedsInStore() {
-		if !await(ctx, n.liveness.Ready()) {
+	if d.config.SeedsInStore() {
+		if !await(ctx, registered) {
 			return
 		}
-		n.cluster.JoinSought(ctx)
+		peers.JoinSought(ctx)
 	}
-	close(n.discovery.tried)
+	close(d.tried)
 }
 
-// awaitDiscovery waits briefly for tryRegisteredNodes, so that the first invalidations of a program reach its peers.
+// awaitPeers waits briefly for tryRegisteredNodes, so that the first invalidations of a program reach its peers.
 // This matters most for a short-lived one. It returns immediately if the store is known to be down.
-func (n *Node) awaitDiscovery(ctx context.Context) {
-	if n.config.SeedsInStore() && closed(n.liveness.Ready()) {
-		ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+func (d *discovery) awaitPeers(ctx context.Context, registered <-chan struct{}) {
+	if d.config.SeedsInStore() && closed(registered) {
+		ctx, cancel := context.WithTimeout(ctx, identity.CheckTimeout)
 		defer cancel()
-		await(ctx, n.discovery.tried)
+		await(ctx, d.tried)
 	}
+}
+
+// awaitRegistration waits briefly for this node's record to be stored, so that peers learn of the node even if it is
+// killed right after its first write. It returns immediately if the store is known to be down.
+func (d *discovery) awaitRegistration(ctx context.Context, registered <-chan struct{}) {
+	if d.storage.identity.ID() == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, identity.CheckTimeout)
+	defer cancel()
+	await(ctx, registered)
 }

@@ -28,6 +28,7 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -312,7 +313,7 @@ func TestStoredSecretRotates(t *testing.T) {
 				t.Fatalf("%s = %v, %v, want no problems", change.Step, reports, err)
 			}
 			nodes = append(nodes, s.start(nil, 3+i)...)
-			time.Sleep(storeWatchInterval)
+			time.Sleep(identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
 		}
 		if got := nodes[4].keys.Secrets(); !slices.Equal(got, []secret.Secret{fresh}) {
@@ -347,7 +348,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		setKeys := func(lines ...string) encryption.Keys {
 			text := []byte(strings.Join(lines, "\n"))
 			noError(t, os.WriteFile("keys", text, 0o600))
-			time.Sleep(2*reloadInterval + 2*storeWatchInterval)
+			time.Sleep(2*reloadInterval + 2*identity.CheckInterval)
 			keys, err := encryption.Parse(text)
 			noError(t, err)
 			return keys
@@ -378,7 +379,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 			t.Errorf("the secret was unreadable %d times during the key rotation, want 0", n)
 		}
 		s.put(secretsKey, []byte(secret.New().Encode()), store.Forever) // forged without the key
-		time.Sleep(2 * storeWatchInterval)
+		time.Sleep(2 * identity.CheckInterval)
 		if s.wantWhole(0, nodes...); nodes[0].keys.Secrets()[0] != shared {
 			t.Error("the nodes adopted a forged secret")
 		}
@@ -416,7 +417,7 @@ func TestStoredSecretAndAddressesStayOutOfBackups(t *testing.T) {
 		if got := nodes[0].keys.Secrets()[0]; got != shared {
 			t.Errorf("secret after a restore = %v, want %v", got, shared)
 		}
-		time.Sleep(2 * storeWatchInterval)
+		time.Sleep(2 * identity.CheckInterval)
 		s.wantStreams(nodes...)
 	})
 }
@@ -473,7 +474,7 @@ func TestNewStoreIsNotServedWhileASeedRefuses(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		seed := s.start(func(c *Config) { c.SecretFile = "my-secret" }, 1)[0]
 		second := s.start(func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }, 2)[0]
-		s.wantNeverReady(second, 2*newStoreAge)
+		s.wantNeverReady(second, 2*identity.NewStoreAge)
 		noError(t, seed.stop(t.Context()))
 		awaitState(t, second, "ready")
 	})
@@ -482,7 +483,7 @@ func TestNewStoreIsNotServedWhileASeedRefuses(t *testing.T) {
 func TestCrashedNodesDoNotDelayReadiness(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		noError(t, s.start(nil, 1)[0].stop(t.Context()))
-		time.Sleep(newStoreAge + time.Second)
+		time.Sleep(identity.NewStoreAge + time.Second)
 		s.put(proto.NodeIndexKey(proto.DefaultTenant), proto.NodeIndex{Names: []string{"dead"}}.Encode(), store.Forever)
 		s.wantWhole(time.Second, s.start(nil, 2)...)
 	})
@@ -501,7 +502,7 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 		}
 		wantSecrets := func(want ...secret.Secret) {
 			t.Helper()
-			time.Sleep(2 * storeWatchInterval)
+			time.Sleep(2 * identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
 			saved, err := nodes[0].keeper.Load()
 			if got := nodes[0].keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
@@ -528,7 +529,7 @@ func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
 	for _, prepared := range []bool{false, true} {
 		onSite(t, func(t *testing.T, s *site) {
 			production := s.start(nil, 1)[0]
-			time.Sleep(newStoreAge + time.Second)
+			time.Sleep(identity.NewStoreAge + time.Second)
 			clone := *s
 			clone.db = fake.NewStore(memory.New(memory.Options{}))
 			noError(t, s.db.Snapshot(t.Context(), func(key proto.Key, value []byte, expires time.Time) error {
@@ -561,7 +562,7 @@ func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
 func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		n := s.start(nil, 1)[0]
-		got := n.diagnose(liveness.Node{Name: "n2", Address: n.cluster.Address()})
+		got := reachability{cluster: n.cluster}.diagnose(liveness.Node{Name: "n2", Address: n.cluster.Address()})
 		if !strings.Contains(got, "--advertise") {
 			t.Errorf("diagnose() = %q, want --advertise in it", got)
 		}

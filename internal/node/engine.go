@@ -24,6 +24,7 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/session"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -73,7 +74,8 @@ type engine struct {
 	cluster   *cluster.Cluster
 	keys      *keyring.Rotation
 	liveness  *liveness.Monitor
-	listing   listing
+	roster    *identity.Roster
+	warmer    warmer
 	sources   agent.Sources
 
 	unusableReplicas atomic.Uint64 // received without a time, or malformed
@@ -199,6 +201,10 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Secrets: e.secrets, Ring: e.cluster, Peers: e.cluster, Keeper: e.keeper,
 		Restarting: e.restarting,
 	})
+	e.warmer = warmer{
+		records: e.records, cluster: e.cluster, logger: e.logger,
+		inSync: func() bool { return e.publisher.InSync(e.now()) },
+	}
 	e.registerHandlers()
 	e.joined.Store(true)
 	e.publisher.attach(e.cluster)
@@ -210,7 +216,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 // registerHandlers lets each service register its RPC handlers.
 func (e *engine) registerHandlers() {
 	e.records.Register(&e.mux)
-	cluster.Handle(&e.mux, hotKeysMethod, e.serveHotKeys)
+	cluster.Handle(&e.mux, hotKeysMethod, e.warmer.serveHotKeys)
 	e.documents.Register(&e.mux)
 	e.values.Register(&e.mux)
 	e.purges.Register(&e.mux)
@@ -226,6 +232,8 @@ func (e *engine) registerHandlers() {
 
 // startLiveness registers this node in the store and starts polling the other nodes' records.
 func (e *engine) startLiveness(context.Context) error {
+	e.roster = &identity.Roster{Name: e.config.Name, Seeds: e.config.Join, Cluster: e.cluster, Logger: e.logger}
+	others := reachability{config: e.config, cluster: e.cluster, keeper: e.keeper, problems: e.problems}
 	e.liveness = liveness.Start(liveness.Options{
 		Store:       e.nodeStore,
 		Self:        e.self(),
@@ -236,8 +244,8 @@ func (e *engine) startLiveness(context.Context) error {
 		Report:      e.cluster.Present,
 		Missed:      e.cluster.Missed,
 		Down:        e.storeDown,
-		Unreachable: e.seekUnreachable,
-		Listed:      e.noteListed,
+		Unreachable: others.seek,
+		Listed:      e.roster.Update,
 		Paused:      e.paused,
 		Taken:       func(by proto.NodeRecord) { e.refuse(e.nameTaken(by)) },
 		Now:         e.now,

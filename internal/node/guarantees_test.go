@@ -57,13 +57,14 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 	}
 	for _, c := range r.nodes {
 		e := c.running()
-		n := &Node{engine: engine{
+		handler := &rollbacks{engine: &engine{
 			logger: zap.NewNop(), problems: health.New(zap.NewNop()),
 			records: e.records, sessions: e.sessions, documents: e.documents,
 			tenants: e.tenants, purges: e.purges, events: e.events,
 		}}
-		n.handleRollback(rollback.Event{Lost: time.Now()})
-		if count, warns := n.rollbacks.count.Load(), n.problems.Has(health.StoreRolledBack); count != 1 || !warns {
+		handler.handle(rollback.Event{Lost: time.Now()})
+		count, warns := handler.count.Load(), handler.engine.problems.Has(health.StoreRolledBack)
+		if count != 1 || !warns {
 			r.t.Errorf("%s: got %d rollbacks and warning = %v, want 1 and true", c.name, count, warns)
 		}
 	}

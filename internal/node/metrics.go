@@ -37,17 +37,17 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 }
 
 func writeStoreMetrics(n *Node, out metrics.Writer) {
-	for _, c := range n.observed.Counts() {
+	for _, c := range n.storage.observed.Counts() {
 		out.Counter("klatch_store_operations_total",
 			"Store operations by record kind, verb and outcome. get_many counts each key.",
 			c.N, "kind", c.Kind, "verb", c.Verb, "outcome", c.Outcome)
 	}
-	for verb, times := range n.observed.Times() {
+	for verb, times := range n.storage.observed.Times() {
 		out.Histogram("klatch_store_operation_duration_seconds",
 			"Latency of operations that reached the store.",
 			times, "verb", verb)
 	}
-	for kind, count := range n.corrupt.Counts() {
+	for kind, count := range n.storage.data.Counts() {
 		out.Counter("klatch_store_corrupt_total",
 			"Operations that encountered a corrupt record, by record kind.",
 			count, "kind", kind.String())
@@ -55,8 +55,8 @@ func writeStoreMetrics(n *Node, out metrics.Writer) {
 	out.Counter("klatch_store_rollbacks_total",
 		"Detected store rollbacks, in which acknowledged writes were lost.",
 		n.rollbacks.count.Load())
-	out.Gauge("klatch_store_up", "Whether the store is available: 1 or 0.", oneIf(!n.observed.Down()))
-	if space := n.storeDisk.Load(); space != nil {
+	out.Gauge("klatch_store_up", "Whether the store is available: 1 or 0.", oneIf(!n.storage.observed.Down()))
+	if space := n.storeDisk.space.Load(); space != nil {
 		out.Gauge("klatch_store_disk_free_bytes", "Free space on the store's disk.", float64(space.Free))
 	}
 	if own, ok := n.store.(store.Peered); ok {

@@ -15,14 +15,9 @@ import (
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
-	"klatch/internal/disk"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/record/corruption"
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
-	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/monitor"
-	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
@@ -41,17 +36,14 @@ type Node struct {
 	engine
 
 	// The store, its wrappers, and the components that watch it.
-	store      store.Conn
-	storeKeys  atomic.Pointer[encryption.Keys]
-	observed   *monitor.Store
-	corrupt    *corruption.Store // wraps observed and adds encryption
-	storePin   storePin
-	storeWatch storeWatch
-	storeDisk  atomic.Pointer[disk.Space] // nil until the first check, and for a store without a directory
-	rollbacks  rollbacks
-	backups    *backup.Schedule // nil without backup.dir
-	discovery  discovery
-	warm       chan struct{} // closed when warmUp has ended
+	store     store.Conn
+	storeKeys storeKeys
+	storage   *storage
+	storeDisk storeDisk
+	rollbacks *rollbacks
+	backups   *backup.Schedule // nil without backup.dir
+	discovery *discovery
+	warm      chan struct{} // closed when warmUp has ended
 
 	agent        *agent.Agent
 	sessionCount atomic.Pointer[int] // stored sessions; nil if another node counts them or the store cannot
@@ -86,10 +78,11 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 			incarnation: rand.Uint64() | 1, // never zero
 			refused:     make(chan error, 1),
 		},
-		storeWatch: storeWatch{agreed: make(chan struct{}), replaced: make(chan struct{})},
-		leaving:    make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
+		storeKeys: storeKeys{node: cfg.Name},
+		leaving:   make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
 	n.sources.Add(agent.Source{Counts: func(c *vitals.Counts) { c.Sessions = n.sessionCount.Load() }})
+	n.storeDisk = storeDisk{config: &cfg, problems: n.problems}
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
 		if ctx.Err() != nil && cfg.Peered() { // a requested shutdown; the store may already depend on this node
@@ -104,7 +97,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 }
 
 func (n *Node) start(ctx context.Context, release string) (err error) {
-	if err := n.watchStoreKeys(); err != nil {
+	if err := n.storeKeys.load(n.config.StoreKeyFile, &n.files); err != nil {
 		return err
 	}
 	// The embedded store needs the secret, and waiting for it after binding would leave clients hanging. Other stores
@@ -127,9 +120,13 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	if err := n.openSocket(); err != nil {
 		return err
 	}
-	if n.store, err = n.openNodeStore(ctx); err != nil {
+	opts := store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering()}
+	conn, placeholder, err := openKnownStore(ctx, n.config, opts)
+	if err != nil {
 		return err
 	}
+	n.store = conn
+	n.storeKeys.store = conn
 	n.resources.pushCloser(n.store.Close)
 	if n.secrets == nil {
 		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
@@ -139,26 +136,29 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	if err := n.scheduleBackups(); err != nil {
 		return err
 	}
-	if err := n.wrapStore(ctx); err != nil {
+	n.storage = newStorage(n.config, conn, placeholder, &n.storeKeys, n.problems, n.logger)
+	n.resources.pushFunc(n.storage.close)
+	if err := n.storage.identify(ctx, &n.meta); err != nil {
 		return err
 	}
-	n.startDiscovery(ctx)
+	n.discovery = newDiscovery(n.config, n.storage, n.logger)
+	if n.config.SecretInStore() {
+		n.keeper = n.discovery.stored
+		n.secrets = n.discovery.firstSecrets(ctx, n.secrets)
+	}
 	if err := n.startEngine(ctx, release); err != nil {
 		return err
 	}
 	n.intake.push(n.interruptWaiters)
-	n.awaitRegistration(ctx)
-	n.rollbacks.Monitor = rollback.New(rollback.Options{
-		Store: n.store, Tenant: proto.DefaultTenant, Incarnation: n.incarnation, Now: now,
-		Paused: n.observed.Refuses, Handle: n.handleRollback,
-	})
+	n.discovery.awaitRegistration(ctx, n.liveness.Ready())
+	n.rollbacks = newRollbacks(&n.engine, n.storage.observed)
 	members := Membership{Cluster: n.cluster, Keys: n.keys, store: n.store}
 	if err := n.servers.Serve(members); err != nil {
 		return err
 	}
 	n.logServing()
 	n.startTasks(background, &tasks)
-	n.awaitDiscovery(ctx)
+	n.discovery.awaitPeers(ctx, n.liveness.Ready())
 	return nil
 }
 
@@ -168,10 +168,14 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 		Application: n.config.Application, Release: release, State: proto.Joining,
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
 		Endpoint: cmp.Or(n.config.RedisAdvertise, n.servers.Address("redis")),
-		StoreID:  n.storeWatch.known.id, Store: n.storeWatch.known.url, Settings: n.config.ClusterWide(),
+		StoreID:  n.meta.StoreID, Store: n.meta.Store, Settings: n.config.ClusterWide(),
 	}
-	n.dataStore, n.nodeStore = n.corrupt, n.store
-	n.down, n.paused, n.sameStore = n.observed.Down, n.observed.Refuses, n.storePin.holds
+	n.dataStore = n.storage.data
+	n.scanStore = n.storage.scans
+	n.nodeStore = n.store
+	n.down = n.storage.observed.Down
+	n.paused = n.storage.observed.Refuses
+	n.sameStore = n.storage.identity.Holds
 	if peered, ok := n.store.(store.Peered); ok {
 		n.voters, n.restarting = peered.Voters, peered.Restarting
 	}
@@ -188,19 +192,19 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 // startTasks starts the background tasks, which run until ctx is done.
 func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 	for _, task := range []func(context.Context){
-		n.watchFiles,
-		n.followSecrets,
-		n.tryRegisteredNodes,
-		n.watchDescriptors,
+		func(ctx context.Context) { n.files.watch(ctx, n.reload, n.logger) },
+		func(ctx context.Context) { n.discovery.followSecrets(ctx, n.keys) },
+		func(ctx context.Context) { n.discovery.tryRegisteredNodes(ctx, n.cluster, n.liveness.Ready()) },
+		func(ctx context.Context) { watchDescriptors(ctx, n.problems) },
 		n.agent.Run,
-		n.watchDurability,
-		n.rollbacks.Run,
-		n.expireRollbackWarning,
+		func(ctx context.Context) { watchDurability(ctx, n.store, n.problems, n.receiver().RaiseBarrier) },
+		n.rollbacks.monitor.Run,
+		n.rollbacks.expireWarning,
 		n.countSessions,
-		n.watchDisk,
+		n.storeDisk.watch,
 		n.watchStore,
 		n.watchCluster,
-		func(ctx context.Context) { n.observed.Compare(ctx, storePeers{n.cluster}) },
+		func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{n.cluster}) },
 		n.warmUp,
 		n.becomeReady,
 	} {
@@ -211,13 +215,28 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 }
 
+// watchStore checks the identity of the store, once the store and the peers can be asked.
+func (n *Node) watchStore(ctx context.Context) {
+	if await(ctx, n.storage.observed.Up()) && await(ctx, n.cluster.Searched()) {
+		n.storage.identity.Run(ctx, n.cluster, n.rollbacks)
+	}
+}
+
+// warmUp fills the near cache once the peers are known, and then closes n.warm.
+func (n *Node) warmUp(ctx context.Context) {
+	defer close(n.warm)
+	if n.replicates() && await(ctx, n.cluster.Searched()) && await(ctx, n.discovery.tried) {
+		n.warmer.run(ctx)
+	}
+}
+
 // becomeReady marks the node ready once it has tried to join the cluster, reached the store, loaded the live nodes and
 // the tenants, confirmed that its peers use the same store, and warmed up. If the cluster rejects the node, Run returns
 // an error.
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
-		n.cluster.Searched(), n.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(), n.storeWatch.agreed,
-		n.discovery.tried, n.warm,
+		n.cluster.Searched(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
+		n.storage.identity.Agreed(), n.discovery.tried, n.warm,
 	} {
 		if !await(ctx, done) {
 			return
@@ -229,7 +248,8 @@ func (n *Node) becomeReady(ctx context.Context) {
 			return
 		}
 	}
-	if !n.awaitFormerNodes(ctx) {
+	networked := n.config.Gossip != "" && config.StoreServers(n.config.Store) != nil
+	if networked && !n.storage.identity.AwaitFormerNodes(ctx, n.roster) {
 		return
 	}
 	n.checkCluster()
@@ -252,6 +272,19 @@ func await(ctx context.Context, done <-chan struct{}) bool {
 		return false
 	}
 }
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// StoreReplaced returns a channel that is closed when a different, working store has replaced the node's. All in-memory
+// state belongs to the old store, so the caller must stop this node and start a new one.
+func (n *Node) StoreReplaced() <-chan struct{} { return n.storage.identity.Replaced() }
 
 // Address returns the bound host:port for a setting, either gossip or an HTTP listener such as admin. Port 0 is
 // resolved to the actual port. It returns "" if there is no such listener.

@@ -10,8 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/cluster"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -58,7 +57,7 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 		}
 		text := n.problems.Now()[0].Text
 		for _, part := range []string{
-			name, file, "n1", first.cluster.Address(), shared, sharedStore, "--store=sqlite:" + shared,
+			name, file, "n1", first.cluster.Address(), shared, "--store=cluster:", "--store=sqlite:" + shared,
 			"without --join",
 		} {
 			if !strings.Contains(text, part) {
@@ -68,76 +67,6 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 	}
 	awaitState(t, first, "ready")
 	awaitState(t, second, "ready")
-}
-
-func TestStoreMismatchFavorsOldestNode(t *testing.T) {
-	member := func(name, store string, started uint64, state proto.NodeState) cluster.Member {
-		return cluster.Member{
-			Name: name, Alive: true, Meta: proto.NodeMeta{StoreID: store, Store: store, Started: started, State: state},
-		}
-	}
-	failed := member("n0", "B", 0, proto.Ready)
-	failed.Alive = false
-	for name, test := range map[string]struct {
-		self   cluster.Member
-		others []cluster.Member
-		other  string // the node with the authoritative store; empty if there is no problem
-	}{
-		"alone": {self: member("n1", "A", 1, proto.Joining)},
-		"the same store": {
-			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "A", 1, proto.Ready)}, "",
-		},
-		"a later node has another": {
-			member("n1", "A", 1, proto.Ready), []cluster.Member{member("n2", "B", 2, proto.Joining)}, "",
-		},
-		"an earlier node has another": {
-			member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Ready)}, "n1",
-		},
-		"an earlier node never got in": {
-			member("n2", "A", 2, proto.Ready), []cluster.Member{member("n1", "B", 1, proto.Joining)}, "",
-		},
-		"two nodes start together": {
-			member("n2", "A", 1, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Joining)}, "n1",
-		},
-		"the other node leaves": {
-			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Draining)}, "",
-		},
-		"the other node has failed": {member("n2", "A", 2, proto.Joining), []cluster.Member{failed}, ""},
-		"the other store is not known": {
-			member("n2", "A", 2, proto.Joining), []cluster.Member{member("n1", "", 1, proto.Ready)}, "",
-		},
-		"the own store is not known": {
-			member("n2", "", 2, proto.Joining), []cluster.Member{member("n1", "B", 1, proto.Ready)}, "",
-		},
-		"three nodes, the last is odd": {
-			member("n3", "B", 3, proto.Joining), []cluster.Member{
-				member("n1", "A", 1, proto.Ready), member("n2", "A", 2, proto.Ready),
-			}, "n1",
-		},
-		"three nodes, another one is odd": {
-			member("n3", "A", 3, proto.Joining), []cluster.Member{
-				member("n1", "A", 1, proto.Ready), member("n2", "B", 2, proto.Ready),
-			}, "",
-		},
-	} {
-		test.self.Self = true
-		text := otherStore(append(test.others, test.self))
-		if (text != "") != (test.other != "") || !strings.Contains(text, test.other) {
-			t.Errorf("%s: %q, want the name %q", name, text, test.other)
-		}
-	}
-}
-
-func TestStoreMismatchAdviceDependsOnOtherStore(t *testing.T) {
-	for want, meta := range map[string]proto.NodeMeta{
-		"--store=couchbase://db1/klatch": {StoreID: "ABC", Store: "couchbase://db1/klatch"},
-		"--store=sqlite:/srv/klatch.db":  {StoreID: "ABC@0123", Store: "sqlite:/srv/klatch.db"},
-		"--store=sqlite:PATH":            {StoreID: "ABC@", Store: "memory:"},
-	} {
-		if text := sameStoreAdvice(meta); !strings.HasSuffix(text, want) {
-			t.Errorf("sameStoreAdvice() = %q, want the suffix %q", text, want)
-		}
-	}
 }
 
 func TestStoreFileRemovalOrReplacementIsDetected(t *testing.T) {
@@ -164,7 +93,7 @@ func TestStoreFileRemovalOrReplacementIsDetected(t *testing.T) {
 	}
 	empty, err := OpenStore(t.Context(), *first.config, zap.NewNop())
 	noError(t, err)
-	noError(t, errors.Join(backup.Accept(t.Context(), empty), empty.Close()))
+	noError(t, errors.Join(identity.Accept(t.Context(), empty), empty.Close()))
 	awaitState(t, first, "store-replaced")
 	select {
 	case <-first.StoreReplaced():

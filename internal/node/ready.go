@@ -58,14 +58,15 @@ func (n *Node) checkCluster() {
 		"the nodes differ in their settings: %s. Restart them with the same values", strings.Join(differences, "; "))
 
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
-	// deployment, so seekUnreachable reports it and the node stays ready.
+	// deployment, so reachability reports it and the node stays ready.
 	triedBy := n.cluster.Unreached()
 	n.problems.SetIf(len(triedBy) > 0 && !n.config.SeedsInStore(), health.Unreachable,
 		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+
 			"the address at which they reach it, and let them connect by TCP and UDP",
 		n.cluster.Address(), strings.Join(triedBy, ", "))
 
-	if !n.problems.Has(health.Isolated) || !n.observed.Recovering() { // or it would be ready, and refuse all writes
+	// An isolated node stays so until its writes recover, or it would be ready and refuse them all.
+	if !n.problems.Has(health.Isolated) || !n.storage.observed.Recovering() {
 		n.checkIsolation()
 	}
 }

@@ -82,19 +82,19 @@ func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File
 	return nil
 }
 
-// watchFiles polls for changes until ctx is done. A value on n.reload causes an immediate reload.
-func (n *Node) watchFiles(ctx context.Context) {
+// watch polls for changes until ctx is done. A value on reload causes an immediate reload.
+func (l *Reloader) watch(ctx context.Context, reload <-chan struct{}, logger *zap.Logger) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.reload:
-			n.files.Check(n.logger) // the second check, below, applies what this one sees
+		case <-reload:
+			l.Check(logger) // the second check, below, applies what this one sees
 		case <-tick.C:
 		}
-		n.files.Check(n.logger)
+		l.Check(logger)
 	}
 }
 

@@ -42,8 +42,7 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		trigger := make(chan struct{})
-		n := &Node{files: files, reload: trigger, engine: engine{logger: zap.New(core)}}
-		go n.watchFiles(ctx)
+		go files.watch(ctx, trigger, zap.New(core))
 		expect := func(after time.Duration, text string, refused bool, logged int) {
 			t.Helper()
 			time.Sleep(after)

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
 	"klatch/internal/session"
+	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -58,7 +59,7 @@ func (s *site) intrude(dump store.Store, as proto.Sender, number int) *intruder 
 	i.Cluster, err = cluster.New(cluster.Options{
 		Name: as.Node, Incarnation: as.Incarnation, Handler: i, Transport: transport,
 		Seeds: []string{netsim.Addr(1).String()}, Keys: [][]byte{stolen.GossipKey()},
-		Meta: proto.NodeMeta{StoreID: read(idKey)},
+		Meta: proto.NodeMeta{StoreID: read(identity.Key())},
 		Channels: map[proto.Channel]cluster.ChannelHandler{
 			proto.ChannelReplicas: func(proto.Sender, []byte, time.Time) { i.received.Add(1) },
 		},

@@ -14,7 +14,6 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -178,18 +177,5 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	record, err := n.store.Get(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()))
 	if err != nil || bytes.Contains(record.Value, []byte("write-behind")) {
 		t.Errorf("restored session = %q, %v, want none of the earlier changes", record.Value, err)
-	}
-}
-
-func TestStorePinStopsServingAfterAPause(t *testing.T) {
-	var pin storePin
-	checked := time.Now()
-	pin.checked.Store(&checked)
-	for pause, want := range map[time.Duration]bool{
-		storeWatchInterval + identifyTimeout: true, identity.NoticeTime: false,
-	} {
-		if got := pin.holds(checked.Add(pause)); got != want {
-			t.Errorf("holds() after %v = %v, want %v", pause, got, want)
-		}
 	}
 }

@@ -7,36 +7,51 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 )
 
 // rollbackWarning is how long a node reports a rollback of its store as a problem.
 const rollbackWarning = 15 * time.Minute
 
-// rollbacks tracks detected store rollbacks.
+// reloadTimeout limits one attempt to read all tenants from a restored store.
+const reloadTimeout = 30 * time.Second
+
+// rollbacks resets an engine when its store goes back in time, by a failure or by a restore.
 type rollbacks struct {
-	*rollback.Monitor
-	count atomic.Uint64
-	last  atomic.Pointer[time.Time] // when the last one was handled
+	engine  *engine
+	monitor *rollback.Monitor
+	count   atomic.Uint64
+	last    atomic.Pointer[time.Time] // when the last one was handled
 }
 
-func (n *Node) handleRollback(event rollback.Event) {
+func newRollbacks(e *engine, observed *monitor.Store) *rollbacks {
+	r := &rollbacks{engine: e}
+	r.monitor = rollback.New(rollback.Options{
+		Store: e.nodeStore, Tenant: proto.DefaultTenant, Incarnation: e.incarnation, Now: e.now,
+		Paused: observed.Refuses, Handle: r.handle,
+	})
+	return r
+}
+
+func (r *rollbacks) handle(event rollback.Event) {
 	if !event.Lost.IsZero() {
 		// The Go caches and the proxy's memory and disk caches are validated only by purge generations.
-		n.purges.PurgeBefore(event.Lost)
+		r.engine.purges.PurgeBefore(event.Lost)
 	}
 	if event.Past {
 		return
 	}
-	n.dropCachedRecords()
+	r.Drop()
 	if event.Lost.IsZero() {
-		n.logger.Info("the store has restarted or failed over; dropped the cached records")
+		r.engine.logger.Info("the store has restarted or failed over; dropped the cached records")
 		return
 	}
-	n.rollbacks.count.Add(1)
-	n.rollbacks.last.Store(new(now()))
-	n.problems.Set(health.StoreRolledBack, fmt.Sprintf(
+	r.count.Add(1)
+	r.last.Store(new(now()))
+	r.engine.problems.Set(health.StoreRolledBack, fmt.Sprintf(
 		"the store went back in time (detected at %s), by a crash, a failover or a restore: "+
 			"acknowledged writes are lost. After a restore or with asynchronous replication, "+
 			"sessions that were logged out may be valid again. "+
@@ -44,17 +59,35 @@ func (n *Node) handleRollback(event rollback.Event) {
 		event.Lost.UTC().Format(time.RFC3339), rollbackWarning.Minutes()))
 }
 
-func (n *Node) dropCachedRecords() {
-	n.records.Reset()
-	n.tenants.Reset()
-	n.receiver().RaiseBarrier("rollback") // also notifies subscribers and clients that cache Redis keys
+// Drop implements identity.Memory.
+func (r *rollbacks) Drop() {
+	r.engine.records.Reset()
+	r.engine.tenants.Reset()
+	r.engine.receiver().RaiseBarrier("rollback") // also notifies subscribers and clients that cache Redis keys
 }
 
-// expireRollbackWarning clears the rollback problem after rollbackWarning. It runs until ctx is done.
-func (n *Node) expireRollbackWarning(ctx context.Context) {
+// Reload implements identity.Memory.
+func (r *rollbacks) Reload(ctx context.Context, served bool) error {
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	r.engine.tenants.Reset()
+	if err := r.engine.tenants.Refresh(ctx); err != nil {
+		return err
+	}
+	r.engine.sessions.DiscardUnsaved()
+	if served {
+		r.monitor.Report() // drops all cached state before it returns; peers follow within two seconds
+	} else {
+		r.Drop() // this node has observed no lost write
+	}
+	return nil
+}
+
+// expireWarning clears the rollback problem after rollbackWarning. It runs until ctx is done.
+func (r *rollbacks) expireWarning(ctx context.Context) {
 	for clock.Sleep(ctx, time.Minute) == nil {
-		if last := n.rollbacks.last.Load(); last != nil && clock.Elapsed(*last, now()) >= rollbackWarning {
-			n.problems.Set(health.StoreRolledBack, "")
+		if last := r.last.Load(); last != nil && clock.Elapsed(*last, now()) >= rollbackWarning {
+			r.engine.problems.Set(health.StoreRolledBack, "")
 		}
 	}
 }

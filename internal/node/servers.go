@@ -16,6 +16,7 @@ import (
 	"klatch/internal/membership/inspect"
 	"klatch/internal/purge"
 	"klatch/internal/record"
+	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -129,8 +130,11 @@ func (e *engine) initServers(context.Context) error {
 		Self: e.self(), Store: e.dataStore, Records: e.records, Events: e.events, Purges: e.purges,
 		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
 		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
-		StoreID: func(ctx context.Context) (string, error) { return storeID(ctx, e.dataStore, "") },
-		Paused:  e.paused, ClockTrusted: e.clockTrusted,
+		StoreID: func(ctx context.Context) (string, error) {
+			id, err := identity.Ensure(ctx, e.dataStore, "")
+			return string(id), err
+		},
+		Paused: e.paused, ClockTrusted: e.clockTrusted,
 		Mux: &e.mux, Meta: &e.meta, Channels: map[proto.Channel]cluster.ChannelHandler{},
 	}
 	return e.servers.Init(&e.offered)

@@ -20,7 +20,7 @@ const countShare = 200
 func (n *Node) countSessions(ctx context.Context) {
 	for wait := vitals.Interval; clock.Sleep(ctx, wait) == nil; {
 		began := time.Now()
-		if slices.Index(cluster.Ready(n.cluster), n.config.Name) != 0 || n.observed.Refuses() {
+		if slices.Index(cluster.Ready(n.cluster), n.config.Name) != 0 || n.storage.observed.Refuses() {
 			n.sessionCount.Store(nil)
 			continue
 		}
@@ -55,7 +55,7 @@ func (n *Node) spaces() []string {
 
 // CountSessions returns the number of stored sessions in a tenant's space. The count is not worth a scan.
 func (n *Node) CountSessions(ctx context.Context, space string) (int, error) {
-	if store.Scans(n.store) || n.observed.Refuses() {
+	if store.Scans(n.store) || n.storage.observed.Refuses() {
 		return 0, errors.ErrUnsupported
 	}
 	return store.Count(ctx, n.store, proto.Key{Tenant: space, Kind: proto.KindSession})

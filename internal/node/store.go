@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"strings"
 
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/record/corruption"
-	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/monitor"
-	"klatch/proto"
+	"klatch/internal/shell"
+	"klatch/internal/storage/identity"
 	"klatch/store"
-	_ "klatch/store/memory" // every node has these two drivers
-	_ "klatch/store/sqlite"
+	"klatch/store/memory"
+	_ "klatch/store/sqlite" // every node has this driver
 )
 
 // OpenStore opens the configured store without starting a node, creating the store if necessary.
@@ -45,27 +47,58 @@ func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) 
 	return opened, err
 }
 
-// wrapStore adds metrics, health probes, encryption and corruption tracking to the open store, and identifies it.
-func (n *Node) wrapStore(ctx context.Context) error {
-	n.observed = monitor.New(monitor.Options{
-		Store:    n.store,
-		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+n.config.Name),
-		Pin:      n.pin,
-		Now:      now,
-		Problems: n.problems,
-	})
-	confirmed := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
-	encrypted := encryption.Store{Store: confirmed, Keys: func() encryption.Keys { return *n.storeKeys.Load() }}
-	n.scanStore = &encryption.Store{Store: n.store, Keys: encrypted.Keys}
-	n.corrupt = corruption.New(corruption.Options{Store: encrypted, Problems: n.problems, Logger: n.logger})
-	n.resources.pushFunc(n.observed.Close)
-	n.resources.pushFunc(n.corrupt.Close)
-	if found, err := n.identifyStore(ctx); err == nil { // on failure, watchStore retries once the store is up
-		n.storeWatch.known = found
-		n.storePin.set(found)
-		if err := n.checkUsableAtStart(ctx, found.id); errors.Is(err, encryption.ErrNoKey) {
-			return config.Invalid(err)
+// openKnownStore opens a node's store. If the file of a store that the node has used is missing, it returns a
+// placeholder instead of creating a new file, so that the node can start, report the problem and wait for the file.
+func openKnownStore(
+	ctx context.Context, cfg *config.Config, opts store.OpenOptions,
+) (conn store.Conn, placeholder bool, err error) {
+	opts.MustExist = fileStore(cfg) && identity.History(historyFile(cfg)).Exists()
+	conn, err = openStore(ctx, cfg, opts)
+	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
+		return memory.New(memory.Options{Now: now}), true, nil
+	}
+	return conn, false, err
+}
+
+// fileStore reports whether the store is a SQLite file.
+func fileStore(c *config.Config) bool { return strings.HasPrefix(c.Store, "sqlite:") }
+
+// historyFile returns the path of the file that persists the expected store across restarts, or "" if the
+// node has no directory. Its name shares no prefix with the store file, so "mv klatch.db*" leaves it in place.
+func historyFile(c *config.Config) string {
+	dir, local := c.StoreDir()
+	name := store.Redact(c.Store)
+	switch {
+	case local && dir == "", !local && (c.SecretFile != "" || c.SecretPath() == ""):
+		return ""
+	case !local:
+		dir = config.DefaultDir
+	case fileStore(c):
+		name = filepath.Base(strings.TrimPrefix(name, "sqlite:")) // the directory may be moved
+	default:
+		name = ""
+	}
+	return filepath.Join(dir, fmt.Sprintf("known-store-%08x", crc32.ChecksumIEEE([]byte(name))))
+}
+
+// storeFlags returns the store's URL for display, and the flags with which a command finds the store.
+func storeFlags(c *config.Config) (url, flags string) {
+	url = store.Redact(c.Store)
+	if dir, _ := c.StoreDir(); dir != "" { // the commands must work in any directory
+		scheme, path, _ := strings.Cut(url, ":")
+		if full, err := filepath.Abs(path); err == nil {
+			url = scheme + ":" + full
 		}
 	}
-	return nil
+	flags = shell.Quote("--store=" + url)
+	if c.StoreUser != "" {
+		flags += " " + shell.Quote("--store.user="+c.StoreUser)
+	}
+	if c.StorePasswordFile != "" {
+		flags += " " + shell.Quote("--store.password-file="+c.StorePasswordFile)
+	}
+	if c.Peered() && c.SecretFile != "" {
+		flags += " " + shell.Quote("--secret-file="+c.SecretFile)
+	}
+	return url, flags
 }

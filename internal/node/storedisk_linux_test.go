@@ -156,8 +156,8 @@ func TestStoreOnNetworkFileSystemIsReported(t *testing.T) {
 		problems := health.New(zap.NewNop())
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		n := &Node{engine: engine{config: &config, problems: problems}}
-		n.watchDisk(ended)
+		d := &storeDisk{config: &config, problems: problems}
+		d.watch(ended)
 		if now := problems.Now(); len(now) != 1 || now[0].Kind != health.NetworkFile ||
 			!strings.Contains(now[0].Text, "fuse.sshfs") {
 			t.Errorf("problems = %+v, want only the network file system", now)

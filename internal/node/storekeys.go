@@ -3,50 +3,63 @@ package node
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
+	"klatch/store"
 )
 
-// watchStoreKeys loads the key file and registers it for hot reloading.
-func (n *Node) watchStoreKeys() error {
-	if n.config.StoreKeyFile == "" {
-		n.storeKeys.Store(new(encryption.Off()))
-		return nil
-	}
-	return n.files.Add("store.key-file", func(texts [][]byte) error {
-		keys, err := encryption.Parse(texts[0])
-		if err == nil && n.storeKeys.Load() != nil { // checkStoreKeys registers the initial keys once the store is up
-			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)
-			defer cancel()
-			err = keyregistry.Register(ctx, n.store, keys, n.config.Name)
-		}
-		if err == nil {
-			n.storeKeys.Store(&keys)
-		}
-		return err
-	}, File{n.config.StoreKeyFile, secret.ReadFile})
+// storeKeys holds the keys with which a node encrypts its records, and keeps them registered in the store.
+type storeKeys struct {
+	node      string
+	store     store.Store // set once it is open
+	current   atomic.Pointer[encryption.Keys]
+	lastCheck atomic.Pointer[error] // the last result of check that the store has confirmed
 }
 
-// checkStoreKeys returns an error if the store has records that this node cannot decrypt. It runs periodically, because
+func (k *storeKeys) get() encryption.Keys { return *k.current.Load() }
+
+// load loads the key file and registers it for hot reloading.
+func (k *storeKeys) load(path string, files *Reloader) error {
+	if path == "" {
+		k.current.Store(new(encryption.Off()))
+		return nil
+	}
+	return files.Add("store.key-file", func(texts [][]byte) error {
+		keys, err := encryption.Parse(texts[0])
+		if err == nil && k.current.Load() != nil { // check registers the initial keys once the store is up
+			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)
+			defer cancel()
+			err = keyregistry.Register(ctx, k.store, keys, k.node)
+		}
+		if err == nil {
+			k.current.Store(&keys)
+		}
+		return err
+	}, File{path, secret.ReadFile})
+}
+
+// check returns an error if the store has records that this node cannot decrypt. It runs periodically, because
 // a peer may start using a new key. If the store fails, the previous result stands.
-func (n *Node) checkStoreKeys(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+func (k *storeKeys) check(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, identity.CheckTimeout)
 	defer cancel()
-	keys := *n.storeKeys.Load()
-	err := keyregistry.Register(ctx, n.store, keys, n.config.Name)
+	keys := k.get()
+	err := keyregistry.Register(ctx, k.store, keys, k.node)
 	if err == nil || errors.Is(err, encryption.ErrNoKey) {
-		n.storeWatch.keyCheck.Store(new(err))
-	} else if previous := n.storeWatch.keyCheck.Load(); previous != nil {
+		k.lastCheck.Store(new(err))
+	} else if previous := k.lastCheck.Load(); previous != nil {
 		err = *previous
 	} else {
 		err = nil // the health probes report the failure
 	}
 	// A node that waits for its peers announces too, since they may be waiting for it.
 	if err == nil || errors.Is(err, keyregistry.ErrPeerKey) {
-		_ = keyregistry.Announce(ctx, n.store, keys, n.config.Name) // retried by the next check
+		_ = keyregistry.Announce(ctx, k.store, keys, k.node) // retried by the next check
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/session"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -39,7 +40,7 @@ func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
 	k.Node, err = startAt(t, "n1", dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path })
 	k.must(err)
 	awaitState(t, k.Node, "ready")
-	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, *k.storeKeys.Load()) })
+	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, k.storeKeys.get()) })
 	made, err := k.Sessions().Create(t.Context(), session.Draft{})
 	k.must(err)
 	k.id = made.ID()
@@ -102,7 +103,7 @@ func TestStoreKeyRotatesWithoutDowntime(t *testing.T) {
 		if err := k.use(next); !errors.Is(err, encryption.ErrNoKey) {
 			t.Fatalf("reload without a key in use = %v, want ErrNoKey", err)
 		}
-		k.until(func() error { return k.encrypt(*k.storeKeys.Load()) })
+		k.until(func() error { return k.encrypt(k.storeKeys.get()) })
 		k.must(k.use(next))
 		if k.readable() != (next == "none") {
 			t.Errorf("with the key %s, the session is readable in the store: %v", next, k.readable())
@@ -139,8 +140,8 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	announcing.Go(func() {
-		time.Sleep(storeWatchInterval / 4)
-		if err := keyregistry.Announce(t.Context(), k.store, *k.storeKeys.Load(), "n1"); err != nil {
+		time.Sleep(identity.CheckInterval / 4)
+		if err := keyregistry.Announce(t.Context(), k.store, k.storeKeys.get(), "n1"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -160,12 +161,12 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	keys, err := encryption.Parse([]byte(secret.New().Encode() + "\nnone"))
 	k.must(err)
 
-	k.storeKeys.Store(&keys)
+	k.storeKeys.current.Store(&keys)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, ctx := range []context.Context{t.Context(), canceled} { // a store failure must not lift the refusal
-		if err := k.checkStoreKeys(ctx); !errors.Is(err, keyregistry.ErrPeerKey) {
-			t.Fatalf("checkStoreKeys() while n2 lacks the key = %v, want ErrPeerKey", err)
+		if err := k.storeKeys.check(ctx); !errors.Is(err, keyregistry.ErrPeerKey) {
+			t.Fatalf("storeKeys.check() while n2 lacks the key = %v, want ErrPeerKey", err)
 		}
 	}
 	k.until(func() error {
@@ -174,8 +175,8 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 		}
 		return nil
 	})
-	n2.storeKeys.Store(&keys)
-	k.until(func() error { return errors.Join(n2.checkStoreKeys(t.Context()), k.checkStoreKeys(t.Context())) })
+	n2.storeKeys.current.Store(&keys)
+	k.until(func() error { return errors.Join(n2.storeKeys.check(t.Context()), k.storeKeys.check(t.Context())) })
 }
 
 func TestBackupNeedsItsKey(t *testing.T) {
@@ -193,7 +194,7 @@ func TestBackupNeedsItsKey(t *testing.T) {
 	if err := restore(encryption.Off()); !errors.Is(err, encryption.ErrNoKey) {
 		t.Fatalf("Restore() without the key = %v, want ErrNoKey", err)
 	}
-	k.must(restore(*k.storeKeys.Load()))
+	k.must(restore(k.storeKeys.get()))
 	restored := startKeyed(t, dir, key)
 	read, err := restored.Sessions().Load(t.Context(), k.id, session.LoadOptions{})
 	k.must(err)

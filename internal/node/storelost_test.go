@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/session"
+	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 	"klatch/store"
@@ -52,9 +53,9 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 
 func TestMissInEmptiedStoreIsNotReportedAsNotFound(t *testing.T) {
 	n := readyAt(t, t.TempDir())
-	noError(t, n.store.Delete(t.Context(), idKey, store.Any))
-	misses := &confirmedMisses{Store: n.observed, raw: n.store, pin: &n.storePin}
-	key := idKey
+	noError(t, n.store.Delete(t.Context(), identity.Key(), store.Any))
+	misses := n.storage.identity.ConfirmMisses(n.storage.observed)
+	key := identity.Key()
 	key.Kind = 's'
 	if _, err := misses.Get(t.Context(), key); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Get = %v, want ErrUnavailable", err)

@@ -11,6 +11,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/clock"
+	"klatch/internal/record"
 	"klatch/proto"
 )
 
@@ -30,10 +31,18 @@ const (
 
 var hotKeysMethod = cluster.Method[struct{}, []string]{Name: "records.hot-keys"}
 
-func (e *engine) serveHotKeys(context.Context, struct{}) (keys []string, _ error) {
+// warmer exchanges the keys of the most used records with peers.
+type warmer struct {
+	records *record.Engine
+	cluster *cluster.Cluster
+	inSync  func() bool
+	logger  *zap.Logger
+}
+
+func (w warmer) serveHotKeys(context.Context, struct{}) (keys []string, _ error) {
 	const overhead = 2 // of a string in msgpack
 	room := maxHotKeyBytes
-	for _, key := range e.records.Hottest() {
+	for _, key := range w.records.Hottest() {
 		wire := key.Wire()
 		room -= len(wire) + overhead
 		if room < 0 {
@@ -44,36 +53,32 @@ func (e *engine) serveHotKeys(context.Context, struct{}) (keys []string, _ error
 	return keys, nil
 }
 
-// warmUp fills the near cache with the records that the peers use, and then closes n.warm. It gives up at any failure,
-// since requests fill the cache too.
-func (n *Node) warmUp(ctx context.Context) {
-	defer close(n.warm)
-	if !n.replicates() || !await(ctx, n.cluster.Searched()) || !await(ctx, n.discovery.tried) {
-		return
-	}
+// run fills the near cache with the records that the peers use. It gives up at any failure, since requests fill the
+// cache too.
+func (w warmer) run(ctx context.Context) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, warmUpTimeout)
 	defer cancel()
-	keys := n.hotKeysOfPeers(ctx)
+	keys := w.hotKeysOfPeers(ctx)
 	if len(keys) == 0 {
 		return
 	}
-	n.awaitSync(ctx)
-	err := n.records.Prefetch(ctx, keys)
-	n.logger.Info("warmed up the near cache", zap.Int("keys", len(keys)), zap.Bool("complete", err == nil),
+	w.awaitSync(ctx)
+	err := w.records.Prefetch(ctx, keys)
+	w.logger.Info("warmed up the near cache", zap.Int("keys", len(keys)), zap.Bool("complete", err == nil),
 		zap.Stringer("took", time.Since(began).Round(time.Millisecond)))
 }
 
 // hotKeysOfPeers returns the distinct keys of a few random peers that are ready.
-func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
+func (w warmer) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
 	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
 	defer cancel()
-	peers := cluster.Ready(n.cluster) // not this node, which is still joining
+	peers := cluster.Ready(w.cluster) // not this node, which is still joining
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	replies := make([][]string, min(len(peers), warmUpPeers))
 	var calls sync.WaitGroup
 	for i := range replies {
-		calls.Go(func() { replies[i], _ = cluster.Call(ctx, n.cluster, peers[i], hotKeysMethod, struct{}{}) })
+		calls.Go(func() { replies[i], _ = cluster.Call(ctx, w.cluster, peers[i], hotKeysMethod, struct{}{}) })
 	}
 	calls.Wait()
 	seen := map[proto.Key]bool{}
@@ -89,11 +94,11 @@ func (n *Node) hotKeysOfPeers(ctx context.Context) (keys []proto.Key) {
 // awaitSync waits briefly until the node is in sync. Earlier entries would be wasted, because each peer's first message
 // raises the staleness barrier. If a peer is unresponsive, prefetching is still worthwhile, because the engine reads
 // the entries again when that is over.
-func (n *Node) awaitSync(ctx context.Context) {
+func (w warmer) awaitSync(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, warmUpPeerTimeout)
 	defer cancel()
 	for clock.Sleep(ctx, 10*time.Millisecond) == nil {
-		if n.publisher.InSync(n.now()) {
+		if w.inSync() {
 			return
 		}
 	}

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{
 		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
-		"internal/purge",
+		"internal/purge", "internal/storage/identity",
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
@@ -17,25 +15,6 @@ import (
 var ErrInUse = errors.New("the store is not empty")
 
 var idKey = identity.Key()
-
-const (
-	// maxFailing is how long a restore tolerates an unavailable store. It is long enough for nodes that hold
-	// data to restart.
-	maxFailing = time.Minute
-	retryEvery = 500 * time.Millisecond
-)
-
-// retry repeats an idempotent step while the store is unavailable, for up to maxFailing.
-func retry(ctx context.Context, step func() error) error {
-	for began := time.Now(); ; {
-		err := step()
-		temporary := errors.Is(err, store.ErrAmbiguous) ||
-			errors.Is(err, store.ErrUnavailable) && !errors.Is(err, store.ErrReplaced)
-		if !temporary || time.Since(began) > maxFailing || clock.Sleep(ctx, retryEvery) != nil {
-			return err
-		}
-	}
-}
 
 // target is a store together with the ID that this command last read or set. All writes are pinned to that ID, so if
 // two commands race on one store, only the later one succeeds.
@@ -53,30 +32,15 @@ func newTarget(ctx context.Context, s store.Store) (*target, error) {
 	return &target{s, id}, nil
 }
 
-func (t *target) pinned(ctx context.Context) context.Context {
-	if t.id == "" {
-		return ctx
-	}
-	return store.WithPin(ctx, t.id.Pin())
-}
+func (t *target) pinned(ctx context.Context) context.Context { return t.id.Pinned(ctx) }
 
 // mark assigns a random store ID with the given mark.
 func (t *target) mark(ctx context.Context, mark identity.Mark) error {
 	return t.setID(ctx, identity.NewID(mark))
 }
 
-// setID ignores cancellation, so that an interrupted command knows what state it leaves the store in.
 func (t *target) setID(ctx context.Context, id identity.ID) error {
-	ctx = context.WithoutCancel(ctx)
-	next := record{key: idKey, value: []byte(id)}
-	err := retry(ctx, func() error {
-		err := put(t.pinned(ctx), t, next, store.Any)
-		if errors.Is(err, store.ErrReplaced) { // an earlier attempt may have been applied: write again to confirm it
-			again := target{t.Store, id}
-			err = put(again.pinned(ctx), t, next, store.Any)
-		}
-		return err
-	})
+	err := identity.Replace(ctx, t.Store, t.id, id)
 	if err == nil {
 		t.id = id
 	}

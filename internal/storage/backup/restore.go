@@ -92,7 +92,8 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	if err := r.putAll(ctx, to, in, versions); err != nil {
 		return err
 	}
-	if err := retry(ctx, func() error { return keyregistry.RetireOthers(to.pinned(ctx), to, r.Keys) }); err != nil {
+	err = identity.Retry(ctx, func() error { return keyregistry.RetireOthers(to.pinned(ctx), to, r.Keys) })
+	if err != nil {
 		return err
 	}
 	if watched {
@@ -149,14 +150,14 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 	}
 	ctx = context.WithoutCancel(ctx) // the output already says that the records are saved
 	note := record{key: savedKey, value: []byte(path)}
-	return retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any) })
+	return identity.Retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any) })
 }
 
 // deleteOthers frees space by deleting the records that are not in the backup. It passes every stored record to
 // versions.
 func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents, versions *versions) error {
 	var others []proto.Key
-	err := retry(ctx, func() error {
+	err := identity.Retry(ctx, func() error {
 		others = nil
 		_, err := scan(ctx, to.Store, func(one record) error {
 			versions.observe(one.key, one.value)
@@ -177,7 +178,8 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 			one := record{key: key, value: r.Keys.Encrypt(key, purges)}
 			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any) }
 		}
-		if w.run(func(ctx context.Context) error { return retry(ctx, func() error { return write(ctx) }) }) != nil {
+		retried := func(ctx context.Context) error { return identity.Retry(ctx, func() error { return write(ctx) }) }
+		if w.run(retried) != nil {
 			break
 		}
 	}
@@ -200,7 +202,7 @@ func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, vers
 		r.Written()
 		return w.run(func(ctx context.Context) error {
 			one.value = r.Keys.Encrypt(one.key, versions.renew(one.key, value))
-			return retry(ctx, func() error { return put(ctx, to, one, store.Any) })
+			return identity.Retry(ctx, func() error { return put(ctx, to, one, store.Any) })
 		})
 	})
 	return cmp.Or(w.wait(), err)

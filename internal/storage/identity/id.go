@@ -1,4 +1,3 @@
-// Package identity answers a node's question "is this still my store?".
 package identity
 
 import (
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -50,14 +50,113 @@ func (id ID) Mark() Mark {
 // Restoring reports whether a restore has begun and not finished. Nodes must not use such a store.
 func (id ID) Restoring() bool { return id.Mark() == Frozen || id.Mark() == Partial }
 
-// Pin returns the precondition that the store has this ID.
-func (id ID) Pin() store.Pin { return store.Pin{Tenant: proto.DefaultTenant, ID: string(id)} }
+func (id ID) pin() store.Pin { return store.Pin{Tenant: proto.DefaultTenant, ID: string(id)} }
+
+// Pinned returns a context whose writes succeed only while the store has this ID. The empty ID sets no condition.
+func (id ID) Pinned(ctx context.Context) context.Context {
+	if id == "" {
+		return ctx
+	}
+	return store.WithPin(ctx, id.pin())
+}
 
 // Read returns the ID of s, which is empty if no node has used the store yet.
 func Read(ctx context.Context, s store.Store) (ID, error) {
-	record, err := s.Get(ctx, Key())
+	stored, err := s.Get(ctx, Key())
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return "", fmt.Errorf("read the store ID: %w", err)
 	}
-	return ID(record.Value), nil
+	return ID(stored.Value), nil
+}
+
+// Ensure returns the ID of s. If the store has none, Ensure writes first, or returns store.ErrNotFound if first is
+// empty. It replaces a corrupt ID.
+func Ensure(ctx context.Context, s store.Store, first ID) (ID, error) {
+	next := first
+	ids := record.Uncached[ID]{
+		Store: s, Decode: func(b []byte) (ID, error) { return ID(b), nil },
+		Corrupt: func() ID {
+			next = NewID(Restored) // the store was not emptied, so nodes adopt this ID
+			return ""
+		},
+	}
+	id, err := record.Update(ctx, ids, Key(), func(known ID) (*record.Write[ID], error) {
+		if known != "" {
+			return nil, nil
+		}
+		if next == "" {
+			return nil, store.ErrNotFound
+		}
+		return &record.Write[ID]{Value: next, Encoded: []byte(next), TTL: store.Forever}, nil
+	})
+	if err != nil {
+		return "", fmt.Errorf("read the store ID: %w", err)
+	}
+	return id, nil
+}
+
+// creation records when and where a node initialized an empty store.
+type creation struct {
+	at    int64  // Unix milliseconds
+	place uint32 // a hash of the file's path and identity; 0 without a file
+}
+
+const creationFormat = "auto-%d-%08x-"
+
+func (c creation) id(random string) ID {
+	return ID(fmt.Sprintf(creationFormat, c.at, c.place) + random)
+}
+
+// creation returns false for an ID that an operator's command has assigned.
+func (id ID) creation() (c creation, automatic bool) {
+	_, err := fmt.Sscanf(string(id), creationFormat, &c.at, &c.place)
+	return c, err == nil
+}
+
+// instance tells a store from its copies, which have the same ID. Nodes share a store only if their instances are
+// equal.
+type instance struct {
+	id    ID
+	local bool   // only one host can use the store
+	file  string // the identity of a local store's file; empty if it is in memory
+}
+
+// expectation is the store that a cluster has used.
+type expectation struct {
+	id    ID
+	since int64 // when a node first used it, in Unix milliseconds
+}
+
+func (e expectation) encode() string { return fmt.Sprintf("%s %d", e.id, e.since) }
+
+// decodeExpectation returns the zero value for malformed input.
+func decodeExpectation(text string) (e expectation) {
+	if _, err := fmt.Sscanf(text, "%s %d", &e.id, &e.since); err != nil {
+		return expectation{}
+	}
+	return e
+}
+
+// announcement is what a node gossips as [proto.NodeMeta.StoreID]. At most one field is set.
+type announcement struct {
+	uses instance
+	lost expectation
+}
+
+func (a announcement) encode() string {
+	switch {
+	case a.lost.id != "":
+		return "lost " + a.lost.encode()
+	case a.uses.local:
+		return string(a.uses.id) + "@" + a.uses.file
+	}
+	return string(a.uses.id)
+}
+
+func announcementOf(meta proto.NodeMeta) announcement {
+	if text, ok := strings.CutPrefix(meta.StoreID, "lost "); ok {
+		return announcement{lost: decodeExpectation(text)}
+	}
+	id, file, local := strings.Cut(meta.StoreID, "@")
+	return announcement{uses: instance{ID(id), local, file}}
 }

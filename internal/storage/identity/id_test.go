@@ -1,23 +1,22 @@
-package node
+package identity
 
 import (
-	"crypto/rand"
 	"sync"
 	"testing"
 
 	"klatch/store/memory"
 )
 
-func TestStoreIDIsEqualOnAllNodes(t *testing.T) {
+func TestEnsureGivesAllNodesTheSameID(t *testing.T) {
 	s, other := memory.New(memory.Options{}), memory.New(memory.Options{})
 	defer s.Close()
 	defer other.Close()
-	ids := make([]string, 8)
+	ids := make([]ID, 8)
 	var nodes sync.WaitGroup
 	for i := range ids {
 		nodes.Go(func() {
 			var err error
-			if ids[i], err = storeID(t.Context(), s, rand.Text()); err != nil {
+			if ids[i], err = Ensure(t.Context(), s, NewID(Restored)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -28,7 +27,7 @@ func TestStoreIDIsEqualOnAllNodes(t *testing.T) {
 			t.Fatalf("ids differ: %q", ids)
 		}
 	}
-	if id, err := storeID(t.Context(), other, rand.Text()); err != nil || id == ids[0] {
+	if id, err := Ensure(t.Context(), other, NewID(Restored)); err != nil || id == ids[0] {
 		t.Errorf("another store has the id %q, %v", id, err)
 	}
 }

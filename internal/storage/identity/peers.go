@@ -1,13 +1,11 @@
-package node
+package identity
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/storage/identity"
 	"klatch/proto"
 )
 
@@ -18,11 +16,13 @@ const sharedStore = "--store=cluster:/var/lib/klatch"
 // only its own sessions.
 //
 // The cluster's store is that of its longest-serving node, so a node that joins with the wrong store never becomes
-// ready and the established nodes keep serving.
-func otherStore(members []cluster.Member) string {
+// ready and the established nodes keep serving. Peers that still have the former store are ignored, because they are
+// about to adopt the same restore.
+func otherStore(members []cluster.Member, former instance) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return !m.Alive || m.Meta.StoreID == "" || m.Meta.State == proto.Draining ||
-			identity.ID(m.Meta.StoreID).Restoring() || strings.HasPrefix(m.Meta.StoreID, lostPrefix)
+		uses := announcementOf(m.Meta).uses
+		return !m.Alive || m.Meta.State == proto.Draining || uses.id == "" || uses.id.Restoring() ||
+			!m.Self && uses == former
 	})
 	self := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self })
 	if self < 0 {
@@ -51,11 +51,12 @@ func joinedLast(m cluster.Member) int {
 
 // sameStoreAdvice returns instructions for pointing this node at another node's store.
 func sameStoreAdvice(other proto.NodeMeta) string {
-	if !isFile(other.StoreID) {
+	uses := announcementOf(other).uses
+	if !uses.local {
 		return "start it with --store=" + other.Store
 	}
 	file := other.Store
-	if strings.HasSuffix(other.StoreID, fileMark) {
+	if uses.file == "" {
 		file = "sqlite:PATH" // an in-memory store cannot be shared
 	}
 	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init bootstraps it, "+
