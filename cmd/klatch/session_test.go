@@ -37,7 +37,7 @@ func TestSessionDeleteReportsWhatItDid(t *testing.T) {
 				t.Errorf("session delete by %s = %q, %v, want success and %q: %t", form, out, err, want, valid)
 			}
 		}
-		_, err := run(t, "session", "get", "--admin", admin, "--", s.ID())
+		_, err = run(t, "session", "get", "--admin", admin, "--", s.ID())
 		if cli.IsProblem(err, "session-gone") != valid {
 			t.Errorf("session get after a delete by %s = %v, want gone: %t", form, err, valid)
 		}
