@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"
@@ -149,7 +149,7 @@ func cursorAfter(b *testing.B, admin string, n int) string {
 
 const sessionsPerUser = 4
 
-func seededID(i int) string   { return session.Secret(fmt.Sprint(i)).ID() }
+func seededID(i int) string   { return sessiondb.Secret(fmt.Sprint(i)).ID() }
 func seededUser(i int) string { return fmt.Sprint("user", i/sessionsPerUser) }
 
 // seedSessions writes logged-in sessions of about 300 bytes and their users' records to a new store. One in 100 is
@@ -161,7 +161,7 @@ func seedSessions(b *testing.B, path string, count int) {
 	}
 	defer db.Close()
 	now, clock := time.Now(), proto.NewClock(time.Now)
-	attributes := proto.Attributes{}.With(map[string]session.Value{"cart": session.Bytes(make([]byte, 200))}, nil)
+	attributes := proto.Attributes{}.With(map[string]sessiondb.Value{"cart": sessiondb.Bytes(make([]byte, 200))}, nil)
 	var changes []store.Change
 	put := func(kind proto.Kind, id string, value []byte, ttl time.Duration) {
 		changes = append(changes, store.Change{

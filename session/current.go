@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
 // Never disables a timeout.
-const Never time.Duration = session.Never
+const Never time.Duration = sessiondb.Never
 
 // Current is the session of an HTTP request, as returned by [From]. It is safe for concurrent use, even after the
 // handler has returned.
@@ -21,9 +21,9 @@ const Never time.Duration = session.Never
 //
 // Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
-type Current session.Current
+type Current sessiondb.Current
 
-func (c *Current) impl() *session.Current { return (*session.Current)(c) }
+func (c *Current) impl() *sessiondb.Current { return (*sessiondb.Current)(c) }
 
 // From returns the session of r. It never returns nil. A visitor without a session gets an empty one, which is stored,
 // and sent as a cookie, only once it has a value or a user.
@@ -33,15 +33,15 @@ func From(r *http.Request) *Current { return FromContext(r.Context()) }
 
 // FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver. It also
 // accepts a *gin.Context, but only until the handler returns: Gin then reuses it for other visitors' requests.
-func FromContext(ctx context.Context) *Current { return (*Current)(session.FromContext(ctx)) }
+func FromContext(ctx context.Context) *Current { return (*Current)(sessiondb.FromContext(ctx)) }
 
 // Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
 // is not a valid T, it returns the zero value and [ErrInvalid]. If the session cannot be loaded, it returns that error.
 func Get[T any, S *Current | *Session](s S, key string) (T, error) {
 	if c, ok := any(s).(*Current); ok {
-		return session.Get[T](c.impl(), key)
+		return sessiondb.Get[T](c.impl(), key)
 	}
-	return session.Get[T](any(s).(*Session).impl(), key)
+	return sessiondb.Get[T](any(s).(*Session).impl(), key)
 }
 
 // Load loads the session now, unless it is already loaded, and resets its idle timeout. Calling it is optional. Having
@@ -60,7 +60,7 @@ func (c *Current) Load(ctx context.Context) error { return c.impl().Load(ctx) }
 //
 // Pop returns [ErrInvalid] if the value is not a valid T, and otherwise fails like [Current.Save]. The value is then
 // kept, except that it may be lost after [ErrOutcomeUnknown].
-func Pop[T any](s *Current, key string) (T, error) { return session.Pop[T](s.impl(), key) }
+func Pop[T any](s *Current, key string) (T, error) { return sessiondb.Pop[T](s.impl(), key) }
 
 // String returns the string for key, or "" if the key is absent or holds another type.
 func (c *Current) String(key string) string { return c.impl().String(key) }

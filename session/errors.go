@@ -1,60 +1,60 @@
 package session
 
-import "klatch/internal/session"
+import "klatch/internal/sessiondb"
 
 // The errors of this package may be wrapped; test for them with [errors.Is]. A write that fails with any of them,
 // except ErrOutcomeUnknown, has not been applied.
 var (
 	// ErrNotFound means that no session has the given ID, or that it has expired.
-	ErrNotFound = session.ErrNotFound
+	ErrNotFound = sessiondb.ErrNotFound
 
 	// ErrGone means that the session expired or was deleted after it was loaded.
-	ErrGone = session.ErrGone
+	ErrGone = sessiondb.ErrGone
 
 	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
 	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
-	ErrReplaced = session.ErrReplaced
+	ErrReplaced = sessiondb.ErrReplaced
 
 	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
 	// setting session.conflict=strict.
-	ErrConflict = session.ErrConflict
+	ErrConflict = sessiondb.ErrConflict
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
 	// that too many requests are already waiting for it.
-	ErrLocked = session.ErrLocked
+	ErrLocked = sessiondb.ErrLocked
 
-	// ErrLeaseLost means that the caller's lock expired, for example during a network partition. Another request may
+	// ErrLockLost means that the caller's lock expired, for example during a network partition. Another request may
 	// have changed the session since.
-	ErrLeaseLost = session.ErrLeaseLost
+	ErrLockLost = sessiondb.ErrLockLost
 
 	// ErrTooLarge means that the session would exceed the setting session.max-bytes.
-	ErrTooLarge = session.ErrTooLarge
+	ErrTooLarge = sessiondb.ErrTooLarge
 
 	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.
-	ErrTooMany = session.ErrTooMany
+	ErrTooMany = sessiondb.ErrTooMany
 
 	// ErrInvalid means that an argument is out of range, or that a value cannot be encoded or decoded.
-	ErrInvalid = session.ErrInvalid
+	ErrInvalid = sessiondb.ErrInvalid
 
 	// ErrReadOnly means that a request matching the setting session.read-only tried to change or lock its session.
-	ErrReadOnly = session.ErrReadOnly
+	ErrReadOnly = sessiondb.ErrReadOnly
 
 	// ErrLate means that a handler changed its session after the response had started, or that one of its goroutines
 	// wrote to the response after the handler had returned.
-	ErrLate = session.ErrLate
+	ErrLate = sessiondb.ErrLate
 
 	// ErrClosed is the cause with which [Current.Watch] ends when the node drains or closes. The session is still
 	// valid.
-	ErrClosed = session.ErrClosed
+	ErrClosed = sessiondb.ErrClosed
 
 	// ErrNoMiddleware means that the request did not pass through the session middleware.
-	ErrNoMiddleware = session.ErrNoMiddleware
+	ErrNoMiddleware = sessiondb.ErrNoMiddleware
 
 	// ErrOutcomeUnknown means that the store's reply was lost, so the write may or may not have been applied. Load the
 	// session again to find out.
-	ErrOutcomeUnknown = session.ErrOutcomeUnknown
+	ErrOutcomeUnknown = sessiondb.ErrOutcomeUnknown
 )
 
 // Status returns the HTTP status code that suits an error from this package, such as 423 for [ErrLocked]. For any other
 // error, including a store failure, it returns 503.
-func Status(err error) int { return session.Status(err) }
+func Status(err error) int { return sessiondb.Status(err) }

@@ -5,15 +5,15 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
 // Manager gives access to sessions by ID or by user, outside of a request. Get one from klatch.Node.Sessions. A
 // Manager is safe for concurrent use.
-type Manager session.Manager
+type Manager sessiondb.Manager
 
-func (m *Manager) impl() *session.Manager { return (*session.Manager)(m) }
+func (m *Manager) impl() *sessiondb.Manager { return (*sessiondb.Manager)(m) }
 
 // Options control how a [Manager] accesses a session. With the zero value, a read may be served from the node's cache,
 // and the access resets the idle timeout.
@@ -26,10 +26,10 @@ type Options struct {
 	Passive bool
 }
 
-func (o Options) load() session.LoadOptions {
-	load := session.LoadOptions{After: o.After, Passive: o.Passive}
+func (o Options) load() sessiondb.LoadOptions {
+	load := sessiondb.LoadOptions{After: o.After, Passive: o.Passive}
 	if o.Latest {
-		load.Level = session.Latest
+		load.Level = sessiondb.Latest
 	}
 	return load
 }
@@ -48,13 +48,13 @@ type Draft struct {
 // be retrieved later. Create fails with [ErrInvalid], [ErrTooLarge], [ErrTooMany], [ErrOutcomeUnknown] or a store
 // error.
 func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie string, err error) {
-	values := make(map[string]session.Value, len(draft.Values))
+	values := make(map[string]sessiondb.Value, len(draft.Values))
 	for key, value := range draft.Values {
-		if values[key], err = session.Encode(key, value); err != nil {
+		if values[key], err = sessiondb.Encode(key, value); err != nil {
 			return nil, "", err
 		}
 	}
-	created, err := m.impl().Create(ctx, session.Draft{
+	created, err := m.impl().Create(ctx, sessiondb.Draft{
 		Attributes: values, User: draft.User, Label: draft.Label,
 		Idle: draft.IdleTimeout, Absolute: draft.AbsoluteTimeout,
 	})
@@ -74,20 +74,20 @@ func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, 
 // in first, Update calls change again with the newer state, so change must have no side effects. If change returns an
 // error, nothing is written and Update returns that error, wrapped.
 func (m *Manager) Update(ctx context.Context, id string, opts Options, change func(*Session) error) (*Session, error) {
-	s, err := m.impl().Update(ctx, id, opts.load(), session.CommitOptions{Passive: opts.Passive},
-		func(s *session.Session) error { return change((*Session)(s)) })
+	s, err := m.impl().Update(ctx, id, opts.load(), sessiondb.CommitOptions{Passive: opts.Passive},
+		func(s *sessiondb.Session) error { return change((*Session)(s)) })
 	return (*Session)(s), err
 }
 
 // UpdateLocked is like [Manager.Update], but calls change at most once, while holding the session's cluster-wide lock.
 // Use it if change has side effects. Other writers wait in the meantime, and the lock is renewed automatically.
 //
-// If the lock is lost, the context passed to change is canceled with the cause [ErrLeaseLost], and nothing is written.
+// If the lock is lost, the context passed to change is canceled with the cause [ErrLockLost], and nothing is written.
 // UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lock-wait.
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
 ) (*Session, error) {
-	lease, err := m.impl().Locker().Acquire(ctx, id, session.LeaseOptions{After: opts.After, Passive: opts.Passive})
+	lease, err := m.impl().Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (m *Manager) UpdateLocked(
 	go func() {
 		select {
 		case <-lease.Lost():
-			cancel(ErrLeaseLost)
+			cancel(ErrLockLost)
 		case <-locked.Done():
 		}
 	}()
@@ -106,7 +106,7 @@ func (m *Manager) UpdateLocked(
 	if err := change(locked, (*Session)(s)); err != nil {
 		return nil, err
 	}
-	if err := m.impl().Commit(ctx, s, session.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
+	if err := m.impl().Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
 		return nil, err
 	}
 	return (*Session)(s), nil
@@ -128,7 +128,7 @@ func (m *Manager) Delete(ctx context.Context, id string) error {
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
 // so keep it off the request path. It returns [errors.ErrUnsupported] if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	return m.impl().List(ctx, func(s *session.Session) error { return visit((*Session)(s)) })
+	return m.impl().List(ctx, func(s *sessiondb.Session) error { return visit((*Session)(s)) })
 }
 
 // Device describes one session of a user, as shown on a "Your devices" page.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
 )
@@ -147,13 +147,13 @@ func TestUpdateLockedCancelsWhenLeaseIsLost(t *testing.T) {
 			return context.Cause(ctx)
 		}
 		_, err := nodes[0].UpdateLocked(t.Context(), s.ID(), session.Options{}, deleteAndWait)
-		if !errors.Is(err, session.ErrLeaseLost) {
-			t.Errorf("UpdateLocked() = %v, want ErrLeaseLost", err)
+		if !errors.Is(err, session.ErrLockLost) {
+			t.Errorf("UpdateLocked() = %v, want ErrLockLost", err)
 		}
 	})
 }
 
-func withSession(m *isession.Manager, next http.Handler) http.Handler {
-	mw := isession.NewMiddleware(isession.MiddlewareOptions{})
+func withSession(m *sessiondb.Manager, next http.Handler) http.Handler {
+	mw := sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
 }

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // Session is a snapshot of a session obtained from a [Manager]. Read its values with [Get]. Changes are saved only when
 // they are made by the function passed to [Manager.Update] or [Manager.UpdateLocked]. A Session is safe for concurrent
 // use.
-type Session session.Session
+type Session sessiondb.Session
 
-func (s *Session) impl() *session.Session { return (*session.Session)(s) }
+func (s *Session) impl() *sessiondb.Session { return (*sessiondb.Session)(s) }
 
 // ID returns the session's ID, which is not a secret.
 func (s *Session) ID() string { return s.impl().ID() }
@@ -31,7 +31,7 @@ func (s *Session) Keys() []string { return s.impl().Keys() }
 
 // Set sets the value for key. It returns [ErrInvalid] if [encoding/json.Marshal] cannot encode value.
 func (s *Session) Set(key string, value any) error {
-	encoded, err := session.Encode(key, value)
+	encoded, err := sessiondb.Encode(key, value)
 	if err == nil {
 		s.impl().Set(key, encoded)
 	}

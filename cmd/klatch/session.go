@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/cli"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/terminal"
 )
 
@@ -21,7 +21,7 @@ import (
 func idsLast(args []string) []string {
 	var ids []string
 	others := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
-		isID := strings.HasPrefix(arg, "-") && session.ValidID(arg)
+		isID := strings.HasPrefix(arg, "-") && sessiondb.ValidID(arg)
 		if isID {
 			ids = append(ids, arg)
 		}
@@ -48,10 +48,10 @@ func newSession() *cobra.Command {
 // secret looks like an ID, and is tried first to keep it out of URLs. id is empty only if arg is malformed.
 func getSession(ctx context.Context, c *cli.Client, arg string) (id string, text []byte, err error) {
 	value := arg[strings.Index(arg, "=")+1:]
-	ids := []string{session.Secret(value).ID(), value}
-	if token, ok := session.ParseToken(value); !ok {
+	ids := []string{sessiondb.Secret(value).ID(), value}
+	if token, ok := sessiondb.ParseToken(value); !ok {
 		return "", nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")
-	} else if !session.ValidID(value) {
+	} else if !sessiondb.ValidID(value) {
 		ids = []string{token.Secret.ID()}
 	}
 	for _, id = range ids {

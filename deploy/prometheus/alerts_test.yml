@@ -16,7 +16,7 @@ tests:
       - {series: 'klatch_bus_bypass_seconds_total{job="klatch",instance="n1"}', values: "0+1x60"}
       - {series: 'klatch_http_requests_total{job="klatch",instance="n1",listener="proxy",code="2xx"}', values: "0+1000x60"}
       - {series: 'klatch_http_requests_total{job="klatch",instance="n1",listener="proxy",code="5xx"}', values: "0+10x60"}
-      - {series: 'klatch_lease_wait_duration_seconds_sum{job="klatch",instance="n1",holder="request"}', values: "0+60x60"}
+      - {series: 'klatch_lock_wait_duration_seconds_sum{job="klatch",instance="n1",holder="request"}', values: "0+60x60"}
       - {series: 'klatch_http_cache_hits_total{job="klatch",instance="n1",tenant="default"}', values: "0+900x60"}
       - {series: 'klatch_http_cache_misses_total{job="klatch",instance="n1",tenant="default",reason="miss"}', values: "0+100x60"}
       - {series: 'klatch_tls_certificate_expiry_timestamp_seconds{job="klatch",instance="n1",file="a.pem"}', values: "9999999x60"}
@@ -37,7 +37,7 @@ tests:
       - {series: 'klatch_bus_bypass_seconds_total{job="klatch",instance="n1"}', values: "0+30x60"}
       - {series: 'klatch_http_requests_total{job="klatch",instance="n1",listener="proxy",code="2xx"}', values: "0+1000x60"}
       - {series: 'klatch_http_requests_total{job="klatch",instance="n1",listener="proxy",code="5xx"}', values: "0+1000x60"}
-      - {series: 'klatch_lease_wait_duration_seconds_sum{job="klatch",instance="n1",holder="request"}', values: "0+600x60"}
+      - {series: 'klatch_lock_wait_duration_seconds_sum{job="klatch",instance="n1",holder="request"}', values: "0+600x60"}
       - {series: 'klatch_http_cache_hits_total{job="klatch",instance="n1",tenant="default"}', values: "0+900x40 36000x20"}
       - {series: 'klatch_http_cache_misses_total{job="klatch",instance="n1",tenant="default",reason="miss"}', values: "0+100x40 4100+1000x20"}
       - {series: 'klatch_tls_certificate_expiry_timestamp_seconds{job="klatch",instance="n1",file="a.pem"}', values: "86400x60"}

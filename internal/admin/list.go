@@ -7,7 +7,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // Session describes a session in a listing.
@@ -23,9 +23,9 @@ type Session struct {
 }
 
 // ListSessions returns a page of a tenant's live sessions.
-func ListSessions(ctx context.Context, t *node.Tenant, f session.Filter, p pager.Paging) (pager.Page[Session], error) {
+func ListSessions(ctx context.Context, t *node.Tenant, f sessiondb.Filter, p pager.Paging) (pager.Page[Session], error) {
 	page, err := t.Sessions.Browse(ctx, f, p)
-	return convert(page, func(s session.Summary) Session {
+	return convert(page, func(s sessiondb.Summary) Session {
 		return Session{
 			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes,
 			Created: s.Created.UTC(), LastAccess: s.LastAccess.UTC(), Expires: s.Expires.UTC(),
@@ -43,7 +43,7 @@ type User struct {
 // ListUsers returns a page of a tenant's users whose names start with prefix.
 func ListUsers(ctx context.Context, t *node.Tenant, prefix string, p pager.Paging) (pager.Page[User], error) {
 	page, err := t.Sessions.Users().Browse(ctx, prefix, p)
-	return convert(page, func(u session.UserSummary) User {
+	return convert(page, func(u sessiondb.UserSummary) User {
 		return User{Name: u.Name, Sessions: u.Sessions, LastLogin: u.LastLogin.UTC()}
 	}), err
 }

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // Call is one request to the API. It is passed by value, which keeps it off the heap.
@@ -27,7 +27,7 @@ type Call struct {
 	W http.ResponseWriter
 
 	Caller    *access.Token       // nil if the operation needs no token
-	cookie    session.Token       // from the Klatch-Session header; see readCookie
+	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil if the request is small; see withMemory
 

@@ -2,7 +2,7 @@ package api
 
 import (
 	"klatch/internal/http/problem"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 const (
@@ -20,8 +20,8 @@ func (c *Call) readCookie() error {
 			sessionHeader)
 	}
 	var ok bool
-	if c.cookie, ok = session.ParseToken(value); !ok {
-		return session.ErrNotFound // not 400: a browser may send any cookie
+	if c.cookie, ok = sessiondb.ParseToken(value); !ok {
+		return sessiondb.ErrNotFound // not 400: a browser may send any cookie
 	}
 	c.SetPathValue("id", c.cookie.Secret.ID())
 	return nil
@@ -39,14 +39,14 @@ func (c Call) rotateSession() error {
 		return err
 	}
 	c.Annotate(nameField("user", login.User))
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{After: c.cookie.Version})
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), sessiondb.LoadOptions{After: c.cookie.Version})
 	if err != nil {
 		return err
 	}
 	s.Authenticate(c.cookie.Secret)
 	s.Remember(c.cookie.Remember)
 	unconfirmed, err := c.Sessions.Rotate(c.Context(), s,
-		session.Login{User: login.User, Label: login.Label, Remember: login.Remember})
+		sessiondb.Login{User: login.User, Label: login.Label, Remember: login.Remember})
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (c Call) rotateSession() error {
 
 // renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
 // Klatch-Session header.
-func (c Call) renewCookie(s *session.Session) {
+func (c Call) renewCookie(s *sessiondb.Session) {
 	s.Remember(c.cookie.Remember)
 	if s.Authenticate(c.cookie.Secret) && !c.Sessions.Rotated(c.Context(), s) && s.Token() != c.cookie {
 		c.setCookie(s)
@@ -66,6 +66,6 @@ func (c Call) renewCookie(s *session.Session) {
 }
 
 // setCookie sends the cookie for s, or a deletion cookie if s is nil.
-func (c Call) setCookie(s *session.Session) {
+func (c Call) setCookie(s *sessiondb.Session) {
 	c.SetHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // browser simulates a browser and its web application, which relays cookies between the browser and the API.
@@ -64,7 +64,7 @@ func TestCookieSessionLifecycle(t *testing.T) {
 	r := newRig(t)
 	_, created := r.create(`{"attributes":{"n":1}}`)
 	b, location := newBrowser(r, created), ""
-	token, ok := session.ParseToken(b.cookie.Value)
+	token, ok := sessiondb.ParseToken(b.cookie.Value)
 	if !ok || string(token.Secret) != created.body["secret"] || !b.cookie.HttpOnly || b.cookie.Secure {
 		t.Fatalf("cookie = %v, want HttpOnly, not Secure, with the secret in %s", b.cookie, created.text)
 	}
@@ -89,13 +89,13 @@ func TestCookieSessionLifecycle(t *testing.T) {
 		if !strings.Contains(got.text, step.want) || set != step.setCookie {
 			t.Errorf("%s %s: cookie set %t, want %t: %s", step.method, step.path, set, step.setCookie, got.text)
 		}
-		old, _ := session.ParseToken(before)
-		now, _ := session.ParseToken(b.cookie.Value)
+		old, _ := sessiondb.ParseToken(before)
+		now, _ := sessiondb.ParseToken(b.cookie.Value)
 		rotated := now.Secret != old.Secret
 		if rotated != (strings.HasSuffix(step.path, "rotate") || step.method == http.MethodDelete) {
 			t.Errorf("%s %s: secret changed = %t, want %t", step.method, step.path, rotated, !rotated)
 		}
-		for _, secret := range []session.Secret{old.Secret, now.Secret} {
+		for _, secret := range []sessiondb.Secret{old.Secret, now.Secret} {
 			if secret != "" && strings.Contains(got.text, string(secret)) {
 				t.Errorf("%s %s leaks the secret: %s", step.method, step.path, got.text)
 			}

@@ -17,7 +17,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -96,7 +96,7 @@ func (c Call) recordOf(result any, content []byte) *proto.Operation {
 	var versions []proto.Version
 	c.respond(resp, func(c Call) error {
 		switch done := result.(type) {
-		case *session.Session:
+		case *sessiondb.Session:
 			c.SetETag(done.Version())
 		case []document.Written:
 			switch c.Method {
@@ -176,7 +176,7 @@ func (c Call) replayHeader(done *proto.Operation) {
 // replaySession responds with the ETag of the original write and the session as it is now. It reads the store, so that
 // it reveals nothing after a logout.
 func (c Call) replaySession(done *proto.Operation) error {
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), session.LoadOptions{Level: record.Latest, Passive: true})
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), sessiondb.LoadOptions{Level: record.Latest, Passive: true})
 	if errors.Is(err, store.ErrUnavailable) {
 		return store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
 	} else if err != nil {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -324,16 +324,16 @@ func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 
 func TestIdempotencyWithWriteBehind(t *testing.T) {
 	r := newRig(t)
-	engine := r.manager.Tenant("async", session.Settings{WriteBehind: true, MaxBytes: 64 << 10})
+	engine := r.manager.Tenant("async", sessiondb.Settings{WriteBehind: true, MaxBytes: 64 << 10})
 	r.api.Tenants.(only).Sessions = *engine
 	path, created := r.create(`{"attributes":{"n":0}}`)
-	s, err := engine.Load(t.Context(), created.body["id"].(string), session.LoadOptions{})
+	s, err := engine.Load(t.Context(), created.body["id"].(string), sessiondb.LoadOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Add("n", 1)
 	// Returns before the write reaches the store.
-	if err := engine.Commit(t.Context(), s, session.CommitOptions{}); err != nil {
+	if err := engine.Commit(t.Context(), s, sessiondb.CommitOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	first := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
@@ -416,6 +416,6 @@ func TestIdempotencyReplayWithUnreadableSession(t *testing.T) {
 		}
 		return op.Apply()
 	})
-	r.expectProblem(session.Status(store.ErrAmbiguous), "outcome-unknown", http.MethodPost, path+"/add", `{"n":1}`,
+	r.expectProblem(sessiondb.Status(store.ErrAmbiguous), "outcome-unknown", http.MethodPost, path+"/add", `{"n":1}`,
 		opKey)
 }

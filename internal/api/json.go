@@ -17,7 +17,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/http/problem"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // errEncoding reports that a response body cannot be encoded, which is a bug.
@@ -167,7 +167,7 @@ func (d *duration) UnmarshalJSON(text []byte) error {
 	case string(text) == "null":
 		return nil
 	case json.Unmarshal(text, &word) == nil && word == "never":
-		*d = duration(session.Never)
+		*d = duration(sessiondb.Never)
 		return nil
 	case json.Unmarshal(text, &word) == nil:
 		if parsed, err := time.ParseDuration(word); err == nil && parsed >= time.Nanosecond {
@@ -211,9 +211,9 @@ func (p *maxWait) UnmarshalJSON(text []byte) error {
 		return nil
 	}
 	var d duration
-	if err := d.UnmarshalJSON(text); err != nil || d < 0 || time.Duration(d) > session.MaxLeaseWait {
+	if err := d.UnmarshalJSON(text); err != nil || d < 0 || time.Duration(d) > sessiondb.MaxLeaseWait {
 		return fmt.Errorf(`wait %.40s: use a form like "5s" or a number of seconds, up to %s, or 0 not to wait`,
-			text, session.MaxLeaseWait)
+			text, sessiondb.MaxLeaseWait)
 	}
 	*p = maxWait(d)
 	return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/http/problem"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -20,7 +20,7 @@ func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
 	if wait == 0 {
 		wait = c.Sessions.LeaseWait()
 	}
-	return c.SetTimeout(requestTimeout + min(max(wait, 0), session.MaxLeaseWait))
+	return c.SetTimeout(requestTimeout + min(max(wait, 0), sessiondb.MaxLeaseWait))
 }
 
 // acquireLease locks a session on behalf of a client.
@@ -34,7 +34,7 @@ func (c Call) acquireLease() error {
 	}
 	defer c.allowWait(time.Duration(body.Wait))()
 	id := c.PathValue("id")
-	token, s, err := c.Sessions.Locker().AcquireForClient(c.Context(), id, session.LeaseOptions{
+	token, s, err := c.Sessions.Locker().AcquireForClient(c.Context(), id, sessiondb.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: c.cookie.Version,
 	})
 	if err != nil {
@@ -44,7 +44,7 @@ func (c Call) acquireLease() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
 		_ = c.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
-		return session.ErrLocked
+		return sessiondb.ErrLocked
 	}
 	c.SetETag(s.Version())
 	return c.writeLease(token, sessionJSON(s, ""))

@@ -15,7 +15,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/store"
@@ -77,10 +77,10 @@ func TestLostLeaseIsRejected(t *testing.T) {
 		late, _ := r.lock(path, `{"ttl":"100ms"}`)
 		current, _ := r.lock(path, "") // blocks until the first lock expires
 		for _, lease := range []string{late, "Klatch-Lease: 1"} {
-			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPatch, path, `{"n":7}`, lease)
-			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
-			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodPut, path+"/lease", "", lease)
-			r.expectProblem(http.StatusConflict, "lease-lost", http.MethodDelete, path+"/lease", "", lease)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPatch, path, `{"n":7}`, lease)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"/lease", "", lease)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodDelete, path+"/lease", "", lease)
 		}
 		got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current)
 		if !strings.Contains(got.text, `{"m":1,"n":1}`) {
@@ -136,12 +136,12 @@ func onVirtualTime(
 		kept := memory.New(memory.Options{})
 		defer kept.Close()
 		engine := record.New(record.Options{Store: wrap(kept), Publisher: fake.Publisher{}, Node: "n1", Writer: 1})
-		manager, err := session.New(session.Options{Records: engine})
+		manager, err := sessiondb.New(sessiondb.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer manager.Close()
-		s, err := manager.Create(t.Context(), session.Draft{})
+		s, err := manager.Create(t.Context(), sessiondb.Draft{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/http/problem"
 	"klatch/internal/record/pager"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // Listing returns an operation that pages through the selected tenant's data.
@@ -69,7 +69,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 	if maxAge > 0 && minAge > maxAge {
 		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
 	}
-	filter := session.Filter{User: c.URL.Query().Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
+	filter := sessiondb.Filter{User: c.URL.Query().Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
 	page, err := admin.ListSessions(c.Context(), c.Tenant, filter, paging)
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -36,7 +36,7 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 	tenants, first := sites{}, r.api.Tenants.(only)
 	for _, name := range []string{"shop", "shop2"} {
 		tenants[name] = &Tenant{Name: name, Space: name, Middleware: first.Middleware,
-			Sessions: *r.manager.Tenant(name, session.Settings{}), Documents: first.Documents.Tenant(name, 0)}
+			Sessions: *r.manager.Tenant(name, sessiondb.Settings{}), Documents: first.Documents.Tenant(name, 0)}
 	}
 	r.api.Tenants = tenants
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/budget"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -32,7 +32,7 @@ func newLargeRig(t *testing.T) *rig {
 	r := newRig(t)
 	served, _ := r.api.Tenants.ByName("")
 	served.Documents = served.Documents.Tenant(served.Space, 1<<20)
-	served.Sessions = *r.manager.Tenant(served.Space, session.Settings{})
+	served.Sessions = *r.manager.Tenant(served.Space, sessiondb.Settings{})
 	return r
 }
 

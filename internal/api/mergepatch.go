@@ -11,7 +11,7 @@ import (
 	"github.com/tidwall/pretty"
 
 	"klatch/internal/budget"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -25,7 +25,7 @@ const maxPatchDepth = 64
 //   - anything else replaces the attribute.
 //
 // Merging indexes the members of the objects that it merges, with memory from held.
-func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) error {
+func (a attributes) mergeInto(s *sessiondb.Session, held *budget.Reservation) error {
 	for name, patch := range a {
 		if isNull(patch) {
 			s.Delete(name)
@@ -39,7 +39,7 @@ func (a attributes) mergeInto(s *session.Session, held *budget.Reservation) erro
 		if err != nil {
 			return err
 		}
-		s.Set(name, session.JSON(merged))
+		s.Set(name, sessiondb.JSON(merged))
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, 
 	at.depth++
 	if at.depth > maxPatchDepth {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
-			session.ErrInvalid, maxPatchDepth)
+			sessiondb.ErrInvalid, maxPatchDepth)
 	}
 	at.members += countMembers(target) + countMembers(patch)
 	if !at.held.Grow(budget.Excess(at.members * memberBytes)) {

@@ -20,7 +20,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/purge"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/fake"
@@ -79,7 +79,7 @@ type rig struct {
 	node     *fakeNode
 	problems *health.Problems
 	store    store.Store
-	manager  *session.Manager
+	manager  *sessiondb.Manager
 	api      *API
 	server   *httptest.Server
 
@@ -108,7 +108,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		problems: health.New(zap.NewNop()), store: records}
 	var err error
 	engine := record.New(record.Options{Store: r.store, Publisher: fake.Publisher{}, Node: "n1", Writer: writer})
-	r.manager, err = session.New(session.Options{Records: engine, Settings: session.Settings{MaxBytes: 64 << 10}})
+	r.manager, err = sessiondb.New(sessiondb.Options{Records: engine, Settings: sessiondb.Settings{MaxBytes: 64 << 10}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(documents.Close)
-	served := only{&Tenant{Middleware: session.NewMiddleware(session.MiddlewareOptions{}), Space: proto.DefaultTenant,
+	served := only{&Tenant{Middleware: sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{}), Space: proto.DefaultTenant,
 		Sessions: *r.manager, Documents: documents}}
 	registry := tenant.New(tenant.Options[Tenant]{
 		Records: record.Options{Store: r.store, Publisher: fake.Publisher{}, Writer: 1},

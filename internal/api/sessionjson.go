@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/gjson"
 	"github.com/tidwall/pretty"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -16,8 +16,8 @@ import (
 //
 // It is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
 // request time, mostly in validating the attributes.
-func sessionJSON(s *session.Session, secret session.Secret) []byte {
-	attributes := session.AttributesOf(s)
+func sessionJSON(s *sessiondb.Session, secret sessiondb.Secret) []byte {
+	attributes := sessiondb.AttributesOf(s)
 	text := append(make([]byte, 0, attributes.Size()+320), '{') // usually enough for the other fields
 	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
 	date := func(name string, t time.Time) {
@@ -51,8 +51,8 @@ func appendName(text []byte, name string) []byte {
 }
 
 // appendAttribute appends v as compact JSON, or as {"$base64": "…"} if it is not valid JSON. v.Kind alone cannot be
-// trusted, because session.JSON does not validate its input.
-func appendAttribute(text []byte, v session.Value) []byte {
+// trusted, because sessiondb.JSON does not validate its input.
+func appendAttribute(text []byte, v sessiondb.Value) []byte {
 	if v.Kind != proto.JSON || !isJSON(v.Data) {
 		text = base64.StdEncoding.AppendEncode(append(text, `{"$base64":"`...), v.Data)
 		return append(text, `"}`...)

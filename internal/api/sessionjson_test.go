@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
@@ -24,7 +24,7 @@ func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
 			want.Write(encoded)
 		}
 
-		text := append(appendAttribute(appendName([]byte("{"), name), session.JSON(data)), '}')
+		text := append(appendAttribute(appendName([]byte("{"), name), sessiondb.JSON(data)), '}')
 
 		var got map[string]json.RawMessage
 		err := json.Unmarshal(text, &got)
@@ -37,9 +37,9 @@ func FuzzAttributesAreShownAsByEncodingJSON(f *testing.F) {
 func TestSessionJSONAllocatesItsBufferOnce(t *testing.T) {
 	r := newRig(t)
 	allocations := func(size int) float64 {
-		value := session.JSON([]byte(`"` + strings.Repeat("x", size) + `"`))
-		s, err := r.manager.Create(t.Context(), session.Draft{
-			Attributes: map[string]session.Value{"first": value, "second": value, "third": value},
+		value := sessiondb.JSON([]byte(`"` + strings.Repeat("x", size) + `"`))
+		s, err := r.manager.Create(t.Context(), sessiondb.Draft{
+			Attributes: map[string]sessiondb.Value{"first": value, "second": value, "third": value},
 		})
 		if err != nil {
 			t.Fatal(err)

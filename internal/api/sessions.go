@@ -11,7 +11,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -32,10 +32,10 @@ func (a *attributes) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-func (a attributes) values() map[string]session.Value {
-	values := make(map[string]session.Value, len(a))
+func (a attributes) values() map[string]sessiondb.Value {
+	values := make(map[string]sessiondb.Value, len(a))
 	for name, text := range a {
-		values[name] = session.JSON(text)
+		values[name] = sessiondb.JSON(text)
 	}
 	return values
 }
@@ -52,7 +52,7 @@ func (c Call) createSession() error {
 	if err := c.ReadJSON(&body); err != nil {
 		return err
 	}
-	s, err := c.Sessions.Create(c.Context(), session.Draft{
+	s, err := c.Sessions.Create(c.Context(), sessiondb.Draft{
 		Attributes: body.Attributes.values(),
 		Idle:       time.Duration(body.Idle),
 		Absolute:   time.Duration(body.Absolute),
@@ -91,7 +91,7 @@ func (c Call) patchSession() error {
 	if err := c.ReadJSON(&patch); err != nil {
 		return err
 	}
-	return c.updateSession(func(s *session.Session) error {
+	return c.updateSession(func(s *sessiondb.Session) error {
 		held := c.newReservation()
 		defer held.Release()
 		return patch.mergeInto(s, held)
@@ -103,7 +103,7 @@ func (c Call) putSession() error {
 	if err := c.ReadJSON(&content); err != nil {
 		return err
 	}
-	return c.updateSession(func(s *session.Session) error {
+	return c.updateSession(func(s *sessiondb.Session) error {
 		s.Replace(content.values())
 		return nil
 	})
@@ -124,7 +124,7 @@ func (c Call) addToSession() error {
 		}
 		numbers[name] = n
 	}
-	return c.updateSession(func(s *session.Session) error {
+	return c.updateSession(func(s *sessiondb.Session) error {
 		for name, n := range numbers {
 			s.Add(name, n)
 		}
@@ -138,7 +138,7 @@ func (c Call) appendToSession() error {
 	if err := c.ReadJSON(&items); err != nil {
 		return err
 	}
-	return c.updateSession(func(s *session.Session) error {
+	return c.updateSession(func(s *sessiondb.Session) error {
 		for name, item := range items {
 			s.Append(name, item)
 		}
@@ -147,7 +147,7 @@ func (c Call) appendToSession() error {
 }
 
 // updateSession applies change to the session's latest revision, provided that the request's preconditions hold.
-func (c Call) updateSession(change func(*session.Session) error) error {
+func (c Call) updateSession(change func(*sessiondb.Session) error) error {
 	if err := c.knownParameters("consistency", "passive", "conflict", "release", "wait"); err != nil {
 		return err
 	}
@@ -185,13 +185,13 @@ func (c Call) deleteSession() error {
 	return c.NoContent()
 }
 
-func (c Call) writeSession(s *session.Session) error {
+func (c Call) writeSession(s *sessiondb.Session) error {
 	c.SetETag(s.Version())
 	return c.writeEncoded(http.StatusOK, sessionJSON(s, ""))
 }
 
 // loadOptions parses the query parameters and headers of a session read.
-func (c Call) loadOptions() (opts session.LoadOptions, err error) {
+func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 	query := c.URL.Query()
 	opts.Level, opts.After = c.Consistency, c.cookie.Version
 	if level := query.Get("consistency"); level != "" {
@@ -214,14 +214,14 @@ func (c Call) loadOptions() (opts session.LoadOptions, err error) {
 }
 
 // commitOptions parses a write's preconditions, and what it does about the session's lock.
-func (c Call) commitOptions() (opts session.CommitOptions, err error) {
+func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
 	query := c.URL.Query()
 	switch query.Get("conflict") {
 	case "":
 	case "merge":
-		opts.Conflict = session.Merge
+		opts.Conflict = sessiondb.Merge
 	case "strict":
-		opts.Conflict = session.Strict
+		opts.Conflict = sessiondb.Strict
 	default:
 		return opts, problem.BadRequest("Query parameter conflict: use merge or strict.")
 	}

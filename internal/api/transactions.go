@@ -11,7 +11,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 	"klatch/store"
@@ -134,7 +134,7 @@ func (d *documentWrite) change() (document.Change, error) {
 	if contents != 1 {
 		return change, errors.New("a write needs one of json, base64 and delete")
 	}
-	if d.TTL != duration(session.Never) {
+	if d.TTL != duration(sessiondb.Never) {
 		draft.TTL = time.Duration(d.TTL)
 	}
 	return change, nil

@@ -30,7 +30,7 @@ import (
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
@@ -79,7 +79,7 @@ type Config struct {
 	Insecure    []string
 
 	Session SessionConfig
-	Cookie  session.MiddlewareOptions // cookie attributes and a program's OnError; the node sets the other fields
+	Cookie  sessiondb.MiddlewareOptions // cookie attributes and a program's OnError; the node sets the other fields
 	Hosts   tenant.Hosts
 	Limits  tenant.Limits
 	Quota   quota.Limits
@@ -121,9 +121,9 @@ type Config struct {
 
 // SessionConfig configures sessions.
 type SessionConfig struct {
-	session.Settings
-	Exclusive   session.Patterns
-	ReadOnly    session.Patterns
+	sessiondb.Settings
+	Exclusive   sessiondb.Patterns
+	ReadOnly    sessiondb.Patterns
 	Consistency record.Level
 }
 

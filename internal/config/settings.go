@@ -13,7 +13,7 @@ import (
 	"klatch/internal/cache/rules"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
 )
 
@@ -169,8 +169,8 @@ func (c *Config) coreGroups() []Group {
 				Value: Number(&sessions.MaxSessions, 1, 10_000),
 				Help:  "maximum `number` of sessions per user"},
 			{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.OverLimit, map[string]session.OverLimit{
-					"drop-oldest": session.DropOldest, "refuse": session.Refuse}),
+				Value: Choice(&sessions.OverLimit, map[string]sessiondb.OverLimit{
+					"drop-oldest": sessiondb.DropOldest, "refuse": sessiondb.Refuse}),
 				Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
 					"refuse fails the login"},
 			{Key: "session.consistency", Default: "session", PerTenant: true,
@@ -181,13 +181,13 @@ func (c *Config) coreGroups() []Group {
 				Value: Bool(&sessions.WriteBehind),
 				Help:  "acknowledge session writes before the store has them; a crash may lose them"},
 			{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.Conflict, map[string]session.Conflict{
-					"merge": session.Merge, "strict": session.Strict}),
+				Value: Choice(&sessions.Conflict, map[string]sessiondb.Conflict{
+					"merge": sessiondb.Merge, "strict": sessiondb.Strict}),
 				Help: "`policy` for concurrent writes to one attribute: merge (the last write wins) or strict (the " +
 					"second write fails)"},
 			{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.Locking, map[string]session.Locking{
-					"optimistic": session.Optimistic, "exclusive": session.Exclusive}),
+				Value: Choice(&sessions.Locking, map[string]sessiondb.Locking{
+					"optimistic": sessiondb.Optimistic, "exclusive": sessiondb.Exclusive}),
 				Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
 					"(serialized)"},
 			{Key: "session.exclusive", PerTenant: true, Value: patterns(&sessions.Exclusive),
@@ -195,7 +195,7 @@ func (c *Config) coreGroups() []Group {
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
 			{Key: "session.lock-wait", Default: "5s", PerTenant: true,
-				Value: Duration(&sessions.LeaseWait, 0, session.MaxLeaseWait),
+				Value: Duration(&sessions.LeaseWait, 0, sessiondb.MaxLeaseWait),
 				Help:  "maximum `time` that a request waits for a session lock"},
 			{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true,
 				Value: Choice(&sessions.Sticky, map[string]bool{
@@ -211,8 +211,8 @@ func (c *Config) coreGroups() []Group {
 			{Key: "cookie.domain", PerTenant: true, MustAgree: true, Value: Text(&cookie.Domain),
 				Help: "session cookie `domain` (default: host-only)"},
 			{Key: "cookie.secure", Default: "auto", PerTenant: true, MustAgree: true,
-				Value: Choice(&cookie.Secure, map[string]session.Secure{
-					"auto": session.SecureAuto, "always": session.SecureAlways, "never": session.SecureNever}),
+				Value: Choice(&cookie.Secure, map[string]sessiondb.Secure{
+					"auto": sessiondb.SecureAuto, "always": sessiondb.SecureAlways, "never": sessiondb.SecureNever}),
 				Help: "`mode` of the Secure attribute: auto (if the client uses TLS), always or never"},
 			{Key: "cookie.same-site", Default: "lax", PerTenant: true, MustAgree: true,
 				Value: Choice(&cookie.SameSite, map[string]http.SameSite{

@@ -18,7 +18,7 @@ import (
 
 	"klatch/internal/cache/origins"
 	"klatch/internal/keyspace"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -171,10 +171,10 @@ func consistencyRule(text string) (keyspace.Rule, error) {
 }
 
 // patterns accepts request patterns.
-func patterns(field *session.Patterns) Value {
+func patterns(field *sessiondb.Patterns) Value {
 	return list(field, "patterns of requests such as /cart/ or POST /order/{id}",
-		func(texts []string) (session.Patterns, error) {
-			return session.ParsePatterns(texts...)
+		func(texts []string) (sessiondb.Patterns, error) {
+			return sessiondb.ParsePatterns(texts...)
 		})
 }
 
@@ -324,10 +324,10 @@ func Size[N integer](field *N, least, most N) Value {
 func lifetime(field *time.Duration) Value {
 	return ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
 		if text == "never" {
-			return session.Never, nil
+			return sessiondb.Never, nil
 		}
 		return time.ParseDuration(text)
-	}, func(d time.Duration) bool { return session.CheckTimeout("", d) == nil })
+	}, func(d time.Duration) bool { return sessiondb.CheckTimeout("", d) == nil })
 }
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 	"klatch/store"
@@ -117,7 +117,7 @@ func (c *chaosClient) next() string {
 // perform runs an operation on a node and records the result. The operation fails if the node is down, and stays
 // pending if the node crashes while it is in flight.
 func (c *chaosClient) perform(
-	at *chaosNode, o history.Operation, do func(context.Context, *session.Manager) (history.Response, error),
+	at *chaosNode, o history.Operation, do func(context.Context, *sessiondb.Manager) (history.Response, error),
 ) {
 	c.performOn(at, at.running(), o, do)
 }
@@ -125,7 +125,7 @@ func (c *chaosClient) perform(
 // performOn is like perform but targets a specific incarnation.
 func (c *chaosClient) performOn(
 	at *chaosNode, engine *chaosEngine, o history.Operation,
-	do func(context.Context, *session.Manager) (history.Response, error),
+	do func(context.Context, *sessiondb.Manager) (history.Response, error),
 ) {
 	o.Client, o.Node = c.name, at.name
 	pending := c.recorder.Begin(o)
@@ -157,14 +157,14 @@ func (c *chaosClient) performOn(
 // refusal maps an error to the outcome that the client can infer from it.
 func refusal(o history.Operation, err error) history.Response {
 	response := history.Response{Outcome: history.Unknown, Note: err.Error()}
-	var conflict *session.ConflictError
+	var conflict *sessiondb.ConflictError
 	switch {
 	case errors.As(err, &conflict):
 		response.Outcome, response.Version = history.Conflict, conflict.Current
-	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
+	case errors.Is(err, sessiondb.ErrNotFound), errors.Is(err, sessiondb.ErrGone):
 		response.Outcome = history.Absent
-	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
-	case errors.Is(err, session.ErrLocked), errors.Is(err, session.ErrLeaseLost):
+	case errors.Is(err, sessiondb.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
+	case errors.Is(err, sessiondb.ErrLocked), errors.Is(err, sessiondb.ErrLockLost):
 		response.Outcome = history.Failed
 	case errors.Is(err, store.ErrUnavailable), o.Kind == history.Read:
 		response.Outcome = history.Failed
@@ -172,7 +172,7 @@ func refusal(o history.Operation, err error) history.Response {
 	return response
 }
 
-func found(s *session.Session, err error) (history.Response, error) {
+func found(s *sessiondb.Session, err error) (history.Response, error) {
 	if err != nil {
 		return history.Response{}, err
 	}
@@ -195,8 +195,8 @@ func (c *chaosClient) readSession(at *chaosNode, key, id, level string) {
 	if err != nil {
 		c.rig.t.Error(err)
 	}
-	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
-		return found(m.Load(ctx, id, session.LoadOptions{Level: parsed, After: o.Token}))
+	c.perform(at, o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
+		return found(m.Load(ctx, id, sessiondb.LoadOptions{Level: parsed, After: o.Token}))
 	})
 }
 
@@ -211,11 +211,11 @@ func (c *chaosClient) writeSession(at *chaosNode, key, id string, conditional bo
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
-	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
-		return found(m.Update(ctx, id, session.LoadOptions{}, session.CommitOptions{IfMatch: o.Expect},
-			func(s *session.Session) error {
-				s.Set("value", session.Bytes([]byte(o.Value)))
-				s.Set(o.Element, session.Bytes(nil))
+	c.perform(at, o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
+		return found(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{IfMatch: o.Expect},
+			func(s *sessiondb.Session) error {
+				s.Set("value", sessiondb.Bytes([]byte(o.Value)))
+				s.Set(o.Element, sessiondb.Bytes(nil))
 				return nil
 			}))
 	})
@@ -227,15 +227,15 @@ func (c *chaosClient) create(at *chaosNode) {
 	if engine == nil {
 		return
 	}
-	s, err := engine.sessions.Start(session.Draft{Attributes: map[string]session.Value{
-		"value": session.Bytes([]byte(o.Value)), o.Element: session.Bytes(nil),
+	s, err := engine.sessions.Start(sessiondb.Draft{Attributes: map[string]sessiondb.Value{
+		"value": sessiondb.Bytes([]byte(o.Value)), o.Element: sessiondb.Bytes(nil),
 	}})
 	if err != nil {
 		c.rig.t.Error(err)
 		return
 	}
-	c.perform(at, o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
-		return found(s, m.Commit(ctx, s, session.CommitOptions{}))
+	c.perform(at, o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
+		return found(s, m.Commit(ctx, s, sessiondb.CommitOptions{}))
 	})
 	if c.tokens[o.Key] > 0 { // share the session only if the write was acknowledged
 		c.keys.add(o.Key, s.ID())
@@ -277,7 +277,7 @@ func (c *chaosClient) endDuringWrite(at *chaosNode, key, id string) {
 func (c *chaosClient) end(at *chaosNode, key, id string) {
 	c.keys.markDead(key)
 	c.perform(at, history.Operation{Key: key, Kind: history.Delete},
-		func(ctx context.Context, m *session.Manager) (history.Response, error) {
+		func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
 			unconfirmed, err := m.Delete(ctx, id)
 			return history.Response{Outcome: history.OK, Unconfirmed: unconfirmed}, err
 		})
@@ -288,8 +288,8 @@ func (k *keys) final(at *chaosNode) (map[string]history.Final, error) {
 	all := map[string]history.Final{}
 	for key, id := range k.ids {
 		s, err := at.running().sessions.Load(context.Background(), id,
-			session.LoadOptions{Level: record.Latest, Passive: true})
-		if errors.Is(err, session.ErrNotFound) {
+			sessiondb.LoadOptions{Level: record.Latest, Passive: true})
+		if errors.Is(err, sessiondb.ErrNotFound) {
 			continue
 		}
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/record"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -262,8 +262,8 @@ func (c *chaosNode) near() record.Stats { return c.running().records.Stats() }
 
 func (c *chaosNode) create(value string) (id string) {
 	c.rig.t.Helper()
-	s, err := c.running().sessions.Create(context.Background(), session.Draft{
-		Attributes: map[string]session.Value{"value": session.Bytes([]byte(value))},
+	s, err := c.running().sessions.Create(context.Background(), sessiondb.Draft{
+		Attributes: map[string]sessiondb.Value{"value": sessiondb.Bytes([]byte(value))},
 	})
 	if err != nil {
 		c.rig.t.Fatal(err)
@@ -273,15 +273,15 @@ func (c *chaosNode) create(value string) (id string) {
 
 func (c *chaosNode) read(id string, level record.Level) string {
 	c.rig.t.Helper()
-	return c.load(id, session.LoadOptions{Level: level, Passive: true})
+	return c.load(id, sessiondb.LoadOptions{Level: level, Passive: true})
 }
 
 func (c *chaosNode) readAfter(id string, token proto.Version) string {
 	c.rig.t.Helper()
-	return c.load(id, session.LoadOptions{After: token, Passive: true})
+	return c.load(id, sessiondb.LoadOptions{After: token, Passive: true})
 }
 
-func (c *chaosNode) load(id string, opts session.LoadOptions) string {
+func (c *chaosNode) load(id string, opts sessiondb.LoadOptions) string {
 	c.rig.t.Helper()
 	s, err := c.running().sessions.Load(context.Background(), id, opts)
 	if err != nil {
@@ -293,9 +293,9 @@ func (c *chaosNode) load(id string, opts session.LoadOptions) string {
 
 func (c *chaosNode) write(id, value string) (token proto.Version) {
 	c.rig.t.Helper()
-	s, err := c.running().sessions.Update(context.Background(), id, session.LoadOptions{}, session.CommitOptions{},
-		func(s *session.Session) error {
-			s.Set("value", session.Bytes([]byte(value)))
+	s, err := c.running().sessions.Update(context.Background(), id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+		func(s *sessiondb.Session) error {
+			s.Set("value", sessiondb.Bytes([]byte(value)))
 			return nil
 		})
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
@@ -60,7 +60,7 @@ func (c *documentClient) performOnDocuments(
 	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Response, error),
 ) {
 	engine := at.running()
-	c.performOn(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
+	c.performOn(at, engine, o, func(ctx context.Context, _ *sessiondb.Manager) (history.Response, error) {
 		response, err := do(ctx, engine.documents)
 		if response.Outcome == history.OK && response.Value == "" {
 			c.ended[o.Key] = max(c.ended[o.Key], response.Version)

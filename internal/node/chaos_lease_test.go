@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
@@ -18,8 +18,8 @@ type turn struct {
 	key, id string
 
 	at     *chaosNode
-	engine *chaosEngine   // the incarnation that runs the request
-	lease  *session.Lease // nil if the client holds the lease
+	engine *chaosEngine     // the incarnation that runs the request
+	lease  *sessiondb.Lease // nil if the client holds the lease
 	token  proto.Version
 
 	seen  proto.Version // the version last read, on which the next write is based
@@ -73,12 +73,12 @@ func (t *turn) work() {
 func (t *turn) take(request bool) (taken bool) {
 	ttl := 100*time.Millisecond + time.Duration(t.client.rand.Int64N(int64(time.Second)))
 	t.client.performOn(t.at, t.engine, t.operation(history.Take),
-		func(ctx context.Context, m *session.Manager) (history.Response, error) {
-			var s *session.Session
+		func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
+			var s *sessiondb.Session
 			var err error
 			if !request {
-				t.token, s, err = m.Locker().AcquireForClient(ctx, t.id, session.LeaseOptions{TTL: ttl})
-			} else if t.lease, err = m.Locker().Acquire(ctx, t.id, session.LeaseOptions{}); err == nil {
+				t.token, s, err = m.Locker().AcquireForClient(ctx, t.id, sessiondb.LeaseOptions{TTL: ttl})
+			} else if t.lease, err = m.Locker().Acquire(ctx, t.id, sessiondb.LeaseOptions{}); err == nil {
 				t.token, s = t.engine.leased(t.id), t.lease.Session()
 			}
 			taken = err == nil
@@ -94,22 +94,22 @@ func (t *turn) save(release bool) (saved bool) {
 	c := t.client
 	o := t.operation(history.CAS)
 	o.Expect, o.Value, o.Element, o.Delta = t.seen, c.next(), c.next(), 1
-	change := func(s *session.Session) error {
-		s.Set("value", session.Bytes([]byte(o.Value)))
-		s.Set(o.Element, session.Bytes(nil))
-		s.Set("count", session.Bytes(strconv.AppendInt(nil, t.count+1, 10)))
+	change := func(s *sessiondb.Session) error {
+		s.Set("value", sessiondb.Bytes([]byte(o.Value)))
+		s.Set(o.Element, sessiondb.Bytes(nil))
+		s.Set("count", sessiondb.Bytes(strconv.AppendInt(nil, t.count+1, 10)))
 		return nil
 	}
-	save := func(ctx context.Context, m *session.Manager) (s *session.Session, err error) {
+	save := func(ctx context.Context, m *sessiondb.Manager) (s *sessiondb.Session, err error) {
 		if t.lease == nil {
-			return m.Update(ctx, t.id, session.LoadOptions{}, session.CommitOptions{Lease: t.token, Release: release},
+			return m.Update(ctx, t.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{Lease: t.token, Release: release},
 				change)
 		}
 		s = t.lease.Session()
 		_ = change(s)
-		return s, m.Commit(ctx, s, session.CommitOptions{Release: release})
+		return s, m.Commit(ctx, s, sessiondb.CommitOptions{Release: release})
 	}
-	t.perform(o, func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	t.perform(o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
 		s, err := save(ctx, m)
 		saved = err == nil
 		return t.saw(s, err)
@@ -118,7 +118,7 @@ func (t *turn) save(release bool) (saved bool) {
 }
 
 func (t *turn) free() {
-	t.perform(t.operation(history.Free), func(ctx context.Context, m *session.Manager) (history.Response, error) {
+	t.perform(t.operation(history.Free), func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
 		if t.lease != nil {
 			return history.Response{Outcome: history.OK}, t.lease.Release(ctx)
 		}
@@ -131,7 +131,7 @@ func (t *turn) operation(kind history.Kind) history.Operation {
 }
 
 // perform runs an operation on the request's node, or on a random node if the client holds the lease.
-func (t *turn) perform(o history.Operation, do func(context.Context, *session.Manager) (history.Response, error)) {
+func (t *turn) perform(o history.Operation, do func(context.Context, *sessiondb.Manager) (history.Response, error)) {
 	c := t.client
 	if t.lease != nil {
 		c.performOn(t.at, t.engine, o, do)
@@ -141,7 +141,7 @@ func (t *turn) perform(o history.Operation, do func(context.Context, *session.Ma
 }
 
 // saw records the version and counter on which the next write is based.
-func (t *turn) saw(s *session.Session, err error) (history.Response, error) {
+func (t *turn) saw(s *sessiondb.Session, err error) (history.Response, error) {
 	if err == nil {
 		count, _ := s.Get("count")
 		t.seen = s.Version()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
@@ -105,8 +105,8 @@ func (r *rig) agree(keys *keys, givenUp map[string]bool) {
 		for _, n := range r.nodes {
 			load := func(level record.Level) (proto.Version, error) {
 				s, err := n.running().sessions.Load(context.Background(), id,
-					session.LoadOptions{Level: level, Passive: true})
-				if errors.Is(err, session.ErrNotFound) {
+					sessiondb.LoadOptions{Level: level, Passive: true})
+				if errors.Is(err, sessiondb.ErrNotFound) {
 					return 0, nil
 				}
 				if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
@@ -42,7 +42,7 @@ func foundValue(v register, err error) (history.Response, error) {
 
 func (c *registerClient) get(at *chaosNode, key string) {
 	engine, o := at.running(), history.Operation{Key: key, Kind: history.Read, Level: history.Local}
-	c.performOn(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
+	c.performOn(at, engine, o, func(ctx context.Context, _ *sessiondb.Manager) (history.Response, error) {
 		return foundValue(engine.registers.get(ctx, key, record.Local))
 	})
 }
@@ -53,7 +53,7 @@ func (c *registerClient) set(at *chaosNode, key string, expect proto.Version) {
 	if expect != 0 {
 		o.Kind = history.CAS
 	}
-	c.performOn(at, engine, o, func(ctx context.Context, _ *session.Manager) (history.Response, error) {
+	c.performOn(at, engine, o, func(ctx context.Context, _ *sessiondb.Manager) (history.Response, error) {
 		version, err := engine.registers.swap(ctx, key, o.Value, expect)
 		if errors.Is(err, errOtherVersion) {
 			return history.Response{Outcome: history.Conflict, Version: version}, nil

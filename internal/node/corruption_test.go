@@ -8,7 +8,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -21,7 +21,7 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitState(t, first, "ready")
-	old, err := first.Sessions().Create(t.Context(), session.Draft{User: "ann"})
+	old, err := first.Sessions().Create(t.Context(), sessiondb.Draft{User: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,11 +45,11 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitState(t, second, "ready")
-	if _, err := second.Sessions().Load(t.Context(), old.ID(), session.LoadOptions{}); !errors.Is(err,
-		session.ErrCorrupt) {
+	if _, err := second.Sessions().Load(t.Context(), old.ID(), sessiondb.LoadOptions{}); !errors.Is(err,
+		sessiondb.ErrCorrupt) {
 		t.Errorf("Load(old session) = %v, want ErrCorrupt", err)
 	}
-	if _, err := second.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {
+	if _, err := second.Sessions().Create(t.Context(), sessiondb.Draft{User: "ann"}); err != nil {
 		t.Errorf("Create() = %v, want nil", err)
 	}
 	if devices, err := second.Sessions().Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {

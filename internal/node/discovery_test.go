@@ -25,7 +25,7 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
@@ -173,13 +173,13 @@ func (s *site) wantProblem(n *Node, parts ...string) {
 func (s *site) wantLogoutSeen(on, by *Node) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	created, err := by.sessions.Create(ctx, session.Draft{User: "ann"})
+	created, err := by.sessions.Create(ctx, sessiondb.Draft{User: "ann"})
 	noError(s.t, err)
-	_, err = by.sessions.Load(ctx, created.ID(), session.LoadOptions{})
+	_, err = by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
 	noError(s.t, err)
 	_, err = on.sessions.Delete(ctx, created.ID())
 	noError(s.t, err)
-	if _, err := by.sessions.Load(ctx, created.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrNotFound) {
+	if _, err := by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{}); !errors.Is(err, sessiondb.ErrNotFound) {
 		s.t.Errorf("Load() on %s after a logout on %s = %v, want ErrNotFound", by.Name(), on.Name(), err)
 	}
 }

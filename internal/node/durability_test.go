@@ -14,7 +14,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
@@ -71,9 +71,9 @@ func startPair(t *testing.T, config Config) (nodes []*Node) {
 }
 
 func setCart(ctx context.Context, n *Node, id, value string) error {
-	_, err := n.Sessions().Update(ctx, id, session.LoadOptions{}, session.CommitOptions{},
-		func(s *session.Session) error {
-			s.Set("cart", session.Value{Data: []byte(value)})
+	_, err := n.Sessions().Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+		func(s *sessiondb.Session) error {
+			s.Set("cart", sessiondb.Value{Data: []byte(value)})
 			return nil
 		})
 	return err
@@ -85,8 +85,8 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	p := startReplicatedPostgres(t)
-	create := func() *session.Session {
-		s, err := p.nodes[0].Sessions().Create(t.Context(), session.Draft{})
+	create := func() *sessiondb.Session {
+		s, err := p.nodes[0].Sessions().Create(t.Context(), sessiondb.Draft{})
 		noError(t, err)
 		return s
 	}
@@ -98,7 +98,7 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"lock": func(ctx context.Context, n *Node) error {
-			_, err := n.Sessions().Locker().Acquire(ctx, locked.ID(), session.LeaseOptions{})
+			_, err := n.Sessions().Locker().Acquire(ctx, locked.ID(), sessiondb.LeaseOptions{})
 			return err
 		},
 		"document": func(ctx context.Context, n *Node) error {

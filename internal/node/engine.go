@@ -22,7 +22,7 @@ import (
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
@@ -61,7 +61,7 @@ type engine struct {
 	publisher *publisher
 	versions  *proto.Clock
 	records   *record.Engine
-	sessions  *session.Manager
+	sessions  *sessiondb.Manager
 	documents *document.Manager
 	values    *keyspace.Manager
 	messages  pubsub.Hub
@@ -144,7 +144,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 		return err
 	}
 	e.services.pushFunc(e.documents.Close)
-	e.sessions, err = session.New(session.Options{
+	e.sessions, err = sessiondb.New(sessiondb.Options{
 		Records: e.records, Settings: cfg.Session.Settings, Gone: e.publisher.Gone, Serving: e.publisher.Serving,
 	})
 	if err != nil {

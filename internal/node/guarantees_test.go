@@ -18,7 +18,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
@@ -107,15 +107,15 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		ctx, id := r.t.Context(), r.nodes[0].create("old")
 		holder, next := r.nodes[0].running().sessions, r.nodes[1].running().sessions
 		before := r.records()
-		lost, s, err := holder.Locker().AcquireForClient(ctx, id, session.LeaseOptions{})
+		lost, s, err := holder.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{})
 		noError(r.t, err)
 		time.Sleep(time.Second)
 		r.rollBack(before)
-		s.Set("late", session.Bytes([]byte("1")))
-		if err := holder.Commit(ctx, s, session.CommitOptions{Lease: lost}); !errors.Is(err, session.ErrLeaseLost) {
-			r.t.Errorf("Commit() under the lost lock = %v, want ErrLeaseLost", err)
+		s.Set("late", sessiondb.Bytes([]byte("1")))
+		if err := holder.Commit(ctx, s, sessiondb.CommitOptions{Lease: lost}); !errors.Is(err, sessiondb.ErrLockLost) {
+			r.t.Errorf("Commit() under the lost lock = %v, want ErrLockLost", err)
 		}
-		if token, _, err := next.Locker().AcquireForClient(ctx, id, session.LeaseOptions{Wait: -1}); err != nil ||
+		if token, _, err := next.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{Wait: -1}); err != nil ||
 			token <= lost {
 			r.t.Errorf("AcquireForClient() = %d, %v, want a token above %d", token, err, lost)
 		}
@@ -167,7 +167,7 @@ func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
 		reads := map[string]func() error{
 			id: func() error {
-				lease, err := e.sessions.Locker().Acquire(ctx, id, session.LeaseOptions{})
+				lease, err := e.sessions.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{})
 				if err != nil {
 					return err
 				}

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // A restarted node acquires a lease. A peer that is unaware of the restart must not take the lease over as if it
@@ -23,13 +23,13 @@ func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 		holder.crash()
 		r.network.Partition(addrs(holder), addrs(r.nodes[1:]...))
 		holder.start()
-		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
+		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer lease.Release(context.Background())
 		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id,
-			session.LeaseOptions{Wait: time.Second}); err == nil {
+			sessiondb.LeaseOptions{Wait: time.Second}); err == nil {
 			t.Error("Acquire() of a held lease succeeded, want an error")
 		}
 	})
@@ -40,7 +40,7 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		holder, other := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		late, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
+		late, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 		holder.crash()
 		holder.start()
 		r.awaitWhole(time.Second)
-		next, err := other.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{Wait: -1})
+		next, err := other.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{Wait: -1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,12 +65,12 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := n.Sessions().Create(t.Context(), session.Draft{})
+	s, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
-		session.LeaseOptions{TTL: time.Minute}); err != nil {
+		sessiondb.LeaseOptions{TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	answered := make(chan error, 1)

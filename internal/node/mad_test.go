@@ -16,7 +16,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -97,7 +97,7 @@ func lieToNodes(r *rig, seed uint64) {
 	})
 	check(err)
 	free, held := r.nodes[0].create("free"), r.nodes[0].create("held")
-	lease, err := other.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{})
+	lease, err := other.sessions.Locker().Acquire(ctx, held, sessiondb.LeaseOptions{})
 	check(err)
 	_, _, err = victim.documents.Put(ctx, "doc", document.Draft{Body: []byte("true")}, document.Condition{})
 	check(err)
@@ -145,8 +145,8 @@ func lieToNodes(r *rig, seed uint64) {
 			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
-			if _, err := e.sessions.Locker().Acquire(ctx, held, session.LeaseOptions{Wait: -1}); !errors.Is(err,
-				session.ErrLocked) {
+			if _, err := e.sessions.Locker().Acquire(ctx, held, sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err,
+				sessiondb.ErrLocked) {
 				t.Errorf("%s: Acquire(held lease) = %v, want ErrLocked", n.name, err)
 			}
 		}
@@ -183,7 +183,7 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 	inRig(t, 2, func(r *rig) {
 		holder, victim := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, session.LeaseOptions{})
+		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,7 +197,7 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id,
-				session.LeaseOptions{Wait: -1}); !errors.Is(err, session.ErrLocked) {
+				sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err, sessiondb.ErrLocked) {
 				t.Fatalf("Acquire(held lock) = %v, want ErrLocked", err)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/purge"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
@@ -105,7 +105,7 @@ func writeCacheMetrics(near record.Stats, purges purge.Stats, out metrics.Writer
 		})
 }
 
-func writeSessionMetrics(s session.Stats, out metrics.Writer) {
+func writeSessionMetrics(s sessiondb.Stats, out metrics.Writer) {
 	out.Gauge("klatch_sessions_alive",
 		"Live sessions, each counted by the node that last wrote it. "+
 			"A restarted node rediscovers them as they are used.",
@@ -119,16 +119,16 @@ func writeSessionMetrics(s session.Stats, out metrics.Writer) {
 		"Write-behind changes that were lost because they could not be saved.",
 		s.Reverted)
 
-	out.Counters("klatch_leases_total",
-		"Session lease events: taken in the store, waited for (held by another node or a client), "+
+	out.Counters("klatch_locks_total",
+		"Session lock events: taken in the store, waited for (held by another node or a client), "+
 			"refused after waiting, or lost before the request finished.",
 		"event", metrics.Counts{
 			"taken": s.LeasesTaken, "waited": s.LeaseWaits, "refused": s.LeasesRefused, "lost": s.LeasesLost,
 		})
-	out.Gauge("klatch_lease_queue",
+	out.Gauge("klatch_lock_queue",
 		"Requests waiting for a session lock that another local request holds.",
 		float64(s.Waiting))
-	const name = "klatch_lease_wait_duration_seconds"
+	const name = "klatch_lock_wait_duration_seconds"
 	const help = "Time spent waiting for a session lock, by holder: a local request, or another node or client."
 	out.Histogram(name, help, s.WaitedForTurn, "holder", "request")
 	out.Histogram(name, help, s.WaitedForLease, "holder", "other")

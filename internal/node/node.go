@@ -16,7 +16,7 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
@@ -296,7 +296,7 @@ func (n *Node) Address(setting string) string {
 }
 
 // Sessions returns the sessions of the default tenant.
-func (n *Node) Sessions() *session.Manager { return n.sessions }
+func (n *Node) Sessions() *sessiondb.Manager { return n.sessions }
 
 // Name implements agent.Node.
 func (n *Node) Name() string { return n.config.Name }

@@ -12,7 +12,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
@@ -31,11 +31,11 @@ var errRemoved = errors.New("removed")
 func (r *rig) cacheEachKind() []cachedKind {
 	r.t.Helper()
 	ctx, first := context.Background(), r.nodes[0].running()
-	login, err := first.sessions.Create(ctx, session.Draft{User: "alice"})
+	login, err := first.sessions.Create(ctx, sessiondb.Draft{User: "alice"})
 	id := r.nodes[0].create("v")
 	load := func(id string) func(*chaosEngine) error {
 		return func(e *chaosEngine) error {
-			return second(e.sessions.Load(ctx, id, session.LoadOptions{Passive: true}))
+			return second(e.sessions.Load(ctx, id, sessiondb.LoadOptions{Passive: true}))
 		}
 	}
 	_, _, put := first.documents.Put(ctx, "doc", document.Draft{}, document.Condition{})

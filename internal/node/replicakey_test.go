@@ -13,7 +13,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit"
@@ -87,7 +87,7 @@ func TestReplicaStreamsNeedWriteAccessToTheStore(t *testing.T) {
 				elsewhere := &site{t: t, db: fake.NewStore(memory.New(memory.Options{})), network: s.network}
 				currentSite.Store(elsewhere)
 				elsewhere.logger = s.logger
-				created, err := elsewhere.start(nil, 9)[0].sessions.Create(ctx, session.Draft{})
+				created, err := elsewhere.start(nil, 9)[0].sessions.Create(ctx, sessiondb.Draft{})
 				noError(t, err)
 				key := proto.NewKey(proto.DefaultTenant, proto.KindSession, created.ID())
 				forged, err := elsewhere.db.Get(ctx, key)
@@ -119,9 +119,9 @@ func TestReplicaStreamsNeedWriteAccessToTheStore(t *testing.T) {
 
 				replica := proto.Replica{Key: key, CAS: 7, Version: decoded.Version, Value: forged.Value}
 				i.Send(proto.ChannelReplicas, replica.Encode(), time.Now())
-				noError(t, second(nodes[0].sessions.Create(ctx, session.Draft{})))
+				noError(t, second(nodes[0].sessions.Create(ctx, sessiondb.Draft{})))
 				time.Sleep(100 * time.Millisecond)
-				_, err = nodes[0].sessions.Load(ctx, created.ID(), session.LoadOptions{Passive: true})
+				_, err = nodes[0].sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{Passive: true})
 				if served, read := err == nil, i.received.Load() > 0; served != tt.writes || read != tt.writes {
 					t.Errorf("forged session served: %t, replica read: %t, want %t", served, read, tt.writes)
 				}
@@ -192,7 +192,7 @@ func (r *replicaCounts) Counters(name, _, _ string, counts metrics.Counts, _ ...
 func TestReplicaStatesAreCounted(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes, ids := s.startInUse(3)
-		noError(t, second(nodes[1].sessions.Load(t.Context(), ids[0], session.LoadOptions{Passive: true})))
+		noError(t, second(nodes[1].sessions.Load(t.Context(), ids[0], sessiondb.LoadOptions{Passive: true})))
 		nodes[0].cluster.Send(proto.ChannelReplicas, []byte("malformed"), time.Now())
 		time.Sleep(100 * time.Millisecond)
 		var got replicaCounts

@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit"
 )
 
@@ -60,10 +60,10 @@ func TestReplicasCarryTheCASOfTouchesAndLocks(t *testing.T) {
 		for _, write := range []func(){
 			func() {
 				time.Sleep(10 * time.Second) // over a tenth of the idle timeout
-				first.load(id, session.LoadOptions{})
+				first.load(id, sessiondb.LoadOptions{})
 			},
 			func() {
-				lease, err := sessions.Locker().Acquire(r.t.Context(), id, session.LeaseOptions{})
+				lease, err := sessions.Locker().Acquire(r.t.Context(), id, sessiondb.LeaseOptions{})
 				noError(r.t, err)
 				lease.Release(r.t.Context())
 			},
@@ -195,9 +195,9 @@ func (r *rig) visit(visitors int, think, warmUp, lasts time.Duration) (misses, r
 	for i := range visitors {
 		running.Go(func() {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
-			node := func() *session.Manager { return r.nodes[random.IntN(len(r.nodes))].running().sessions }
+			node := func() *sessiondb.Manager { return r.nodes[random.IntN(len(r.nodes))].running().sessions }
 			time.Sleep(1 + time.Duration(random.Float64()*float64(warmUp)))
-			s, err := node().Create(ctx, session.Draft{User: fmt.Sprint("user", i)})
+			s, err := node().Create(ctx, sessiondb.Draft{User: fmt.Sprint("user", i)})
 			for err == nil {
 				pause := time.Duration(random.ExpFloat64() * float64(think))
 				if pause > time.Until(until) {
@@ -205,10 +205,10 @@ func (r *rig) visit(visitors int, think, warmUp, lasts time.Duration) (misses, r
 				}
 				time.Sleep(pause)
 				sessions := node()
-				s, err = sessions.Load(ctx, s.ID(), session.LoadOptions{After: s.Version()})
+				s, err = sessions.Load(ctx, s.ID(), sessiondb.LoadOptions{After: s.Version()})
 				if n := requests.Add(1); err == nil && random.IntN(5) == 0 {
-					s.Set("value", session.Bytes(fmt.Append(nil, n)))
-					err = sessions.Commit(ctx, s, session.CommitOptions{})
+					s.Set("value", sessiondb.Bytes(fmt.Append(nil, n)))
+					err = sessions.Commit(ctx, s, sessiondb.CommitOptions{})
 				}
 			}
 			r.t.Error(err)

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/telemetry/health"
@@ -24,15 +24,15 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")
 	n := startWithStore(t, secretFile, "n1", file)
 	awaitState(t, n, "ready")
-	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := func(n *Node, value string) *session.Session {
+	set := func(n *Node, value string) *sessiondb.Session {
 		t.Helper()
-		changed, err := n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{}, session.CommitOptions{},
-			func(s *session.Session) error {
-				s.Set("cart", session.Value{Data: []byte(value)})
+		changed, err := n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+			func(s *sessiondb.Session) error {
+				s.Set("cart", sessiondb.Value{Data: []byte(value)})
 				return nil
 			})
 		if err != nil {
@@ -69,7 +69,7 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	awaitState(t, n, "ready")
 	began := time.Now()
 	for range 20 {
-		read, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{After: seen})
+		read, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{After: seen})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,12 +102,12 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	n := startWithStore(t, secretFile, "n1", file)
 	awaitState(t, n, "store-restoring")
 	// Local clients may use a node that is not ready.
-	if _, err := n.Sessions().Create(t.Context(), session.Draft{}); !errors.Is(err, store.ErrUnavailable) {
+	if _, err := n.Sessions().Create(t.Context(), sessiondb.Draft{}); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Create() during a restore = %v, want ErrUnavailable", err)
 	}
 	setID("restored-1")
 	awaitState(t, n, "ready")
-	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,8 +122,8 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	}
 	setID("restored-2")
 	awaitProblem(t, n, health.StoreRolledBack, true)
-	if _, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); !errors.Is(err,
-		session.ErrNotFound) {
+	if _, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{}); !errors.Is(err,
+		sessiondb.ErrNotFound) {
 		t.Errorf("Load() after the restore = %v, want ErrNotFound", err)
 	}
 }
@@ -139,11 +139,11 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = n.stop(t.Context()) })
 	awaitState(t, n, "ready")
-	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	request, err := n.Sessions().Load(t.Context(), made.ID(), session.LoadOptions{})
+	request, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,21 +154,21 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 		}
 	}
 	setID("restoring-1")
-	if _, err := n.Sessions().Create(t.Context(), session.Draft{}); !errors.Is(err, store.ErrUnavailable) {
+	if _, err := n.Sessions().Create(t.Context(), sessiondb.Draft{}); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Create() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
 	}
-	request.Set("cart", session.Value{Data: []byte("write-behind")})
-	if err := n.Sessions().Commit(t.Context(), request, session.CommitOptions{}); err != nil {
+	request.Set("cart", sessiondb.Value{Data: []byte("write-behind")})
+	if err := n.Sessions().Commit(t.Context(), request, sessiondb.CommitOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	setID("restored-1")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
 	// A conditional commit waits for the write-behind queue to drain.
-	_, err = n.Sessions().Update(t.Context(), made.ID(), session.LoadOptions{},
-		session.CommitOptions{Conflict: session.Strict},
-		func(s *session.Session) error {
-			s.Set("later", session.Value{Data: []byte("1")})
+	_, err = n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{},
+		sessiondb.CommitOptions{Conflict: sessiondb.Strict},
+		func(s *sessiondb.Session) error {
+			s.Set("later", sessiondb.Value{Data: []byte("1")})
 			return nil
 		})
 	if err != nil {

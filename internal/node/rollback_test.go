@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/document"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
@@ -21,7 +21,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	t.Parallel()
 	p := startReplicatedPostgres(t)
 	writer, ctx := p.nodes[0], t.Context()
-	kept, err := writer.Sessions().Create(ctx, session.Draft{})
+	kept, err := writer.Sessions().Create(ctx, sessiondb.Draft{})
 	noError(t, err)
 	noError(t, setCart(ctx, writer, kept.ID(), "old"))
 	lsn, err := p.primary.Exec("postgres", "SELECT pg_current_wal_lsn()")
@@ -39,7 +39,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	noError(t, err)
 	var epoch uint64
 	for _, n := range p.nodes {
-		_, err = n.Sessions().Load(ctx, kept.ID(), session.LoadOptions{Level: session.Latest})
+		_, err = n.Sessions().Load(ctx, kept.ID(), sessiondb.LoadOptions{Level: sessiondb.Latest})
 		noError(t, err)
 		_, err = n.Documents().Get(ctx, "lost", document.ReadOptions{})
 		noError(t, err)
@@ -60,7 +60,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	t.Logf("all nodes warned %s after the promotion", time.Since(promoted))
 	for _, n := range p.nodes {
 		awaitProblem(t, n, health.StoreDown, false)
-		s, err := n.Sessions().Load(ctx, kept.ID(), session.LoadOptions{Level: session.Local})
+		s, err := n.Sessions().Load(ctx, kept.ID(), sessiondb.LoadOptions{Level: sessiondb.Local})
 		noError(t, err)
 		if cart, _ := s.Get("cart"); string(cart.Data) != "old" {
 			t.Errorf("%s: cart = %q, want old", n.Name(), cart.Data)

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
@@ -60,7 +60,7 @@ func (p place) Write(text []byte) (int, error) {
 type suspect struct {
 	t        *testing.T
 	evidence *evidence
-	secrets  map[session.Secret]bool
+	secrets  map[sessiondb.Secret]bool
 	cookie   string // the latest cookie
 }
 
@@ -73,7 +73,7 @@ func (s *suspect) send(n *Node, listener, method, path, body string, headers ...
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			if token, ok := session.ParseToken(cookie.Value); ok {
+			if token, ok := sessiondb.ParseToken(cookie.Value); ok {
 				s.secrets[token.Secret], s.cookie = true, cookie.Value
 			}
 		}
@@ -81,7 +81,7 @@ func (s *suspect) send(n *Node, listener, method, path, body string, headers ...
 	}
 	shown := got.text
 	if method == http.MethodPost && path == "/v1/sessions" {
-		var made struct{ Secret session.Secret }
+		var made struct{ Secret sessiondb.Secret }
 		if err := json.Unmarshal([]byte(got.text), &made); err != nil || !s.secrets[made.Secret] {
 			s.t.Fatalf("%v: %s", err, got.text)
 		}
@@ -130,7 +130,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	found := &evidence{all: map[string]*bytes.Buffer{}}
 	dir := t.TempDir()
 	a, b, listener := startTapped(t, dir, found)
-	s := &suspect{t: t, evidence: found, secrets: map[session.Secret]bool{}}
+	s := &suspect{t: t, evidence: found, secrets: map[sessiondb.Secret]bool{}}
 	s.follow(a, "topic=tenant")
 	s.follow(b, "topic=user:ann")
 
@@ -178,7 +178,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(204, b, "http", "DELETE", "/v1/users/bob/sessions", "")
 	s.expect(404, a, "http", "GET", "/v1/session", "")
 	s.send(a, "http", "POST", "/v1/sessions", `{}`)
-	corrupt, _ := session.ParseToken(s.cookie)
+	corrupt, _ := sessiondb.ParseToken(s.cookie)
 	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, corrupt.Secret.ID()),
 		[]byte("corrupt"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
@@ -187,7 +187,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	b.records.RaiseBarrier()                                    // b may have a replica of the intact record
 	s.expect(404, b, "app", "GET", "/app", "")                  // the visitor can start a new session
 	s.send(b, "http", "POST", "/v1/sessions", `{"user":"ann"}`) // this session lives until the test ends
-	alive, _ := session.ParseToken(s.cookie)
+	alive, _ := sessiondb.ParseToken(s.cookie)
 
 	s.expect(200, a, "http", "POST", "/v1/purge", `{"all":true}`)
 	for _, n := range []*Node{a, b} {
@@ -197,7 +197,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	if unread := listener.unread.Load(); unread > 0 {
 		t.Errorf("%d messages of the gossip could not be decrypted", unread)
 	}
-	if _, err := a.sessions.Load(t.Context(), alive.Secret.ID(), session.LoadOptions{}); err != nil {
+	if _, err := a.sessions.Load(t.Context(), alive.Secret.ID(), sessiondb.LoadOptions{}); err != nil {
 		t.Fatalf("Load(live session) = %v, want nil", err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "klatch.db*"))
@@ -230,7 +230,7 @@ func (e *evidence) await(t *testing.T, where, word string) {
 var word = regexp.MustCompile(`[A-Za-z0-9_-]{27,}`)
 
 // search fails the test if the evidence contains a secret in any encoding, or any other usable credential.
-func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool, id string) {
+func (e *evidence) search(t *testing.T, n *Node, secrets map[sessiondb.Secret]bool, id string) {
 	t.Helper()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -263,8 +263,8 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[session.Secret]bool
 			}
 		}
 		for text := range tried {
-			if _, err := n.sessions.Load(t.Context(), session.Secret(text).ID(),
-				session.LoadOptions{Passive: true}); err == nil {
+			if _, err := n.sessions.Load(t.Context(), sessiondb.Secret(text).ID(),
+				sessiondb.LoadOptions{Passive: true}); err == nil {
 				t.Errorf("the %s show %s, which logs in", where, text)
 			}
 		}

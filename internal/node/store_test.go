@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/store"
 	_ "klatch/store/couchbase"
 )
@@ -86,12 +86,12 @@ func TestNodeListsItsSessions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	made, err := n.Sessions().Create(t.Context(), session.Draft{})
+	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var found []string
-	if err := n.Sessions().List(t.Context(), func(s *session.Session) error {
+	if err := n.Sessions().List(t.Context(), func(s *sessiondb.Session) error {
 		found = append(found, s.ID())
 		return nil
 	}); err != nil || !slices.Equal(found, []string{made.ID()}) {

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
@@ -79,9 +79,9 @@ func (k *keyed) until(step func() error) {
 
 func (k *keyed) save(name string) {
 	k.t.Helper()
-	_, err := k.Sessions().Update(k.t.Context(), k.id, session.LoadOptions{}, session.CommitOptions{},
-		func(s *session.Session) error {
-			s.Set(name, session.Value{Data: []byte(privateText)})
+	_, err := k.Sessions().Update(k.t.Context(), k.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+		func(s *sessiondb.Session) error {
+			s.Set(name, sessiondb.Value{Data: []byte(privateText)})
 			return nil
 		})
 	k.must(err)
@@ -196,7 +196,7 @@ func TestBackupNeedsItsKey(t *testing.T) {
 	}
 	k.must(restore(k.storeKeys.get()))
 	restored := startKeyed(t, dir, key)
-	read, err := restored.Sessions().Load(t.Context(), k.id, session.LoadOptions{})
+	read, err := restored.Sessions().Load(t.Context(), k.id, sessiondb.LoadOptions{})
 	k.must(err)
 	if cart, _ := read.Get("cart"); string(cart.Data) != privateText || restored.readable() {
 		t.Errorf("the cart is %q; readable in the store: %v", cart.Data, restored.readable())

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
@@ -38,7 +38,7 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 	dir, full, empty := t.TempDir(), t.TempDir(), t.TempDir()
 	n := readyAt(t, dir)
 	other := readyAt(t, full)
-	made, err := other.Sessions().Create(t.Context(), session.Draft{})
+	made, err := other.Sessions().Create(t.Context(), sessiondb.Draft{})
 	noError(t, errors.Join(err, other.stop(t.Context()), readyAt(t, empty).stop(t.Context())))
 
 	noError(t, os.Rename(filepath.Join(empty, "klatch.db"), filepath.Join(dir, "klatch.db")))
@@ -46,7 +46,7 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 	noError(t, os.Rename(filepath.Join(full, "klatch.db"), filepath.Join(dir, "klatch.db")))
 	<-n.StoreReplaced()
 	_ = n.stop(t.Context()) // cannot deregister from the old file
-	if _, err := readyAt(t, dir).Sessions().Load(t.Context(), made.ID(), session.LoadOptions{}); err != nil {
+	if _, err := readyAt(t, dir).Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{}); err != nil {
 		t.Errorf("Load(session of the new file) = %v, want nil", err)
 	}
 }

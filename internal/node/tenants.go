@@ -21,7 +21,7 @@ import (
 	"klatch/internal/keyspace"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"
@@ -32,10 +32,10 @@ import (
 // Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
 // cache locality; see tenant.Site.
 type Tenant struct {
-	Middleware  *session.Middleware // issues the cookies
-	Limiter     *tenant.Limiter     // nil if unlimited
-	Sessions    session.Manager     // held by value for cache locality
-	Consistency record.Level        // default for reads that specify none
+	Middleware  *sessiondb.Middleware // issues the cookies
+	Limiter     *tenant.Limiter       // nil if unlimited
+	Sessions    sessiondb.Manager     // held by value for cache locality
+	Consistency record.Level          // default for reads that specify none
 	Documents   *document.Manager
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
@@ -331,10 +331,10 @@ func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request))
 }
 
 // sessionMiddleware returns the session middleware for a tenant's configuration.
-func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
+func (s *Tenants) sessionMiddleware(c *config.Config) *sessiondb.Middleware {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, s.onPlainHTTP
-	if c.Session.Locking != session.Exclusive && len(c.Session.Exclusive) > 0 {
+	if c.Session.Locking != sessiondb.Exclusive && len(c.Session.Exclusive) > 0 {
 		opts.Exclusive = c.Session.Exclusive.MayMatch
 	}
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
@@ -344,8 +344,8 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 			zap.String("path", redact.URL(r.URL.Path)), zap.Error(err))
 	}
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
-		if errors.Is(err, session.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
-			errors.Is(err, session.ErrInvalid) {
+		if errors.Is(err, sessiondb.ErrTooLarge) || errors.Is(err, sessiondb.ErrReadOnly) ||
+			errors.Is(err, sessiondb.ErrInvalid) {
 			opts.OnInvalid(r, err)
 		}
 		if onError != nil {
@@ -358,7 +358,7 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *session.Middleware {
 		s.requestLog.Warn("a handler changed the session after the response had begun; the change is lost",
 			zap.String("path", redact.URL(r.URL.Path)))
 	}
-	return session.NewMiddleware(opts)
+	return sessiondb.NewMiddleware(opts)
 }
 
 // warnOnce returns a function that logs a warning only the first time it is called.

@@ -12,14 +12,14 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 	"klatch/store"
 )
 
 func TestNodeAppliesQuotas(t *testing.T) {
 	n := startWithQuota(t, quota.Limits{Sessions: 1})
-	if _, err := n.sessions.Create(t.Context(), session.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
+	if _, err := n.sessions.Create(t.Context(), sessiondb.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
 		t.Errorf("Create() = %v, want over-quota", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
@@ -44,12 +44,12 @@ func (r *rig) writePaths() []writePath {
 		{"session, canceled in flight", func(n *chaosNode, value string) {
 			n.faults.set(time.Microsecond, 0, false)
 			defer n.faults.set(0, 0, false)
-			s, err := n.running().sessions.Load(ctx, id, session.LoadOptions{Level: record.Latest})
+			s, err := n.running().sessions.Load(ctx, id, sessiondb.LoadOptions{Level: record.Latest})
 			r.must(err)
-			s.Set("value", session.Bytes([]byte(value)))
+			s.Set("value", sessiondb.Bytes([]byte(value)))
 			canceled, cancel := context.WithCancel(ctx)
 			defer time.AfterFunc(time.Nanosecond, cancel).Stop()
-			r.must(n.running().sessions.Commit(canceled, s, session.CommitOptions{}))
+			r.must(n.running().sessions.Commit(canceled, s, sessiondb.CommitOptions{}))
 		}, readSession},
 		{"untracked kind, such as users", func(n *chaosNode, value string) {
 			r.must(counters[n].increment(ctx, counter))
@@ -148,7 +148,7 @@ func TestUnchangedContentIsNotConfirmed(t *testing.T) {
 	t.Parallel()
 	inVisibilityRig(t, true, func(r *rig) {
 		id, began := r.cacheEverywhere("v"), time.Now()
-		lease, err := r.nodes[0].running().sessions.Locker().Acquire(r.t.Context(), id, session.LeaseOptions{})
+		lease, err := r.nodes[0].running().sessions.Locker().Acquire(r.t.Context(), id, sessiondb.LeaseOptions{})
 		r.must(err)
 		lease.Release(r.t.Context())
 		if waited := time.Since(began); waited != 0 {

@@ -10,7 +10,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -26,9 +26,9 @@ func (s *site) startInUse(sessions int) (nodes []*Node, ids []string) {
 	s.wantWhole(2*time.Second, nodes...)
 	time.Sleep(5 * time.Second)
 	for range sessions {
-		created, err := nodes[0].sessions.Create(s.t.Context(), session.Draft{})
+		created, err := nodes[0].sessions.Create(s.t.Context(), sessiondb.Draft{})
 		noError(s.t, err)
-		noError(s.t, second(nodes[0].sessions.Load(s.t.Context(), created.ID(), session.LoadOptions{Passive: true})))
+		noError(s.t, second(nodes[0].sessions.Load(s.t.Context(), created.ID(), sessiondb.LoadOptions{Passive: true})))
 		ids = append(ids, created.ID())
 	}
 	time.Sleep(time.Second)
@@ -57,7 +57,7 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 			n, took := s.add(tt.change, 3)
 			before := n.records.Stats()
 			for _, id := range ids {
-				noError(t, second(n.sessions.Load(t.Context(), id, session.LoadOptions{Passive: true})))
+				noError(t, second(n.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
 			}
 			misses := int(n.records.Stats().Misses - before.Misses)
 			t.Logf("ready after %s with %d records prefetched, then %d misses", took, before.Revalidated, misses)
@@ -76,7 +76,7 @@ func TestJoinLeavesThePeersWarm(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for i, n := range nodes {
 			for _, id := range ids {
-				noError(t, second(n.sessions.Load(t.Context(), id, session.LoadOptions{Passive: true})))
+				noError(t, second(n.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
 			}
 			got := n.records.Stats()
 			barriers, reread := got.Barriers-before[i].Barriers, got.Revalidated-before[i].Revalidated

@@ -9,7 +9,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store/memory"
@@ -24,7 +24,7 @@ type reply struct {
 // client keeps the session cookie between requests, as a browser does.
 type client struct {
 	t        *testing.T
-	sessions *session.Manager
+	sessions *sessiondb.Manager
 	handler  http.Handler
 	cookie   string
 }
@@ -34,7 +34,7 @@ func newClient(t *testing.T) *client {
 	engine := record.New(record.Options{
 		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
-	m, err := session.New(session.Options{Records: engine})
+	m, err := sessiondb.New(sessiondb.Options{Records: engine})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func newClient(t *testing.T) *client {
 			t.Error(err)
 		}
 	})
-	mw := session.NewMiddleware(session.MiddlewareOptions{
+	mw := sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{
 		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
 	})
 	middleware := func(next http.Handler) http.Handler {
@@ -87,7 +87,7 @@ func TestAppReturnsNamedAttribute(t *testing.T) {
 func TestAppSessionLifecycle(t *testing.T) {
 	c := newClient(t)
 	created := c.do("POST", "/app?attributes=3&size=10", http.StatusCreated)
-	token, ok := session.ParseToken(c.cookie)
+	token, ok := sessiondb.ParseToken(c.cookie)
 	if !ok || created.Node != "n1" || created.Attributes != 3 ||
 		created.Session != token.Secret.ID() || created.Version != token.Version.String() {
 		t.Errorf("POST /app = %+v, want 3 attributes from n1, matching cookie %s", created, c.cookie)
@@ -122,8 +122,8 @@ func TestAppIncrementsAttribute(t *testing.T) {
 		c.do("PUT", "/app?name=n&add=2", http.StatusOK)
 	}
 	c.do("PUT", "/app?name=n&add=-1", http.StatusBadRequest)
-	token, _ := session.ParseToken(c.cookie)
-	s, err := c.sessions.Load(t.Context(), token.Secret.ID(), session.LoadOptions{})
+	token, _ := sessiondb.ParseToken(c.cookie)
+	s, err := c.sessions.Load(t.Context(), token.Secret.ID(), sessiondb.LoadOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/session"
 )
 
@@ -25,7 +25,7 @@ type Store struct {
 	// MaxAge is also the session's idle timeout. If it is zero, the setting session.idle applies.
 	Options *sessions.Options
 
-	sessions *isession.Manager
+	sessions *sessiondb.Manager
 	views    views
 }
 
@@ -43,7 +43,7 @@ func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
 		Codecs:   securecookie.CodecsFromPairs(keyPairs...),
 		Options:  &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
-		sessions: (*isession.Manager)(m),
+		sessions: (*sessiondb.Manager)(m),
 	}
 	s.MaxAge(30 * 24 * 60 * 60)
 	return s
@@ -79,7 +79,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	made.IsNew = true
 	tokens, unreadable := s.tokens(r, name)
 	for _, token := range tokens {
-		loaded, err := s.sessions.Load(r.Context(), token.Secret.ID(), isession.LoadOptions{After: token.Version})
+		loaded, err := s.sessions.Load(r.Context(), token.Secret.ID(), sessiondb.LoadOptions{After: token.Version})
 		switch {
 		case errors.Is(err, session.ErrNotFound):
 			continue
@@ -113,7 +113,7 @@ func (s *Store) keepAlive(request context.Context, id string, idle time.Duration
 	}
 	timer := time.AfterFunc(idle/2, func() {
 		// The read records an access. If it fails, the request's own save reports the error.
-		if _, err := s.sessions.Load(request, id, isession.LoadOptions{}); err == nil {
+		if _, err := s.sessions.Load(request, id, sessiondb.LoadOptions{}); err == nil {
 			s.keepAlive(request, id, idle)
 		}
 	})
@@ -124,13 +124,13 @@ func (s *Store) keepAlive(request context.Context, id string, idle time.Duration
 const maxCookies = 4
 
 // tokens decodes the cookies with the given name. It also returns the error for the last undecodable one.
-func (s *Store) tokens(r *http.Request, name string) (tokens []isession.Token, unreadable error) {
+func (s *Store) tokens(r *http.Request, name string) (tokens []sessiondb.Token, unreadable error) {
 	cookies := r.CookiesNamed(name)
 	for _, cookie := range cookies[:min(len(cookies), maxCookies)] {
 		var text string
 		if err := securecookie.DecodeMulti(name, cookie.Value, &text, s.Codecs...); err != nil {
 			unreadable = err
-		} else if token, ok := isession.ParseToken(text); ok {
+		} else if token, ok := sessiondb.ParseToken(text); ok {
 			tokens = append(tokens, token)
 		}
 	}
@@ -170,9 +170,9 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 		}
 	}
 	if saved.ID == "" {
-		_, err = s.sessions.Rotate(ctx, current, isession.Login{Unnamed: true})
+		_, err = s.sessions.Rotate(ctx, current, sessiondb.Login{Unnamed: true})
 	} else {
-		err = s.sessions.Commit(ctx, current, isession.CommitOptions{})
+		err = s.sessions.Commit(ctx, current, sessiondb.CommitOptions{})
 	}
 	if err != nil {
 		return err
@@ -194,11 +194,11 @@ func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error
 	case known != nil:
 		return known, nil
 	case saved.ID == "":
-		begun, err := s.sessions.Start(isession.Draft{})
+		begun, err := s.sessions.Start(sessiondb.Draft{})
 		return newView(begun), err
 	}
 	// The session was not loaded by New, so the handler has not seen the stored values. Replace them all.
-	current, err := s.sessions.Load(ctx, saved.ID, isession.LoadOptions{})
+	current, err := s.sessions.Load(ctx, saved.ID, sessiondb.LoadOptions{})
 	if errors.Is(err, session.ErrNotFound) {
 		err = session.ErrGone
 	}
@@ -236,7 +236,7 @@ func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Se
 
 // cookie returns the encoded cookie value, or "" if the session has ended or has a new secret. A request that overlaps
 // a login must not overwrite the new cookie with the old one.
-func (s *Store) cookie(ctx context.Context, name string, current *isession.Session) (string, error) {
+func (s *Store) cookie(ctx context.Context, name string, current *sessiondb.Session) (string, error) {
 	token := current.Token()
 	if token.Secret == "" || s.sessions.Rotated(ctx, current) {
 		return "", nil
@@ -246,6 +246,6 @@ func (s *Store) cookie(ctx context.Context, name string, current *isession.Sessi
 
 func setCookie(w http.ResponseWriter, r *http.Request, saved *sessions.Session, value string) {
 	options := *saved.Options
-	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || isession.OverTLS(r)
+	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || sessiondb.OverTLS(r)
 	http.SetCookie(w, sessions.NewCookie(saved.Name(), value, &options))
 }

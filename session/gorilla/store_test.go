@@ -16,7 +16,7 @@ import (
 	"github.com/gorilla/sessions"
 	"go.uber.org/goleak"
 
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
@@ -365,12 +365,12 @@ func TestStoreKeepsUndecodableValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	foreign := func(s *isession.Session) error {
-		s.Set("later", isession.Bytes([]byte("of a later release")))
-		s.Set("cart", isession.JSON([]byte("[]")))
+	foreign := func(s *sessiondb.Session) error {
+		s.Set("later", sessiondb.Bytes([]byte("of a later release")))
+		s.Set("cart", sessiondb.JSON([]byte("[]")))
 		return nil
 	}
-	_, err = nodes.Internal(0).Update(t.Context(), s.ID, isession.LoadOptions{}, isession.CommitOptions{}, foreign)
+	_, err = nodes.Internal(0).Update(t.Context(), s.ID, sessiondb.LoadOptions{}, sessiondb.CommitOptions{}, foreign)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -383,7 +383,7 @@ func TestStoreKeepsUndecodableValues(t *testing.T) {
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {
 		t.Fatal(err)
 	}
-	stored, err := nodes.Internal(0).Load(t.Context(), s.ID, isession.LoadOptions{})
+	stored, err := nodes.Internal(0).Load(t.Context(), s.ID, sessiondb.LoadOptions{})
 	if err != nil || stored.Len() != 3 {
 		t.Errorf("Load() = %d attributes, %v, want 3, nil", stored.Len(), err)
 	}

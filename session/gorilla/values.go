@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -77,7 +77,7 @@ func (v *view) write(values map[any]any) error {
 		if before, had := v.seen[name]; had && sameDecoded(before, data.Bytes()) {
 			continue
 		}
-		v.session.Set(name, session.Bytes(data.Bytes()))
+		v.session.Set(name, sessiondb.Bytes(data.Bytes()))
 		v.seen[name] = data.Bytes()
 	}
 	return nil

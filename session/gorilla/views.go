@@ -7,17 +7,17 @@ import (
 
 	"github.com/gorilla/sessions"
 
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // view is the klatch session behind a gorilla session.
 type view struct {
-	session *session.Session
+	session *sessiondb.Session
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
 	failed  error             // the load error, if any
 }
 
-func newView(of *session.Session) *view { return &view{session: of, seen: map[string][]byte{}} }
+func newView(of *sessiondb.Session) *view { return &view{session: of, seen: map[string][]byte{}} }
 
 // views maps each gorilla session to its view, because sessions.Session has no field for store data. An entry lives as
 // long as its session. The zero value is ready to use.

@@ -12,7 +12,7 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/session"
 )
 
@@ -28,9 +28,9 @@ type Options struct {
 
 // Store implements scs.CtxStore and scs.IterableCtxStore. It is safe for concurrent use.
 type Store struct {
-	sessions *isession.Manager
+	sessions *sessiondb.Manager
 	codec    upstream.Codec
-	level    isession.Level
+	level    sessiondb.Level
 	requests requests
 }
 
@@ -52,17 +52,17 @@ func idOf(token string) string {
 	if id, ok := strings.CutPrefix(token, idMark); ok {
 		return id
 	}
-	return isession.Secret(token).ID()
+	return sessiondb.Secret(token).ID()
 }
 
 // New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{sessions: (*isession.Manager)(m), codec: opts.Codec}
+	s := &Store{sessions: (*sessiondb.Manager)(m), codec: opts.Codec}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}
 	if !opts.Sticky {
-		s.level = isession.Latest
+		s.level = sessiondb.Latest
 	}
 	return s
 }
@@ -89,7 +89,7 @@ func (s *Store) Find(token string) (b []byte, found bool, err error) {
 // FindCtx returns the encoded session for token. If there is none, or it has expired, found is false and err is nil.
 // The session is kept alive until ctx is done.
 func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool, err error) {
-	loaded, err := s.sessions.Load(ctx, isession.Secret(token).ID(), isession.LoadOptions{Level: s.level})
+	loaded, err := s.sessions.Load(ctx, sessiondb.Secret(token).ID(), sessiondb.LoadOptions{Level: s.level})
 	if errors.Is(err, session.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -153,7 +153,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 
 // create saves a new session. It fails with session.ErrConflict if one exists for token.
 func (s *Store) create(ctx context.Context, token string, b []byte, expiry, deadline time.Time) error {
-	made, err := s.sessions.Start(isession.Draft{Secret: isession.Secret(token), Idle: session.Never})
+	made, err := s.sessions.Start(sessiondb.Draft{Secret: sessiondb.Secret(token), Idle: session.Never})
 	if err != nil {
 		return err
 	}
@@ -161,14 +161,14 @@ func (s *Store) create(ctx context.Context, token string, b []byte, expiry, dead
 	if err := made.SetTimeouts(0, latest); err != nil {
 		return err
 	}
-	made.Set(contentName, isession.Bytes(b))
-	return s.sessions.Commit(ctx, made, isession.CommitOptions{Conflict: isession.Strict})
+	made.Set(contentName, sessiondb.Bytes(b))
+	return s.sessions.Commit(ctx, made, sessiondb.CommitOptions{Conflict: sessiondb.Strict})
 }
 
 // update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded
 // is nil, it overwrites the whole session.
 func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, expiry time.Time) error {
-	merge := func(current *isession.Session) error {
+	merge := func(current *sessiondb.Session) error {
 		stored, _ := current.Get(contentName)
 		newest, err := s.decode(stored.Data)
 		if err != nil {
@@ -186,7 +186,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 			if err != nil {
 				return fmt.Errorf("encoding the session: %w", err)
 			}
-			current.Set(contentName, isession.Bytes(b))
+			current.Set(contentName, sessiondb.Bytes(b))
 		}
 		if !merged.deadline.Equal(ours.deadline) {
 			return nil // a concurrent request changed the deadline and set the timeout to match
@@ -197,8 +197,8 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 		}
 		return current.SetTimeouts(0, latest)
 	}
-	commit := isession.CommitOptions{Conflict: isession.Merge}
-	_, err := s.sessions.Update(ctx, idOf(token), isession.LoadOptions{}, commit, merge)
+	commit := sessiondb.CommitOptions{Conflict: sessiondb.Merge}
+	_, err := s.sessions.Update(ctx, idOf(token), sessiondb.LoadOptions{}, commit, merge)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone
 	}
@@ -240,7 +240,7 @@ func (s *Store) All() (map[string][]byte, error) { return s.AllCtx(context.Backg
 // its records.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	all := map[string][]byte{}
-	err := s.sessions.List(ctx, func(found *isession.Session) error {
+	err := s.sessions.List(ctx, func(found *sessiondb.Session) error {
 		if stored, ok := found.Get(contentName); ok {
 			all[idMark+found.ID()] = stored.Data
 		}

@@ -17,7 +17,7 @@ import (
 	upstream "github.com/alexedwards/scs/v2"
 	"go.uber.org/goleak"
 
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
@@ -294,7 +294,7 @@ func TestStorePersistsNoCredentials(t *testing.T) {
 	browser.Expect("/login", "")
 	token := browser.Cookies()[0].Value
 	attributes := 0
-	if err := nodes.Internal(0).List(t.Context(), func(s *isession.Session) error {
+	if err := nodes.Internal(0).List(t.Context(), func(s *sessiondb.Session) error {
 		for name, v := range s.All() {
 			attributes++
 			if strings.Contains(s.ID()+name+string(v.Data), token) {

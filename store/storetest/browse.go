@@ -9,7 +9,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/pager"
 	"klatch/internal/secret"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
@@ -57,16 +57,16 @@ func (s *suite) browseDocuments(engine *record.Engine) {
 }
 
 func (s *suite) browseSessions(engine *record.Engine) {
-	all, err := session.New(session.Options{Records: engine})
+	all, err := sessiondb.New(sessiondb.Options{Records: engine})
 	s.must(err)
 	defer all.Close()
-	sessions := all.Tenant(s.tenant, session.Settings{})
-	want := map[session.Filter][]string{}
+	sessions := all.Tenant(s.tenant, sessiondb.Settings{})
+	want := map[sessiondb.Filter][]string{}
 	for _, user := range []string{"", "ann", "ann", "ann", "bob"} {
-		created, err := sessions.Create(s.ctx, session.Draft{User: user})
+		created, err := sessions.Create(s.ctx, sessiondb.Draft{User: user})
 		s.must(err)
 		id := created.ID()
-		for _, filter := range slices.Compact([]session.Filter{{}, {User: user}, {IDPrefix: id[:12]}}) {
+		for _, filter := range slices.Compact([]sessiondb.Filter{{}, {User: user}, {IDPrefix: id[:12]}}) {
 			want[filter] = append(want[filter], id)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/test/couchbase/cbnode"
@@ -125,7 +125,7 @@ const racers = 3
 type race struct {
 	*testing.T
 	node     *cbnode.Cluster
-	managers []*session.Manager
+	managers []*sessiondb.Manager
 	id       string
 
 	acknowledged, unknown, refused atomic.Int64
@@ -138,7 +138,7 @@ func newRace(t *testing.T) *race {
 			Store: open(t, options(t, r.node, faultURL)), Publisher: fake.Publisher{},
 			Node: fmt.Sprint("n", i), Writer: uint64(i + 1),
 		})
-		m, err := session.New(session.Options{Records: engine})
+		m, err := sessiondb.New(sessiondb.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,8 +146,8 @@ func newRace(t *testing.T) *race {
 		r.managers = append(r.managers, m)
 	}
 	testkit.Eventually(t, maxWait, func() error { // a busy machine can exceed the timeout of faultURL
-		s, err := r.managers[0].Create(t.Context(), session.Draft{
-			Attributes: map[string]session.Value{"n": session.Bytes([]byte("0"))},
+		s, err := r.managers[0].Create(t.Context(), sessiondb.Draft{
+			Attributes: map[string]sessiondb.Value{"n": sessiondb.Bytes([]byte("0"))},
 		})
 		if err == nil {
 			r.id = s.ID()
@@ -178,13 +178,13 @@ func (r *race) run(disturb func(done <-chan struct{})) {
 		r.acknowledged.Load(), r.unknown.Load(), r.refused.Load(), time.Since(began).Round(time.Millisecond))
 }
 
-func (r *race) count(deadline context.Context, m *session.Manager) {
+func (r *race) count(deadline context.Context, m *sessiondb.Manager) {
 	next := time.NewTicker(pace)
 	defer next.Stop()
 	for mine := 0; mine < increments; {
 		<-next.C
 		ctx, cancel := context.WithTimeout(deadline, 5*kvTimeout)
-		_, err := m.Update(ctx, r.id, session.LoadOptions{}, session.CommitOptions{}, increment)
+		_, err := m.Update(ctx, r.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{}, increment)
 		cancel()
 		switch {
 		case deadline.Err() != nil:
@@ -193,9 +193,9 @@ func (r *race) count(deadline context.Context, m *session.Manager) {
 		case err == nil:
 			mine++
 			r.acknowledged.Add(1)
-		case errors.Is(err, session.ErrOutcomeUnknown):
+		case errors.Is(err, sessiondb.ErrOutcomeUnknown):
 			r.unknown.Add(1)
-		case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
+		case errors.Is(err, sessiondb.ErrNotFound), errors.Is(err, sessiondb.ErrGone):
 			r.Errorf("the session was reported as deleted: %v", err)
 			return
 		default:
@@ -204,10 +204,10 @@ func (r *race) count(deadline context.Context, m *session.Manager) {
 	}
 }
 
-func increment(s *session.Session) error {
+func increment(s *sessiondb.Session) error {
 	v, _ := s.Get("n")
 	n, err := strconv.Atoi(string(v.Data))
-	s.Set("n", session.Bytes([]byte(strconv.Itoa(n+1))))
+	s.Set("n", sessiondb.Bytes([]byte(strconv.Itoa(n+1))))
 	return err
 }
 
@@ -234,7 +234,7 @@ func (r *race) check() {
 	<-settle.C
 	var value int64
 	testkit.WaitFor(r.T, maxWait, "the counter is read", func() bool {
-		s, err := r.managers[0].Load(r.Context(), r.id, session.LoadOptions{Level: record.Latest})
+		s, err := r.managers[0].Load(r.Context(), r.id, sessiondb.LoadOptions{Level: record.Latest})
 		if err != nil {
 			return false
 		}

@@ -70,10 +70,10 @@ func (n *node) incrementAlone(path string) error {
 	return nil
 }
 
-// leases returns the value of klatch_leases_total for an event.
+// leases returns the value of klatch_locks_total for an event.
 func (n *node) leases(event string) int {
 	n.t.Helper()
-	return n.counter("klatch_leases_total", `event="`+event+`"`)
+	return n.counter("klatch_locks_total", `event="`+event+`"`)
 }
 
 // operations returns the cluster's total store reads and writes of sessions.
@@ -162,7 +162,7 @@ func TestLeaseFencesExpiredHolder(t *testing.T) {
 			a.do(http.MethodPatch, path+"?release", `{"x":1}`, []int{http.StatusConflict}, late.header),
 			a.do(http.MethodDelete, path+"/lease", "", []int{http.StatusConflict}, late.header),
 		} {
-			if refused.problem.Type != "urn:klatch:error:lease-lost" {
+			if refused.problem.Type != "urn:klatch:error:lock-lost" {
 				t.Errorf("refused by %s", refused.body)
 			}
 		}
@@ -202,7 +202,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 			})
 			testcluster.Eventually(t, func() error { // queue the waiters one at a time
 				if i < 3 && n.leases("waited") == 0 ||
-					i >= 3 && !strings.Contains(n.Metrics(), fmt.Sprintf("\nklatch_lease_queue %d\n", i/3)) {
+					i >= 3 && !strings.Contains(n.Metrics(), fmt.Sprintf("\nklatch_lock_queue %d\n", i/3)) {
 					return fmt.Errorf("waiter %d is not waiting yet", i)
 				}
 				return nil
@@ -424,7 +424,7 @@ func TestLeaseFencesResumedOwner(t *testing.T) {
 				busy, b.Name, time.Since(frozen).Round(time.Millisecond), a.Name)
 			a.Resume()
 			if busy {
-				if got := <-late; got.problem.Type != "urn:klatch:error:lease-lost" {
+				if got := <-late; got.problem.Type != "urn:klatch:error:lock-lost" {
 					t.Errorf("the request that was frozen got %d %s", got.status, got.body)
 				}
 			}

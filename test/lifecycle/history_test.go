@@ -271,7 +271,7 @@ func interpretProblem(got response) (result, error) {
 		return failure(history.Unknown, name), nil
 	case name == "session-gone":
 		return failure(history.Absent, name), nil
-	case name == "lease-lost", got.status == http.StatusLocked, got.status == http.StatusServiceUnavailable:
+	case name == "lock-lost", got.status == http.StatusLocked, got.status == http.StatusServiceUnavailable:
 		return failure(history.Failed, name), nil
 	case got.status == http.StatusPreconditionFailed:
 		return result{Response: history.Response{Outcome: history.Conflict, Version: problem.CurrentVersion}}, nil

@@ -76,8 +76,8 @@ func (s *site) total(metric string, machines ...*machine) (total int64) {
 // Metrics that show how far a request has come.
 const (
 	sessionLoaded = "klatch_near_reads_total"
-	lockTaken     = `klatch_leases_total{event="taken"`
-	lockAwaited   = `klatch_leases_total{event="waited"`
+	lockTaken     = `klatch_locks_total{event="taken"`
+	lockAwaited   = `klatch_locks_total{event="waited"`
 )
 
 // beginAdd calls addInSession in the background, and returns when a metric of the node has risen.
@@ -252,7 +252,7 @@ func (s *site) pausedLockHolder() {
 	s.isolate(holder, others)
 	resume()
 	_, err := wait()
-	s.wantIn("the paused request", fmt.Sprint(err), "lease-lost")
+	s.wantIn("the paused request", fmt.Sprint(err), "lock-lost")
 	wantAdd(holder, 3)
 	s.heal()
 	s.awaitHealthy()

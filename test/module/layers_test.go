@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"internal/node", "internal/config"},
 	{"internal/http", "internal/admin/agent"},
 	{
-		"session", "internal/session", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
+		"session", "internal/sessiondb", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
 		"internal/purge", "internal/storage/identity",
 	},

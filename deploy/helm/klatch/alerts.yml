@@ -94,8 +94,8 @@ groups:
 
       - alert: KlatchHighLockContention
         expr: >
-          sum by (job, instance) (rate(klatch_lease_wait_duration_seconds_sum[5m])) > 5
-          or sum by (job, instance) (rate(klatch_leases_total{event="refused"}[5m])) > 0.1
+          sum by (job, instance) (rate(klatch_lock_wait_duration_seconds_sum[5m])) > 5
+          or sum by (job, instance) (rate(klatch_locks_total{event="refused"}[5m])) > 0.1
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/record/pager"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -129,8 +129,8 @@ func Of(err error) Problem {
 	if p, ok := err.(Problem); ok {
 		return p
 	}
-	status := session.Status(err)
-	if conflict, ok := errors.AsType[*session.ConflictError](err); ok {
+	status := sessiondb.Status(err)
+	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
 		p := New(status, "conflict", "The session has changed",
 			"Another request changed attribute %.64q. No changes were made. Read the session and try again.",
 			conflict.Attribute)
@@ -143,37 +143,37 @@ func Of(err error) Problem {
 		return p
 	}
 	switch {
-	case errors.Is(err, session.ErrCorrupt):
+	case errors.Is(err, sessiondb.ErrCorrupt):
 		return New(status, "session-corrupt", "The stored session is corrupt",
 			"The session's record cannot be decoded. Other sessions are not affected. "+
 				"Delete the session and create a new one.")
-	case errors.Is(err, session.ErrReplaced):
+	case errors.Is(err, sessiondb.ErrReplaced):
 		return New(status, "session-replaced", "The session has a new cookie",
 			"Another request, such as a login, has just replaced the cookie. No changes were made. "+
 				"Send the request again with the browser's new cookie. "+
 				"Do not create a session: its cookie would log the user out.")
-	case errors.Is(err, session.ErrNotFound), errors.Is(err, session.ErrGone):
+	case errors.Is(err, sessiondb.ErrNotFound), errors.Is(err, sessiondb.ErrGone):
 		return New(status, "session-gone", "No such session",
 			"The session was deleted, has expired, or never existed. Create a new one.")
-	case errors.Is(err, session.ErrLocked):
+	case errors.Is(err, sessiondb.ErrLocked):
 		return New(status, "session-locked", "Another request has locked the session",
 			"The lock was not released in time. No changes were made. Try again.").Retry(1)
-	case errors.Is(err, session.ErrLeaseLost):
-		return New(status, "lease-lost", "The lock on the session is lost",
+	case errors.Is(err, sessiondb.ErrLockLost):
+		return New(status, "lock-lost", "The lock on the session is lost",
 			"The lock was released, or not renewed in time. Another client may have changed the session since. "+
 				"No changes were made. Lock the session again, and read it.")
-	case errors.Is(err, session.ErrTooMany):
+	case errors.Is(err, sessiondb.ErrTooMany):
 		return New(status, "too-many-sessions", "The user has too many sessions",
 			"%v. No changes were made. End one of them, or raise session.per-user.", err)
-	case errors.Is(err, session.ErrReadOnly):
+	case errors.Is(err, sessiondb.ErrReadOnly):
 		return New(status, "read-only", "A read-only request has changed its session",
 			"The request is marked read-only, either by session.read-only or by the request itself. "+
 				"No changes were made.")
-	case errors.Is(err, session.ErrTooLarge):
+	case errors.Is(err, sessiondb.ErrTooLarge):
 		return TooLarge("%v. No changes were made. Store less in a session, or raise session.max-bytes.", err)
-	case errors.Is(err, session.ErrInvalid), errors.Is(err, pager.ErrInvalidPaging):
+	case errors.Is(err, sessiondb.ErrInvalid), errors.Is(err, pager.ErrInvalidPaging):
 		return BadRequest("%v", err)
-	case errors.Is(err, session.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
+	case errors.Is(err, sessiondb.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return New(status, "outcome-unknown", "The outcome of the write is unknown",
 			"The store did not acknowledge the write. Send the request again with the same Idempotency-Key, "+
 				"or read the resource to see whether it was applied.").Retry(1)

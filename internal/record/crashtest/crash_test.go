@@ -12,7 +12,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
@@ -73,11 +73,11 @@ type world struct {
 	random *rand.Rand
 	shards fake.Shards
 
-	sessions  *session.Manager
+	sessions  *sessiondb.Manager
 	documents *document.Manager
 	stop      func()
 
-	cookies [2]session.Secret
+	cookies [2]sessiondb.Secret
 	counter uint64
 }
 
@@ -86,7 +86,7 @@ func (w *world) start() {
 	w.counter++
 	engine := record.New(record.Options{Store: transactions, Publisher: fake.Publisher{}, Node: "n", Writer: w.counter})
 	var err error
-	w.sessions, err = session.New(session.Options{Records: engine})
+	w.sessions, err = sessiondb.New(sessiondb.Options{Records: engine})
 	w.check(err)
 	w.documents, err = document.New(document.Options{Records: engine, Tenant: "t"})
 	w.check(err)
@@ -120,8 +120,8 @@ func (w *world) read(s subject) string {
 	ctx := w.t.Context()
 	switch s.kind {
 	case sessionKind:
-		found, err := w.sessions.Load(ctx, s.id, session.LoadOptions{Passive: true})
-		if errors.Is(err, session.ErrNotFound) || err == nil && w.sessions.Rotated(ctx, found) {
+		found, err := w.sessions.Load(ctx, s.id, sessiondb.LoadOptions{Passive: true})
+		if errors.Is(err, sessiondb.ErrNotFound) || err == nil && w.sessions.Rotated(ctx, found) {
 			return crash.Absent
 		}
 		w.check(err)
@@ -141,9 +141,9 @@ func (w *world) changeSession() {
 	ctx, slot := w.t.Context(), w.random.IntN(len(w.cookies))
 	cookie, user := &w.cookies[slot], fmt.Sprint("user", slot)
 	current := subject{sessionKind, cookie.ID()}
-	s, err := w.sessions.Load(ctx, current.id, session.LoadOptions{})
-	if errors.Is(err, session.ErrNotFound) {
-		s, err = w.sessions.Create(ctx, session.Draft{Idle: 24 * time.Hour})
+	s, err := w.sessions.Load(ctx, current.id, sessiondb.LoadOptions{})
+	if errors.Is(err, sessiondb.ErrNotFound) {
+		s, err = w.sessions.Create(ctx, sessiondb.Draft{Idle: 24 * time.Hour})
 		w.check(err)
 		*cookie = s.Token().Secret
 		w.Keep(subject{sessionKind, s.ID()})
@@ -151,14 +151,14 @@ func (w *world) changeSession() {
 	}
 	w.check(err)
 	s.Authenticate(*cookie)
-	s.Set("a", session.Bytes(w.unique()))
+	s.Set("a", sessiondb.Bytes(w.unique()))
 	switch choice := w.random.IntN(10); {
 	case s.Lease() != nil:
-		err = w.sessions.Commit(ctx, s, session.CommitOptions{Lease: s.Lease().Token, Release: true})
+		err = w.sessions.Commit(ctx, s, sessiondb.CommitOptions{Lease: s.Lease().Token, Release: true})
 	case choice == 0:
-		_, _, err = w.sessions.Locker().AcquireForClient(ctx, s.ID(), session.LeaseOptions{TTL: 5 * time.Minute})
+		_, _, err = w.sessions.Locker().AcquireForClient(ctx, s.ID(), sessiondb.LeaseOptions{TTL: 5 * time.Minute})
 	case choice == 1:
-		_, err = w.sessions.Rotate(ctx, s, session.Login{User: user})
+		_, err = w.sessions.Rotate(ctx, s, sessiondb.Login{User: user})
 		*cookie = s.Token().Secret
 	case choice == 2:
 		_, err = w.sessions.Delete(ctx, s.ID())
@@ -166,10 +166,10 @@ func (w *world) changeSession() {
 		_, err = w.sessions.Users().RevokeAll(ctx, user)
 	case choice == 4:
 		w.check(s.SetTimeouts(time.Second, 0))
-		err = w.sessions.Commit(ctx, s, session.CommitOptions{})
+		err = w.sessions.Commit(ctx, s, sessiondb.CommitOptions{})
 		time.Sleep(2 * time.Second)
 	default:
-		w.check(w.sessions.Commit(ctx, s, session.CommitOptions{}))
+		w.check(w.sessions.Commit(ctx, s, sessiondb.CommitOptions{}))
 		w.Updated(current)
 		return
 	}

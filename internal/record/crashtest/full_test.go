@@ -9,7 +9,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -28,9 +28,9 @@ func TestDeletesWorkWithoutSpace(t *testing.T) {
 		}
 		w.start()
 		defer func() { w.stop() }()
-		first, err := w.sessions.Create(ctx, session.Draft{User: "user"})
+		first, err := w.sessions.Create(ctx, sessiondb.Draft{User: "user"})
 		w.check(err)
-		second, err := w.sessions.Create(ctx, session.Draft{User: "user"})
+		second, err := w.sessions.Create(ctx, sessiondb.Draft{User: "user"})
 		w.check(err)
 		_, _, err = w.documents.Put(ctx, "d", document.Draft{}, document.Condition{})
 		w.check(err)
@@ -73,11 +73,11 @@ func TestLogoutWorksWithoutSpaceForReads(t *testing.T) {
 		}
 		w.start()
 		defer func() { w.stop() }()
-		uncached, err := w.sessions.Create(ctx, session.Draft{})
+		uncached, err := w.sessions.Create(ctx, sessiondb.Draft{})
 		w.check(err)
 		w.stop()
 		w.start()
-		loaded, err := w.sessions.Create(ctx, session.Draft{})
+		loaded, err := w.sessions.Create(ctx, sessiondb.Draft{})
 		w.check(err)
 		full.Store(true)
 

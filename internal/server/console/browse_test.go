@@ -17,7 +17,7 @@ import (
 	"klatch/internal/admin/page"
 	"klatch/internal/document"
 	"klatch/internal/record/pager"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 var (
@@ -51,9 +51,9 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 	for i := range 40 {
 		tenant, _ := f.ByName([]string{"shop", "default"}[i%2])
 		name, large := fmt.Sprintf("%c&<+ %02d", "ab"[i/2%2], i), i%3 == 0
-		draft := session.Draft{User: name}
+		draft := sessiondb.Draft{User: name}
 		if large {
-			draft.Attributes = map[string]session.Value{"cart": session.JSON([]byte(strings.Repeat("1", 1000)))}
+			draft.Attributes = map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(strings.Repeat("1", 1000)))}
 		}
 		s, err := tenant.Sessions.Create(t.Context(), draft)
 		if err == nil {
@@ -113,7 +113,7 @@ func TestOversizedFormIsRejected(t *testing.T) {
 
 func TestListSaysWhatItLacks(t *testing.T) {
 	r := request{Console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
-	for want, found := range map[string]pager.Page[session.UserSummary]{
+	for want, found := range map[string]pager.Page[sessiondb.UserSummary]{
 		"No users yet.":           {},
 		"the next page continues": {Next: "a"},
 	} {
@@ -168,7 +168,7 @@ func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 
 func TestEndSessionTrustsOnlyTheStore(t *testing.T) {
 	f, server, logs := start(t, "")
-	s, err := f.sessions.Create(t.Context(), session.Draft{User: "ann"})
+	s, err := f.sessions.Create(t.Context(), sessiondb.Draft{User: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestEndSessionTrustsOnlyTheStore(t *testing.T) {
 func TestPagesEscapeInvisibleCharacters(t *testing.T) {
 	const name = "a\u202eevil"
 	f, server, _ := start(t, "")
-	s, err := f.sessions.Create(t.Context(), session.Draft{User: name})
+	s, err := f.sessions.Create(t.Context(), sessiondb.Draft{User: name})
 	if err == nil {
 		_, _, err = f.documents.Put(t.Context(), name, document.Draft{ContentType: "text/plain"}, document.Condition{})
 	}

@@ -31,7 +31,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -47,7 +47,7 @@ type fakeCluster struct {
 	removed  []string
 	reset    []string
 
-	sessions  *session.Manager
+	sessions  *sessiondb.Manager
 	documents *document.Manager
 }
 
@@ -104,7 +104,7 @@ func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
 	name = cmp.Or(name, proto.DefaultTenant)
 	tenant := &api.Tenant{Name: name, Space: name, Sessions: *f.sessions, Documents: f.documents.Tenant(name, 0)}
 	if name != proto.DefaultTenant {
-		tenant.Sessions = *f.sessions.Tenant(name, session.Settings{})
+		tenant.Sessions = *f.sessions.Tenant(name, sessiondb.Settings{})
 	}
 	return tenant, nil
 }
@@ -118,7 +118,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	engine := record.New(record.Options{
 		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
-	sessions, err := session.New(session.Options{Records: engine})
+	sessions, err := sessiondb.New(sessiondb.Options{Records: engine})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,7 +377,7 @@ func TestConsoleRejectsCrossSiteRequests(t *testing.T) {
 func TestSessionsPageEndsUserSessions(t *testing.T) {
 	f, server, _ := start(t, "")
 	for _, label := range []string{"phone", "laptop"} {
-		if _, err := f.sessions.Create(t.Context(), session.Draft{User: "ann", Label: label}); err != nil {
+		if _, err := f.sessions.Create(t.Context(), sessiondb.Draft{User: "ann", Label: label}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"klatch/internal/admin/page"
 	"klatch/internal/events"
 	"klatch/internal/node"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -22,7 +22,7 @@ const maxHistory = 20
 // sessionDetails is the cluster-wide view of one session.
 type sessionDetails struct {
 	ID         string
-	Session    *session.Session // nil if expired, deleted or unknown
+	Session    *sessiondb.Session // nil if expired, deleted or unknown
 	History    []events.Past
 	Attributes *page.Values // nil if there are none
 	Lease      *proto.Lease
@@ -32,7 +32,7 @@ type sessionDetails struct {
 // showSession shows the session whose ID is in the query.
 func showSession(r page.Request) (any, error) {
 	id := r.Query.Get("id")
-	if !session.ValidID(id) {
+	if !sessiondb.ValidID(id) {
 		return nil, page.BadInput(errors.New("this is not a session ID"))
 	}
 	tenant, err := r.Tenant()
@@ -61,11 +61,11 @@ func showSession(r page.Request) (any, error) {
 func readSession(r page.Request, tenant *node.Tenant, id string) (*sessionDetails, error) {
 	key := proto.NewKey(tenant.Space, proto.KindSession, id)
 	details := &sessionDetails{ID: id, History: r.Admin.Events.History(key, maxHistory)}
-	s, err := tenant.Sessions.Load(r.Context(), id, session.LoadOptions{Level: session.Latest, Passive: true})
+	s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
 	if err == nil {
 		details.Session = s
 		details.Lease = s.Lease()
-	} else if !errors.Is(err, session.ErrNotFound) {
+	} else if !errors.Is(err, sessiondb.ErrNotFound) {
 		return nil, err
 	}
 	return details, nil

@@ -10,14 +10,14 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 )
 
 // logInAnn creates a session for the user ann in the default tenant.
-func (f *fakeCluster) logInAnn(t *testing.T) *session.Session {
+func (f *fakeCluster) logInAnn(t *testing.T) *sessiondb.Session {
 	t.Helper()
 	s, err := f.sessions.Create(t.Context(),
-		session.Draft{User: "ann", Attributes: map[string]session.Value{"cart": session.JSON([]byte(`"<oolong>"`))}})
+		sessiondb.Draft{User: "ann", Attributes: map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(`"<oolong>"`))}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestShowAttributesIsAudited(t *testing.T) {
 func TestLockWaitersExcludeHolder(t *testing.T) {
 	f, server, _ := start(t, "")
 	id := f.logInAnn(t).ID()
-	lease, err := f.sessions.Locker().Acquire(t.Context(), id, session.LeaseOptions{})
+	lease, err := f.sessions.Locker().Acquire(t.Context(), id, sessiondb.LeaseOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

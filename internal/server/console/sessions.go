@@ -13,7 +13,7 @@ import (
 	"klatch/internal/admin/page"
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
-	"klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/store"
 )
 
@@ -65,7 +65,7 @@ func listSessions(r page.Request) (any, error) {
 	}
 	age, _ := time.ParseDuration(r.Query.Get("age")) // both are empty or one of the choices
 	bytes, _ := strconv.Atoi(r.Query.Get("size"))
-	selected := session.Filter{User: r.Query.Get("user"), MinAge: max(age, 0), MaxAge: max(-age, 0), MinBytes: bytes}
+	selected := sessiondb.Filter{User: r.Query.Get("user"), MinAge: max(age, 0), MaxAge: max(-age, 0), MinBytes: bytes}
 	found, err := admin.ListSessions(r.Context(), tenant, selected, l.Paging)
 	return sessionsPage{List: page.Fill(l, found), User: selected.User}, err
 }
@@ -122,12 +122,12 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 	var value string
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
 		value = cookie[strings.Index(cookie, "=")+1:]
-		if token, ok := session.ParseToken(value); ok && strings.Contains(value, "~") {
+		if token, ok := sessiondb.ParseToken(value); ok && strings.Contains(value, "~") {
 			return token.Secret.ID(), nil
 		}
 	}
-	if session.ValidID(value) { // a bare secret has the same format as an ID
-		for _, id := range []string{session.Secret(value).ID(), value} {
+	if sessiondb.ValidID(value) { // a bare secret has the same format as an ID
+		for _, id := range []string{sessiondb.Secret(value).ID(), value} {
 			found, err := readSession(r, tenant, id)
 			if err != nil {
 				return "", err
@@ -138,7 +138,7 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 		}
 	}
 	if short := strings.TrimRight(value, ".…"); len(short) == shortIDChars {
-		found, err := tenant.Sessions.Browse(r.Context(), session.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
+		found, err := tenant.Sessions.Browse(r.Context(), sessiondb.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
 		if err != nil || len(found.Items) == 0 {
 			return "", err
 		}
@@ -175,9 +175,9 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 		Subject: "session " + id,
 		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Delete(r.Context(), id)) },
 	}
-	switch s, err := tenant.Sessions.Load(r.Context(), id, session.LoadOptions{Level: session.Latest, Passive: true}); {
-	case errors.Is(err, session.ErrCorrupt):
-	case errors.Is(err, session.ErrNotFound):
+	switch s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true}); {
+	case errors.Is(err, sessiondb.ErrCorrupt):
+	case errors.Is(err, sessiondb.ErrNotFound):
 		return page.Plan{}, errors.New("this tenant has no session with this ID: it may have ended, or have a new ID")
 	case err != nil:
 		return page.Plan{}, errUnreadable

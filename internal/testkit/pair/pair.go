@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"klatch/internal/record"
-	isession "klatch/internal/session"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"
@@ -25,7 +25,7 @@ import (
 type Nodes [2]*session.Manager
 
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
-func (n *Nodes) Internal(i int) *isession.Manager { return (*isession.Manager)(n[i]) }
+func (n *Nodes) Internal(i int) *sessiondb.Manager { return (*sessiondb.Manager)(n[i]) }
 
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
 func New(t testing.TB, on store.Store) *Nodes {
@@ -40,7 +40,7 @@ func New(t testing.TB, on store.Store) *Nodes {
 		self := proto.Sender{Node: fmt.Sprintf("n%d", i+1), Incarnation: uint64(i + 1)}
 		toPeer := fake.Publisher{Deliver: func(n proto.Notification) { engines[1-i].Apply(self, n) }}
 		engine := record.New(record.Options{Store: on, Publisher: toPeer, Node: self.Node, Writer: self.Incarnation})
-		m, err := isession.New(isession.Options{Records: engine})
+		m, err := sessiondb.New(sessiondb.Options{Records: engine})
 		if err != nil {
 			t.Fatal(err)
 		}

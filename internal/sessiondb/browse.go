@@ -1,0 +1,173 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/internal/record/pager"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// Filter selects sessions. A session must match all fields that are set.
+type Filter struct {
+	IDPrefix       string
+	User           string
+	MinAge, MaxAge time.Duration // time since creation
+	MinBytes       int           // see Summary.Bytes
+}
+
+func (f Filter) matches(s Summary, now time.Time) bool {
+	age := now.Sub(s.Created)
+	return strings.HasPrefix(s.ID, f.IDPrefix) && (f.User == "" || s.User == f.User) && s.Bytes >= f.MinBytes &&
+		(f.MinAge == 0 || age >= f.MinAge) && (f.MaxAge == 0 || age <= f.MaxAge)
+}
+
+// Summary describes a live session without its attributes.
+type Summary struct {
+	// ID identifies the session to [Manager.Load] and [Manager.Delete]. It is a hash of the [Secret], so it cannot
+	// be used to log in.
+	ID    string
+	User  string // empty if no user is logged in
+	Label string // see Device; set only in a listing by user
+	Route string // the node that last saved the session
+
+	Created    time.Time
+	LastAccess time.Time // as stored, so it may lag by a tenth of the idle timeout
+	Expires    time.Time // if left idle; zero means never
+
+	Attributes int // their number
+	Bytes      int // size of the stored record
+
+	userEpoch uint64
+}
+
+// Browse returns a page of the live sessions that match filter, ordered by ID. It does not count as an access. With
+// Filter.User it reads only that user's sessions, on any store. See [pager.List] for the guarantees and errors.
+func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging) (pager.Page[Summary], error) {
+	now, labels := m.records.Now(), map[string]string{}
+	pick := func(found pager.Listed[*revision]) (Summary, bool) {
+		r := found.Value
+		expires, _ := r.deadline()
+		s := Summary{
+			ID: found.Key.ID, User: r.User, Label: labels[found.Key.ID], Route: r.Route,
+			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
+			Attributes: r.Attributes.Len(), Bytes: found.Bytes, userEpoch: r.UserEpoch,
+		}
+		return s, r.Successor == nil && filter.matches(s, now) // a rotated session is listed under its new ID
+	}
+	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
+	var page pager.Page[Summary]
+	var err error
+	if filter.User == "" {
+		page, err = pager.List(ctx, m.table, prefix, paging, pick)
+	} else {
+		var ids []string
+		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
+			for _, listed := range user.Sessions {
+				ids = append(ids, listed.ID)
+				labels[listed.ID] = listed.Label
+			}
+		})
+		if err == nil {
+			page, err = pager.ListIDs(ctx, m.table, prefix, ids, paging, pick)
+		}
+	}
+	if err == nil {
+		page.Items, err = m.Users().withoutRevoked(ctx, page.Items)
+	}
+	return page, err
+}
+
+// withoutRevoked removes the sessions that RevokeAll has revoked but not yet deleted.
+func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Summary, error) {
+	var names []string
+	for _, s := range sessions {
+		if s.User != "" {
+			names = append(names, s.User)
+		}
+	}
+	slices.Sort(names)
+	err := u.readEach(ctx, slices.Compact(names), func(name string, user *userRecord) {
+		sessions = slices.DeleteFunc(sessions, func(s Summary) bool {
+			return s.User == name && user.revokes(s.userEpoch)
+		})
+	})
+	return sessions, err
+}
+
+// readEach calls visit for each of the distinct users that has a record. It bypasses the cache.
+func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name string, user *userRecord)) error {
+	keys, nameOf := make([]proto.Key, len(names)), make(map[proto.Key]string, len(names))
+	for i, name := range names {
+		keys[i] = u.key(name)
+		nameOf[keys[i]] = name
+	}
+	return pager.ReadEach(ctx, u.m.records.Store, keys, func(key proto.Key, stored store.Record) error {
+		if stored.CAS == store.Absent {
+			return nil
+		}
+		user, err := u.m.users.Decode(key, stored.Value)
+		if err == nil {
+			visit(nameOf[key], user)
+		}
+		return err
+	})
+}
+
+// UserSummary describes a user who has logged in at some time.
+type UserSummary struct {
+	Name      string
+	Sessions  int       // in the user's index, which may still include expired ones
+	LastLogin time.Time // the latest among those sessions; zero if there are none
+
+	newest string // ID of the session of LastLogin
+}
+
+// Browse returns a page of the users whose names start with prefix, in the order of their keys. See [pager.List] for
+// the guarantees and errors, and [pager.Prefix] for long names.
+//
+// A user's record does not contain the name. If the key holds only its hash, the name comes from the user's newest
+// session, and the user is omitted if that is gone.
+func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Paging) (pager.Page[UserSummary], error) {
+	page, err := pager.List(ctx, u.m.users, pager.Prefix(u.m.tenant, proto.KindUser, prefix), paging,
+		func(found pager.Listed[*userRecord]) (UserSummary, bool) {
+			all := found.Value.Sessions
+			user := UserSummary{Name: found.Key.ID, Sessions: len(all)}
+			if len(all) > 0 {
+				user.LastLogin, user.newest = all[len(all)-1].Bound, all[len(all)-1].ID
+			}
+			return user, true
+		})
+	for i := 0; err == nil && i < len(page.Items); i++ {
+		if user := &page.Items[i]; u.key(user.Name).ID != user.Name { // a hash is hashed again
+			user.Name, err = u.m.userOf(ctx, user.newest)
+		}
+	}
+	page.Items = slices.DeleteFunc(page.Items, func(user UserSummary) bool {
+		return user.Name == "" || !strings.HasPrefix(user.Name, prefix)
+	})
+	return page, err
+}
+
+// userOf returns the user of a stored session, or "" if there is no such session. It bypasses the cache.
+func (m *Manager) userOf(ctx context.Context, id string) (string, error) {
+	if id == "" {
+		return "", nil
+	}
+	sessions := record.Uncached[*proto.Session]{
+		Store: m.records.Store, Decode: proto.DecodeSession, Corrupt: func() *proto.Session { return &proto.Session{} },
+	}
+	switch entry, err := sessions.Get(ctx, m.key(id), record.Want{}); {
+	case err == nil:
+		return entry.Value.User, nil
+	case errors.Is(err, store.ErrNotFound):
+		return "", nil
+	default:
+		return "", err
+	}
+}

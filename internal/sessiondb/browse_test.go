@@ -1,0 +1,133 @@
+package sessiondb
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"klatch/internal/record/pager"
+	"klatch/internal/testkit/fake"
+	"klatch/store"
+)
+
+// browse returns the IDs on all pages of a listing.
+func (n *nodes) browse(filter Filter, limit int) (ids []string) {
+	n.t.Helper()
+	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
+		page, err := n.all[1].Browse(n.t.Context(), filter, paging)
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		for _, s := range page.Items {
+			ids = append(ids, s.ID)
+		}
+		paging.Cursor = page.Next
+	}
+	return ids
+}
+
+func TestBrowseAppliesFilters(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		random, users := rand.New(rand.NewPCG(1, 2)), []string{"", "ann", "anna", "#7"}
+		var all []*Session
+		large := map[string]bool{}
+		for range 60 {
+			size := 2000 * random.IntN(2)
+			s, err := n.all[0].Create(t.Context(), Draft{
+				User: users[random.IntN(4)], Attributes: map[string]Value{"a": Bytes(make([]byte, size))},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			all, large[s.ID()] = append(all, s), size > 0
+			time.Sleep(time.Second)
+		}
+		age := func() time.Duration { return time.Duration(random.IntN(2)*random.IntN(60)) * time.Second }
+		for range 100 {
+			f := Filter{User: users[random.IntN(4)], MinAge: age(), MaxAge: age(), MinBytes: 2000 * random.IntN(2)}
+			var want []string
+			for _, s := range all {
+				age := time.Since(s.Created())
+				if f.User != "" && s.User() != f.User || age < f.MinAge || f.MaxAge > 0 && age > f.MaxAge ||
+					f.MinBytes > 0 && !large[s.ID()] {
+					continue
+				}
+				want = append(want, s.ID())
+			}
+			slices.Sort(want)
+			if got := n.browse(f, 1+random.IntN(20)); !slices.Equal(got, want) {
+				t.Errorf("Browse(%+v) = %v, want %v", f, got, want)
+			}
+		}
+		if cached := n.all[1].records.Cached(); len(cached) > 0 {
+			t.Errorf("browsing has cached %v", cached)
+		}
+	})
+}
+
+func TestBrowseOmitsEndedSessions(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		n.store.Inject(fake.Delete, fake.Fail(store.ErrUnavailable)) // so that the ended sessions stay in the store
+		if _, err := m.Create(t.Context(), Draft{User: "ann", Absolute: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		n.login(0, "bob", "revoked")
+		n.revokeAll(0, "bob")
+		rotated := n.login(0, "ann", "phone")
+		n.rotate(0, rotated)
+		if err := m.writeTombstone(t.Context(), m.key(newSecret().ID())); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+
+		if stored, err := store.Count(t.Context(), n.store, m.key("")); err != nil || stored != 5 {
+			t.Fatalf("the store has %d session records, %v, want 5", stored, err)
+		}
+		for user, want := range map[string][]string{"": {rotated.ID()}, "ann": {rotated.ID()}, "bob": nil} {
+			if got := n.browse(Filter{User: user}, 1); !slices.Equal(got, want) {
+				t.Errorf("Browse(user %q) = %v, want %v", user, got, want)
+			}
+		}
+	})
+}
+
+func TestBrowseByUserNeedsNoLister(t *testing.T) {
+	onVirtualTime(t, func(o *Options) {
+		o.Records.Store = struct{ store.Store }{o.Records.Store}
+	}, func(t *testing.T, n *nodes) {
+		s := n.login(0, "ann", "phone")
+		page, err := n.all[1].Browse(t.Context(), Filter{User: "ann"}, pager.Paging{})
+		if err != nil || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
+			page.Items[0].Label != "phone" {
+			t.Errorf("Browse() = %+v, %v, want the session on the phone, from the store", page, err)
+		}
+	})
+}
+
+func TestUserIndexBrowseRecoversHashedNames(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		long := strings.Repeat("z", maxUserBytes)
+		for _, name := range []string{"ann", "ann", "anna", "bob", "#1", "#2", "#gone", long} {
+			n.login(0, name, "")
+		}
+		n.revokeAll(0, "bob")
+		n.revokeAll(0, "#gone")
+		for prefix, want := range map[string][]string{
+			"": {"#1=1", "#2=1", "ann=2", "anna=1", "bob=0", long + "=1"}, "ann": {"ann=2", "anna=1"},
+			"#2": {"#2=1"}, long: {long + "=1"}, "x": nil,
+		} {
+			page, err := n.all[1].Users().Browse(t.Context(), prefix, pager.Paging{})
+			var got []string
+			for _, user := range page.Items {
+				got = append(got, fmt.Sprintf("%s=%d", user.Name, user.Sessions))
+			}
+			if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+				t.Errorf("Browse(%q) = %v, %v, want %v", prefix, got, err, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,227 @@
+package sessiondb
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+
+	"klatch/proto"
+)
+
+const (
+	maxAttributes    = 10_000
+	maxAttributeName = 256 // bytes
+)
+
+// changes holds unsaved attribute changes by name.
+type changes map[string]change
+
+// change is a modification of one attribute. addNumber and appendItems are applied to the latest revision at save time,
+// so concurrent requests do not lose updates.
+type change struct {
+	kind  changeKind
+	value *Value   // for setValue; unique per Set call, so that beyond can compare pointers
+	sum   int64    // for addNumber
+	items [][]byte // for appendItems; JSON-encoded
+}
+
+type changeKind uint8
+
+const (
+	setValue changeKind = iota
+	deleteValue
+	addNumber
+	appendItems
+)
+
+// isDelta reports whether the result of c depends on the old value.
+func (c change) isDelta() bool { return c.kind == addNumber || c.kind == appendItems }
+
+// apply returns the result of applying c to old, or false if c deletes the attribute. old is zero if the attribute
+// does not exist.
+func (c change) apply(old Value) (Value, bool) {
+	switch c.kind {
+	case setValue:
+		return *c.value, true
+	case addNumber:
+		return JSON(strconv.AppendInt(nil, plus(intOf(old), c.sum), 10)), true
+	case appendItems:
+		return JSON(fmt.Appendf(nil, "[%s]", bytes.Join(append(itemsOf(old), c.items...), []byte(",")))), true
+	default:
+		return Value{}, false
+	}
+}
+
+// then returns a single change equivalent to c followed by next.
+func (c change) then(next change) change {
+	switch {
+	case next.kind == setValue || next.kind == deleteValue:
+		return next
+	case c.kind == next.kind:
+		items := slices.Concat(c.items, next.items)
+		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: items}
+	default:
+		value, _ := c.apply(Value{})
+		value, _ = next.apply(value)
+		return change{value: &value}
+	}
+}
+
+// beyond returns what was added to c since its earlier state saved, or false if nothing was.
+func (c change) beyond(saved change) (change, bool) {
+	switch {
+	case c.kind != saved.kind:
+		return c, true
+	case c.kind == addNumber:
+		return change{kind: addNumber, sum: c.sum - saved.sum}, c.sum != saved.sum
+	case c.kind == appendItems:
+		return change{kind: appendItems, items: c.items[len(saved.items):]}, len(c.items) > len(saved.items)
+	default:
+		return c, c.value != saved.value
+	}
+}
+
+// add merges later changes into c.
+func (c changes) add(later changes) {
+	for name, next := range later {
+		if first, ok := c[name]; ok {
+			next = first.then(next)
+		}
+		c[name] = next
+	}
+}
+
+// beyond returns what was added to c since its earlier state saved.
+func (c changes) beyond(saved changes) changes {
+	rest := maps.Clone(c)
+	for name, old := range saved {
+		if now, ok := c[name]; ok {
+			if more, left := now.beyond(old); left {
+				rest[name] = more
+			} else {
+				delete(rest, name)
+			}
+		}
+	}
+	return rest
+}
+
+// applyTo applies c to the record's attributes and reports whether they changed.
+func (c changes) applyTo(record *proto.Session) bool {
+	before := record.Attributes
+	record.Attributes = c.over(before)
+	return !record.Attributes.Equal(before)
+}
+
+// over returns attributes with c applied.
+func (c changes) over(attributes proto.Attributes) proto.Attributes {
+	if len(c) == 0 {
+		return attributes
+	}
+	set, remove := map[string]Value{}, map[string]bool{}
+	for name, made := range c {
+		old, _ := attributes.Get(name)
+		if value, has := made.apply(old); has {
+			set[name] = value
+		} else {
+			remove[name] = true
+		}
+	}
+	return attributes.With(set, remove)
+}
+
+// merge applies the changes in s to next, a clone of the latest revision. seen is the revision on which the caller
+// based them.
+func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOptions) (changed bool, err error) {
+	if err := m.checkConflict(s, seen, next, opts); err != nil {
+		return false, err
+	}
+	if opts.visited {
+		next.FirstIdle = 0
+	}
+	changed = s.timeouts.applyTo(next)
+	changed = s.changes.applyTo(next) || changed
+	return changed, checkAttributes(next.Attributes)
+}
+
+// checkConflict returns a ConflictError if the latest revision violates the preconditions in opts.
+func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts CommitOptions) error {
+	if err := checkVersion(newest, opts.IfMatch); err != nil {
+		return err
+	}
+	strict := cmp.Or(opts.Conflict, m.settings.Conflict) != Merge || seen.Successor != nil // see oldid.go
+	if !strict || newest.Changed == seen.Changed {
+		return nil
+	}
+	for name, made := range s.changes {
+		if made.isDelta() {
+			continue // additions never conflict
+		}
+		before, had := seen.Attributes.Get(name)
+		now, has := newest.Attributes.Get(name)
+		if had != has || before.Kind != now.Kind || !bytes.Equal(before.Data, now.Data) {
+			return &ConflictError{Current: newest.Changed, Attribute: name}
+		}
+	}
+	return nil
+}
+
+// checkVersion returns a ConflictError unless the session is at version ifMatch, or ifMatch is zero.
+func checkVersion(newest *proto.Session, ifMatch proto.Version) error {
+	if ifMatch != 0 && newest.Changed != ifMatch {
+		return &ConflictError{Current: newest.Changed, Precondition: true}
+	}
+	return nil
+}
+
+func checkAttributes(attributes proto.Attributes) error {
+	if attributes.Len() > maxAttributes {
+		return fmt.Errorf("%w: %d attributes, at most %d are allowed", ErrInvalid, attributes.Len(), maxAttributes)
+	}
+	for name := range attributes.All() {
+		if len(name) > maxAttributeName {
+			return fmt.Errorf("%w: attribute name of %d bytes, at most %d are allowed",
+				ErrInvalid, len(name), maxAttributeName)
+		}
+	}
+	return nil
+}
+
+// intOf parses v as an integer. It returns 0 if v is not one.
+func intOf(v Value) int64 {
+	n, err := strconv.ParseInt(string(v.Data), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+// itemsOf returns the comma-separated elements of v as one item, or nil if v is not a JSON array or is empty. Splitting
+// them could take forty times the size of v.
+func itemsOf(v Value) [][]byte {
+	list := bytes.TrimSpace(v.Data)
+	if v.Kind != proto.JSON || !json.Valid(v.Data) || list[0] != '[' {
+		return nil
+	}
+	if items := bytes.TrimSpace(list[1 : len(list)-1]); len(items) > 0 {
+		return [][]byte{items}
+	}
+	return nil
+}
+
+// plus returns a+b, saturating on overflow.
+func plus(a, b int64) int64 {
+	switch sum := a + b; {
+	case b > 0 && sum < a:
+		return math.MaxInt64
+	case b < 0 && sum > a:
+		return math.MinInt64
+	default:
+		return sum
+	}
+}

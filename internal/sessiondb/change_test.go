@@ -1,0 +1,37 @@
+package sessiondb
+
+import (
+	"math"
+	"testing"
+)
+
+func TestAddAndAppendMergeUnderStrict(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		stale := n.load(1, id)
+		_, err := n.all[0].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, func(s *Session) error {
+			s.Add("visits", 2)
+			s.Append("cart", []byte(`"tea"`))
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		stale.Add("visits", 3)
+		stale.Append("cart", []byte(`{"sku":7}`))
+		if err := n.all[1].Commit(t.Context(), stale, CommitOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		n.expectContent(stale, map[string]string{"visits": "5", "cart": `["tea",{"sku":7}]`})
+	})
+}
+
+func TestAddSaturates(t *testing.T) {
+	for _, c := range [][3]int64{
+		{math.MaxInt64, 1, math.MaxInt64}, {math.MinInt64, -1, math.MinInt64}, {-1, 2, 1}, {5, 0, 5},
+	} {
+		if got := plus(c[0], c[1]); got != c[2] {
+			t.Errorf("plus(%d, %d) = %d, want %d", c[0], c[1], got, c[2])
+		}
+	}
+}

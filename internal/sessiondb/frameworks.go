@@ -1,0 +1,62 @@
+package sessiondb
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+)
+
+// This file recognizes Gin and Echo without importing them. The module test/routers checks it against the real ones.
+
+type (
+	// ginWriter is a subset of gin.ResponseWriter.
+	ginWriter interface {
+		Written() bool
+		WriteHeaderNow()
+	}
+	// echoWriter is a subset of *echo.Response.
+	echoWriter interface{ Before(func()) }
+	// unwrapper is a ResponseWriter that wraps another, by the convention of http.ResponseController.
+	unwrapper interface{ Unwrap() http.ResponseWriter }
+)
+
+// inFramework reports whether w is, or wraps, the writer of Gin or Echo.
+func inFramework(w http.ResponseWriter) bool {
+	for {
+		switch known := w.(type) {
+		case ginWriter, echoWriter:
+			return true
+		case unwrapper:
+			w = known.Unwrap()
+		default:
+			return false
+		}
+	}
+}
+
+// bypassed is the panic for a bridge to Gin that passes on the middleware's request but not its writer.
+const bypassed = "klatch: session changes were lost, because Gin sent the response without the session middleware's " +
+	"ResponseWriter; use engine.Use(klatchgin.Middleware(node)) or node.Middleware(engine)"
+
+// changed reports whether the session needs a save or a new cookie.
+func (c *Current) changed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.wrote || c.unsaved()
+}
+
+// ginRequest returns the request of the *gin.Context that ctx is or derives from, or nil. By default, a gin.Context
+// does not expose the values of its request's context.
+func ginRequest(ctx context.Context) *http.Request {
+	const key = "_gin-gonic/gin/contextkey" // gin.ContextKey
+	c := reflect.Indirect(reflect.ValueOf(ctx.Value(key)))
+	if c.Kind() != reflect.Struct {
+		return nil
+	}
+	field := c.FieldByName("Request")
+	if !field.IsValid() {
+		return nil
+	}
+	r, _ := reflect.TypeAssert[*http.Request](field)
+	return r
+}

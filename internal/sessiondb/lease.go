@@ -1,0 +1,221 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"klatch/proto"
+)
+
+const (
+	// ownLease is the TTL of a lease that a node holds for its own requests. A node that loses contact with a peer
+	// starts revalidating its cache entries after three seconds. With a shorter TTL, a request could proceed under a
+	// lease that another node has taken over.
+	ownLease = 3 * time.Second
+	// renewEvery is the lease renewal interval for a running request.
+	renewEvery = ownLease / 3
+	// pollEvery is how often a waiter polls the store for the lease when no notification arrives.
+	pollEvery = time.Second
+	// MaxLeaseWait is the maximum time a request may wait for a lease.
+	MaxLeaseWait = time.Minute
+
+	defaultClientLease = 30 * time.Second
+	minClientLease     = 100 * time.Millisecond
+	// MaxLease is the maximum TTL of a client lease.
+	MaxLease = 10 * time.Minute
+)
+
+// LeaseOptions configure lease acquisition. The zero value is a sensible default.
+type LeaseOptions struct {
+	// Wait is how long to wait for a lease held by another request. Zero means Settings.LeaseWait; a negative value
+	// means do not wait.
+	Wait time.Duration
+	// TTL is how long a client lease lasts without renewal. Default 30 s. [Locker.Acquire] ignores it, because the node
+	// renews its own leases.
+	TTL time.Duration
+	// After is the last version the client has seen. If the cached record is older, the node reads the store first to
+	// avoid a certain CAS failure.
+	After proto.Version
+	// Passive leases do not reset the idle timeout.
+	Passive bool
+
+	loaded bool // the request has already loaded the session, so it may follow a rotation
+	saving bool // acquired for a save, which calls awaitWriteBehind or drains the queue itself
+	behind bool // acquired for a write-behind save, which StopWaiting must not abort
+}
+
+// Lease is an exclusive lock on one session: no other request can modify the session while it is held. It is safe for
+// concurrent use.
+type Lease struct {
+	locker  Locker
+	token   proto.Version
+	session *Session
+	passive bool // see LeaseOptions.Passive
+
+	busy   chan struct{} // semaphore that serializes saves, renewals and the release
+	lost   chan struct{} // see Lost; closed only while busy is held
+	waiter *waiter       // guarded by busy
+	next   proto.Sender  // guarded by busy; the next holder, if any
+
+	mu      sync.Mutex // guards the fields below
+	over    bool
+	renewal *time.Timer
+}
+
+// Session returns the locked session. Commit saves it under the lease.
+func (l *Lease) Session() *Session { return l.session }
+
+// Lost returns a channel that is closed when the lease is lost, either because the session is gone or because another
+// node took over while this one was partitioned or paused. Later saves under the lease are rejected.
+func (l *Lease) Lost() <-chan struct{} { return l.lost }
+
+// Release unlocks the session without saving uncommitted changes. It is idempotent, and may follow a commit with
+// CommitOptions.Release.
+//
+// If ctx is done first, Release returns its cause and the unlock completes in the background.
+func (l *Lease) Release(ctx context.Context) error {
+	l.mu.Lock()
+	over := l.over
+	l.mu.Unlock()
+	if over {
+		return nil
+	}
+	released := make(chan error, 1)
+	release := func(ctx context.Context) { released <- l.release(ctx) }
+	// Release synchronously if ctx cannot be canceled, or if no background task can start because the manager is closed
+	// or the store is very slow.
+	if ctx.Done() == nil || !l.locker.m.background(saveTimeout, release) {
+		limited, cancel := context.WithTimeout(ctx, saveTimeout)
+		defer cancel()
+		release(limited)
+	}
+	select {
+	case err := <-released:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("releasing the lock: %w", context.Cause(ctx))
+	}
+}
+
+func (l *Lease) release(ctx context.Context) error {
+	if !l.begin() {
+		return nil
+	}
+	defer l.finish(true)
+	keep, next := l.handOver()
+	if keep {
+		return nil
+	}
+	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.passTo(next))
+	if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
+		return nil // nothing to release
+	}
+	return err
+}
+
+// handOver decides whether this node keeps the lease, or else which node gets it. The choice of node is remembered, so
+// a call after a failed save returns the same one.
+func (l *Lease) handOver() (keep bool, next proto.Sender) {
+	if l.next.Incarnation != 0 {
+		return false, l.next
+	}
+	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.m.settings.Sticky, l.locker.m.records.Now())
+	return keep, l.next
+}
+
+// heldLease identifies the lease under which a record is written. If release is set, the write also releases it.
+type heldLease struct {
+	token      proto.Version // zero for none
+	release    bool
+	nextHolder proto.Sender // the node to hand the lease to, if any
+}
+
+// beginSave starts a save under the lease. The caller must call endSave.
+func (l *Lease) beginSave(release bool) (heldLease, error) {
+	if !l.begin() {
+		return heldLease{}, ErrLockLost
+	}
+	held := heldLease{token: l.token}
+	if release {
+		keep, next := l.handOver()
+		held.release, held.nextHolder = !keep, next
+	}
+	return held, nil
+}
+
+// endSave completes a save that returned err. released reports whether the save released the lease.
+func (l *Lease) endSave(released bool, err error) {
+	if errors.Is(err, ErrLockLost) {
+		l.lose()
+	}
+	l.finish(released)
+}
+
+// begin waits for any running save, renewal or release, and starts an operation that the caller must end with finish.
+// If the lease is no longer held, begin returns false and the caller must not proceed or call finish.
+func (l *Lease) begin() bool {
+	l.busy <- struct{}{}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.over {
+		<-l.busy
+	}
+	return !l.over
+}
+
+// finish completes an operation. If over is set, it gives up the lease and promotes the next waiter.
+func (l *Lease) finish(over bool) {
+	l.mu.Lock()
+	l.over = over
+	if over {
+		l.renewal.Stop()
+	}
+	l.mu.Unlock()
+	<-l.busy
+	if over {
+		l.locker.queues.remove(l.waiter)
+	}
+}
+
+// moveTo moves the lease to the session's new ID. No other request knows that ID yet, so the lease is immediately at
+// the head of the new queue.
+func (l *Lease) moveTo(key proto.Key) {
+	if l.begin() {
+		old := l.waiter
+		l.waiter = l.locker.queues.enqueue(key)
+		l.locker.queues.remove(old)
+		l.finish(false)
+	}
+}
+
+// renew renews the lease in the store and schedules the next renewal.
+func (l *Lease) renew() {
+	l.locker.m.background(renewEvery, func(ctx context.Context) {
+		if !l.begin() {
+			return
+		}
+		defer l.finish(false)
+		err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.renewal(0, l.passive))
+		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
+			l.lose()
+		}
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.over {
+		l.renewal.Reset(renewEvery)
+	}
+}
+
+// lose closes l.lost unless it is already closed.
+func (l *Lease) lose() {
+	select {
+	case <-l.lost:
+	default:
+		close(l.lost)
+		l.locker.counts.lost.Add(1)
+	}
+}

@@ -1,0 +1,155 @@
+package sessiondb
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/telemetry/metrics"
+	"klatch/proto"
+)
+
+// Locker locks the sessions of one tenant across the cluster. A lock has two levels: requests on one node wait in a
+// FIFO queue, and the head of the queue competes with other nodes for a lease in the session's record. The lease's
+// token is a fencing token, so a holder that has lost its lease cannot commit.
+//
+// A Locker is a small handle that is passed by value. It is safe for concurrent use.
+type Locker struct {
+	*lockTable
+	m *Manager
+}
+
+// Locker returns the locker for the sessions of m.
+func (m *Manager) Locker() Locker { return Locker{&m.locks, m} }
+
+// lockTable is the lock state of a node, shared by all tenants.
+type lockTable struct {
+	queues    lockQueues
+	observed  observedLeases
+	ambiguous atomic.Uint64 // see noteAmbiguousWrite
+
+	// The remaining fields are reported by Manager.Stats.
+	counts     struct{ taken, waits, refused, lost atomic.Uint64 }
+	queueWaits metrics.Histogram
+	leaseWaits metrics.Histogram
+}
+
+// StopWaiting fails all current and future lock waits with ErrLocked, for all tenants. Lease holders are not affected.
+// The node calls it during graceful shutdown.
+func (k Locker) StopWaiting() { k.queues.stop() }
+
+// Queued returns how many requests on this node hold the lock of a session or wait for it.
+func (k Locker) Queued(id string) int { return k.queues.length(k.m.key(id)) }
+
+// Acquire locks a session and returns its latest state, blocking while a request on any node holds the lock. Requests
+// on the same node acquire it in FIFO order. The node renews the lease until the caller calls Release.
+//
+// If a login rotates the ID while Acquire is waiting, the lease is taken on the new ID. Its session shows the pre-login
+// state, and Commit saves changes to the post-login session.
+//
+// Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, or a store error.
+func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
+	own := proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease}
+	w, locked, err := k.acquire(ctx, id, opts, own)
+	if err != nil {
+		return nil, err
+	}
+	if waiting := k.requesterInStore(locked.Value.Session); waiting.Incarnation != 0 {
+		k.queues.addRemote(w.key, waiting)
+	}
+	l := &Lease{
+		locker: k, waiter: w, token: locked.Value.Lease.Token,
+		session: view(id, locked), passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
+	}
+	l.session.lease = l
+	l.mu.Lock()
+	l.renewal = time.AfterFunc(renewEvery, l.renew)
+	l.mu.Unlock()
+	if w.key.ID != id && !opts.saving {
+		before, err := k.m.loadReplaced(ctx, id)
+		if err != nil {
+			_ = l.Release(ctx) // on failure the lease expires
+			return nil, err
+		}
+		l.session.record = before.Value.Session
+	}
+	return l, nil
+}
+
+// lock locks the session behind s and rebases s onto the latest revision.
+func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
+	before := s.fork()
+	// The view was loaded by a pre-login ID, which must not grant access to the post-login session.
+	if before.record.Successor != nil {
+		return nil, ErrGone
+	}
+	lease, err := k.Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, loaded: true})
+	if err != nil {
+		return nil, goneIfNotFound(err)
+	}
+	locked := lease.session
+	if err := k.m.checkConflict(before, before.record, locked.record, CommitOptions{}); err != nil {
+		_ = lease.Release(ctx) // on failure the lease expires
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.base, s.record, s.lease = locked.base, locked.record, lease
+	return lease, nil
+}
+
+// AcquireForClient locks a session on behalf of an HTTP API client and returns the lease token. The client sends the
+// token with each write, to any node (see CommitOptions.Lease), and extends the lease with Renew. The errors are those
+// of Acquire.
+func (k Locker) AcquireForClient(
+	ctx context.Context, id string, opts LeaseOptions,
+) (token proto.Version, s *Session, err error) {
+	ttl, err := clientTTL(opts.TTL)
+	if err != nil {
+		return 0, nil, err
+	}
+	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.records.Node, TTL: ttl})
+	if err != nil {
+		return 0, nil, err
+	}
+	k.queues.remove(w)
+	token = locked.Value.Lease.Token
+	if w.key.ID != id {
+		if locked, err = k.copyLeaseToOldID(ctx, id, locked.Value.Lease); err != nil {
+			_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
+			return 0, nil, err
+		}
+	}
+	return token, view(id, locked), nil
+}
+
+// Renew extends a client lease to ttl from now, or 30 s if ttl is zero. It returns ErrLockLost if the lease is no
+// longer held.
+func (k Locker) Renew(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
+	ttl, err := clientTTL(ttl)
+	if err != nil {
+		return err
+	}
+	if !ValidID(id) {
+		return ErrNotFound
+	}
+	return k.changeLease(ctx, k.m.key(id), token, k.renewal(ttl, false))
+}
+
+// Release releases a client lease. It returns ErrLockLost if the lease is no longer held.
+func (k Locker) Release(ctx context.Context, id string, token proto.Version) error {
+	if !ValidID(id) {
+		return ErrNotFound
+	}
+	return k.changeLease(ctx, k.m.key(id), token, k.passTo(proto.Sender{}))
+}
+
+func clientTTL(requested time.Duration) (time.Duration, error) {
+	ttl := cmp.Or(requested, defaultClientLease)
+	if ttl < minClientLease || ttl > MaxLease {
+		return 0, fmt.Errorf("%w: lock TTL of %s: use %s to %s", ErrInvalid, ttl, minClientLease, MaxLease)
+	}
+	return ttl, nil
+}

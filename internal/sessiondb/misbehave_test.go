@@ -1,0 +1,210 @@
+package sessiondb
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// misuses are ways to misuse a request. A handler runs them on several goroutines, before and after it returns.
+var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request, s *Session){
+	"changes its session": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+		s.Set("x", Bytes([]byte("stray")))
+		s.Delete("y")
+		s.Replace(map[string]Value{"x": Bytes(nil)})
+		_ = s.SetTimeouts(time.Hour, Never)
+	},
+	"reads its session": func(_ *Manager, _ http.ResponseWriter, r *http.Request, s *Session) {
+		for range s.All() {
+			s.Len()
+		}
+		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.User(), s)
+	},
+	"writes over what it has read and set": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+		mine := []byte("0")
+		s.Set("x", Bytes(mine))
+		mine[0]++
+		for _, v := range s.All() {
+			v.Data[0]++
+		}
+		if v, ok := s.Get("x"); ok {
+			v.Data[0]++
+		}
+	},
+	"begins and ends sessions": func(_ *Manager, _ http.ResponseWriter, r *http.Request, _ *Session) {
+		c := From(r)
+		_, _ = c.start(Draft{})
+		_ = c.rotate(Login{User: "ann"})
+		_ = c.Save(r.Context())
+		_ = c.beforeResponse(c.end)
+		_ = c.Save(r.Context())
+	},
+	"goes past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+		s.Set("z", Bytes([]byte("1")))
+		_ = m.Commit(context.Background(), s, CommitOptions{Wait: -1})
+		noWait := CommitOptions{Wait: -1}
+		_, _ = m.Update(context.Background(), s.ID(), LoadOptions{}, noWait, func(other *Session) error {
+			go other.Set("x", Bytes(nil))
+			go other.Len()
+			other.Set("z", Bytes([]byte("2")))
+			return nil
+		})
+	},
+	"rotates and ends past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+		_, _ = m.Rotate(context.Background(), s, Login{})
+		_, _ = m.DeleteLoaded(context.Background(), s)
+	},
+	"releases a lease again and again": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+		lease, err := m.Locker().Acquire(context.Background(), s.ID(), LeaseOptions{Wait: -1})
+		if err != nil {
+			return
+		}
+		go lease.Session().Set("x", Bytes(nil))
+		go func() { _ = lease.Release(context.Background()) }()
+		_ = m.Commit(context.Background(), lease.Session(), CommitOptions{Release: true})
+		_ = lease.Release(context.Background())
+	},
+	"writes its response": func(_ *Manager, w http.ResponseWriter, _ *http.Request, _ *Session) {
+		fmt.Fprint(w, "stray")
+		w.WriteHeader(http.StatusEarlyHints)
+		_ = http.NewResponseController(w).Flush()
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Minute))
+	},
+}
+
+// A misbehaving handler may harm only its own request: the process must survive, and the next response on the
+// connection must be intact.
+func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
+	for _, locking := range []Locking{Optimistic, Exclusive} {
+		for _, version := range []string{"HTTP/1.1", "HTTP/2.0"} {
+			for name, do := range misuses {
+				t.Run(fmt.Sprintf("%s %d/%s", version, locking, name), func(t *testing.T) {
+					misbehave(t, locking, version, do)
+				})
+			}
+		}
+	}
+}
+
+func misbehave(
+	t *testing.T, locking Locking, version string, do func(*Manager, http.ResponseWriter, *http.Request, *Session),
+) {
+	n := newNodes(t, func(o *Options) { o.Locking = locking })
+	defer n.close()
+	m := n.all[0]
+	returned := make(chan struct{})
+	var strays sync.WaitGroup
+	middleware := m.Middleware(MiddlewareOptions{OnLate: func(*http.Request) {}})
+	handler := middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := From(r).use()
+		if r.URL.Path == "/good" {
+			fmt.Fprint(w, s.ID())
+			return
+		}
+		for range 3 {
+			strays.Go(func() {
+				for range 5 {
+					do(m, w, r, s)
+				}
+				<-returned
+				do(m, w, r, s)
+				w.Header().Set("Stray", "1")
+				w.WriteHeader(http.StatusTeapot)
+				fmt.Fprint(w, "stray")
+				_ = http.NewResponseController(w).Flush()
+				_ = http.NewResponseController(w).SetWriteDeadline(time.Now())
+				if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+					conn.Close()
+				}
+			})
+		}
+		s.Set("x", Bytes([]byte("1")))
+		fmt.Fprint(w, "resp")
+	}))
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/bad" {
+			defer close(returned)
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	server.EnableHTTP2 = version == "HTTP/2.0"
+	server.StartTLS()
+	defer server.Close()
+
+	get := func(path string, s *Session) string {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: s.Token().Cookie()})
+		response, err := server.Client().Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if err != nil || response.Proto != version {
+			t.Fatalf("got %s, %v; want %s", response.Proto, err, version)
+		}
+		return string(body)
+	}
+	get("/bad", n.create(0, map[string]string{"x": "0", "y": "0"}))
+	other := n.create(0, nil)
+	for range 10 {
+		if body := get("/good", other); body != other.ID() {
+			t.Errorf("another client got %q, want %q", body, other.ID())
+		}
+	}
+	strays.Wait()
+	if body := get("/good", other); body != other.ID() {
+		t.Errorf("another client got %q, want %q", body, other.ID())
+	}
+}
+
+// http.TimeoutHandler responds while the handler is still running. Changes that the handler makes afterwards must be
+// reported and not saved.
+func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		var late atomic.Int32
+		middleware := n.all[0].Middleware(MiddlewareOptions{OnLate: func(*http.Request) { late.Add(1) }})
+		slow := middleware(http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			current := From(r)
+			s := current.use()
+			s.Set("x", Bytes([]byte("1")))
+			time.Sleep(time.Second)
+			for range 3 {
+				s.Set("x", Bytes([]byte("late")))
+			}
+			if err := current.Save(r.Context()); Status(err) != http.StatusInternalServerError {
+				t.Errorf("late Save() = %v, want an error with status 500", err)
+			}
+			if _, err := current.start(Draft{}); err == nil {
+				t.Error("late start() = nil, want an error")
+			}
+		}), 200*time.Millisecond, "slow"))
+		before := n.create(0, map[string]string{"x": "0"})
+		request := httptest.NewRequest(http.MethodGet, "/", nil)
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: before.Token().Cookie()})
+		resp := httptest.NewRecorder()
+		slow.ServeHTTP(resp, request)
+		if resp.Code != http.StatusServiceUnavailable || !strings.Contains(resp.Body.String(), "slow") ||
+			late.Load() != 0 {
+			t.Errorf("got status %d, body %q and %d OnLate calls; want 503, slow and 0", resp.Code, resp.Body,
+				late.Load())
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if late.Load() != 1 {
+			t.Errorf("OnLate was called %d times, want 1", late.Load())
+		}
+		n.expectContent(n.load(1, before.ID()), map[string]string{"x": "1"})
+	})
+}

@@ -1,0 +1,349 @@
+package sessiondb
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+// responseWriter wraps a handler's ResponseWriter to save the session when the response starts.
+//
+// It is safe for concurrent use, and is closed when the handler returns. The ResponseWriter of net/http is neither: a
+// stray goroutine may crash the process, or write into the next response on the connection, which behind a load
+// balancer may belong to another user. See release for the cases in which the writer must stay open.
+type responseWriter struct {
+	to      http.ResponseWriter
+	current *Current
+	room    [2]string   // for limitCaches
+	outer   http.Header // if shared: the headers on arrival, which an error page keeps
+
+	sending sync.Mutex // guards the next three fields, and serializes writes to the client
+	settled bool       // the session has been saved or abandoned
+	begun   bool       // the header has been sent
+	err     error      // the save error; if set, the handler's output is discarded
+
+	mu       sync.Mutex  // guards the fields below; writing closed also requires sending
+	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
+	shared   bool        // header is the underlying writer's own map
+	personal bool        // the session is settled, and the response may depend on it
+	closed   bool
+}
+
+var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
+
+// open prepares w to write to the client through to.
+func (w *responseWriter) open(to http.ResponseWriter, current *Current) {
+	w.to, w.current = to, current
+	header := to.Header()
+	if len(header) > 0 {
+		w.header = maps.Clone(header)
+	}
+	if inFramework(to) { // its handlers also reach the headers through the framework's own writer
+		w.outer, w.header, w.shared = w.header, header, true
+	}
+}
+
+// send calls do to write to the client, saving the session before the first such write. If the save fails, send writes
+// an error page instead, and this and all later calls return the error.
+func (w *responseWriter) send(do func() error) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.closed {
+		return errReturned
+	}
+	w.prepare()
+	if w.err != nil {
+		return w.err
+	}
+	err := do()
+	w.begun = w.begun || !errors.Is(err, http.ErrNotSupported) // a handler may respond after a refused Hijack
+	return err
+}
+
+// prepare saves the session, unless it is settled, and brings the unsent header up to date. The caller must hold
+// w.sending.
+func (w *responseWriter) prepare() {
+	if w.begun {
+		return
+	}
+	if !w.settled {
+		o, err := w.current.saveLast(w.current.request.Context())
+		if err != nil {
+			w.fail(err)
+			return
+		}
+		w.settle(o)
+	}
+	personal := w.current.wasUsed() // a framework's error handler may read a session that is already settled
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.personal = personal
+	if w.header == nil {
+		limitCaches(w.to.Header(), personal, &w.room)
+		return
+	}
+	limitCaches(w.header, personal, &w.room)
+	w.publish()
+}
+
+// settle adds the cookie for the final state of the session to the header.
+func (w *responseWriter) settle(o outcome) {
+	w.settled = true
+	if c := w.current; o.setCookie {
+		w.Header().Add("Set-Cookie", c.mw.Cookie(c.request, o.session).String())
+	}
+}
+
+// fail replaces the handler's response, including its headers, with an error page.
+func (w *responseWriter) fail(err error) {
+	w.settled, w.begun, w.err = true, true, err
+	w.mu.Lock()
+	if w.shared {
+		w.header = maps.Clone(w.header)
+		w.shared = false
+		replace(w.to.Header(), w.outer)
+	}
+	w.mu.Unlock()
+	w.current.fail(w.to, err)
+	if gin, ok := w.to.(ginWriter); ok {
+		gin.WriteHeaderNow() // until then the handler could change the status
+	}
+}
+
+// publish copies the handler's headers to the underlying response. The caller must hold w.mu.
+func (w *responseWriter) publish() {
+	if !w.shared {
+		replace(w.to.Header(), w.header)
+	}
+}
+
+func replace(header, with http.Header) {
+	clear(header)
+	maps.Copy(header, with)
+}
+
+// publishTrailers copies only the trailers; the other headers have been sent or belong to another middleware. The
+// caller must hold w.mu.
+func (w *responseWriter) publishTrailers() {
+	for _, names := range w.header["Trailer"] {
+		for name := range strings.SplitSeq(names, ",") {
+			name = http.CanonicalHeaderKey(strings.TrimSpace(name))
+			if values, ok := w.header[name]; ok {
+				w.to.Header()[name] = values
+			}
+		}
+	}
+	for name, values := range w.header {
+		if strings.HasPrefix(name, http.TrailerPrefix) {
+			w.to.Header()[name] = values
+		}
+	}
+}
+
+// finish saves the session of a handler that has returned without writing. It does not send the header, because the
+// caller of the middleware may still respond.
+func (w *responseWriter) finish() {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if gin, ok := w.to.(ginWriter); ok && !w.settled && gin.Written() && w.current.changed() {
+		panic(bypassed)
+	}
+	w.prepare()
+}
+
+// release is called when the handler has returned or panicked. It waits for any write in progress.
+//
+// Frameworks keep a middleware's writer in their request context, and use it to report errors and panics after the
+// middleware has returned. Such a write looks like that of a stray goroutine. So w stays open inside Gin and
+// Echo, and inside any other wrapper if the response has not started.
+func (w *responseWriter) release() {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if !w.settled { // a panic; the recovery's response must carry the cookie of an earlier Login or Save
+		w.settle(w.current.abandon())
+		w.prepare()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, wrapped := w.to.(unwrapper)
+	switch {
+	case w.shared:
+	case w.err != nil:
+		w.closed = !inFramework(w.to)
+	case w.begun:
+		w.publishTrailers()
+		w.closed = true
+	case wrapped:
+		w.header = w.to.Header()
+		w.shared = true
+	default:
+		w.closed = true
+	}
+}
+
+// Header implements http.ResponseWriter. Changes made after w is closed have no effect.
+func (w *responseWriter) Header() http.Header {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed {
+		return http.Header{}
+	}
+	if w.header == nil {
+		w.header = http.Header{}
+		if w.personal { // a cache wrapped by this middleware must see the headers as sent
+			limitCaches(w.header, true, new([2]string))
+		}
+	}
+	return w.header
+}
+
+// WriteHeader saves the session and sends the header. Informational (1xx) responses do not trigger a save.
+func (w *responseWriter) WriteHeader(status int) {
+	if status >= 100 && status < 200 && status != http.StatusSwitchingProtocols {
+		w.inform(status)
+		return
+	}
+	_ = w.send(func() error {
+		w.to.WriteHeader(status)
+		return nil
+	})
+}
+
+func (w *responseWriter) inform(status int) {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.closed || w.begun {
+		return
+	}
+	before := maps.Clone(w.to.Header()) // keep the handler's headers out of a later error page
+	w.mu.Lock()
+	w.publish()
+	shared := w.shared
+	w.mu.Unlock()
+	w.to.WriteHeader(status)
+	if !shared {
+		replace(w.to.Header(), before)
+	}
+}
+
+// Write saves the session before the first byte.
+func (w *responseWriter) Write(p []byte) (n int, err error) {
+	err = w.send(func() error {
+		n, err = w.to.Write(p)
+		return err
+	})
+	return n, err
+}
+
+// WriteString implements io.StringWriter.
+func (w *responseWriter) WriteString(s string) (n int, err error) {
+	err = w.send(func() error {
+		n, err = io.WriteString(w.to, s)
+		return err
+	})
+	return n, err
+}
+
+// ReadFrom implements io.ReaderFrom, so that net/http can use sendfile. Sources other than files go through Write: they
+// may block indefinitely, which must not happen under w.sending, or fail before the response has started.
+func (w *responseWriter) ReadFrom(source io.Reader) (n int64, err error) {
+	to, ok := w.to.(io.ReaderFrom)
+	if !ok || !isFile(source) {
+		return io.Copy(struct{ io.Writer }{w}, source)
+	}
+	err = w.send(func() error {
+		n, err = to.ReadFrom(source)
+		return err
+	})
+	return n, err
+}
+
+// isFile reports whether source reads from a non-empty regular file.
+func isFile(source io.Reader) bool {
+	if limited, ok := source.(*io.LimitedReader); ok {
+		source = limited.R
+	}
+	file, ok := source.(interface {
+		fs.File
+		Fd() uintptr
+	})
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+}
+
+// CloseNotify implements the deprecated http.CloseNotifier, which Gin's Context.Stream requires.
+func (w *responseWriter) CloseNotify() <-chan bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if to, ok := w.to.(interface{ CloseNotify() <-chan bool }); ok && !w.closed {
+		return to.CloseNotify()
+	}
+	gone := make(chan bool, 1)
+	context.AfterFunc(w.current.request.Context(), func() { gone <- true })
+	return gone
+}
+
+// Push implements http.Pusher.
+func (w *responseWriter) Push(target string, opts *http.PushOptions) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.closed {
+		return errReturned
+	}
+	if to, ok := w.to.(http.Pusher); ok {
+		return to.Push(target, opts)
+	}
+	return http.ErrNotSupported
+}
+
+// FlushError saves the session and flushes. http.ResponseController calls it.
+func (w *responseWriter) FlushError() error { return w.send(http.NewResponseController(w.to).Flush) }
+
+// Flush implements http.Flusher.
+func (w *responseWriter) Flush() { _ = w.FlushError() } // the interface returns no error
+
+// Hijack saves the session and hands over the connection.
+func (w *responseWriter) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err error) {
+	err = w.send(func() error {
+		conn, rw, err = http.NewResponseController(w.to).Hijack()
+		return err
+	})
+	return conn, rw, err
+}
+
+// SetReadDeadline and the next two methods support http.ResponseController. Unwrap is deliberately missing, because it
+// would let a handler write to the client after w is closed.
+func (w *responseWriter) SetReadDeadline(deadline time.Time) error {
+	return w.control(func(c *http.ResponseController) error { return c.SetReadDeadline(deadline) })
+}
+
+// SetWriteDeadline also interrupts a blocked write.
+func (w *responseWriter) SetWriteDeadline(deadline time.Time) error {
+	return w.control(func(c *http.ResponseController) error { return c.SetWriteDeadline(deadline) })
+}
+
+// EnableFullDuplex lets the handler read the request body while writing the response.
+func (w *responseWriter) EnableFullDuplex() error {
+	return w.control((*http.ResponseController).EnableFullDuplex)
+}
+
+func (w *responseWriter) control(do func(*http.ResponseController) error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed {
+		return errReturned
+	}
+	return do(http.NewResponseController(w.to))
+}

@@ -1,0 +1,143 @@
+package sessiondb
+
+import (
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/proto"
+)
+
+// idleTolerance lets a session expire late by one tenth of its idle timeout. Accesses within that window are not
+// written to the store.
+const idleTolerance = 10
+
+var _ record.Tracked = (*revision)(nil)
+
+// revision is a decoded session record. It is shared between requests and immutable, except for touched and recorded.
+type revision struct {
+	*proto.Session
+	key proto.Key // after a rotation, may differ from the ID known to the client
+
+	// superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
+	// next save must reload first. Superseded revisions are never cached.
+	superseded bool
+
+	// recorded is set when a peer announces that it has written a later access time.
+	recorded atomic.Bool
+	// touched is the last access time that is stored or being written by this node, in Unix milliseconds.
+	touched atomic.Int64
+}
+
+// storedRevision is a revision together with its CAS in the store.
+type storedRevision = record.Entry[*revision]
+
+func newRevision(key proto.Key, record *proto.Session) *revision {
+	r := &revision{Session: record, key: key}
+	r.touched.Store(record.LastAccess.UnixMilli())
+	return r
+}
+
+// Versions implements record.Value.
+func (r *revision) Versions() (version, changed proto.Version) {
+	return r.Version, r.Changed
+}
+
+// Writes implements record.Tracked.
+func (r *revision) Writes() []proto.Write { return r.Session.Writes }
+
+// Size implements record.Value.
+func (r *revision) Size() int {
+	const structs, perWrite = 304, 16 // TestCachedSessionMemory compares the result with the heap
+	return structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) +
+		len(r.User) + len(r.Route)
+}
+
+// Expired implements record.Value.
+func (r *revision) Expired(now time.Time) bool {
+	deadline, ok := r.deadline()
+	return ok && !now.Before(deadline)
+}
+
+// deadline returns when the record expires if left idle, or false if it never does. A rotated record is retained while
+// a client holds a lease under the old ID, because the client reaches the session through it.
+func (r *revision) deadline() (time.Time, bool) {
+	end, ok := r.readableUntil()
+	if lease := r.Lease; r.Successor != nil && lease != nil {
+		// Peers measure the TTL from when they first saw the lease, so it may last twice as long.
+		end = later(end, lease.Renewed.Time().Add(2*lease.TTL))
+	}
+	return end, ok
+}
+
+// readable reports whether the record is still readable. A rotated record is readable only for a grace period.
+func (r *revision) readable(now time.Time) bool {
+	end, _ := r.readableUntil()
+	return r.Successor == nil || now.Before(end)
+}
+
+// readableUntil returns when the record stops being readable, or false if it never does.
+func (r *revision) readableUntil() (time.Time, bool) {
+	var deadline time.Time
+	if idle := r.idle(); idle > 0 {
+		deadline = time.UnixMilli(r.touched.Load()).Add(idle + idle/idleTolerance)
+	}
+	if absolute := r.Absolute; absolute > 0 {
+		end := r.Created.Add(absolute)
+		if deadline.IsZero() || end.Before(deadline) {
+			deadline = end
+		}
+	}
+	if next := r.Successor; next != nil && (deadline.IsZero() || next.Until.Before(deadline)) {
+		deadline = next.Until
+	}
+	return deadline, !deadline.IsZero()
+}
+
+// idle returns the effective idle timeout, or zero for none.
+func (r *revision) idle() time.Duration {
+	if first := r.FirstIdle; r.unvisited() && (r.Idle == 0 || first < r.Idle) {
+		return first
+	}
+	return r.Idle
+}
+
+// unvisited reports whether the visitor has neither returned with the cookie nor logged in. Such sessions get a shorter
+// idle timeout, because bots never return.
+func (r *revision) unvisited() bool {
+	return r.FirstIdle > 0 && r.User == "" && r.Successor == nil
+}
+
+// endEvent returns the session's Destroyed event if deleted is set, and its Expired event otherwise.
+func (r *revision) endEvent(deleted bool) proto.Event {
+	cause := proto.Expired
+	if deleted {
+		cause = proto.Destroyed
+	}
+	return proto.Event{Key: r.key, Cause: cause, Previous: r.Changed, User: r.User}
+}
+
+// claimTouch reports whether the caller should write now as the access time. Only one concurrent caller wins the claim.
+// If its write fails, it must call unclaim so that another caller can retry.
+func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
+	idle := r.Idle
+	known := r.touched.Load()
+	ms := now.UnixMilli()
+	if r.unvisited() && known == r.LastAccess.UnixMilli() { // otherwise already claimed
+		ms = max(ms, known+1)
+	} else if idle == 0 || r.Successor != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
+		return nil, false
+	}
+	if !r.touched.CompareAndSwap(known, ms) {
+		return nil, false
+	}
+	return func() { r.touched.CompareAndSwap(ms, known) }, true
+}
+
+// later returns the later of two times. It keeps access times monotonic when this node's clock lags.
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,475 @@
+package sessiondb
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
+	"klatch/proto"
+	"klatch/store"
+)
+
+func (n *nodes) rotate(node int, s *Session) {
+	n.t.Helper()
+	if _, err := n.all[node].Rotate(n.t.Context(), s, Login{}); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// Requests in flight during a rotation can still save their changes.
+func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		old := n.create(0, map[string]string{"x": "0"}).ID()
+		inFlight := make([]*Session, 10)
+		for i := range inFlight {
+			inFlight[i] = n.load(i%3, old)
+		}
+		login := inFlight[0]
+		login.Set("user", Bytes([]byte("ann")))
+		n.rotate(0, login)
+		if login.ID() == old {
+			t.Fatal("Rotate() did not change the ID")
+		}
+		want := map[string]string{"x": "0", "user": "ann"}
+		for i, s := range inFlight[1:] {
+			name := fmt.Sprint("a", i)
+			want[name] = "1"
+			s.Set(name, Bytes([]byte("1")))
+			if err := n.all[(i+1)%3].Commit(t.Context(), s, CommitOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			if s.ID() != old || s.Token().Secret.ID() != old {
+				t.Error("a request that started before the rotation learned the new ID")
+			}
+		}
+		for node := range n.all {
+			n.expectContent(n.load(node, login.ID()), want)
+			before := n.load(node, old)
+			n.expectContent(before, map[string]string{"x": "0"})
+			before.Set("x", Bytes([]byte("fixated")))
+			if err := n.all[node].Commit(t.Context(), before, CommitOptions{}); !errors.Is(err, ErrGone) {
+				t.Errorf("change under the old id: error %v, want ErrGone", err)
+			}
+		}
+		time.Sleep(rotateGrace)
+		for node := range n.all {
+			n.expectGone(node, old)
+			n.expectContent(n.load(node, login.ID()), want)
+		}
+	})
+}
+
+func TestRotateConcurrentHasOneWinner(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		old := n.create(0, nil).ID()
+		all := []*Session{n.load(0, old), n.load(1, old), n.load(2, old)}
+		errs := make([]error, len(all))
+		var rotating sync.WaitGroup
+		for node, s := range all {
+			rotating.Go(func() { _, errs[node] = n.all[node].Rotate(t.Context(), s, Login{}) })
+		}
+		rotating.Wait()
+		won := 0
+		for node, err := range errs {
+			if err == nil {
+				won++
+				n.load(0, all[node].ID())
+			} else if !errors.Is(err, ErrGone) {
+				t.Error(err)
+			}
+		}
+		records := 0
+		if err := store.List(t.Context(), n.store, n.all[0].key(""), func(proto.Key, store.Record) error {
+			records++
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if won != 1 || records != 2 {
+			t.Errorf("%d rotations succeeded and the store has %d records, want 1 and 2 (the old and the new id)", won,
+				records)
+		}
+	})
+}
+
+func TestRotateKeepsConcurrentChanges(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		old := n.create(0, map[string]string{"x": "0"}).ID()
+		login, other := n.load(0, old), n.load(1, old)
+		other.Set("x", Bytes([]byte("1")))
+		if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		n.rotate(0, login)
+		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "1"})
+	})
+}
+
+func TestLogoutByOldID(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		old := n.create(0, nil).ID()
+		login, logout := n.load(0, old), n.load(1, old)
+		n.rotate(0, login)
+		fixated := n.load(2, old)
+		if _, err := n.all[2].DeleteLoaded(t.Context(), fixated); err != nil {
+			t.Fatal(err)
+		}
+		n.load(0, login.ID()) // no effect, since it was loaded by the old ID after the login
+		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); err != nil {
+			t.Fatal(err)
+		}
+		n.expectGone(0, login.ID())
+	})
+}
+
+// After a logout, none of the browser's earlier cookies may reveal the user on any node.
+func TestLogoutInvalidatesOldIDs(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		first := n.create(0, map[string]string{"user": "ann"}).ID()
+		s := n.load(0, first)
+		n.rotate(0, s)
+		second := s.ID()
+		s = n.load(1, second)
+		n.rotate(1, s)
+		for node := range n.all {
+			n.load(node, first)
+			n.load(node, second)
+		}
+		if _, err := n.all[2].Delete(t.Context(), s.ID()); err != nil {
+			t.Fatal(err)
+		}
+		for node := range n.all {
+			n.expectGone(node, first)
+			n.expectGone(node, second)
+		}
+	})
+}
+
+func TestRotateReleasesLockPromptly(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		login := n.acquire(0, id)
+		waited := make(chan time.Duration)
+		go func() {
+			start := time.Now()
+			n.release(n.acquire(1, id))
+			waited <- time.Since(start)
+		}()
+		time.Sleep(10 * time.Millisecond)
+		n.rotate(0, login.Session())
+		n.release(login)
+		if got := <-waited; got >= pollEvery {
+			t.Errorf("the request waited %s after a login of 10ms", got)
+		}
+	})
+}
+
+func TestRotateKeepsLease(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		l := n.acquire(0, id)
+		n.rotate(0, l.Session())
+		next := l.Session().ID()
+		time.Sleep(2 * ownLease) // forces a renewal
+		_, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second})
+		if !errors.Is(err, ErrLocked) {
+			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
+		}
+		if err := n.commit(l, "x", "1"); err != nil {
+			t.Fatal(err)
+		}
+		n.release(n.acquire(1, next))
+		if got := n.value(next, "x"); got != "1" {
+			t.Errorf("x = %s, want 1", got)
+		}
+	})
+}
+
+// The login response sets a cookie with the new secret. A concurrent request must not overwrite it with the old one.
+func TestRotateSetsCookieOnlyOnce(t *testing.T) {
+	arrived, rotated := make(chan struct{}), make(chan struct{})
+	n := newNodes(t, nil)
+	t.Cleanup(n.close)
+	middleware := n.all[0].Middleware(MiddlewareOptions{})
+	server := httptest.NewServer(middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		current := From(r)
+		current.use().Set(r.URL.Path, Bytes([]byte("1")))
+		if r.URL.Path == "/login" {
+			_ = current.rotate(Login{})
+			return
+		}
+		close(arrived)
+		<-rotated
+	})))
+	t.Cleanup(server.Close)
+	old := n.create(0, nil)
+	post := func(path string) []*http.Cookie {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: old.Token().Cookie()})
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Error(err)
+			return nil
+		}
+		response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			t.Errorf("%s: status = %d, want 200", path, response.StatusCode)
+		}
+		return response.Cookies()
+	}
+	slow := make(chan []*http.Cookie)
+	go func() { slow <- post("/slow") }()
+	<-arrived
+	cookies := post("/login")
+	close(rotated)
+	if late := <-slow; len(late) != 0 {
+		t.Errorf("the slow response set cookies %v, want none", late)
+	}
+	if len(cookies) != 1 {
+		t.Fatalf("the login set cookies %v, want one", cookies)
+	}
+	token, ok := ParseToken(cookies[0].Value)
+	if !ok || token.Secret == old.Token().Secret {
+		t.Fatalf("the login set cookies %v, want a new secret", cookies)
+	}
+	s, err := n.all[1].Load(t.Context(), token.Secret.ID(), LoadOptions{Level: record.Latest})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.expectContent(s, map[string]string{"/login": "1", "/slow": "1"})
+}
+
+func TestRotateFencesLateHolder(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, map[string]string{"x": "0"}).ID()
+		late := n.acquire(0, id)
+		late.renewal.Stop() // simulate a process pause on node 0
+		n.cut.Store(true)
+		next := n.acquire(1, id)
+		n.cut.Store(false)
+		late.Session().Set("x", Bytes([]byte("1")))
+		if _, err := n.all[0].Rotate(t.Context(), late.Session(), Login{}); !errors.Is(err, ErrLockLost) {
+			t.Errorf("Rotate() by the former holder = %v, want ErrLockLost", err)
+		}
+		if err := n.commit(next, "x", "2"); err != nil {
+			t.Fatal(err)
+		}
+		n.release(late)
+		if got := n.value(id, "x"); got != "2" {
+			t.Errorf("x = %s, want 2", got)
+		}
+	})
+}
+
+func TestRotateWithChangesWaitsForHolder(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, map[string]string{"x": "0"}).ID()
+		holder, login := n.acquire(0, id), n.load(1, id)
+		login.Set("x", Bytes([]byte("login")))
+		var rotating sync.WaitGroup
+		rotating.Go(func() {
+			if _, err := n.all[1].Rotate(t.Context(), login, Login{}); err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(time.Second)
+		if err := n.commit(holder, "x", "holder"); err != nil {
+			t.Error(err)
+		}
+		rotating.Wait()
+		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login"})
+		n.expectContent(n.load(2, id), map[string]string{"x": "holder"})
+		n.release(n.acquire(2, login.ID())) // the rotation must not leave a lease behind
+	})
+}
+
+func TestCommitFollowsHolderRotation(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		holder, other := n.acquire(0, id), n.load(1, id)
+		var saving sync.WaitGroup
+		saving.Go(func() {
+			other.Set("x", Bytes([]byte("1")))
+			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil || other.ID() != id {
+				t.Errorf("Commit() = %v, want nil and the old ID", err)
+			}
+		})
+		time.Sleep(time.Second)
+		n.rotate(0, holder.Session())
+		n.release(holder)
+		saving.Wait()
+		if got := n.value(holder.Session().ID(), "x"); got != "1" {
+			t.Errorf("x = %q, want 1", got)
+		}
+	})
+}
+
+// A rotation needs more writes than a save, so busy writers could starve it. It must lock the session after a few
+// attempts.
+func TestRotateIsNotStarved(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		n.store.Inject(fake.Put, fake.Delay(2*time.Millisecond))
+		login := n.load(0, id)
+		var writing sync.WaitGroup
+		for node, m := range n.all {
+			writing.Go(func() {
+				for i := 0; ; i++ {
+					s, err := m.Load(t.Context(), id, LoadOptions{})
+					if err != nil || m.Rotated(t.Context(), s) {
+						if i == 0 {
+							t.Errorf("writer %d stopped before its first write: %v", node, err)
+						}
+						return
+					}
+					s.Set(fmt.Sprint(node), Bytes(fmt.Append(nil, i)))
+					if err := m.Commit(t.Context(), s, CommitOptions{}); err != nil && !errors.Is(err, ErrGone) {
+						t.Error(err)
+					}
+					time.Sleep(time.Millisecond)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		begun := time.Now()
+		n.rotate(0, login)
+		if took := time.Since(begun); took > time.Second {
+			t.Errorf("Rotate() took %s, want at most 1s", took)
+		}
+		writing.Wait()
+	})
+}
+
+func TestMiddlewareSetsNoCookieForRotatedID(t *testing.T) {
+	n := newNodes(t, func(o *Options) { o.Sticky = true })
+	defer n.close()
+	s := n.create(0, nil)
+	old := Token{Secret: s.secret, Version: s.Version(), Route: "n2"}
+	n.rotate(0, s)
+	request := httptest.NewRequest(http.MethodGet, "/", nil)
+	request.AddCookie(&http.Cookie{Name: "klatch", Value: old.Cookie()})
+	resp := httptest.NewRecorder()
+	n.all[0].Middleware(MiddlewareOptions{})(http.NotFoundHandler()).ServeHTTP(resp, request)
+	if cookies := resp.Result().Cookies(); len(cookies) > 0 {
+		t.Errorf("got cookies %v for the rotated ID, want none", cookies)
+	}
+}
+
+func TestClientLeaseCommitsAfterRotate(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		s := n.create(0, nil)
+		old := s.ID()
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.rotate(0, s)
+		save := func(lease proto.Version) error {
+			commit := CommitOptions{Lease: lease, Release: true}
+			saved, err := n.all[2].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
+				s.Set("x", Bytes([]byte("1")))
+				return nil
+			})
+			if err == nil && saved.ID() != old {
+				t.Error("the client learned the new ID")
+			}
+			return err
+		}
+		if err := save(token + 1); !errors.Is(err, ErrLockLost) {
+			t.Errorf("Update() with a wrong token = %v, want ErrLockLost", err)
+		}
+		if err := save(token); err != nil {
+			t.Error(err)
+		}
+		if got := n.value(s.ID(), "x"); got != "1" {
+			t.Errorf("x = %q, want 1", got)
+		}
+	})
+}
+
+// A client that locked the session before a login must still be able to renew and release its lease under the old ID.
+func TestClientLeaseOutlivesOldID(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
+		s := n.create(0, nil)
+		old := s.ID()
+		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.rotate(0, s)
+		n.rotate(1, s)
+		for second := range 60 {
+			time.Sleep(time.Second)
+			n.load(0, s.ID())
+			if second%15 == 14 {
+				if err := n.all[2].Locker().Renew(t.Context(), old, token, 20*time.Second); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		n.expectGone(1, old)
+		commit := CommitOptions{Lease: token}
+		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
+			set("1")(s)
+			return nil
+		}); err != nil {
+			t.Error(err)
+		}
+		if got := n.value(s.ID(), "x"); got != "1" {
+			t.Errorf("x = %q, want 1", got)
+		}
+		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := n.all[2].Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{Wait: -1}); err != nil {
+			t.Errorf("AcquireForClient() after Release = %v, want nil", err)
+		}
+		n.expectGone(2, old)
+	})
+}
+
+func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
+	for name, test := range map[string]struct {
+		again bool
+		node  int // the node that handles the login
+	}{
+		"saved before the login":                    {},
+		"saved before and after it":                 {again: true},
+		"saved before the login on another node":    {node: 1},
+		"saved before and after it on another node": {again: true, node: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNodes(t, nil)
+			defer n.close()
+			s := n.create(0, nil)
+			request := httptest.NewRequest(http.MethodGet, "/", nil)
+			request.AddCookie(&http.Cookie{Name: "klatch", Value: s.Token().Cookie()})
+			resp, want := httptest.NewRecorder(), "1"
+			n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				current := From(r)
+				current.use().Set("x", Bytes([]byte("1")))
+				if err := current.Save(r.Context()); err != nil {
+					t.Error(err)
+				}
+				n.rotate(test.node, s) // another request logs in
+				if test.again {
+					want = "2"
+					current.use().Set("x", Bytes([]byte(want)))
+				}
+			})).ServeHTTP(resp, request)
+			if cookies := resp.Result().Cookies(); len(cookies) > 0 {
+				t.Errorf("got cookies %v with the old secret, want none", cookies)
+			}
+			n.expectContent(n.load(1, s.ID()), map[string]string{"x": want})
+		})
+	}
+}

@@ -1,0 +1,68 @@
+package sessiondb
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"strconv"
+)
+
+// Secret is a session's credential. Only the client holds it, in its cookie; the store, logs and URLs use the session
+// ID, which grants no access. A Secret is masked when printed to keep it out of logs. Convert it to a string to reveal
+// it.
+type Secret string
+
+const (
+	idBytes = 20 // length of IDs and secrets (160 bits)
+	idChars = 27 // their length in base64url
+)
+
+// newSecret returns a random secret.
+func newSecret() Secret {
+	var raw [idBytes]byte
+	rand.Read(raw[:]) // never fails
+	return Secret(base64.RawURLEncoding.EncodeToString(raw[:]))
+}
+
+// ID returns the session ID: the first 160 bits of the secret's SHA-256 hash, in base64url.
+func (s Secret) ID() string {
+	sum := sha256.Sum256([]byte(s))
+	var id [idChars]byte
+	base64.RawURLEncoding.Encode(id[:], sum[:idBytes])
+	return string(id[:])
+}
+
+// String returns "(secret)".
+func (s Secret) String() string {
+	if s == "" {
+		return ""
+	}
+	return "(secret)"
+}
+
+// GoString masks the secret in %#v.
+func (s Secret) GoString() string { return strconv.Quote(s.String()) }
+
+// MarshalText masks the secret in JSON.
+func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// ValidID reports whether s is a well-formed session ID. Secrets have the same format.
+func ValidID(s string) bool {
+	if len(s) != idChars {
+		return false
+	}
+	for i := range len(s) {
+		if !idLetter[s[i]] {
+			return false
+		}
+	}
+	return true
+}
+
+// idLetter is a lookup table for the base64url alphabet. Every session load validates 27 characters, so speed matters.
+var idLetter = func() (table [256]bool) {
+	for _, c := range []byte("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_") {
+		table[c] = true
+	}
+	return table
+}()

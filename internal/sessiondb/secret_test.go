@@ -1,0 +1,77 @@
+package sessiondb
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"klatch/proto"
+)
+
+func TestSessionIDGrantsNoAccess(t *testing.T) {
+	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, From(r).use() != nil)
+	})
+	made := s.session(t)
+	for cookie, want := range map[string]string{
+		made.Token().Cookie(): "true", made.ID(): "false", made.ID() + "~1.n1": "false",
+	} {
+		if _, got := s.get(t, cookie); got != want {
+			t.Errorf("cookie %q: logged in %s, want %s", cookie, got, want)
+		}
+	}
+}
+
+func TestSecretPrintsMasked(t *testing.T) {
+	n := newNodes(t, nil)
+	defer n.close()
+	s := n.create(0, nil)
+	shown := []string{fmt.Errorf("loading %v: %w", s, ErrGone).Error()}
+	for _, v := range []any{s, s.secret, s.Token(), Draft{Secret: s.secret}} {
+		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x"} {
+			shown = append(shown, fmt.Sprintf(verb, v))
+		}
+		text, err := json.Marshal(v)
+		if err != nil {
+			t.Error(err)
+		}
+		shown = append(shown, string(text))
+	}
+	for _, text := range shown {
+		if strings.Contains(text, string(s.secret)) || strings.Contains(text, fmt.Sprintf("%x", string(s.secret))) {
+			t.Errorf("%s shows the secret", text)
+		}
+	}
+}
+
+func TestRotateRequiresSecret(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		made := n.create(0, nil)
+		s, err := n.all[1].Load(t.Context(), made.ID(), LoadOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.all[1].Rotate(t.Context(), s, Login{}); !errors.Is(err, ErrInvalid) || s.Token().Secret != "" {
+			t.Errorf("error %v, want ErrInvalid, and no secret", err)
+		}
+		if s.Authenticate(Secret(made.ID())) || s.Token().Secret != "" {
+			t.Error("Authenticate() accepted the ID as the secret")
+		}
+		if !s.Authenticate(made.secret) {
+			t.Fatal("Authenticate() rejected the secret")
+		}
+		n.rotate(1, s)
+	})
+}
+
+func BenchmarkSecretID(b *testing.B) {
+	secret := Secret(strings.Repeat("a", idChars))
+	var key proto.Key
+	b.ReportAllocs()
+	for b.Loop() {
+		key.ID = secret.ID()
+	}
+}

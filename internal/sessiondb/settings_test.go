@@ -1,0 +1,78 @@
+package sessiondb
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// TestTenantIsolation tries to access one tenant's session as another tenant, on nodes with and without it in their
+// cache.
+func TestTenantIsolation(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Idle = time.Hour }, func(t *testing.T, n *nodes) {
+		owners, others := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
+		for i, m := range n.all {
+			owners[i], others[i] = m.Tenant("a", Settings{Idle: time.Minute}), m.Tenant("b", Settings{})
+		}
+		s, err := owners[0].Create(t.Context(),
+			Draft{User: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.Idle() != time.Minute {
+			t.Errorf("Idle() = %s, want the tenant's 1m", s.Idle())
+		}
+		lease, err := owners[0].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range append(others, n.all...) {
+			if _, err := m.Load(t.Context(), s.ID(), LoadOptions{}); !errors.Is(err, ErrNotFound) {
+				t.Errorf("tenant %s: Load() = %v, want ErrNotFound", m.tenant, err)
+			}
+			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
+				t.Errorf("tenant %s: Delete() = %v, want nil", m.tenant, err)
+			}
+			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, ErrNotFound) {
+				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.tenant, err)
+			}
+			if devices, err := m.Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
+				t.Errorf("tenant %s: Devices() = %v, %v; want none", m.tenant, devices, err)
+			}
+			if _, err := m.Users().RevokeAll(t.Context(), "ann"); err != nil {
+				t.Errorf("tenant %s: RevokeAll() = %v, want nil", m.tenant, err)
+			}
+		}
+		lease.Session().Set("k", JSON([]byte("2")))
+		if err := owners[0].Commit(t.Context(), lease.Session(), CommitOptions{Release: true}); err != nil {
+			t.Errorf("Commit() by the owning tenant = %v, want nil", err)
+		}
+		if _, err := owners[1].Load(t.Context(), s.ID(), LoadOptions{}); err != nil {
+			t.Errorf("Load() by the owning tenant = %v, want nil", err)
+		}
+	})
+}
+
+// Two nodes contend for a session of a sticky tenant while the default tenant is not sticky. The handoff must use the
+// settings of the session's tenant.
+func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		first, second := n.all[0].Tenant("a", Settings{Sticky: true}), n.all[1].Tenant("a", Settings{Sticky: true})
+		s, err := first.Create(t.Context(), Draft{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, m := range []*Manager{first, second} {
+			lease, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if route := lease.Session().Route(); route != m.records.Node {
+				t.Errorf("request %d: Route() = %s, want %s", i, route, m.records.Node)
+			}
+			if err := lease.Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}

@@ -1,0 +1,43 @@
+package sessiondb
+
+import (
+	"klatch/internal/telemetry/metrics"
+)
+
+// Stats holds a manager's counters and gauges.
+type Stats struct {
+	LeasesTaken   uint64 // leases acquired in the store
+	LeaseWaits    uint64 // waits for a lease held by a peer or a client
+	LeasesRefused uint64 // requests that gave up waiting
+	LeasesLost    uint64 // leases lost before they were released
+	Waiting       int    // requests currently queued behind a local lock holder
+
+	WaitedForTurn  metrics.Distribution // time spent in the local lock queue
+	WaitedForLease metrics.Distribution // time spent waiting for a peer or a client
+
+	Created uint64 // sessions created
+	Alive   int    // live sessions last written by this node, capped at record.Options.MaxTimers
+
+	Corrupt uint64 // reads of corrupt records
+
+	Unsaved  int    // sessions with pending write-behind changes
+	Reverted uint64 // write-behind saves that were abandoned, losing their changes
+}
+
+// Stats returns a snapshot of the statistics.
+func (m *Manager) Stats() Stats {
+	return Stats{
+		Corrupt:        m.corrupt.Load(),
+		Unsaved:        m.writeBehind.count(),
+		Reverted:       m.writeBehind.lost.Load(),
+		LeasesTaken:    m.locks.counts.taken.Load(),
+		LeaseWaits:     m.locks.counts.waits.Load(),
+		LeasesRefused:  m.locks.counts.refused.Load(),
+		LeasesLost:     m.locks.counts.lost.Load(),
+		Waiting:        m.locks.queues.waiting(),
+		WaitedForTurn:  m.locks.queueWaits.Read(),
+		WaitedForLease: m.locks.leaseWaits.Read(),
+		Created:        m.created.Load(),
+		Alive:          m.deadlines.Len(),
+	}
+}

@@ -1,0 +1,405 @@
+package sessiondb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/tracing"
+	"klatch/proto"
+)
+
+// This file manages the lease stored in a session's record.
+
+// waitLimit determines when a request stops waiting for a lock.
+type waitLimit struct {
+	until   time.Time
+	stopped <-chan struct{} // closed on shutdown; nil if the wait must continue
+}
+
+// acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
+// when it is done with the lease.
+func (k Locker) acquire(
+	ctx context.Context, id string, opts LeaseOptions, lease proto.Lease,
+) (_ *waiter, locked *storedRevision, err error) {
+	if !ValidID(id) {
+		return nil, nil, ErrNotFound
+	}
+	wait := cmp.Or(opts.Wait, k.m.settings.LeaseWait)
+	if wait > MaxLeaseWait {
+		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
+	}
+	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
+	if !opts.behind {
+		limit.stopped = k.queues.stopped
+	}
+	if !opts.saving {
+		if err := k.m.awaitWriteBehind(ctx, k.m.key(id), wait); err != nil {
+			return nil, nil, err
+		}
+	}
+	w, known, err := k.awaitHead(ctx, k.m.key(id), limit)
+	if err != nil {
+		return nil, nil, err
+	}
+	known = known || opts.loaded
+	var waits time.Time // when the request started waiting for the lease; zero if it has not
+	var span tracing.Span
+	defer func() {
+		if !waits.IsZero() {
+			k.leaseWaits.Observe(k.m.records.Now().Sub(waits))
+			span.End()
+		}
+		if err != nil && w != nil {
+			k.queues.remove(w)
+		}
+	}()
+	var held *proto.Lease
+	want := record.Want{After: opts.After}
+	attempt := func(Level) (err error) {
+		w.clearWake() // earlier signals are covered by the read in tryAcquire
+		locked, held, err = k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
+		known = known || !errors.Is(err, ErrGone)
+		want = record.Want{Level: Latest} // only the first attempt may use the cache
+		return err
+	}
+	for woken := true; ; {
+		err = record.Retry(ctx, attempt)
+		if errors.Is(err, ErrGone) && known {
+			if w, err = k.follow(ctx, w, limit); err == nil {
+				continue
+			}
+		}
+		if locked != nil || err != nil {
+			return w, locked, err
+		}
+		if waits.IsZero() {
+			waits = k.m.records.Now()
+			_, span = tracing.Start(ctx, "wait for a lock")
+		}
+		if woken, err = k.awaitRelease(ctx, w, held, woken, limit); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// awaitHead blocks until the request is at the head of the local queue. known reports whether the ID was current when
+// the request arrived, which entitles it to follow a rotation that happens while it waits.
+func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (w *waiter, known bool, err error) {
+	w = k.queues.enqueue(key)
+	if w == nil {
+		err = ErrLocked
+	} else if !w.isHead() {
+		_, span := tracing.Start(ctx, "wait for a lock")
+		began := k.m.records.Now()
+		defer func() {
+			k.queueWaits.Observe(k.m.records.Now().Sub(began))
+			span.End()
+		}()
+		entry, failed := k.m.read(ctx, key, Local)
+		known = failed == nil && entry.Value.Successor == nil
+		err = k.queues.await(ctx, w, limit.until.Sub(began), limit.stopped)
+	}
+	if err != nil {
+		k.counts.refused.Add(1)
+		return nil, false, err
+	}
+	return w, known, nil
+}
+
+// follow moves a waiter to the queue for its session's new ID.
+func (k Locker) follow(ctx context.Context, w *waiter, limit waitLimit) (*waiter, error) {
+	newest, err := k.m.newest(ctx, w.key)
+	k.queues.remove(w)
+	if err != nil {
+		return nil, err
+	}
+	w, _, err = k.awaitHead(ctx, newest.Value.key, limit)
+	return w, err
+}
+
+// tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
+// It is one attempt of [record.Retry].
+//
+// A lease that this node still holds from an earlier request is reused. That is safe because the caller is at the head
+// of the queue, so no other local request is using it. A lease without a holder name was handed over through the store,
+// and is rewritten so that peers know where to send their requests.
+func (k Locker) tryAcquire(
+	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
+) (locked *storedRevision, held *proto.Lease, err error) {
+	want.Arrived = k.m.records.Now()
+	entry, err := k.m.get(ctx, key, want)
+	if err != nil {
+		return nil, nil, err
+	}
+	held = entry.Value.Lease
+	own := k.holds(held)
+	switch {
+	case entry.Value.Successor != nil:
+		return nil, nil, ErrGone
+	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
+		if !passive {
+			k.m.touch(entry, want.Arrived)
+		}
+		return entry, nil, nil
+	case !own && held != nil && !k.expired(key, held):
+		if want.Level != Latest { // read the store before waiting
+			return nil, nil, record.ErrStale
+		}
+		return nil, held, nil
+	}
+	locked, err = k.writeLease(ctx, key, entry, passive, lease)
+	return locked, nil, err
+}
+
+// writeLease writes a new lease to the record. The caller must have checked that no other valid lease exists.
+func (k Locker) writeLease(
+	ctx context.Context, key proto.Key, entry *storedRevision, passive bool, lease proto.Lease,
+) (*storedRevision, error) {
+	next := k.m.nextRecord(entry)
+	if !passive {
+		next.LastAccess = later(next.LastAccess, k.m.records.Now())
+		next.FirstIdle = 0
+	}
+	lease.Token, lease.Renewed = next.Version, next.Version
+	next.Lease = &lease
+	if lease.Writer != 0 && k.m.settings.Sticky {
+		next.Route = k.m.records.Node
+	}
+	var notification proto.Notification = proto.Touched{Key: key}
+	if entry.Value.Lease != nil {
+		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
+	}
+	locked, err := k.m.rewrite(ctx, entry, next, notification)
+	if err == nil {
+		k.observed.forget(key)
+		k.counts.taken.Add(1)
+	}
+	return locked, err
+}
+
+// awaitRelease requests the lease from its holder and waits for it to be freed. It returns a nil error when the caller
+// should reread the lease: on a notification (woken is true), on lease expiry, or after pollInterval. It returns
+// ErrLocked once the limit is reached.
+func (k Locker) awaitRelease(
+	ctx context.Context, w *waiter, held *proto.Lease, wokenBefore bool, limit waitLimit,
+) (woken bool, err error) {
+	// Publish even if this request is about to give up. The holder may be serving from its cache without renewing, and
+	// must learn of the waiter before the expired lease is taken over.
+	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
+	if !k.m.records.Now().Before(limit.until) {
+		k.counts.refused.Add(1)
+		return false, ErrLocked
+	}
+	k.counts.waits.Add(1)
+	if !wokenBefore && !k.inSync() {
+		k.requestViaStore(ctx, w.key)
+	}
+	now := k.m.records.Now()
+	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), limit.until.Sub(now)))
+	defer timeout.Stop()
+	defer tracing.WaitFor(ctx, tracing.Lock).End()
+	select {
+	case <-w.queue.released:
+		return true, nil
+	case <-timeout.C:
+		return false, nil
+	case <-limit.stopped:
+		return false, errLeaving
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+}
+
+// holds reports whether this node holds the lease for its own requests.
+func (k Locker) holds(lease *proto.Lease) bool {
+	return lease != nil && lease.Writer == k.m.records.Writer
+}
+
+// expired reports whether the lease can be taken over, because its holder has left, restarted or failed to renew it in
+// time.
+func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
+	if lease.Writer != 0 && k.m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
+		return true
+	}
+	return k.observed.age(key, lease, k.m.records.Now()) >= lease.TTL
+}
+
+// noteAmbiguousWrite records a local write with an unknown outcome. The store may still apply it between another
+// request's read and save, so leases older than the write are no longer reused. Writing a new lease changes the
+// record's CAS, which fences off the delayed write.
+func (k Locker) noteAmbiguousWrite(version proto.Version) {
+	for {
+		known := k.ambiguous.Load()
+		if known >= uint64(version) || k.ambiguous.CompareAndSwap(known, uint64(version)) {
+			return
+		}
+	}
+}
+
+// checkLease returns an error if the lease in next forbids the change. It clears an expired lease from next, so that
+// its former holder can no longer save.
+func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) error {
+	switch lease := next.Lease; {
+	case under.token != 0 && (lease == nil || lease.Token != under.token):
+		return ErrLockLost
+	case under.token != 0, lease == nil:
+	case !k.holds(lease) && k.expired(key, lease):
+		next.Lease = nil
+	default:
+		return ErrLocked
+	}
+	return nil
+}
+
+// changeLease applies change to the record's lease without modifying its content. It returns ErrLockLost if the record
+// has no lease with this token.
+func (k Locker) changeLease(
+	ctx context.Context, key proto.Key, token proto.Version, change func(next *proto.Session),
+) error {
+	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
+	return record.Retry(ctx, func(level record.Level) error {
+		entry, err := k.m.read(ctx, key, level)
+		if err != nil {
+			return err
+		}
+		lease := entry.Value.Lease
+		held := lease != nil && lease.Token == token
+		switch {
+		case entry.Value.Successor != nil: // rotated: the lease is in the successor's record
+			err := k.changeLease(ctx, k.m.key(entry.Value.Successor.ID), token, change)
+			if err == nil && held {
+				next := k.m.nextRecord(entry)
+				change(next)
+				_, _ = k.m.rewrite(ctx, entry, next) // best effort; the next renewal retries
+			}
+			return err
+		case held:
+			next := k.m.nextRecord(entry)
+			change(next)
+			_, err := k.m.rewrite(ctx, entry, next, leaseNotification(key, lease, next))
+			return err
+		case level == Latest:
+			return ErrLockLost
+		}
+		return record.ErrStale
+	})
+}
+
+// renewal returns a change that renews the lease, replacing its TTL unless ttl is zero. Unless passive is set, it also
+// records an access, so that the session does not expire while in use.
+func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
+	return func(next *proto.Session) {
+		if !passive {
+			next.LastAccess = later(next.LastAccess, k.m.records.Now())
+		}
+		lease := *next.Lease
+		lease.TTL = cmp.Or(ttl, lease.TTL)
+		lease.Renewed = next.Version
+		next.Lease = &lease
+	}
+}
+
+// passTo returns a change that hands the lease to node, or releases it if node is zero. A direct handoff saves the
+// write that the peer would need to acquire it.
+func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
+	return func(next *proto.Session) {
+		if waiting := k.requesterInStore(next); waiting.Incarnation != 0 {
+			node = waiting
+		}
+		next.Lease = nil
+		if node.Incarnation == 0 {
+			return
+		}
+		next.Lease = &proto.Lease{
+			Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version,
+		}
+		if k.m.settings.Sticky && node.Node != "" {
+			next.Route = node.Node
+		}
+	}
+}
+
+// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
+// nil.
+func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
+	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
+	switch lease := written.Lease; {
+	case lease == nil:
+		notification.Awaited = had == nil || had.Writer == 0 // waiters for a client lease are not tracked
+	case lease.Token != had.Token:
+		notification.NextHolder, notification.Awaited = lease.Writer, true
+	default:
+		return proto.Touched{Key: key}
+	}
+	return notification
+}
+
+// handOff passes this node's lease to a waiting peer as soon as no local request needs it.
+//
+// If node is zero, it releases the lease instead. That happens when a peer hands a lease to this node after the last
+// local waiter has left.
+func (k Locker) handOff(key proto.Key, node proto.Sender) {
+	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
+		return
+	}
+	k.m.background(ownLease, func(ctx context.Context) {
+		w := k.queues.enqueue(key)
+		if w == nil || k.queues.await(ctx, w, pollEvery, nil) != nil {
+			return
+		}
+		defer k.queues.remove(w)
+		entry, err := k.m.read(ctx, key, record.Session)
+		if err != nil {
+			return
+		}
+		switch lease := entry.Value.Lease; {
+		case lease == nil: // already free, but the peer missed the notification
+			k.m.records.Publish(leaseNotification(key, nil, entry.Value.Session))
+		case k.holds(lease):
+			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // on failure the peer repeats its request
+		}
+	})
+}
+
+// maxObserved limits the number of leases a node tracks. Evicting one resets its measured age, so a takeover may happen
+// late but never early.
+const maxObserved = 1 << 16
+
+// observedLeases tracks the time since other holders last renewed their leases. A lease expires once this node has seen
+// no renewal for a full TTL, so clocks need not be synchronized. The zero value is ready to use.
+type observedLeases struct {
+	mu     sync.Mutex                                  // guards leases
+	leases map[proto.Key]clock.Observed[proto.Version] // the last Lease.Renewed seen for each session
+}
+
+// age returns how long the lease has been unchanged. now is the time when its record was read.
+func (o *observedLeases) age(key proto.Key, lease *proto.Lease, now time.Time) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	observed, ok := o.leases[key]
+	if !ok && len(o.leases) >= maxObserved {
+		for other := range o.leases {
+			delete(o.leases, other)
+			break
+		}
+	}
+	if o.leases == nil {
+		o.leases = map[proto.Key]clock.Observed[proto.Version]{}
+	}
+	age := observed.Age(lease.Renewed, now)
+	o.leases[key] = observed
+	return age
+}
+
+func (o *observedLeases) forget(key proto.Key) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.leases, key)
+}

@@ -1,0 +1,43 @@
+package sessiondb
+
+import (
+	"strings"
+
+	"klatch/proto"
+)
+
+// Token is the content of a session cookie: <secret>~<version>.<route>. HAProxy, Apache and nginx can route on the part
+// after the dot. Everything but the secret can safely be missing or forged: a wrong version costs at most one store
+// read per second, and the route is only a hint for the load balancer.
+type Token struct {
+	Secret   Secret
+	Version  proto.Version // the last session version seen by the client
+	Route    string        // the node that serves the session
+	Remember bool          // the cookie is persistent; encoded as "p" after the version
+}
+
+const persistent = "p"
+
+// Cookie returns the cookie value, which contains the secret in plaintext.
+func (t Token) Cookie() string {
+	mark := ""
+	if t.Remember {
+		mark = persistent
+	}
+	return string(t.Secret) + "~" + t.Version.String() + mark + "." + t.Route
+}
+
+// ParseToken parses a cookie value. It returns false if the value has no valid secret. A missing or malformed version
+// is parsed as zero.
+func ParseToken(s string) (Token, bool) {
+	var t Token
+	s, t.Route, _ = strings.Cut(s, ".")
+	secret, version, _ := strings.Cut(s, "~")
+	if !ValidID(secret) {
+		return Token{}, false
+	}
+	t.Secret = Secret(secret)
+	version, t.Remember = strings.CutSuffix(version, persistent)
+	t.Version, _ = proto.ParseVersion(version)
+	return t, true
+}

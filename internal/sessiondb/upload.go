@@ -1,0 +1,119 @@
+package sessiondb
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"klatch/proto"
+)
+
+// This file keeps slow uploads from holding a session lock. A client may stall in the middle of a request, in a tunnel
+// for example, and must not block the session's other requests.
+
+const (
+	// earlyBody is the largest request body, in bytes, that the middleware buffers before locking the session.
+	earlyBody = 64 << 10
+	// maxStall is how long an upload may stall before its request releases the lock.
+	maxStall = time.Second
+)
+
+// readEarly buffers a small request body in memory. Bodies of unknown length are left alone, because the client may be
+// waiting for a response before it sends more.
+func readEarly(r *http.Request) {
+	if _, done := r.Body.(*readBody); done || r.ContentLength <= 0 || r.ContentLength > earlyBody {
+		return
+	}
+	text, err := io.ReadAll(r.Body)
+	if err == nil {
+		err = io.EOF
+	}
+	r.Body = &readBody{Reader: bytes.NewReader(text), Closer: r.Body, err: err}
+}
+
+// readBody is a request body buffered by readEarly.
+type readBody struct {
+	io.Reader
+	io.Closer
+	err error // returned after the last byte
+}
+
+// Read implements io.Reader.
+func (b *readBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	if errors.Is(err, io.EOF) {
+		err = b.err
+	}
+	return n, err
+}
+
+// lockedUpload wraps the body of a request that holds its session lock, and releases the lock while the client is
+// stalled.
+type lockedUpload struct {
+	io.ReadCloser
+	ctx     context.Context
+	current *Current
+
+	reading bool          // guarded by current.mu, like the next field
+	yielded proto.Version // the session version when the lock was released; zero while it is held
+}
+
+// watchUpload makes the request release its lock whenever the upload stalls. Small bodies are already buffered.
+func (c *Current) watchUpload(r *http.Request) {
+	if r.ContentLength < 0 || r.ContentLength > earlyBody {
+		r.Body = &lockedUpload{ReadCloser: r.Body, ctx: r.Context(), current: c}
+	}
+}
+
+// Read implements io.Reader.
+func (u *lockedUpload) Read(p []byte) (int, error) {
+	u.setReading(true)
+	stalled := time.AfterFunc(maxStall, u.yield)
+	n, err := u.ReadCloser.Read(p)
+	stalled.Stop()
+	u.setReading(false)
+	return n, err
+}
+
+func (u *lockedUpload) setReading(reading bool) {
+	c := u.current
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	u.reading = reading
+	if !reading && u.yielded != 0 {
+		c.lockErr = u.lockAgain()
+		u.yielded = 0
+	}
+}
+
+// yield releases the lock if the upload is still stalled.
+func (u *lockedUpload) yield() {
+	c := u.current
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u.reading && c.lease != nil {
+		u.yielded = c.session.Version()
+		c.unlock()
+	}
+}
+
+// lockAgain reacquires the lock when the upload resumes. It fails if the handler has read the session and another
+// request has since modified it, because the handler's changes may be based on stale values.
+func (u *lockedUpload) lockAgain() (err error) {
+	c := u.current
+	if c.over || c.session == nil {
+		return nil
+	}
+	if c.lease, err = c.manager.Locker().lock(u.ctx, c.session); err != nil {
+		return fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
+	}
+	if c.used && c.session.Version() != u.yielded {
+		return fmt.Errorf("%w: the upload stalled for %s and another request modified the session",
+			ErrLockLost, maxStall)
+	}
+	return nil
+}

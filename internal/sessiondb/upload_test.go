@@ -1,0 +1,107 @@
+package sessiondb
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// upload sends node 0 a request with a body of length bytes, pausing for stall after the first byte.
+func (n *nodes) upload(cookie string, length int, stall time.Duration, handler http.HandlerFunc) int {
+	body, client := io.Pipe()
+	go func() {
+		_, _ = client.Write([]byte("x"))
+		time.Sleep(stall)
+		_, _ = client.Write([]byte(strings.Repeat("x", length-1)))
+		client.Close()
+	}()
+	request, resp := httptest.NewRequest(http.MethodPost, "/", body), httptest.NewRecorder()
+	request.ContentLength = int64(length)
+	request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
+	n.all[0].Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	return resp.Code
+}
+
+// A stalled upload must not block the session's other requests.
+func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
+	for name, test := range map[string]struct {
+		length  int
+		before  bool // the handler reads the session before the body
+		maxWait time.Duration
+		want    int
+		n       int
+	}{
+		"a small body": {length: 1000, want: http.StatusOK, n: 11},
+		"a large body": {length: earlyBody + 1, maxWait: maxStall, want: http.StatusOK, n: 11},
+		"a large body after the session": {length: earlyBody + 1, before: true, maxWait: maxStall,
+			want: http.StatusConflict, n: 10},
+		"a small body read after the session ": {length: 1000, before: true, want: http.StatusOK, n: 11},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
+				s := n.create(0, map[string]string{"n": "0"})
+				cookie := s.Token().Cookie()
+				increment := func(_ http.ResponseWriter, r *http.Request) {
+					before := From(r).Int
+					seen := 0
+					if test.before {
+						seen = before("n")
+					}
+					text, err := io.ReadAll(r.Body)
+					if r.Method == http.MethodPost && (err != nil || len(text) != test.length) {
+						t.Errorf("ReadAll() = %d bytes, %v; want %d", len(text), err, test.length)
+					}
+					if !test.before {
+						seen = before("n")
+					}
+					_ = From(r).Set("n", seen+1)
+				}
+				var uploading sync.WaitGroup
+				uploading.Go(func() {
+					if got := n.upload(cookie, test.length, time.Minute, increment); got != test.want {
+						t.Errorf("upload status = %d, want %d", got, test.want)
+					}
+				})
+				time.Sleep(time.Millisecond)
+				begun := time.Now()
+				for i := range 10 {
+					visit(n.all[i%3], cookie, increment)
+				}
+				if took := time.Since(begun); took > test.maxWait {
+					t.Errorf("ten other requests took %s, want at most %s", took, test.maxWait)
+				}
+				uploading.Wait()
+				visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) {
+					if got := From(r).Int("n"); got != test.n {
+						t.Errorf("n=%d, want %d", got, test.n)
+					}
+				})
+			})
+		})
+	}
+}
+
+// If the client disconnects in the middle of the body, the handler must get the error.
+func TestReadEarlyKeepsBodyError(t *testing.T) {
+	broken := errors.New("connection reset")
+	for name, read := range map[string]func(io.Reader) error{
+		"read": func(body io.Reader) error { _, err := io.ReadAll(body); return err },
+		"copy": func(body io.Reader) error { _, err := io.Copy(io.Discard, body); return err },
+	} {
+		r := httptest.NewRequest(http.MethodPost, "/", io.MultiReader(strings.NewReader("half"), errorReader{broken}))
+		r.ContentLength = 8
+		readEarly(r)
+		if err := read(r.Body); !errors.Is(err, broken) {
+			t.Errorf("%s: got %v, want %v", name, err, broken)
+		}
+	}
+}
+
+type errorReader struct{ err error }
+
+func (r errorReader) Read([]byte) (int, error) { return 0, r.err }

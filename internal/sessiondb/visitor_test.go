@@ -1,0 +1,245 @@
+package sessiondb
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/fake"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// visit sends a request to handler through the middleware, with the cookie if it is not empty.
+func visit(m *Manager, cookie string, handler http.HandlerFunc) *http.Response {
+	request := httptest.NewRequest(http.MethodGet, "/", nil)
+	if cookie != "" {
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
+	}
+	resp := httptest.NewRecorder()
+	m.Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	return resp.Result()
+}
+
+func begin(draft Draft) http.HandlerFunc {
+	return func(_ http.ResponseWriter, r *http.Request) { _, _ = From(r).start(draft) }
+}
+
+func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		for range 10 {
+			if set := visit(n.all[0], "", begin(Draft{})).Cookies(); len(set) != 0 {
+				t.Errorf("got cookies %v, want none", set)
+			}
+		}
+		if writes := n.store.Succeeded(fake.Put); writes != 0 {
+			t.Errorf("got %d writes, want 0", writes)
+		}
+		replaced := n.create(0, map[string]string{"x": "0"})
+		if set := visit(n.all[0], replaced.Token().Cookie(), begin(Draft{})).Cookies(); len(set) != 1 ||
+			set[0].MaxAge >= 0 {
+			t.Errorf("after replacing the session with an empty one: got cookies %v, want it cleared", set)
+		}
+		n.expectGone(1, replaced.ID())
+	})
+}
+
+// Bots ignore cookies, so each of their requests starts a new session. These must expire quickly to keep the store from
+// filling up.
+func TestFirstIdleTimeout(t *testing.T) {
+	content := Draft{Attributes: map[string]Value{"x": Bytes([]byte("0"))}}
+	user := content
+	user.User = "ann"
+	look := func(_ http.ResponseWriter, r *http.Request) { From(r).use() }
+	none := func(*nodes, string) {}
+	for name, test := range map[string]struct {
+		first  http.HandlerFunc
+		then   func(n *nodes, cookie string)
+		remain bool
+	}{
+		"never came back": {begin(content), none, false},
+		"never came back to a handler that saves twice": {func(w http.ResponseWriter, r *http.Request) {
+			begin(content)(w, r)
+			_ = From(r).Save(r.Context())
+			setX("1")(r)
+		}, none, false},
+		"came back and read": {begin(content), func(n *nodes, cookie string) { visit(n.all[1], cookie, look) }, true},
+		"came back and changed": {begin(content), func(n *nodes, cookie string) {
+			writes := n.store.Succeeded(fake.Put)
+			visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { setX("1")(r) })
+			if writes = n.store.Succeeded(fake.Put) - writes; writes > 2 { // the change, possibly preceded by a touch
+				n.t.Errorf("the first change after the visitor came back took %d writes, want at most 2", writes)
+			}
+		}, true},
+		"logged in": {begin(user), none, true},
+		"logged in without a name": {func(w http.ResponseWriter, r *http.Request) {
+			begin(content)(w, r)
+			_ = From(r).rotate(Login{})
+		}, none, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, func(o *Options) { o.FirstIdle = 10 * time.Minute }, func(t *testing.T, n *nodes) {
+				set := visit(n.all[0], "", test.first).Cookies()
+				if len(set) != 1 {
+					t.Fatalf("got cookies %v, want one", set)
+				}
+				token, _ := ParseToken(set[0].Value)
+				time.Sleep(9 * time.Minute)
+				test.then(n, set[0].Value)
+				time.Sleep(20 * time.Minute)
+				_, err := n.all[2].Load(t.Context(), token.Secret.ID(), LoadOptions{Passive: true})
+				if test.remain && err != nil || !test.remain && !errors.Is(err, ErrNotFound) {
+					t.Errorf("Load() after 29 minutes = %v, want alive = %t", err, test.remain)
+				}
+			})
+		})
+	}
+}
+
+// A form with a CSRF token must stay valid for the whole idle timeout, up to a day.
+func TestFirstVisitLastsForIdleTimeout(t *testing.T) {
+	for idle, lasts := range map[time.Duration]time.Duration{
+		0: 30 * time.Minute, 8 * time.Hour: 8 * time.Hour, Never: 24 * time.Hour,
+	} {
+		onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
+			returning, crawler := n.flashed(), n.flashed()
+			time.Sleep(lasts)
+			n.load(1, idOf(returning))
+			time.Sleep(lasts / idleTolerance)
+			n.expectGone(1, idOf(crawler))
+		})
+	}
+}
+
+// The quota holds about 100 sessions, and a crawler starts 300 within an idle timeout.
+func TestFirstVisitsOfCrawlerLeaveRoomForLogins(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		meter := quota.New(quota.Options{
+			Store: n.store, Problems: health.New(zap.NewNop()),
+		})
+		defer meter.Close()
+		meter.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 120 << 10})
+		m.records.Quotas = meter
+		for i := 0; i < 300 && !t.Failed(); i++ {
+			n.request(0, "", func(s *Current) error { return s.Set("token", strings.Repeat("t", 1000)) })
+			time.Sleep(time.Minute)
+		}
+		n.admin()
+	})
+}
+
+func TestMiddlewareCacheHeaders(t *testing.T) {
+	look := func(r *http.Request) { From(r).use() }
+	change := setX("1")
+	for name, test := range map[string]struct {
+		do            func(*http.Request)
+		said          http.Header
+		control, vary string
+	}{
+		"session unused": {func(*http.Request) {}, http.Header{}, "", ""},
+		"session read":   {look, http.Header{}, "private", "Cookie"},
+		"explicit headers": {
+			look, http.Header{"Cache-Control": {"public, max-age=60"}, "Vary": {"accept, cookie"}},
+			"public, max-age=60", "accept, cookie",
+		},
+		"session cookie": {change, http.Header{}, "private", "Cookie"},
+		"session cookie and public": {
+			change, http.Header{"Cache-Control": {`Public, s-maxage=9`, `max-age=60, no-cache="A, B"`}},
+			"private, max-age=60, no-cache", "Cookie",
+		},
+		"CDN headers": {
+			change, http.Header{"Cdn-Cache-Control": {"max-age=60"}, "Surrogate-Control": {"max-age=60"}},
+			"private", "Cookie",
+		},
+		"application cookie": {
+			func(*http.Request) {}, http.Header{"Set-Cookie": {"a=b"}, "Cache-Control": {"public"}}, "private", "",
+		},
+		"no-store": {change, http.Header{"Cache-Control": {"no-store"}, "Vary": {"*"}}, "private, no-store", "*"},
+	} {
+		for _, status := range []int{http.StatusOK, http.StatusNotModified} {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				cookie := n.create(0, nil).Token().Cookie()
+				resp := visit(n.all[0], cookie, func(w http.ResponseWriter, r *http.Request) {
+					for field, values := range test.said {
+						w.Header()[field] = append([]string(nil), values...)
+					}
+					test.do(r)
+					w.WriteHeader(status)
+				})
+				control, vary := resp.Header.Get("Cache-Control"), resp.Header.Get("Vary")
+				if control != test.control || vary != test.vary ||
+					len(resp.Header["Cdn-Cache-Control"])+len(resp.Header["Surrogate-Control"]) != 0 {
+					t.Errorf("%s, status %d: got %v, want Cache-Control %q, Vary %q and no CDN headers",
+						name, status, resp.Header, test.control, test.vary)
+				}
+			})
+		}
+	}
+}
+
+// The error page concerns one visitor's session, so shared caches must not store it.
+func TestMiddlewareErrorPageIsPrivate(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.MaxBytes = 1 << 10 }, func(t *testing.T, n *nodes) {
+		resp := visit(n.all[0], "", begin(Draft{Attributes: map[string]Value{"x": Bytes(make([]byte, 2000))}}))
+		if resp.StatusCode != http.StatusRequestEntityTooLarge || resp.Header.Get("Cache-Control") != "private" ||
+			resp.Header.Get("Vary") != "Cookie" {
+			t.Errorf("got status %d and headers %v, want a private 413 that varies on Cookie", resp.StatusCode,
+				resp.Header)
+		}
+	})
+}
+
+// A forged version in a cookie must not cost a store read per request.
+func TestMiddlewareRepairsForgedVersion(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		token := n.create(0, map[string]string{"x": "0"}).Token()
+		forged := token
+		time.Sleep(time.Second)
+		begun, reads := time.Now(), n.store.Calls(fake.Get)
+		for i := range 10 {
+			forged.Version = token.Version + proto.Version(i+1)<<20
+			set := visit(n.all[0], forged.Cookie(), readSession).Cookies()
+			if len(set) != 1 || set[0].Value != token.Cookie() {
+				t.Errorf("cookies %v, want %s", set, token.Cookie())
+			}
+		}
+		if reads, seconds := n.store.Calls(fake.Get)-reads, int64(time.Since(begun)/time.Second); reads > seconds+1 {
+			t.Errorf("got %d store reads in %d seconds, want about one per second", reads, seconds)
+		}
+	})
+}
+
+func TestMiddlewareReplacesCorruptSession(t *testing.T) {
+	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Exclusive: always}} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				corrupt := n.create(0, map[string]string{"x": "0"})
+				_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
+					store.PutOptions{TTL: time.Hour})
+				if err != nil {
+					t.Fatal(err)
+				}
+				request := httptest.NewRequest(http.MethodGet, "/", nil)
+				request.AddCookie(&http.Cookie{Name: "klatch", Value: corrupt.Token().Cookie()})
+				resp := httptest.NewRecorder()
+				draft := Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}}
+				n.all[1].Middleware(opts)(begin(draft)).ServeHTTP(resp, request)
+				if got := resp.Result(); got.StatusCode != http.StatusOK || len(got.Cookies()) != 1 ||
+					got.Cookies()[0].MaxAge < 0 {
+					t.Errorf("got status %d and cookies %v, want 200 and a new cookie", got.StatusCode, got.Cookies())
+				}
+				if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
+					t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,186 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/internal/record"
+	"klatch/proto"
+)
+
+const (
+	// watchEvery is the longest interval between two checks of a watched session. It bounds the delay after a lost
+	// invalidation. A check reads the near cache, or the store while the node may be missing invalidations.
+	watchEvery = 15 * time.Second
+	// watchGrace is how long the checks may fail before a watch ends. A short store outage should not disconnect all
+	// clients, but a node that is isolated from the store and its peers must not ignore a logout forever.
+	watchGrace = time.Minute
+)
+
+// Watch returns a copy of ctx that is canceled when the session's ID stops being valid or the node closes. Until then,
+// it keeps the session from idling out. Package klatch/session documents the causes.
+func (c *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := func() { cancel(nil) }
+	if c.manager == nil {
+		cancel(ErrNoMiddleware)
+		return ctx, stop
+	}
+	s, err := c.loaded()
+	if err != nil {
+		cancel(err)
+		return ctx, stop
+	}
+	var id string
+	if s != nil && s.stored() != nil {
+		id = s.ID()
+	}
+	m := c.manager
+	detach := context.AfterFunc(m.watches.closing, func() { cancel(ErrClosed) })
+	if m.watches.closing.Err() != nil || !m.tasks.Go(func() {
+		defer detach()
+		if id == "" {
+			s, id = c.awaitSession(ctx)
+		}
+		if id != "" {
+			cancel(m.watchSession(ctx, id, s.baseRecord()))
+		}
+		<-ctx.Done()
+	}) {
+		cancel(ErrClosed)
+	}
+	return ctx, stop
+}
+
+// awaitSession waits for the response to start, and returns the session that the request has created by then, if any.
+func (c *Current) awaitSession(ctx context.Context) (s *Session, id string) {
+	for {
+		c.mu.Lock()
+		s, over := c.session, c.over
+		c.mu.Unlock()
+		if s != nil && s.stored() != nil {
+			return s, s.ID()
+		}
+		if over || clock.Sleep(ctx, checkEvery) != nil {
+			return nil, ""
+		}
+	}
+}
+
+// watchSession keeps a session alive until it ends or ctx is done, and returns the reason. known is a recent record.
+func (m *Manager) watchSession(ctx context.Context, id string, known *proto.Session) error {
+	keys := []proto.Key{m.key(id)}
+	if known.User != "" {
+		keys = append(keys, m.Users().key(known.User)) // for RevokeAll
+	}
+	woken := make(chan struct{}, 1)
+	m.watches.add(keys, woken)
+	defer m.watches.remove(keys, woken)
+	var failing time.Time // since when; zero if the last check succeeded
+	for {
+		entry, err := m.read(ctx, keys[0], record.Session)
+		now := m.records.Now()
+		switch {
+		case errors.Is(err, ErrNotFound):
+			return ErrGone
+		case err == nil && entry.Value.Successor != nil:
+			return ErrReplaced
+		case err == nil:
+			known, failing = entry.Value.Session, time.Time{}
+			m.touch(entry, now)
+		case failing.IsZero():
+			failing = now
+		case now.Sub(failing) >= watchGrace:
+			return err
+		}
+		pause := watchPause(known, now)
+		if pause <= 0 && err != nil { // the absolute timeout needs no store
+			return ErrGone
+		}
+		select {
+		case <-woken:
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// watchPause returns the time until the next check of a session. Jitter spreads the checks of clients that connected
+// together.
+func watchPause(s *proto.Session, now time.Time) time.Duration {
+	pause := watchEvery
+	if s.Idle > 0 {
+		pause = min(pause, s.Idle/4)
+	}
+	pause -= rand.N(pause / 4)
+	if s.Absolute > 0 {
+		pause = min(pause, s.Created.Add(s.Absolute).Sub(now))
+	}
+	return pause
+}
+
+// StopWatches ends all current and future watches of all tenants with ErrClosed, so that streaming handlers return. The
+// node calls it before it waits for requests in flight.
+func (m *Manager) StopWatches() { m.watches.close() }
+
+// watches routes invalidations to the watches of a node. A wakeup only makes a watch check its session early.
+//
+// The event log would serve too, but it buffers events for each subscriber, and offers each event to all of them.
+type watches struct {
+	closing context.Context
+	close   context.CancelFunc
+
+	mu    sync.Mutex // guards byKey
+	byKey map[proto.Key]map[chan<- struct{}]bool
+}
+
+func newWatches() watches {
+	closing, cancel := context.WithCancel(context.Background())
+	return watches{closing: closing, close: cancel, byKey: map[proto.Key]map[chan<- struct{}]bool{}}
+}
+
+func (w *watches) add(keys []proto.Key, woken chan<- struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, key := range keys {
+		if w.byKey[key] == nil {
+			w.byKey[key] = map[chan<- struct{}]bool{}
+		}
+		w.byKey[key][woken] = true
+	}
+}
+
+func (w *watches) remove(keys []proto.Key, woken chan<- struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, key := range keys {
+		delete(w.byKey[key], woken)
+		if len(w.byKey[key]) == 0 {
+			delete(w.byKey, key)
+		}
+	}
+}
+
+// wake wakes the watches of a session or a user. Call it after the near cache has been updated.
+func (w *watches) wake(key proto.Key) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for woken := range w.byKey[key] {
+		select {
+		case woken <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// onUserNotification handles a peer's notification about a user record, which may have revoked the user's sessions.
+func (w *watches) onUserNotification(_ proto.Sender, notification proto.Notification) {
+	if n, ok := notification.(proto.Invalidate); ok {
+		w.wake(n.Key)
+	}
+}
