@@ -43,9 +43,8 @@ type host struct {
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
 	api       *api.API
-	console   *console.Console // nil before Serve
-	proxy     *proxy.Proxy     // nil without a proxy listener or an origin
-	redis     *redis.Server    // nil without a Redis listener
+	proxy     *proxy.Proxy  // nil without a proxy listener or an origin
+	redis     *redis.Server // nil without a Redis listener
 	feedStats changefeed.Stats
 }
 
@@ -137,6 +136,8 @@ func (h *host) Serve(members node.Membership) error {
 	h.OnStop(h.Admin.Close)
 	h.Members = members
 	h.AdminHosts = h.namedHosts("admin", h.Config.Hosts.Has)
+	h.Pages = append(h.Pages, console.KeyPages(h.browser(members)))
+	h.Pages = append(h.Pages, console.CachePages(h.explainer(members.Cluster)))
 	for m := range module.Each[module.PageProvider](h.modules) {
 		h.Pages = append(h.Pages, m.Pages())
 	}
@@ -145,7 +146,7 @@ func (h *host) Serve(members node.Membership) error {
 			return err
 		}
 	}
-	h.api, h.console = h.newAPI(members), h.newConsole(members)
+	h.api = h.newAPI(members)
 	for _, l := range h.Config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
 	}
@@ -157,9 +158,6 @@ func (h *host) Serve(members node.Membership) error {
 
 // Shutdown implements node.Servers.
 func (h *host) Shutdown(ctx context.Context) error {
-	if h.console != nil {
-		h.console.Close() // its live-update streams would block the listener's shutdown
-	}
 	if h.proxy != nil {
 		h.proxy.Drain(ctx)
 	}
@@ -200,14 +198,6 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	})
 }
 
-func (h *host) newConsole(members node.Membership) *console.Console {
-	return console.New(console.Options{
-		Service: h.Admin, Hosts: h.AdminHosts, Buffers: h.Buffers,
-		Settings: h.Config.Explain, CountSessions: h.Node.CountSessions,
-		Sets: append(h.Pages, console.KeyPages(h.browser(members)), console.CachePages(h.explainer(members.Cluster))),
-	})
-}
-
 func (h *host) browser(members node.Membership) *browse.Browser {
 	return &browse.Browser{Secrets: members.Keys.Secrets}
 }
@@ -224,7 +214,7 @@ func (h *host) handler(key string) http.Handler {
 	case "http":
 		return measured(h.withModules(key, h.api.Public()))
 	case "admin":
-		return measured(h.console.Handler(h.withModules(key, h.api.Admin())))
+		return measured(h.withModules(key, h.api.Admin()))
 	case "app":
 		return site(h.withModules(key, h.application()))
 	case "proxy":

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"klatch/module/console"
 	"klatch/server"
 )
 
 // modules returns the modules of the binary. No other file imports one.
 func modules() []server.Module {
-	return []server.Module{}
+	return []server.Module{
+		console.New(),
+	}
 }

@@ -62,7 +62,7 @@ var samples = map[string][]string{
 	"GET /readyz":             {""},
 }
 
-// needNode lists the routes that need a whole node. Each has an entry in the growth test of package server.
+// needNode lists the routes that need a whole node. Each has an entry in the growth test in test/admin.
 var needNode = []string{
 	"GET /v1/overview", "GET /v1/store/backup",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",

@@ -98,6 +98,18 @@ func healthRoutes() Routes {
 	}
 }
 
+// Scopes returns the scope of each operation of the core and of the modules, by pattern. It is what the OpenAPI file
+// must list.
+func Scopes(ofModules Routes) map[string]access.Scope {
+	scopes := map[string]access.Scope{}
+	for _, part := range []Routes{tenantRoutes(), adminRoutes(), healthRoutes(), ofModules} {
+		for pattern, op := range part {
+			scopes[pattern] = op.scope
+		}
+	}
+	return scopes
+}
+
 // methods maps HTTP methods to the operations on one path.
 type methods map[string]Operation
 

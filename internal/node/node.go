@@ -19,7 +19,6 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
-	"klatch/internal/telemetry/vitals"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -45,8 +44,7 @@ type Node struct {
 	discovery *discovery
 	warm      chan struct{} // closed when warmUp has ended
 
-	agent        *agent.Agent
-	sessionCount atomic.Pointer[int] // stored sessions; nil if another node counts them or the store cannot
+	agent *agent.Agent
 
 	files   Reloader
 	reload  chan struct{} // signals an immediate file reload
@@ -81,7 +79,6 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 		storeKeys: storeKeys{node: cfg.Name},
 		leaving:   make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
-	n.sources.Add(agent.Source{Counts: func(c *vitals.Counts) { c.Sessions = n.sessionCount.Load() }})
 	n.storeDisk = storeDisk{config: &cfg, problems: n.problems}
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
@@ -200,7 +197,6 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		func(ctx context.Context) { watchDurability(ctx, n.store, n.problems, n.receiver().RaiseBarrier) },
 		n.rollbacks.monitor.Run,
 		n.rollbacks.expireWarning,
-		n.countSessions,
 		n.storeDisk.watch,
 		n.watchStore,
 		n.watchCluster,

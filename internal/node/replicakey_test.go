@@ -180,7 +180,7 @@ type replicaCounts struct {
 
 func (*replicaCounts) Counter(string, string, uint64, ...string)                 {}
 func (*replicaCounts) Gauge(string, string, float64, ...string)                  {}
-func (*replicaCounts) Seconds(string, string, time.Duration, ...string)          {}
+func (*replicaCounts) Seconds(string, string, time.Duration)                     {}
 func (*replicaCounts) Histogram(string, string, metrics.Distribution, ...string) {}
 
 func (r *replicaCounts) Counters(name, _, _ string, counts metrics.Counts, _ ...string) {

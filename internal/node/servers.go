@@ -66,6 +66,7 @@ func ServersOf(public any) Servers {
 type Services struct {
 	Self     proto.Sender
 	Store    store.Store
+	Driver   store.Store // without monitoring and encryption, and with the optional interfaces
 	StoreID  func(context.Context) (string, error)
 	Tenants  *Tenants // nil during Init
 	Records  *record.Engine
@@ -127,7 +128,7 @@ func (e *engine) initServers(context.Context) error {
 		return nil
 	}
 	e.offered = Services{
-		Self: e.self(), Store: e.dataStore, Records: e.records, Events: e.events, Purges: e.purges,
+		Self: e.self(), Store: e.dataStore, Driver: e.nodeStore, Records: e.records, Events: e.events, Purges: e.purges,
 		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
 		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) {

@@ -15,7 +15,7 @@ import (
 )
 
 // newLoginHandler returns a console without a cluster, and a token that it accepts.
-func newLoginHandler(t *testing.T) (_ *Console, _ http.Handler, token string) {
+func newLoginHandler(t *testing.T) (_ *console, _ http.Handler, token string) {
 	t.Helper()
 	token, line, _ := access.NewToken("ops", "admin")
 	guard := access.NewGuard(zap.NewNop())
@@ -27,9 +27,9 @@ func newLoginHandler(t *testing.T) (_ *Console, _ http.Handler, token string) {
 		t.Fatal(err)
 	}
 	c := withoutCluster()
-	c.Guard = guard
-	t.Cleanup(c.Close)
-	return c, c.Handler(http.NotFoundHandler()), token
+	c.host.Admin.Guard = guard
+	t.Cleanup(c.close)
+	return c, c.Handler("admin", http.NotFoundHandler()), token
 }
 
 // afterLogin returns the Location that a login with the given destination redirects to.
@@ -74,7 +74,7 @@ func FuzzRedirectStaysOnTheConsole(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		c, handler, _ := newLoginHandler(t)
 		if location := afterLogin(t, text); location != "" { // empty if the form is too large
-			if m := plain.FindStringSubmatch(location); m == nil || c.Routes()["GET "+exactly(m[1])] == nil {
+			if m := plain.FindStringSubmatch(location); m == nil || c.Handlers()["GET "+exactly(m[1])] == nil {
 				t.Errorf("login with to=%q redirects to %q, want a route of the console", text, location)
 			}
 		}

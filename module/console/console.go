@@ -6,81 +6,94 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
-	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
-	"klatch/proto"
+	"klatch/internal/module"
+	"klatch/server"
 )
 
-// Options configures a [Console]. All fields except Sets, Hosts and Buffers are required.
-type Options struct {
-	*admin.Service
-	Sets []page.Set // of the other modules
-	// Hosts reports whether a Host header is allowed; see inbound.LocalOnly. If nil, all hosts are accepted.
-	Hosts func(host string) bool
-	// Buffers bounds the memory for large pages. If it is nil, there is no bound.
-	Buffers *budget.Budget
-
-	// Settings returns a tenant's effective settings on this node. A nil argument selects the default tenant.
-	Settings func(*proto.Tenant) []config.Effective
-	// CountSessions returns the number of sessions in a tenant's space.
-	CountSessions func(ctx context.Context, space string) (int, error)
+// New returns the module for [server.Options].
+func New() server.Module {
+	return module.Factory(func() module.Module { return newConsole() })
 }
 
-// Console serves the web console. It is safe for concurrent use.
-type Console struct {
-	Options
+// console is the module's state on one node.
+type console struct {
+	host     *module.Host
+	logins   logins
+	sessions sessionCounter
+	open     context.Context // canceled by Drain
+	close    context.CancelFunc
+
+	// Set by Serve.
 	pages     []page.Page
 	actions   []page.Action
 	templates map[string]func() *template.Template // by name; parsed on first use
-
-	logins logins
-	open   context.Context // canceled by Close
-	close  context.CancelFunc
 }
 
-// New returns a Console. Call Close to terminate its live-update streams.
-func New(opts Options) *Console {
-	c := &Console{Options: opts, templates: map[string]func() *template.Template{}}
+func newConsole() *console {
+	c := &console{templates: map[string]func() *template.Template{}}
+	c.open, c.close = context.WithCancel(context.Background())
+	return c
+}
+
+// Name implements module.Module.
+func (*console) Name() string { return "console" }
+
+// Settings implements module.Module.
+func (*console) Settings() config.Section { return nil }
+
+// Start implements module.Module.
+func (c *console) Start(host *module.Host) error {
+	c.host = host
+	c.sessions.register(host)
+	return nil
+}
+
+// Serve implements module.Server.
+func (c *console) Serve() error {
 	for _, name := range []string{"login", "message", "confirm"} {
 		c.addTemplate(files, name)
 	}
-	for _, set := range append([]page.Set{c.ownPages()}, opts.Sets...) {
+	for _, set := range append([]page.Set{c.ownPages()}, c.host.Pages...) {
 		c.pages = append(c.pages, set.Pages...)
 		c.actions = append(c.actions, set.Actions...)
 		for _, p := range set.Pages {
 			c.addTemplate(set.Templates, templateName(p))
 		}
 	}
-	c.open, c.close = context.WithCancel(context.Background())
-	return c
+	c.host.Go(c.sessions.run)
+	return nil
 }
 
-// Close terminates the live-update streams, which would otherwise block the listener's shutdown.
-func (c *Console) Close() { c.close() }
+// Drain implements module.Drainer. It ends the live-update streams.
+func (c *console) Drain(context.Context) { c.close() }
 
-// Handler serves the console to browsers. It passes API requests and unknown paths to next.
-func (c *Console) Handler(next http.Handler) http.Handler {
+// Handler implements module.HTTPHandler. On the admin listener, it serves the console to browsers, and passes API
+// requests and unknown paths to next.
+func (c *console) Handler(listener string, next http.Handler) http.Handler {
+	if listener != "admin" {
+		return next
+	}
 	mux := http.NewServeMux()
-	for pattern, handler := range c.Routes() {
+	for pattern, handler := range c.Handlers() {
 		mux.Handle(pattern, handler)
 	}
-	console := inbound.LocalOnly(c.Hosts, secure(inbound.SameOrigin(mux)))
+	pages := inbound.LocalOnly(c.host.AdminHosts, secure(inbound.SameOrigin(mux)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" && fromBrowser(r) {
 			api.SetDeadlines(w, r, requestTimeout)
-			console.ServeHTTP(w, r)
+			pages.ServeHTTP(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// Routes returns the handlers behind [Console.Handler], by their [http.ServeMux] pattern.
-func (c *Console) Routes() map[string]http.Handler {
+// Handlers returns the handlers behind Handler, by their [http.ServeMux] pattern.
+func (c *console) Handlers() map[string]http.Handler {
 	all := map[string]http.Handler{
 		"GET /assets/":      assets(),
 		"GET " + loginPath:  c.handle(request.showLogin),

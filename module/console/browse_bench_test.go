@@ -1,4 +1,4 @@
-package server
+package console
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"klatch"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
+	"klatch/server"
 	"klatch/store"
 	"klatch/store/sqlite"
 )
@@ -28,11 +29,11 @@ var browseSessions = flag.Int("browse.sessions", 500, "number of stored sessions
 // BenchmarkBrowse measures the console's session list on a node with SQLite, over loopback, and its effect on the
 // latency of session reads:
 //
-//	go test ./server -run '^$' -bench Browse -benchtime 100x -browse.sessions 1000000
+//	go test ./module/console -run '^$' -bench Browse -benchtime 100x -browse.sessions 1000000
 func BenchmarkBrowse(b *testing.B) {
 	path, count := filepath.Join(b.TempDir(), "klatch.db"), *browseSessions
 	seedSessions(b, path, count)
-	servers := New(Options{})
+	servers := server.New(server.Options{Modules: []server.Module{New()}})
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: "sqlite:" + path, Servers: servers, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"http": "127.0.0.1:0", "admin": "127.0.0.1:0"},

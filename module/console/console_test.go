@@ -30,6 +30,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/http/traffic"
+	"klatch/internal/module"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/vitals"
@@ -155,10 +156,18 @@ type fakeNode struct{ agent.Node }
 
 func (fakeNode) Name() string { return "n1" }
 
+// serve returns a console without background tasks.
+func serve(service *admin.Service, more page.Set) *console {
+	c := newConsole()
+	c.host = &module.Host{Admin: service, Pages: []page.Set{more}, Go: func(func(context.Context)) {}}
+	_ = c.Serve() // never fails
+	return c
+}
+
 // withoutCluster returns a console that can only render templates and log visitors in.
-func withoutCluster() *Console {
+func withoutCluster() *console {
 	service := &admin.Service{Node: fakeNode{}, Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()}
-	return New(Options{Service: service, Sets: []page.Set{new(fakeCluster).modulePages()}})
+	return serve(service, new(fakeCluster).modulePages())
 }
 
 // start serves a console. tokens is the content of the token file; if it is empty, no login is required.
@@ -181,12 +190,12 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 		Events: events.New(proto.Sender{}, time.Now),
 	}
 	t.Cleanup(service.Close)
-	c := New(Options{Service: service, Sets: []page.Set{f.modulePages()}})
-	server := httptest.NewServer(c.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	c := serve(service, f.modulePages())
+	server := httptest.NewServer(c.Handler("admin", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "for programs")
 	})))
 	t.Cleanup(server.Close)
-	t.Cleanup(c.Close)
+	t.Cleanup(c.close)
 	return f, server, logs
 }
 

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"context"
@@ -33,7 +33,7 @@ const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
 // operator uses the API and the console of the first of two nodes, and fails if they or the log disclose cookie.
 type operator struct {
 	t        *testing.T
-	servers  [2]*Server
+	servers  [2]*servers
 	nodes    [2]*klatch.Node
 	logs     testkit.Log
 	fetches  atomic.Int32 // from the origin
@@ -53,7 +53,7 @@ func newOperator(t *testing.T) *operator {
 	t.Cleanup(origin.Close)
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	for i := range o.nodes {
-		o.servers[i] = New(Options{})
+		o.servers[i] = newServers()
 		node, err := klatch.Open(klatch.Config{
 			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i], Origin: origin.URL,
 			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
@@ -99,7 +99,7 @@ func (o *operator) send(request string, status int, accept string) *httptest.Res
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
 	w := httptest.NewRecorder()
-	if o.servers[0].host.handler("admin").ServeHTTP(w, r); w.Code != status {
+	if o.servers[0].admin().ServeHTTP(w, r); w.Code != status {
 		o.t.Fatalf("%s = %d %s, want %d", request, w.Code, w.Body, status)
 	}
 	o.check(request, fmt.Sprint(w.Header(), w.Body))
@@ -182,7 +182,7 @@ func (o *operator) expectAudit(message, subject string) {
 // redis runs commands on the second node, and returns the last reply.
 func (o *operator) redis(commands ...string) (reply any) {
 	o.t.Helper()
-	conn, err := redis.Dial("tcp", o.servers[1].host.Address("redis"))
+	conn, err := redis.Dial("tcp", o.servers[1].Address("redis"))
 	if err != nil {
 		o.t.Fatal(err)
 	}
@@ -199,7 +199,7 @@ func (o *operator) redis(commands ...string) (reply any) {
 // visit requests a URL from the proxies of both nodes.
 func (o *operator) visit(target string) {
 	for _, s := range o.servers {
-		s.Proxy().ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(o.t.Context(), "GET", target, nil))
+		s.Handler("proxy").ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(o.t.Context(), "GET", target, nil))
 	}
 }
 
@@ -324,7 +324,7 @@ func auditDocuments(o *operator) {
 		o.t.Helper()
 		r := httptest.NewRequestWithContext(o.t.Context(), method, "http://localhost"+target, strings.NewReader(body))
 		w := httptest.NewRecorder()
-		o.servers[0].host.handler("admin").ServeHTTP(w, r)
+		o.servers[0].admin().ServeHTTP(w, r)
 		if w.Code != status {
 			o.t.Fatalf("%s %s = %d %s, want %d", method, target, w.Code, w.Body, status)
 		}
@@ -353,8 +353,12 @@ func browseAccess(o *operator) {
 	o.api("GET /v1/keys?limit=1", 200, &first)
 	logIn := func(scope, tenant string) {
 		secret, line, err := access.NewToken("ops", scope)
+		if err != nil {
+			o.t.Fatal(err)
+		}
+		tokens, err := access.ParseTokens([]byte(line))
 		if err == nil {
-			err = o.servers[0].host.useTokens([][]byte{[]byte(line)})
+			err = o.servers[0].host.Guard.SetTokens(tokens)
 		}
 		if err != nil {
 			o.t.Fatal(err)

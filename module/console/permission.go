@@ -26,7 +26,7 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 	switch err := r.chooseTenant(need, host); {
 	case err != nil:
 		r.fail(http.StatusBadRequest, err)
-	case r.Allows(r.WithContext(ctx), r.token, need.Scope, r.tenant):
+	case r.host.Admin.Allows(r.WithContext(ctx), r.token, need.Scope, r.tenant):
 		serve(r)
 	case r.URL.Path == "/" && r.token.FirstTenant(access.Read) != "": // landing page for a single-tenant token
 		r.redirect("/tenants")
@@ -36,7 +36,7 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 			whose = "this tenant"
 		}
 		text := fmt.Sprintf("Your token %s lacks the scope %s for %s. Log in with another one.",
-			r.Name(), need.Scope, whose)
+			r.token.Name, need.Scope, whose)
 		r.write(http.StatusForbidden, "message", frame{Title: "Not allowed", Data: text})
 	}
 }
@@ -49,7 +49,7 @@ func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error 
 	}
 	name := r.FormValue("tenant")
 	if host != nil && host(r.query) != "" {
-		found, err := r.Tenants.ByHost(host(r.query))
+		found, err := r.host.Admin.Tenants.ByHost(host(r.query))
 		if err != nil {
 			return err
 		}

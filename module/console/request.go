@@ -17,7 +17,7 @@ const requestTimeout = 10 * time.Second
 
 // request is one request to the console.
 type request struct {
-	*Console
+	*console
 	*http.Request
 	w http.ResponseWriter
 	visitor
@@ -28,8 +28,8 @@ type request struct {
 }
 
 // handle adapts a handler to net/http.
-func (c *Console) handle(serve func(request)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { serve(request{Console: c, Request: r, w: w}) }
+func (c *console) handle(serve func(request)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { serve(request{console: c, Request: r, w: w}) }
 }
 
 // redirect sends the browser to another page.
@@ -37,12 +37,12 @@ func (r request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.St
 
 // audit records a visitor's action in the log.
 func (r request) audit(message string, fields ...zap.Field) {
-	access.Audit(r.Logger, r.Name(), r.RemoteAddr, message, fields...)
+	access.Audit(r.host.Admin.Logger, r.token.Name, r.RemoteAddr, message, fields...)
 }
 
 // forPage returns the request as a page or an action receives it.
 func (r request) forPage(ctx context.Context) page.Request {
 	return page.Request{
-		Request: r.WithContext(ctx), Query: r.query, Admin: r.Service, Caller: r.token, Selected: r.tenant,
+		Request: r.WithContext(ctx), Query: r.query, Admin: r.host.Admin, Caller: r.token, Selected: r.tenant,
 	}
 }

@@ -5,8 +5,20 @@ import (
 	"klatch/internal/admin/page"
 )
 
-// ownPages returns the pages and actions for the core's features.
-func (c *Console) ownPages() page.Set {
+// ownPages returns the pages and actions for the core's features. Other modules return theirs from a Pages method.
+//
+// To add a page:
+//
+//  1. Write the template pages/NAME.html and define the page's content as "main". The CSS classes are documented in
+//     assets/console.css, and the template functions are in format.go. The Content Security Policy forbids inline
+//     styles and scripts.
+//  2. Write NAME.go with a [page.Loader] that returns the template's data, as nodes.go does. The request has the admin
+//     service, whose Nodes method returns every node's report. A loader that needs more of the local node is a method
+//     of console, as in tenants.go. To query all nodes, register an RPC in Start and call agent.SurveyAll.
+//  3. List the page and its actions below. Pages link to an action by path and query, as in /nodes/drain?node=n2.
+//
+// The Documents pages are an example of a list with a detail page. Such pages share pages/browse.html.
+func (c *console) ownPages() page.Set {
 	return page.Set{
 		Templates: files,
 		Pages: []page.Page{

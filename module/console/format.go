@@ -28,7 +28,7 @@ var functions = template.FuncMap{
 	"sentence": admin.Sentence,
 	"join":     strings.Join,
 	"look":     look,
-	"clock":    clock,
+	"clock":    skew,
 	"name":     shortName,
 }
 
@@ -86,8 +86,8 @@ func exact(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
-// clock describes a node's clock skew relative to its peers.
-func clock(ahead time.Duration) string {
+// skew describes a node's clock skew relative to its peers.
+func skew(ahead time.Duration) string {
 	switch {
 	case ahead.Abs() < 10*time.Millisecond:
 		return "in sync"

@@ -113,17 +113,17 @@ func (all *logins) remove(id string) {
 }
 
 // cookieName returns the name of the login cookie. It differs per node, because cookies are not isolated by port.
-func (c *Console) cookieName() string {
-	return fmt.Sprintf("klatch-console-%.4x", sha256.Sum256([]byte(c.Node.Name())))
+func (c *console) cookieName() string {
+	return fmt.Sprintf("klatch-console-%.4x", sha256.Sum256([]byte(c.host.Admin.Node.Name())))
 }
 
 // identify sets the visitor's token and login, and reports whether the request is authenticated.
 func (r *request) identify() bool {
-	token, reason := r.Guard.Identify(r.Request)
+	token, reason := r.host.Admin.Guard.Identify(r.Request)
 	r.visitor = visitor{token: token}
 	if cookie, err := r.Cookie(r.cookieName()); reason != "" && err == nil {
 		// The token may have been revoked or rescoped since the login.
-		r.visitor = visitor{token: r.Guard.Renew(r.logins.use(cookie.Value, time.Now())), login: cookie.Value}
+		r.visitor = visitor{token: r.host.Admin.Guard.Renew(r.logins.use(cookie.Value, time.Now())), login: cookie.Value}
 		if r.token != nil {
 			preauth.Authenticated(r.Request)
 		}
@@ -132,7 +132,7 @@ func (r *request) identify() bool {
 }
 
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
-func (c *Console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
+func (c *console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
 	return c.handle(func(r request) {
 		switch {
 		case r.identify():
@@ -157,9 +157,9 @@ func (r request) showLogin() { r.writeLogin(http.StatusOK, r.URL.Query().Get("to
 func (r request) logIn() {
 	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
 	to := r.PostFormValue("to")
-	r.token = r.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
+	r.token = r.host.Admin.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
 	if r.token == nil {
-		r.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
+		r.host.Admin.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
 		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
 		return
 	}
@@ -180,7 +180,7 @@ func (r request) logIn() {
 // ownPage returns the URL of the page or confirmation prompt that to names, and "/" if there is none. To prevent an
 // open redirect, the URL is rebuilt from the console's route and the re-encoded query: browsers, net/url and
 // [http.Redirect] each normalize a URL differently, so no check of the text itself is reliable.
-func (c *Console) ownPage(to string) string {
+func (c *console) ownPage(to string) string {
 	path, rawQuery, _ := strings.Cut(to, "?")
 	if !slices.ContainsFunc(c.pages, func(p page.Page) bool { return p.Path == path }) &&
 		!slices.ContainsFunc(c.actions, func(a page.Action) bool { return a.Path == path }) {

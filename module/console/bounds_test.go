@@ -16,8 +16,8 @@ import (
 func TestStalledFormTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := withoutCluster()
-		defer c.Close()
-		server := netsim.NewServer(t, c.Handler(http.NotFoundHandler()))
+		defer c.close()
+		server := netsim.NewServer(t, c.Handler("admin", http.NotFoundHandler()))
 		conn, err := server.Listener.(*netsim.Listener).Dial(t.Context(), "", "")
 		if err != nil {
 			t.Fatal(err)
@@ -36,11 +36,11 @@ func TestStalledFormTimesOut(t *testing.T) {
 
 func TestLargePageNeedsTheBudget(t *testing.T) {
 	c := withoutCluster()
-	c.Buffers = budget.New(0)
-	defer c.Close()
+	c.host.Buffers = budget.New(0)
+	defer c.close()
 	for size, want := range map[int]int{100: http.StatusOK, budget.Small: http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()
-		request{Console: c, w: w}.write(http.StatusOK, "message", frame{Data: strings.Repeat("x", size)})
+		request{console: c, w: w}.write(http.StatusOK, "message", frame{Data: strings.Repeat("x", size)})
 		if w.Code != want {
 			t.Errorf("a page with %d bytes of data has status %d, want %d", size, w.Code, want)
 		}

@@ -61,7 +61,7 @@ var build = sync.OnceValue(func() string {
 })
 
 // addTemplate registers the template pages/NAME.html of fsys, which may use the parts that all pages share.
-func (c *Console) addTemplate(fsys fs.FS, name string) {
+func (c *console) addTemplate(fsys fs.FS, name string) {
 	c.templates[name] = sync.OnceValue(func() *template.Template {
 		t := template.New("").Funcs(functions)
 		template.Must(t.ParseFS(files, "pages/frame.html", "pages/browse.html"))
@@ -82,7 +82,7 @@ func assets() http.Handler {
 
 // render executes a part of the template pages/NAME.html: "frame.html" for the whole page, or "main" for its content.
 func (r request) render(name, part string, f frame) (string, error) {
-	f.Node = r.Node.Name()
+	f.Node = r.host.Admin.Node.Name()
 	f.Navigation = r.navigation(r.pages)
 	f.visitor = r.visitor
 	var text strings.Builder
@@ -94,11 +94,11 @@ func (r request) render(name, part string, f frame) (string, error) {
 func (r request) write(status int, name string, f frame) {
 	text, err := r.render(name, "frame.html", f)
 	if err != nil {
-		r.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
+		r.host.Admin.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
 		http.Error(r.w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
 		return
 	}
-	held := budget.Reservation{Budget: r.Buffers, Account: "web console"}
+	held := budget.Reservation{Budget: r.host.Buffers, Account: "web console"}
 	defer held.Release()
 	if !held.Grow(len(text)) {
 		http.Error(r.w, "This node has no memory for such a large page now. Try again.", http.StatusServiceUnavailable)
@@ -154,7 +154,7 @@ func (r request) servePage(p page.Page, load page.Loader) {
 	}
 	f := frame{Title: p.Title, Path: section(p.Path), Data: data, Live: p.Live}
 	if f.Live {
-		f.Others = others(r.Cluster.Members(), r.TLS != nil)
+		f.Others = others(r.host.Admin.Cluster.Members(), r.TLS != nil)
 	}
 	r.write(http.StatusOK, templateName(p), f)
 }

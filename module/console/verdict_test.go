@@ -16,7 +16,7 @@ func TestFailedNodeIsShownAsFailed(t *testing.T) {
 	}
 	n.State, n.Problems = "ready", []agent.Problem{{Name: "disk-low"}} // from its last report
 	data := map[string]any{"Rows": []row{{Node: n}}}
-	got, err := request{Console: withoutCluster()}.render("nodes", "main", frame{Data: data})
+	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: data})
 	if !strings.Contains(got, ">failed<") {
 		t.Errorf("the Nodes page = %s, %v, want the state failed", got, err)
 	}

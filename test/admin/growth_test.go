@@ -1,6 +1,6 @@
 //go:build !race
 
-package server
+package admin
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"klatch"
 	"klatch/internal/keyspace"
+	"klatch/internal/module"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
 	"klatch/session"
@@ -103,18 +104,25 @@ var consoleSamples = []routeSample{
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
 }
 
-func TestRouteGrowthCoversTheConsole(t *testing.T) {
+func TestRouteGrowthCoversTheModules(t *testing.T) {
 	servers, _ := openNode(t, "memory:")
-	missing, mux := servers.host.console.Routes(), http.NewServeMux()
+	type console interface {
+		Handlers() map[string]http.Handler
+	}
+	missing := slices.Collect(module.Each[console](servers.modules))[0].Handlers()
+	for pattern := range routesOf(servers.modules) {
+		missing[pattern] = http.NotFoundHandler()
+	}
+	mux := http.NewServeMux()
 	for pattern, handler := range missing {
 		mux.Handle(pattern, handler)
 	}
-	for _, sample := range consoleSamples {
+	for _, sample := range slices.Concat(operatorSamples, consoleSamples) {
 		_, pattern := mux.Handler(sample.expand(t.Context(), "", 1))
 		delete(missing, pattern)
 	}
 	for pattern := range missing {
-		t.Errorf("%s has no entry in consoleSamples", pattern)
+		t.Errorf("%s has no entry in operatorSamples or consoleSamples", pattern)
 	}
 }
 
@@ -151,7 +159,7 @@ func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request
 // prepare starts a node with the given number of records of each kind, and returns a function that sends the request.
 func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	servers, node := openNode(t, growth.StoreURL)
-	ctx, public, admin := t.Context(), servers.host.handler("http"), servers.host.handler("admin")
+	ctx, public, admin := t.Context(), servers.api().Public(), servers.admin()
 	send := func(to http.Handler, s routeSample, id string, n int) {
 		w := httptest.NewRecorder()
 		// A repeated group may exceed a limit, which must be cheap too.
@@ -191,7 +199,7 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 }
 
 // addKeys adds Redis keys, and entries of the Go cache c.
-func addKeys(t *testing.T, servers *Server, node *klatch.Node, names []string) {
+func addKeys(t *testing.T, servers *servers, node *klatch.Node, names []string) {
 	tenant, err := servers.host.Tenants.ByName("")
 	if err != nil {
 		t.Fatal(err)
@@ -208,8 +216,8 @@ func addKeys(t *testing.T, servers *Server, node *klatch.Node, names []string) {
 	}
 }
 
-func openNode(t *testing.T, store string) (*Server, *klatch.Node) {
-	servers := New(Options{})
+func openNode(t *testing.T, store string) (*servers, *klatch.Node) {
+	servers := newServers()
 	node, err := klatch.Open(klatch.Config{
 		Name: "n1", Store: store, Servers: servers, Origin: "http://127.0.0.1:1", Logger: slog.New(slog.DiscardHandler),
 	})

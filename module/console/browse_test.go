@@ -112,8 +112,8 @@ func TestOversizedFormIsRejected(t *testing.T) {
 }
 
 func TestListSaysWhatItLacks(t *testing.T) {
-	r := request{Console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
-	for want, found := range map[string]pager.Page[sessiondb.UserSummary]{
+	r := request{console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
+	for want, found := range map[string]pager.Page[admin.User]{
 		"No users yet.":           {},
 		"the next page continues": {Next: "a"},
 	} {
@@ -153,7 +153,7 @@ func TestDocumentIsRevealedAndDeletedWithAuditEntries(t *testing.T) {
 // A new page or action is covered as soon as it is in the route tables.
 func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 	token, line, _ := access.NewToken("keeper", "admin:shop")
-	for pattern := range withoutCluster().Routes() {
+	for pattern := range withoutCluster().Handlers() {
 		method, path, _ := strings.Cut(strings.TrimSuffix(pattern, "{$}"), " ")
 		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout"}, path) {
 			continue

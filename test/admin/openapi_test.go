@@ -1,4 +1,4 @@
-package api
+package admin
 
 import (
 	"os"
@@ -9,6 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/access"
+	"klatch/internal/api"
+	"klatch/internal/module"
 )
 
 func TestOpenAPIMatchesRoutes(t *testing.T) {
@@ -42,14 +44,12 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			documented = append(documented, strings.ToUpper(method)+" "+path+" "+scope)
 		}
 	}
-	for _, part := range []Routes{tenantRoutes(), adminRoutes(), healthRoutes()} {
-		for pattern, o := range part {
-			scope := o.scope.String()
-			if o.scope == access.Anyone {
-				scope = ""
-			}
-			served = append(served, pattern+" "+scope)
+	for pattern, scope := range api.Scopes(routesOf(module.NewSet(modules()))) {
+		name := scope.String()
+		if scope == access.Anyone {
+			name = ""
 		}
+		served = append(served, pattern+" "+name)
 	}
 	slices.Sort(documented)
 	slices.Sort(served)

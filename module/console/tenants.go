@@ -27,7 +27,7 @@ type tenantDetails struct {
 }
 
 // showTenants shows the tenant named in the query, or the tenant list if there is none.
-func (c *Console) showTenants(r page.Request) (any, error) {
+func (c *console) showTenants(r page.Request) (any, error) {
 	if r.Selected != "" {
 		one, err := c.describeTenant(r, r.Selected)
 		return tenantsPage{One: one}, err
@@ -37,7 +37,7 @@ func (c *Console) showTenants(r page.Request) (any, error) {
 	return tenantsPage{List: list.Items, After: after, Next: list.Next}, err
 }
 
-func (c *Console) describeTenant(r page.Request, name string) (_ *tenantDetails, err error) {
+func (c *console) describeTenant(r page.Request, name string) (_ *tenantDetails, err error) {
 	details, space := &tenantDetails{Name: name}, proto.DefaultTenant
 	var record *proto.Tenant // nil for the default tenant
 	if name != proto.DefaultTenant {
@@ -51,14 +51,14 @@ func (c *Console) describeTenant(r page.Request, name string) (_ *tenantDetails,
 	if err != nil {
 		return nil, err
 	}
-	details.Settings = c.Settings(record)
-	for _, set := range c.Sets {
+	details.Settings = c.host.Config.Explain(record)
+	for _, set := range c.host.Pages {
 		if set.TenantSettings != nil {
 			details.Settings = append(details.Settings, set.TenantSettings(found)...)
 		}
 	}
 	details.Use = agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.UseMethod, agent.Subject{Tenant: name})
-	if details.Sessions, err = c.CountSessions(r.Context(), space); err != nil {
+	if details.Sessions, err = c.sessions.count(r.Context(), space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
 	}
 	return details, nil

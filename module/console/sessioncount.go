@@ -1,0 +1,108 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/admin/agent"
+	"klatch/internal/clock"
+	"klatch/internal/module"
+	"klatch/internal/storage/scanner"
+	"klatch/internal/telemetry/vitals"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// countShare throttles counting: the pause between counts is this multiple of the last count's duration.
+const countShare = 200
+
+// presentMethod succeeds on the nodes that run the console.
+var presentMethod = cluster.Method[struct{}, struct{}]{Name: "console.present"}
+
+// sessionCounter counts the stored sessions for the overview's chart. Only the first ready node with a console counts.
+// The others find the result in its samples.
+type sessionCounter struct {
+	host  *module.Host
+	total atomic.Pointer[int] // nil if another node counts, or the store cannot
+	peer  cluster.Member      // the last peer that was found to run the console; used only by run
+}
+
+// register adds the count to the node's samples, and lets the peers find this console.
+func (s *sessionCounter) register(host *module.Host) {
+	s.host = host
+	host.Agent.Add(agent.Source{Counts: func(c *vitals.Counts) { c.Sessions = s.total.Load() }})
+	cluster.Handle(host.Mux, presentMethod, func(context.Context, struct{}) (struct{}, error) {
+		return struct{}{}, nil
+	})
+}
+
+// run updates the count periodically until ctx is done.
+func (s *sessionCounter) run(ctx context.Context) {
+	pace := scanner.Pace{Interval: vitals.Interval, Share: countShare}
+	for wait := pace.Interval; clock.Sleep(ctx, wait) == nil; {
+		if s.host.Paused() || !s.isFirst(ctx) {
+			s.total.Store(nil)
+			continue
+		}
+		began := time.Now()
+		if count, err := s.countAll(ctx); err == nil { // store outages are reported elsewhere
+			s.total.Store(&count)
+		}
+		wait = pace.After(time.Since(began), 1)
+	}
+}
+
+// isFirst reports whether this is the first ready node with a console.
+func (s *sessionCounter) isFirst(ctx context.Context) bool {
+	for _, m := range s.host.Bus.Members() {
+		if m.Alive && m.Meta.State == proto.Ready && (m.Self || s.hasConsole(ctx, m)) {
+			return m.Self
+		}
+	}
+	return false
+}
+
+// hasConsole reports whether a peer runs the console.
+func (s *sessionCounter) hasConsole(ctx context.Context, m cluster.Member) bool {
+	if m.Meta.Admin == "" {
+		return false
+	}
+	if m.Name == s.peer.Name && m.Meta.Started == s.peer.Meta.Started {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, agent.Timeout)
+	defer cancel()
+	if _, err := cluster.Call(ctx, s.host.Bus, m.Name, presentMethod, struct{}{}); err != nil {
+		return false // at worst, both nodes count
+	}
+	s.peer = m
+	return true
+}
+
+// countAll returns the number of stored sessions of all tenants.
+func (s *sessionCounter) countAll(ctx context.Context) (int, error) {
+	spaces := []string{proto.DefaultTenant}
+	for _, t := range s.host.Tenants.All() {
+		spaces = append(spaces, t.Value().Space)
+	}
+	sum := 0
+	for _, space := range spaces {
+		count, err := s.count(ctx, space)
+		if err != nil {
+			return 0, err
+		}
+		sum += count
+	}
+	return sum, nil
+}
+
+// count returns the number of stored sessions in a tenant's space. The count is not worth a scan.
+func (s *sessionCounter) count(ctx context.Context, space string) (int, error) {
+	if store.Scans(s.host.Driver) || s.host.Paused() {
+		return 0, errors.ErrUnsupported
+	}
+	return store.Count(ctx, s.host.Driver, proto.Key{Tenant: space, Kind: proto.KindSession})
+}

@@ -1,0 +1,69 @@
+// Package admin tests the admin API and the console with the routes and pages of all modules.
+package admin
+
+import (
+	"maps"
+	"net/http"
+
+	"klatch/internal/api"
+	"klatch/internal/config"
+	"klatch/internal/http/inbound"
+	"klatch/internal/module"
+	"klatch/module/console"
+	"klatch/server"
+)
+
+func modules() []server.Module { return []server.Module{console.New()} }
+
+func routesOf(modules module.Set) api.Routes {
+	routes := api.Routes{}
+	for m := range module.Each[module.Router](modules) {
+		maps.Copy(routes, m.Routes())
+	}
+	return routes
+}
+
+// servers are a node's servers with all modules. Their handlers need no listener, so they also work in virtual time.
+type servers struct {
+	*server.Server
+	spy
+	modules module.Set
+}
+
+// spy is a module that keeps its host.
+type spy struct{ host *module.Host }
+
+func (*spy) Name() string             { return "spy" }
+func (*spy) Settings() config.Section { return nil }
+
+func (s *spy) Start(host *module.Host) error {
+	s.host = host
+	return nil
+}
+
+func newServers() *servers {
+	s := new(servers)
+	s.modules = append(module.NewSet(modules()), &s.spy)
+	var opts server.Options
+	for _, m := range s.modules {
+		opts.Modules = append(opts.Modules, module.Factory(func() module.Module { return m }))
+	}
+	s.Server = server.New(opts)
+	return s
+}
+
+func (s *servers) api() *api.API {
+	return api.New(api.Options{
+		Service: s.host.Admin, Keys: s.host.Members.Keys, Routes: routesOf(s.modules), Buffers: s.host.Buffers,
+		Metrics: s.Metrics(),
+	})
+}
+
+// admin returns the handler of the admin listener.
+func (s *servers) admin() http.Handler {
+	handler := s.api().Admin()
+	for m := range module.Each[module.HTTPHandler](s.modules) {
+		handler = m.Handler("admin", handler)
+	}
+	return s.host.Tenants.Traffic().Handler("admin", inbound.Check(handler))
+}
