@@ -1,10 +1,9 @@
 package main
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
 	"klatch/internal/cli"
 )
 
@@ -23,14 +22,9 @@ func newDocumentList() *cobra.Command {
 		Example: "  klatch document list\n  klatch document list --prefix prices --tenant shop -o json",
 	}
 	cmd.Flags().String("prefix", "", "list only IDs that start with this `text`")
-	type item struct {
-		ID, ContentType   string
-		Bytes             int
-		Modified, Expires time.Time
-	}
-	return cli.Listing[item]{
+	return cli.Listing[admin.Document]{
 		Path: "/v1/documents", Field: "documents", Filters: map[string]string{"prefix": "prefix"},
 		Columns: []string{"ID", "TYPE", "BYTES", "MODIFIED", "EXPIRES"},
-		Row:     func(d item) []any { return []any{d.ID, d.ContentType, d.Bytes, d.Modified, d.Expires} },
+		Row:     func(d admin.Document) []any { return []any{d.ID, d.ContentType, d.Bytes, d.Modified, d.Expires} },
 	}.Command(cmd)
 }

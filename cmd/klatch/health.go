@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
 )
 
@@ -44,29 +46,21 @@ requests /readyz, or /healthz with --live. It needs no token, and is meant for c
 
 // healthResponse is the response body of GET /readyz and GET /healthz.
 type healthResponse struct {
-	Node     string
-	State    string // /readyz only
-	Status   string // /healthz only
-	Problems problems
+	admin.Readiness
+	Status string // /healthz only
 }
 
-// problems lists a node's active problems.
-type problems []struct {
-	Name, Text string
-	Since      time.Time
-}
-
-// String formats the problems one per line.
-func (p problems) String() string {
+// formatProblems formats a node's problems one per line.
+func formatProblems(problems []agent.Problem) string {
 	var text strings.Builder
-	for _, one := range p {
+	for _, one := range problems {
 		fmt.Fprintf(&text, "\n  %s since %s: %s", one.Name, one.Since.Local().Format(time.DateTime), one.Text)
 	}
 	return text.String()
 }
 
 // String returns the state or the status, whichever is set, followed by the problems.
-func (a healthResponse) String() string { return a.State + a.Status + a.Problems.String() }
+func (a healthResponse) String() string { return a.State + a.Status + formatProblems(a.Problems) }
 
 // health prints the node's state, or returns an error unless the node responds with 200. It bypasses call because a
 // node that is not ready returns 503 without a problem document.

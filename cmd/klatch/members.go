@@ -24,7 +24,7 @@ func newMembers() *cobra.Command {
 	}
 	cmd.AddCommand(newMembersRemove())
 	return client.Command(cmd, func(ctx context.Context, _ []string) error {
-		var result clusterResponse
+		var result admin.Status
 		text, err := client.Get(ctx, "/v1/cluster", &result)
 		if err != nil {
 			return err
@@ -61,17 +61,4 @@ func changeCluster(ctx context.Context, c *cli.Client, operation string, body an
 		return err
 	}
 	return c.Printf(text, "%s\n", message)
-}
-
-// clusterResponse is the response body of GET /v1/cluster.
-type clusterResponse struct {
-	Node    string
-	State   string
-	Ready   bool
-	Members []struct {
-		Name, Address, HTTP, Admin, Release, State string
-		Self                                       bool
-	}
-	Store    string // the store's self-description, if any
-	Problems problems
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
 	"klatch/internal/cli"
 	"klatch/internal/purge"
 )
@@ -38,16 +39,13 @@ to the origin. A response that is in flight during the purge is not cached.`,
 		if _, err := selector.Scopes(); err != nil {
 			return cli.Usagef("%w (see klatch purge --help)", err)
 		}
-		var receipt struct {
-			Epoch, Bound              string
-			Acknowledged, Unconfirmed []string
-		}
+		var receipt admin.Purged
 		text, err := client.Call(ctx, http.MethodPost, "/v1/purge", selector, &receipt)
 		if err != nil {
 			return err
 		}
 		return client.Print(text, func(w io.Writer) {
-			fmt.Fprintf(w, "purged on %s, epoch %s\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
+			fmt.Fprintf(w, "purged on %s, epoch %d\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
 			if selector.Prefix != "" && !strings.HasSuffix(selector.Prefix, "/") && !selector.All {
 				fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",
 					strings.Join(purge.Selector{Prefix: selector.Prefix}.Paths(), " and "))

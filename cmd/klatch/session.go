@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
 	"klatch/internal/cli"
 	"klatch/internal/sessiondb"
 	"klatch/internal/terminal"
@@ -77,16 +77,11 @@ The other filters may have to page through all sessions.`,
 	cmd.Flags().Duration("min-age", 0, "list only sessions created at least this `time` ago")
 	cmd.Flags().Duration("max-age", 0, "list only sessions created at most this `time` ago")
 	cmd.Flags().Int("min-bytes", 0, "list only sessions of at least this `size` in the store")
-	type item struct {
-		ID, User                     string
-		Created, LastAccess, Expires time.Time
-		Bytes                        int
-	}
-	return cli.Listing[item]{
+	return cli.Listing[admin.Session]{
 		Path: "/v1/sessions", Field: "sessions",
 		Filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
 		Columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
-		Row:     func(s item) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
+		Row:     func(s admin.Session) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
 	}.Command(cmd)
 }
 

@@ -23,7 +23,7 @@ func newStatus() *cobra.Command {
   klatch status -o json`,
 		Args: cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
-		var result clusterResponse
+		var result admin.Status
 		text, err := client.Get(ctx, "/v1/cluster", &result)
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func newStatus() *cobra.Command {
 	})
 }
 
-func statusLines(summary admin.Overview, result clusterResponse) []terminal.Line {
+func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 	headline := terminal.Line{Style: terminal.Red, Text: summary.Sentence}
 	if summary.Well {
 		headline.Style = terminal.Green
@@ -57,7 +57,7 @@ func statusLines(summary admin.Overview, result clusterResponse) []terminal.Line
 		result.Store = "\n" + result.Store
 	}
 	node := fmt.Sprintf("node %s is %s; members of its cluster: %d%s%s",
-		result.Node, result.State, len(result.Members), result.Store, result.Problems)
+		result.Node, result.State, len(result.Members), result.Store, formatProblems(result.Problems))
 	for text := range strings.SplitSeq(node, "\n") {
 		lines = append(lines, terminal.Line{Text: text})
 	}

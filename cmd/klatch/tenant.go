@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
 	"klatch/internal/cli"
 	"klatch/internal/tenant"
 )
@@ -30,14 +31,6 @@ docs/reference/settings.md lists the settings that a tenant can override.`,
 	}, newTenantAdd(), newTenantSet(), newTenantList(), newTenantShow(), newTenantRemove())
 }
 
-// tenantResponse is the API's JSON representation of a tenant.
-type tenantResponse struct {
-	Name     string            `json:"name"`
-	Version  string            `json:"version,omitempty"`
-	Hosts    []string          `json:"hosts"`
-	Settings map[string]string `json:"settings"`
-}
-
 func newTenantAdd() *cobra.Command {
 	var client cli.Client
 	var hosts, settings []string
@@ -51,7 +44,7 @@ func newTenantAdd() *cobra.Command {
 		"`host` of the tenant; *.example.com matches one label; may be repeated")
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "setting to override, as `key=value`; may be repeated")
 	return client.Command(cmd, func(ctx context.Context, args []string) error {
-		wanted := tenantResponse{Hosts: hosts, Settings: map[string]string{}}
+		wanted := admin.Tenant{Hosts: hosts, Settings: map[string]string{}}
 		return putTenant(ctx, &client, args[0], wanted, settings, "If-None-Match: *")
 	})
 }
@@ -71,7 +64,7 @@ func newTenantSet() *cobra.Command {
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` to set; may be repeated")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` to reset to the nodes' value; may be repeated")
 	return client.Command(cmd, func(ctx context.Context, args []string) error {
-		var known tenantResponse
+		var known admin.Tenant
 		if _, err := client.Get(ctx, tenantPath(args[0]), &known); err != nil {
 			return err
 		}
@@ -98,10 +91,10 @@ func newTenantList() *cobra.Command {
 		Example: "  klatch tenant list\n  klatch tenant list -o json",
 		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
-		all := []tenantResponse{}
+		all := []admin.Tenant{}
 		for after, more := "", true; more; more = after != "" {
 			var page struct {
-				Tenants []tenantResponse
+				Tenants []admin.Tenant
 				Next    string
 			}
 			if _, err := client.Get(ctx, "/v1/tenants?after="+url.QueryEscape(after), &page); err != nil {
@@ -113,7 +106,7 @@ func newTenantList() *cobra.Command {
 		return client.Print(map[string]any{"tenants": all}, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tHOSTS\tSETTINGS")
 			for _, t := range all {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, cli.OrDash(t.Hosts), cli.OrDash(t.settings("=")))
+				fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, cli.OrDash(t.Hosts), cli.OrDash(tenantSettings(t, "=")))
 			}
 		})
 	})
@@ -127,12 +120,12 @@ func newTenantShow() *cobra.Command {
 		Example: "  klatch tenant show shop",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		var known tenantResponse
+		var known admin.Tenant
 		text, err := client.Get(ctx, tenantPath(args[0]), &known)
 		if err != nil {
 			return err
 		}
-		return client.Print(text, known.table)
+		return client.Print(text, func(w io.Writer) { writeTenant(w, known) })
 	})
 }
 
@@ -156,31 +149,31 @@ func tenantPath(name string) string { return "/v1/tenants/" + url.PathEscape(nam
 // putTenant writes wanted, with settings given as key=value added, and prints the result. condition is a precondition
 // header such as If-Match.
 func putTenant(
-	ctx context.Context, c *cli.Client, name string, wanted tenantResponse, settings []string, condition string,
+	ctx context.Context, c *cli.Client, name string, wanted admin.Tenant, settings []string, condition string,
 ) error {
 	texts, err := cli.ParseAssignments(schema(), settings)
 	if err != nil {
 		return err
 	}
 	maps.Copy(wanted.Settings, texts)
-	var made tenantResponse
+	var made admin.Tenant
 	body := map[string]any{"hosts": wanted.Hosts, "settings": wanted.Settings}
 	text, err := c.Call(ctx, http.MethodPut, tenantPath(name), body, &made, condition)
 	if err != nil {
 		return err
 	}
-	return c.Print(text, made.table)
+	return c.Print(text, func(w io.Writer) { writeTenant(w, made) })
 }
 
-func (t tenantResponse) table(w io.Writer) {
+func writeTenant(w io.Writer, t admin.Tenant) {
 	fmt.Fprintf(w, "name\t%s\nversion\t%s\nhosts\t%s\n", t.Name, t.Version, cli.OrDash(t.Hosts))
-	for _, row := range t.settings("\t") {
+	for _, row := range tenantSettings(t, "\t") {
 		fmt.Fprintln(w, row)
 	}
 }
 
-// settings returns the sorted settings, each with separator between its key and its value.
-func (t tenantResponse) settings(separator string) (list []string) {
+// tenantSettings returns the sorted settings, each with separator between its key and its value.
+func tenantSettings(t admin.Tenant, separator string) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
 		value := t.Settings[key]
 		if key == tenant.RulesKey {

@@ -1,10 +1,9 @@
 package main
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
+	"klatch/internal/admin"
 	"klatch/internal/cli"
 )
 
@@ -26,14 +25,9 @@ The number may include expired sessions. klatch session list --user shows the li
 		Example: "  klatch user list\n  klatch user list --prefix an -o json",
 	}
 	cmd.Flags().String("prefix", "", "list only names that start with this `text`")
-	type item struct {
-		Name      string
-		Sessions  int
-		LastLogin time.Time
-	}
-	return cli.Listing[item]{
+	return cli.Listing[admin.User]{
 		Path: "/v1/users", Field: "users", Filters: map[string]string{"prefix": "prefix"},
 		Columns: []string{"NAME", "SESSIONS", "LAST LOGIN"},
-		Row:     func(u item) []any { return []any{u.Name, u.Sessions, u.LastLogin} },
+		Row:     func(u admin.User) []any { return []any{u.Name, u.Sessions, u.LastLogin} },
 	}.Command(cmd)
 }
