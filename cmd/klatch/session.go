@@ -81,7 +81,9 @@ The other filters may have to page through all sessions.`,
 		Path: "/v1/sessions", Field: "sessions",
 		Filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
 		Columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
-		Row:     func(s admin.Session) []any { return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes} },
+		Row: func(s admin.Session) []any {
+			return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes}
+		},
 	}.Command(cmd)
 }
 

@@ -123,7 +123,8 @@ func (r *request) identify() bool {
 	r.visitor = visitor{token: token}
 	if cookie, err := r.Cookie(r.cookieName()); reason != "" && err == nil {
 		// The token may have been revoked or rescoped since the login.
-		r.visitor = visitor{token: r.host.Admin.Guard.Renew(r.logins.use(cookie.Value, time.Now())), login: cookie.Value}
+		token = r.host.Admin.Guard.Renew(r.logins.use(cookie.Value, time.Now()))
+		r.visitor = visitor{token: token, login: cookie.Value}
 		if r.token != nil {
 			preauth.Authenticated(r.Request)
 		}

@@ -199,7 +199,8 @@ func (o *operator) redis(commands ...string) (reply any) {
 // visit requests a URL from the proxies of both nodes.
 func (o *operator) visit(target string) {
 	for _, s := range o.servers {
-		s.Handler("proxy").ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(o.t.Context(), "GET", target, nil))
+		r := httptest.NewRequestWithContext(o.t.Context(), "GET", target, nil)
+		s.Handler("proxy").ServeHTTP(httptest.NewRecorder(), r)
 	}
 }
 
@@ -210,7 +211,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 		test func(*operator)
 	}{
 		{"keys", browseKeys}, {"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
-		{"access", browseAccess},
+		{"fetch", fetchPages}, {"access", browseAccess},
 	} {
 		t.Run(part.name, func(sub *testing.T) {
 			o.t = sub
@@ -285,6 +286,34 @@ func browsePages(o *operator) {
 	before := o.fetches.Load()
 	if o.visit(site + "/reset?t=" + cookie); o.fetches.Load() == before {
 		o.t.Error("the purged page was served from a cache")
+	}
+	o.page("GET /cache/purge?by=prefix&what=/shop", "Everything below /shop")
+	o.visit(site + "/shop/cups")
+	o.page("GET /cache?url="+site+"/shop/cups", "Cached on")
+	o.page("POST /cache/purge?by=prefix&what=/shop", "Confirmed by n1, n2")
+	o.page("GET /cache?url="+site+"/shop/cups", "Not cached")
+	got := o.send("GET /cache/purge?by=url&what=no+path", 400, "text/html").Body.String()
+	if !strings.Contains(got, "neither a URL") {
+		o.t.Errorf("the purge of a malformed URL = %s, want the reason", got)
+	}
+}
+
+// fetchPages checks that only a form of the console itself can make the Cache page contact the origin.
+func fetchPages(o *operator) {
+	const target = "/cache?fetch&headers=A:1&url=http://shop.test/account"
+	const post = "POST " + target + " method=GET&fetch&headers=A:1%0D%0AB:2%0D%0A"
+	defer o.header.Del("Sec-Fetch-Site")
+	for _, c := range []struct {
+		request, site string
+		status        int
+		fetches       int32
+	}{{"GET " + target, "same-origin", 200, 0}, {post, "cross-site", 403, 0}, {post, "same-origin", 200, 1}} {
+		o.fetches.Store(0)
+		o.header.Set("Sec-Fetch-Site", c.site)
+		o.send(c.request, c.status, "text/html")
+		if got := o.fetches.Load(); got != c.fetches {
+			o.t.Errorf("%s (%s) caused %d fetches, want %d", c.request, c.site, got, c.fetches)
+		}
 	}
 }
 
@@ -385,6 +414,11 @@ func browseAccess(o *operator) {
 	o.api("GET /v1/keys?cursor="+first.Next, 400, nil)
 	o.api("DELETE /v1/keys/"+key, 404, nil)
 	o.send("POST /keys/detail?id="+key, 404, "text/html")
+	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant
+	o.expectAudit("console action", "tenant=blog")
+	o.send("POST /cache/purge?what=http://localhost/&tenant=blog", 403, "text/html")
+	o.send("GET /cache?url=http://localhost/&tenant=blog", 403, "text/html")
 	logIn("read", "default")
 	o.page("GET /cache", "Explain")
+	o.send("POST /cache/purge?what=/tea", 403, "text/html")
 }
