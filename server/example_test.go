@@ -37,7 +37,7 @@ func ExampleServer_Proxy() {
 	http.Handle("shop.example/", servers.Proxy())
 }
 
-// The console is for operators on this host, while Prometheus scrapes a listener of the program.
+// The admin API is for operators on this host, while Prometheus scrapes a listener of the program.
 func ExampleServer_Metrics() {
 	servers := server.New(server.Options{})
 	node, err := klatch.Open(klatch.Config{Servers: servers, Settings: map[string]string{"admin": "127.0.0.1:7071"}})

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/document"
 	"klatch/internal/record/pager"
