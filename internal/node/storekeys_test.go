@@ -41,7 +41,7 @@ func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
 	k.must(err)
 	awaitState(t, k.Node, "ready")
 	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, k.storeKeys.get()) })
-	made, err := k.Sessions().Create(t.Context(), session.Draft{})
+	made, err := k.Sessions().Create(t.Context(), sessiondb.Draft{})
 	k.must(err)
 	k.id = made.ID()
 	k.save("cart")
