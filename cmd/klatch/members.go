@@ -32,8 +32,7 @@ func newMembers() *cobra.Command {
 		return client.Print(text, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\tRELEASE")
 			for _, m := range result.Members {
-				state := admin.StateLabel(m.State)
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, state, m.HTTP, m.Admin, m.Address, m.Release)
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.State, m.HTTP, m.Admin, m.Address, m.Release)
 			}
 		})
 	})

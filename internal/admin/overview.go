@@ -35,16 +35,16 @@ func Summarize(nodes []Node) Overview {
 
 // UnsupportedCommands lists the most frequent unsupported commands with their counts, or is empty.
 func (s Overview) UnsupportedCommands() string {
-	const most = 8
+	const maxShown = 8
 	names := slices.SortedFunc(maps.Keys(s.Unsupported), func(a, b string) int {
 		return cmp.Or(cmp.Compare(s.Unsupported[b], s.Unsupported[a]), cmp.Compare(a, b))
 	})
 	var shown []string
-	for _, name := range names[:min(len(names), most)] {
+	for _, name := range names[:min(len(names), maxShown)] {
 		shown = append(shown, fmt.Sprintf("%s (%d)", name, s.Unsupported[name]))
 	}
-	if len(names) > most {
-		shown = append(shown, fmt.Sprintf("%d more", len(names)-most))
+	if len(names) > maxShown {
+		shown = append(shown, fmt.Sprintf("%d more", len(names)-maxShown))
 	}
 	return enumerate(shown)
 }

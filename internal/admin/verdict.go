@@ -33,14 +33,6 @@ const (
 	silent = "silent"
 )
 
-// StateLabel returns the word that operators read for a node's state in the API.
-func StateLabel(state string) string {
-	if state == failed {
-		return "failed"
-	}
-	return state
-}
-
 // judge assesses the cluster's health.
 func judge(nodes []Node) Verdict {
 	var troubles []Trouble

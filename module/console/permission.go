@@ -26,10 +26,10 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 	switch err := r.chooseTenant(need, host); {
 	case err != nil:
 		r.fail(http.StatusBadRequest, err)
+	case r.URL.Path == "/" && !r.token.Allows(access.Read, "") && r.token.FirstTenant(access.Read) != "":
+		r.redirect("/tenants") // the landing page for a single-tenant token
 	case r.host.Admin.Allows(r.WithContext(ctx), r.token, need.Scope, r.tenant):
 		serve(r)
-	case r.URL.Path == "/" && r.token.FirstTenant(access.Read) != "": // landing page for a single-tenant token
-		r.redirect("/tenants")
 	default:
 		whose := "all tenants"
 		if r.tenant != "" {

@@ -2,9 +2,13 @@ package console
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/internal/access"
 )
@@ -44,6 +48,32 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		_, body := b.send(method, path, form)
 		if !strings.Contains(body, c.want) || strings.Contains(body, `href="/nodes"`) {
 			t.Errorf("%+v: got %s", c, body)
+		}
+	}
+}
+
+func TestLandingPageOfTenantTokenIsNoRefusal(t *testing.T) {
+	token, line, _ := access.NewToken("keeper", "read:shop")
+	tokens, err := access.ParseTokens([]byte(line))
+	if err != nil {
+		t.Fatal(err)
+	}
+	core, logs := observer.New(zap.WarnLevel)
+	c := withoutCluster()
+	c.host.Admin.Guard = access.NewGuard(zap.New(core))
+	if err := c.host.Admin.Guard.SetTokens(tokens); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []struct {
+		path             string
+		status, refusals int
+	}{{"/", http.StatusSeeOther, 0}, {"/nodes", http.StatusForbidden, 1}} {
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, want.path, nil)
+		r.Header = http.Header{"Accept": {"text/html"}, "Authorization": {"Bearer " + token}}
+		w := httptest.NewRecorder()
+		c.Handler("admin", http.NotFoundHandler()).ServeHTTP(w, r)
+		if w.Code != want.status || logs.Len() != want.refusals {
+			t.Errorf("got status %d and the refusals %v, want %+v", w.Code, logs.All(), want)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func drawLink(svg *strings.Builder, a, b admin.Node, from, to point) {
 }
 
 func drawNode(svg *strings.Builder, n admin.Node, at point, radius float64) {
-	name, below := template.HTMLEscapeString(n.Name), admin.StateLabel(n.StateName())
+	name, below := template.HTMLEscapeString(n.Name), n.StateName()
 	if n.Alive && len(n.Samples) > 0 {
 		below = amount(loadOf(n).Requests) + "/s"
 	}

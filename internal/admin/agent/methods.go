@@ -81,6 +81,6 @@ type Use struct {
 	// Request counters since the node started. A node keeps them only for its first tenants.
 	Counted  bool   `json:"counted"`
 	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`  // 5xx responses and failed Redis commands
+	Errors   uint64 `json:"errors"`  // 5xx responses and the modules' failed requests
 	Limited  uint64 `json:"limited"` // rejected by a limit
 }

@@ -27,7 +27,7 @@ const (
 type Counts struct {
 	Requests      metrics.Distribution // time until each response began
 	Store         metrics.Distribution // store operation latency
-	Errors        uint64               // 5xx responses and failed Redis commands
+	Errors        uint64               // 5xx responses and the modules' failed requests
 	Reads, Hits   uint64               // reads of records and cached responses, and the cache hits among them
 	Notifications uint64               // notifications sent to peers
 	CPU           time.Duration        // CPU time
