@@ -193,7 +193,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
-		Backup: h.Node.WriteBackup, Explain: h.explainer(members.Cluster),
+		Explain: h.explainer(members.Cluster),
 		Metrics: prometheus.Handler(h.writeMetrics), Browser: h.browser(members),
 	})
 }

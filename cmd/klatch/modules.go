@@ -1,6 +1,7 @@
 package main
 
 import (
+	"klatch/module/backup"
 	"klatch/module/console"
 	"klatch/server"
 )
@@ -9,5 +10,6 @@ import (
 func modules() []server.Module {
 	return []server.Module{
 		console.New(),
+		backup.New(),
 	}
 }

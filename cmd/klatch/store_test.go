@@ -64,29 +64,15 @@ func TestStoreStatShowsGrowth(t *testing.T) {
 	}
 }
 
-func TestStoreCommandsDoNotCreateTheDefaultStore(t *testing.T) {
+func TestStoreAcceptDoesNotCreateTheDefaultStore(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, args := range [][]string{{"store", "accept"}, {"store", "restore", "--replace", "klatch.backup"}} {
-		if _, err := run(t, args...); err == nil || !strings.Contains(err.Error(), "--store") {
-			t.Errorf("%v = %v, want an error that names --store", args, err)
-		}
+	if _, err := run(t, "store", "accept"); err == nil || !strings.Contains(err.Error(), "--store") {
+		t.Errorf("store accept = %v, want an error that names --store", err)
 	}
 	if err := os.Mkdir("klatch-data", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := run(t, "store", "accept"); err != nil {
 		t.Errorf("store accept in the working directory of a node = %v, want nil", err)
-	}
-}
-
-func TestStoreBackupWithStoreNeedsNoNode(t *testing.T) {
-	url, file := fill(t, "old", "a", "b"), filepath.Join(t.TempDir(), "klatch.backup")
-	for target, want := range map[string]string{file: "2 records are in", "-": `"records":2`} {
-		if out, err := run(t, "store", "backup", "--store", url, target); err != nil || !strings.Contains(out, want) {
-			t.Errorf("store backup %s = %q, %v, want %s", target, out, err, want)
-		}
-		if _, err := run(t, "store", "backup", "--store", "memory:", target); err == nil {
-			t.Errorf("store backup %s of an unused store = nil, want an error", target)
-		}
 	}
 }

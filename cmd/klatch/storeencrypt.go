@@ -8,7 +8,7 @@ import (
 
 	"klatch/internal/cli"
 	"klatch/internal/node"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/bulk"
 )
 
 func newStoreEncrypt() *cobra.Command {
@@ -38,7 +38,7 @@ the environment or --config. If it fails, run it again.`,
 				return err
 			}
 			read := cli.NewProgress(cmd.ErrOrStderr(), "records read", 1)
-			written, err := backup.Encrypt(cmd.Context(), opened, keys, read.Step)
+			written, err := bulk.Encrypt(cmd.Context(), opened, keys, read.Step)
 			if err := errors.Join(err, opened.Close()); err != nil {
 				return err
 			}

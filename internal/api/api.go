@@ -3,8 +3,6 @@
 package api
 
 import (
-	"context"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -37,9 +35,6 @@ type Options struct {
 	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
 	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool
-
-	// Backup writes all of the store's records to out.
-	Backup func(ctx context.Context, out io.Writer) error
 
 	Explain inspect.Explainer
 	Browser *browse.Browser

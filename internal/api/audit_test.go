@@ -1,9 +1,7 @@
 package api
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -50,7 +48,6 @@ func TestAuditCoversEveryWrite(t *testing.T) {
 
 func TestAuditNamesSubjectsWithoutSecrets(t *testing.T) {
 	r := newRig(t)
-	r.api.Backup = func(context.Context, io.Writer) error { return nil }
 	_, created := r.create(`{}`)
 	secret, logs := created.body["secret"].(string), r.observeAudit()
 	cookie, err := http.ParseSetCookie(created.header.Get(setCookieHeader))
@@ -71,7 +68,6 @@ func TestAuditNamesSubjectsWithoutSecrets(t *testing.T) {
 		{"POST /v1/cluster/forget", `{"name":"n2"}`, "member:n2"},
 		{"POST /v1/keyring/install", `{"SECRET":1}`, "error:bad-request"},
 		{"DELETE /v1/tenants/shop", "", "tenant:shop"},
-		{"GET /v1/store/backup", "", "API: GET /v1/store/backup"},
 	} {
 		method, path, _ := strings.Cut(strings.ReplaceAll(test.request, "SECRET", secret), " ")
 		r.do(method, path, strings.ReplaceAll(test.body, "SECRET", secret), sessionHeader+": "+cookie.Value)

@@ -64,7 +64,7 @@ var samples = map[string][]string{
 
 // needNode lists the routes that need a whole node. Each has an entry in the growth test in test/admin.
 var needNode = []string{
-	"GET /v1/overview", "GET /v1/store/backup",
+	"GET /v1/overview",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",
 	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",

@@ -73,8 +73,7 @@ func adminRoutes() Routes {
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
 		"POST /v1/cluster/forget": feature(admin.ManageMembers, Call.removeMember),
 
-		"GET /v1/overview":     feature(admin.ViewCluster, Call.getOverview, anyQuery),
-		"GET /v1/store/backup": OfNode(access.Admin, Call.getBackup),
+		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery),
 
 		"DELETE /v1/go-caches/entries": feature(admin.ManageGoCaches, Call.invalidateGoCache, "cache"),
 

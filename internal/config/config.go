@@ -107,8 +107,6 @@ type Config struct {
 	// with the embedded store.
 	Transport cluster.Transport
 
-	Backup BackupConfig
-
 	Near        NearConfig
 	Replication Replication
 
@@ -313,13 +311,6 @@ func (c *ChangesConfig) Mapping() (*purge.Mapping, error) {
 		return nil, fmt.Errorf("--changes.match, --changes.urls: %w", err)
 	}
 	return m, nil
-}
-
-// BackupConfig configures scheduled backups.
-type BackupConfig struct {
-	Dir   string // empty disables scheduled backups
-	Every time.Duration
-	Keep  int
 }
 
 // Peered reports whether the store is embedded in the nodes.

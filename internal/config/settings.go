@@ -98,15 +98,6 @@ func (c *Config) coreGroups() []Group {
 					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
 					"themselves)"},
 		}},
-		{"Scheduled backups", []Setting{
-			{Key: "backup.dir", Value: Text(&c.Backup.Dir),
-				Help: "`directory` for scheduled backups of the store; nodes may share one (default: no backups)"},
-			{Key: "backup.every", Default: "24h", Needs: []string{"backup.dir"},
-				Value: Duration(&c.Backup.Every, time.Second, year),
-				Help:  "`interval` between backups"},
-			{Key: "backup.keep", Default: "7", Needs: []string{"backup.dir"}, Value: Number(&c.Backup.Keep, 1, 10_000),
-				Help: "`number` of backups to keep; older ones are deleted after a new one is complete"},
-		}},
 		{"Security", []Setting{
 			{Key: "tls.cert", Reloaded: true, Value: Words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},

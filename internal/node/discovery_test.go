@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -26,7 +25,7 @@ import (
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
@@ -366,7 +365,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		for number := 3; number <= 4; number++ { // turn encryption on, then rotate the key
 			next := secret.New().Encode()
 			setKeys(previous, next)
-			_, err := backup.Encrypt(t.Context(), s.db, setKeys(next, previous), func() {})
+			_, err := bulk.Encrypt(t.Context(), s.db, setKeys(next, previous), func() {})
 			noError(t, err)
 			setKeys(next)
 			if secret, address := readable(); secret || address {
@@ -386,32 +385,34 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 	})
 }
 
-func TestStoredSecretAndAddressesStayOutOfBackups(t *testing.T) {
+// Backups omit node records, and a restore keeps them.
+func TestStoredSecretAndAddressesAreOnlyInNodeRecords(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		ctx, nodes := t.Context(), s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
 		s.wantLogoutSeen(nodes[0], nodes[1])
 		s.wantStreams(nodes...)
 		shared, publicKey := nodes[0].keys.Secrets()[0], string(nodes[0].cluster.PublicKey())
-		var file bytes.Buffer
-		_, err := backup.Write(ctx, s.db, time.Now(), &file)
-		noError(t, err)
-		restore := func(to *site, saveTo string) {
-			_, err := backup.Restorer{
-				Open: func(context.Context) (store.Conn, error) { return siteConn{to.db}, nil },
-				Keys: encryption.Off(), Replace: true, SaveTo: saveTo,
-			}.Restore(ctx, io.NewSectionReader(bytes.NewReader(file.Bytes()), 0, int64(file.Len())))
-			noError(t, err)
-		}
-		restored := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
-		restore(restored, "empty.backup")
+		var data strings.Builder
+		noError(t, s.db.Snapshot(ctx, func(key proto.Key, value []byte, _ time.Time) error {
+			if key.Kind != proto.KindNode {
+				data.Write(value)
+			}
+			return nil
+		}))
 		for _, text := range []string{shared.Encode(), publicKey, netsim.Addr(1).String()} {
-			if !strings.Contains(s.dump(), text) || strings.Contains(restored.dump(), text) {
-				t.Errorf("%.6s… is missing in the store, or is in its backup", text)
+			if !strings.Contains(s.dump(), text) || strings.Contains(data.String(), text) {
+				t.Errorf("%.6s… is missing in the store, or is in a record that backups copy", text)
 			}
 		}
 
-		restore(s, "replaced.backup")
+		mark := func(m identity.Mark) {
+			_, err := s.db.Put(ctx, identity.Key(), []byte(identity.NewID(m)), store.PutOptions{TTL: store.Forever})
+			noError(t, err)
+		}
+		mark(identity.Partial)
+		time.Sleep(identity.NoticeTime)
+		mark(identity.Restored)
 		nodes = append(nodes, s.start(nil, 3)...)
 		s.wantWhole(5*time.Second, nodes...)
 		if got := nodes[0].keys.Secrets()[0]; got != shared {

@@ -232,7 +232,7 @@ func TestListenersLimitTheRequestHeader(t *testing.T) {
 func TestVisitorListenersDoNotServeTheAPI(t *testing.T) {
 	t.Parallel()
 	n := startListeners(t).plain
-	for _, path := range []string{"/v1/users/ann/sessions", "/v1/cluster", "/v1/store/backup", "/metrics"} {
+	for _, path := range []string{"/v1/users/ann/sessions", "/v1/cluster", "/metrics"} {
 		get := func(listener string) reply { return n.send(t, listener, "shop.example", http.MethodGet, path, "") }
 		if got := get("admin"); got.status != http.StatusOK {
 			t.Errorf("admin: GET %s = %d, want 200", path, got.status)

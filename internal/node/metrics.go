@@ -5,7 +5,6 @@ import (
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
-	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/store"
 )
@@ -14,7 +13,7 @@ import (
 func (n *Node) WriteMetrics(out metrics.Writer) {
 	ready, _ := n.Ready()
 	out.Gauge("klatch_ready", "Whether the node is ready, as /readyz reports it: 1 or 0.", oneIf(ready))
-	for _, kind := range health.Kinds {
+	for _, kind := range n.problems.Kinds() {
 		out.Gauge("klatch_problem",
 			"Whether the problem is active: 1 or 0. See /readyz for the remedy.",
 			oneIf(n.problems.Has(kind)), "problem", kind.Name)
@@ -72,14 +71,6 @@ func writeStoreMetrics(n *Node, out metrics.Writer) {
 				"Voting members of the embedded store. Writes need a majority.",
 				float64(now.Voters))
 		}
-	}
-	if n.backups != nil {
-		out.Gauge("klatch_backup_last_success_timestamp_seconds",
-			"Unix time of the newest complete backup in backup.dir, or 0 if there is none.",
-			float64(n.backups.Newest()))
-		out.Gauge("klatch_backup_interval_seconds",
-			"Configured backup interval (backup.every).",
-			n.backups.Every.Seconds())
 	}
 }
 

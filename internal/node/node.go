@@ -17,7 +17,6 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -40,7 +39,6 @@ type Node struct {
 	storage   *storage
 	storeDisk storeDisk
 	rollbacks *rollbacks
-	backups   *backup.Schedule // nil without backup.dir
 	discovery *discovery
 	warm      chan struct{} // closed when warmUp has ended
 
@@ -130,9 +128,6 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 			return err
 		}
 	}
-	if err := n.scheduleBackups(); err != nil {
-		return err
-	}
 	n.storage = newStorage(n.config, conn, placeholder, &n.storeKeys, n.problems, n.logger)
 	n.resources.pushFunc(n.storage.close)
 	if err := n.storage.identify(ctx, &n.meta); err != nil {
@@ -205,9 +200,6 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		n.becomeReady,
 	} {
 		tasks.Go(func() { task(ctx) })
-	}
-	if n.backups != nil {
-		tasks.Go(func() { n.backups.Run(ctx) })
 	}
 }
 
@@ -293,6 +285,12 @@ func (n *Node) Address(setting string) string {
 
 // Sessions returns the sessions of the default tenant.
 func (n *Node) Sessions() *sessiondb.Manager { return n.sessions }
+
+// StoreConn returns the connection to the store, without monitoring and encryption.
+func (n *Node) StoreConn() store.Conn { return n.store }
+
+// StoreLost reports whether the cluster's store is missing or empty.
+func (n *Node) StoreLost() bool { return n.storage.identity.Lost() }
 
 // Name implements agent.Node.
 func (n *Node) Name() string { return n.config.Name }

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,8 +11,6 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/record"
-	"klatch/internal/storage/backup"
-	"klatch/internal/storage/encryption"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
@@ -64,20 +60,6 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 		r.wantCoherence(2, 2)
 		node.receiver().RaiseBarrier("test")
 		expect("after a staleness barrier", 3)
-
-		var file bytes.Buffer
-		_, err = backup.Write(ctx, r.store, time.Now(), &file)
-		if err != nil || !strings.Contains(file.String(), key.Wire()) {
-			t.Errorf("backup.Write() = %q, %v, want it to contain %s", &file, err, key.Wire())
-		}
-		restored := memory.New(memory.Options{})
-		defer restored.Close()
-		open := func(context.Context) (store.Conn, error) { return unclosed{restored}, nil }
-		_, err = backup.Restorer{Open: open, Keys: encryption.Off()}.Restore(ctx, bytes.NewReader(file.Bytes()))
-		r.must(err)
-		if got, err := restored.Get(ctx, key); err != nil || !bytes.Equal(got.Value, unannounced) {
-			t.Errorf("after a restore: Get() = %q, %v, want %q", got.Value, err, unannounced)
-		}
 	})
 }
 

@@ -2,86 +2,17 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"go.uber.org/zap"
 
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/backup"
-	"klatch/internal/storage/encryption"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )
-
-// An older backup is restored after a node has cached a session and a client has seen its latest version.
-func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
-	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")
-	n := startWithStore(t, secretFile, "n1", file)
-	awaitState(t, n, "ready")
-	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	set := func(n *Node, value string) *sessiondb.Session {
-		t.Helper()
-		changed, err := n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
-			func(s *sessiondb.Session) error {
-				s.Set("cart", sessiondb.Value{Data: []byte(value)})
-				return nil
-			})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return changed
-	}
-	set(n, "in the backup")
-	var taken bytes.Buffer
-	if _, err := backup.Write(t.Context(), n.store, time.Now(), &taken); err != nil {
-		t.Fatal(err)
-	}
-	seen := set(n, "after the backup").Version()
-
-	if err := os.Rename(file, file+".broken"); err != nil {
-		t.Fatal(err)
-	}
-	config := *n.config
-	open := func(ctx context.Context) (store.Conn, error) {
-		empty, err := OpenStore(ctx, config, zap.NewNop())
-		awaitProblem(t, n, health.StoreLost, true)
-		return empty, err
-	}
-	if _, err := (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(t.Context(),
-		bytes.NewReader(taken.Bytes())); err != nil {
-		t.Fatal(err)
-	}
-	<-n.StoreReplaced()
-	if err := n.stop(t.Context()); err != nil {
-		t.Log(err)
-	}
-
-	n = startWithStore(t, secretFile, "n1", file)
-	awaitState(t, n, "ready")
-	began := time.Now()
-	for range 20 {
-		read, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{After: seen})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if cart, _ := read.Get("cart"); string(cart.Data) != "in the backup" || read.Version() <= seen {
-			t.Fatalf("the cart is %s, the version %v; the browser has seen %v", cart.Data, read.Version(), seen)
-		}
-	}
-	// Each read waits up to a second for a version missing from the store.
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("20 reads took %v", took)
-	}
-}
 
 func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	secretFile, file := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "klatch.db")

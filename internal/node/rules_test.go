@@ -1,8 +1,6 @@
 package node
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"net/http"
 	"os"
@@ -18,9 +16,6 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/cache/rules"
 	"klatch/internal/membership/inspect"
-	"klatch/internal/storage/backup"
-	"klatch/internal/storage/encryption"
-	"klatch/store"
 )
 
 func TestRulesReachAllNodesAndSurviveARestore(t *testing.T) {
@@ -74,20 +69,8 @@ func TestRulesReachAllNodesAndSurviveARestore(t *testing.T) {
 			t.Errorf("PUT %.20q = %d %s, want a client error", invalid, got.status, got.text)
 		}
 	}
-	var taken bytes.Buffer
-	if err := n1.WriteBackup(t.Context(), &taken); err != nil {
-		t.Fatal(err)
-	}
 	n2.send(t, "admin", "localhost", http.MethodDelete, path, "")
 	expect(inFile, n1, n2)
-
-	config.Store, config.SecretFile = "sqlite:"+filepath.Join(dir, "b.db"), filepath.Join(dir, "other")
-	open := func(ctx context.Context) (store.Conn, error) { return OpenStore(ctx, config, zap.NewNop()) }
-	restorer := backup.Restorer{Open: open, Keys: encryption.Off()}
-	if _, err := restorer.Restore(t.Context(), bytes.NewReader(taken.Bytes())); err != nil {
-		t.Fatal(err)
-	}
-	expect(viaAPI, start("n3"))
 }
 
 // startWithAdminOfA is like startWithTenants. It also returns the Authorization header of an admin of the tenant a.

@@ -15,7 +15,7 @@ import (
 
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
@@ -67,7 +67,7 @@ func (k *keyed) use(lines ...string) error {
 }
 
 func (k *keyed) encrypt(keys encryption.Keys) error {
-	_, err := backup.Encrypt(k.t.Context(), k.store, keys, func() {})
+	_, err := bulk.Encrypt(k.t.Context(), k.store, keys, func() {})
 	return err
 }
 
@@ -177,28 +177,4 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	})
 	n2.storeKeys.current.Store(&keys)
 	k.until(func() error { return errors.Join(n2.storeKeys.check(t.Context()), k.storeKeys.check(t.Context())) })
-}
-
-func TestBackupNeedsItsKey(t *testing.T) {
-	key := secret.New().Encode()
-	k := startKeyed(t, t.TempDir(), key)
-	var taken bytes.Buffer
-	k.must(k.WriteBackup(t.Context(), &taken))
-	dir, config := t.TempDir(), valid()
-	config.Store = "sqlite:" + filepath.Join(dir, "klatch.db")
-	restore := func(keys encryption.Keys) error {
-		open := func(ctx context.Context) (store.Conn, error) { return OpenStore(ctx, config, zap.NewNop()) }
-		_, err := (backup.Restorer{Open: open, Keys: keys}).Restore(t.Context(), bytes.NewReader(taken.Bytes()))
-		return err
-	}
-	if err := restore(encryption.Off()); !errors.Is(err, encryption.ErrNoKey) {
-		t.Fatalf("Restore() without the key = %v, want ErrNoKey", err)
-	}
-	k.must(restore(k.storeKeys.get()))
-	restored := startKeyed(t, dir, key)
-	read, err := restored.Sessions().Load(t.Context(), k.id, sessiondb.LoadOptions{})
-	k.must(err)
-	if cart, _ := read.Get("cart"); string(cart.Data) != privateText || restored.readable() {
-		t.Errorf("the cart is %q; readable in the store: %v", cart.Data, restored.readable())
-	}
 }

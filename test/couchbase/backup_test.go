@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
+	"klatch/module/backup/internal/archive"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -20,53 +20,63 @@ import (
 	"klatch/test/couchbase/cbnode"
 )
 
-// backUp returns a backup of the store that open returns.
-func backUp(t *testing.T, open func(context.Context) (store.Conn, error)) io.ReadSeeker {
+// storeFlags returns the flags with which a command opens the bucket of server.
+func storeFlags(t *testing.T, server *cbnode.Cluster) []string {
 	t.Helper()
-	s, err := open(t.Context())
-	if err != nil {
+	password := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(password, []byte("password"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
-	var file bytes.Buffer
-	if _, err := backup.Write(t.Context(), s, time.Now(), &file); err != nil {
-		t.Fatalf("Write() = %v, want nil", err)
+	return []string{
+		"--store", server.URL() + "?" + slowMachine, "--store.user", "Administrator", "--store.password-file", password,
 	}
-	return bytes.NewReader(file.Bytes())
+}
+
+// runStore runs a subcommand of klatch store.
+func runStore(t *testing.T, command, file string, flags []string) error {
+	_, err := moduletest.Run(t, backup.New(), append([]string{"store", command, file}, flags...)...)
+	return err
+}
+
+// migrate backs up one store, and returns the result of restoring it into another.
+func migrate(t *testing.T, from, to []string) error {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "klatch.backup")
+	if err := runStore(t, "backup", file, from); err != nil {
+		t.Fatalf("backup = %v, want nil", err)
+	}
+	return runStore(t, "restore", file, to)
+}
+
+func needsStoppedNodes(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "all nodes must be stopped")
 }
 
 func TestMigrationToSQLiteAndBack(t *testing.T) {
 	t.Parallel()
 	server, dir := startNode(t, cbnode.Options{}), t.TempDir()
-	openCouchbase := func(ctx context.Context) (store.Conn, error) {
-		return couchbase.Open(ctx, options(t, server, slowMachine))
-	}
-	openSQLite := func(ctx context.Context) (store.Conn, error) {
-		return sqlite.Open(ctx, sqlite.Options{Path: filepath.Join(dir, "klatch.db")})
-	}
+	onCouchbase := storeFlags(t, server)
+	onSQLite := []string{"--store", "sqlite:" + filepath.Join(dir, "klatch.db")}
 	node := openKlatch(t, server, nil)
 	kept, _, err := node.Sessions().Create(t.Context(), session.Draft{})
 	if err := errors.Join(err, node.Close()); err != nil {
 		t.Fatal(err)
 	}
-	away := backup.Restorer{Open: openSQLite, Keys: encryption.Off()}
-	if _, err := away.Restore(t.Context(), backUp(t, openCouchbase)); err != nil {
-		t.Fatalf("Restore() into SQLite = %v, want nil", err)
+	if err := migrate(t, onCouchbase, onSQLite); err != nil {
+		t.Fatalf("restore into SQLite = %v, want nil", err)
 	}
 
 	node = openKlatch(t, server, nil)
-	back := backup.Restorer{
-		Open: openCouchbase, Keys: encryption.Off(), Replace: true, SaveTo: filepath.Join(dir, "replaced"),
-	}
-	if _, err := back.Restore(t.Context(), backUp(t, openSQLite)); !errors.Is(err, backup.ErrNodesRunning) {
-		t.Errorf("Restore() under a running node = %v, want ErrNodesRunning", err)
+	replace := append(onCouchbase, "--replace", "--save-to", filepath.Join(dir, "replaced"))
+	if err := migrate(t, onSQLite, replace); !needsStoppedNodes(err) {
+		t.Errorf("restore under a running node = %v, want a refusal", err)
 	}
 	later, _, err := node.Sessions().Create(t.Context(), session.Draft{})
 	if err := errors.Join(err, node.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := back.Restore(t.Context(), backUp(t, openSQLite)); err != nil {
-		t.Fatalf("Restore() into Couchbase = %v, want nil", err)
+	if err := migrate(t, onSQLite, replace); err != nil {
+		t.Fatalf("restore into Couchbase = %v, want nil", err)
 	}
 
 	node = openKlatch(t, server, nil)
@@ -77,7 +87,7 @@ func TestMigrationToSQLiteAndBack(t *testing.T) {
 	}
 }
 
-// interruptedScan calls interrupt at the start of each Scan.
+// interruptedScan calls interrupt at the start of each Scan. It is its own connector, and the test closes it.
 type interruptedScan struct {
 	*couchbase.Store
 	interrupt func()
@@ -88,20 +98,26 @@ func (s interruptedScan) Scan(ctx context.Context, visit func(proto.Key, []byte,
 	return s.Store.Scan(ctx, visit)
 }
 
+func (s interruptedScan) Open(context.Context, store.OpenOptions) (store.Conn, error) { return s, nil }
+
+func (interruptedScan) Close() error { return nil }
+
 func TestBackupFailsIfNodeRuns(t *testing.T) {
 	t.Parallel()
 	server := startNode(t, cbnode.Options{})
-	s := open(t, options(t, server, slowMachine))
 	node := openKlatch(t, server, nil)
-	if _, err := backup.Write(t.Context(), s, time.Now(), io.Discard); !errors.Is(err, backup.ErrNodesRunning) {
-		t.Errorf("Write() under a running node = %v, want ErrNodesRunning", err)
+	if err := runStore(t, "backup", "-", storeFlags(t, server)); !needsStoppedNodes(err) {
+		t.Errorf("backup under a running node = %v, want a refusal", err)
 	}
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
 	startAndStop := func() { _ = openKlatch(t, server, nil).Close() }
-	_, err := backup.Write(t.Context(), interruptedScan{s, startAndStop}, time.Now(), io.Discard)
-	if !errors.Is(err, backup.ErrNodesRunning) || !strings.Contains(err.Error(), "in the meantime") {
-		t.Errorf("Write() while a node comes and goes = %v, want ErrNodesRunning", err)
+	scan := interruptedScan{open(t, options(t, server, slowMachine)), startAndStop}
+	scheme := fmt.Sprint("interrupted", time.Now().UnixNano()) // a scheme cannot be registered twice
+	store.Register(scheme, func(string) (store.Connector, error) { return scan, nil })
+	err := runStore(t, "backup", "-", []string{"--store", scheme + ":"})
+	if !needsStoppedNodes(err) || !strings.Contains(err.Error(), "in the meantime") {
+		t.Errorf("backup while a node comes and goes = %v, want a refusal", err)
 	}
 }

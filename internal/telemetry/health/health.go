@@ -58,19 +58,17 @@ var (
 	StoreDegraded = Kind{"store-degraded", true} // the store is failing or slow here, but works for a ready peer
 	DiskSlow      = Kind{"disk-slow", false}     // the embedded store member's disk is hung or very slow
 
-	BackupFailed = Kind{"backup-failed", false} // the last scheduled backup has failed, or is overdue
-
 	StoreRestoring = Kind{"store-restoring", true} // a backup is being restored
 	StoreLost      = Kind{"store-lost", true}      // the cluster's store is missing or empty
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 )
 
-// Kinds lists all kinds.
-var Kinds = []Kind{
+// coreKinds lists the kinds above. Modules declare their own.
+var coreKinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, BackupFailed, FilesLow, NetworkFile, SettingsDiffer, OriginDown, StorePartial, StoreUnsafe,
+	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, OriginDown, StorePartial, StoreUnsafe,
 }
 
 // Problem is an active problem on a node.
@@ -83,7 +81,8 @@ type Problem struct {
 // Problems is a node's list of active problems. It is safe for concurrent use. Create one with [New]. A nil *Problems
 // is always empty.
 type Problems struct {
-	logger *zap.Logger
+	logger   *zap.Logger
+	declared []Kind
 
 	mu  sync.Mutex                // serializes updates
 	now atomic.Pointer[[]Problem] // copy-on-write, so that readers need no lock
@@ -91,6 +90,12 @@ type Problems struct {
 
 // New returns an empty list that logs the start and end of each problem.
 func New(logger *zap.Logger) *Problems { return &Problems{logger: logger} }
+
+// Declare adds a module's kind to those of Kinds. It must be called before the node serves requests.
+func (p *Problems) Declare(kind Kind) { p.declared = append(p.declared, kind) }
+
+// Kinds returns all kinds of problems that the node can have.
+func (p *Problems) Kinds() []Kind { return slices.Concat(coreKinds, p.declared) }
 
 // Set raises or updates a problem of the given kind. text says what is wrong and what to do about it; an empty text
 // clears the problem.

@@ -43,7 +43,7 @@ func TestKindsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, kind := range Kinds {
+	for _, kind := range coreKinds {
 		status := 200
 		if kind.NotReady {
 			status = 503

@@ -1,4 +1,4 @@
-package backup_test
+package archive_test
 
 import (
 	"bytes"
@@ -17,10 +17,11 @@ import (
 	"time"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/backup"
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
+	"klatch/module/backup/internal/archive"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -69,8 +70,8 @@ func (l lasting) Capacity(context.Context) (int64, error) {
 	return l.capacity, nil
 }
 
-func replacer(t *testing.T, s lasting) backup.Restorer {
-	return backup.Restorer{
+func replacer(t *testing.T, s lasting) archive.Restorer {
+	return archive.Restorer{
 		Open: func(context.Context) (store.Conn, error) { return s, nil },
 		Keys: encryption.Off(), Replace: true, SaveTo: filepath.Join(t.TempDir(), "replaced.backup"),
 	}
@@ -132,17 +133,17 @@ func TestRestoreReplaceSurvivesInterruptionAtEachWrite(t *testing.T) {
 			_, err := first.Restore(t.Context(), bytes.NewReader(file))
 			if finished = err == nil; !finished {
 				id := string(get(t, s, ofStore))
-				if got := errors.Is(err, backup.ErrUnfinished); got != identity.ID(id).Restoring() {
+				if got := errors.Is(err, archive.ErrUnfinished); got != identity.ID(id).Restoring() {
 					t.Errorf("after %d writes: error %q with the store ID %q", allowed, err, id)
 				}
 				if got := recordsOf(t, s); !maps.Equal(got, live) {
-					if _, err := backup.Write(t.Context(), s, time.Now(), new(bytes.Buffer)); err == nil ||
+					if _, err := archive.Write(t.Context(), s, time.Now(), new(bytes.Buffer)); err == nil ||
 						!identity.ID(id).Restoring() {
 						t.Errorf("after %d writes: the partial store %v with the ID %q can be used or backed up",
 							allowed, got, id)
 					}
-				} else if _, err := restore(t.Context(), s, file); allowed < 3 && !errors.Is(err, backup.ErrInUse) {
-					t.Errorf("after %d writes: restore without Replace = %v, want %v", allowed, err, backup.ErrInUse)
+				} else if _, err := restore(t.Context(), s, file); allowed < 3 && !errors.Is(err, archive.ErrInUse) {
+					t.Errorf("after %d writes: restore without Replace = %v, want %v", allowed, err, archive.ErrInUse)
 				}
 				if _, err := second.Restore(t.Context(), bytes.NewReader(file)); err != nil {
 					t.Fatalf("after %d writes: second restore: %v", allowed, err)
@@ -274,9 +275,9 @@ func newKeys(t *testing.T, lines ...string) encryption.Keys {
 
 func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 	large := map[string]string{"a": strings.Repeat("x", 1<<17)}
-	for name, prepare := range map[string]func(*lasting, *backup.Restorer){
-		"room for 64 KiB": func(s *lasting, _ *backup.Restorer) { s.capacity = 1 << 16 },
-		"largest record": func(s *lasting, _ *backup.Restorer) {
+	for name, prepare := range map[string]func(*lasting, *archive.Restorer){
+		"room for 64 KiB": func(s *lasting, _ *archive.Restorer) { s.capacity = 1 << 16 },
+		"largest record": func(s *lasting, _ *archive.Restorer) {
 			s.before = func(value []byte) error {
 				if len(value) > 1<<16 {
 					return store.ErrTooLarge
@@ -284,11 +285,11 @@ func TestRestoreReplaceRefusesBeforeAnyChange(t *testing.T) {
 				return nil
 			}
 		},
-		"use --save-to": func(_ *lasting, r *backup.Restorer) {
+		"use --save-to": func(_ *lasting, r *archive.Restorer) {
 			r.SaveTo = filepath.Join(r.SaveTo, "no", "directory")
 		},
-		"exists": func(_ *lasting, r *backup.Restorer) { r.SaveTo = t.TempDir() },
-		"key file of the running nodes": func(s *lasting, _ *backup.Restorer) {
+		"exists": func(_ *lasting, r *archive.Restorer) { r.SaveTo = t.TempDir() },
+		"key file of the running nodes": func(s *lasting, _ *archive.Restorer) {
 			put(t, s, ofNode, nil, time.Hour)
 			put(t, s, proto.NodeIndexKey("default"), proto.NodeIndex{Names: []string{ofNode.ID}}.Encode(), time.Hour)
 			if err := keyregistry.Announce(t.Context(), s, newKeys(t, secret.New().Encode()), ofNode.ID); err != nil {
@@ -327,7 +328,7 @@ func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 	for _, forged := range forgeries {
 		from := filled(t, map[string]string{"bad": string(forged), "ok": string(old.Encrypt(operation("ok"), nil))})
 		for _, skip := range []bool{false, true} {
-			want, records := backup.ErrCorrupt, 0
+			want, records := bulk.ErrCorrupt, 0
 			if skip {
 				want, records = nil, 1
 			}
@@ -339,9 +340,9 @@ func TestCommandsRefuseRecordsThatFailAuthentication(t *testing.T) {
 				t.Errorf("Restore of %x = %v with %d records, want %v with %d", forged, err, len(got), want, records)
 			}
 		}
-		_, err := backup.Encrypt(t.Context(), from, keys, func() {})
-		if got := get(t, from, operation("bad")); !errors.Is(err, backup.ErrCorrupt) || !bytes.Equal(got, forged) {
-			t.Errorf("Encrypt of %x = %v and %x, want %v and no change", forged, err, got, backup.ErrCorrupt)
+		_, err := bulk.Encrypt(t.Context(), from, keys, func() {})
+		if got := get(t, from, operation("bad")); !errors.Is(err, bulk.ErrCorrupt) || !bytes.Equal(got, forged) {
+			t.Errorf("Encrypt of %x = %v and %x, want %v and no change", forged, err, got, bulk.ErrCorrupt)
 		}
 	}
 }
@@ -378,7 +379,7 @@ func TestWriteWarnsOfUnencryptedCredentials(t *testing.T) {
 		s := used(t)
 		put(t, s, c.key, c.value, store.Forever)
 		file := taken(t, s)
-		got, err := backup.Check(bytes.NewReader(file))
+		got, err := archive.Check(bytes.NewReader(file))
 		if err != nil || got.Warning != c.want || bytes.Contains(file, []byte(`"warning"`)) != (c.want != "") {
 			t.Errorf("backup of %s: warning %q, %v, want %q, also in the last line", c.key, got.Warning, err, c.want)
 		}

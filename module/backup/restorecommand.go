@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"cmp"
@@ -21,12 +21,12 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/shell"
-	"klatch/internal/storage/backup"
+	"klatch/module/backup/internal/archive"
 	"klatch/store"
 )
 
-func newStoreRestore() *cobra.Command {
-	var restorer backup.Restorer
+func newStoreRestore(schema config.Schema) *cobra.Command {
+	var restorer archive.Restorer
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a backup, while nodes run",
@@ -53,22 +53,22 @@ time of the backup: users who have logged out since then are logged in again, un
 			if restorer.Replace {
 				load = cli.NodesConfig
 			}
-			config, err := load(cmd, schema())
+			cfg, err := load(cmd, schema)
 			if err != nil {
 				return err
 			}
-			records, err := restore(cmd, restorer, config, args[0])
+			records, err := restore(cmd, restorer, cfg, args[0])
 			switch {
-			case errors.Is(err, backup.ErrUnfinished):
+			case errors.Is(err, archive.ErrUnfinished):
 				return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
-			case errors.Is(err, backup.ErrInUse):
+			case errors.Is(err, archive.ErrInUse):
 				return fmt.Errorf("%w. To save its records to a file and replace them, run: %s",
 					err, replaceCommand(cmd, args[0]))
 			case err != nil:
 				return err
 			}
 			return cli.Printf(cmd, "%d records are restored in %s\n",
-				records, store.Redact(config.Store))
+				records, store.Redact(cfg.Store))
 		},
 	}
 	cli.AddStoreFlags(cmd)
@@ -80,14 +80,14 @@ time of the backup: users who have logged out since then are logged in again, un
 	return cmd
 }
 
-func restore(cmd *cobra.Command, r backup.Restorer, cfg config.Config, path string) (records int, err error) {
+func restore(cmd *cobra.Command, r archive.Restorer, cfg config.Config, path string) (records int, err error) {
 	if r.Keys, err = cfg.StoreKeys(); err != nil {
 		return 0, err
 	}
 	dir, _ := cfg.StoreDir()
 	dir = cmp.Or(dir, ".") // the only writable directory in a container
 	if r.SaveTo == "" {
-		name := fmt.Sprintf("replaced-%s-%s.backup", time.Now().UTC().Format(backup.TimeFormat), rand.Text()[:4])
+		name := fmt.Sprintf("replaced-%s-%s.backup", time.Now().UTC().Format(archive.TimeFormat), rand.Text()[:4])
 		r.SaveTo = filepath.Join(dir, name)
 	}
 	if r.SaveTo, err = filepath.Abs(r.SaveTo); err != nil {

@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"context"
@@ -35,6 +35,9 @@ const (
 	reserveShare = 10
 )
 
+// Failed is the problem of a node whose last scheduled backup has failed or is overdue.
+var Failed = health.Kind{Name: "backup-failed"}
+
 // Schedule writes periodic backups to a directory and prunes the oldest. The file names are its only state, so a
 // restart neither skips nor repeats a backup, and nodes that share the directory write only one backup per interval.
 // All exported fields except Space are required.
@@ -46,7 +49,7 @@ type Schedule struct {
 
 	Write    func(context.Context, io.Writer) error // writes one backup
 	Ready    func() bool                            // reports whether the node can use its store
-	Problems *health.Problems                       // receives health.BackupFailed
+	Problems *health.Problems                       // receives Failed
 	Logger   *zap.Logger
 	Space    func(dir string) (disk.Space, error) // default disk.SpaceAt
 
@@ -82,15 +85,15 @@ func (s *Schedule) run(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			s.Problems.Set(health.BackupFailed, fmt.Sprintf("the scheduled backup into %s has failed: %v", s.Dir, err))
+			s.Problems.Set(Failed, fmt.Sprintf("the scheduled backup into %s has failed: %v", s.Dir, err))
 			wait = min(backoff, s.Every)
 			backoff = 2 * wait
 		case wait > 0:
-			s.Problems.Set(health.BackupFailed, "")
+			s.Problems.Set(Failed, "")
 			wait = min(wait, pollEvery)
 			backoff = pollEvery
 		case wait < -s.Every:
-			s.Problems.Set(health.BackupFailed,
+			s.Problems.Set(Failed,
 				fmt.Sprintf("the newest backup in %s is from %s, because this node is not "+
 					"ready or another node is still writing one", s.Dir,
 					time.Unix(s.Newest(), 0).UTC().Format(time.RFC3339)))

@@ -1,9 +1,9 @@
-// Package backup backs up a store to a file, and restores it from one. The two stores may use different drivers.
+// Package archive backs up a store to a file, and restores it from one. The two stores may use different drivers.
 //
 // A backup file is in JSON Lines format: a header, the records, and a trailer with the record count and a checksum.
 //
 // Node bookkeeping records are not copied.
-package backup
+package archive
 
 import (
 	"bufio"
@@ -17,6 +17,7 @@ import (
 	"io"
 	"time"
 
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/proto"
@@ -76,7 +77,7 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	if err := encoder.Encode(header{Format: format, Taken: now.UTC()}); err != nil {
 		return summary, err
 	}
-	skipped, err := split(snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+	skipped, err := bulk.Split(snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
 		if key == idKey && identity.ID(value).Mark() == identity.Partial {
 			return errPartial
 		}
@@ -104,20 +105,13 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 	return summary, buffered.Flush()
 }
 
-// record is a decoded backup record.
-type record struct {
-	key     proto.Key
-	value   []byte
-	expires time.Time // zero means never
-}
-
 // Check verifies a backup. It returns an error if the backup is truncated or has been modified.
 func Check(in io.Reader) (Summary, error) {
-	return read(in, func(record) error { return nil })
+	return read(in, func(bulk.Record) error { return nil })
 }
 
 // read calls visit for each record in a backup. Truncation or modification is reported only at the end.
-func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
+func read(in io.Reader, visit func(bulk.Record) error) (summary Summary, err error) {
 	sum := sha256.New()
 	lines := bufio.NewReaderSize(in, 64<<10)
 	first, err := lines.ReadBytes('\n')
@@ -152,9 +146,9 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 			return summary, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		summary.add(key, l.Value)
-		r := record{key: key, value: l.Value}
+		r := bulk.Record{Key: key, Value: l.Value}
 		if l.Expires != 0 {
-			r.expires = time.UnixMilli(l.Expires)
+			r.Expires = time.UnixMilli(l.Expires)
 		}
 		if err := visit(r); err != nil {
 			return summary, err
@@ -162,21 +156,12 @@ func read(in io.Reader, visit func(record) error) (summary Summary, err error) {
 	}
 }
 
-// scan visits the records in s, except those for node bookkeeping. Its results are those of split.
-func scan(ctx context.Context, s store.Store, visit func(record) error) (skipped, err error) {
-	return split(store.Scan(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
+// scan visits the records in s, except those for node bookkeeping. Its results are those of bulk.Split.
+func scan(ctx context.Context, s store.Store, visit func(bulk.Record) error) (skipped, err error) {
+	return bulk.Split(store.Scan(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
 		if key.Kind == proto.KindNode {
 			return nil
 		}
-		return visit(record{key, value, expires})
+		return visit(bulk.Record{Key: key, Value: value, Expires: expires})
 	}))
-}
-
-// split classifies failure as corruption or a fatal error. Corruption is not fatal, because the snapshot skips only the
-// corrupt records.
-func split(failure error) (skipped, err error) {
-	if errors.Is(failure, store.ErrCorrupt) && !errors.Is(failure, store.ErrUnavailable) {
-		return failure, nil
-	}
-	return nil, failure
 }

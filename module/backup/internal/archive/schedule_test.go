@@ -1,4 +1,4 @@
-package backup_test
+package archive_test
 
 import (
 	"context"
@@ -16,26 +16,26 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/disk"
-	"klatch/internal/storage/backup"
 	"klatch/internal/telemetry/health"
+	"klatch/module/backup/internal/archive"
 	"klatch/store"
 	"klatch/store/memory"
 )
 
 // hourly returns a schedule that keeps two backups. The synctest clock starts at 2000-01-01 00:00 UTC.
-func hourly(dir string, s store.Store) *backup.Schedule {
-	return &backup.Schedule{
+func hourly(dir string, s store.Store) *archive.Schedule {
+	return &archive.Schedule{
 		Dir: dir, Cluster: "c", Every: time.Hour, Keep: 2, Problems: health.New(zap.NewNop()), Logger: zap.NewNop(),
 		Ready: func() bool { return true },
 		Space: func(string) (disk.Space, error) { return disk.Space{Free: 1 << 30, Total: 1 << 30}, nil },
 		Write: func(ctx context.Context, out io.Writer) error {
-			_, err := backup.Write(ctx, s, time.Now(), out)
+			_, err := archive.Write(ctx, s, time.Now(), out)
 			return err
 		},
 	}
 }
 
-func runFor(t *testing.T, d time.Duration, schedules ...*backup.Schedule) {
+func runFor(t *testing.T, d time.Duration, schedules ...*archive.Schedule) {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	var running sync.WaitGroup
@@ -89,7 +89,7 @@ func TestScheduleWritesOncePerIntervalAcrossNodesAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, s := filepath.Join(t.TempDir(), "new"), used(t)
 		var writes atomic.Int32
-		node := func() *backup.Schedule {
+		node := func() *archive.Schedule {
 			schedule := hourly(dir, s)
 			write := schedule.Write
 			schedule.Write = func(ctx context.Context, out io.Writer) error {
@@ -110,17 +110,17 @@ func TestScheduleWritesOncePerIntervalAcrossNodesAndRestarts(t *testing.T) {
 }
 
 func TestScheduleKeepsAllBackupsWhileItFails(t *testing.T) {
-	for name, fault := range map[string]func(s *backup.Schedule, from *memory.Store){
-		"store fails": func(s *backup.Schedule, _ *memory.Store) {
+	for name, fault := range map[string]func(s *archive.Schedule, from *memory.Store){
+		"store fails": func(s *archive.Schedule, _ *memory.Store) {
 			s.Write = func(context.Context, io.Writer) error { return errors.New("down") }
 		},
-		"truncated": func(s *backup.Schedule, _ *memory.Store) {
+		"truncated": func(s *archive.Schedule, _ *memory.Store) {
 			s.Write = func(context.Context, io.Writer) error { return nil }
 		},
-		"disk nearly full": func(s *backup.Schedule, _ *memory.Store) {
+		"disk nearly full": func(s *archive.Schedule, _ *memory.Store) {
 			s.Space = func(string) (disk.Space, error) { return disk.Space{Free: 1 << 20, Total: 1 << 30}, nil }
 		},
-		"corrupt": func(s *backup.Schedule, from *memory.Store) {
+		"corrupt": func(s *archive.Schedule, from *memory.Store) {
 			s.Write = hourly("", corruptStore{kept{from}}).Write
 		},
 	} {
@@ -133,12 +133,12 @@ func TestScheduleKeepsAllBackupsWhileItFails(t *testing.T) {
 			}
 			runFor(t, 4*time.Hour, s)
 			expectFiles(t, dir, want...)
-			if !s.Problems.Has(health.BackupFailed) {
-				t.Errorf("%s: problems = %v, want %s", name, s.Problems.Now(), health.BackupFailed.Name)
+			if !s.Problems.Has(archive.Failed) {
+				t.Errorf("%s: problems = %v, want %s", name, s.Problems.Now(), archive.Failed.Name)
 			}
 			repaired := hourly(dir, from)
 			repaired.Problems = s.Problems
-			if runFor(t, time.Second, repaired); s.Problems.Has(health.BackupFailed) {
+			if runFor(t, time.Second, repaired); s.Problems.Has(archive.Failed) {
 				t.Errorf("%s: problems after the repair = %v, want none", name, s.Problems.Now())
 			}
 		})
@@ -152,8 +152,8 @@ func TestScheduleWaitsForTheNode(t *testing.T) {
 		s.Ready = func() bool { return false }
 		runFor(t, 2*time.Hour, s)
 		expectFiles(t, s.Dir, atHour("00"))
-		if !s.Problems.Has(health.BackupFailed) {
-			t.Errorf("problems = %v, want %s for an old backup", s.Problems.Now(), health.BackupFailed.Name)
+		if !s.Problems.Has(archive.Failed) {
+			t.Errorf("problems = %v, want %s for an old backup", s.Problems.Now(), archive.Failed.Name)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
@@ -149,8 +150,8 @@ func (r Restorer) save(ctx context.Context, to *target) error {
 		path += " on " + host
 	}
 	ctx = context.WithoutCancel(ctx) // the output already says that the records are saved
-	note := record{key: savedKey, value: []byte(path)}
-	return identity.Retry(ctx, func() error { return put(to.pinned(ctx), to, note, store.Any) })
+	note := bulk.Record{Key: savedKey, Value: []byte(path)}
+	return identity.Retry(ctx, func() error { return bulk.Put(to.pinned(ctx), to, note, store.Any) })
 }
 
 // deleteOthers frees space by deleting the records that are not in the backup. It passes every stored record to
@@ -159,10 +160,10 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	var others []proto.Key
 	err := identity.Retry(ctx, func() error {
 		others = nil
-		_, err := scan(ctx, to.Store, func(one record) error {
-			versions.observe(one.key, one.value)
-			if !content.keys[one.key] {
-				others = append(others, one.key)
+		_, err := scan(ctx, to.Store, func(one bulk.Record) error {
+			versions.observe(one.Key, one.Value)
+			if !content.keys[one.Key] {
+				others = append(others, one.Key)
 			}
 			return nil
 		})
@@ -171,19 +172,19 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
-	w := newWriters(to.pinned(ctx))
+	w := bulk.NewWriters(to.pinned(ctx))
 	for _, key := range others {
-		write := func(ctx context.Context) error { return remove(ctx, to, key, store.Any) }
+		write := func(ctx context.Context) error { return bulk.Remove(ctx, to, key, store.Any) }
 		if purges, ok := versions.purgeAll(key); ok { // purge generations must be monotonic
-			one := record{key: key, value: r.Keys.Encrypt(key, purges)}
-			write = func(ctx context.Context) error { return put(ctx, to, one, store.Any) }
+			one := bulk.Record{Key: key, Value: r.Keys.Encrypt(key, purges)}
+			write = func(ctx context.Context) error { return bulk.Put(ctx, to, one, store.Any) }
 		}
 		retried := func(ctx context.Context) error { return identity.Retry(ctx, func() error { return write(ctx) }) }
-		if w.run(retried) != nil {
+		if w.Run(retried) != nil {
 			break
 		}
 	}
-	return w.wait()
+	return w.Wait()
 }
 
 // putAll writes all records of a backup, stopping at the first failure.
@@ -191,19 +192,19 @@ func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, vers
 	if _, err := in.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	w := newWriters(to.pinned(ctx))
-	_, err := read(in, func(one record) error {
-		value, err := r.Keys.Decrypt(one.key, one.value)
+	w := bulk.NewWriters(to.pinned(ctx))
+	_, err := read(in, func(one bulk.Record) error {
+		value, err := r.Keys.Decrypt(one.Key, one.Value)
 		if errors.Is(err, store.ErrCorrupt) && r.SkipCorrupt {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("%s: %w", one.key, err)
+			return fmt.Errorf("%s: %w", one.Key, err)
 		}
 		r.Written()
-		return w.run(func(ctx context.Context) error {
-			one.value = r.Keys.Encrypt(one.key, versions.renew(one.key, value))
-			return identity.Retry(ctx, func() error { return put(ctx, to, one, store.Any) })
+		return w.Run(func(ctx context.Context) error {
+			one.Value = r.Keys.Encrypt(one.Key, versions.renew(one.Key, value))
+			return identity.Retry(ctx, func() error { return bulk.Put(ctx, to, one, store.Any) })
 		})
 	})
-	return cmp.Or(w.wait(), err)
+	return cmp.Or(w.Wait(), err)
 }

@@ -1,4 +1,4 @@
-package backup_test
+package archive_test
 
 import (
 	"io"
@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/backup"
+	"klatch/module/backup/internal/archive"
 	"klatch/store/memory"
 )
 
@@ -15,7 +15,7 @@ func TestSaveReplacesOnlyBackups(t *testing.T) {
 	s := memory.New(memory.Options{})
 	defer s.Close()
 	write := func(out io.Writer) error {
-		_, err := backup.Write(t.Context(), s, time.Now(), out)
+		_, err := archive.Write(t.Context(), s, time.Now(), out)
 		return err
 	}
 	for old, want := range map[string]bool{"": true, `{"klatch`: true, "SQLite format 3\x00": false, "key\n": false} {
@@ -24,7 +24,7 @@ func TestSaveReplacesOnlyBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // the second call finds a complete backup
-			_, _, err := backup.Save(path, write)
+			_, _, err := archive.Save(path, write)
 			got, _ := os.ReadFile(path)
 			if replaced := string(got) != old; replaced != want || (err == nil) != want {
 				t.Errorf("Save over %q: got replaced = %v and error %v, want replaced = %v", old, replaced, err, want)

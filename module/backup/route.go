@@ -1,4 +1,4 @@
-package api
+package backup
 
 import (
 	"io"
@@ -7,25 +7,32 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
+	"klatch/internal/api"
 	"klatch/internal/http/problem"
 )
 
 // backupTimeout bounds the duration of a backup.
 const backupTimeout = 6 * time.Hour
 
+// Routes implements module.Router.
+func (b *backups) Routes() api.Routes {
+	return api.Routes{"GET /v1/store/backup": api.OfNode(access.Admin, b.getBackup)}
+}
+
 // getBackup streams all of the store's records. If the backup fails midway, the final line is missing, so the client
 // can detect the truncation.
-func (c Call) getBackup() error {
+func (b *backups) getBackup(c api.Call) error {
 	c.Audit()
 	defer c.SetTimeout(backupTimeout)()
 	c.SetHeader("Content-Type", "application/x-ndjson")
 	out := &startedWriter{Writer: c.W}
-	err := c.Backup(c.Context(), out)
+	err := b.write(c.Context(), out)
 	if err == nil {
 		return nil
 	}
 	if out.started {
-		c.Logger.Warn("store backup failed", zap.Error(err))
+		b.host.Logger.Warn("store backup failed", zap.Error(err))
 		panic(http.ErrAbortHandler) // abort the connection so that the client sees an error
 	}
 	return problem.New(http.StatusServiceUnavailable, "no-backup", "Store backup failed", "%v.", err)

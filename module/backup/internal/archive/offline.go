@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/storage/bulk"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -23,7 +24,7 @@ func snapshot(ctx context.Context, s store.Store, visit func(proto.Key, []byte, 
 	if err != nil {
 		return err
 	}
-	skipped, err := split(store.Scan(ctx, s, visit))
+	skipped, err := bulk.Split(store.Scan(ctx, s, visit))
 	if err != nil {
 		return err
 	}

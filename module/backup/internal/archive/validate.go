@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"context"
@@ -8,36 +8,13 @@ import (
 	"os"
 	"time"
 
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )
-
-// ErrCorrupt is returned if encrypted records fail authentication.
-var ErrCorrupt = errors.New("encrypted records fail authentication, so they are corrupt or forged")
-
-// corruption counts the records that fail authentication.
-type corruption struct {
-	records int
-	first   proto.Key
-}
-
-func (c *corruption) add(key proto.Key) {
-	c.records++
-	if c.records == 1 {
-		c.first = key
-	}
-}
-
-// err returns nil if there are no such records.
-func (c *corruption) err() error {
-	if c.records == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w (%d, such as %s)", ErrCorrupt, c.records, c.first.Wire())
-}
 
 // contents describes the records that a restore writes.
 type contents struct {
@@ -53,30 +30,34 @@ const growth = 128
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
 	content := contents{keys: map[proto.Key]bool{}, rules: newRestoreRules()}
-	var corrupt corruption
+	var corrupt bulk.Corruption
 	var plain int     // unencrypted records that the keys do not allow
+	var unknown int   // records of kinds that this binary does not know
 	var invalid error // reported only if the checksum matches
-	summary, err := read(in, func(one record) error {
-		value, err := r.Keys.Decrypt(one.key, one.value)
+	summary, err := read(in, func(one bulk.Record) error {
+		value, err := r.Keys.Decrypt(one.Key, one.Value)
 		switch {
-		case one.key.Kind == proto.KindNode:
-			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.key)
+		case one.Key.Kind == proto.KindNode:
+			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.Key)
 		case errors.Is(err, store.ErrCorrupt):
-			corrupt.add(one.key)
+			corrupt.Add(one.Key)
 			return nil
-		case errors.Is(err, encryption.ErrNoKey) && !encryption.Encrypted(one.value):
+		case errors.Is(err, encryption.ErrNoKey) && !encryption.Encrypted(one.Value):
 			plain++
 			return nil
 		case err == nil:
-			err = store.CheckPut(one.key, one.value, store.PutOptions{TTL: store.Forever})
+			err = store.CheckPut(one.Key, one.Value, store.PutOptions{TTL: store.Forever})
 		}
 		if err != nil {
-			invalid = fmt.Errorf("%s: %w", one.key, err)
+			invalid = fmt.Errorf("%s: %w", one.Key, err)
 		}
-		size := len(one.key.Tenant) + len(one.key.ID) + len(one.value) + growth
-		content.keys[one.key] = true
-		if rule := content.rules[one.key.Kind]; rule != nil {
-			rule.Observe(one.key, value)
+		size := len(one.Key.Tenant) + len(one.Key.ID) + len(one.Value) + growth
+		content.keys[one.Key] = true
+		if rule := content.rules[one.Key.Kind]; rule != nil {
+			rule.Observe(one.Key, value)
+		}
+		if one.Key.Kind.Info().Name == "" {
+			unknown++
 		}
 		content.bytes += int64(size)
 		content.largest = max(content.largest, size)
@@ -92,10 +73,14 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 			"If the backup is older than the encryption of the store, restore it with a copy of the key file "+
 			"that has the word none as its last line. Otherwise they are forged",
 			encryption.ErrNoKey, plain, summary.Records)
-	case corrupt.records > 0 && !r.SkipCorrupt:
-		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to skip them", corrupt.err())
-	case corrupt.records > 0:
-		r.Say(fmt.Sprintf("warning: %v: skipping them", corrupt.err()))
+	case corrupt.Records > 0 && !r.SkipCorrupt:
+		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to skip them", corrupt.Err())
+	case corrupt.Records > 0:
+		r.Say(fmt.Sprintf("warning: %v: skipping them", corrupt.Err()))
+	}
+	if unknown > 0 {
+		r.Say(fmt.Sprintf("warning: %d records belong to a module that this binary lacks, so they keep their "+
+			"versions: if nodes run with that module, restore with their binary", unknown))
 	}
 	if summary.Corruption != "" {
 		r.Say("warning: the backup lacks some records: " + summary.Corruption)
@@ -151,5 +136,5 @@ func checkRecordSize(ctx context.Context, s store.Store, size int) error {
 	if _, err := s.Put(ctx, key, value, store.PutOptions{TTL: time.Minute}); err != nil {
 		return fmt.Errorf("the store does not accept the backup's largest record (%d KiB): %w", size>>10, err)
 	}
-	return remove(ctx, s, key, store.Any)
+	return bulk.Remove(ctx, s, key, store.Any)
 }

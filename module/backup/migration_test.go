@@ -1,7 +1,6 @@
-package main
+package backup
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -14,8 +13,9 @@ import (
 	"klatch"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
-	"klatch/server"
+	"klatch/internal/testkit/moduletest"
 	"klatch/session"
+	"klatch/store/embedded"
 )
 
 // TestStoreMigrationGuide follows docs/how-to/store-migration.md with encrypted records, from SQLite to embedded
@@ -34,7 +34,7 @@ func TestStoreMigrationGuide(t *testing.T) {
 	restore := regexp.MustCompile(`--store \S+`).ReplaceAllString(commands[1][1], "")
 	execute := func(command string, extra ...string) {
 		t.Helper()
-		if _, err := run(t, append(strings.Fields(command), extra...)...); err != nil {
+		if _, err := moduletest.Run(t, New(), append(strings.Fields(command), extra...)...); err != nil {
 			t.Fatalf("klatch %s %s: %v", command, extra, err)
 		}
 	}
@@ -55,13 +55,14 @@ func TestStoreMigrationGuide(t *testing.T) {
 		if err := node.Close(); err != nil {
 			t.Fatal(err)
 		}
-		dir, embedded := strings.CutPrefix(target, "cluster:")
-		if embedded {
-			execute("init", dir)
+		dir, isEmbedded := strings.CutPrefix(target, "cluster:")
+		if isEmbedded {
+			_, err := embedded.Bootstrap(dir, "")
+			noError(t, err)
 			node, admin = openEncrypted(t, target, keyFile)
 		}
 		execute(restore, "--store", target, "--store.key-file", keyFile)
-		if !embedded {
+		if !isEmbedded {
 			node, admin = openEncrypted(t, target, keyFile)
 		}
 		testkit.WaitFor(t, 30*time.Second, "the user is logged in on "+target, func() bool {
@@ -75,16 +76,11 @@ func TestStoreMigrationGuide(t *testing.T) {
 // openEncrypted opens a node on an encrypted store, and returns it with the address of its admin listener.
 func openEncrypted(t *testing.T, store, keyFile string) (*klatch.Node, string) {
 	t.Helper()
-	servers := server.New(server.Options{})
-	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: store, Gossip: "127.0.0.1:0", Servers: servers, Logger: slog.New(slog.DiscardHandler),
-		Settings: map[string]string{"admin": "127.0.0.1:0", "store.key-file": keyFile, "store.voters": "1"},
+	n := moduletest.Start(t, New(), klatch.Config{
+		Name: "n1", Store: store, Gossip: "127.0.0.1:0",
+		Settings: map[string]string{"store.key-file": keyFile, "store.voters": "1"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	return node, servers.Address("admin")
+	return n.Node, n.Address("admin")
 }
 
 // visit passes a request through the node's middleware, and returns the cookies of the response.

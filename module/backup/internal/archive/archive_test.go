@@ -1,4 +1,4 @@
-package backup_test
+package archive_test
 
 import (
 	"bytes"
@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/backup"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
+	"klatch/module/backup/internal/archive"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -51,7 +51,7 @@ func get(t *testing.T, s store.Store, key proto.Key) []byte {
 func taken(t *testing.T, s store.Store) []byte {
 	t.Helper()
 	var file bytes.Buffer
-	if _, err := backup.Write(t.Context(), s, time.Now(), &file); err != nil {
+	if _, err := archive.Write(t.Context(), s, time.Now(), &file); err != nil {
 		t.Fatal(err)
 	}
 	return file.Bytes()
@@ -68,7 +68,7 @@ func (k kept) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.T
 
 func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
 	open := func(context.Context) (store.Conn, error) { return kept{s}, nil }
-	return (backup.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
+	return (archive.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
 }
 
 var (
@@ -150,8 +150,8 @@ func TestRestoreMalformedBackupOpensNoStore(t *testing.T) {
 		t.Error("the store was opened before the backup was checked")
 		return nil, store.ErrUnavailable
 	}
-	r := backup.Restorer{Open: open, Keys: encryption.Off()}
-	if _, err := r.Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, backup.ErrMalformed) {
+	r := archive.Restorer{Open: open, Keys: encryption.Off()}
+	if _, err := r.Restore(t.Context(), strings.NewReader("{}\n")); !errors.Is(err, archive.ErrMalformed) {
 		t.Errorf("Restore = %v, want ErrMalformed", err)
 	}
 }
@@ -159,7 +159,7 @@ func TestRestoreMalformedBackupOpensNoStore(t *testing.T) {
 func TestRestoreRequiresEmptyStore(t *testing.T) {
 	s := openFile(t)
 	put(t, s, ofUser, []byte("here"), store.Forever)
-	if _, err := restore(t.Context(), s, taken(t, openFile(t))); !errors.Is(err, backup.ErrInUse) {
+	if _, err := restore(t.Context(), s, taken(t, openFile(t))); !errors.Is(err, archive.ErrInUse) {
 		t.Errorf("restore = %v, want ErrInUse", err)
 	}
 	if _, err := s.Get(t.Context(), proto.StoreIDKey("default")); !errors.Is(err, store.ErrNotFound) {
@@ -200,7 +200,7 @@ func TestWriteSkipsAndReportsCorruptRecords(t *testing.T) {
 	from, to := openFile(t), memory.New(memory.Options{})
 	put(t, from, ofUser, []byte("whole"), store.Forever)
 	file := taken(t, corruptStore{kept{from}})
-	if got, err := backup.Check(bytes.NewReader(file)); got.Records != 1 || got.Corruption == "" || err != nil {
+	if got, err := archive.Check(bytes.NewReader(file)); got.Records != 1 || got.Corruption == "" || err != nil {
 		t.Errorf("Check = %+v, %v, want 1 record and a note of the corruption", got, err)
 	}
 	if _, err := restore(t.Context(), to, file); err != nil || string(get(t, to, ofUser)) != "whole" {
@@ -222,9 +222,9 @@ func TestRestoreRejectsNodeRecords(t *testing.T) {
 			file += fmt.Sprintf("{\"records\":1,\"sha256\":\"%x\"}\n", sha256.Sum256([]byte(file)))
 			for _, keys := range []encryption.Keys{encryption.Off(), keys} {
 				open := func(context.Context) (store.Conn, error) { return memory.New(memory.Options{}), nil }
-				r := backup.Restorer{Open: open, Keys: keys, SkipCorrupt: true}
+				r := archive.Restorer{Open: open, Keys: keys, SkipCorrupt: true}
 				_, err := r.Restore(t.Context(), strings.NewReader(file))
-				if !errors.Is(err, backup.ErrMalformed) || !strings.Contains(err.Error(), "internal record") {
+				if !errors.Is(err, archive.ErrMalformed) || !strings.Contains(err.Error(), "internal record") {
 					t.Errorf("Restore of %s = %v, want ErrMalformed for an internal record", key, err)
 				}
 			}
@@ -234,9 +234,36 @@ func TestRestoreRejectsNodeRecords(t *testing.T) {
 
 func TestCheckRefusesOtherFormats(t *testing.T) {
 	for _, format := range []string{"2", "1000"} {
-		_, err := backup.Check(strings.NewReader(`{"klatchBackup":` + format + "}\n"))
+		_, err := archive.Check(strings.NewReader(`{"klatchBackup":` + format + "}\n"))
 		if want := "its format is " + format; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Check() = %v, want an error that says %q", err, want)
 		}
+	}
+}
+
+func TestRestoreCopiesUnknownKindsAndLeavesNodeRecords(t *testing.T) {
+	unknown := proto.NewKey("shop", 'q', "a")
+	ofNode := proto.NodeKey(proto.DefaultTenant, "#example")
+	from, to := openFile(t), openFile(t)
+	for _, key := range []proto.Key{unknown, ofNode} {
+		put(t, from, key, []byte("source"), store.Forever)
+		put(t, to, key, []byte("target"), store.Forever)
+	}
+	var notices string
+	restorer := archive.Restorer{
+		Open: func(context.Context) (store.Conn, error) { return kept{to}, nil },
+		Keys: encryption.Off(), Replace: true, SaveTo: filepath.Join(t.TempDir(), "replaced"),
+		Say: func(text string) { notices += text },
+	}
+	if _, err := restorer.Restore(t.Context(), bytes.NewReader(taken(t, from))); err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range map[proto.Key]string{unknown: "source", ofNode: "target"} {
+		if got := get(t, to, key); string(got) != want {
+			t.Errorf("%s = %q, want %q", key, got, want)
+		}
+	}
+	if want := "a module that this binary lacks"; !strings.Contains(notices, want) {
+		t.Errorf("notices = %q, want %q in them", notices, want)
 	}
 }

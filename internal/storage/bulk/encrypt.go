@@ -1,4 +1,4 @@
-package backup
+package bulk
 
 import (
 	"bytes"
@@ -30,23 +30,24 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func
 	}
 	var count atomic.Int64
 	for range encryptPasses {
-		w, found := newWriters(ctx), false
-		var corrupt corruption
-		_, err := split(store.Scan(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
+		w, found := NewWriters(ctx), false
+		var corrupt Corruption
+		_, err := Split(store.Scan(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
 			read()
 			if keys.Current(key, stored) {
 				return nil
 			}
 			value, err := keys.Decrypt(key, stored)
 			if errors.Is(err, store.ErrCorrupt) {
-				corrupt.add(key)
+				corrupt.Add(key)
 				return nil
 			} else if err != nil {
 				return fmt.Errorf("%s: %w", key, err)
 			}
 			found = true
-			return w.run(func(ctx context.Context) error {
-				err := replace(ctx, s, stored, record{key, keys.Encrypt(key, value), expires})
+			return w.Run(func(ctx context.Context) error {
+				next := Record{Key: key, Value: keys.Encrypt(key, value), Expires: expires}
+				err := replace(ctx, s, stored, next)
 				if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrNotFound) {
 					return nil // modified concurrently; the next pass checks its key
 				}
@@ -54,13 +55,13 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func
 				return err
 			})
 		}))
-		if err := errors.Join(err, w.wait(), keyregistry.CheckNodes(ctx, s, keys)); err != nil {
+		if err := errors.Join(err, w.Wait(), keyregistry.CheckNodes(ctx, s, keys)); err != nil {
 			return 0, err
 		}
-		if !found && corrupt.records > 0 {
+		if !found && corrupt.Records > 0 {
 			return int(count.Load()), fmt.Errorf("%w: keep the old key, and run this command again when they are "+
 				"deleted or have expired; or remove them with klatch store backup and "+
-				"klatch store restore --replace --skip-corrupt", corrupt.err())
+				"klatch store restore --replace --skip-corrupt", corrupt.Err())
 		}
 		if !found {
 			return int(count.Load()), keyregistry.RetireOthers(ctx, s, keys)
@@ -72,13 +73,13 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func
 
 // replace writes next if the stored value still equals old. Otherwise it returns store.ErrConflict or
 // store.ErrNotFound.
-func replace(ctx context.Context, s store.Store, old []byte, next record) error {
-	current, err := s.Get(ctx, next.key)
+func replace(ctx context.Context, s store.Store, old []byte, next Record) error {
+	current, err := s.Get(ctx, next.Key)
 	if err != nil {
 		return err
 	}
 	if !bytes.Equal(current.Value, old) {
 		return store.ErrConflict
 	}
-	return put(ctx, s, next, current.CAS)
+	return Put(ctx, s, next, current.CAS)
 }

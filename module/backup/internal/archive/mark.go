@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 
+	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
@@ -81,7 +82,7 @@ func (t *target) claimEmpty(ctx context.Context) error {
 		return ErrInUse
 	}
 	check := func() error {
-		skipped, err := scan(ctx, t.Store, func(record) error { return ErrInUse })
+		skipped, err := scan(ctx, t.Store, func(bulk.Record) error { return ErrInUse })
 		if errors.Is(err, errors.ErrUnsupported) {
 			return nil
 		}
