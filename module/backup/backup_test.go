@@ -97,6 +97,8 @@ func (basicDriver) Open(context.Context, store.OpenOptions) (store.Conn, error) 
 	return struct{ store.Conn }{memory.New(memory.Options{})}, nil
 }
 
+func (basicDriver) String() string { return "basic:" }
+
 func TestScheduledBackupsNeedSnapshots(t *testing.T) {
 	t.Chdir(t.TempDir())
 	_, err := klatch.Open(klatch.Config{

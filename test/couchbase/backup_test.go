@@ -1,22 +1,21 @@
 package couchbase
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"klatch/internal/storage/encryption"
-	"klatch/module/backup/internal/archive"
+	"klatch/internal/testkit/moduletest"
+	"klatch/module/backup"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
 	"klatch/store/couchbase"
-	"klatch/store/sqlite"
 	"klatch/test/couchbase/cbnode"
 )
 
@@ -101,6 +100,8 @@ func (s interruptedScan) Scan(ctx context.Context, visit func(proto.Key, []byte,
 func (s interruptedScan) Open(context.Context, store.OpenOptions) (store.Conn, error) { return s, nil }
 
 func (interruptedScan) Close() error { return nil }
+
+func (interruptedScan) String() string { return "interrupted:" }
 
 func TestBackupFailsIfNodeRuns(t *testing.T) {
 	t.Parallel()
