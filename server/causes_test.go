@@ -1,19 +1,14 @@
 package server_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"klatch"
-	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/server"
 	"klatch/store"
@@ -44,25 +39,19 @@ func (r refusing) Put(ctx context.Context, key proto.Key, value []byte, opts sto
 }
 
 func TestEveryListenerNamesTheCause(t *testing.T) {
-	servers, redis := server.New(server.Options{}), testkit.ReserveAddress(t)
-	node := open(t, klatch.Config{Store: "refusing:", Servers: servers, Settings: map[string]string{"redis.listen": redis}})
+	servers := server.New(server.Options{})
+	node := open(t, klatch.Config{Store: "refusing:", Servers: servers})
 	api := serve(t, servers.API(func(*http.Request) bool { return true }))
-	conn, err := net.DialTimeout("tcp", redis, time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
 	defer refusal.Store(nil)
-	replies := bufio.NewReader(conn)
 	for _, c := range []struct {
-		cause          error
-		problem, reply string
+		cause   error
+		problem string
 	}{
-		{store.ErrFull, "store-full", "-OOM command not allowed: "},
-		{store.ErrNoSpace, "store-full", "-OOM command not allowed: "},
-		{store.ErrOverQuota, "over-quota", "-OOM command not allowed when used memory > 'maxmemory'"},
-		{store.ErrOverloaded, "overloaded", "-TRYAGAIN store overloaded"},
-		{store.ErrUnavailable, "store-unavailable", "-TRYAGAIN store unavailable"},
+		{store.ErrFull, "store-full"},
+		{store.ErrNoSpace, "store-full"},
+		{store.ErrOverQuota, "over-quota"},
+		{store.ErrOverloaded, "overloaded"},
+		{store.ErrUnavailable, "store-unavailable"},
 	} {
 		injected := c.cause
 		if !errors.Is(injected, store.ErrUnavailable) {
@@ -73,13 +62,6 @@ func TestEveryListenerNamesTheCause(t *testing.T) {
 			status, text := send(t, method, api+path, "{}", "Content-Type", "application/json")
 			if status != http.StatusServiceUnavailable || !strings.Contains(text, "urn:klatch:error:"+c.problem) {
 				t.Errorf("%v: %s %s = %d %s, want 503 %s", c.cause, method, path, status, text, c.problem)
-			}
-		}
-		for _, command := range []string{"SET k v", "HSET h f v", "INCR n"} {
-			_ = conn.SetDeadline(time.Now().Add(time.Minute))
-			fmt.Fprintf(conn, "%s\r\n", command)
-			if reply, err := replies.ReadString('\n'); !strings.HasPrefix(reply, c.reply) {
-				t.Errorf("%v: %s = %q, %v, want %q", c.cause, command, reply, err, c.reply)
 			}
 		}
 		if err := node.Documents().Put(t.Context(), "d", &klatch.Document{}); !errors.Is(err, c.cause) {

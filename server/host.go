@@ -20,11 +20,9 @@ import (
 	"klatch/internal/http/pace"
 	"klatch/internal/module"
 	"klatch/internal/node"
-	"klatch/internal/server/browse"
 	"klatch/internal/server/console"
 	"klatch/internal/server/proxy"
 	"klatch/internal/server/proxy/changefeed"
-	"klatch/internal/server/redis"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testapp"
 )
@@ -43,8 +41,7 @@ type host struct {
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
 	api       *api.API
-	proxy     *proxy.Proxy  // nil without a proxy listener or an origin
-	redis     *redis.Server // nil without a Redis listener
+	proxy     *proxy.Proxy // nil without a proxy listener or an origin
 	feedStats changefeed.Stats
 }
 
@@ -136,7 +133,6 @@ func (h *host) Serve(members node.Membership) error {
 	h.OnStop(h.Admin.Close)
 	h.Members = members
 	h.AdminHosts = h.namedHosts("admin", h.Config.Hosts.Has)
-	h.Pages = append(h.Pages, console.KeyPages(h.browser(members)))
 	h.Pages = append(h.Pages, console.CachePages(h.explainer(members.Cluster)))
 	for m := range module.Each[module.PageProvider](h.modules) {
 		h.Pages = append(h.Pages, m.Pages())
@@ -149,9 +145,6 @@ func (h *host) Serve(members node.Membership) error {
 	h.api = h.newAPI(members)
 	for _, l := range h.Config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
-	}
-	if socket := h.sockets["redis"]; socket != nil {
-		h.serveRedis(socket)
 	}
 	return nil
 }
@@ -174,9 +167,6 @@ func (h *host) Shutdown(ctx context.Context) error {
 	for _, socket := range h.sockets {
 		_ = socket.Close() // may already have been closed by its HTTP server
 	}
-	if h.redis != nil {
-		h.redis.Close(ctx)
-	}
 	for m := range module.Each[module.Shutdowner](h.modules) {
 		m.Shutdown(ctx)
 	}
@@ -194,12 +184,8 @@ func (h *host) newAPI(members node.Membership) *api.API {
 		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
 		Explain: h.explainer(members.Cluster),
-		Metrics: prometheus.Handler(h.writeMetrics), Browser: h.browser(members),
+		Metrics: prometheus.Handler(h.writeMetrics),
 	})
-}
-
-func (h *host) browser(members node.Membership) *browse.Browser {
-	return &browse.Browser{Secrets: members.Keys.Secrets}
 }
 
 // handler returns the full handler chain for the HTTP listener configured by the setting key.

@@ -1,20 +1,15 @@
 package server_test
 
 import (
-	"bufio"
 	"context"
-	"fmt"
-	"net"
 	"net/http"
 	"regexp"
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"klatch"
 	"klatch/internal/storage/monitor"
-	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/server"
 	"klatch/store"
@@ -60,17 +55,11 @@ func (s laneStore) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 	return s.Store.Delete(ctx, key, cas)
 }
 
-// A flood of ordinary requests must not shed deletes, lock releases, or the sessions of Redis clients.
+// A flood of ordinary requests must not shed deletes or lock releases.
 func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
-	servers, address := server.New(server.Options{}), testkit.ReserveAddress(t)
-	open(t, klatch.Config{Store: "lanes:", Servers: servers, Settings: map[string]string{"redis.listen": address}})
+	servers := server.New(server.Options{})
+	open(t, klatch.Config{Store: "lanes:", Servers: servers})
 	api := serve(t, servers.API(func(*http.Request) bool { return true }))
-	conn, err := net.DialTimeout("tcp", address, time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	replies := bufio.NewReader(conn)
 	check := func(name, reply string, want monitor.Lane) {
 		t.Helper()
 		lanes.Lock()
@@ -82,13 +71,6 @@ func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
 			t.Errorf("%s = %q in the lanes %v, want %d", name, reply, lanes.used, want)
 		}
 		lanes.used = nil
-	}
-	command := func(text string, want monitor.Lane) {
-		t.Helper()
-		_ = conn.SetDeadline(time.Now().Add(time.Minute))
-		fmt.Fprintf(conn, "%s\r\n", text)
-		reply, _ := replies.ReadString('\n') // a failure shows in the lanes
-		check(text, reply, want)
 	}
 	request := func(method, path, body string, want monitor.Lane, header ...string) string {
 		t.Helper()
@@ -105,12 +87,6 @@ func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
 		return match[1]
 	}
 
-	command("GET cache", monitor.DefaultLane)
-	command("SET cache v", monitor.DefaultLane)
-	command("DEL cache", monitor.ReleaseLane)
-	command("GET PHPREDIS_SESSION:a", monitor.SessionLane)
-	command("SET PHPREDIS_SESSION:a v", monitor.SessionLane)
-	command("DEL PHPREDIS_SESSION:a", monitor.SessionLane)
 	request("PUT", "/v1/documents/d", "{}", monitor.DefaultLane)
 	request("DELETE", "/v1/documents/d", "", monitor.ReleaseLane)
 	session := "/v1/sessions/" + field("id", request("POST", "/v1/sessions", "{}", monitor.DefaultLane))

@@ -86,7 +86,6 @@ func TestServersAPIRejectsUnauthenticatedClients(t *testing.T) {
 func TestOpenNamesTheImportForAServer(t *testing.T) {
 	for _, config := range []klatch.Config{
 		{Settings: map[string]string{"admin": "127.0.0.1:0"}},
-		{Settings: map[string]string{"redis.listen": "127.0.0.1:0"}},
 		{Settings: map[string]string{"changes.feed": "http://127.0.0.1:1/shop"}},
 		{Origin: "http://127.0.0.1:1"},
 	} {

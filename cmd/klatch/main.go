@@ -118,7 +118,7 @@ Start with: klatch demo`,
 	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	data := addGroup(root, "Manage data",
-		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore(), newRedis())
+		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore())
 	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())

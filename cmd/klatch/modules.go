@@ -3,6 +3,7 @@ package main
 import (
 	"klatch/module/backup"
 	"klatch/module/console"
+	"klatch/module/redis"
 	"klatch/server"
 )
 
@@ -10,6 +11,7 @@ import (
 func modules() []server.Module {
 	return []server.Module{
 		console.New(),
+		redis.New(),
 		backup.New(),
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/membership/keyring"
-	"klatch/internal/server/browse"
 	"klatch/internal/telemetry/health"
 )
 
@@ -37,7 +36,6 @@ type Options struct {
 	PublicHosts, AdminHosts func(host string) bool
 
 	Explain inspect.Explainer
-	Browser *browse.Browser
 
 	// Routes are the operations that modules add to the admin listener.
 	Routes Routes

@@ -2,7 +2,6 @@ package api
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"strings"
 
@@ -85,7 +84,6 @@ func adminRoutes() Routes {
 		"GET /debug/pprof/{name}": OfNode(access.Admin, Call.getProfile, anyQuery),
 		"GET /metrics":            OfNode(access.Metrics, Call.getMetrics, anyQuery),
 	}
-	maps.Copy(all, browseRoutes())
 	return all
 }
 

@@ -26,7 +26,6 @@ import (
 	"klatch/internal/cache/origins"
 	"klatch/internal/cache/rules"
 	"klatch/internal/disk"
-	"klatch/internal/keyspace"
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
@@ -40,20 +39,15 @@ var ErrInvalid = errors.New("invalid configuration")
 
 // Config is a node's configuration. Start from [Default]. The fields are documented by the help texts in settings.go.
 type Config struct {
-	Name             string
-	HTTP             string
-	Admin            string
-	Redis            string
-	RedisAdvertise   string
-	RedisSessions    []string // patterns of keys that hold JSON sessions
-	RedisConsistency []keyspace.Rule
-	RedisProtected   []string // patterns of keys that hold sessions or locks
-	App              string
-	DrainGrace       time.Duration
-	LogLevel         zapcore.Level    // minimum log level; the caller of Start applies it to the logger
-	LogLevels        *zap.AtomicLevel // lets the console change the level at run time; optional
-	LogFormat        string
-	AccessLog        string // none, combined or json
+	Name       string
+	HTTP       string
+	Admin      string
+	App        string
+	DrainGrace time.Duration
+	LogLevel   zapcore.Level    // minimum log level; the caller of Start applies it to the logger
+	LogLevels  *zap.AtomicLevel // lets the console change the level at run time; optional
+	LogFormat  string
+	AccessLog  string // none, combined or json
 
 	Memory      uint64
 	BufferBytes int64 // the part of Memory for requests and responses in flight
@@ -250,7 +244,6 @@ func (c *Config) listeners() []Listener {
 		{Key: "admin", Address: c.Admin, API: true},
 		{Key: "app", Address: c.App},
 		{Key: "proxy", Address: c.Proxy},
-		{Key: "redis", Address: c.Redis, API: true, Raw: true},
 	}
 	for _, section := range sectionsWith[Listening](c) {
 		all = append(all, section.Listeners()...)

@@ -33,12 +33,6 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		"proxy with TLS": {change: func(c *Config) {
 			c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
 		}},
-		"redis": {change: func(c *Config) {
-			c.Redis = "0.0.0.0:1"
-		}, lacks: "--tls.cert, --tls.key, --api-tokens"},
-		"redis with TLS": {change: func(c *Config) {
-			c.Redis, c.TLSCert, c.TLSKey = ":1", []string{"c"}, []string{"k"}
-		}, lacks: "--api-tokens"},
 		"TLS waived": {change: func(c *Config) {
 			c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"}
 		}, lacks: "--api-tokens"},

@@ -4,10 +4,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"klatch/internal/record/quota"
 )
 
 // Section holds the settings of a module. It is a pointer to a struct, and may also implement [Deriver], [Checker],
-// [TenantChecker] and [Listening]. Each tenant gets a shallow copy of it.
+// [TenantChecker], [Listening] and [Limiting]. Each tenant gets a shallow copy of it.
 type Section interface {
 	// Groups declares the settings, with values that point into the receiver.
 	Groups() []Group
@@ -35,6 +37,21 @@ type TenantChecker interface {
 type Listening interface {
 	// Listeners may include disabled listeners, which have no address.
 	Listeners() []Listener
+}
+
+// Limiting is a [Section] that configures the quota of a module's records.
+type Limiting interface {
+	// SetQuotas sets the module's limits.
+	SetQuotas(*quota.Limits)
+}
+
+// Quotas returns c.Quota with the limits of the modules.
+func (c *Config) Quotas() quota.Limits {
+	limits := c.Quota
+	for _, section := range sectionsWith[Limiting](c) {
+		section.SetQuotas(&limits)
+	}
+	return limits
 }
 
 // Schema lists the zero sections of a program's modules. Together with the core's table, they declare all settings

@@ -12,17 +12,11 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache/rules"
 	"klatch/internal/record"
-	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
 )
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
-
-// protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
-// sessions, and common names of locks.
-const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
-	":?:django.contrib.sessions.*,scs:session:*,lock:*,locks:*"
 
 const defaultHTTPPort = "7070"
 
@@ -111,37 +105,6 @@ func (c *Config) coreGroups() []Group {
 				Value: Words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
 					func(what string) bool { return InsecureRisk(what) != "" }),
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
-		}},
-		{"Redis protocol", []Setting{
-			{Key: "redis.listen", Short: "redis", Value: Address(&c.Redis),
-				Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
-			{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&c.RedisAdvertise),
-				Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
-					"NAT or need a host name for TLS (default: the address that the client connected to)"},
-			{Key: "redis.sessions", Needs: []string{"redis.listen"}, MustAgree: true,
-				Value: ListOf(&c.RedisSessions,
-					"patterns of keys with their form, such as sess:*=json", sessionPattern),
-				Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
-					"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
-			{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
-				Value: ListOf(&c.RedisConsistency,
-					"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
-				Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
-					"peers, and cart:*=latest always reads from the store"},
-			{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
-				Value: Size(&c.Quota.Cache, 0, Unbounded),
-				Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
-					"unlimited"},
-			{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,
-				Value: Choice(&c.Quota.Policy, map[string]quota.Policy{
-					"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
-					"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
-				Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
-					"volatile-ttl"},
-			{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
-				Value: Words(&c.RedisProtected, "patterns of keys", isText),
-				Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
-					"against --quota.sessions and are never evicted"},
 		}},
 		{"Sessions", []Setting{
 			{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Value: lifetime(&sessions.Idle),

@@ -17,9 +17,7 @@ import (
 	"time"
 
 	"klatch/internal/cache/origins"
-	"klatch/internal/keyspace"
 	"klatch/internal/sessiondb"
-	"klatch/proto"
 )
 
 // ValueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
@@ -97,17 +95,6 @@ func advertised(field *string) Value {
 	})
 }
 
-// dialable accepts a host and port that clients can connect to, or an empty value.
-func dialable(field *string) Value {
-	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxEndpointBytes)
-	return ValueOf(field, accepts, asIs, func(text string) bool {
-		host, port, _ := net.SplitHostPort(text)
-		ip, _ := netip.ParseAddr(host)
-		return text == "" || len(text) <= proto.MaxEndpointBytes && isListenAddress(text) &&
-			isWord(host) && !ip.IsUnspecified() && port != "0"
-	})
-}
-
 // list accepts a comma-separated list and passes all its elements to parse.
 func list[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
 	v := ValueOf(field, accepts, func(text string) (L, error) {
@@ -150,25 +137,6 @@ func Words(field *[]string, accepts string, valid func(text string) bool) Value 
 func isText(text string) bool { return text != "" }
 
 func isWord(text string) bool { return text != "" && !strings.ContainsAny(text, " \t\r\n") }
-
-// sessionPattern parses a session key pattern such as sess:*=json. JSON is the only supported format.
-func sessionPattern(text string) (string, error) {
-	pattern, found := strings.CutSuffix(text, "=json")
-	if !found || pattern == "" {
-		return "", errSyntax
-	}
-	return pattern, nil
-}
-
-// consistencyRule parses an entry such as cache:*=async.
-func consistencyRule(text string) (keyspace.Rule, error) {
-	end := strings.LastIndexByte(text, '=')
-	mode, known := keyspace.Modes[text[end+1:]]
-	if end < 1 || !known {
-		return keyspace.Rule{}, errSyntax
-	}
-	return keyspace.Rule{Pattern: text[:end], Mode: mode}, nil
-}
 
 // patterns accepts request patterns.
 func patterns(field *sessiondb.Patterns) Value {

@@ -15,8 +15,6 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/keyspace"
-	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/purge"
@@ -63,8 +61,6 @@ type engine struct {
 	records   *record.Engine
 	sessions  *sessiondb.Manager
 	documents *document.Manager
-	values    *keyspace.Manager
-	messages  pubsub.Hub
 	purges    *purge.Register
 	tenants   *Tenants
 	proxy     ResponseCache // nil if the node has none
@@ -91,7 +87,6 @@ func (e *engine) start(ctx context.Context) error {
 	e.events = events.New(e.self(), e.now)
 	e.services.pushFunc(e.events.Close)
 	e.publisher = &publisher{events: e.events, records: e.nodeStore, sameStore: e.sameStore}
-	e.messages.Peers = e.messagePeers
 	for _, start := range []func(context.Context) error{
 		e.startRecords,
 		e.startPurging,
@@ -125,18 +120,8 @@ func (e *engine) startRecords(context.Context) (err error) {
 		ConfirmWrites: near.ConfirmWrites, Superseded: e.publisher.expedite, CatchUp: e.publisher.catchUp,
 	})
 	e.services.pushFunc(e.records.Close)
-	e.values, err = keyspace.New(keyspace.Options{
-		Records: e.records, Tenant: proto.DefaultTenant, Rules: cfg.RedisConsistency,
-		Protected: slices.Concat(cfg.RedisSessions, cfg.RedisProtected), Peers: e.publisher,
-		ClockTrusted: e.clockTrusted, Publish: e.publishEvent,
-	})
-	if err != nil {
-		return err
-	}
-	e.services.pushFunc(e.values.Close)
-	e.records.Quotas.SetReclaimer(e.reclaimValues)
 	e.services.pushFunc(e.records.Quotas.Close)
-	e.records.Quotas.SetLimits(proto.DefaultTenant, proto.DefaultTenant, cfg.Quota)
+	e.records.Quotas.SetLimits(proto.DefaultTenant, proto.DefaultTenant, cfg.Quotas())
 	e.documents, err = document.New(document.Options{
 		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.publisher,
 	})
@@ -218,7 +203,6 @@ func (e *engine) registerHandlers() {
 	e.records.Register(&e.mux)
 	cluster.Handle(&e.mux, hotKeysMethod, e.warmer.serveHotKeys)
 	e.documents.Register(&e.mux)
-	e.values.Register(&e.mux)
 	e.purges.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)

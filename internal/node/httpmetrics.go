@@ -7,7 +7,7 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// writeTraffic writes the metrics of HTTP requests and Redis commands.
+// writeTraffic writes the metrics of HTTP requests.
 func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 	for _, c := range meter.Counts() {
 		labels := []string{"listener", c.Listener, "tenant", c.Tenant}
@@ -29,23 +29,9 @@ func writeTraffic(meter *traffic.Meter, out metrics.Writer) {
 			c.Received, labels...)
 		out.Counter("klatch_http_sent_bytes_total", "Response body bytes.", c.Sent, labels...)
 	}
-	out.Counters("klatch_redis_unsupported_commands_total",
-		"Calls of Redis commands that klatch does not support. Commands after the first 64 are labeled other.",
-		"command", meter.Unsupported.Counts())
 	for _, t := range meter.Tenants() {
 		out.Counter("klatch_http_limited_total",
 			"Requests rejected with 429 for exceeding a tenant limit.",
 			t.Limited.Load(), "tenant", t.Name)
-		if latency := t.Redis.Latency.Read(); latency.Count > 0 {
-			outcomes := metrics.Counts{
-				"ok": t.Redis.OK.Load(), "failed": t.Redis.Failed.Load(), "limited": t.Redis.Limited.Load(),
-			}
-			out.Counters("klatch_redis_commands_total",
-				"Redis commands, by outcome: ok, failed in the node or store, or rate limited.",
-				"outcome", outcomes, "tenant", t.Name)
-			out.Histogram("klatch_redis_command_duration_seconds",
-				"Redis command latency. Pipelined commands report the latency of the whole pipeline.",
-				latency, "tenant", t.Name)
-		}
 	}
 }

@@ -182,8 +182,6 @@ func writeStreamMetrics(out metrics.Writer, streams cluster.StreamStats) {
 	out.Counters("klatch_stream_bytes_total",
 		"Bytes of replicas on the network, including encryption but not TCP.",
 		"direction", metrics.Counts{"sent": streams.BytesSent, "received": streams.BytesReceived})
-	out.Counter("klatch_pubsub_dropped_total",
-		"Pub/sub messages dropped from a congested or broken stream, counted once per peer.", streams.MessagesDropped)
 }
 
 func oneIf(yes bool) float64 {

@@ -159,8 +159,7 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 	n.meta = proto.NodeMeta{
 		Application: n.config.Application, Release: release, State: proto.Joining,
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
-		Endpoint: cmp.Or(n.config.RedisAdvertise, n.servers.Address("redis")),
-		StoreID:  n.meta.StoreID, Store: n.meta.Store, Settings: n.config.ClusterWide(),
+		StoreID: n.meta.StoreID, Store: n.meta.Store, Settings: n.config.ClusterWide(),
 	}
 	n.dataStore = n.storage.data
 	n.scanStore = n.storage.scans
@@ -340,10 +339,10 @@ func (n *Node) Draining() bool { return proto.NodeState(n.state.Load()) == proto
 
 func (n *Node) logServing() {
 	var fields []zap.Field
-	for _, key := range []string{"http", "admin", "app", "proxy"} {
-		fields = append(fields, zap.String(key, n.Address(key)))
+	for _, l := range n.config.ClientListeners() {
+		fields = append(fields, zap.String(l.Key, n.Address(l.Key)))
 	}
-	n.logger.Info("serving", append(fields, zap.String("redis", n.config.Redis),
+	n.logger.Info("serving", append(fields,
 		zap.String("gossip", cmp.Or(n.Address("gossip"), "off")), zap.String("store", store.Redact(n.config.Store)))...)
 	for _, value := range n.config.Insecure {
 		n.logger.Warn("--insecure=" + value + ": " + config.InsecureRisk(value))

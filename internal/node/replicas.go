@@ -37,9 +37,6 @@ func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
 	if e.replicates() {
 		channels[proto.ChannelReplicas] = e.receiveReplica
 	}
-	if e.config.Redis != "" {
-		channels[proto.ChannelMessages] = e.messages.Receive
-	}
 	return channels
 }
 

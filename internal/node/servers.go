@@ -12,7 +12,6 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/events"
-	"klatch/internal/keyspace/pubsub"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/purge"
 	"klatch/internal/record"
@@ -71,7 +70,6 @@ type Services struct {
 	Tenants  *Tenants // nil during Init
 	Records  *record.Engine
 	Events   *events.Log
-	Messages *pubsub.Hub
 	Purges   *purge.Register
 	Versions *proto.Clock
 	Bus      Bus
@@ -82,8 +80,10 @@ type Services struct {
 	// run in reverse order of registration.
 	OnStop func(func())
 
-	Paused       func() bool // reports whether store access is suspended
-	ClockTrusted func() bool // reports whether the node's clock agrees with those of its peers
+	ScanStore    store.Store             // for background scans: it decrypts, but is not monitored
+	Cluster      func() *cluster.Cluster // returns nil until the node joins
+	Paused       func() bool             // reports whether store access is suspended
+	ClockTrusted func() bool             // reports whether the node's clock agrees with those of its peers
 
 	// Servers may modify these until Start returns.
 	Mux      *cluster.Mux
@@ -129,7 +129,7 @@ func (e *engine) initServers(context.Context) error {
 	}
 	e.offered = Services{
 		Self: e.self(), Store: e.dataStore, Driver: e.nodeStore, Records: e.records, Events: e.events, Purges: e.purges,
-		Versions: e.versions, Messages: &e.messages, Agent: &e.sources,
+		Versions: e.versions, ScanStore: e.scanStore, Cluster: e.publisher.cluster.Load, Agent: &e.sources,
 		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
 		StoreID: func(ctx context.Context) (string, error) {
 			id, err := identity.Ensure(ctx, e.dataStore, "")

@@ -18,7 +18,6 @@ import (
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
-	"klatch/internal/keyspace"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -40,7 +39,6 @@ type Tenant struct {
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
 	Traffic     *traffic.Tenant // request counters; may be nil
-	Values      *keyspace.Manager
 	Upstream    Upstream
 	Rules       inspect.Rules // describes Upstream.Rules
 	Version     proto.Version // of the stored definition; 0 if there is none
@@ -194,7 +192,6 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 		Upstream: newUpstream(proto.DefaultTenant, config),
-		Values:   e.values,
 	}
 	e.offered.fillSlots(e.tenants.defaultTenant, config, nil)
 	e.setRules(e.tenants.defaultTenant, nil)
@@ -205,16 +202,11 @@ func (e *engine) startTenants(context.Context) (err error) {
 	e.services.pushFunc(e.tenants.Close)
 	e.services.pushFunc(e.warnOfUnusedRules())
 	e.services.pushFunc(e.caches.Close)
-	if config.Redis != "" {
-		e.values.StartCollector(e.tenants.spaces, func(err error) {
-			logger.Warn("failed to delete unused pages of Redis collections", zap.Error(err))
-		})
-	}
 	return nil
 }
 
-// spaces yields the storage space of each tenant, as long as the store may be accessed.
-func (s *Tenants) spaces(yield func(string) bool) {
+// Spaces yields the storage space of each tenant, as long as the store may be accessed.
+func (s *Tenants) Spaces(yield func(string) bool) {
 	next := func(space string) bool { return (s.paused == nil || !s.paused()) && yield(space) }
 	if !next(proto.DefaultTenant) {
 		return
@@ -245,7 +237,6 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
 		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
-		Values:   e.values.Tenant(space),
 		Upstream: newUpstream(space, &config),
 	}
 	e.offered.fillSlots(&made, &config, t.Tenant)
@@ -257,7 +248,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
-	e.records.Quotas.SetLimits(space, t.Name, config.Quota)
+	e.records.Quotas.SetLimits(space, t.Name, config.Quotas())
 	return made
 }
 

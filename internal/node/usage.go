@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-
 	"klatch/cluster"
 	"klatch/internal/record/quota"
 	"klatch/internal/telemetry/health"
@@ -41,15 +39,6 @@ func surveyor(members []cluster.Member, ready []string) (first string) {
 		}
 	}
 	return first
-}
-
-// reclaimValues is a quota.Reclaimer. Only a node that serves Redis clients evicts: the others need not know
-// which keys are protected, and cannot even be given redis.sessions.
-func (e *engine) reclaimValues(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
-	if e.config.Redis == "" {
-		r.Policy = quota.NoEviction
-	}
-	return e.values.Reclaim(ctx, e.scanStore, r)
 }
 
 // clockTrusted reports whether this node's clock agrees with its peers', as far as it knows.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/keyspace"
 	"klatch/internal/secret"
+	_ "klatch/module/redis"
 	"klatch/proto"
 )
 
@@ -34,7 +34,7 @@ func formats() map[string]format {
 	all := map[string]format{
 		"record Session":      record(proto.DecodeSession),
 		"record Document":     record(proto.DecodeDocument),
-		"record Value":        record(keyspace.DecodeValue),
+		"record Value":        recordOfModule('c'),
 		"record User":         record(proto.DecodeUser),
 		"record PurgeRecord":  record(proto.DecodePurgeRecord),
 		"record ChangeRecord": record(proto.DecodeChangeRecord),
@@ -71,6 +71,18 @@ func record[T interface{ Encode() []byte }](decode func([]byte) (T, error)) form
 	return format{
 		func() []byte { return filled(reflect.TypeFor[T](), new(0)).Interface().(T).Encode() },
 		func(p []byte) (any, error) { return decode(p) },
+	}
+}
+
+// recordOfModule is like record for a kind whose type is internal to its module.
+func recordOfModule(kind proto.Kind) format {
+	decode := func(p []byte) (any, error) { return proto.Decode(proto.Key{Kind: kind}, p) }
+	none, _ := decode(nil) // a nil pointer of the type
+	return format{
+		func() []byte {
+			return filled(reflect.TypeOf(none), new(0)).Interface().(interface{ Encode() []byte }).Encode()
+		},
+		decode,
 	}
 }
 

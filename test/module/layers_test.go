@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"internal/node", "internal/config"},
 	{"internal/http", "internal/admin/agent"},
 	{
-		"session", "internal/sessiondb", "internal/document", "internal/keyspace", "internal/cache", "internal/tenant",
+		"session", "internal/sessiondb", "internal/document", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
 		"internal/purge", "internal/storage/identity",
 	},
@@ -42,7 +42,7 @@ var layers = [][]string{
 }
 
 // servers do not import one another, except that the console may call the API.
-var servers = []string{apiServer, consoleServer, "internal/server/proxy", "internal/server/redis"}
+var servers = []string{apiServer, consoleServer, "internal/server/proxy", "module/redis/internal/resp"}
 
 const apiServer, consoleServer = "internal/api", "internal/server/console"
 
@@ -52,11 +52,11 @@ var owners = map[string][]string{
 	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"}, // cmd sets the global logger
 	"github.com/jackc/pgx":            {"store/postgres", "internal/testkit/pgtest"},
 	"github.com/ncruces/go-sqlite3":   {"store/sqlite"},
-	"github.com/yuin/gopher-lua":      {"internal/server/redis"},
+	"github.com/yuin/gopher-lua":      {"module/redis/internal/resp"},
 	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},
 
 	// Records, RPC bodies, cached values, and Lua's cmsgpack.
-	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache", "internal/server/redis/script"},
+	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache", "module/redis/internal/resp/script"},
 }
 
 // edge is an import. Packages of the main module are named by their directory, and others by their import path.

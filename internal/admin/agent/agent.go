@@ -148,10 +148,7 @@ func (a *Agent) tenantUse(_ context.Context, about Subject) (use Use, err error)
 	use.Counted = !a.Traffic.Shared(found.Traffic)
 	if use.Counted {
 		use.Requests, use.Errors = found.Traffic.Total()
-		commands := &found.Traffic.Redis
-		use.Requests += commands.Latency.Read().Count
-		use.Errors += commands.Failed.Load()
-		use.Limited = found.Traffic.Limited.Load() + commands.Limited.Load()
+		use.Limited = found.Traffic.Limited.Load()
 		for _, source := range a.Sources {
 			if source.Use != nil {
 				source.Use(found.Name, &use)

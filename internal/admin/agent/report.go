@@ -26,7 +26,7 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	r := Report{
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead, Delays: a.Cluster.Delays(),
 		Samples: a.vitals.After(after), Day: a.vitals.DayAfter(after), Problems: ActiveProblems(a.Problems),
-		Usage: describeUsage(a.Records.Quotas.Tenants()), Unsupported: a.Traffic.Unsupported.Counts(),
+		Usage: describeUsage(a.Records.Quotas.Tenants()),
 	}
 	if a.LogLevel != nil {
 		r.LogLevel = a.LogLevel.String()
@@ -56,8 +56,6 @@ func (a *Agent) counts() vitals.Counts {
 		}
 	}
 	for _, t := range a.Traffic.Tenants() {
-		c.Requests = c.Requests.With(t.Redis.Latency.Read())
-		c.Errors += t.Redis.Failed.Load()
 		hits := t.Cache.Hits.Load()
 		c.Hits += hits
 		c.Reads += hits

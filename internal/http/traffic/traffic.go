@@ -29,7 +29,6 @@ const (
 type Tenant struct {
 	Name    string
 	Cache   Cache
-	Redis   Commands
 	Limited atomic.Uint64 // requests rejected by a tenant limit
 
 	listeners [len(Listeners)]counts
@@ -64,8 +63,6 @@ type Counts struct {
 
 // Meter holds a node's per-tenant request metrics.
 type Meter struct {
-	Unsupported Unsupported
-
 	none, others *Tenant
 	tracer       trace.Tracer // nil if disabled; see TraceWith
 	log          *AccessLog   // nil if disabled; see LogTo
@@ -77,7 +74,7 @@ type Meter struct {
 
 // New returns a meter.
 func New() *Meter {
-	others := &Tenant{Name: Others, Redis: Commands{Shared: true}}
+	others := &Tenant{Name: Others}
 	return &Meter{none: &Tenant{Name: NoTenant}, others: others, named: map[string]*Tenant{}}
 }
 

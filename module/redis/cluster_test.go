@@ -1,0 +1,151 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/record/quota"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/netsim"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// A timeout of a confirmation, a stream or a query would take at least a second.
+func TestNodesWithoutThePortDelayNothing(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		const always = "replication=always"
+		a, b := s.start(3, serving, always), s.start(4, serving, always)
+		s.await(a, b)
+		writer, reader, subscriber := a.connect(), b.connect(), b.connect()
+		writer.expect("SET k hot", "OK")
+		reader.expect("GET k", "hot")
+		program, idle := s.start(1, plain, always), s.start(2, portless, always) // both warm up from a and b
+		s.await(a, b, program, idle)
+		warm := s.logs.FilterMessage("warmed up the near cache").FilterField(zap.Bool("complete", true))
+		if warm.Len() < 2 {
+			t.Errorf("%d nodes have warmed up, want both new ones", warm.Len())
+		}
+
+		began := time.Now()
+		subscriber.expect("SUBSCRIBE news", "subscribe news 1")
+		writer.expect("PUBSUB NUMSUB news", "news 1")
+		writer.do("PUBLISH news hello")
+		if got := show(subscriber.Receive()); got != "message news hello" {
+			t.Errorf("the subscriber received %q, want the message", got)
+		}
+		for _, value := range []string{"1", "2", "3"} {
+			writer.expect("SET k "+value, "OK")
+			reader.expect("GET k", value)
+		}
+		writer.expect("FLUSHDB", "OK")
+		reader.expect("EXISTS k", "0")
+		writer.expect("SET k v", "OK")
+		evictAll := quota.Reclaim{Tenant: proto.DefaultTenant, Policy: quota.AllKeysLRU}
+		if usage, err := idle.port.reclaim(t.Context(), evictAll); err != nil || usage[quota.Cache] == 0 {
+			t.Errorf("reclaim() without a port = %v, %v, want no eviction", usage, err)
+		}
+		if usage, err := a.port.reclaim(t.Context(), evictAll); err != nil || usage[quota.Cache] != 0 {
+			t.Errorf("reclaim() = %v, %v, want all keys evicted", usage, err)
+		}
+		if took := time.Since(began); took > 100*oneWay {
+			t.Errorf("the commands took %v, want no wait for a timeout", took)
+		}
+
+		if _, peers := a.port.topology(); len(peers) != 1 {
+			t.Errorf("Sentinel lists the peers %v, want only n4", peers)
+		}
+		time.Sleep(30 * time.Second)
+		if got := s.logs.FilterFieldKey("problem").All(); len(got) > 0 {
+			t.Errorf("problems = %v, want none", got)
+		}
+	})
+}
+
+func TestUsageIsMeasuredByANodeWithTheModule(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		all := []*member{s.start(1, plain), s.start(2, portless), s.start(3, serving)}
+		s.await(all...)
+		all[2].connect().expect("SET k v", "OK")
+		time.Sleep(30 * time.Second)
+		for _, m := range all {
+			metrics := m.metrics()
+			reports := strings.Contains(metrics, "klatch_store_usage_bytes{")
+			counted := strings.Contains(metrics, `klatch_store_usage_bytes{class="redis",tenant="default"} 130`)
+			if want := m.Name() == "n2"; reports != want || counted != want {
+				t.Errorf("%s reports usage: %t, with the key: %t, want %t", m.Name(), reports, counted, want)
+			}
+		}
+	})
+}
+
+func TestKeyspaceEventsCrossNodesWithoutReplication(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		const channel = "__keyevent@0__:expired"
+		a := s.alone("replication=off")
+		writer := a.connect()
+		writer.expect("CONFIG SET notify-keyspace-events Ex", "OK")
+		b := s.start(2, serving, "replication=off")
+		s.await(a, b)
+		subscriber := b.connect()
+		subscriber.expect("SUBSCRIBE "+channel, "subscribe "+channel+" 1")
+		writer.expect("PUBSUB NUMSUB "+channel, channel+" 1")
+		writer.expect("SET k v EX 1", "OK")
+		if got := show(subscriber.Receive()); got != "message "+channel+" k" {
+			t.Errorf("the subscriber received %q, want the event for k", got)
+		}
+		time.Sleep(time.Second)
+		subscriber.expect("PING", "pong ") // and no second event
+	})
+}
+
+// The reply takes as long as the invalidation, so a client that has it cannot read the old value anywhere.
+func TestAsyncInvalidationLeavesBeforeTheReply(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		const async = "redis.consistency=*=async"
+		a, b := s.start(1, serving, async, "replication=off"), s.start(2, serving, async, "replication=off")
+		s.await(a, b)
+		writer, reader := a.connect(), b.connect()
+		for i := range 25 {
+			began := time.Now()
+			writer.expect(fmt.Sprint("SET k ", i), "OK")
+			if waited := time.Since(began); waited >= oneWay {
+				t.Fatalf("write %d took %v, want no wait for the peer", i, waited)
+			}
+			time.Sleep(oneWay)
+			synctest.Wait()
+			reader.expect("GET k", fmt.Sprint(i))
+		}
+	})
+}
+
+func TestIsolatedNodeStopsServingKeysAndInvalidatesTrackers(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}
+		s.await(all...)
+		reader := all[2].connect()
+		reader.expect("SET cached v", "OK")
+		var notified atomic.Bool
+		tracker := all[2].port.values.NewTracker(func([]string) { notified.Store(true) })
+		defer tracker.Close()
+		tracker.Track(0, []byte("cached"))
+		time.Sleep(10 * time.Second)
+		if notified.Load() {
+			t.Error("got an invalidation in a healthy cluster, want none")
+		}
+		s.network.Freeze(netsim.Addr(3))
+		all[2].Inject(anyMethod, fake.Fail(store.ErrUnavailable))
+		time.Sleep(cluster.MaxLag)
+		if !notified.Load() {
+			t.Error("got no invalidation within the staleness bound, want one")
+		}
+		reader.expect("GET cached", "-TRYAGAIN")
+	})
+}

@@ -1,0 +1,72 @@
+package resp
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/store/memory"
+)
+
+// Each node misses the writes of a third one, so an entry that is served when it should not be changes the replies.
+func TestPipelinedGetsMatchSingleGets(t *testing.T) {
+	writes := []string{
+		"set %s short", "set %s other", "set %s expiring ex 20", "set %s lock nx ex 500", "hset %s f 1", "del %s",
+		"set %s " + strings.Repeat("m", flushBytes/4), "set %s " + strings.Repeat("l", flushBytes),
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s, random := memory.New(memory.Options{}), rand.New(rand.NewPCG(1, 2))
+		t.Cleanup(func() { s.Close() })
+		node := func(writer uint64) *testClient {
+			c := connect(t, startOn(t, s, writer, ""))
+			_ = c.net.SetDeadline(time.Now().Add(time.Hour))
+			return c
+		}
+		writer, pipelined, single := node(1), node(2), node(3)
+		key := func() string { return fmt.Sprint("k", random.IntN(8)) }
+		for round := range 100 {
+			write := fmt.Sprintf(writes[random.IntN(len(writes))], key())
+			if round%25 == 24 {
+				write = "flushdb"
+			}
+			writer.pipeline(write)
+			time.Sleep(7 * time.Second)
+			commands, want := make([]string, 2+random.IntN(40)), ""
+			for i := range commands {
+				if commands[i] = "get " + key(); random.IntN(20) == 0 {
+					commands[i] = "strlen " + key()
+				}
+				want += single.pipeline(commands[i])
+			}
+			if got := pipelined.pipeline(strings.Join(commands, "; ")); got != want {
+				t.Fatalf("round %d, %q: got %.200q, want %.200q", round, commands, got, want)
+			}
+		}
+	})
+}
+
+func TestPipelinedGetsShareFlushLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		t.Cleanup(func() { s.Close() })
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(values.Close)
+		c := connect(t, start(t, "", func(o *Options) { o.Values = values }))
+		c.expect("set a 1", "+OK")
+		before := engine.Stats().Hits
+		c.expect(strings.Repeat("get a; ", 31)+"get a", strings.Repeat("$1 | 1 | ", 31)+"$1 | 1")
+		if got := engine.Stats().Hits - before; got != 32+2 {
+			t.Errorf("32 GETs had %d cache hits, want one for each key and one for each of two batches", got)
+		}
+	})
+}

@@ -1,0 +1,214 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+
+	"klatch/module/redis/internal/keyspace"
+)
+
+var hashCommands = []command{
+	{"hget", 3, hget, reads},
+	{"hmget", -3, hmget, reads},
+	{"hgetall", 2, hgetall, reads},
+	{"hkeys", 2, hkeys, reads},
+	{"hvals", 2, hvals, reads},
+	{"hscan", -3, scanMembers(keyspace.HashValue), reads},
+	{"hlen", 2, hlen, reads},
+	{"hexists", 3, hexists, reads},
+	{"hstrlen", 3, hstrlen, reads},
+	{"hrandfield", -2, hrandfield, reads},
+	{"hset", -4, hset, writes},
+	{"hmset", -4, hset, writes},
+	{"hsetnx", 4, hsetnx, writes},
+	{"hdel", -3, hdel, writes},
+	{"hincrby", 4, hincrby, writes},
+	{"hincrbyfloat", 4, hincrbyfloat, writes},
+}
+
+// fields holds alternating names and values, such as arguments or the stored scripts.
+type fields [][]byte
+
+// index returns the position of name in f, or -1.
+func (f fields) index(name []byte) int {
+	for i := 0; i < len(f); i += 2 {
+		if bytes.Equal(f[i], name) {
+			return i
+		}
+	}
+	return -1
+}
+
+// get returns the value of a field, or nil if there is none.
+func (f fields) get(name []byte) []byte {
+	if i := f.index(name); i >= 0 {
+		return f[i+1]
+	}
+	return nil
+}
+
+// all iterates over the names and values.
+func (f fields) all(yield func(name, text []byte) bool) {
+	for len(f) > 1 && yield(f[0], f[1]) {
+		f = f[2:]
+	}
+}
+
+// with sets a field. It modifies f, so the caller must pass a copy.
+func (f fields) with(name, text []byte) fields {
+	text = append([]byte{}, text...)
+	if i := f.index(name); i >= 0 {
+		f[i+1] = text
+		return f
+	}
+	return append(f, append([]byte{}, name...), text)
+}
+
+// fieldsOf returns the fields of an internal hash, which may be nil. The result is shared and must not be modified.
+func fieldsOf(v *keyspace.Value) fields {
+	if v == nil {
+		return nil
+	}
+	return v.Members
+}
+
+func newHash(f fields) *keyspace.Value { return &keyspace.Value{Type: keyspace.HashValue, Members: f} }
+
+// hash returns the hash at the command's key.
+func (c *call) hash() *collection { return c.collection(c.args[0], keyspace.HashValue) }
+
+func hget(c *call)    { c.out.textOrNull(c.hash().Field(c.args[1])) }
+func hlen(c *call)    { c.out.count(c.hash().Len()) }
+func hexists(c *call) { c.out.truth(c.hash().Field(c.args[1]) != nil) }
+func hstrlen(c *call) { c.out.count(len(c.hash().Field(c.args[1]))) }
+
+func hmget(c *call) {
+	h := c.hash()
+	c.out.array(len(c.args) - 1)
+	for _, name := range c.args[1:] {
+		c.out.textOrNull(h.Field(name))
+	}
+}
+
+func hgetall(c *call) {
+	h := c.hash()
+	c.out.mapping(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Key)
+		c.out.bulk(field.Data)
+	}
+}
+
+func hkeys(c *call) {
+	h := c.hash()
+	c.out.array(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Key)
+	}
+}
+
+func hvals(c *call) {
+	h := c.hash()
+	c.out.array(h.Len())
+	for field := range h.Fields(0, h.Len()) {
+		c.out.bulk(field.Data)
+	}
+}
+
+// hrandfield replies with one field name, or with an array if a count is given. A negative count allows duplicates.
+func hrandfield(c *call) {
+	h := c.hash()
+	if len(c.args) == 1 {
+		if chosen := c.randomFields(h, 1); len(chosen) == 0 {
+			c.out.null()
+		} else {
+			c.out.bulk(chosen[0])
+		}
+		return
+	}
+	count, values := c.integer(c.args[1]), len(c.args) == 3 && is(c.args[2], "withvalues")
+	if len(c.args) > 2 && !values {
+		c.fail(errSyntax)
+	}
+	c.out.fields(c.randomFields(h, count), values)
+}
+
+func (c *call) randomFields(h *collection, count int64) (chosen fields) {
+	bytes := 0
+	for rank := range c.randomRanks(h.Len(), count) {
+		for field := range h.Fields(rank, rank+1) {
+			chosen = append(chosen, field.Key, field.Data)
+			bytes = bytes + len(field.Key) + len(field.Data)
+		}
+		if count < 0 && bytes > maxResult {
+			c.fail(errRange)
+		}
+	}
+	return chosen
+}
+
+// fields writes an array of fields, with or without their values.
+func (r *reply) fields(f fields, values bool) {
+	if values && !r.resp3 {
+		r.array(len(f))
+		r.bulks(f)
+		return
+	}
+	r.array(len(f) / 2)
+	for pair := range slices.Chunk(f, 2) {
+		if values {
+			r.array(2)
+			r.bulks(pair)
+		} else {
+			r.bulk(pair[0])
+		}
+	}
+}
+
+// hset implements HSET and HMSET.
+func hset(c *call) {
+	pairs := c.pairs(c.args[1:])
+	h := c.hash()
+	added := 0
+	for name, text := range pairs {
+		if h.SetField(name, text) {
+			added++
+		}
+	}
+	if c.name == "hset" {
+		c.out.count(added)
+	} else {
+		c.out.ok()
+	}
+}
+
+func hsetnx(c *call) {
+	if h := c.hash(); c.proceedIf(h.Field(c.args[1]) == nil) {
+		h.SetField(c.args[1], c.args[2])
+	}
+}
+
+func hdel(c *call) {
+	h, deleted := c.hash(), 0
+	for _, name := range c.args[1:] {
+		if h.DeleteField(name) {
+			deleted++
+		}
+	}
+	c.out.count(deleted)
+}
+
+func hincrby(c *call) {
+	by, h := c.integer(c.args[2]), c.hash()
+	h.SetField(c.args[1], c.addInteger(h.Field(c.args[1]), by, errorReply("ERR hash value is not an integer")))
+}
+
+func hincrbyfloat(c *call) {
+	by := c.float(c.args[2], errNotFloat)
+	if by.IsInf() {
+		c.failf("ERR value is NaN or Infinity")
+	}
+	h := c.hash()
+	old := c.float(h.Field(c.args[1]), errorReply("ERR hash value is not a float"))
+	h.SetField(c.args[1], c.addFloats(old, by))
+}

@@ -1,0 +1,462 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/budget"
+	"klatch/internal/record"
+	"klatch/internal/record/quota"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/store"
+)
+
+const (
+	// commandTimeout is the timeout for one pipeline; see limitTime.
+	commandTimeout = 10 * time.Second
+	// writeTimeout bounds how long a client may take to read its replies.
+	writeTimeout = 30 * time.Second
+	// maxPipeline is the maximum number of commands per unit of work.
+	maxPipeline = 1000
+	// keptBytes is the largest buffer that a connection retains for reuse.
+	keptBytes = budget.Small
+	// flushBytes is the buffered reply size that triggers a flush in mid-pipeline. It leaves room for a small reply,
+	// which therefore never needs the budget.
+	flushBytes = budget.Small / 2
+	// loginTimeout is how long a connection may stay unauthenticated.
+	loginTimeout = 30 * time.Second
+)
+
+// connection is a client connection, owned by the goroutine that runs serve.
+type connection struct {
+	server *Server
+	net    net.Conn
+	id     int64
+	reader reader
+	out    reply
+
+	values   *keyspace.Manager // nil until the client authenticates
+	grant    Grant             // nil if the client has not sent a password
+	database int
+	purpose  purpose
+	closing  bool // the client sent QUIT or stopped reading replies
+
+	pipeline  []request
+	arguments [][]byte // backs the arguments of all commands in pipeline
+
+	multi        *transaction // non-nil after MULTI
+	watched      []watched
+	watchedBytes int
+	queued       budget.Reservation // covers multi and watched
+	scripting    budget.Reservation // covers the running script
+	stall        *time.Timer        // see watchStall; nil if stopped
+
+	ctx      context.Context // see limitTime
+	cancel   context.CancelFunc
+	limited  time.Time
+	watchdog watchdog
+	reading  call // reused by read-only commands to avoid allocation
+
+	info     atomic.Pointer[clientInfo]
+	began    time.Time
+	tracking tracking
+	usage    usage
+	php      phpLock
+
+	subscribed subscriptions
+	mailbox    mailbox
+}
+
+func newConnection(s *Server, accepted net.Conn) *connection {
+	c := &connection{server: s, net: accepted, began: time.Now(), cancel: func() {}}
+	c.id = s.IDBase + s.lastID.Add(1)
+	c.reader.source, c.out.streams = accepted, true
+	for _, held := range c.reservations() {
+		held.Budget = s.Buffers
+	}
+	c.watchdog.start(func() bool { return s.peerClosed(accepted) })
+	c.initialize()
+	return c
+}
+
+// wake interrupts the connection's current or next read. It may be called from any goroutine.
+func (c *connection) wake() { _ = c.net.SetReadDeadline(time.Now()) }
+
+// serve processes commands until the connection closes.
+func (c *connection) serve() {
+	defer c.net.Close()
+	defer c.mailbox.discard(true)
+	defer c.endPushes()
+	defer c.releaseMemory()
+	defer func() {
+		if p := recover(); p != nil { // a panic in one command must not crash the node
+			c.server.Logger.Error("panic in a Redis command", zap.Any("panic", p), zap.Stack("stack"))
+		}
+	}()
+	defer c.watchdog.stop()
+	if c.values == nil {
+		defer time.AfterFunc(loginTimeout, func() {
+			if c.info.Load().space == "" {
+				c.net.Close()
+			}
+		}).Stop()
+	} else {
+		c.server.unauthenticated.Remove(c.net)
+	}
+	for c.allowed() {
+		c.limitTime(time.Now())
+		c.writePushes()
+		err := c.process()
+		c.watchdog.idle()
+		stopping := c.server.closed.Load() // read first, so that the pushes from before Close are sent
+		c.writePushes()
+		c.flush()
+		switch {
+		case c.closing, stopping, c.watchdog.ctx.Err() != nil:
+			return
+		case err == nil:
+			continue
+		case err != errIncomplete:
+			return
+		}
+		c.park()
+		if err := c.receive(); errors.Is(err, os.ErrDeadlineExceeded) {
+			// Other goroutines set closed or queue a push, and then call wake.
+			_ = c.net.SetReadDeadline(time.Time{})
+		} else if err != nil {
+			return
+		}
+	}
+}
+
+// allowed reports whether the client's credentials still grant access to the same keyspace.
+func (c *connection) allowed() bool {
+	if c.grant == nil {
+		return true
+	}
+	now := c.grant()
+	if now == nil || now.Space() != c.values.Space() {
+		return false
+	}
+	c.values = now // pick up changes to the tenant's settings
+	return true
+}
+
+// flush sends the buffered replies, and releases their memory.
+func (c *connection) flush() {
+	if len(c.out.buf) == 0 && !c.out.held.Held() {
+		return
+	}
+	c.watchdog.idle() // waiting for a slow reader is not a slow command
+	if c.out.sendTo(c.net) != nil {
+		c.closing = true
+	}
+}
+
+// limitTime sets the context for the next commands and the write deadline for their replies. Per-command timers would
+// cost more than a GET, so they are reused for up to commandTimeout.
+func (c *connection) limitTime(now time.Time) {
+	if c.ctx == nil || now.Sub(c.limited) > commandTimeout {
+		c.cancel()
+		c.ctx, c.cancel = context.WithDeadline(c.watchdog.ctx, now.Add(2*commandTimeout))
+		c.limited = now
+		_ = c.net.SetWriteDeadline(now.Add(2*commandTimeout + writeTimeout))
+	}
+}
+
+// process runs the buffered commands. It returns errIncomplete if it needs more input; any other error is fatal to the
+// connection.
+func (c *connection) process() error {
+	defer func() { clear(c.arguments); c.pipeline, c.arguments = c.pipeline[:0], c.arguments[:0] }()
+	defer c.usage.flush()
+	for count := 0; !c.closing && count < maxPipeline && !c.out.full(); count++ {
+		begin := len(c.arguments)
+		args, err := c.reader.next(c.arguments)
+		if err != nil {
+			if c.runPipeline(err == errIncomplete) {
+				return nil // the wait may have read more commands
+			}
+			if err != errIncomplete {
+				c.out.failure(errorReply("ERR " + err.Error()))
+			}
+			return err
+		}
+		c.arguments = args
+		c.stopStall()
+		c.countCommand()
+		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
+		c.endCaching(args[begin])
+	}
+	c.run()
+	return nil
+}
+
+// dispatch handles one command. Data commands are queued in the pipeline until the next call to run.
+func (c *connection) dispatch(name []byte, args [][]byte) {
+	if n := string(lower(name)); n == "post" || n == "host:" {
+		c.refuseHTTP()
+		return
+	}
+	r := request{commands[string(name)], args}
+	switch err := c.admit(name, r); {
+	case err != nil:
+		c.refuse(err)
+	case c.multi != nil && !r.has(immediate):
+		c.queue(r)
+	case r.has(standalone | lists):
+		c.run()
+		if c.out.full() {
+			c.flush()
+		}
+		c.watchdog.next()
+		c.runStandalone(r)
+	default:
+		c.server.monitors.publish(c, r)
+		c.pipeline = append(c.pipeline, r)
+	}
+}
+
+// admit returns the reason to refuse a request, or nil. r.command is nil if name is unknown.
+func (c *connection) admit(name []byte, r request) error {
+	if c.values == nil && !r.isPublic() {
+		return errNoAuth
+	}
+	if c.values != nil && (r.command == nil || r.has(container)) {
+		c.noteUnknown(name, r)
+	}
+	if r.command == nil {
+		if omitted[string(name)] {
+			return errUnsupported(string(name))
+		}
+		return errUnknown(name, r.args)
+	}
+	if err := r.check(); err != nil {
+		return err
+	}
+	if c.multi != nil && (r.name == "monitor" || r.logsIn()) { // other clients may be waiting on the transaction
+		return errorReply("ERR Command not allowed inside a transaction")
+	}
+	if err := c.admitSubscriber(r); err != nil {
+		return err
+	}
+	if !r.has(unlimited) && !c.usage.admit() {
+		return errRate
+	}
+	return nil
+}
+
+// refuseHTTP closes a connection that received an HTTP request. This blocks cross-protocol attacks: a web page can make
+// a browser send a request, even to a loopback address, with Redis commands in its body.
+func (c *connection) refuseHTTP() {
+	c.server.Logger.Warn("rejected an HTTP request on the Redis port; possible cross-protocol attack",
+		zap.Stringer("from", c.net.RemoteAddr()))
+	c.pipeline, c.closing = c.pipeline[:0], true
+}
+
+// runStandalone runs a command outside any unit of work.
+func (c *connection) runStandalone(r request) {
+	made, begin := &call{connection: c, request: r}, len(c.out.buf)
+	c.php.observe(r)
+	if c.watchdog.ctx.Err() != nil {
+		made.err = errStopped
+	} else {
+		r.handler(made)
+	}
+	made.fail(c.out.err)
+	if made.err != nil {
+		c.out.truncate(begin)
+		c.writeError(made.err)
+	}
+}
+
+// refuse rejects a command with err. Inside MULTI, it also makes EXEC fail.
+func (c *connection) refuse(err error) {
+	c.run()
+	if c.multi != nil {
+		c.multi.failed = true
+	}
+	c.writeError(err)
+}
+
+// run executes the queued pipeline.
+func (c *connection) run() { c.runPipeline(false) }
+
+// runPipeline is like run, and reports whether it has waited for a lock. That reads from the connection, so it happens
+// only if last is set, which means that no parsed command follows.
+func (c *connection) runPipeline(last bool) (waited bool) {
+	if len(c.pipeline) == 0 {
+		return false
+	}
+	began, rest := time.Now(), c.pipeline
+	defer c.server.slowlog.add(began, c, rest[0])
+	c.pipeline = c.pipeline[:0]
+	alone, begin := last && len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
+	if refused := c.write(began, rest); refused != nil && alone {
+		c.awaitLock(rest[0], refused, begin)
+		return true
+	}
+	return false
+}
+
+// write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock
+// that the last command failed to acquire, if any.
+func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Value) {
+	singly := 0 // commands to run before the next batch, so that a miss does not repeat the lookups of the other keys
+	for first := true; len(rest) > 0; first = false {
+		if !first && c.out.full() {
+			c.flush()
+		}
+		c.watchdog.next()
+		if rest[0].has(writes) || rest[0].severalKeys() {
+			var done int
+			done, refused = c.writeTogether(rest)
+			rest = rest[done:]
+			now = time.Now()
+			continue
+		}
+		c.reading = call{connection: c, request: rest[0], now: now}
+		if singly == 0 {
+			done, tried := c.reading.getCached(rest)
+			rest, singly = rest[done:], tried-done
+			if done > 0 {
+				continue
+			}
+		}
+		singly = max(singly-1, 0)
+		if err := c.reading.execute(); c.out.awaitRoom(c.ctx, err) {
+			now = time.Now()
+			continue
+		} else if errors.Is(err, errNeedsUnit) {
+			c.writeTogether(rest[:1])
+			now = time.Now()
+		} else if err != nil {
+			c.writeError(err)
+		}
+		rest = rest[1:]
+	}
+	return refused
+}
+
+// writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
+func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.Value) {
+	begin := len(c.out.buf)
+	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+		c.out.truncate(begin)
+		for done = 0; done < len(rest) && !u.Full() && (done == 0 || !c.out.full()); done++ {
+			made, mark := c.newCall(u, rest[done]), len(c.out.buf)
+			if err := made.execute(); err != nil {
+				done++
+				return err
+			}
+			if made.unsaved && done > 0 {
+				c.out.truncate(mark)
+				return nil
+			}
+			refused = made.refused
+			if made.has(isolated) {
+				u.Isolate()
+			} else if made.severalKeys() {
+				u.MultiKey()
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		return done, refused
+	}
+	c.out.truncate(begin)
+	tooLarge := isTooLarge(err) || errors.Is(err, budget.ErrExhausted)
+	name := rest[0].name
+	deletes := name == "del" || name == "unlink"
+	switch {
+	// Pipelined commands may belong to unrelated requests, so only the one that is refused may fail.
+	case (tooLarge || quota.Refused(err) || onUnavailableShard(err)) && done > 1:
+		return c.writeTogether(rest[:done/2])
+	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
+	case done > 1 && isScriptLimit(err):
+		if before, _ := c.writeTogether(rest[:done-1]); before < done-1 {
+			return before, nil
+		}
+		c.writeError(err)
+	case c.out.awaitRoom(c.ctx, err):
+		return c.writeTogether(rest[:1])
+	case name == "mget" && (errors.Is(err, budget.ErrExhausted) || errors.Is(err, errReplyTooLarge)):
+		c.streamValues(rest[0], err)
+	case tooLarge && deletes:
+		c.deleteInParts(rest[0], store.PortableChanges)
+	case errors.Is(err, store.ErrNoSpace) && deletes && len(rest[0].args) > 1:
+		c.deleteInParts(rest[0], 1) // a transaction needs space
+	default:
+		for range done {
+			c.writeError(err)
+		}
+	}
+	return done, nil
+}
+
+// onUnavailableShard reports whether a write was not applied because the shard of one of its keys is unavailable.
+func onUnavailableShard(err error) bool {
+	return errors.Is(err, store.ErrPartial) && errors.Is(err, store.ErrUnavailable) &&
+		!errors.Is(err, record.ErrOutcomeUnknown)
+}
+
+// deleteInParts executes, in chunks of size keys, a DEL with too many keys for one transaction, or too much data for
+// the memory that is left. Libraries send these to clear a cache.
+func (c *connection) deleteInParts(r request, size int) {
+	var all, deleted int
+	for rest := r.args; len(rest) > 0; {
+		part := rest[:min(size, len(rest))]
+		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+			made := c.newCall(u, r)
+			deleted = made.delete(part)
+			u.EndCommand(false)
+			return made.err
+		})
+		if errors.Is(err, budget.ErrExhausted) && len(part) > 1 {
+			c.out.truncate(len(c.out.buf))
+			size = len(part) / 2
+			continue
+		}
+		if err != nil {
+			c.writeError(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
+			return
+		}
+		all, rest = all+deleted, rest[len(part):]
+	}
+	c.out.count(all)
+}
+
+// newCall starts a command in unit.
+func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
+	unit.Writing(r.has(writes))
+	unit.By(c.tracking.author())
+	return &call{connection: c, request: r, unit: unit, now: unit.Now}
+}
+
+// execute runs a data command. Redis-level errors are written as replies; others, such as store failures, are returned.
+// A returned error may leave the command half-applied, so the caller must not commit the unit of work.
+func (c *call) execute() error {
+	begin := len(c.out.buf)
+	c.php.observe(c.request)
+	c.handle()
+	if err := c.out.reserve(0); err != nil {
+		c.err = err
+	}
+	if c.err == nil {
+		return nil
+	}
+	c.out.truncate(begin)
+	if resp, ok := errors.AsType[errorReply](c.err); ok {
+		c.out.failure(resp)
+		return nil
+	}
+	return c.err
+}

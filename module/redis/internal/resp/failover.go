@@ -1,0 +1,121 @@
+package resp
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/module/redis/internal/keyspace/pubsub"
+)
+
+const (
+	// failoverInterval is how often a server looks for nodes that are no longer ready.
+	failoverInterval = 250 * time.Millisecond
+	// peerDelay postpones announcing a peer until the clients that noticed its failure themselves have reconnected.
+	// ioredis 5 closes for good if +switch-master arrives while it is looking for a master.
+	peerDelay = time.Second
+	// listedMaster is the name that SENTINEL MASTERS lists. The other queries accept any name.
+	listedMaster = "mymaster"
+	// A server remembers maxMasterNames names for each tenant, of at most maxMasterName bytes.
+	maxMasterNames = 16
+	maxMasterName  = 128
+)
+
+// failover is the state behind a Sentinel's announcements.
+type failover struct {
+	mu    sync.Mutex          // guards the fields below
+	inUse map[string]seenNode // by ID: the nodes that have been ready, and have not been announced since
+	names map[string][]string // by tenant space: the master names in queries, least recent first
+}
+
+// seenNode is a node, and when it was last ready.
+type seenNode struct {
+	Node
+	at time.Time
+}
+
+// remember records a master name, because clients ignore the announcements for other names.
+func (f *failover) remember(space string, name []byte) {
+	if space == "" || len(name) > maxMasterName || !isWord(string(name)) {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	names := slices.DeleteFunc(f.names[space], func(known string) bool { return known == string(name) })
+	f.names[space] = append(names[max(0, len(names)+1-maxMasterNames):], string(name))
+}
+
+// WatchNodes announces failovers to Sentinel clients until ctx is done.
+func (s *Server) WatchNodes(ctx context.Context) {
+	for err := error(nil); err == nil; err = clock.Sleep(ctx, failoverInterval) {
+		s.announceFailovers()
+	}
+}
+
+// announceFailovers tells this node's subscribers about each node that is no longer ready, as soon as there is another
+// to use. That includes peers: Jedis leaves a failed master only when a surviving Sentinel says so.
+func (s *Server) announceFailovers() {
+	f := &s.failover
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	self, peers := s.Topology()
+	next, _ := master(self, peers)
+	if !next.Ready {
+		return
+	}
+	for _, n := range append(peers, self) {
+		if n.Ready {
+			f.inUse[n.ID] = seenNode{n, time.Now()}
+		}
+	}
+	var lost []Node
+	for id, n := range f.inUse {
+		if id == self.ID && !self.Ready || time.Since(n.at) > peerDelay {
+			lost = append(lost, n.Node)
+			delete(f.inUse, id)
+		}
+	}
+	if len(lost) == 0 {
+		return
+	}
+	for _, c := range s.clients() {
+		info := c.info.Load()
+		if info.subscriptions[pubsub.Channel]+info.subscriptions[pubsub.Pattern] == 0 {
+			continue
+		}
+		names := append([]string{listedMaster}, f.names[info.space]...)
+		slices.Sort(names)
+		names = slices.Compact(names)
+		for _, old := range lost {
+			c.push(0, func() { c.writeFailover(names, old, next) })
+		}
+	}
+}
+
+// writeFailover writes the events of a failover that the client has subscribed to. They bypass the hub, because this
+// node's address may depend on the connection. node-redis reacts to +sdown, and the others to +switch-master.
+func (c *connection) writeFailover(names []string, old, next Node) {
+	address := func(n Node) string {
+		host, port := c.resolve(n).hostPort()
+		return " " + host + " " + port
+	}
+	write := func(channel, text string) {
+		m := pubsub.Message{Channel: channel, Payload: []byte(text)}
+		if c.subscribed.names[pubsub.Channel][channel] {
+			c.writeMessage(m)
+		}
+		for pattern := range c.subscribed.names[pubsub.Pattern] {
+			if keyspace.MatchContext(c.ctx, []byte(pattern), []byte(channel)) {
+				m.Kind, m.Pattern = pubsub.Pattern, pattern
+				c.writeMessage(m)
+			}
+		}
+	}
+	for _, name := range names {
+		write("+sdown", "master "+name+address(old))
+		write("+switch-master", name+address(old)+address(next))
+	}
+}

@@ -1,0 +1,129 @@
+package resp
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRefusedSetWaitsOnlyForLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		for _, each := range []struct {
+			name, held, option, offered string
+			age, want                   time.Duration
+		}{
+			{"phpredis_LOCK", "web1|17", "nx", "web2|4", 2 * time.Second, lockRetryWindow},
+			{"redsync lock", "q3/Zk+1w==", "nx", "7Hh0aa/b==", 0, lockRetryWindow},
+			{"old lock", "c0ffee", "nx", "facade", 2 * time.Second, 0},
+			{"pickle", "\x80\x05K\x01.", "nx", "\x80\x05K\x02.", 0, 0},
+			{"integer", "1", "nx", "2", 0, 0},
+			{"JSON", `{"a":1}`, "nx", `{"a":2}`, 0, 0},
+			{"flag", "true", "nx", "true", 0, 0},
+			{"large value", strings.Repeat("a", 300), "nx", strings.Repeat("b", 300), 0, 0},
+			{"cached value", "a", "get", "b", 0, 0},
+		} {
+			c.roundTrip("set", each.name, each.held, each.option, "ex", "300")
+			time.Sleep(each.age)
+			began := time.Now()
+			got := c.roundTrip("set", each.name, each.offered, "nx", "ex", "300")
+			if took := time.Since(began); got != nil || took != each.want {
+				t.Errorf("%s: SET NX = %v after %v, want null after %v", each.name, got, took, each.want)
+			}
+		}
+	})
+}
+
+// Node.js clients share one connection, so a command can arrive while the reply to a lock attempt is delayed.
+func TestLockWaitServesCommandsThatFollow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, start(t, ""))
+		c.expect("set lock first nx px 5000", "+OK")
+		for _, each := range []struct{ before, during, want string }{
+			{"", "echo one", "$-1 | $3 | one"},
+			{"echo one\r\n", "echo " + strings.Repeat("x", 40), "$-1 | $3 | one | $40 | " + strings.Repeat("x", 40)},
+		} {
+			for _, input := range []string{"set lock second nx px 5000\r\n" + each.before, each.during + "\r\n"} {
+				if _, err := c.net.Write([]byte(input)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(lockRetryWindow / 3)
+			}
+			c.expect("", each.want)
+		}
+	})
+}
+
+// session_destroy unlocks, and then deletes. Wherever the delete falls in the next request, the user stays logged out.
+func TestPHPLogoutIsNotUndone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		logout, next := connect(t, server), connect(t, server)
+		for i := range 10 {
+			deleteAt, selects := i%5, i >= 5
+			logout.expect("setex php 100 anna", "+OK")
+			session := "new"
+			for at, step := range []func(){
+				func() { next.expect("set php_LOCK web|2 nx px 5000", "+OK") },
+				func() {
+					if read := next.roundTrip("get", "php"); read != nil {
+						session = *read
+					}
+				},
+				func() { next.expect("get php_LOCK", "$5 | web|2") },
+				func() { next.expect("setex php 100 "+session, "+OK") },
+				func() { next.expect("del php_LOCK", ":1") },
+			} {
+				if at == deleteAt {
+					logout.expect("del php", ":1")
+				}
+				if selects {
+					next.expect("select 0", "+OK")
+				}
+				step()
+			}
+			if session == "new" {
+				logout.expect("get php", "$3 | new")
+			} else {
+				logout.expect("exists php", ":0")
+			}
+		}
+	})
+}
+
+func TestPHPLockKeepsOtherSaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, other := connect(t, server), connect(t, server)
+		database := 0
+		for name, between := range map[string]func(){
+			"expiry": func() { time.Sleep(2 * time.Second) },
+			"old expiry": func() { // the store has removed the record
+				time.Sleep(time.Hour)
+				for _, each := range []*testClient{c, other} {
+					_ = each.net.SetDeadline(time.Now().Add(time.Minute))
+				}
+			},
+			"own delete": func() { c.expect("del php", ":1") },
+			"unlock":     func() { c.expect("del php_LOCK", ":1"); other.expect("del php", ":1") },
+			"other database": func() {
+				database++
+				c.expect(fmt.Sprint("select ", database), "+OK")
+				other.expect(fmt.Sprint("select ", database), "+OK")
+			},
+			"reread": func() { other.expect("del php", ":1"); c.expect("get php", "$-1") },
+		} {
+			other.roundTrip("del", "php_LOCK")
+			other.expect("setex php 1 old", "+OK")
+			c.expect("set php_LOCK web|2 nx px 5000", "+OK")
+			c.expect("get php", "$3 | old")
+			between()
+			c.expect("setex php 100 new", "+OK")
+			if got := other.roundTrip("get", "php"); got == nil || *got != "new" {
+				t.Errorf("after %s: the save was dropped", name)
+			}
+		}
+	})
+}

@@ -1,0 +1,125 @@
+package resp
+
+import (
+	"crypto/tls"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/budget"
+)
+
+const (
+	// maxMailbox limits the pushes that wait for one client, in bytes. It is Redis's default for subscribers.
+	maxMailbox = 32 << 20
+	// pushOverhead is the memory of a queued push besides its strings.
+	pushOverhead = 128
+	// pollInput is how long a connection that has more pushes to send waits for a command. Without it, a steady stream
+	// of pushes would keep the connection from ever reading.
+	pollInput = time.Millisecond
+)
+
+// mailbox queues the pushes that other goroutines have for a connection. The connection writes them between replies.
+type mailbox struct {
+	mu     sync.Mutex // guards the fields below
+	pushes []func()   // each writes one push to connection.out
+	bytes  int
+	held   budget.Reservation
+	parked bool // the connection is waiting for input
+	closed bool
+}
+
+// push queues write, which retains the given number of bytes. If the client has fallen too far behind, push disconnects
+// it. It returns false if the connection is closed. It may be called from any goroutine, and does not block.
+func (c *connection) push(bytes int, write func()) bool {
+	m := &c.mailbox
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return false
+	}
+	m.held.Budget = c.server.Buffers
+	m.held.Account = c.info.Load().space
+	m.bytes += pushOverhead + bytes
+	if m.bytes > maxMailbox || !m.held.Grow(m.bytes) {
+		m.closed, m.pushes = true, nil
+		m.held.Release()
+		c.logSlow()
+		c.abort()
+		return false
+	}
+	m.pushes = append(m.pushes, write)
+	if m.parked {
+		m.parked = false
+		c.wake()
+	}
+	return true
+}
+
+func (c *connection) logSlow() {
+	c.server.Logger.Warn("disconnected a Redis client that has too many unread messages",
+		zap.Stringer("client", c.net.RemoteAddr()))
+}
+
+// abort closes the socket without the TLS alert, which could block.
+func (c *connection) abort() {
+	if secured, ok := c.net.(*tls.Conn); ok {
+		secured.NetConn().Close()
+	} else {
+		c.net.Close()
+	}
+}
+
+// writePushes writes the queued pushes. The reply buffer must end with a complete reply.
+func (c *connection) writePushes() {
+	m := &c.mailbox
+	m.mu.Lock()
+	pushes, held := m.pushes, m.held
+	m.pushes, m.bytes, m.held, m.parked = nil, 0, budget.Reservation{}, false
+	m.mu.Unlock()
+	defer held.Release()
+	for _, write := range pushes {
+		if c.out.full() {
+			c.flush()
+		}
+		if c.closing {
+			return
+		}
+		begin := len(c.out.buf)
+		write()
+		if c.out.err != nil { // the client must not miss a push without noticing
+			c.out.truncate(begin)
+			c.logSlow()
+			c.closing = true
+		}
+	}
+}
+
+// park makes a push interrupt the connection's next read.
+func (c *connection) park() {
+	m := &c.mailbox
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.parked = len(m.pushes) == 0
+	if !m.parked {
+		_ = c.net.SetReadDeadline(time.Now().Add(pollInput))
+	}
+}
+
+// discard drops the queued pushes. If final is set, it also drops all later ones.
+func (m *mailbox) discard(final bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pushes, m.bytes, m.closed = nil, 0, m.closed || final
+	m.held.Release()
+}
+
+// push writes the header of a push with n elements.
+func (r *reply) push(n int) {
+	if r.resp3 {
+		r.length('>', n)
+	} else {
+		r.array(n)
+	}
+}

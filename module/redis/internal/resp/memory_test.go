@@ -1,0 +1,241 @@
+package resp
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/budget"
+	"klatch/internal/record"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/netsim"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/store/memory"
+)
+
+const overloadedReply = "-TRYAGAIN node overloaded: not enough memory for the command or its reply; command not applied"
+
+// largeText is larger than the window of a simulated connection.
+var largeText = strings.Repeat("0123456789", 50_000)
+
+// largeBulk is largeText as a bulk string, in the notation of expect.
+var largeBulk = fmt.Sprintf("$%d | %s", len(largeText), largeText)
+
+// setLarge returns a command that sets a one-letter key to largeText.
+func setLarge(key string) string {
+	return fmt.Sprintf("*3; $3; SET; $1; %s; $%d; %s", key, len(largeText), largeText)
+}
+
+// withBudget runs test on a server with a budget of 4 MiB, in which the key a is set to largeText. Afterwards, it
+// checks that the budget has been returned.
+func withBudget(t *testing.T, test func(*testing.T, *netsim.Listener, *budget.Budget)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		b := budget.New(4 << 20)
+		server := start(t, "", func(o *Options) { o.Buffers = b })
+		connect(t, server).expect(setLarge("a"), "+OK")
+		test(t, server, b)
+		time.Sleep(2 * time.Minute)
+		if used, _ := b.Stats(); used != 0 {
+			t.Errorf("%d bytes are still reserved, want 0", used)
+		}
+	})
+}
+
+// exhaust reserves all that the test tenant may hold.
+func exhaust(b *budget.Budget) (release func()) {
+	held := &budget.Reservation{Budget: b, Account: "t"}
+	for size := 0; held.Grow(size); size += 1 << 10 {
+	}
+	return held.Release
+}
+
+func TestLargeRepliesKeepTheirOrder(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		c := connect(t, server)
+		c.expect("set b 1; mget a b a; get a; ping",
+			"+OK | *3 | "+largeBulk+" | $1 | 1 | "+largeBulk+" | "+largeBulk+" | +PONG")
+		c.expect("multi; get a; incr b; exec", "+OK | +QUEUED | +QUEUED | *2 | "+largeBulk+" | :2")
+		c.expect(strings.Repeat("get a; ", 20)+"ping", strings.Repeat(largeBulk+" | ", 20)+"+PONG")
+		c.expect(`eval "return #redis.call('get', 'a')" 0`, ":500000")
+	})
+}
+
+func TestLargeStringIsNotCopied(t *testing.T) {
+	r := reply{streams: true}
+	if r.bulk([]byte(largeText)); cap(r.buf) > 100 || r.size() < len(largeText) {
+		t.Errorf("a reply of %d bytes has a buffer of %d, want at most 100", r.size(), cap(r.buf))
+	}
+}
+
+func TestExhaustedBudgetRefusesOnlyLargeCommands(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		c := connect(t, server)
+		c.expect(setLarge("x")+"; "+setLarge("y"), "+OK | +OK")
+		c.expect("set x"+largeText[:50_000]+" 1; set y"+largeText[:50_000]+" 1", "+OK | +OK")
+		synctest.Wait()
+		release := exhaust(b)
+		for _, refused := range []string{
+			setLarge("b"), "get a", "mget a a", "getdel a", "getset a 1", "exists a x y",
+			`eval "return #redis.call('get', 'a')" 0`,
+			`eval "return ('x'):rep(1e5)" 0`, `eval "` + strings.Repeat("x=1 ", 2000) + `" 0`, "keys *", "scan 0",
+			"exists" + series(" k%d", 2000), `set sess:a '{"a":0` + series(`,"%d":0`, 2000) + `}'`,
+		} {
+			c.expect("set c 1; "+refused+"; get c", "+OK | "+overloadedReply+" | $1 | 1")
+		}
+		c.expect("multi; del a; "+setLarge("b")+"; exec",
+			"+OK | +QUEUED | "+overloadedReply+" | -"+string(errAborted))
+		c.expect("multi; get a; del a; exec", "+OK | +QUEUED | +QUEUED | "+overloadedReply)
+		c.expect("watch a x y; multi; exec", "+OK | +OK | "+overloadedReply)
+		c.expect("del x y", ":2") // deletes always work
+		release()
+		c.expect("strlen a; exists b", ":500000 | :0")
+	})
+}
+
+// series concatenates format for the numbers from 0 to n-1.
+func series(format string, n int) string {
+	var text strings.Builder
+	for i := range n {
+		fmt.Fprintf(&text, format, i)
+	}
+	return text.String()
+}
+
+func TestScriptsShareTheBudget(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		const large = `eval "redis.call('incr', 'n') return #('x'):rep(1e6)" 0`
+		c := connect(t, server)
+		c.expect(large, ":1000000")
+		synctest.Wait()
+		defer exhaust(b)()
+		c.refused(large, "ERR node overloaded")
+		c.expect(`eval "return redis.call('incr', 'n')" 0`, ":2")
+	})
+}
+
+// The library's default memory has a budget of 32 MiB.
+func TestLargestValueFitsDefaultBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
+		defer engine.Close()
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer values.Close()
+		c := connect(t, start(t, "", func(o *Options) {
+			o.Buffers = budget.New(32 << 20)
+			o.Values = values
+		}))
+		bulk := fmt.Sprintf("$%d\r\n%s\r\n", 16<<20, strings.Repeat("x", 16<<20))
+		for _, step := range [][2]string{{"*3\r\n$3\r\nSET\r\n$1\r\na\r\n" + bulk, "+OK\r\n"}, {"get a\r\n", bulk}} {
+			c.write(step[0])
+			got := make([]byte, len(step[1]))
+			if _, err := io.ReadFull(c.replies, got); err != nil || string(got) != step[1] {
+				t.Fatalf("%.20q = %.60q, %v, want %.20q", step[0], got, err, step[1])
+			}
+		}
+	})
+}
+
+func (c *testClient) write(input string) {
+	c.t.Helper()
+	if _, err := io.WriteString(c.net, input); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func TestMGetStreamsAReplyLargerThanTheBudget(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		c, mget := connect(t, server), "mget"+strings.Repeat(" a", 10)+" b c"
+		c.expect("set b 1; "+mget+"; ping", "+OK | *12 | "+strings.Repeat(largeBulk+" | ", 10)+"$1 | 1 | $-1 | +PONG")
+		c.expect("mget"+strings.Repeat(" a", 10), "*10"+strings.Repeat(" | "+largeBulk, 10))
+		synctest.Wait()
+		if used, _ := b.Stats(); used != 0 {
+			t.Errorf("%d bytes are reserved after the reply, want 0", used)
+		}
+
+		c.write(mget + "\r\nset later 1\r\n")
+		time.Sleep(2 * budget.MaxWait)
+		if used, _ := b.Stats(); used < int64(len(largeText)) || used > int64(len(largeText))+budget.Small {
+			t.Errorf("a client that does not read holds %d bytes, want one value of %d", used, len(largeText))
+		}
+		other := connect(t, server)
+		other.expect("mset a new b new", "+OK")
+		if got, err := io.ReadAll(c.replies); err != nil || strings.Contains(string(got), "new") {
+			t.Errorf("the reply ended with %v after %d bytes, want a disconnect before any new value", err, len(got))
+		}
+		other.expect("exists later", ":0")
+
+		other.expect(setLarge("a"), "+OK")
+		other.expect(mget, overloadedReply) // nothing has been sent yet
+	})
+}
+
+func TestMonitorReleasesTheReadBuffer(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		connect(t, server).expect(setLarge("b")+"; monitor", "+OK | +OK")
+		synctest.Wait()
+		if used, _ := b.Stats(); used != 0 {
+			t.Errorf("%d bytes are reserved, want 0", used)
+		}
+	})
+}
+
+func TestMonitorKeepsEarlierReplies(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		for size := 1000; size < keptBytes; size += 1000 {
+			c, bulk := connect(t, server), fmt.Sprintf("$%d | %s | ", size, largeText[:size])
+			c.expect("set b "+largeText[:size], "+OK")
+			c.expect("get b; get b; get b; monitor", strings.Repeat(bulk, 3)+"+OK")
+			c.net.Close()
+		}
+	})
+}
+
+func TestConnectionRetainsNoLargeInput(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		c, long := connect(t, server), largeText[:20_000]
+		c.refused("client setname "+long, string(errLongName))
+		c.refused("client setinfo lib-name "+long, string(errLongName))
+		c.write("client setinfo " + long + " x\r\n")
+		if got, err := c.replies.ReadString('\n'); err != nil || len(got) > len(long)/2 {
+			t.Errorf("an error reply has %d bytes, %v, want it truncated", len(got), err)
+		}
+	})
+}
+
+func TestCommandsWaitForMemory(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		c := connect(t, server)
+		for _, step := range [][2]string{{setLarge("b"), "+OK"}, {"get b", largeBulk}, {"getdel b", largeBulk}} {
+			synctest.Wait()
+			time.AfterFunc(budget.MaxWait/2, exhaust(b))
+			c.expect(step[0], step[1])
+		}
+	})
+}
+
+func TestStalledClientsHoldReservedMemory(t *testing.T) {
+	for name, input := range map[string]string{
+		"unread reply":       "mget a a a\r\n",
+		"incomplete command": setLarge("b"),
+		"open transaction":   "multi; " + setLarge("b") + "; ",
+		"watched keys":       strings.Repeat("watch "+largeText[:50_000]+"; ", 10),
+	} {
+		withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+			if _, err := io.WriteString(connect(t, server).net, strings.ReplaceAll(input, "; ", "\r\n")); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			if used, _ := b.Stats(); used < int64(len(largeText)) {
+				t.Errorf("%s: %d bytes are reserved, want at least %d", name, used, len(largeText))
+			}
+		})
+	}
+}

@@ -1,0 +1,170 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+
+	"klatch/internal/budget"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/proto"
+)
+
+// transaction holds the commands queued between MULTI and EXEC.
+type transaction struct {
+	requests []request
+	bytes    int  // memory used by requests
+	failed   bool // a command was rejected, so EXEC must fail
+}
+
+// watched is a key and its version at the time of WATCH. A missing key has version zero.
+type watched struct {
+	database int
+	key      []byte
+	version  proto.Version
+}
+
+// errLateFlush refuses a flush that would invalidate what its own transaction has read. A flush takes effect at once,
+// so the transaction would run again on the empty database.
+const errLateFlush errorReply = "ERR in a transaction, a flush must precede all commands on keys, including WATCH"
+
+// queue holds a command until EXEC. It copies the arguments, because the read buffer is reused.
+func (c *connection) queue(r request) {
+	usesKeys := func(r request) bool { return !r.has(standalone) }
+	flushes := r.name == "flushdb" || r.name == "flushall"
+	if flushes && (len(c.watched) > 0 || slices.ContainsFunc(c.multi.requests, usesKeys)) {
+		c.unsupported(r.name + " in a transaction")
+		c.refuse(errLateFlush)
+		return
+	}
+	c.multi.bytes += weight(r.args)
+	if c.multi.bytes > maxCommand {
+		c.refuse(errorReply("ERR the transaction is too large, send fewer commands"))
+		return
+	}
+	if !c.queued.Grow(c.multi.bytes + c.watchedBytes) {
+		c.refuse(budget.ErrExhausted)
+		return
+	}
+	r.args = copyAll(r.args)
+	c.multi.requests = append(c.multi.requests, r)
+	c.out.status("QUEUED")
+}
+
+// weight estimates the memory used by a copy of a command, in bytes.
+func weight(args [][]byte) int {
+	const overhead = 48
+	bytes := overhead
+	for _, a := range args {
+		bytes += overhead + len(a)
+	}
+	return bytes
+}
+
+func copyAll(args [][]byte) [][]byte {
+	kept := make([][]byte, len(args))
+	for i, a := range args {
+		kept[i] = bytes.Clone(a)
+	}
+	return kept
+}
+
+func multi(c *call) {
+	if c.multi != nil {
+		c.failf("ERR MULTI calls can not be nested")
+		return
+	}
+	c.multi = &transaction{}
+	c.out.ok()
+}
+
+func discard(c *call) {
+	if c.multi == nil {
+		c.failf("ERR DISCARD without MULTI")
+		return
+	}
+	c.multi = nil
+	unwatch(c)
+}
+
+func watch(c *call) {
+	if c.multi != nil {
+		c.failf("ERR WATCH inside MULTI is not allowed")
+		return
+	}
+	if len(c.watched) == 0 {
+		c.watchedBytes = 0
+	}
+	c.watchedBytes += weight(c.args)
+	if c.watchedBytes > maxCommand {
+		c.failf("ERR too many keys are watched, send UNWATCH")
+	} else if !c.queued.Grow(c.watchedBytes) {
+		c.watchedBytes -= weight(c.args)
+		c.fail(budget.ErrExhausted)
+	}
+	for _, key := range c.args {
+		if v := c.get(key); c.err == nil {
+			c.watched = append(c.watched, watched{c.database, bytes.Clone(key), version(v)})
+		}
+	}
+	c.out.ok()
+}
+
+func unwatch(c *call) {
+	c.watched = nil
+	c.out.ok()
+}
+
+func version(v *keyspace.Value) proto.Version {
+	if v == nil {
+		return 0
+	}
+	return v.Version
+}
+
+// exec runs the queued commands in one unit of work, which also validates the watched keys.
+func exec(c *call) {
+	if c.multi == nil {
+		c.failf("ERR EXEC without MULTI")
+		return
+	}
+	queued, watched := c.multi, c.watched
+	c.multi, c.watched = nil, nil
+	if queued.failed {
+		c.fail(errAborted)
+		return
+	}
+	begin := len(c.out.buf)
+	database := c.database
+	resp3 := c.out.resp3
+	info := c.info.Load()
+	c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+		c.out.truncate(begin)
+		c.database, c.out.resp3 = database, resp3
+		c.info.Store(info)
+		u.Writing(len(watched) > 0) // watched keys must be validated against the store
+		validation := call{connection: c.connection, unit: u}
+		for _, w := range watched {
+			v := validation.getIn(w.database, w.key)
+			if validation.err != nil {
+				return validation.err
+			}
+			if version(v) != w.version || u.Changed(w.database, w.key) {
+				c.out.noArray()
+				return nil
+			}
+		}
+		c.out.array(len(queued.requests))
+		for _, r := range queued.requests {
+			if r.has(standalone) {
+				c.runStandalone(r)
+			} else if err := c.newCall(u, r).execute(); err != nil {
+				return err
+			}
+			if err := c.out.reserve(0); err != nil {
+				return err
+			}
+		}
+		u.Isolate()
+		return nil
+	})
+}

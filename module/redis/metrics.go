@@ -1,0 +1,89 @@
+package redis
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"klatch/internal/admin/agent"
+	"klatch/internal/http/traffic"
+	"klatch/internal/telemetry/metrics"
+	"klatch/internal/telemetry/vitals"
+	"klatch/module/redis/internal/resp"
+)
+
+// counters count a node's commands. A tenant has counts of its own if the traffic meter has a label for it.
+type counters struct {
+	meter       *traffic.Meter
+	unsupported resp.Unsupported
+
+	mu      sync.Mutex // guards byLabel
+	byLabel map[*traffic.Tenant]*resp.Counts
+}
+
+// of returns the counts for one of the meter's labels.
+func (c *counters) of(label *traffic.Tenant) *resp.Counts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byLabel == nil {
+		c.byLabel = map[*traffic.Tenant]*resp.Counts{}
+	}
+	if c.byLabel[label] == nil {
+		c.byLabel[label] = &resp.Counts{Shared: c.meter.Shared(label)}
+	}
+	return c.byLabel[label]
+}
+
+// all drops the counts of removed tenants, and returns the others.
+func (c *counters) all() map[*traffic.Tenant]*resp.Counts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	labels := c.meter.Tenants()
+	maps.DeleteFunc(c.byLabel, func(t *traffic.Tenant, _ *resp.Counts) bool { return !slices.Contains(labels, t) })
+	return maps.Clone(c.byLabel)
+}
+
+func (c *counters) addToReport(r *agent.Report) { r.Unsupported = c.unsupported.Counts() }
+
+func (c *counters) addToVitals(total *vitals.Counts) {
+	for _, counts := range c.all() {
+		total.Requests = total.Requests.With(counts.Latency.Read())
+		total.Errors += counts.Failed.Load()
+	}
+}
+
+func (p *port) addToUse(tenant string, use *agent.Use) {
+	found, err := p.host.Tenants.ByName(tenant)
+	if err != nil { // just removed
+		return
+	}
+	counts := p.tenants.Of(found).counts()
+	use.Requests += counts.Latency.Read().Count
+	use.Errors += counts.Failed.Load()
+	use.Limited += counts.Limited.Load()
+}
+
+// WriteMetrics implements module.MetricsWriter.
+func (p *port) WriteMetrics(out metrics.Writer) {
+	out.Counters("klatch_redis_unsupported_commands_total",
+		"Calls of Redis commands that klatch does not support. Commands after the first 64 are labeled other.",
+		"command", p.counters.unsupported.Counts())
+	out.Counter("klatch_pubsub_dropped_total",
+		"Pub/sub messages dropped from a congested or broken stream, counted once per peer.",
+		p.host.Cluster().Stats().Streams.MessagesDropped)
+	for tenant, counts := range p.counters.all() {
+		latency := counts.Latency.Read()
+		if latency.Count == 0 {
+			continue
+		}
+		outcomes := metrics.Counts{
+			"ok": counts.OK.Load(), "failed": counts.Failed.Load(), "limited": counts.Limited.Load(),
+		}
+		out.Counters("klatch_redis_commands_total",
+			"Redis commands, by outcome: ok, failed in the node or store, or rate limited.",
+			"outcome", outcomes, "tenant", tenant.Name)
+		out.Histogram("klatch_redis_command_duration_seconds",
+			"Redis command latency. Pipelined commands report the latency of the whole pipeline.",
+			latency, "tenant", tenant.Name)
+	}
+}

@@ -1,0 +1,82 @@
+package redis
+
+import (
+	"context"
+	"math/rand/v2"
+
+	"klatch/internal/access"
+	"klatch/internal/tenant"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/module/redis/internal/resp"
+)
+
+// Serve implements module.Server.
+func (p *port) Serve() error {
+	socket := p.host.Listener(listener)
+	if socket == nil {
+		return nil
+	}
+	options := resp.Options{
+		Login: p.login, Tenant: p.usage, Topology: p.topology, Sessions: p.settings.sessions,
+		Logger: p.host.RequestLogger, Buffers: p.host.Buffers, Unsupported: &p.counters.unsupported, Hub: &p.hub,
+		IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
+	}
+	if p.host.Config.APITokens == "" {
+		options.Values = p.values
+	}
+	p.server = resp.New(options)
+	open, closed := context.WithCancel(context.Background())
+	p.host.Go(func(context.Context) { p.server.WatchNodes(open) })
+	p.host.Go(func(context.Context) {
+		defer closed()
+		p.server.Serve(socket)
+	})
+	return nil
+}
+
+// Shutdown implements module.Shutdowner.
+func (p *port) Shutdown(ctx context.Context) {
+	if p.server != nil {
+		p.server.Close(ctx)
+	}
+}
+
+// login authenticates a Redis client, whose user name and password are a token's name and secret. A single-tenant
+// token grants that tenant's keyspace.
+func (p *port) login(ctx context.Context, address, name, password string) resp.Grant {
+	token := p.host.Guard.Login(name, password)
+	if token == nil {
+		p.host.Guard.Refuse(ctx, address, access.UnknownToken, name)
+		return nil
+	}
+	if p.granted(token) == nil {
+		p.host.Guard.Refuse(ctx, address, access.OtherScope, name)
+		return nil
+	}
+	return func() *keyspace.Manager { return p.granted(p.host.Guard.Renew(token)) }
+}
+
+// granted returns the keyspace that token may write to, or nil.
+func (p *port) granted(token *access.Token) *keyspace.Manager {
+	if token == nil {
+		return nil
+	}
+	found, err := p.host.Tenants.ByName(token.Tenant())
+	if err != nil || !token.Allows(access.Write, found.Name) {
+		return nil
+	}
+	return p.keysOf(found)
+}
+
+// usage returns the command counters and rate limiter of the tenant that owns space.
+func (p *port) usage(space string) (*resp.Counts, *tenant.Limiter) {
+	found := p.host.Tenants.Default()
+	if space != found.Space {
+		known := p.host.Tenants.InSpace(space)
+		if known == nil { // just removed
+			return nil, nil
+		}
+		found = known.Value()
+	}
+	return p.tenants.Of(found).counts(), found.Limiter
+}

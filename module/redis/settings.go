@@ -1,0 +1,112 @@
+package redis
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"klatch/internal/config"
+	"klatch/internal/record/quota"
+	"klatch/module/redis/internal/keyspace"
+	"klatch/proto"
+)
+
+// protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
+// sessions, and common names of locks.
+const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
+	":?:django.contrib.sessions.*,scs:session:*,lock:*,locks:*"
+
+// settings is the module's section of the configuration.
+type settings struct {
+	listen      string
+	advertise   string
+	sessions    []string // patterns of keys that hold JSON sessions
+	consistency []keyspace.Rule
+	protected   []string // patterns of keys that hold sessions or locks
+	maxMemory   int64
+	policy      quota.Policy
+}
+
+// Groups implements config.Section.
+func (s *settings) Groups() []config.Group {
+	return []config.Group{{Title: "Redis protocol", Settings: []config.Setting{
+		{Key: "redis.listen", Short: "redis", Value: config.Address(&s.listen),
+			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
+		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
+			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
+				"NAT or need a host name for TLS (default: the address that the client connected to)"},
+		{Key: "redis.sessions", Needs: []string{"redis.listen"}, MustAgree: true,
+			Value: config.ListOf(&s.sessions,
+				"patterns of keys with their form, such as sess:*=json", sessionPattern),
+			Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
+				"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
+		{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
+			Value: config.ListOf(&s.consistency,
+				"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
+			Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
+				"peers, and cart:*=latest always reads from the store"},
+		{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
+			Value: config.Size(&s.maxMemory, 0, config.Unbounded),
+			Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
+				"unlimited"},
+		{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,
+			Value: config.Choice(&s.policy, map[string]quota.Policy{
+				"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
+				"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
+			Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
+				"volatile-ttl"},
+		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
+			Value: config.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
+			Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
+				"against --quota.sessions and are never evicted"},
+	}}}
+}
+
+// Listeners implements config.Listening.
+func (s *settings) Listeners() []config.Listener {
+	return []config.Listener{{Key: listener, Address: s.listen, API: true, Raw: true}}
+}
+
+// SetQuotas implements config.Limiting.
+func (s *settings) SetQuotas(limits *quota.Limits) {
+	limits.Cache = s.maxMemory
+	limits.Policy = s.policy
+}
+
+// dialable accepts a host and port that clients can connect to, or an empty value.
+func dialable(field *string) config.Value {
+	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxEndpointBytes)
+	asIs := func(text string) (string, error) { return text, nil }
+	return config.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
+}
+
+func isDialable(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n") || len(address) > proto.MaxEndpointBytes {
+		return false
+	}
+	ip, _ := netip.ParseAddr(host) // it may be a name
+	number, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && number != 0 && !ip.IsUnspecified()
+}
+
+// sessionPattern parses a session key pattern such as sess:*=json. JSON is the only supported format.
+func sessionPattern(text string) (string, error) {
+	pattern, found := strings.CutSuffix(text, "=json")
+	if !found || pattern == "" {
+		return "", strconv.ErrSyntax
+	}
+	return pattern, nil
+}
+
+// consistencyRule parses an entry such as cache:*=async.
+func consistencyRule(text string) (keyspace.Rule, error) {
+	end := strings.LastIndexByte(text, '=')
+	mode, known := keyspace.Modes[text[end+1:]]
+	if end < 1 || !known {
+		return keyspace.Rule{}, strconv.ErrSyntax
+	}
+	return keyspace.Rule{Pattern: text[:end], Mode: mode}, nil
+}
