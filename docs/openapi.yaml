@@ -1471,7 +1471,7 @@ components:
         hosts: { type: array, items: { type: string } }
         settings: { type: object, additionalProperties: { type: string } }
     Version: { type: string, pattern: "^[0-9]+$" }
-    Duration: { type: [string, number], examples: ["30m", 1800, "never"] }
+    Duration: { type: [string, number], examples: ["30m", "7d", 1800, "never"] }
     Remember:
       type: boolean
       default: false

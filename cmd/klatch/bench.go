@@ -16,6 +16,7 @@ import (
 	"klatch/internal/bench/sessions"
 	"klatch/internal/bench/tenants"
 	"klatch/internal/cli"
+	"klatch/internal/clock"
 )
 
 func newBench() *cobra.Command {
@@ -53,7 +54,7 @@ is one object: {"cells":[{"tenants","handlers","threads","rps","p50_ms","p99_ms"
 	flags.IntSliceVar(&o.Tenants, "tenants", []int{1, 100, 10_000}, "`numbers` of tenants")
 	flags.IntSliceVar(&o.Handlers, "handlers", []int{0, 100}, "`numbers` of request handlers")
 	flags.IntSliceVar(&o.Threads, "threads", []int{4}, "`numbers` of concurrent clients")
-	flags.DurationVar(&o.Time, "time", 2*time.Second, "`duration` of each cell of the grid")
+	flags.Var(clock.NewDurationFlag(&o.Time, 2*time.Second), "time", "`duration` of each cell of the grid")
 	flags.IntVar(&o.Changes, "changes", 50, "`number` of tenants to add and remove")
 	flags.BoolVar(&full, "full", false, "measure the whole grid of 72 cells")
 	return benchmark(cmd, func(r *bench.Runner, result *tenants.Result) {
@@ -89,8 +90,8 @@ Workloads: best-effort, html, image, download, mixed. 1k and 64k have objects of
 	flags.IntVar(&o.Clients, "clients", 32, "`number` of connections in the steady phase")
 	flags.Int64Var(&o.Capacity, "keep", 64, "capacity of each cache in `MiB`")
 	flags.Int64Var(&o.Objects, "objects", 0, "total size of the objects in `MiB` (default: twice --keep)")
-	flags.DurationVar(&o.Steady, "steady", 5*time.Second, "`duration` of the steady phase")
-	flags.DurationVar(&o.Rising, "rising", 4*time.Second, "`duration` of the rising phase")
+	flags.Var(clock.NewDurationFlag(&o.Steady, 5*time.Second), "steady", "`duration` of the steady phase")
+	flags.Var(clock.NewDurationFlag(&o.Rising, 4*time.Second), "rising", "`duration` of the rising phase")
 	flags.Float64Var(&o.Exponent, "zipf", 0.9, "Zipf `exponent` of the objects' popularity")
 	flags.Uint64Var(&o.Seed, "seed", 1, "`seed` for the objects and the requests")
 	return benchmark(cmd, o.Measure)

@@ -16,6 +16,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
+	"klatch/internal/clock"
 )
 
 func newHealth() *cobra.Command {
@@ -31,7 +32,7 @@ requests /readyz, or /healthz with --live. It needs no token, and is meant for c
 		Args:    cli.NoArguments,
 	}
 	cmd.Flags().BoolVar(&live, "live", false, "check liveness instead of readiness")
-	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Second, "request `timeout`")
+	cmd.Flags().Var(clock.NewDurationFlag(&timeout, 2*time.Second), "timeout", "request `timeout`")
 	return client.Command(cmd, func(ctx context.Context, _ []string) error {
 		if timeout <= 0 {
 			return cli.Usagef("--timeout %s: use a duration above zero, such as 2s", timeout)

@@ -13,6 +13,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
+	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
 	"klatch/internal/terminal"
 )
@@ -74,8 +75,8 @@ The other filters may have to page through all sessions.`,
 		Example: "  klatch session list --user ann\n  klatch session list --min-age 24h --min-bytes 10000 -o json",
 	}
 	cmd.Flags().String("user", "", "list only the sessions of the user with this `name`")
-	cmd.Flags().Duration("min-age", 0, "list only sessions created at least this `time` ago")
-	cmd.Flags().Duration("max-age", 0, "list only sessions created at most this `time` ago")
+	cmd.Flags().Var(new(clock.DurationFlag), "min-age", "list only sessions created at least this `time` ago")
+	cmd.Flags().Var(new(clock.DurationFlag), "max-age", "list only sessions created at most this `time` ago")
 	cmd.Flags().Int("min-bytes", 0, "list only sessions of at least this `size` in the store")
 	return cli.Listing[admin.Session]{
 		Path: "/v1/sessions", Field: "sessions",

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/budget"
+	"klatch/internal/clock"
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
 )
@@ -170,7 +171,7 @@ func (d *duration) UnmarshalJSON(text []byte) error {
 		*d = duration(sessiondb.Never)
 		return nil
 	case json.Unmarshal(text, &word) == nil:
-		if parsed, err := time.ParseDuration(word); err == nil && parsed >= time.Nanosecond {
+		if parsed, err := clock.ParseDuration(word); err == nil && parsed >= time.Nanosecond {
 			*d = duration(parsed)
 			return nil
 		}

@@ -1,5 +1,5 @@
-// Package clock provides elapsed-time measurement, cancelable sleep and keyed deadlines. Elapsed time stays correct
-// across process pauses, system suspend and clock adjustments.
+// Package clock provides elapsed-time measurement, cancelable sleep, keyed deadlines and the syntax of durations.
+// Elapsed time stays correct across process pauses, system suspend and clock adjustments.
 package clock
 
 import (

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/store"
 )
 
@@ -82,7 +83,7 @@ func parseOption(option any, text string) (err error) {
 	case *string:
 		*to = text
 	case *time.Duration:
-		if *to, err = time.ParseDuration(text); err != nil || *to <= 0 {
+		if *to, err = clock.ParseDuration(text); err != nil || *to <= 0 {
 			return errors.New("use a duration above zero, such as 500ms")
 		}
 	case *int:

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"klatch/internal/clock"
 	"klatch/store"
 )
 
@@ -50,7 +51,7 @@ func parse(url string) (store.Connector, error) {
 	parameters := config.ConnConfig.RuntimeParams
 	if text, given := parameters["timeout"]; given {
 		delete(parameters, "timeout")
-		if c.timeout, err = time.ParseDuration(text); err != nil || c.timeout < minTimeout || c.timeout > maxTimeout {
+		if c.timeout, err = clock.ParseDuration(text); err != nil || c.timeout < minTimeout || c.timeout > maxTimeout {
 			return nil, fmt.Errorf("%w: timeout=%s: use a duration from %s to %s",
 				store.ErrInvalid, text, minTimeout, maxTimeout)
 		}

@@ -7,7 +7,6 @@ import (
 	"net/textproto"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"klatch/httpcache"
+	"klatch/internal/clock"
 )
 
 // A check validates one value and returns its canonical form.
@@ -96,17 +96,12 @@ func boolean(into **bool) parser {
 	}
 }
 
-// seconds returns a parser for a duration in whole seconds. Unlike [time.ParseDuration], it also accepts days.
+// seconds returns a parser for a duration in whole seconds.
 func seconds(into **duration) parser {
 	const day = 24 * time.Hour
 	return func(node *yaml.Node) error {
 		written, _ := scalar(node)
-		value, err := time.ParseDuration(written)
-		if number, ok := strings.CutSuffix(written, "d"); ok {
-			var days uint64
-			days, err = strconv.ParseUint(number, 10, 16)
-			value = time.Duration(days) * day
-		}
+		value, err := clock.ParseDuration(written)
 		if err != nil || value < 0 || value > 365*day || value%time.Second != 0 {
 			return errors.New("use whole seconds from 0s to 365d, with a unit, such as 30s, 10m, 2h or 7d")
 		}
