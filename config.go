@@ -20,7 +20,6 @@ import (
 	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/session"
 )
 
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.
@@ -56,18 +55,61 @@ type Config struct {
 
 	// Idle is the session idle timeout. The default is 30 minutes; [session.Never] disables it.
 	Idle time.Duration
+	// FirstIdle caps Idle until the client's second request, so that the sessions of crawlers expire. The default is 24
+	// hours; [session.Never] disables it.
+	FirstIdle time.Duration
+	// Absolute limits the lifetime of a session, regardless of activity. By default, there is no limit.
+	Absolute time.Duration
+	// Cookie configures the session cookie.
+	Cookie Cookie
+	// Locking selects the requests that lock their session.
+	Locking Locking
 
 	// OnError writes the response if [Node.Middleware] cannot load or save a request's session. Whatever the handler
 	// wrote is discarded. [session.Status] returns a suitable status code for err. By default, browsers get a short
 	// HTML page, and other clients a problem document (RFC 9457).
 	OnError func(w http.ResponseWriter, r *http.Request, err error)
 
-	// Settings holds any other settings by name, such as "cookie.secure": "always" or "session.max-bytes": "4MiB". See
-	// docs/reference/settings.md.
+	// Settings holds any other settings by name, such as "session.max-bytes": "4MiB". They take precedence over the
+	// fields above. See docs/reference/settings.md.
 	Settings map[string]string
 
 	// Logger receives the node's logs. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
+}
+
+// Cookie holds the attributes of the session cookie, which is always HttpOnly. All nodes should use the same ones.
+type Cookie struct {
+	Name     string        // the default is "klatch"
+	Path     string        // the default is "/"
+	Domain   string        // by default, only the host that set the cookie receives it
+	Secure   Secure        // the default is SecureAuto
+	SameSite http.SameSite // the default is http.SameSiteLaxMode
+}
+
+// Secure selects when the session cookie has the Secure attribute.
+type Secure string
+
+// The values of Cookie.Secure.
+const (
+	SecureAuto   Secure = "auto" // if the client uses TLS, directly or through a proxy that sets X-Forwarded-Proto
+	SecureAlways Secure = "always"
+	SecureNever  Secure = "never"
+)
+
+// Locking selects the requests that lock their session, and so run one at a time across all nodes. By default, none
+// does: requests run concurrently, and their changes are merged.
+//
+// Patterns have the syntax of [http.ServeMux], such as "/cart/" or "POST /order/{id}", and contain no commas.
+type Locking struct {
+	// All makes every request lock its session, except for those that match ReadOnly.
+	All bool
+	// Exclusive lists the patterns of requests that lock their session even if All is false.
+	Exclusive []string
+	// ReadOnly lists the patterns of requests that neither write nor lock their session.
+	ReadOnly []string
+	// Wait is the maximum time that a request waits for the lock. The default is 5 seconds.
+	Wait time.Duration
 }
 
 // Servers is implemented by the Server type in package klatch/server.
@@ -94,17 +136,29 @@ func (c *Config) node() (config.Config, error) {
 		}
 	}
 	for key, text := range map[string]string{
-		"store.url": store, "store.user": user, "name": c.Name, "gossip": c.Gossip, "join": strings.Join(c.Join, ","),
+		"store.url":          store,
+		"store.user":         user,
+		"name":               c.Name,
+		"gossip":             c.Gossip,
+		"join":               strings.Join(c.Join, ","),
+		"session.idle":       durationText(c.Idle),
+		"session.first-idle": durationText(c.FirstIdle),
+		"session.absolute":   durationText(c.Absolute),
+		"session.exclusive":  strings.Join(c.Locking.Exclusive, ","),
+		"session.read-only":  strings.Join(c.Locking.ReadOnly, ","),
+		"session.lock-wait":  durationText(c.Locking.Wait),
+		"cookie.name":        c.Cookie.Name,
+		"cookie.path":        c.Cookie.Path,
+		"cookie.domain":      c.Cookie.Domain,
+		"cookie.secure":      string(c.Cookie.Secure),
+		"cookie.same-site":   sameSiteNames[c.Cookie.SameSite],
 	} {
 		if text != "" {
 			texts[key] = text
 		}
 	}
-	switch {
-	case c.Idle == session.Never:
-		texts["session.idle"] = "never"
-	case c.Idle != 0:
-		texts["session.idle"] = c.Idle.String()
+	if c.Locking.All {
+		texts["session.locking"] = "exclusive"
 	}
 	maps.Copy(texts, c.Settings)
 	var problems []error
@@ -122,6 +176,18 @@ func (c *Config) node() (config.Config, error) {
 	cfg.Origin = cmp.Or(origin, cfg.Origin)
 	cfg.Cookie.OnError = c.OnError
 	return cfg, err
+}
+
+var sameSiteNames = map[http.SameSite]string{
+	http.SameSiteLaxMode: "lax", http.SameSiteStrictMode: "strict", http.SameSiteNoneMode: "none",
+}
+
+// durationText returns d as the value of a setting, or "" if d is zero.
+func durationText(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return config.FormatLifetime(d)
 }
 
 // splitUser extracts the credentials from a store URL, since the node takes them separately. A malformed URL is
@@ -143,6 +209,9 @@ type openError struct{ cause error }
 // fields maps the flags of klatch serve to the fields of Config.
 var fields = map[string]string{
 	"--store": "Store", "--join": "Join", "--gossip": "Gossip", "--name": "Name", "--session.idle": "Idle",
+	"--session.first-idle": "FirstIdle", "--session.absolute": "Absolute", "--session.lock-wait": "Locking.Wait",
+	"--session.exclusive": "Locking.Exclusive", "--session.read-only": "Locking.ReadOnly",
+	"--cookie": "Cookie", "--cookie.path": "Cookie.Path", "--cookie.secure": "Cookie.Secure",
 	"--origin": "Origin", "--redis": `Settings["redis.listen"]`, "--proxy": `Settings["proxy.listen"]`,
 }
 

@@ -20,8 +20,8 @@ import (
 // ports, and logs warnings and errors to t. Nodes are independent, so tests can run in parallel. In a
 // [testing/synctest] bubble, a test can sleep through timeouts and TTLs.
 //
-// Open accepts at most one config. Its Store and Logger, if set, replace the defaults above. Without Settings, cookies
-// are never marked Secure.
+// Open accepts at most one config. Its Store and Logger, if set, replace the defaults above. Without Cookie or
+// Settings, cookies are never marked Secure.
 func Open(t testing.TB, config ...klatch.Config) *klatch.Node {
 	t.Helper()
 	if len(config) > 1 {
@@ -34,8 +34,8 @@ func Open(t testing.TB, config ...klatch.Config) *klatch.Node {
 	c.Store = cmp.Or(c.Store, "memory:")
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
 	// The requests of httptest come from a remote address without TLS, about which the node would warn.
-	if c.Settings == nil {
-		c.Settings = map[string]string{"cookie.secure": "never"}
+	if c.Settings == nil && c.Cookie == (klatch.Cookie{}) {
+		c.Cookie.Secure = klatch.SecureNever
 	}
 	node, err := klatch.Open(c)
 	if err != nil {

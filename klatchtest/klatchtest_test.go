@@ -66,7 +66,7 @@ func TestOpenInBubble(t *testing.T) {
 }
 
 func TestLoginReplacesOnlySessionCookie(t *testing.T) {
-	node := klatchtest.Open(t, klatch.Config{Settings: map[string]string{"cookie.name": "__Host-s"}})
+	node := klatchtest.Open(t, klatch.Config{Cookie: klatch.Cookie{Name: "__Host-s"}})
 	r := newRequest()
 	r.AddCookie(&http.Cookie{Name: "theme", Value: "dark"})
 	ann := klatchtest.Login(t, node, r, "ann", nil)

@@ -227,7 +227,7 @@ func TestNodeMetaRoundTripWithinLimit(t *testing.T) {
 		Release: "v1.2.3-rc.1", HTTP: "[2001:db8::1234:5678]:7070", Admin: "192.168.100.200:7071",
 		State: Draining, Started: 1_700_000_000_000, Application: true, Channels: 1 << 63,
 		StoreID: rand.Text() + "@0123456789abcdef", Store: "sqlite:/srv/" + strings.Repeat("x", maxStoreBytes-12),
-		Settings: "replication=always near.confirm-writes=false",
+		Settings: "0123456789abcdef",
 		Kinds:    26, Endpoint: strings.Repeat("x", MaxEndpointBytes),
 	}
 	encoded := want.Encode()

@@ -49,7 +49,7 @@ type NodeMeta struct {
 	Application bool
 	// Channels are those that the node receives. Peers open a stream to it only if there are any.
 	Channels Channels
-	// Settings lists the settings that should be the same on all nodes, as key=value pairs separated by spaces.
+	// Settings is a digest of the settings that should be the same on all nodes.
 	Settings string
 	// Endpoint is the address at which a module's clients reach the node, if the module tells them about other nodes.
 	// It has at most MaxEndpointBytes.

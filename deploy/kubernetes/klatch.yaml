@@ -101,7 +101,6 @@ spec:
         checksum/settings: 2480fac9be2b6682eade2483ce07a48fbdcb3803c1383a5bdff1125bafd7ea17
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # the injected KLATCH_* variables would collide with settings
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

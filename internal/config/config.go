@@ -108,7 +108,8 @@ type Config struct {
 	StoreReplaced bool
 
 	sections []Section         // of the modules; see Of
-	given    map[string]string // raw values of the explicitly set per-tenant settings; see Explain
+	given    map[string]string // raw values of the explicitly set settings that Explain and ClusterWide report
+	inactive []string          // keys of the settings whose Needs are not met
 }
 
 // SessionConfig configures sessions.
@@ -162,17 +163,6 @@ const (
 )
 
 var replicationNames = map[string]Replication{"auto": ReplicateAuto, "always": ReplicateAlways, "off": ReplicateOff}
-
-// ClusterWide returns the settings that should be the same on all nodes, as key=value pairs separated by spaces.
-func (c *Config) ClusterWide() string {
-	var replication string
-	for name, policy := range replicationNames {
-		if policy == c.Replication {
-			replication = name
-		}
-	}
-	return fmt.Sprintf("replication=%s near.confirm-writes=%t", replication, c.Near.ConfirmWrites)
-}
 
 // problemList collects the errors of a validation.
 type problemList []error

@@ -39,8 +39,9 @@ type Value struct {
 	IsSwitch bool   // a boolean
 	IsYAML   bool   // a YAML document, which the configuration file contains as a nested value
 
-	set   func(text string) error // parses text into the field; no effect on error
-	check func() error            // validates the field's current value
+	set    func(text string) error // parses text into the field; no effect on error
+	check  func() error            // validates the field's current value
+	format func() string           // returns the canonical text of the field's current value, if it is a scalar
 }
 
 // clean trims whitespace from text, or from each element if it is a list.
@@ -109,7 +110,7 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 	for _, s := range settings {
 		text := s.Text(texts)
 		on[s.Key] = text != "" && text != "0"
-		if _, given := texts[s.Key]; given && s.PerTenant {
+		if _, given := texts[s.Key]; given && (s.PerTenant || s.MustAgree) {
 			config.given[s.Key] = text
 		}
 		if err := s.set(text); err != nil {
@@ -133,8 +134,11 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 		config.Name = config.instanceName()
 	}
 	for _, s := range settings {
-		if len(s.Needs) > 0 && on[s.Key] && s.Text(texts) != s.Default &&
-			!slices.ContainsFunc(s.Needs, func(key string) bool { return on[key] }) {
+		if len(s.Needs) == 0 || slices.ContainsFunc(s.Needs, func(key string) bool { return on[key] }) {
+			continue
+		}
+		config.inactive = append(config.inactive, s.Key)
+		if on[s.Key] && s.Text(texts) != s.Default {
 			problems.addf("--%s does nothing without %s: set that too, or leave out --%[1]s",
 				s.Flag(), flagsOf(settings, s.Needs))
 		}
@@ -236,6 +240,22 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// ClusterWide returns the values of the settings that must agree across nodes, by key. It omits settings that have no
+// effect on this node, such as those of a disabled listener.
+func (c *Config) ClusterWide() map[string]string {
+	values := map[string]string{}
+	for _, s := range c.settings() {
+		switch {
+		case !s.MustAgree || slices.Contains(c.inactive, s.Key):
+		case s.IsList || s.IsYAML:
+			values[s.Key] = s.Text(c.given)
+		default:
+			values[s.Key] = s.format() // so that 60m equals 1h
+		}
+	}
+	return values
 }
 
 // Effective is a setting's effective value for one tenant.

@@ -144,7 +144,7 @@ func (c *Config) coreGroups() []Group {
 					"optimistic": sessiondb.Optimistic, "exclusive": sessiondb.Exclusive}),
 				Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
 					"(serialized)"},
-			{Key: "session.exclusive", PerTenant: true, Value: patterns(&sessions.Exclusive),
+			{Key: "session.exclusive", PerTenant: true, MustAgree: true, Value: patterns(&sessions.Exclusive),
 				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST /order/{id}"},
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
@@ -249,8 +249,7 @@ func (c *Config) coreGroups() []Group {
 				Help:  "`template` for the user ID of a document's owner, such as $1"},
 		}},
 		{"Tenants and limits", []Setting{
-			{Key: "host", MustAgree: true,
-				Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
+			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
 			{Key: "quota.sessions", Default: "0", PerTenant: true, MustAgree: true,

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"klatch/internal/cache/origins"
+	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
 )
 
@@ -32,6 +33,7 @@ func ValueOf[V any](field *V, accepts string, parse func(text string) (V, error)
 			*field = v
 			return nil
 		},
+		format: func() string { return fmt.Sprint(*field) },
 		check: func() error {
 			if !valid(*field) {
 				return fmt.Errorf("%.200q: use %s", fmt.Sprint(*field), accepts)
@@ -204,13 +206,22 @@ func Bool(field *bool) Value {
 func Choice[V comparable](field *V, values map[string]V) Value {
 	names := slices.Sorted(maps.Keys(values))
 	last := len(names) - 1
-	return ValueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
+	value := ValueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
 		v, known := values[text]
 		if !known {
 			return v, errSyntax
 		}
 		return v, nil
 	}, all)
+	value.format = func() string {
+		for _, name := range names {
+			if values[name] == *field {
+				return name
+			}
+		}
+		return ""
+	}
+	return value
 }
 
 // requestRate accepts a number of requests per second.
@@ -240,6 +251,7 @@ func bounded[N integer](
 		return n >= least && (n <= most || most == Unbounded)
 	})
 	v.Bounds = bounds
+	v.format = func() string { return format(*field) }
 	return v
 }
 
@@ -248,14 +260,9 @@ func Number(field *int, least, most int) Value {
 	return bounded(field, "a whole number", least, most, strconv.Atoi, strconv.Itoa)
 }
 
-// zeroUnits shortens formatted durations, such as 1h0m0s to 1h.
-var zeroUnits = strings.NewReplacer("h0m0s", "h", "m0s", "m")
-
 // Duration accepts a duration from least to most.
 func Duration(field *time.Duration, least, most time.Duration) Value {
-	return bounded(field, "a duration such as 90s", least, most, time.ParseDuration, func(d time.Duration) string {
-		return zeroUnits.Replace(d.String())
-	})
+	return bounded(field, "a duration such as 90s", least, most, clock.ParseDuration, clock.FormatDuration)
 }
 
 // units lists the size suffixes, largest first.
@@ -290,12 +297,22 @@ func Size[N integer](field *N, least, most N) Value {
 
 // lifetime accepts a session timeout or "never".
 func lifetime(field *time.Duration) Value {
-	return ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
+	v := ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
 		if text == "never" {
 			return sessiondb.Never, nil
 		}
-		return time.ParseDuration(text)
+		return clock.ParseDuration(text)
 	}, func(d time.Duration) bool { return sessiondb.CheckTimeout("", d) == nil })
+	v.format = func() string { return FormatLifetime(*field) }
+	return v
+}
+
+// FormatLifetime formats a session timeout as the value of a setting.
+func FormatLifetime(d time.Duration) string {
+	if d == sessiondb.Never {
+		return "never"
+	}
+	return clock.FormatDuration(d)
 }
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)

@@ -15,6 +15,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
+	"klatch/internal/membership/drift"
 	"klatch/internal/membership/inspect"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
@@ -156,10 +157,11 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 
 // startEngine starts the engine on the node's store.
 func (n *Node) startEngine(ctx context.Context, release string) error {
+	settings := drift.Settings(n.config.ClusterWide())
 	n.meta = proto.NodeMeta{
 		Application: n.config.Application, Release: release, State: proto.Joining,
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
-		StoreID: n.meta.StoreID, Store: n.meta.Store, Settings: n.config.ClusterWide(),
+		StoreID: n.meta.StoreID, Store: n.meta.Store, Settings: settings.Digest(),
 	}
 	n.dataStore = n.storage.data
 	n.scanStore = n.storage.scans
@@ -171,6 +173,7 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 		n.voters, n.restarting = peered.Voters, peered.Restarting
 	}
 	n.register = func(mux *cluster.Mux) {
+		settings.Register(mux)
 		cluster.Handle(mux, storeReportMethod, n.storeReport)
 		cluster.Handle(mux, inspect.ExplainMethod, agent.Bounded(n.explainRequest))
 		cluster.Handle(mux, inspect.RulesMethod, agent.Bounded(n.rulesInForce))
@@ -194,6 +197,7 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		n.storeDisk.watch,
 		n.watchStore,
 		n.watchCluster,
+		func(ctx context.Context) { drift.Settings(n.config.ClusterWide()).Watch(ctx, n.cluster, n.problems) },
 		func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{n.cluster}) },
 		n.warmUp,
 		n.becomeReady,

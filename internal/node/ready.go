@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -53,10 +51,6 @@ func (n *Node) checkCluster() {
 	n.problems.SetIf(skew > maxClockError && clocks <= 2, health.ClocksDiffer,
 		"the clocks of this node and of the other one differ by %s: synchronize both with NTP", skew)
 
-	differences := differingSettings(n.meta.Settings, n.cluster.Members())
-	n.problems.SetIf(len(differences) > 0, health.SettingsDiffer,
-		"the nodes differ in their settings: %s. Restart them with the same values", strings.Join(differences, "; "))
-
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
 	// deployment, so reachability reports it and the node stays ready.
 	triedBy := n.cluster.Unreached()
@@ -69,22 +63,4 @@ func (n *Node) checkCluster() {
 	if !n.problems.Has(health.Isolated) || !n.storage.observed.Recovering() {
 		n.checkIsolation()
 	}
-}
-
-// differingSettings describes each of this node's settings for which a live member has another value, and names the
-// first such member. A setting that a member's release does not report is not compared. See [proto.NodeMeta].
-func differingSettings(local string, members []cluster.Member) (differences []string) {
-settings:
-	for setting := range strings.FieldsSeq(local) {
-		key, value, _ := strings.Cut(setting, "=")
-		for _, m := range members {
-			for other := range strings.FieldsSeq(m.Meta.Settings) {
-				if k, v, _ := strings.Cut(other, "="); m.Alive && k == key && v != value {
-					differences = append(differences, fmt.Sprintf("%s is %s here and %s on %s", key, value, v, m.Name))
-					continue settings
-				}
-			}
-		}
-	}
-	return differences
 }

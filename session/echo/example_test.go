@@ -48,7 +48,7 @@ func ExampleMiddleware() {
 
 // Echo's error handler can also render the errors of the session middleware.
 func ExampleMiddleware_errorPage() {
-	config := klatch.Config{Store: "memory:", Settings: map[string]string{"session.read-only": "/"}}
+	config := klatch.Config{Store: "memory:", Locking: klatch.Locking{ReadOnly: []string{"/"}}}
 	e := echo.New()
 	e.HTTPErrorHandler = func(c *echo.Context, err error) {
 		if response, _ := echo.UnwrapResponse(c.Response()); response == nil || !response.Committed {

@@ -59,7 +59,7 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 	victim, survivor := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
 	process := startOriginProcess(t, victim)
 	startOriginProcess(t, survivor)
-	n := startNodes(t, 1, "--origin", "http://"+victim, "--origin", "http://"+survivor)[0]
+	n := startNodes(t, 1, "--origin", "http://"+victim+",http://"+survivor)[0]
 
 	const clients, requests = 32, 1600
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: maxWait}

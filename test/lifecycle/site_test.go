@@ -285,6 +285,11 @@ func (s *site) start(machines ...*machine) {
 		program, flags := s.program("klatch"), s.flags
 		if m.application {
 			program, flags = s.program("lifecycle-application"), []string{"--insecure=http,api"}
+			for _, flag := range s.flags {
+				if strings.HasPrefix(flag, "--session.") { // must agree across nodes
+					flags = append(flags, flag)
+				}
+			}
 		}
 		command := exec.Command(program, cmdline.Override(slices.Concat([]string{
 			"serve", "--name=" + m.name, "--join=" + strings.Join(join, ","), "--gossip=" + m.ip + gossipPort,

@@ -8,25 +8,26 @@ import (
 	"klatch/internal/config"
 )
 
-// Override returns args with only the last occurrence of each setting that takes one value, since klatch rejects
-// repeats. It lets a test override the defaults of its harness.
+// Override returns args with only the last occurrence of each flag, since klatch rejects repeats. It lets a test
+// override the defaults of its harness. Only the core's lists accumulate; write a module's list with commas.
 func Override(args []string) []string {
-	settings := config.Settings()
-	var groups [][]string // each is a flag with its value, or another argument
+	isList := map[string]bool{}
+	for _, s := range config.Settings() {
+		isList["--"+s.Flag()] = s.IsList
+	}
+	var groups [][]string // each is a flag with its value, or the command
 	last := map[string]int{}
-	for len(args) > 0 {
-		flag, _, hasValue := strings.Cut(args[0], "=")
-		n := 1
-		if i := slices.IndexFunc(settings, func(s config.Setting) bool { return "--"+s.Flag() == flag }); i >= 0 {
-			if !hasValue && !settings[i].IsSwitch {
-				n = min(2, len(args))
-			}
-			if earlier, ok := last[flag]; ok && !settings[i].IsList {
-				groups[earlier] = nil
-			}
-			last[flag] = len(groups)
+	for _, arg := range args {
+		if len(groups) > 0 && !strings.HasPrefix(arg, "--") {
+			groups[len(groups)-1] = append(groups[len(groups)-1], arg)
+			continue
 		}
-		groups, args = append(groups, args[:n]), args[n:]
+		flag, _, _ := strings.Cut(arg, "=")
+		if earlier, ok := last[flag]; ok && !isList[flag] {
+			groups[earlier] = nil
+		}
+		last[flag] = len(groups)
+		groups = append(groups, []string{arg})
 	}
 	return slices.Concat(groups...)
 }

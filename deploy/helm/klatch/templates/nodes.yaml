@@ -28,7 +28,6 @@ spec:
         checksum/settings: {{ include "klatch.settings" . | sha256sum }}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # the injected KLATCH_* variables would collide with settings
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -1,0 +1,110 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// mail is the section of an imaginary module.
+type mail struct {
+	Listen, From, To string
+	Buffer           uint64
+}
+
+var withMail = Schema{nil, new(mail)}
+
+func (m *mail) Groups() []Group {
+	return []Group{{"Mail", []Setting{
+		{Key: "mail.listen", Short: "mail", Value: Address(&m.Listen)},
+		{Key: "mail.from", Needs: []string{"mail.listen"}, PerTenant: true, MustAgree: true, Value: Text(&m.From)},
+		{Key: "mail.to", PerTenant: true, NotInherited: true, Value: Text(&m.To)},
+		{Key: "mail.buffer", Default: "0", Value: Size(&m.Buffer, 0, Unbounded)},
+	}}}
+}
+
+func (m *mail) Derive(c *Config) { m.Buffer = cmp.Or(m.Buffer, c.Memory/8) }
+
+func (m *mail) Listeners() []Listener { return []Listener{{Key: "mail", Address: m.Listen, API: true}} }
+
+func (m *mail) Problems(*Config) []error { return m.TenantProblems() }
+
+func (m *mail) TenantProblems() []error {
+	if m.From != "" && m.From == m.To {
+		return []error{errors.New("mail loop")}
+	}
+	return nil
+}
+
+// pairs parses key=value pairs that are separated by spaces.
+func pairs(settings string) map[string]string {
+	texts := map[string]string{}
+	for setting := range strings.FieldsSeq(settings) {
+		key, text, _ := strings.Cut(setting, "=")
+		texts[key] = text
+	}
+	return texts
+}
+
+func parseWithMail(t *testing.T, settings string) *Config {
+	t.Helper()
+	c, err := withMail.Parse(pairs(settings))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &c
+}
+
+func TestSectionIsValidated(t *testing.T) {
+	for settings, want := range map[string]string{
+		"mail.listen=:25":                            "set --tls.cert, --tls.key, --api-tokens",
+		"mail.listen=127.0.0.1:7070":                 "--http and --mail are both",
+		"mail.from=a":                                "does nothing without --mail:",
+		"mail.listen=[::1]:25 mail.from=a mail.to=a": "mail loop",
+		"mail=[::1]:25":                              `use "mail.listen"`,
+		"mail.form=a":                                "--mail.form is unknown;",
+		"news.listen=[::1]:119":                      "add the module",
+	} {
+		if _, err := withMail.Parse(pairs(settings)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("Parse(%s) = %v, want an error with %q", settings, err, want)
+		}
+	}
+}
+
+func TestSectionIsCopiedForTenant(t *testing.T) {
+	node := parseWithMail(t, "memory=64MiB mail.listen=[::1]:25 mail.from=a mail.to=b")
+	tenant, _, err := node.ForTenant(pairs("mail.from=c"))
+	if got, want := *Of[mail](&tenant), (mail{"[::1]:25", "c", "", 8 << 20}); got != want || err != nil {
+		t.Errorf("the tenant's section = %v, %v; want %v", got, err, want)
+	}
+	if got, want := *Of[mail](node), (mail{"[::1]:25", "a", "b", 8 << 20}); got != want {
+		t.Errorf("the node's section = %v, want %v", got, want)
+	}
+	if err := node.CheckTenant(pairs("mail.to=a"), nil); fmt.Sprint(err) != "mail loop" {
+		t.Errorf("CheckTenant() = %v, want mail loop", err)
+	}
+}
+
+func TestTenantKeepsSettingsOfAbsentModule(t *testing.T) {
+	node := Default()
+	stored := pairs("mail.from=a session.future=1")
+	if _, unknown, err := node.ForTenant(stored); fmt.Sprint(unknown) != "[session.future]" || err != nil {
+		t.Errorf("ForTenant() = %v, %v; want only session.future reported", unknown, err)
+	}
+	if err := node.CheckTenant(pairs("mail.from=a session.idle=7d"), stored); err != nil {
+		t.Errorf("CheckTenant(unchanged) = %v, want nil", err)
+	}
+	if err := node.CheckTenant(pairs("mail.from=b"), stored); !strings.Contains(fmt.Sprint(err), "lacks its module") {
+		t.Errorf("CheckTenant(changed) = %v, want an error about the module", err)
+	}
+}
+
+func TestClusterWideIgnoresSpellingAndInactiveSettings(t *testing.T) {
+	core := Default()
+	got := parseWithMail(t, "session.first-idle=1d session.max-bytes=1024KiB near.confirm-writes=0").ClusterWide()
+	if want := core.ClusterWide(); fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("ClusterWide() = %v, want %v", got, want)
+	}
+}
