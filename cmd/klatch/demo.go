@@ -19,7 +19,7 @@ import (
 )
 
 func newDemo() *cobra.Command {
-	var opts demo.Options
+	opts := demo.Options{Redis: hasModule("redis"), Console: hasModule("console")}
 	var client demo.Client
 	var out cli.Printer
 	cmd := &cobra.Command{

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -154,3 +155,8 @@ func addModuleCommands(root *cobra.Command, group string) {
 
 // schema returns the settings of all modules.
 func schema() config.Schema { return module.NewSet(modules()).Schema() }
+
+// hasModule reports whether the binary has the named module.
+func hasModule(name string) bool {
+	return slices.ContainsFunc(modules(), func(m server.Module) bool { return m.Name() == name })
+}

@@ -27,7 +27,7 @@ type NodeInfo struct {
 	App    string `json:"app"`
 	Admin  string `json:"admin"`
 	Gossip string `json:"gossip"`
-	Redis  string `json:"redis"`
+	Redis  string `json:"redis,omitempty"`
 }
 
 // child is a node process started by the demo.
@@ -54,9 +54,16 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 	if err := shareSecret(opts, dir, name); err != nil {
 		return nil, fmt.Errorf("copy the cluster secret to %s: %w", name, err)
 	}
-	c.process = exec.Command(opts.Binary, slices.Concat(opts.subcommand, []string{"--name", name,
-		"--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip, "--redis", at.redis,
-		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name)}, opts.Settings)...)
+	flags := []string{
+		"--name", name, "--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip,
+		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name),
+	}
+	var redis string
+	if opts.Redis {
+		redis = at.redis
+		flags = append(flags, "--redis", redis)
+	}
+	c.process = exec.Command(opts.Binary, slices.Concat(opts.subcommand, flags, opts.Settings)...)
 	c.process.Stdout, c.process.Stderr = log, log
 	// The child inherits the pipe as descriptor 3.
 	c.process.ExtraFiles = []*os.File{parentPipe}
@@ -70,7 +77,7 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 	c.info = NodeInfo{
 		Name: name, PID: c.process.Process.Pid,
 		API: "http://" + at.api, App: "http://" + at.app, Admin: "http://" + at.admin,
-		Gossip: at.gossip, Redis: at.redis,
+		Gossip: at.gossip, Redis: redis,
 	}
 	go func() { // exits with the process
 		c.err = c.process.Wait()

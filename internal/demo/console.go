@@ -59,12 +59,20 @@ func (c *console) announce(opts Options, a Cluster) error {
 func (a Cluster) text(opts Options) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Play blackjack at %s, and kill the dealing server mid-round.\n", a.Nonsticky)
-	fmt.Fprintf(&text, "Watch the cluster in the console at %s.\n\n", a.Admin)
-	fmt.Fprintf(&text, "The casino runs on a klatch cluster of %d nodes:\n\n", len(a.Nodes))
+	admin := "admin API"
+	if opts.Console {
+		admin = "console, admin API"
+		fmt.Fprintf(&text, "Watch the cluster in the console at %s.\n", a.Admin)
+	}
+	fmt.Fprintf(&text, "\nThe casino runs on a klatch cluster of %d nodes:\n\n", len(a.Nodes))
 	fmt.Fprintf(&text, "  sticky balancer      %s\n  non-sticky balancer  %s\n", a.Sticky, a.Nonsticky)
-	fmt.Fprintf(&text, "  console, admin API   %s (on any running node)\n", a.Admin)
+	fmt.Fprintf(&text, "  %-20s %s (on any running node)\n", admin, a.Admin)
 	for _, n := range a.Nodes {
-		fmt.Fprintf(&text, "  %-4s api %s  app %s  admin %s  redis %s\n", n.Name, n.API, n.App, n.Admin, n.Redis)
+		fmt.Fprintf(&text, "  %-4s api %s  app %s  admin %s", n.Name, n.API, n.App, n.Admin)
+		if opts.Redis {
+			text.WriteString("  redis " + n.Redis)
+		}
+		text.WriteString("\n")
 	}
 	fmt.Fprintf(&text, "  logs and store       %s (n1.log, n2.log, …)\n", a.dir)
 	klatch := opts.program()
@@ -74,11 +82,16 @@ func (a Cluster) text(opts Options) string {
 			"update it; note the node and version"},
 		{fmt.Sprintf("curl -c jar -b jar '%s/app?name=a0'", a.Nonsticky), "read it from any node"},
 		{fmt.Sprintf("%s bench sessions -b %s -t 16 -ct 2 -i 5 -ci 20 -ts 5", klatch, a.Nonsticky), "load test"},
-		{fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis), "use the Redis port"},
+	}
+	if opts.Redis {
+		command := fmt.Sprintf("redis-cli -u redis://%s set greeting hello", a.Nodes[0].Redis)
+		steps = append(steps, [2]string{command, "use the Redis port"})
+	}
+	steps = append(steps, [][2]string{
 		{opts.command("kill " + a.Nodes[len(a.Nodes)-1].Name), "kill a node; sessions survive"},
 		{fmt.Sprintf("%s status --admin %s", klatch, a.Admin), "check the cluster's health"},
 		{opts.command("add"), "restart it, or add a node"},
-	}
+	}...)
 	text.WriteString("\nTry these in another terminal:\n\n")
 	for _, step := range steps {
 		fmt.Fprintf(&text, "  %-88s # %s\n", step[0], step[1])

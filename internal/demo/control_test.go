@@ -49,7 +49,7 @@ func TestClientAddAndKill(t *testing.T) {
 }
 
 func TestAdminAddressSurvivesAnyNode(t *testing.T) {
-	r := startUp(t, Options{Nodes: 2})
+	r := startUp(t, Options{Nodes: 2, Console: true})
 	admin, ok := r.client().Admin(t.Context())
 	if !ok || !strings.Contains(r.stdout.String(), "console at "+admin) {
 		t.Fatalf("Admin() = %s, %t; want the address in\n%s", admin, ok, r.stdout.String())

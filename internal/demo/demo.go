@@ -25,6 +25,8 @@ type Options struct {
 	BasePort int    // control port (default DefaultBasePort); +1 sticky, +2 non-sticky, +3 admin, +10i node i
 	JSON     bool   // print the addresses as one line of JSON
 	Binary   string // path of the klatch executable; defaults to the current one
+	Redis    bool   // open a Redis port on each node; Binary must have that module
+	Console  bool   // point the user to the console; Binary must have that module
 
 	Store    string   // store URL; defaults to a SQLite file in Dir; "cluster:" is embedded storage in Dir
 	Settings []string // extra klatch serve flags for every node; nodes also inherit KLATCH_* variables

@@ -18,7 +18,7 @@ import (
 
 func TestRunPrintsAddressesAndCleansUp(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	r := startUp(t, Options{Nodes: 3})
+	r := startUp(t, Options{Nodes: 3, Redis: true})
 	text := r.stdout.String()
 	if first, _, _ := strings.Cut(text, "\n"); !strings.Contains(first, r.url(2)) {
 		t.Errorf("the first line is %q, want the address of the casino", first)
@@ -49,7 +49,7 @@ func TestRunPrintsAddressesAndCleansUp(t *testing.T) {
 }
 
 func TestRunJSONOutput(t *testing.T) {
-	r := startUp(t, Options{Nodes: 2, JSON: true})
+	r := startUp(t, Options{Nodes: 2, JSON: true, Redis: true})
 	if _, err := r.client().Add(t.Context()); err != nil {
 		t.Fatal(err)
 	}

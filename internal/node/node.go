@@ -289,9 +289,6 @@ func (n *Node) Address(setting string) string {
 // Sessions returns the sessions of the default tenant.
 func (n *Node) Sessions() *sessiondb.Manager { return n.sessions }
 
-// StoreConn returns the connection to the store, without monitoring and encryption.
-func (n *Node) StoreConn() store.Conn { return n.store }
-
 // StoreLost reports whether the cluster's store is missing or empty.
 func (n *Node) StoreLost() bool { return n.storage.identity.Lost() }
 

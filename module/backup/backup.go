@@ -59,7 +59,7 @@ func (b *backups) Start(h *module.Host) error {
 	if s.dir == "" {
 		return nil
 	}
-	if _, ok := h.Node.StoreConn().(store.Snapshotter); !ok {
+	if _, ok := h.Driver.(store.Snapshotter); !ok {
 		return fmt.Errorf("%w: --backup.dir: %s has no snapshots: leave out --backup.dir, "+
 			"and use the backup tools of the database", config.ErrInvalid, store.Redact(h.Config.Store))
 	}
@@ -88,7 +88,7 @@ func (b *backups) write(ctx context.Context, out io.Writer) error {
 	if b.host.Node.StoreLost() { // an empty backup would replace a good one
 		return identity.ErrLost
 	}
-	conn := b.host.Node.StoreConn()
+	conn := b.host.Driver
 	if store.Scans(conn) {
 		return fmt.Errorf("%w: then run klatch store backup --store URL FILE, or use the backup tools of the database",
 			archive.ErrNodesRunning)

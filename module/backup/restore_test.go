@@ -66,9 +66,10 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	}
 	set(n, "in the backup")
 	var taken bytes.Buffer
-	if _, err := archive.Write(t.Context(), n.StoreConn(), time.Now(), &taken); err != nil {
-		t.Fatal(err)
-	}
+	source, err := node.OpenExistingStore(t.Context(), cfg, zap.NewNop())
+	noError(t, err)
+	_, err = archive.Write(t.Context(), source, time.Now(), &taken)
+	noError(t, errors.Join(err, source.Close()))
 	seen := set(n, "after the backup").Version()
 
 	if err := os.Rename(file, file+".broken"); err != nil {

@@ -50,7 +50,8 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 		"./store/postgres":  {"github.com/jackc/pgx"},
 		"./store/couchbase": {"github.com/couchbase"},
 		"./cmd/klatch": {
-			"internal/server", "github.com/yuin/gopher-lua", "internal/terminal", "golang.org/x/term", "docs",
+			"module", "server", "internal/api", "github.com/spf13/cobra", "github.com/yuin/gopher-lua",
+			"internal/terminal", "golang.org/x/term", "docs",
 			"github.com/prometheus/client_golang", "github.com/klauspost/compress",
 		},
 	} {
@@ -81,7 +82,7 @@ func TestLibraryLeavesProcessStateAlone(t *testing.T) {
 		`zap\.(ReplaceGlobals|RedirectStdLog))\(`)
 	const files = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{println .}}{{end}}{{end}}`
 	for _, file := range listDeps(t, "-f", files, ".", "./server", "./session/...", "./store/couchbase",
-		"./store/embedded", "./store/embedded/client", "./store/postgres") {
+		"./store/embedded", "./store/embedded/client", "./store/postgres", "./module/...") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -1,6 +1,7 @@
 package module
 
 import (
+	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -14,20 +15,21 @@ import (
 
 // layers lists the directories of the main module from the top down. Each entry includes its subdirectories, except
 // for ".", the root package. A package may import packages in its own row and in lower rows; the compiler rules out
-// cycles. Test files may import anything.
+// cycles. Test files may import any row.
 var layers = [][]string{
 	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
 	{"cmd"},
 	{"internal/demo", "internal/bench"},
 	{"module"},
+	{"internal/cli"},
 	{"server", "klatchtest"},
-	{"internal/server", "internal/api", "internal/admin", "internal/access", "internal/testapp"},
+	{"internal/module", "internal/api", "internal/admin", "internal/access", "internal/testapp"},
 	{"."},
 	{"internal/node", "internal/config"},
 	{"internal/http", "internal/admin/agent"},
 	{
 		"session", "internal/sessiondb", "internal/document", "internal/cache", "internal/tenant",
-		"internal/events", "internal/membership", "internal/storage/backup", "internal/storage/keyregistry",
+		"internal/events", "internal/membership", "internal/storage/bulk", "internal/storage/keyregistry",
 		"internal/purge", "internal/storage/identity",
 	},
 	{"internal/record"},
@@ -40,11 +42,6 @@ var layers = [][]string{
 		"internal/task", "internal/terminal", "internal/manual",
 	},
 }
-
-// servers do not import one another, except that the console may call the API.
-var servers = []string{apiServer, consoleServer, "internal/server/proxy", "module/redis/internal/resp"}
-
-const apiServer, consoleServer = "internal/api", "internal/server/console"
 
 // owners lists, for some libraries, the only directories that may import them.
 var owners = map[string][]string{
@@ -72,7 +69,7 @@ var exceptions = []edge{}
 
 func TestImportsFollowTheLayers(t *testing.T) {
 	used := map[edge]bool{}
-	for e, file := range imports(t) {
+	for e, file := range imports(t, isProduct) {
 		rule := brokenRule(e)
 		if rule == "" {
 			continue
@@ -97,8 +94,6 @@ func TestBrokenRuleRecognizesViolations(t *testing.T) {
 		{"cmd/klatch", "store/storetest"}:                true,
 		{".", "internal/api"}:                            true,
 		{"internal/unlisted", "proto"}:                   true,
-		{consoleServer, apiServer}:                       false,
-		{apiServer, consoleServer}:                       true,
 		{"cluster", "github.com/hashicorp/memberlist"}:   false,
 		{"session", "github.com/vmihailenco/msgpack/v5"}: true,
 	} {
@@ -110,15 +105,12 @@ func TestBrokenRuleRecognizesViolations(t *testing.T) {
 
 // brokenRule describes the rule that an import breaks, or returns "".
 func brokenRule(e edge) string {
-	from, to := closest(e.from, servers), closest(e.to, servers)
 	library := closest(e.to, slices.Collect(maps.Keys(owners)))
 	switch {
 	case row(e.from) < 0:
 		return e.from + " is in no layer; add it to the table"
 	case row(e.to) >= 0 && row(e.to) < row(e.from):
 		return "a package may not import a higher layer"
-	case from != "" && to != "" && from != to && (edge{from, to} != edge{consoleServer, apiServer}):
-		return "a server may not import another server"
 	case library != "" && closest(e.from, owners[library]) == "":
 		return "it is reserved for " + strings.Join(owners[library], ", ")
 	}
@@ -141,26 +133,13 @@ func closest(pkg string, dirs []string) (found string) {
 	return found
 }
 
-// imports returns the imports of the main module's non-test files, regardless of build tags. Each maps to one file that
-// contains it.
-func imports(t *testing.T) map[edge]string {
+// imports returns the imports of the main module's files that match include, regardless of build tags. Each maps to one
+// file that contains it.
+func imports(t *testing.T, include func(file string) bool) map[edge]string {
 	t.Helper()
 	module := matches(t, "go.mod", `^module (\S+)`)[0]
 	edges := map[edge]string{}
-	skipped := append(nestedModules(t), ".git", "bin")
-	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir() && slices.Contains(skipped, name):
-			return fs.SkipDir
-		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
-			return nil
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), path.Join(root, name), nil, parser.ImportsOnly)
-		if err != nil {
-			return err
-		}
+	for name, file := range parseFiles(t, include, parser.ImportsOnly) {
 		for _, spec := range file.Imports {
 			to := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
 			if to == module {
@@ -168,10 +147,30 @@ func imports(t *testing.T) map[edge]string {
 			}
 			edges[edge{path.Dir(name), to}] = name
 		}
-		return nil
-	})
-	if err != nil || len(edges) == 0 {
-		t.Fatalf("found %d imports, %v, want some", len(edges), err)
 	}
 	return edges
+}
+
+func isProduct(file string) bool { return !strings.HasSuffix(file, "_test.go") }
+
+// parseFiles parses the main module's Go files that match include, and returns them by name.
+func parseFiles(t *testing.T, include func(file string) bool, mode parser.Mode) map[string]*ast.File {
+	t.Helper()
+	files := map[string]*ast.File{}
+	skipped := append(nestedModules(t), ".git", "bin")
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && slices.Contains(skipped, name):
+			return fs.SkipDir
+		case strings.HasSuffix(name, ".go") && include(name):
+			files[name], err = parser.ParseFile(token.NewFileSet(), path.Join(root, name), nil, mode)
+		}
+		return err
+	})
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found %d files, %v, want some", len(files), err)
+	}
+	return files
 }
