@@ -16,12 +16,10 @@ import (
 	"klatch/internal/tenant"
 )
 
-//go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
-
 const defaultHTTPPort = "7070"
 
 // coreGroups declares the core's settings. To add one, add a field to [Config] and an entry here, and run
-// go generate ./internal/config.
+// go generate ./cmd/klatch.
 func (c *Config) coreGroups() []Group {
 	const year = 365 * 24 * time.Hour
 	sessions, cookie, cache, changes := &c.Session, &c.Cookie, &c.Cache, &c.Changes

@@ -2,83 +2,11 @@ package config
 
 import (
 	"errors"
-	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 )
-
-var update = flag.Bool("update", false, "write docs/reference/settings.md")
-
-func TestSettingsReferenceIsComplete(t *testing.T) {
-	const path = "../../docs/reference/settings.md"
-	want := reference()
-	if *update {
-		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(path)
-	if err != nil || string(got) != want {
-		t.Errorf("docs/reference/settings.md differs from the settings (%v): run go generate ./internal/config", err)
-	}
-}
-
-// reference generates docs/reference/settings.md.
-func reference() string {
-	var b strings.Builder
-	b.WriteString(`# Settings
-
-<!-- Generated from internal/config/settings.go by: go generate ./internal/config -->
-
-Each setting can be given in three ways. Flags override environment variables, which override the file:
-
-` + "```sh" + `
-klatch serve --session.idle 2h               # a flag
-KLATCH_SESSION_IDLE=2h klatch serve          # an environment variable: upper case, with _ for . and -
-klatch serve --config klatch.yaml            # a YAML file with the line session.idle: 2h
-klatch serve --print-config                  # prints the merged settings as YAML
-` + "```" + `
-
-A Go program passes settings in Config.Settings instead, and may put the store's password in its URL. It does not read
-flags, environment variables or the file.
-
-Lists are comma-separated. Write durations as ` + "`90s`, `30m` or `2h`" + `, and sizes as ` +
-		"`1048576` or `1MiB`" + `.
-Repeating the flag or key of a list adds to it. Repeating any other key is an error, as is repeating any other flag
-with a different value.
-A node with invalid settings lists all errors and does not start.
-
-The last column shows how a change takes effect:
-
-- **restart**: restart the node with the new value.
-- **file**: edit the file that the setting names. The node reloads it within seconds.
-- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" +
-		`. Changing the node's own value needs a restart.
-`)
-	for _, group := range Groups() {
-		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group.Title)
-		for _, s := range group.Settings {
-			standard, change := "", "restart"
-			if s.Default != "" {
-				standard = "`" + s.Default + "`"
-			}
-			if s.PerTenant {
-				change = "tenant"
-			} else if s.Reloaded {
-				change = "file"
-			}
-			help := strings.ReplaceAll(s.Help, "`", "")
-			if s.Bounds != "" {
-				help += " (" + s.Bounds + ")"
-			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, standard, strings.ReplaceAll(help, "|", `\|`), change)
-		}
-	}
-	return b.String()
-}
 
 func TestSettingsRejectInvalidValues(t *testing.T) {
 	const proxy, feed = "proxy.listen=127.0.0.1:0 origin.url=http://127.0.0.1:3000 ", "changes.feed=http://127.0.0.1:5984/shop "

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"klatch/internal/config"
+	"klatch/internal/membership/drift"
+)
+
+//go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
+
+var update = flag.Bool("update", false, "write docs/reference/settings.md")
+
+func TestSettingsReferenceIsComplete(t *testing.T) {
+	const path = "../../docs/reference/settings.md"
+	want := reference()
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The page may have more sections, for modules that this build omits.
+	sections := strings.Split(string(got), "\n## ")
+	for section := range strings.SplitSeq(want, "\n## ") {
+		if !slices.Contains(sections, section) {
+			title, _, _ := strings.Cut(section, "\n")
+			t.Errorf("%s is out of date under %q: run go generate ./cmd/klatch", path, title)
+		}
+	}
+}
+
+// reference generates docs/reference/settings.md.
+func reference() string {
+	var b strings.Builder
+	b.WriteString(`# Settings
+
+<!-- Generated from the tables of settings by: go generate ./cmd/klatch -->
+
+Each setting can be given in three ways. Flags override environment variables, which override the file:
+
+` + "```sh" + `
+klatch serve --session.idle 2h               # a flag
+KLATCH_SESSION_IDLE=2h klatch serve          # an environment variable: upper case, with _ for . and -
+klatch serve --config klatch.yaml            # a YAML file with the line session.idle: 2h
+klatch serve --print-config                  # prints the merged settings as YAML
+` + "```" + `
+
+In the file, any dotted name can also be nested, as in ` + "`store: {url: etcd://db1, user: klatch}`" + `.
+Some settings also have a short flag and variable, such as ` + "`--store` and `KLATCH_STORE` for `store.url`" + `.
+An unknown variable is an error, except for those that Kubernetes injects for Services.
+
+A Go program uses the fields of klatch.Config instead, and Config.Settings for the rest. It may put the store's password
+in its URL. It does not read flags, environment variables or the file. It accepts a module's settings only if
+server.Options.Modules lists the module.
+
+Lists are comma-separated. Write durations as ` + "`90s`, `2h` or `7d`" + `, and sizes as ` +
+		"`1048576` or `1MiB`" + `.
+Repeating the flag or key of a list adds to it. Repeating any other key is an error, as is repeating any other flag
+with a different value.
+A node with invalid settings lists all errors and does not start.
+
+The last column shows how a change takes effect:
+
+- **restart**: restart the node with the new value.
+- **file**: edit the file that the setting names. The node reloads it within seconds.
+- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" +
+		`. Changing the node's own value needs a restart.
+
+Give a setting marked **all nodes** the same value on every node, including Go programs. Otherwise, the nodes report
+` + "`settings-differ`" + `. A node without the setting's module is not compared.
+`)
+	for _, group := range schema().Groups() {
+		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group.Title)
+		for _, s := range group.Settings {
+			standard, change := "", "restart"
+			if s.Default != "" {
+				standard = "`" + s.Default + "`"
+			}
+			if s.PerTenant {
+				change = "tenant"
+			} else if s.Reloaded {
+				change = "file"
+			}
+			help := strings.ReplaceAll(s.Help, "`", "")
+			if s.Bounds != "" {
+				help += " (" + s.Bounds + ")"
+			}
+			if s.Short != "" {
+				help += ". Short flag: `--" + s.Short + "`"
+			}
+			if s.MustAgree {
+				change += ", all nodes"
+			}
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, standard, strings.ReplaceAll(help, "|", `\|`), change)
+		}
+	}
+	return b.String()
+}
+
+func TestEverySettingCanBeNested(t *testing.T) {
+	want, err := run(t, "serve", "--print-config", "--store.url", "memory:", "--session.idle", "7d")
+	var flat map[string]any
+	if err != nil || yaml.Unmarshal([]byte(want), &flat) != nil || flat["store.url"] != "memory:" {
+		t.Fatalf("--print-config = %s, %v; want YAML with the store", want, err)
+	}
+	nested := map[string]any{}
+	for key, value := range flat {
+		group, name, dotted := strings.Cut(key, ".")
+		if !dotted {
+			nested[key] = value
+			continue
+		}
+		if _, clash := flat[group]; clash {
+			t.Fatalf("%s is both a setting and the group of %s", group, key)
+		}
+		if nested[group] == nil {
+			nested[group] = map[string]any{}
+		}
+		nested[group].(map[string]any)[name] = value
+	}
+	text, err := yaml.Marshal(nested)
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "klatch.yaml")
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := run(t, "serve", "--print-config", "--config", path); got != want || err != nil {
+		t.Errorf("--print-config with a nested file = %s, %v; want %s", got, err, want)
+	}
+}
+
+func TestEnvironmentVariables(t *testing.T) {
+	for variables, valid := range map[string]bool{
+		"STORE=memory:":                        true,
+		"STORE_URL=memory:":                    true,
+		"STORE=memory: STORE_URL=sqlite:other": false,
+		"STORE=memory: PORT=7070":              false,
+		// Kubernetes injects these for Services named klatch and klatch-admin.
+		"STORE=memory: SERVICE_HOST=10.0.0.1 SERVICE_PORT=7070 SERVICE_PORT_HTTP=7070 PORT=tcp://10.0.0.1:7070 " +
+			"PORT_7070_TCP=tcp://10.0.0.1:7070 PORT_7070_TCP_PORT=7070 PORT_7946_UDP_PROTO=udp " +
+			"ADMIN_SERVICE_HOST=10.0.0.2 ADMIN_PORT=tcp://10.0.0.2:7071 ADMIN_PORT_7071_TCP_ADDR=10.0.0.2": true,
+	} {
+		t.Run(variables, func(t *testing.T) {
+			for variable := range strings.FieldsSeq(variables) {
+				name, value, _ := strings.Cut(variable, "=")
+				t.Setenv("KLATCH_"+name, value)
+			}
+			if got, err := printed(t, "store.url"); (err == nil) != valid || valid && got != "'memory:'" {
+				t.Errorf("store.url = %s, %v; want valid = %t", got, err, valid)
+			}
+		})
+	}
+}
+
+func TestEverySettingThatMustAgreeIsCompared(t *testing.T) {
+	for _, s := range schema().Settings() {
+		if !s.MustAgree {
+			continue
+		}
+		texts := map[string]string{}
+		for _, listener := range s.Needs {
+			texts[listener] = "127.0.0.1:0"
+		}
+		standard, err := schema().Parse(texts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		own := drift.Settings(standard.ClusterWide())
+		peer := drift.Settings(withOtherValue(t, s, texts).ClusterWide())
+		if value, has := own[s.Key]; !has || value != s.Default {
+			t.Errorf("%s is reported as %q, %t; want its default, %q", s.Key, value, has, s.Default)
+		}
+		if peer[s.Key] != texts[s.Key] || peer.Digest() == own.Digest() {
+			t.Errorf("%s=%s is reported as %q with digest %s, want that value and a digest other than %s",
+				s.Key, texts[s.Key], peer[s.Key], peer.Digest(), own.Digest())
+		}
+	}
+}
+
+// withOtherValue adds a valid value of s other than its default to texts, and parses them. It tries common values and
+// the words of the help.
+func withOtherValue(t *testing.T, s config.Setting, texts map[string]string) *config.Config {
+	t.Helper()
+	for word := range strings.FieldsSeq("2h 2MiB 2 true /a " + s.Help) {
+		texts[s.Key] = strings.TrimRight(word, ",")
+		if c, err := schema().Parse(texts); err == nil && texts[s.Key] != s.Default {
+			return &c
+		}
+	}
+	t.Fatalf("found no other value for %s: give an example in its help", s.Key)
+	return nil
+}
