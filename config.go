@@ -17,7 +17,6 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/node"
 )
@@ -47,11 +46,8 @@ type Config struct {
 	Name string
 
 	// Servers, if set, adds the HTTP API, the console, the caching proxy and the Redis port; see New in package
-	// klatch/server. It is required by Origin and by any setting that opens a listener.
+	// klatch/server. It is required by any setting that opens a listener.
 	Servers Servers
-	// Origin is the URL of the caching proxy's origin server, such as "http://127.0.0.1:3000", or several URLs
-	// separated by commas. It is optional.
-	Origin string
 
 	// Idle is the session idle timeout. The default is 30 minutes; [session.Never] disables it.
 	Idle time.Duration
@@ -161,19 +157,8 @@ func (c *Config) node() (config.Config, error) {
 		texts["session.locking"] = "exclusive"
 	}
 	maps.Copy(texts, c.Settings)
-	var problems []error
-	var origin *origins.List
-	if c.Origin != "" {
-		var err error
-		if origin, err = origins.Parse(c.Origin); err != nil {
-			problems = append(problems, fmt.Errorf("--origin: %w", err))
-		} else if texts["proxy.listen"] != "" {
-			texts["origin.url"] = c.Origin // the setting requires a listener, but Origin does not
-		}
-	}
-	cfg, err := node.ServersOf(c.Servers).Schema().Parse(texts, problems...)
+	cfg, err := node.ServersOf(c.Servers).Schema().Parse(texts)
 	cfg.StorePassword = password
-	cfg.Origin = cmp.Or(origin, cfg.Origin)
 	cfg.Cookie.OnError = c.OnError
 	return cfg, err
 }
@@ -212,7 +197,7 @@ var fields = map[string]string{
 	"--session.first-idle": "FirstIdle", "--session.absolute": "Absolute", "--session.lock-wait": "Locking.Wait",
 	"--session.exclusive": "Locking.Exclusive", "--session.read-only": "Locking.ReadOnly",
 	"--cookie": "Cookie", "--cookie.path": "Cookie.Path", "--cookie.secure": "Cookie.Secure",
-	"--origin": "Origin", "--redis": `Settings["redis.listen"]`, "--proxy": `Settings["proxy.listen"]`,
+	"--origin": `Settings["origin.url"]`, "--redis": `Settings["redis.listen"]`, "--proxy": `Settings["proxy.listen"]`,
 }
 
 var flag = regexp.MustCompile(`--[a-z][a-z.-]*[a-z]`)

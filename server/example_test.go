@@ -25,18 +25,6 @@ func ExampleServer_API() {
 	http.Handle("/", node.Middleware(http.NotFoundHandler())) // your pages
 }
 
-// The node acts as a caching reverse proxy for another server.
-func ExampleServer_Proxy() {
-	servers := server.New(server.Options{})
-	node, err := klatch.Open(klatch.Config{Servers: servers, Store: "memory:", Origin: "http://127.0.0.1:3000"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
-	http.Handle("shop.example/", servers.Proxy())
-}
-
 // The admin API is for operators on this host, while Prometheus scrapes a listener of the program.
 func ExampleServer_Metrics() {
 	servers := server.New(server.Options{})

@@ -20,9 +20,7 @@ import (
 	"klatch/internal/http/pace"
 	"klatch/internal/module"
 	"klatch/internal/node"
-	"klatch/internal/server/console"
-	"klatch/internal/server/proxy"
-	"klatch/internal/server/proxy/changefeed"
+	"klatch/internal/purge"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testapp"
 )
@@ -40,9 +38,7 @@ type host struct {
 	stopTasks context.CancelFunc // ends the tasks of Go
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
-	api       *api.API
-	proxy     *proxy.Proxy // nil without a proxy listener or an origin
-	feedStats changefeed.Stats
+	api *api.API
 }
 
 // Schema implements node.Servers.
@@ -58,8 +54,7 @@ func (h *host) Check(cfg *config.Config) (problems []error) {
 	for m := range module.Each[module.Checker](h.modules) {
 		problems = append(problems, m.Check(cfg)...)
 	}
-	_, err := readLogins(&cfg.Changes)
-	return append(problems, trial.watchTokens(&files), err)
+	return append(problems, trial.watchTokens(&files))
 }
 
 // Bind implements node.Servers.
@@ -107,24 +102,17 @@ func (h *host) Init(services *node.Services) error {
 }
 
 // Start implements node.Servers.
-func (h *host) Start() (node.ResponseCache, error) {
+func (h *host) Start() error {
 	for _, m := range h.modules {
 		if err := m.Start(&h.Host); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if err := h.startProxy(); err != nil || h.proxy == nil {
-		return nil, err
-	}
-	h.OnStop(h.proxy.Close)
-	return responseCache{h.proxy}, nil
+	return nil
 }
 
 // Serve implements node.Servers.
 func (h *host) Serve(members node.Membership) error {
-	if err := h.followChanges(); err != nil {
-		return err
-	}
 	h.Admin = &admin.Service{
 		Node: h.Node, Cluster: members, Problems: h.Problems, Guard: h.Guard, Logger: h.Logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry,
@@ -133,7 +121,6 @@ func (h *host) Serve(members node.Membership) error {
 	h.OnStop(h.Admin.Close)
 	h.Members = members
 	h.AdminHosts = h.namedHosts("admin", h.Config.Hosts.Has)
-	h.Pages = append(h.Pages, console.CachePages(h.explainer(members.Cluster)))
 	for m := range module.Each[module.PageProvider](h.modules) {
 		h.Pages = append(h.Pages, m.Pages())
 	}
@@ -149,11 +136,13 @@ func (h *host) Serve(members node.Membership) error {
 	return nil
 }
 
+// announce publishes a change event for paths.
+func (h *host) announce(space string, paths []string, user string) {
+	h.Bus.Publish(purge.Event(space, h.Versions, paths, user))
+}
+
 // Shutdown implements node.Servers.
 func (h *host) Shutdown(ctx context.Context) error {
-	if h.proxy != nil {
-		h.proxy.Drain(ctx)
-	}
 	for m := range module.Each[module.Drainer](h.modules) {
 		m.Drain(ctx)
 	}
@@ -183,7 +172,6 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
-		Explain: h.explainer(members.Cluster),
 		Metrics: prometheus.Handler(h.writeMetrics),
 	})
 }
@@ -203,8 +191,6 @@ func (h *host) handler(key string) http.Handler {
 		return measured(h.withModules(key, h.api.Admin()))
 	case "app":
 		return site(h.withModules(key, h.application()))
-	case "proxy":
-		return site(h.proxied())
 	default:
 		return site(h.withModules(key, http.NotFoundHandler()))
 	}

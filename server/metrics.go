@@ -25,13 +25,4 @@ func (h *host) writeMetrics(out metrics.Writer) {
 	out.Gauge("klatch_buffer_bytes", "Memory reserved for large requests and responses in flight.", float64(buffered))
 	out.Counter("klatch_buffer_refusals_total",
 		"Requests refused because there was no memory for them or their response.", refusals)
-	if h.proxy != nil {
-		h.proxy.WriteMetrics(out, h.Tenants.Traffic().Tenants())
-	}
-	out.Gauge("klatch_changes_watching",
-		"Origin databases whose change feed this node reads. Each feed is read by one node.",
-		float64(h.feedStats.Watching.Load()))
-	out.Counter("klatch_changes_published_total",
-		"Database changes that this node has purged and published.",
-		h.feedStats.Published.Load())
 }

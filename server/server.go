@@ -8,7 +8,7 @@
 //	})
 //
 // The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API],
-// [Server.Metrics] or [Server.Proxy] on a listener of your own.
+// [Server.Metrics] or [Server.Handler] on a listener of your own.
 package server
 
 import (
@@ -85,14 +85,3 @@ func (s *Server) API(allow func(*http.Request) bool) http.Handler {
 // Metrics returns the node's metrics in the Prometheus format, as on the admin listener. The handler does not
 // authenticate, and the metrics include the names of nodes and tenants, so mount it on an internal listener.
 func (s *Server) Metrics() http.Handler { return prometheus.Handler(s.host.writeMetrics) }
-
-// Proxy returns a caching reverse proxy for Config.Origin. It caches the responses that the origin marks as shareable,
-// and invalidates them on all nodes. It forwards all other requests, so every client of the handler can reach the
-// origin. Without an origin, the response is 502.
-func (s *Server) Proxy() http.Handler {
-	if s.host.proxy == nil {
-		return problem.New(http.StatusBadGateway, "no-origin", "The proxy has no origin",
-			"Set Origin in the klatch.Config of the program.")
-	}
-	return inbound.Check(s.host.paced(inbound.DropKlatchHeaders(s.host.proxied())))
-}

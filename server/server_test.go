@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -87,45 +86,11 @@ func TestOpenNamesTheImportForAServer(t *testing.T) {
 	for _, config := range []klatch.Config{
 		{Settings: map[string]string{"admin": "127.0.0.1:0"}},
 		{Settings: map[string]string{"changes.feed": "http://127.0.0.1:1/shop"}},
-		{Origin: "http://127.0.0.1:1"},
 	} {
 		config.Store = "memory:"
 		_, err := klatch.Open(config)
 		if want := `import "klatch/server"`; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Open(%+v) = %v, want an error with %s", config, err, want)
 		}
-	}
-}
-
-func openProxy(t *testing.T, origin string) http.Handler {
-	t.Helper()
-	servers := server.New(server.Options{})
-	open(t, klatch.Config{Store: "memory:", Origin: origin, Servers: servers})
-	return servers.Proxy()
-}
-
-func TestServersProxyCachesResponses(t *testing.T) {
-	fetches := 0
-	origin := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fetches++
-		w.Header().Set("Cache-Control", "max-age=60")
-		fmt.Fprint(w, "page ", r.URL.Path)
-	}))
-	url := serve(t, openProxy(t, origin))
-	for range 3 {
-		if status, text := send(t, http.MethodGet, url+"/a", ""); status != http.StatusOK || text != "page /a" {
-			t.Fatalf("GET /a = %d %s, want 200 page /a", status, text)
-		}
-	}
-	if fetches != 1 {
-		t.Errorf("got %d origin requests, want 1", fetches)
-	}
-	if status, _ := send(t, "PURGE", url+"/a", ""); status < 400 {
-		t.Errorf("unauthenticated PURGE = %d, want an error status", status)
-	}
-	without := serve(t, openProxy(t, ""))
-	if status, text := send(t, http.MethodGet, without+"/a", ""); status != http.StatusBadGateway ||
-		!strings.Contains(text, "Origin") {
-		t.Errorf("GET without an origin = %d %s, want 502 naming Origin", status, text)
 	}
 }

@@ -105,7 +105,7 @@ func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	if err := secure.watch(cfg, &node.Reloader{}); err != nil {
 		t.Fatal(err)
 	}
-	for key, requested := range map[string]bool{"http": true, "admin": true, "app": false, "proxy": false} {
+	for key, requested := range map[string]bool{"http": true, "admin": true, "app": false} {
 		used, err := secure.config(key).GetConfigForClient(nil)
 		if err != nil || (used.ClientAuth == tls.VerifyClientCertIfGiven) != requested ||
 			!requested && used.ClientAuth != tls.NoClientCert {

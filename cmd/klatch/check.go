@@ -23,7 +23,7 @@ func newCheckConfig() *cobra.Command {
 		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
 If the node would not start, the command lists all errors and exits with status 2.`,
 		Example: `  klatch check config --config /etc/klatch.yaml
-  KLATCH_PROXY=0.0.0.0:80 klatch check config --origin http://127.0.0.1:3000`,
+  KLATCH_ADMIN=0.0.0.0:7071 klatch check config --api-tokens tokens`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := cli.ReadConfig(cmd, schema())

@@ -119,7 +119,7 @@ Start with: klatch demo`,
 	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	data := addGroup(root, "Manage data",
-		newSession(), newUser(), newDocument(), newTenant(), newCache(), newPurge(), newStore())
+		newSession(), newUser(), newDocument(), newTenant(), newPurge(), newStore())
 	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())

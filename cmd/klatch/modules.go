@@ -3,6 +3,7 @@ package main
 import (
 	"klatch/module/backup"
 	"klatch/module/console"
+	"klatch/module/proxy"
 	"klatch/module/redis"
 	"klatch/server"
 )
@@ -12,6 +13,7 @@ func modules() []server.Module {
 	return []server.Module{
 		console.New(),
 		redis.New(),
+		proxy.New(),
 		backup.New(),
 	}
 }

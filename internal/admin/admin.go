@@ -48,6 +48,8 @@ type Service struct {
 	Logger   *zap.Logger
 	// Announce publishes an event to the subscribers of the URLs and, if user is not empty, of that user.
 	Announce func(space string, urls []string, user string)
+	// ExpandURLs adds to the URLs of a purge the other forms under which they are cached. A module may set it in Serve.
+	ExpandURLs func(t *node.Tenant, urls []string) []string
 
 	reports reports
 }

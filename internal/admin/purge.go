@@ -38,7 +38,9 @@ type Purged struct {
 // Purge invalidates a tenant's cached pages on all nodes. It then notifies the subscribers of the URLs and, if user is
 // not empty, of that user.
 func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selector, user string) (Purged, error) {
-	pages.URLs = t.Upstream.Rules.WithCanonical("", pages.URLs)
+	if s.ExpandURLs != nil {
+		pages.URLs = s.ExpandURLs(t, pages.URLs)
+	}
 	scopes, err := pages.Scopes()
 	if err != nil {
 		return Purged{}, problem.BadRequest("%v.", err)

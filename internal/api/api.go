@@ -15,7 +15,6 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
-	"klatch/internal/membership/inspect"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/telemetry/health"
 )
@@ -34,8 +33,6 @@ type Options struct {
 	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
 	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool
-
-	Explain inspect.Explainer
 
 	// Routes are the operations that modules add to the admin listener.
 	Routes Routes

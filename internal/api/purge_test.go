@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"klatch/internal/purge"
-	"klatch/internal/server/proxy/changefeed"
 	"klatch/proto"
 )
 
@@ -74,7 +73,7 @@ func TestOriginEventsListURLs(t *testing.T) {
 	defer response.Body.Close()
 	versions := proto.NewClock(time.Now)
 	for _, path := range []string{"/other", "/shop/cart"} {
-		r.api.Events.Publish(changefeed.Event(proto.DefaultTenant, versions, []string{path}, "ann"),
+		r.api.Events.Publish(purge.Event(proto.DefaultTenant, versions, []string{path}, "ann"),
 			func(proto.Event) {})
 	}
 	lines := bufio.NewScanner(response.Body)

@@ -55,17 +55,11 @@ func adminRoutes() Routes {
 		"GET /v1/users":     Listing(Call.listUsers, "prefix"),
 		"GET /v1/documents": Listing(Call.listDocuments, "prefix"),
 
-		"POST /v1/cache/explain": OfTenantInBody(access.Read, Call.explain),
-
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),
 		"GET /v1/tenants/{name}":    OfNamedTenant(admin.ViewTenant.Scope, Call.getTenant),
 		"PUT /v1/tenants/{name}":    OfNamedTenant(access.Admin, Call.putTenant),
 		"DELETE /v1/tenants/{name}": OfNode(access.Admin, Call.deleteTenant),
-
-		"GET /v1/tenants/{name}/rules":    OfNamedTenant(access.Read, Call.getRules),
-		"PUT /v1/tenants/{name}/rules":    OfNode(access.Admin, Call.putRules),
-		"DELETE /v1/tenants/{name}/rules": OfNode(access.Admin, Call.deleteRules),
 
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),

@@ -11,8 +11,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"net/url"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -22,11 +20,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/httpcache"
-	"klatch/internal/cache/origins"
-	"klatch/internal/cache/rules"
 	"klatch/internal/disk"
-	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
@@ -78,19 +72,9 @@ type Config struct {
 	Limits  tenant.Limits
 	Quota   quota.Limits
 
-	Proxy             string
-	Origin            *origins.List          // nil if there is none
-	OriginHealth      string                 // path; empty for no active health checks
-	Rules             *rules.List            // of the default tenant; see RulesFor
-	TenantRules       map[string]*rules.List // by tenant name
-	OriginTimeout     time.Duration
-	OriginConnections int
-	TrustedProxies    []netip.Prefix
-	PurgeFrom         []netip.Prefix
-	ClientMinRate     int
-	ProbePrefix       string
-	Cache             CacheConfig
-	Changes           ChangesConfig
+	TrustedProxies []netip.Prefix
+	ClientMinRate  int
+	ProbePrefix    string
 
 	Application bool // the node is embedded in a Go program; see proto.NodeMeta
 
@@ -118,25 +102,6 @@ type SessionConfig struct {
 	Exclusive   sessiondb.Patterns
 	ReadOnly    sessiondb.Patterns
 	Consistency record.Level
-}
-
-// CacheConfig configures the proxy's cache.
-type CacheConfig struct {
-	Policy         httpcache.Options
-	MaxBytes       uint64
-	MaxObjectBytes int
-	Disk           string
-	DiskBytes      int64
-	Details        bool
-}
-
-// ChangesConfig configures the origin database's change feed.
-type ChangesConfig struct {
-	Feed            *url.URL // nil disables the change feed
-	CredentialsFile string   // shared by all tenants' feeds
-	Match           string   // empty matches all documents
-	URLs            []string
-	User            string
 }
 
 // NearConfig configures the near cache.
@@ -201,9 +166,6 @@ func (c *Config) Problems() []error {
 	if err := c.Cookie.CheckCookie(); err != nil {
 		all.addf("--cookie.*: %w", err)
 	}
-	if _, err := c.Changes.Mapping(); err != nil {
-		all = append(all, err)
-	}
 	return slices.Concat(all, c.conflicts(), c.exposed())
 }
 
@@ -233,7 +195,6 @@ func (c *Config) listeners() []Listener {
 		{Key: "http", Address: c.HTTP, API: true},
 		{Key: "admin", Address: c.Admin, API: true},
 		{Key: "app", Address: c.App},
-		{Key: "proxy", Address: c.Proxy},
 	}
 	for _, section := range sectionsWith[Listening](c) {
 		all = append(all, section.Listeners()...)
@@ -280,22 +241,6 @@ func IsLoopback(address string) bool {
 	return address == "localhost" || net.ParseIP(address).IsLoopback()
 }
 
-// Mapping returns the mapping from documents to URLs, or nil if there is no feed.
-func (c *ChangesConfig) Mapping() (*purge.Mapping, error) {
-	if c.Feed == nil {
-		return nil, nil
-	}
-	urls := c.URLs
-	if len(urls) == 0 {
-		urls = []string{"/" + path.Base(c.Feed.Path) + "/$0"}
-	}
-	m, err := purge.NewMapping(cmp.Or(c.Match, ".*"), urls, c.User)
-	if err != nil {
-		return nil, fmt.Errorf("--changes.match, --changes.urls: %w", err)
-	}
-	return m, nil
-}
-
 // Peered reports whether the store is embedded in the nodes.
 func (c *Config) Peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
 
@@ -314,16 +259,6 @@ func (c *Config) Others() []string {
 
 // conflicts returns an error for each incompatible combination of individually valid settings.
 func (c *Config) conflicts() (all problemList) {
-	for _, origin := range c.Origin.URLs() {
-		if l := c.ownListener(origin); l != nil {
-			all.addf("--origin %s is the address of --%s of this node: "+
-				"name the server behind the proxy", origin, l.Key)
-		}
-	}
-	if c.Cache.MaxBytes < 1<<20 || c.Cache.MaxBytes > c.Memory/2 {
-		all = append(all, fmt.Errorf("--cache.max-bytes %d: use from 1MiB to half of --memory, which is %dMiB",
-			c.Cache.MaxBytes, c.Memory>>20))
-	}
 	if c.Peered() && c.Gossip == "" {
 		all.addf("--store=cluster:DIR needs --gossip, because the nodes replicate the data: " +
 			"list the nodes that hold it in --join")
@@ -341,19 +276,6 @@ func (c *Config) conflicts() (all problemList) {
 		}
 	}
 	return all
-}
-
-// ownListener returns this node's listener that the origin points at, or nil. Such an origin would cause a proxy loop.
-func (c *Config) ownListener(origin *url.URL) *Listener {
-	for _, l := range c.HTTPListeners() {
-		host, port, _ := net.SplitHostPort(l.Address) // invalid addresses are reported separately
-		ip := net.ParseIP(host)
-		here := IsLoopback(origin.Host) && (host == "" || ip.IsUnspecified() || IsLoopback(l.Address))
-		if port == origin.Port() && port != "0" && l.Key != "app" && (here || host == origin.Hostname()) {
-			return &l
-		}
-	}
-	return nil
 }
 
 // InsecureRisk describes the risk of an --insecure value. It returns "" for an unknown value.

@@ -29,10 +29,6 @@ func TestExposureBeyondLoopbackIsRefusedUnlessProtectedOrWaived(t *testing.T) {
 		"app with TLS": {change: func(c *Config) {
 			c.App, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
 		}},
-		"proxy": {change: func(c *Config) { c.Proxy = "0.0.0.0:1" }, lacks: "--tls.cert"},
-		"proxy with TLS": {change: func(c *Config) {
-			c.Proxy, c.TLSCert, c.TLSKey = "0.0.0.0:1", []string{"c"}, []string{"k"}
-		}},
 		"TLS waived": {change: func(c *Config) {
 			c.HTTP, c.Insecure = "0.0.0.0:1", []string{"http"}
 		}, lacks: "--api-tokens"},
@@ -65,31 +61,6 @@ func TestDefaultListenersAreOnLoopback(t *testing.T) {
 	for _, address := range addresses {
 		if !IsLoopback(address) {
 			t.Errorf("default address = %q, want loopback", address)
-		}
-	}
-}
-
-func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
-	node, err := Parse(map[string]string{"changes.feed": "http://127.0.0.1:5984/shop", "changes.urls": "/$0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const feed = "http://127.0.0.1:5984/books"
-	for _, c := range []struct {
-		settings map[string]string
-		names    string // expected in the error; empty if valid
-	}{
-		{map[string]string{"changes.feed": feed, "changes.match": "([^:]*):.*", "changes.user": "$1"}, ""},
-		{map[string]string{"changes.feed": "http://127.0.0.1:5984"}, "changes.feed"},
-		{map[string]string{"changes.feed": feed, "changes.match": "("}, "changes.match"},
-		{map[string]string{"changes.match": "a.*"}, "without changes.feed"}, // the node's feed is not inherited
-		{map[string]string{
-			"changes.feed": feed, "changes.credentials-file": "/etc/passwd",
-		}, "changes.credentials-file"},
-	} {
-		if err := node.CheckTenant(c.settings, nil); c.names == "" && err != nil ||
-			c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
-			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
 		}
 	}
 }

@@ -10,11 +10,10 @@ import (
 // minMemory is the lowest value of the memory setting.
 const minMemory = 64 << 20
 
-// The parts of the memory setting, as divisors. The rest is for connections, the store's client, the copies that
-// requests make of their data, and garbage. docs/reference/sizing.md has the same table.
+// The parts of the memory setting, as divisors. The rest is for modules, connections, the store's client, the copies
+// that requests make of their data, and garbage. docs/reference/sizing.md has the same table.
 const (
 	nearPart   = 4
-	cachePart  = 4
 	bufferPart = 8
 	timerPart  = 16
 )
@@ -45,7 +44,6 @@ func defaultMemory(machine, limit uint64) uint64 {
 // divideMemory derives the sizes of the caches and budgets from the memory setting.
 func (c *Config) divideMemory() {
 	c.Near.MaxBytes = c.Memory / nearPart
-	c.Cache.MaxBytes = cmp.Or(c.Cache.MaxBytes, c.Memory/cachePart)
 	c.BufferBytes = int64(c.Memory / bufferPart)
 	c.MaxTimers = int(c.Memory / timerPart / timerBytes)
 }

@@ -215,13 +215,7 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 // newer release or a node with another module may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
 	config, unknown, err := c.ForTenant(texts)
-	_, unusable := config.Changes.Mapping()
-	problems := problemList{err, config.Cookie.CheckCookie(), unusable}
-	if changes := config.Changes; err == nil && changes.Feed == nil &&
-		(changes.Match+changes.User != "" || len(changes.URLs) > 0) {
-		problems.addf("changes.* does nothing without changes.feed: set that too, " +
-			"or leave out the others")
-	}
+	problems := problemList{err, config.Cookie.CheckCookie()}
 	if err == nil { // a skipped override would cause misleading conflicts
 		for _, section := range sectionsWith[TenantChecker](&config) {
 			problems = append(problems, section.TenantProblems()...)

@@ -2,7 +2,6 @@ package config
 
 import (
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/internal/cache/rules"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
@@ -22,8 +20,7 @@ const defaultHTTPPort = "7070"
 // go generate ./cmd/klatch.
 func (c *Config) coreGroups() []Group {
 	const year = 365 * 24 * time.Hour
-	sessions, cookie, cache, changes := &c.Session, &c.Cookie, &c.Cache, &c.Changes
-	proxy := []string{"proxy.listen"}
+	sessions, cookie := &c.Session, &c.Cookie
 	return []Group{
 		{"Node", []Setting{
 			{Key: "name", Value: nodeName(&c.Name),
@@ -171,80 +168,16 @@ func (c *Config) coreGroups() []Group {
 					"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode}),
 				Help: "`value` of the SameSite attribute: lax, strict or none"},
 		}},
-		{"Caching proxy", []Setting{
-			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"}, Value: Address(&c.Proxy),
-				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
-					"have origins"},
-			{Key: "origin.url", Short: "origin", Needs: proxy, PerTenant: true, Value: originList(&c.Origin),
-				Help: "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock; requests " +
-					"are balanced among them"},
-			{Key: "origin.health", Needs: proxy, PerTenant: true, Value: requestTarget(&c.OriginHealth),
-				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
-					"mark an origin as down)"},
-			{Key: "origin.timeout", Default: "1m", Needs: proxy,
-				Value: Duration(&c.OriginTimeout, time.Millisecond, time.Hour),
-				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
-			{Key: "origin.connections", Default: "4096", Needs: proxy,
-				Value: Number(&c.OriginConnections, 1, Unbounded),
-				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
-			{Key: tenant.RulesKey, Needs: proxy, PerTenant: true, NotInherited: true,
-				Value: Structured(&c.Rules, rules.Parse),
-				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
-			{Key: "tenant-rules", Needs: proxy, Value: Structured(&c.TenantRules, parseTenantRules),
-				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
-			{Key: "trusted-proxies", Needs: proxy, Value: Networks(&c.TrustedProxies),
+		{"Sites", []Setting{
+			{Key: "trusted-proxies", Value: Networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
-			{Key: "purge-from", Needs: proxy, Value: Networks(&c.PurgeFrom),
-				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
 				Help: "`path` under which the proxy and app listeners serve /healthz and /readyz, so that the " +
 					"site can have its own (default: none)"},
 			{Key: "client.min-rate", Default: "500", Value: Number(&c.ClientMinRate, 0, Unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
-			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
-				Value: Size(&cache.MaxBytes, 0, Unbounded),
-				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
-			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
-				Value: Size(&cache.MaxObjectBytes, 1, 1<<30),
-				Help:  "maximum size of a response in memory, in `bytes`; larger ones are cached only on disk"},
-			{Key: "cache.disk", Needs: proxy, Value: Text(&cache.Disk),
-				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
-					"second request, or its first if it is too large for memory (default: none)"},
-			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
-				Value: Size(&cache.DiskBytes, 1<<20, Unbounded),
-				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
-			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
-				Value: Duration(&cache.Policy.ErrorLifetime, 0, year),
-				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
-					"poisoning: an error triggered by one client is served to others"},
-			{Key: "cache.compress", Default: "true", Needs: proxy, Value: Bool(&cache.Policy.Compress),
-				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
-			{Key: "cache.surrogate", Needs: proxy, Value: Text(&cache.Policy.Surrogate),
-				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
-			{Key: "cache.details", Default: "false", Needs: proxy, Value: Bool(&cache.Details),
-				Help: "reveal to clients which node responded and why a response was not cached"},
-		}},
-		{"CouchDB change feed", []Setting{
-			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: httpURL(&changes.Feed,
-				"the URL of a database, such as http://127.0.0.1:5984/shop; "+
-					"user and password belong in --changes.credentials-file",
-				func(u *url.URL) bool { return strings.Trim(u.Path, "/") != "" }),
-				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
-			{Key: "changes.credentials-file", Value: Text(&changes.CredentialsFile),
-				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
-					"USER:PASSWORD"},
-			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: Text(&changes.Match),
-				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
-					"documents)"},
-			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: Words(&changes.URLs, "paths such as /shop/$0", isText),
-				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
-			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: Text(&changes.User),
-				Help:  "`template` for the user ID of a document's owner, such as $1"},
 		}},
 		{"Tenants and limits", []Setting{
 			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),

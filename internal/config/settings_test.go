@@ -9,51 +9,25 @@ import (
 )
 
 func TestSettingsRejectInvalidValues(t *testing.T) {
-	const proxy, feed = "proxy.listen=127.0.0.1:0 origin.url=http://127.0.0.1:3000 ", "changes.feed=http://127.0.0.1:5984/shop "
 	for settings, names := range map[string]string{ // expected in the error; empty if valid
-		proxy + "trusted-proxies=10.0.0.0/8,::1":                       "",
-		"proxy.listen=127.0.0.1:0 host=shop.example":                   "", // each tenant can set its own origin
-		"proxy.listen=127.0.0.1:0":                                     "--origin",
-		"origin.url=http://127.0.0.1:3000":                             "--proxy",
-		proxy + "origin.url=127.0.0.1:3000":                            "--origin",
-		proxy + "origin.url=ftp://127.0.0.1":                           "--origin",
-		proxy + "origin.url=http://ann:hunter2@[::1]":                  "--origin",
-		proxy + "cache.max-bytes=1":                                    "--cache.max-bytes",
-		proxy + "cache.max-object-bytes=1024GiB":                       "--cache.max-object-bytes",
-		proxy + "trusted-proxies=haproxy":                              "--trusted-proxies",
-		proxy + "purge-from=ci":                                        "--purge-from",
-		proxy + "http=127.0.0.1:1 proxy.listen=127.0.0.1:1":            "--proxy",
-		"cache.disk=/tmp":                                              "--cache.disk does nothing without --proxy",
-		"join=klatch-1:7946 gossip=":                                   "--join does nothing without --gossip",
-		"changes.match=a":                                              "--changes.feed",
-		feed:                                                           "",
-		"changes.feed=http://127.0.0.1:5984/":                          "--changes.feed",
-		"changes.feed=127.0.0.1:5984/shop":                             "--changes.feed",
-		"changes.feed=http://a:hunter2@[::1]/shop":                     "--changes.credentials-file",
-		feed + "changes.match=(":                                       "--changes.match",
-		feed + "changes.urls=shop":                                     "--changes.urls",
-		"advertise=0.0.0.0:7946":                                       "--advertise",
-		"advertise=fd00::2":                                            "",
-		"advertise=::":                                                 "--advertise",
-		"advertise=web1":                                               "--advertise",
-		"advertise=10.0.0.2:7946":                                      "",
-		"insecure=true":                                                "--insecure=http,api",
-		"session.max-bytes=1023":                                       "from 1KiB to 16MiB",
-		"session.max-bytes=99999999999GiB":                             "from 1KiB to 16MiB",
-		"session.max-bytes=-1":                                         "from 1KiB to 16MiB",
-		"memory=63MiB":                                                 "--memory",
-		proxy + "memory=64MiB cache.max-bytes=33MiB":                   "half of --memory",
-		"session.idle=never session.max-bytes=2KiB memory=200000000":   "",
-		"cookie.same-site=none cookie.secure=never":                    "--cookie",
-		"cookie.path=shop":                                             "begins with /",
-		"proxy.listen=127.0.0.1:8080 origin.url=http://localhost:8080": "--proxy of this node",
-		"proxy.listen=0.0.0.0:8080 insecure=http origin.url=http://127.0.0.1:8080":         "--proxy of this node",
-		"proxy.listen=127.0.0.1:8080 http=127.0.0.1:7070 origin.url=http://127.0.0.1:7070": "--http of this node",
-		"proxy.listen=127.0.0.1:8080 app=127.0.0.1:3000 origin.url=http://127.0.0.1:3000":  "",
-		"join=10.0.0.2:7946 gossip=127.0.0.1:7946":                                         "--gossip 0.0.0.0:7946",
-		"join=10.0.0.2:7946 gossip=0.0.0.0:7946":                                           "",
-		"join=web1:x":                                                                      "--join",
-		"join=127.0.0.1:7947,localhost:7948":                                               "",
+		"join=klatch-1:7946 gossip=":       "--join does nothing without --gossip",
+		"advertise=0.0.0.0:7946":           "--advertise",
+		"advertise=fd00::2":                "",
+		"advertise=::":                     "--advertise",
+		"advertise=web1":                   "--advertise",
+		"advertise=10.0.0.2:7946":          "",
+		"insecure=true":                    "--insecure=http,api",
+		"session.max-bytes=1023":           "from 1KiB to 16MiB",
+		"session.max-bytes=99999999999GiB": "from 1KiB to 16MiB",
+		"session.max-bytes=-1":             "from 1KiB to 16MiB",
+		"memory=63MiB":                     "--memory",
+		"session.idle=never session.max-bytes=2KiB memory=200000000": "",
+		"cookie.same-site=none cookie.secure=never":                  "--cookie",
+		"cookie.path=shop":                         "begins with /",
+		"join=10.0.0.2:7946 gossip=127.0.0.1:7946": "--gossip 0.0.0.0:7946",
+		"join=10.0.0.2:7946 gossip=0.0.0.0:7946":   "",
+		"join=web1:x":                              "--join",
+		"join=127.0.0.1:7947,localhost:7948":       "",
 	} {
 		texts := map[string]string{}
 		for setting := range strings.FieldsSeq(settings) {
@@ -87,7 +61,7 @@ func TestSettingsDeriveGossipAddressFromSeeds(t *testing.T) {
 
 func TestSettingsReportAllErrorsTogether(t *testing.T) {
 	texts := map[string]string{
-		"name": "A B", "http": "nowhere", "session.idle": "soon", "origin.url": "http://127.0.0.1:3000",
+		"name": "A B", "http": "nowhere", "session.idle": "soon", "advertise": "10.0.0.2", "gossip": "",
 	}
 	_, err := Parse(texts, errors.New("a problem of the caller"))
 	lines := strings.Split(fmt.Sprint(err), "\n  ")

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"net/url"
 	"os"
 	"path"
 	"regexp"
@@ -16,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/cache/origins"
 	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
 )
@@ -155,43 +153,6 @@ func Networks(field *[]netip.Prefix) Value {
 			return address.Prefix(address.BitLen())
 		}
 		return netip.ParsePrefix(text)
-	})
-}
-
-// httpURL accepts an HTTP or HTTPS URL, or an empty value for none. Errors do not echo the input, which may contain a
-// password.
-func httpURL(field **url.URL, accepts string, valid func(*url.URL) bool) Value {
-	v := ValueOf(field, accepts, func(text string) (*url.URL, error) {
-		if text == "" {
-			return nil, nil
-		}
-		return url.Parse(text)
-	}, func(u *url.URL) bool {
-		return u == nil || (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil &&
-			u.RawQuery == "" && valid(u)
-	})
-	set := v.set
-	v.set = func(text string) error {
-		if set(text) != nil {
-			return errors.New("is invalid: use " + accepts)
-		}
-		return nil
-	}
-	return v
-}
-
-// originList accepts a comma-separated list of origins.
-func originList(field **origins.List) Value {
-	v := Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
-	v.IsList = true
-	return v
-}
-
-// requestTarget accepts a path with an optional query, or an empty value.
-func requestTarget(field *string) Value {
-	return ValueOf(field, "a path such as /healthz", asIs, func(text string) bool {
-		_, err := url.ParseRequestURI(text)
-		return text == "" || err == nil && text[0] == '/' && isWord(text)
 	})
 }
 

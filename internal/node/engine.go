@@ -63,7 +63,6 @@ type engine struct {
 	documents *document.Manager
 	purges    *purge.Register
 	tenants   *Tenants
-	proxy     ResponseCache // nil if the node has none
 	caches    *cache.Hub
 	offered   Services // to the servers
 	mux       cluster.Mux
@@ -145,9 +144,6 @@ func (e *engine) startPurging(context.Context) error {
 	})
 	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges, e.logger.Named("cache"))
 	e.services.pushFunc(e.purges.Close)
-	if e.config.StoreReplaced && e.config.Cache.Disk != "" {
-		e.purges.PurgeBefore(e.now()) // an older copy of the store has the same ID but lacks recent purges
-	}
 	return nil
 }
 
@@ -206,9 +202,6 @@ func (e *engine) registerHandlers() {
 	e.purges.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)
-	if e.proxy != nil {
-		e.proxy.Register(&e.mux)
-	}
 	if e.register != nil {
 		e.register(&e.mux)
 	}
@@ -242,24 +235,12 @@ func (e *engine) startLiveness(context.Context) error {
 // raiseEpochs advances the epoch of a tenant's valid cache entries. It is called before old purges are compacted into
 // one, which would otherwise invalidate those entries.
 func (e *engine) raiseEpochs(tenant string, epoch uint64) {
-	if p := e.startedProxy(); p != nil {
-		p.RaiseEpochs(tenant, epoch)
-	}
 	if e.joined.Load() {
 		for _, raise := range e.offered.onRaiseEpochs {
 			raise(tenant, epoch)
 		}
 	}
 	e.caches.Renew(tenant, epoch)
-}
-
-// startedProxy returns the proxy, or nil if the node has none or is still starting. In either case there are no cached
-// responses.
-func (e *engine) startedProxy() ResponseCache {
-	if !e.joined.Load() {
-		return nil
-	}
-	return e.proxy
 }
 
 // leaveTimeout bounds the leave announcement. It starts after the listeners have closed, so slow requests cannot

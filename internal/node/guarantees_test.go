@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -213,7 +212,7 @@ func TestListenersLimitTheRequestHeader(t *testing.T) {
 	t.Parallel()
 	n := startListeners(t).plain
 	var clients sync.WaitGroup
-	for _, listener := range []string{"http", "admin", "app", "proxy"} {
+	for _, listener := range []string{"http", "admin", "app"} {
 		clients.Go(func() {
 			// net/http allows 4 KiB more than the limit.
 			statuses := map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge}
@@ -239,9 +238,6 @@ func TestVisitorListenersDoNotServeTheAPI(t *testing.T) {
 		}
 		if got := get("app"); got.status != http.StatusNotFound {
 			t.Errorf("app: GET %s = %d, want 404", path, got.status)
-		}
-		if got, want := get("proxy").text, fmt.Sprint("shop.example", path); got != want {
-			t.Errorf("proxy: GET %s = %q, want the origin's response %q", path, got, want)
 		}
 	}
 }

@@ -3,10 +3,8 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -202,31 +200,6 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	}
 }
 
-func TestMetricsNameATenantUntilItIsRemoved(t *testing.T) {
-	origin := httptest.NewServer(http.NotFoundHandler())
-	defer origin.Close()
-	n := startWithTenants(t, func(c *Config) {
-		c.Proxy, c.Origin = "127.0.0.1:0", originAt(t, origin.URL)
-	})
-	fetches := func() int {
-		n.send(t, "proxy", "a.example", http.MethodGet, "/", "")
-		metrics := n.send(t, "admin", "localhost", http.MethodGet, "/metrics", "").text
-		if strings.Contains(metrics, `tenant="a~`) {
-			t.Error("a metric is labelled by the storage space of the tenant")
-		}
-		return strings.Count(metrics, `klatch_http_cache_origin_requests_total{tenant="a"} 1`)
-	}
-	if fetches() != 1 {
-		t.Error("no metric names the tenant")
-	}
-	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
-		t.Fatal(err)
-	}
-	if fetches() != 0 {
-		t.Error("a metric names a tenant that was removed")
-	}
-}
-
 func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
 	made := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{}`)
@@ -349,41 +322,5 @@ func TestTenantCookieIsValidForBrowsers(t *testing.T) {
 		if (err == nil) != good {
 			t.Errorf("cookie __Host-id with the domain %q: %v", domain, err)
 		}
-	}
-}
-
-// Two tenants cache the same path, and a purge by one must not affect the other.
-func TestProxyIsolatesTenants(t *testing.T) {
-	origins := map[string]*httptest.Server{}
-	for _, name := range []string{"a", "b"} {
-		fetches := 0
-		origins[name] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			fetches++
-			w.Header().Set("Cache-Control", "max-age=600")
-			fmt.Fprintf(w, "%s %d", name, fetches)
-		}))
-		t.Cleanup(origins[name].Close)
-	}
-	n := startWithTenants(t, func(c *Config) { c.Proxy = "127.0.0.1:0" })
-	for name, origin := range origins {
-		settings := map[string]string{"origin.url": origin.URL}
-		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
-			Name: name, Hosts: []string{name + ".example"}, Settings: settings,
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	get := func(host string) string { return n.send(t, "proxy", host, http.MethodGet, "/page", "").text }
-	for range 2 {
-		if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 1" {
-			t.Errorf("got %q and %q, want a 1 and b 1", a, b)
-		}
-	}
-	got := n.send(t, "http", "b.example", http.MethodPost, "/v1/purge", `{"all":true}`)
-	if got.status != http.StatusOK {
-		t.Fatalf("purge: %d %s", got.status, got.text)
-	}
-	if a, b := get("a.example"), get("b.example"); a != "a 1" || b != "b 2" {
-		t.Errorf("after a purge by b got %q and %q, want a 1 and b 2", a, b)
 	}
 }

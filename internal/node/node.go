@@ -16,7 +16,6 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/membership/drift"
-	"klatch/internal/membership/inspect"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -175,8 +174,6 @@ func (n *Node) startEngine(ctx context.Context, release string) error {
 	n.register = func(mux *cluster.Mux) {
 		settings.Register(mux)
 		cluster.Handle(mux, storeReportMethod, n.storeReport)
-		cluster.Handle(mux, inspect.ExplainMethod, agent.Bounded(n.explainRequest))
-		cluster.Handle(mux, inspect.RulesMethod, agent.Bounded(n.rulesInForce))
 		n.agent = newAgent(n)
 		n.agent.Register(mux)
 	}

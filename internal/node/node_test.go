@@ -13,7 +13,6 @@ import (
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
-	"klatch/internal/cache/origins"
 	"klatch/internal/config"
 	"klatch/internal/testkit"
 )
@@ -34,16 +33,6 @@ func valid() Config {
 	cfg.HTTP, cfg.Admin, cfg.App, cfg.Gossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Session.Idle, cfg.Near.MaxBytes, cfg.ClientMinRate = time.Minute, 1<<20, 0
 	return cfg
-}
-
-// originAt parses a list of origins or fails the test.
-func originAt(t *testing.T, text string) *origins.List {
-	t.Helper()
-	parsed, err := origins.Parse(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return parsed
 }
 
 func TestNodeServesDrainsAndLeaksNoGoroutine(t *testing.T) {

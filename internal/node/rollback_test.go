@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"klatch/internal/document"
@@ -12,7 +11,6 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
 
@@ -111,22 +109,5 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 		if got := n.rollbacks.count.Load(); got != 0 {
 			t.Errorf("%s: %d rollbacks, want 0", n.Name(), got)
 		}
-	}
-}
-
-// An older copy of a SQLite file has the same ID as the original, so the ID does not invalidate the disk cache.
-func TestReplacedStorePurgesTheDiskCache(t *testing.T) {
-	for _, replaced := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			r := makeRig(t, 1, netsim.Options{Seed: anySeed})
-			r.configure = func(c *Config) { c.Cache.Disk, c.StoreReplaced = t.TempDir(), replaced }
-			r.start()
-			purges := r.nodes[0].running().purges
-			purges.PurgeBefore(time.UnixMilli(1)) // left by an earlier rollback
-			noError(t, second(purges.Current(t.Context(), "t")))
-			if got := purges.Alive("t", 100, "tag"); got == replaced {
-				t.Errorf("Alive() with a replaced store = %v: got %v, want %v", replaced, got, !replaced)
-			}
-		})
 	}
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,7 +11,6 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/events"
-	"klatch/internal/membership/inspect"
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/storage/identity"
@@ -33,8 +31,8 @@ type Servers interface {
 	Bind(n *Node, cfg *config.Config, files *Reloader, logger *zap.Logger) error
 	// Init is called once the record engine runs, before the tenants are loaded.
 	Init(*Services) error
-	// Start is called before the node joins the cluster. It returns the HTTP cache, or nil if there is none.
-	Start() (ResponseCache, error)
+	// Start is called before the node joins the cluster.
+	Start() error
 	// Serve starts accepting requests. The node has joined the cluster, but may not be ready yet.
 	Serve(Membership) error
 	// Address returns the bound address of a listener, or an empty string.
@@ -115,14 +113,6 @@ type Bus interface {
 	Gone(proto.Sender) bool
 }
 
-// ResponseCache is the HTTP cache that a server keeps on a node.
-type ResponseCache interface {
-	Register(*cluster.Mux)
-	Explain(*http.Request, *Upstream) inspect.CacheReport
-	RaiseEpochs(space string, epoch uint64)
-	RemoveTenant(space string)
-}
-
 func (e *engine) initServers(context.Context) error {
 	if e.servers == nil {
 		return nil
@@ -141,31 +131,21 @@ func (e *engine) initServers(context.Context) error {
 	return e.servers.Init(&e.offered)
 }
 
-func (e *engine) startServers(context.Context) (err error) {
+func (e *engine) startServers(context.Context) error {
 	if e.servers == nil {
 		return nil
 	}
 	e.offered.Tenants = e.tenants
-	e.proxy, err = e.servers.Start()
-	return err
+	return e.servers.Start()
 }
 
 // noServers is the Servers implementation for programs that do not import package server.
 type noServers struct{}
 
 func (noServers) Check(c *config.Config) (problems []error) {
-	refuse := func(key string) {
-		problems = append(problems, fmt.Errorf(`--%s needs a server: import "klatch/server", `+
-			"and set Servers to server.New(server.Options{})", key))
-	}
 	for _, l := range c.ClientListeners() {
-		refuse(l.Key)
-	}
-	if c.Origin != nil {
-		refuse("origin")
-	}
-	if c.Changes.Feed != nil {
-		refuse("changes.feed")
+		problems = append(problems, fmt.Errorf(`--%s needs a server: import "klatch/server", `+
+			"and set Servers to server.New(server.Options{})", l.Key))
 	}
 	return problems
 }
@@ -173,7 +153,7 @@ func (noServers) Check(c *config.Config) (problems []error) {
 func (noServers) Schema() config.Schema                                    { return nil }
 func (noServers) Bind(*Node, *config.Config, *Reloader, *zap.Logger) error { return nil }
 func (noServers) Init(*Services) error                                     { return nil }
-func (noServers) Start() (ResponseCache, error)                            { return nil, nil }
+func (noServers) Start() error                                             { return nil }
 func (noServers) Serve(Membership) error                                   { return nil }
 func (noServers) Address(string) string                                    { return "" }
 func (noServers) Shutdown(context.Context) error                           { return nil }

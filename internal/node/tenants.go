@@ -11,14 +11,11 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/cache/origins"
-	"klatch/internal/cache/rules"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
-	"klatch/internal/membership/inspect"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
@@ -39,25 +36,8 @@ type Tenant struct {
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
 	Traffic     *traffic.Tenant // request counters; may be nil
-	Upstream    Upstream
-	Rules       inspect.Rules // describes Upstream.Rules
-	Version     proto.Version // of the stored definition; 0 if there is none
 
 	slots []any // see Slot
-}
-
-// Upstream identifies the origin of a tenant.
-type Upstream struct {
-	Tenant string        // the tenant's space
-	Origin *origins.List // nil if there is none
-	Rules  *rules.List   // nil if there are none
-
-	HealthPath    string // target of the health checks of origins; empty for none
-	SessionCookie string // name of the cookie that makes a request private; empty for none
-}
-
-func newUpstream(space string, c *config.Config) Upstream {
-	return Upstream{Tenant: space, Origin: c.Origin, HealthPath: c.OriginHealth, SessionCookie: c.Cookie.CookieName}
 }
 
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
@@ -190,17 +170,14 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Middleware: e.tenants.sessionMiddleware(config),
 		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
-		Traffic:  meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
-		Upstream: newUpstream(proto.DefaultTenant, config),
+		Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 	}
 	e.offered.fillSlots(e.tenants.defaultTenant, config, nil)
-	e.setRules(e.tenants.defaultTenant, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Logger: logger.Named("tenants"),
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
 	})
 	e.services.pushFunc(e.tenants.Close)
-	e.services.pushFunc(e.warnOfUnusedRules())
 	e.services.pushFunc(e.caches.Close)
 	return nil
 }
@@ -236,11 +213,9 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		Sessions:   *e.sessions.Tenant(space, config.Session.Settings),
 		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
-		Traffic:  e.tenants.traffic.Tenant(space, t.Name),
-		Upstream: newUpstream(space, &config),
+		Traffic: e.tenants.traffic.Tenant(space, t.Name),
 	}
 	e.offered.fillSlots(&made, &config, t.Tenant)
-	e.setRules(&made, t.Tenant)
 	if len(t.Settings) > 0 {
 		made.Middleware = e.tenants.sessionMiddleware(&config)
 		// The node's settings may have changed since the tenant was created.
@@ -252,14 +227,18 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	return made
 }
 
+// overriddenDefault returns the default tenant with its stored settings, which only modules use.
+func (e *engine) overriddenDefault(overrides *tenant.Site[Tenant]) Tenant {
+	made := *e.tenants.defaultTenant
+	e.offered.fillSlots(&made, e.config, overrides.Tenant)
+	return made
+}
+
 // closeTenant closes a removed tenant's event streams and frees its memory on this node.
 func (e *engine) closeTenant(t *Tenant) {
 	e.events.CloseTenant(t.Space)
 	e.purges.RemoveTenant(t.Space)
 	e.tenants.traffic.RemoveTenant(t.Space)
-	if p := e.startedProxy(); p != nil {
-		p.RemoveTenant(t.Space)
-	}
 	if e.joined.Load() {
 		for _, remove := range e.offered.onTenantRemoved {
 			remove(t.Space)

@@ -9,8 +9,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-
-	"klatch/httpcache"
 )
 
 // A scope names a set of objects that can be purged together, and is prefixed with its kind. An object has one scope
@@ -42,16 +40,16 @@ func scope(kind, name string) string {
 
 // ScopesOf returns the scopes whose purge affects a response. Pass SoftPrefix as soft for soft purges, and "" for hard
 // ones.
-func ScopesOf(soft string, target *url.URL, response *httpcache.Response) []string {
-	scopes := make([]string, 0, 8+len(response.Tags)+len(response.Groups))
+func ScopesOf(soft string, target *url.URL, tags, groups []string) []string {
+	scopes := make([]string, 0, 8+len(tags)+len(groups))
 	scopes = append(scopes, ScopeOfURL(soft, target))
 	for _, prefix := range prefixes(target.Path) {
 		scopes = append(scopes, scope(soft+prefixScope, prefix))
 	}
-	for _, tag := range response.Tags {
+	for _, tag := range tags {
 		scopes = append(scopes, scope(soft+tagScope, tag))
 	}
-	for _, group := range response.Groups {
+	for _, group := range groups {
 		scopes = append(scopes, scope(soft+groupScope, group))
 	}
 	if soft != "" {
@@ -123,7 +121,7 @@ func prefixes(path string) []string {
 // Selector selects the cached HTTP responses to purge: those that match at least one of its fields.
 type Selector struct {
 	URLs   []string `json:"urls"`   // absolute URLs, or path and query only
-	Tags   []string `json:"tags"`   // from the fields in httpcache.TagFields
+	Tags   []string `json:"tags"`   // from Surrogate-Key and similar fields
 	Groups []string `json:"groups"` // from Cache-Groups (RFC 9875)
 	Prefix string   `json:"prefix"` // a path; matches it and everything below it
 	All    bool     `json:"all"`
@@ -161,7 +159,7 @@ func (s Selector) Scopes() ([]string, error) {
 		scopes = append(scopes, ScopeOfURL(soft, target))
 	}
 	for _, list := range s.Tags {
-		tags := httpcache.SplitTags(list)
+		tags := SplitTags(list)
 		if len(tags) == 0 || strings.Contains(list, "*") {
 			return nil, invalid("%.100q is not a tag; tags match as a whole, without wildcards", list)
 		}
@@ -222,7 +220,7 @@ func parseTarget(text string) (*url.URL, error) {
 		return nil, invalid("%.100q is neither a URL, such as http://shop.example/a?b=1, nor a path that begins with /",
 			text)
 	}
-	if isPattern(rawPath(target)) {
+	if IsPattern(RawPath(target)) {
 		return nil, invalid("%.100q looks like a pattern; purge a prefix such as /shop/, or percent-encode %s",
 			text, patternBytes)
 	}
@@ -235,7 +233,14 @@ func parseTarget(text string) (*url.URL, error) {
 // patternBytes are common in wildcards and regular expressions, and rare in paths.
 const patternBytes = `*^|\`
 
-func isPattern(rawPath string) bool { return strings.ContainsAny(rawPath, patternBytes) }
+// IsPattern reports whether the result of [RawPath] looks like a wildcard or a regular expression.
+func IsPattern(path string) bool { return strings.ContainsAny(path, patternBytes) }
 
-// rawPath returns a path as it was written, so that * differs from %2A.
-func rawPath(target *url.URL) string { return cmp.Or(target.RawPath, target.EscapedPath()) }
+// RawPath returns a path as it was written, so that * differs from %2A.
+func RawPath(target *url.URL) string { return cmp.Or(target.RawPath, target.EscapedPath()) }
+
+// SplitTags splits a list of purge tags at commas and whitespace. Applications disagree on the separator, even for the
+// same field.
+func SplitTags(list string) []string {
+	return strings.Fields(strings.ReplaceAll(list, ",", " "))
+}

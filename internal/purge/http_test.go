@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"klatch/httpcache"
 )
 
 func TestSelectorMatchesNamedResponses(t *testing.T) {
@@ -48,11 +46,11 @@ func TestSelectorMatchesNamedResponses(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				response := &httpcache.Response{}
+				var tags []string
 				if target.Path == "/tagged" {
-					response.Tags = []string{"blue", "red"}
+					tags = []string{"blue", "red"}
 				}
-				return slices.ContainsFunc(ScopesOf(soft, target, response), func(scope string) bool {
+				return slices.ContainsFunc(ScopesOf(soft, target, tags, nil), func(scope string) bool {
 					if len(scope) > MaxScopeBytes {
 						t.Errorf("scope %q is too long", scope)
 					}
@@ -93,7 +91,7 @@ func FuzzScopes(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, scope := range ScopesOf(SoftPrefix, target, &httpcache.Response{Tags: []string{tag}}) {
+		for _, scope := range ScopesOf(SoftPrefix, target, []string{tag}, nil) {
 			if len(scope) > MaxScopeBytes {
 				t.Errorf("scope %q is too long", scope)
 			}

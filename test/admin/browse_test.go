@@ -53,9 +53,9 @@ func newOperator(t *testing.T) *operator {
 	t.Cleanup(origin.Close)
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	for i := range o.nodes {
-		o.servers[i] = newServers()
+		o.servers[i] = newServers(origin.URL)
 		node, err := klatch.Open(klatch.Config{
-			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i], Origin: origin.URL,
+			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
 			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
 		})
 		if err != nil {

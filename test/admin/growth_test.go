@@ -217,9 +217,9 @@ func addKeys(t *testing.T, servers *servers, node *klatch.Node, names []string) 
 }
 
 func openNode(t *testing.T, store string) (*servers, *klatch.Node) {
-	servers := newServers()
+	servers := newServers("http://127.0.0.1:1")
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: store, Servers: servers, Origin: "http://127.0.0.1:1", Logger: slog.New(slog.DiscardHandler),
+		Name: "n1", Store: store, Servers: servers, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

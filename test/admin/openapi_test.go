@@ -44,7 +44,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			documented = append(documented, strings.ToUpper(method)+" "+path+" "+scope)
 		}
 	}
-	for pattern, scope := range api.Scopes(routesOf(module.NewSet(modules()))) {
+	for pattern, scope := range api.Scopes(routesOf(module.NewSet(modules("")))) {
 		name := scope.String()
 		if scope == access.Anyone {
 			name = ""

@@ -10,10 +10,13 @@ import (
 	"klatch/internal/http/inbound"
 	"klatch/internal/module"
 	"klatch/module/console"
+	"klatch/module/proxy"
 	"klatch/server"
 )
 
-func modules() []server.Module { return []server.Module{console.New()} }
+func modules(origin string) []server.Module {
+	return []server.Module{console.New(), proxy.ForOrigin(origin)}
+}
 
 func routesOf(modules module.Set) api.Routes {
 	routes := api.Routes{}
@@ -41,9 +44,9 @@ func (s *spy) Start(host *module.Host) error {
 	return nil
 }
 
-func newServers() *servers {
+func newServers(origin string) *servers {
 	s := new(servers)
-	s.modules = append(module.NewSet(modules()), &s.spy)
+	s.modules = append(module.NewSet(modules(origin)), &s.spy)
 	var opts server.Options
 	for _, m := range s.modules {
 		opts.Modules = append(opts.Modules, module.Factory(func() module.Module { return m }))

@@ -34,7 +34,7 @@ var layers = [][]string{
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
-	{"proto", "httpcache", "docs"},
+	{"proto", "docs"},
 	{
 		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
 		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",

@@ -55,14 +55,6 @@ func (a *Agent) counts() vitals.Counts {
 			c.Errors += t.Classes[5]
 		}
 	}
-	for _, t := range a.Traffic.Tenants() {
-		hits := t.Cache.Hits.Load()
-		c.Hits += hits
-		c.Reads += hits
-		for _, misses := range t.Cache.Misses() {
-			c.Reads += misses
-		}
-	}
 	for _, source := range a.Sources {
 		if source.Counts != nil {
 			source.Counts(&c)

@@ -28,7 +28,6 @@ const (
 // Tenant holds the counters for one tenant, or for several that share them.
 type Tenant struct {
 	Name    string
-	Cache   Cache
 	Limited atomic.Uint64 // requests rejected by a tenant limit
 
 	listeners [len(Listeners)]counts

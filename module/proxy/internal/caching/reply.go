@@ -1,0 +1,55 @@
+package caching
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+
+	"klatch/module/proxy/internal/httpcache"
+)
+
+// replier turns a stored response into the one that a client asks for: its coding, its ranges and its preconditions.
+type replier struct {
+	opts   *Options
+	memory *memory // is charged for converted bodies
+	codecs *codecs
+}
+
+// bodyOf returns the parts of o's body selected by reply. The caller must close it.
+func (rp *replier) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io.ReadCloser {
+	if reply.Whole {
+		reply.Pieces = []httpcache.Piece{{Length: o.length()}}
+	}
+	if len(reply.Pieces) == 0 {
+		return http.NoBody
+	}
+	if o.file != nil {
+		return bodyFromFile(ctx, o, reply.Pieces)
+	}
+	body := &pinnedBody{}
+	body.Reader = joinPieces(reply.Pieces, func(offset, length int64) io.Reader {
+		reader, unpin := o.reader(rp.opts.Buffers, offset, length)
+		if unpin != nil {
+			body.unpin = append(body.unpin, unpin)
+		}
+		return reader
+	})
+	return body
+}
+
+// responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
+// values, if any.
+func (rp *replier) responseFrom(m *miss, o *object, cookies []string) *http.Response {
+	negotiated := rp.negotiate(m.key, o, m.client.Header)
+	m.undecodable = negotiated == nil
+	o, header := cmp.Or(negotiated, o), http.Header{}
+	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), rp.opts.Now())
+	if cookies != nil {
+		header["Set-Cookie"] = cookies
+	}
+	return &http.Response{
+		StatusCode: reply.Status, Header: header,
+		ContentLength: lengthOf(reply, o.length()), Body: rp.bodyOf(m.client.Context(), o, reply),
+	}
+}

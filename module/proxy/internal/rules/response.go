@@ -1,0 +1,81 @@
+package rules
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"klatch/module/proxy/internal/httpcache"
+)
+
+// Outcome is what the rules require of the proxy after an unsafe request. The zero value follows RFC 9111.
+type Outcome struct {
+	SkipInvalidation bool     // do not invalidate the URLs and groups that the exchange names
+	PurgeTags        []string // purge these tags if the request succeeded; must not be modified
+}
+
+// Respond applies the rules to the header of a response from the origin. What they decide about caching is recorded in
+// the header too, as an [httpcache.Override], so that it stays with the response on disk and on peers.
+func (e *Effect) Respond(status int, header http.Header) Outcome {
+	if e == nil {
+		return Outcome{}
+	}
+	a, anyStatus := &e.actions, false
+	if e.onResponse {
+		matched := e.matchResponse(status, header)
+		a = new(e.list.combine(&matched))
+		for i, r := range e.list.rules {
+			anyStatus = anyStatus || matched.has(i) && r.Match.Status != nil && (r.TTL != nil || r.DefaultTTL != nil)
+		}
+	}
+	httpcache.Override{
+		NoStore: isTrue(a.Bypass), AnyStatus: anyStatus, Tags: a.Tags,
+		Lifetime: a.TTL.get(), DefaultLifetime: a.DefaultTTL.get(), MaxLifetime: a.MaxTTL.get(),
+		StaleWhileRevalidate: a.StaleWhileRevalidate.get(), StaleIfError: a.StaleIfError.get(),
+		Pin: slices.AppendSeq(slices.Clip(a.RemoveResponseHeaders), maps.Keys(a.SetResponseHeaders)),
+	}.Apply(header)
+	for _, name := range a.RemoveResponseHeaders {
+		delete(header, name)
+	}
+	for name, value := range a.SetResponseHeaders {
+		header[name] = []string{value}
+	}
+	addVary(header, a.Vary)
+	return Outcome{SkipInvalidation: a.Invalidate != nil && !*a.Invalidate, PurgeTags: a.PurgeTags}
+}
+
+// matchResponse returns the matched rules whose conditions on the response hold.
+func (e *Effect) matchResponse(status int, header http.Header) set {
+	matched := e.matched
+	mediaType, _, _ := strings.Cut(header.Get("Content-Type"), ";")
+	e.list.status.narrowBy(&matched, strconv.Itoa(status))
+	e.list.mediaType.narrowBy(&matched, strings.TrimSpace(mediaType))
+	e.list.responseHeader.narrowByHeader(&matched, header)
+	return matched
+}
+
+func (d *duration) get() *time.Duration {
+	if d == nil {
+		return nil
+	}
+	return &d.value
+}
+
+// addVary adds to the Vary field the names that it lacks.
+func addVary(header http.Header, names []string) {
+	if names == nil {
+		return
+	}
+	var listed []string
+	for _, name := range slices.Concat(strings.Split(strings.Join(header["Vary"], ","), ","), names) {
+		name = strings.TrimSpace(name)
+		isSame := func(other string) bool { return strings.EqualFold(name, other) }
+		if name != "" && !slices.ContainsFunc(listed, isSame) {
+			listed = append(listed, name)
+		}
+	}
+	header["Vary"] = []string{strings.Join(listed, ", ")}
+}

@@ -1,0 +1,229 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"klatch/internal/config"
+	"klatch/module/proxy/internal/changefeed"
+	"klatch/module/proxy/internal/httpcache"
+	"klatch/module/proxy/internal/origins"
+	"klatch/module/proxy/internal/rules"
+)
+
+// memoryPart is the divisor of the memory setting that gives the default size of the cache.
+const memoryPart = 4
+
+// settings is the module's section of the configuration. The help texts in Groups document the fields.
+type settings struct {
+	Listen            string
+	Origin            *origins.List // nil if there is none
+	OriginHealth      string        // path; empty for no active health checks
+	OriginTimeout     time.Duration
+	OriginConnections int
+	Rules             *rules.List            // of the default tenant; see rulesFor
+	TenantRules       map[string]*rules.List // by tenant name
+	PurgeFrom         []netip.Prefix
+	Cache             cacheSettings
+	Changes           feedSettings
+
+	defaultOrigin string // see ForOrigin
+}
+
+// cacheSettings configures the proxy's cache.
+type cacheSettings struct {
+	Policy         httpcache.Options
+	MaxBytes       uint64
+	MaxObjectBytes int
+	Disk           string
+	DiskBytes      int64
+	Details        bool
+}
+
+// feedSettings configures the origin database's change feed.
+type feedSettings struct {
+	Feed            *url.URL // nil disables the change feed
+	CredentialsFile string   // shared by all tenants' feeds
+	Match           string   // empty matches all documents
+	URLs            []string
+	User            string
+}
+
+// Groups implements config.Section.
+func (s *settings) Groups() []config.Group {
+	const year = 365 * 24 * time.Hour
+	cache, changes := &s.Cache, &s.Changes
+	proxy := []string{"proxy.listen"}
+	return []config.Group{
+		{Title: "Caching proxy", Settings: []config.Setting{
+			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"},
+				Value: config.Address(&s.Listen),
+				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
+					"have origins"},
+			{Key: "origin.url", Short: "origin", Default: s.defaultOrigin, Needs: proxy, PerTenant: true,
+				Value: originList(&s.Origin),
+				Help: "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock; requests " +
+					"are balanced among them"},
+			{Key: "origin.health", Needs: proxy, PerTenant: true, Value: requestTarget(&s.OriginHealth),
+				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
+					"mark an origin as down)"},
+			{Key: "origin.timeout", Default: "1m", Needs: proxy,
+				Value: config.Duration(&s.OriginTimeout, time.Millisecond, time.Hour),
+				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
+			{Key: "origin.connections", Default: "4096", Needs: proxy,
+				Value: config.Number(&s.OriginConnections, 1, config.Unbounded),
+				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
+			{Key: rulesKey, Needs: proxy, PerTenant: true, NotInherited: true,
+				Value: config.Structured(&s.Rules, rules.Parse),
+				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
+			{Key: "tenant-rules", Needs: proxy, Value: config.Structured(&s.TenantRules, parseTenantRules),
+				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
+			{Key: "purge-from", Needs: proxy, Value: config.Networks(&s.PurgeFrom),
+				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
+			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
+				Value: config.Size(&cache.MaxBytes, 0, config.Unbounded),
+				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
+			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
+				Value: config.Size(&cache.MaxObjectBytes, 1, 1<<30),
+				Help:  "maximum size of a response in memory, in `bytes`; larger ones are cached only on disk"},
+			{Key: "cache.disk", Needs: proxy, Value: config.Text(&cache.Disk),
+				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
+					"second request, or its first if it is too large for memory (default: none)"},
+			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
+				Value: config.Size(&cache.DiskBytes, 1<<20, config.Unbounded),
+				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
+			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
+				Value: config.Duration(&cache.Policy.ErrorLifetime, 0, year),
+				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
+					"poisoning: an error triggered by one client is served to others"},
+			{Key: "cache.compress", Default: "true", Needs: proxy, Value: config.Bool(&cache.Policy.Compress),
+				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
+			{Key: "cache.surrogate", Needs: proxy, Value: config.Text(&cache.Policy.Surrogate),
+				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
+			{Key: "cache.details", Default: "false", Needs: proxy, Value: config.Bool(&cache.Details),
+				Help: "reveal to clients which node responded and why a response was not cached"},
+		}},
+		{Title: "CouchDB change feed", Settings: []config.Setting{
+			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: config.Parsed(&changes.Feed, parseFeed),
+				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
+			{Key: "changes.credentials-file", Value: config.Text(&changes.CredentialsFile),
+				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
+					"USER:PASSWORD"},
+			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: config.Text(&changes.Match),
+				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
+					"documents)"},
+			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: config.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
+				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
+			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+				Value: config.Text(&changes.User),
+				Help:  "`template` for the user ID of a document's owner, such as $1"},
+		}},
+	}
+}
+
+// Listeners implements config.Listening.
+func (s *settings) Listeners() []config.Listener {
+	return []config.Listener{{Key: listener, Address: s.Listen}}
+}
+
+// Derive implements config.Deriver.
+func (s *settings) Derive(c *config.Config) {
+	s.Cache.MaxBytes = cmp.Or(s.Cache.MaxBytes, c.Memory/memoryPart)
+}
+
+// Problems implements config.Checker.
+func (s *settings) Problems(c *config.Config) (all []error) {
+	for _, origin := range s.Origin.URLs() {
+		if l := ownListener(c, origin); l != nil {
+			all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: "+
+				"name the server behind the proxy", origin, l.Key))
+		}
+	}
+	if s.Cache.MaxBytes < 1<<20 || s.Cache.MaxBytes > c.Memory/2 {
+		all = append(all, fmt.Errorf("--cache.max-bytes %d: use from 1MiB to half of --memory, which is %dMiB",
+			s.Cache.MaxBytes, c.Memory>>20))
+	}
+	if _, err := s.Changes.Mapping(); err != nil {
+		all = append(all, err)
+	}
+	return all
+}
+
+// TenantProblems implements config.TenantChecker.
+func (s *settings) TenantProblems() []error {
+	changes := &s.Changes
+	if changes.Feed == nil && (changes.Match+changes.User != "" || len(changes.URLs) > 0) {
+		return []error{errors.New("changes.* does nothing without changes.feed: set that too, or leave out the others")}
+	}
+	_, err := changes.Mapping()
+	return []error{err}
+}
+
+// ownListener returns this node's listener that the origin points at, or nil. Such an origin would cause a proxy loop.
+func ownListener(c *config.Config, origin *url.URL) *config.Listener {
+	for _, l := range c.HTTPListeners() {
+		host, port, _ := net.SplitHostPort(l.Address) // invalid addresses are reported separately
+		ip := net.ParseIP(host)
+		here := config.IsLoopback(origin.Host) && (host == "" || ip.IsUnspecified() || config.IsLoopback(l.Address))
+		if port == origin.Port() && port != "0" && l.Key != "app" && (here || host == origin.Hostname()) {
+			return &l
+		}
+	}
+	return nil
+}
+
+// Mapping returns the mapping from documents to URLs, or nil if there is no feed.
+func (c *feedSettings) Mapping() (*changefeed.Mapping, error) {
+	if c.Feed == nil {
+		return nil, nil
+	}
+	urls := c.URLs
+	if len(urls) == 0 {
+		urls = []string{"/" + path.Base(c.Feed.Path) + "/$0"}
+	}
+	m, err := changefeed.NewMapping(cmp.Or(c.Match, ".*"), urls, c.User)
+	if err != nil {
+		return nil, fmt.Errorf("--changes.match, --changes.urls: %w", err)
+	}
+	return m, nil
+}
+
+// originList accepts a comma-separated list of origins.
+func originList(field **origins.List) config.Value {
+	v := config.Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
+	v.IsList = true
+	return v
+}
+
+// requestTarget accepts a path with an optional query, or an empty value.
+func requestTarget(field *string) config.Value {
+	asIs := func(text string) (string, error) { return text, nil }
+	return config.ValueOf(field, "a path such as /healthz", asIs, func(text string) bool {
+		_, err := url.ParseRequestURI(text)
+		return text == "" || err == nil && text[0] == '/' && !strings.Contains(text, " ")
+	})
+}
+
+// parseFeed parses the URL of a database, or an empty value for none. The error does not echo the input, which may
+// contain a password.
+func parseFeed(text string) (*url.URL, error) {
+	if text == "" {
+		return nil, nil
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" ||
+		strings.Trim(u.Path, "/") == "" {
+		return nil, errors.New("use the URL of a database, such as http://127.0.0.1:5984/shop; " +
+			"user and password belong in --changes.credentials-file")
+	}
+	return u, nil
+}
