@@ -6,7 +6,7 @@ type Channel uint8
 const (
 	// ChannelReplicas carries one [Replica] per payload.
 	ChannelReplicas Channel = 0
-	// ChannelMessages carries the pub/sub traffic of Redis clients.
+	// ChannelMessages carries the pub/sub traffic of clients. Only nodes with a handler for it receive any.
 	ChannelMessages Channel = 1
 )
 

@@ -86,7 +86,7 @@ func (g *Guard) identify(r *http.Request) (*Token, Reason) {
 	return nil, UnknownToken
 }
 
-// Login authenticates a Redis client, which sends the token's name and secret as user and password. It returns nil if
+// Login authenticates a client that sends the token's name and secret as user and password. It returns nil if
 // no token matches. Clients that send only a password use the name "default", which matches any token.
 func (g *Guard) Login(name, password string) *Token {
 	known := g.tokens.Load()

@@ -63,7 +63,7 @@ func (r *rollbacks) handle(event rollback.Event) {
 func (r *rollbacks) Drop() {
 	r.engine.records.Reset()
 	r.engine.tenants.Reset()
-	r.engine.receiver().RaiseBarrier("rollback") // also notifies subscribers and clients that cache Redis keys
+	r.engine.receiver().RaiseBarrier("rollback") // also notifies subscribers and clients that cache records
 }
 
 // Reload implements identity.Memory.

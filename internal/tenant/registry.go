@@ -112,7 +112,7 @@ func (r *Registry[T]) Named(name string) *Site[T] { return r.current.Load().name
 // InSpace returns the tenant with the given space (key prefix), or nil.
 func (r *Registry[T]) InSpace(space string) *Site[T] {
 	name, made, _ := strings.Cut(space, "~")
-	var digits [13]byte // avoid Site.Space, which would allocate on every Redis pipeline
+	var digits [13]byte // avoid Site.Space, which would allocate on every request
 	if site := r.Named(name); site != nil && string(strconv.AppendUint(digits[:0], uint64(site.Made), 36)) == made {
 		return site
 	}

@@ -37,7 +37,7 @@ var (
 	DiskLow         = Kind{"disk-low", false}         // the store's disk is nearly full
 	MemberFailed    = Kind{"member-failed", false}    // the embedded store member has failed or is corrupt
 	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
-	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or Redis writes are refused
+	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or cache writes are refused
 	OriginDown      = Kind{"origin-down", false}      // an origin of the proxy fails requests or health checks
 	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
 	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes

@@ -61,7 +61,7 @@ var (
 	leading = regexp.MustCompile(`^(?:[a-z]{3,14}[_./-])+`)
 )
 
-// Name masks the name of a Redis key, a lock or a cache entry. It returns an ordinary name unchanged. The result is
+// Name masks the name of a client's key, a lock or a cache entry. It returns an ordinary name unchanged. The result is
 // printable UTF-8 of at most 267 bytes.
 func Name(name string) string {
 	head := name[:min(len(name), 2*maxShown)] // a run that starts in the shown part is long enough to be judged

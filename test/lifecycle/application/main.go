@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"klatch"
+	"klatch/module/backup"
+	"klatch/module/redis"
 	"klatch/server"
 	_ "klatch/store/couchbase"
 	_ "klatch/store/embedded/client"
@@ -34,8 +36,9 @@ func main() {
 			settings[cmp.Or(shortFlags[key], strings.TrimPrefix(key, "--"))] = value
 		}
 	}
+	servers := server.New(server.Options{Modules: []server.Module{redis.New(), backup.New()}})
 	node, err := klatch.Open(klatch.Config{
-		Settings: settings, Servers: server.New(server.Options{}), Logger: slog.Default(),
+		Settings: settings, Servers: servers, Logger: slog.Default(),
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -2,7 +2,7 @@
 //
 // A range scan covers one vBucket, so a page of IDs is merged from a short run of each. The runs are cached. Every page
 // first asks the servers for their vBuckets' sequence numbers, and scans only the vBuckets that have changed or whose
-// run is used up. Listings that follow each other in key order, such as the pages of a Redis SCAN or the measurements
+// run is used up. Listings that follow each other in key order, such as the pages of a key scan or the measurements
 // of all tenants, therefore share one pass.
 //
 // A scan reads the disk, and even a durable write is acknowledged before its commit is there. So each scan waits until
