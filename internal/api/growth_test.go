@@ -66,9 +66,7 @@ var samples = map[string][]string{
 var needNode = []string{
 	"GET /v1/overview",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
-	"GET /debug/pprof/{name}", "GET /metrics", "POST /v1/cache/explain",
-	"GET /v1/tenants/{name}/rules", "PUT /v1/tenants/{name}/rules", "DELETE /v1/tenants/{name}/rules",
-	"GET /v1/keys", "GET /v1/keys/{id}", "DELETE /v1/keys/{id}",
+	"GET /debug/pprof/{name}", "GET /metrics",
 	"DELETE /v1/go-caches/entries",
 }
 

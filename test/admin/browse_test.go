@@ -56,7 +56,7 @@ func newOperator(t *testing.T) *operator {
 		o.servers[i] = newServers(origin.URL)
 		node, err := klatch.Open(klatch.Config{
 			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
-			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
+			Logger: o.logs.Logger(slog.LevelDebug),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -182,13 +182,11 @@ func (o *operator) expectAudit(message, subject string) {
 // redis runs commands on the second node, and returns the last reply.
 func (o *operator) redis(commands ...string) (reply any) {
 	o.t.Helper()
-	conn, err := redis.Dial("tcp", o.servers[1].Address("redis"))
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	conn := redis.NewConn(o.servers[1].redis.Dial(), 0, 0)
 	defer conn.Close()
 	for _, command := range commands {
 		words := strings.Split(command, "|")
+		var err error
 		if reply, err = conn.Do(words[0], redis.Args{}.AddFlat(words[1:])...); err != nil {
 			o.t.Fatalf("%s: %v", command, err)
 		}

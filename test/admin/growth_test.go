@@ -4,7 +4,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -13,8 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomodule/redigo/redis"
+
 	"klatch"
-	"klatch/internal/keyspace"
 	"klatch/internal/module"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
@@ -200,18 +200,16 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 
 // addKeys adds Redis keys, and entries of the Go cache c.
 func addKeys(t *testing.T, servers *servers, node *klatch.Node, names []string) {
-	tenant, err := servers.host.Tenants.ByName("")
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := redis.NewConn(servers.redis.Dial(), 0, 0)
+	defer conn.Close()
 	for _, name := range names {
-		value := &keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{{1}}}
-		err = errors.Join(err,
-			tenant.Values.Do(t.Context(), func(u *keyspace.Txn) error { return u.Set(0, []byte(name), value) }))
+		if _, err := conn.Do("SET", name, 1); err != nil {
+			t.Fatal(err)
+		}
 	}
 	load := func(context.Context, string) (int, error) { return 1, nil }
-	_, errLoad := klatch.NewCache(node, "c", load, klatch.CacheOptions[string, int]{}).GetMany(t.Context(), names)
-	if err = errors.Join(err, errLoad); err != nil {
+	_, err := klatch.NewCache(node, "c", load, klatch.CacheOptions[string, int]{}).GetMany(t.Context(), names)
+	if err != nil {
 		t.Fatal(err)
 	}
 }

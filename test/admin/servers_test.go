@@ -9,13 +9,16 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
 	"klatch/internal/module"
+	"klatch/internal/testkit/moduletest"
+	"klatch/module/backup"
 	"klatch/module/console"
 	"klatch/module/proxy"
+	"klatch/module/redis"
 	"klatch/server"
 )
 
 func modules(origin string) []server.Module {
-	return []server.Module{console.New(), proxy.ForOrigin(origin)}
+	return []server.Module{console.New(), redis.New(), proxy.ForOrigin(origin), backup.New()}
 }
 
 func routesOf(modules module.Set) api.Routes {
@@ -31,6 +34,7 @@ type servers struct {
 	*server.Server
 	spy
 	modules module.Set
+	redis   *moduletest.Pipes
 }
 
 // spy is a module that keeps its host.
@@ -45,8 +49,9 @@ func (s *spy) Start(host *module.Host) error {
 }
 
 func newServers(origin string) *servers {
-	s := new(servers)
-	s.modules = append(module.NewSet(modules(origin)), &s.spy)
+	s := &servers{redis: moduletest.NewPipes()}
+	all := append([]server.Module{s.redis.Module()}, modules(origin)...)
+	s.modules = append(module.NewSet(all), &s.spy)
 	var opts server.Options
 	for _, m := range s.modules {
 		opts.Modules = append(opts.Modules, module.Factory(func() module.Module { return m }))
