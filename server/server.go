@@ -1,13 +1,13 @@
-// Package server adds the servers of klatch serve to a node that runs in a Go program: the HTTP API, the web console,
-// the caching proxy and the Redis port. A program that does not import this package links none of them.
+// Package server adds the servers of klatch serve to a node that runs in a Go program: the HTTP API, and any of the
+// modules under klatch/module. A program links only the modules that it imports.
 //
-//	servers := server.New(server.Options{})
+//	servers := server.New(server.Options{Modules: []server.Module{console.New()}})
 //	node, err := klatch.Open(klatch.Config{
 //		Servers:  servers,
-//		Settings: map[string]string{"admin": "127.0.0.1:7071", "redis.listen": "127.0.0.1:6380"},
+//		Settings: map[string]string{"admin": "127.0.0.1:7071"},
 //	})
 //
-// The settings http, admin, app, proxy and redis each open a listener. Alternatively, mount [Server.API],
+// The settings http, admin and app each open a listener, and modules can add more. Alternatively, mount [Server.API],
 // [Server.Metrics] or [Server.Handler] on a listener of your own.
 package server
 
@@ -58,10 +58,15 @@ func New(opts Options) *Server {
 // the setting is resolved to the actual port.
 func (s *Server) Address(listener string) string { return s.host.Address(listener) }
 
-// Handler returns the handler for a module's HTTP listener, such as "proxy", whether or not that listener is enabled.
-// Without the module, the response is 404.
-func (s *Server) Handler(listener string) http.Handler {
-	handler := s.host.withModules(listener, http.NotFoundHandler())
+// Handler returns the handler of the named module's own HTTP listener, even if that listener is disabled. If there is
+// no such module, or it has no such listener, the response is 404.
+func (s *Server) Handler(name string) http.Handler {
+	handler := http.NotFoundHandler()
+	for _, m := range s.host.modules {
+		if owner, ok := m.(module.HTTPHandler); ok && m.Name() == name {
+			handler = owner.Handler(name, handler)
+		}
+	}
 	return inbound.Check(s.host.paced(inbound.DropKlatchHeaders(handler)))
 }
 

@@ -66,7 +66,7 @@ type PageProvider interface {
 // HTTPHandler is a [Module] that serves HTTP requests outside of the API.
 type HTTPHandler interface {
 	// Handler is called after Serve, for each HTTP listener. It returns next for those that the module leaves alone.
-	// On a listener of the module's own, next responds with 404.
+	// On the module's own listener, which has the module's name, next responds with 404.
 	Handler(listener string, next http.Handler) http.Handler
 }
 

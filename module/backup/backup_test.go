@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +18,7 @@ import (
 	"klatch"
 	"klatch/internal/access"
 	"klatch/internal/config"
+	"klatch/internal/module"
 	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/moduletest"
@@ -158,5 +160,27 @@ func TestStoreBackupWithStoreNeedsNoNode(t *testing.T) {
 		if _, err := moduletest.Run(t, New(), "store", "backup", "--store", "memory:", target); err == nil {
 			t.Errorf("store backup %s of an unused store = nil, want an error", target)
 		}
+	}
+}
+
+// kindSensitive stands for a kind of another module whose records hold credentials.
+const kindSensitive proto.Kind = 'q'
+
+func init() {
+	proto.Register(kindSensitive, proto.KindInfo{Name: "sensitive", Warning: "the backup has credentials"})
+}
+
+func TestNodeLogsTheWarningOfABackup(t *testing.T) {
+	b := new(backups)
+	var log bytes.Buffer
+	factory := module.Factory(func() module.Module { return b })
+	n := moduletest.Start(t, factory, klatch.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	key := proto.NewKey(proto.DefaultTenant, kindSensitive, "a")
+	_, err := b.host.Store.Put(t.Context(), key, []byte("x"), store.PutOptions{TTL: time.Hour})
+	noError(t, err)
+	noError(t, b.write(t.Context(), io.Discard))
+	noError(t, n.Close())
+	if want := kindSensitive.Info().Warning; !strings.Contains(log.String(), want) {
+		t.Errorf("log = %s, want %q in it", &log, want)
 	}
 }

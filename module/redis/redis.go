@@ -1,6 +1,6 @@
 // Package redis is the module that serves Redis clients, with the keys in klatch's store.
 //
-//	servers := server.New(server.Options{Modules: []server.Module{resp.New()}})
+//	servers := server.New(server.Options{Modules: []server.Module{redis.New()}})
 //	node, err := klatch.Open(klatch.Config{
 //		Servers:  servers,
 //		Settings: map[string]string{"redis.listen": "127.0.0.1:6380"},
