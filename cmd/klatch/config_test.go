@@ -108,6 +108,11 @@ func TestPackagedConfigExamplesAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for name, groups := range map[string]string{"proxy": "proxy|origin", "redis": "redis"} {
+		if !hasModule(name) {
+			text = regexp.MustCompile(`(?m)^#(`+groups+`)\..*`).ReplaceAll(text, nil)
+		}
+	}
 	path := filepath.Join(t.TempDir(), "klatch.yaml")
 	for name, text := range map[string]string{
 		"as installed": string(text),
