@@ -189,7 +189,10 @@ func splitUser(store string) (rest, user string, password config.Secret) {
 }
 
 // openError wraps an error from [Open], replacing the flags of klatch serve in its message with [Config] fields.
-type openError struct{ cause error }
+type openError struct {
+	cause   error
+	servers Servers // declare further settings
+}
 
 // fields maps the flags of klatch serve to the fields of Config.
 var fields = map[string]string{
@@ -197,7 +200,6 @@ var fields = map[string]string{
 	"--session.first-idle": "FirstIdle", "--session.absolute": "Absolute", "--session.lock-wait": "Locking.Wait",
 	"--session.exclusive": "Locking.Exclusive", "--session.read-only": "Locking.ReadOnly",
 	"--cookie": "Cookie", "--cookie.path": "Cookie.Path", "--cookie.secure": "Cookie.Secure",
-	"--origin": `Settings["origin.url"]`, "--redis": `Settings["redis.listen"]`, "--proxy": `Settings["proxy.listen"]`,
 }
 
 var flag = regexp.MustCompile(`--[a-z][a-z.-]*[a-z]`)
@@ -207,7 +209,13 @@ func (e openError) Error() string {
 		if field := fields[name]; field != "" {
 			return field
 		}
-		return fmt.Sprintf("Settings[%q]", name[2:])
+		key := name[2:]
+		for _, s := range node.ServersOf(e.servers).Schema().Settings() {
+			if s.Short == key {
+				key = s.Key
+			}
+		}
+		return fmt.Sprintf("Settings[%q]", key)
 	})
 }
 

@@ -44,7 +44,7 @@ func (n *Node) node() *node.Node { return (*node.Node)(n) }
 func Open(config Config) (*Node, error) {
 	settings, err := config.node()
 	if err != nil {
-		return nil, openError{err}
+		return nil, openError{err, config.Servers}
 	}
 	return config.start(settings)
 }
@@ -54,7 +54,7 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 	servers := node.ServersOf(c.Servers)
 	started, err := node.Start(context.Background(), settings, servers, "", c.logger())
 	if err != nil {
-		return nil, openError{err}
+		return nil, openError{err, c.Servers}
 	}
 	started.RunInBackground()
 	return (*Node)(started), nil

@@ -13,7 +13,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/tenant"
+	"klatch/internal/config"
 )
 
 func newTenant() *cobra.Command {
@@ -176,8 +176,8 @@ func writeTenant(w io.Writer, t admin.Tenant) {
 func tenantSettings(t admin.Tenant, separator string) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
 		value := t.Settings[key]
-		if key == tenant.RulesKey {
-			value = "(see klatch cache rules get --tenant " + t.Name + ")"
+		if slices.ContainsFunc(schema().Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML }) {
+			value = "(a document; see -o json)"
 		}
 		list = append(list, key+separator+value)
 	}

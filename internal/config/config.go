@@ -185,6 +185,16 @@ func (c *Config) HTTPListeners() []Listener {
 	return slices.DeleteFunc(c.ClientListeners(), func(l Listener) bool { return l.Raw })
 }
 
+// HTTPListenerKeys returns the keys of the listeners that can serve HTTP, whether or not they are enabled.
+func (c *Config) HTTPListenerKeys() (keys []string) {
+	for _, l := range c.listeners() {
+		if !l.Raw {
+			keys = append(keys, l.Key)
+		}
+	}
+	return keys
+}
+
 // IsAPI returns Listener.API for the listener with the given key.
 func (c *Config) IsAPI(key string) bool {
 	return slices.ContainsFunc(c.listeners(), func(l Listener) bool { return l.Key == key && l.API })

@@ -211,9 +211,18 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 	return config, slices.Sorted(maps.Keys(rest)), errors.Join(problems...)
 }
 
+// maxTenantSetting limits the bytes of a tenant's setting. The parser of a YAML document enforces its own limit.
+const maxTenantSetting = 4 << 10
+
 // CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
 // newer release or a node with another module may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
+	settings := c.settings()
+	for _, s := range settings {
+		if !s.IsYAML && len(s.Key)+len(texts[s.Key]) > maxTenantSetting {
+			return fmt.Errorf("setting %q is longer than %d bytes", s.Key, maxTenantSetting)
+		}
+	}
 	config, unknown, err := c.ForTenant(texts)
 	problems := problemList{err, config.Cookie.CheckCookie()}
 	if err == nil { // a skipped override would cause misleading conflicts
@@ -221,7 +230,6 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 			problems = append(problems, section.TenantProblems()...)
 		}
 	}
-	settings := config.settings()
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if text, had := before[key]; had && text == texts[key] {
 			continue

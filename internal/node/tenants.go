@@ -155,7 +155,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 	requestLog := logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(core, time.Minute, 10, 0) // clients must not be able to flood the log
 	}))
-	meter := traffic.New()
+	meter := traffic.New(config.HTTPListenerKeys()...)
 	meter.TraceWith(config.Traces)
 	if config.Access != nil && config.AccessLog != "none" {
 		meter.LogTo(traffic.AccessLog{

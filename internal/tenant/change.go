@@ -136,11 +136,6 @@ func (d *Draft) parse() (*proto.Tenant, error) {
 			t.Hosts = append(t.Hosts, host)
 		}
 	}
-	for key, value := range d.Settings {
-		if err := checkSize(key, value); err != nil {
-			return nil, err
-		}
-	}
 	maps.Copy(t.Settings, d.Settings)
 	return t, nil
 }

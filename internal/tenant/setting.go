@@ -8,28 +8,9 @@ import (
 	"klatch/proto"
 )
 
-const (
-	// RulesKey is the setting that holds a tenant's cache rules.
-	RulesKey = "rules"
-
-	maxSettingBytes = 4 << 10
-)
-
-// checkSize returns an error if a setting is too long to store. Rules have a higher limit, which their parser
-// enforces through Options.Check.
-func checkSize(key, value string) error {
-	if key != RulesKey && len(key)+len(value) > maxSettingBytes {
-		return fmt.Errorf("%w: setting %.40q is longer than %d bytes", ErrInvalid, key, maxSettingBytes)
-	}
-	return nil
-}
-
 // Set atomically changes one setting of a tenant, or removes it if value is empty. Unlike Put, it accepts the default
 // tenant; see [Registry.Overrides]. It fails with ErrNotFound, or like Put.
 func (r *Registry[T]) Set(ctx context.Context, name string, condition Condition, key, value string) error {
-	if err := checkSize(key, value); err != nil {
-		return err
-	}
 	_, err := r.change(ctx, func(known *state[T]) ([]*proto.Tenant, error) {
 		var before *proto.Tenant
 		next := proto.Tenant{Name: name}

@@ -40,7 +40,7 @@ func TestOverridesSurviveCompactionAndStayUnlisted(t *testing.T) {
 		const large = 5 // far fewer than compactThreshold
 		for i := range large {
 			name := put(t, r, fmt.Sprint("t", i)).Name
-			if err := r.Set(t.Context(), name, Condition{}, RulesKey, strings.Repeat("x", 60<<10)); err != nil {
+			if err := r.Set(t.Context(), name, Condition{}, "document", strings.Repeat("x", 60<<10)); err != nil {
 				t.Fatal(err)
 			}
 		}

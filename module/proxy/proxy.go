@@ -26,6 +26,7 @@ import (
 	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/inspect"
+	"klatch/module/proxy/internal/upstream"
 	"klatch/server"
 )
 
@@ -85,6 +86,7 @@ func (s *service) Init(h *module.Host) error {
 func (s *service) Start(h *module.Host) (err error) {
 	cluster.Handle(h.Mux, inspect.RulesMethod, agent.Bounded(s.rulesInForce))
 	cluster.Handle(h.Mux, inspect.ExplainMethod, agent.Bounded(s.explainHere))
+	h.Problems.Declare(upstream.Down)
 	h.Go(s.warnOfUnusedRules)
 	if s.settings.Listen == "" && s.settings.Origin == nil {
 		return nil

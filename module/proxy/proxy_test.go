@@ -15,6 +15,7 @@ import (
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/listenertest"
 	"klatch/internal/testkit/moduletest"
+	"klatch/server"
 )
 
 func TestForOriginCachesWithoutListener(t *testing.T) {
@@ -127,5 +128,13 @@ func TestReplacedStorePurgesTheDiskCache(t *testing.T) {
 		if got := purges.Alive("t", 100, "tag"); got == replaced {
 			t.Errorf("Alive() with a replaced store = %v: got %v, want %v", replaced, got, !replaced)
 		}
+	}
+}
+
+func TestOpenNamesSettingsByKey(t *testing.T) {
+	servers := server.New(server.Options{Modules: []server.Module{ForOrigin("ftp://127.0.0.1")}})
+	_, err := klatch.Open(klatch.Config{Store: "memory:", Servers: servers})
+	if want := `Settings["origin.url"] is invalid`; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("Open() = %v, want an error with %s", err, want)
 	}
 }

@@ -2,10 +2,12 @@ package proxy
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"klatch/internal/config"
+	"klatch/module/proxy/internal/rules"
 )
 
 func TestSettingsRejectInvalidValues(t *testing.T) {
@@ -90,5 +92,19 @@ func TestChangeFeedRejectsInvalidTenantSettings(t *testing.T) {
 			c.names != "" && (err == nil || !strings.Contains(err.Error(), c.names)) {
 			t.Errorf("%v: %v, want a refusal that names %q", c.settings, err, c.names)
 		}
+	}
+}
+
+func TestOnlyRulesMayExceedTheSizeOfATenantSetting(t *testing.T) {
+	c := config.Schema{new(settings)}.Default()
+	path := "/" + strings.Repeat("x", 5<<10)
+	if err := c.CheckTenant(texts{"origin.health": path}, nil); !strings.Contains(fmt.Sprint(err), "longer than") {
+		t.Errorf("CheckTenant(a long path) = %v, want an error about its length", err)
+	}
+	if err := c.CheckTenant(texts{"rules": "[] #" + path}, nil); err != nil {
+		t.Errorf("CheckTenant(long rules) = %v, want nil", err)
+	}
+	if err := c.CheckTenant(texts{"rules": "[] #" + strings.Repeat("x", rules.MaxBytes)}, nil); err == nil {
+		t.Error("CheckTenant(rules over their limit) = nil, want an error")
 	}
 }

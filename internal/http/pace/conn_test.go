@@ -17,7 +17,7 @@ func TestConnCoalescingDeliversFlushedBytes(t *testing.T) {
 	content := make([]byte, 64<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content) // never fails
 	rounds := make(chan [][]byte, 1)
-	server := httptest.NewUnstartedServer(traffic.New().Handler("proxy", http.HandlerFunc(
+	server := httptest.NewUnstartedServer(traffic.New("app").Handler("app", http.HandlerFunc(
 		func(w http.ResponseWriter, _ *http.Request) {
 			w.(http.Flusher).Flush()
 			for parts := range rounds {

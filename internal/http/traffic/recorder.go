@@ -55,9 +55,9 @@ func separate(r *http.Request) (*recorder, *http.Request) {
 	return &own.recorder, &own.request
 }
 
-// Handler instruments the requests on a listener, whose server must use [Connection].
+// Handler instruments the requests on one of the listeners given to New, whose server must use [Connection].
 func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
-	index := slices.Index(Listeners[:], listener)
+	index := slices.Index(m.listeners, listener)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a, ok := r.Context().Value(connectionKey{}).(*recorder)
 		if !ok || r.ProtoMajor == 2 { // HTTP/2 multiplexes requests on a connection
@@ -104,12 +104,12 @@ func (m *Meter) end(a *recorder, listener int, r *http.Request) {
 		c.received.Add(uint64(r.ContentLength))
 	}
 	if m.log != nil && !untraced[r.URL.Path] {
-		m.log.write(a, r, Listeners[listener])
+		m.log.write(a, r, m.listeners[listener])
 	}
 	if a.took >= SlowAfter || isFailure(a.status) {
 		// Skip health checks, which fail by design, and profiles and backups, which are always slow.
-		if a.space != "" || !untraced[r.URL.Path] && Listeners[listener] != "admin" {
-			m.slow.add(a, r, Listeners[listener])
+		if a.space != "" || !untraced[r.URL.Path] && m.listeners[listener] != "admin" {
+			m.slow.add(a, r, m.listeners[listener])
 		}
 	}
 	a.endSpan()

@@ -43,7 +43,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request, listener string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ring[s.added%MaxSlow] = slowRequest{slow, listener == "app" || listener == "proxy"}
+	s.ring[s.added%MaxSlow] = slowRequest{slow, listener != "http" && listener != "admin"}
 	s.added++
 }
 

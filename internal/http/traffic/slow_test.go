@@ -15,7 +15,7 @@ import (
 func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 	for _, version := range []int{1, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			m, connection := New(), Connection(t.Context(), nil)
+			m, connection := New("http"), Connection(t.Context(), nil)
 			send := func(target string, handle http.HandlerFunc) {
 				r := httptest.NewRequestWithContext(connection, http.MethodGet, target, nil)
 				r.ProtoMajor = version
@@ -57,7 +57,7 @@ func TestSlowRequestsMaskThePathsOfSites(t *testing.T) {
 	const path = "/reset/k3j9x0c2m5v8b1n4q7s6d0f2g5"
 	fail := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
 	for listener, want := range map[string]string{"proxy": "/reset/…", "app": "/reset/…", "http": path} {
-		m := New()
+		m := New(listener)
 		m.Handler(listener, fail).ServeHTTP(&discard{}, httptest.NewRequest(http.MethodGet, path, nil))
 		if got := m.Slow(); len(got) != 1 || !strings.HasPrefix(got[0].Line, "GET example.com"+want) {
 			t.Errorf("%s: got %+v, want the path %s", listener, got, want)

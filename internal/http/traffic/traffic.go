@@ -12,9 +12,6 @@ import (
 	"klatch/internal/telemetry/metrics"
 )
 
-// Listeners names the instrumented listeners.
-var Listeners = [...]string{"http", "admin", "app", "proxy"}
-
 const (
 	// maxNamed bounds label cardinality, since each tenant adds hundreds of time series. The first maxNamed tenants to
 	// receive requests get their own counters; the rest share one set.
@@ -30,7 +27,7 @@ type Tenant struct {
 	Name    string
 	Limited atomic.Uint64 // requests rejected by a tenant limit
 
-	listeners [len(Listeners)]counts
+	listeners []counts // parallel to Meter.listeners
 }
 
 // Total returns the number of HTTP requests and of 5xx responses across all listeners.
@@ -62,6 +59,7 @@ type Counts struct {
 
 // Meter holds a node's per-tenant request metrics.
 type Meter struct {
+	listeners    []string
 	none, others *Tenant
 	tracer       trace.Tracer // nil if disabled; see TraceWith
 	log          *AccessLog   // nil if disabled; see LogTo
@@ -71,10 +69,16 @@ type Meter struct {
 	named map[string]*Tenant // by tenant key prefix, which is never reused
 }
 
-// New returns a meter.
-func New() *Meter {
-	others := &Tenant{Name: Others}
-	return &Meter{none: &Tenant{Name: NoTenant}, others: others, named: map[string]*Tenant{}}
+// New returns a meter for the listeners with the given names.
+func New(listeners ...string) *Meter {
+	m := &Meter{listeners: listeners, named: map[string]*Tenant{}}
+	m.none = m.newTenant(NoTenant)
+	m.others = m.newTenant(Others)
+	return m
+}
+
+func (m *Meter) newTenant(name string) *Tenant {
+	return &Tenant{Name: name, listeners: make([]counts, len(m.listeners))}
 }
 
 // Tenant returns the counters for the tenant whose key prefix is space.
@@ -86,7 +90,7 @@ func (m *Meter) Tenant(space, name string) *Tenant {
 		return m.others
 	}
 	if known == nil {
-		known = &Tenant{Name: name}
+		known = m.newTenant(name)
 		m.named[space] = known
 	}
 	return known
@@ -112,7 +116,7 @@ func (m *Meter) Tenants() []*Tenant {
 // Counts returns a snapshot for every tenant and listener pair that has seen requests.
 func (m *Meter) Counts() (all []Counts) {
 	for _, t := range m.Tenants() {
-		for i, listener := range Listeners {
+		for i, listener := range m.listeners {
 			c := &t.listeners[i]
 			read := Counts{
 				Listener: listener, Tenant: t.Name,

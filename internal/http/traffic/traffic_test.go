@@ -26,7 +26,7 @@ func serve(t *testing.T, m *Meter, handler http.HandlerFunc) *httptest.Server {
 }
 
 func TestMeterCountsPerTenant(t *testing.T) {
-	m := New()
+	m := New("http")
 	shop := m.Tenant("shop~1", "shop")
 	server := serve(t, m, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/healthz" {
@@ -65,7 +65,7 @@ func TestMeterCountsPerTenant(t *testing.T) {
 }
 
 func TestMeterBoundsTenantCardinality(t *testing.T) {
-	m := New()
+	m := New("http")
 	for i := range 10_000 {
 		t := m.Tenant(fmt.Sprint("t~", i), fmt.Sprint("t", i))
 		t.Limited.Add(1)
@@ -88,7 +88,7 @@ func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
 func BenchmarkRequest(b *testing.B) {
-	m := New()
+	m := New("http")
 	shop := m.Tenant("shop~1", "shop")
 	page := make([]byte, 1000)
 	handler := m.Handler("http", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -115,7 +115,7 @@ func TestAccessLogResolvesClientBehindProxies(t *testing.T) {
 			`"referer":"","user_agent":"tool \"1\"","request_id":"r1","trace_id":"0af7651916cd43dd8448eb211c80319c"}`,
 	} {
 		var out strings.Builder
-		m := New()
+		m := New("http")
 		m.LogTo(AccessLog{Out: &out, JSON: format == "json",
 			Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
 		server := serve(t, m, func(w http.ResponseWriter, _ *http.Request) {
@@ -154,7 +154,7 @@ func TestFlushSendsHeldBytes(t *testing.T) {
 	for _, size := range []int{1, 2049, 3900, 4096, 4097, 8192, 9000, 200_000} {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
 			want := strings.Repeat("1234567", size)[:size]
-			server := serve(t, New(), func(w http.ResponseWriter, r *http.Request) {
+			server := serve(t, New("http"), func(w http.ResponseWriter, r *http.Request) {
 				_, _ = w.Write([]byte(want)) // a failure surfaces on the client side
 				w.(http.Flusher).Flush()
 				<-r.Context().Done()

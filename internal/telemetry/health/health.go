@@ -38,7 +38,6 @@ var (
 	MemberFailed    = Kind{"member-failed", false}    // the embedded store member has failed or is corrupt
 	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
 	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or cache writes are refused
-	OriginDown      = Kind{"origin-down", false}      // an origin of the proxy fails requests or health checks
 	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
 	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes
 	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
@@ -68,7 +67,7 @@ var coreKinds = []Kind{
 	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, OriginDown, StorePartial, StoreUnsafe,
+	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
 }
 
 // Problem is an active problem on a node.

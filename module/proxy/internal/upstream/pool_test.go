@@ -16,8 +16,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"klatch/internal/telemetry/health"
 )
 
 func TestPickPrefersFewestInFlight(t *testing.T) {
@@ -60,7 +58,7 @@ func TestUnreachableBackendIsEjectedAndReturns(t *testing.T) {
 		r.get(10, "/", 200)
 		r.expect("after its return", 5, 5)
 		time.Sleep(checkInterval)
-		if r.opts.Problems.Has(health.OriginDown) {
+		if r.opts.Problems.Has(Down) {
 			t.Error("the problem is still active, want it cleared")
 		}
 	})
@@ -184,11 +182,11 @@ func TestHealthChecksAreBoundedAndPoolsExpire(t *testing.T) {
 		for range 2 {
 			r.send("GET", "/", "")
 			time.Sleep(reportTime - time.Second)
-			if !r.opts.Problems.Has(health.OriginDown) {
+			if !r.opts.Problems.Has(Down) {
 				t.Error("the origin is not reported as down")
 			}
 			time.Sleep(unusedTime - reportTime + 2*checkInterval)
-			if n := len(r.allPools()); n != 0 || r.opts.Problems.Has(health.OriginDown) {
+			if n := len(r.allPools()); n != 0 || r.opts.Problems.Has(Down) {
 				t.Errorf("%d pools and the problems %v are left, want none", n, r.opts.Problems.Now())
 			}
 		}

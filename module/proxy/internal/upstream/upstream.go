@@ -36,6 +36,9 @@ import (
 	"klatch/module/proxy/internal/origins"
 )
 
+// Down is the problem of a node with an origin that fails requests or health checks.
+var Down = health.Kind{Name: "origin-down"}
+
 const (
 	// BusyTime is how long a request waits for a backend that is at Options.MaxConnections.
 	BusyTime = 5 * time.Second
@@ -198,7 +201,7 @@ func (c *Client) report() {
 	if n := len(down); n > maxReported {
 		down = append(down[:maxReported], fmt.Sprintf("and %d more", n-maxReported))
 	}
-	c.opts.Problems.SetIf(len(down) > 0, health.OriginDown,
+	c.opts.Problems.SetIf(len(down) > 0, Down,
 		"origins are down: %s. The log gives the causes", strings.Join(down, ", "))
 }
 
