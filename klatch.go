@@ -27,6 +27,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/node"
+	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/session"
@@ -34,9 +35,11 @@ import (
 )
 
 // Node is a cluster node embedded in this process. It is safe for concurrent use.
-type Node node.Node
+type Node struct{ nodeRef }
 
-func (n *Node) node() *node.Node { return (*node.Node)(n) }
+type nodeRef = opaque.Ref[*node.Node]
+
+func (n *Node) node() *node.Node { return opaque.Get(n) }
 
 // Open starts a node. With the zero Config, the node runs standalone and stores its data in the klatch-data directory.
 // If the configuration is invalid, the error lists every offending field and how to fix it. The caller must call Close
@@ -57,7 +60,9 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 		return nil, openError{err, c.Servers}
 	}
 	started.RunInBackground()
-	return (*Node)(started), nil
+	n := new(Node)
+	opaque.Set(n, started)
+	return n, nil
 }
 
 // Middleware attaches a session to each request and calls next. Handlers access the session with [session.From]. It is
@@ -70,7 +75,7 @@ func (n *Node) Middleware(next http.Handler) http.Handler { return n.node().Midd
 // Sessions returns the session manager, for access to sessions outside of a request. Load, Update and Delete operate on
 // one session by ID; Devices and RevokeAll operate on all of a user's sessions. The adapters for third-party session
 // packages also take a manager.
-func (n *Node) Sessions() *session.Manager { return (*session.Manager)(n.node().Sessions()) }
+func (n *Node) Sessions() *session.Manager { return n.node().SessionManager() }
 
 // Documents returns the documents: small records with caller-chosen IDs, shared by all nodes.
 func (n *Node) Documents() *Documents { return &Documents{n.node().Documents()} }
@@ -165,12 +170,15 @@ func newEvent(e events.Event) Event {
 
 var (
 	// ErrNotFound is returned for a document that does not exist.
-	ErrNotFound = document.ErrNotFound
+	ErrNotFound = errNotFound()
 
 	// ErrConflict is returned by [Documents.Put] if the document was modified since it was read. The write is not
 	// applied.
-	ErrConflict = document.ErrConflict
+	ErrConflict = errConflict()
 )
+
+func errNotFound() error { return document.ErrNotFound }
+func errConflict() error { return document.ErrConflict }
 
 // Documents provides access to small records shared by all nodes, such as prices or feature flags. Every node serves
 // reads from memory. Programs in other languages can access the same documents through the HTTP API. Documents is safe

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/telemetry/metrics"
 )
 
 // Stats holds the bus's cumulative counters.
@@ -32,9 +31,16 @@ type Stats struct {
 	Bypassed  time.Duration
 	// Propagation is the one-way latency to peers, estimated as half the heartbeat round-trip time. It excludes
 	// queueing delay.
-	Propagation metrics.Distribution
+	Propagation Histogram
 
 	Streams StreamStats
+}
+
+// Histogram is a snapshot of measured durations.
+type Histogram struct {
+	Count   uint64
+	Sum     time.Duration
+	Buckets []uint64 // counts, by exponentially growing upper bound
 }
 
 // counters is a Stats that is safe for concurrent use.
@@ -73,7 +79,9 @@ func (c *Cluster) Stats() Stats {
 		stats.InSync = state.holds(now)
 		stats.Staleness = clock.Elapsed(state.knownUntil, now)
 	}
-	stats.Bypassed, stats.Propagation = c.health.measured()
+	bypassed, propagation := c.health.measured()
+	stats.Bypassed = bypassed
+	stats.Propagation = Histogram(propagation)
 	stats.Streams = c.peerStreams.stats()
 	return stats
 }

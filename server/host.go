@@ -20,6 +20,7 @@ import (
 	"klatch/internal/http/pace"
 	"klatch/internal/module"
 	"klatch/internal/node"
+	"klatch/internal/opaque"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/internal/testapp"
@@ -216,7 +217,9 @@ func (h *host) application() http.Handler {
 	stopping, h.stopSite = context.WithCancel(context.Background())
 	mux := http.NewServeMux()
 	mux.Handle("/app", test)
-	mux.Handle("/", endStreams(stopping, h.site((*klatch.Node)(h.Node))))
+	public := new(klatch.Node)
+	opaque.Set(public, h.Node)
+	mux.Handle("/", endStreams(stopping, h.site(public)))
 	return mux
 }
 

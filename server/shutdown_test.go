@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"klatch"
-	"klatch/internal/node"
+	"klatch/internal/opaque"
 	"klatch/server"
 )
 
@@ -20,7 +20,7 @@ func openSite(t *testing.T, site http.HandlerFunc, probePrefix string) (n *klatc
 			"app": "127.0.0.1:0", "probe-prefix": probePrefix,
 		},
 	})
-	return n, "http://" + (*node.Node)(n).Address("app")
+	return n, "http://" + opaque.Get(n).Address("app")
 }
 
 func TestShutdownEndsEventStreams(t *testing.T) {

@@ -1,16 +1,19 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"log/slog"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
-
-// Never disables a timeout.
-const Never time.Duration = sessiondb.Never
 
 // Current is the session of an HTTP request, as returned by [From]. It is safe for concurrent use, even after the
 // handler has returned.
@@ -21,9 +24,40 @@ const Never time.Duration = sessiondb.Never
 //
 // Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
-type Current sessiondb.Current
+type Current struct {
+	db        *sessiondb.Manager // nil without the middleware
+	readOnly  bool               // the request must not modify the session
+	request   *http.Request
+	cookies   []string // the Cookie header on arrival; the handler may modify the request's
+	policy    *sessionhttp.Policy
+	writer    *responseWriter
+	tenantErr error       // why the tenant is unknown; db is then not the request's
+	late      atomic.Bool // the handler tried to modify the session after the response started
 
-func (c *Current) impl() *sessiondb.Current { return (*sessiondb.Current)(c) }
+	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
+	mu      sync.Mutex
+	session *sessiondb.Session // nil if the visitor has none
+	visited *sessiondb.Session // the session identified by the request's cookie
+	ended   *sessiondb.Session // the logged-out session, to be deleted by the next save
+	lease   *sessiondb.Lease   // the session lock, if held
+	lockErr error              // why the lock was lost; returned by the next save
+	login   *sessiondb.Login   // if set, the next save rotates the secret
+	persist bool               // the handler has called Remember(true)
+	wrote   bool               // the response needs a new cookie
+	used    bool               // the handler accessed the session, so the response may be personalized
+	over    bool               // the response has started
+	active  bool               // the request resets the idle timeout: it has used or locked the session
+	lastUse time.Time          // arrival time, advanced while the request is in flight
+
+	spare        *sessiondb.Session // memory for the session of the first cookie; nil once it has been loaded
+	preloaded    bool               // a background load has been started
+	loadErr      error
+	loadReported bool // loadErr has been returned to the handler
+
+	tracking sessiondb.Tracking
+}
+
+type contextKey struct{}
 
 // From returns the session of r. It never returns nil. A visitor without a session gets an empty one, which is stored,
 // and sent as a cookie, only once it has a value or a user.
@@ -33,70 +67,69 @@ func From(r *http.Request) *Current { return FromContext(r.Context()) }
 
 // FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver. It also
 // accepts a *gin.Context, but only until the handler returns: Gin then reuses it for other visitors' requests.
-func FromContext(ctx context.Context) *Current { return (*Current)(sessiondb.FromContext(ctx)) }
-
-// Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
-// is not a valid T, it returns the zero value and [ErrInvalid]. If the session cannot be loaded, it returns that error.
-func Get[T any, S *Current | *Session](s S, key string) (T, error) {
-	if c, ok := any(s).(*Current); ok {
-		return sessiondb.Get[T](c.impl(), key)
+func FromContext(ctx context.Context) *Current {
+	if c, ok := ctx.Value(contextKey{}).(*Current); ok {
+		return c
 	}
-	return sessiondb.Get[T](any(s).(*Session).impl(), key)
+	if r := ginRequest(ctx); r != nil {
+		if c, ok := r.Context().Value(contextKey{}).(*Current); ok {
+			return c
+		}
+	}
+	warnNoMiddleware()
+	return &Current{}
 }
 
-// Load loads the session now, unless it is already loaded, and resets its idle timeout. Calling it is optional. Having
-// no session is not an error. Canceling ctx does not abort the load.
-//
-// Once Load, or any other method that takes a context, has returned a load error, the handler is responsible for the
-// response: it can serve a page for anonymous visitors, for example. The visitor's cookie is left unchanged. A
-// streaming handler should call Load before it writes, since an error page cannot replace a response that has started.
-func (c *Current) Load(ctx context.Context) error { return c.impl().Load(ctx) }
+// warnNoMiddleware logs a one-time warning, because methods such as Add cannot return an error. It uses the default
+// logger since the node's logger is not available here.
+var warnNoMiddleware = sync.OnceFunc(func() {
+	slog.Warn("klatch: session.From called outside the session middleware; changes will not be saved")
+})
 
-// Pop is like [Get], but also deletes the key. If several requests pop the same value, on any nodes, only one gets it,
-// and the others get the zero value. Use it for flash messages and one-time tokens.
-//
-// If the key is present, Pop commits the deletion before it returns, so the value stays deleted even if the handler
-// panics. The request's other changes are not saved early. An absent key costs no write.
-//
-// Pop returns [ErrInvalid] if the value is not a valid T, and otherwise fails like [Current.Save]. The value is then
-// kept, except that it may be lost after [ErrOutcomeUnknown].
-func Pop[T any](s *Current, key string) (T, error) { return sessiondb.Pop[T](s.impl(), key) }
+// ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
+// is not a secret. It changes at login.
+func (c *Current) ID() string {
+	if s := c.use(); s != nil && s.Saved() {
+		return s.ID()
+	}
+	return ""
+}
 
-// String returns the string for key, or "" if the key is absent or holds another type.
-func (c *Current) String(key string) string { return c.impl().String(key) }
+// User returns the user passed to [Current.Login], or "" if the visitor is not logged in.
+func (c *Current) User() string {
+	if s := c.use(); s != nil {
+		return s.User()
+	}
+	return ""
+}
 
-// Int returns the integer for key, or 0 if the key is absent or holds another type.
-func (c *Current) Int(key string) int { return c.impl().Int(key) }
+// Version returns the version of the session as last loaded or saved, or zero if it has never been saved. Pass it as
+// [Options.After], or to the HTTP API, to read your writes on any node.
+func (c *Current) Version() proto.Version {
+	if s := c.use(); s != nil {
+		return s.Version()
+	}
+	return 0
+}
 
-// Bool returns the boolean for key, or false if the key is absent or holds another type.
-func (c *Current) Bool(key string) bool { return c.impl().Bool(key) }
+// SetTimeouts sets the idle and absolute timeouts of this session. Zero leaves a timeout unchanged, and [Never]
+// disables it. Any other value must be between one second and 100 years, or SetTimeouts returns [ErrInvalid].
+func (c *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
+	late := c.edit(func(s *sessiondb.Session) { err = s.SetTimeouts(idle, absolute) })
+	return cmp.Or(err, late)
+}
 
-// Time returns the time for key, or the zero time if the key is absent or holds another type.
-func (c *Current) Time(key string) time.Time { return c.impl().Time(key) }
-
-// Has reports whether key is present.
-func (c *Current) Has(key string) bool { return c.impl().Has(key) }
-
-// Keys returns all keys in sorted order.
-func (c *Current) Keys() []string { return c.impl().Keys() }
-
-// Set sets the value for key. It returns [ErrInvalid] if [encoding/json.Marshal] cannot encode value.
-func (c *Current) Set(key string, value any) error { return c.impl().Set(key, value) }
-
-// Delete deletes key, if it is present.
-func (c *Current) Delete(key string) { c.impl().Delete(key) }
-
-// Clear deletes all keys that this request can see. It keeps the user and the timeouts; to end the session, use
-// [Current.Logout]. A key that a concurrent request adds is kept, unless you call [Current.Lock] first.
-func (c *Current) Clear() { c.impl().Clear() }
-
-// Add adds n to the integer for key and returns the sum as seen by this request. The save applies the increment to the
-// latest stored value, so concurrent increments are never lost. An absent or non-integer value counts as 0.
-func (c *Current) Add(key string, n int) int { return c.impl().Add(key, n) }
-
-// Append appends item to the list for key; read the list with [Get]. As with [Current.Add], concurrent appends are
-// never lost. An absent or non-list value counts as empty. Append returns [ErrInvalid] if item cannot be encoded.
-func (c *Current) Append(key string, item any) error { return c.impl().Append(key, item) }
+// Remember sets whether the cookie outlives the browser session, as for a "Remember me" checkbox. By default it does
+// not. A persistent cookie lasts until the absolute timeout, and at most 400 days. Remember does not extend the session
+// itself; use [Current.SetTimeouts] for that. Call both before [Current.Login].
+func (c *Current) Remember(persistent bool) error {
+	return c.edit(func(s *sessiondb.Session) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.persist = persistent
+		c.wrote = s.Remember(persistent) && s.Saved() || c.wrote
+	})
+}
 
 // Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The session
 // of an anonymous visitor or of the same user keeps its values. Set any new values before calling Login, so that one
@@ -107,27 +140,54 @@ func (c *Current) Append(key string, item any) error { return c.impl().Append(ke
 // as called, and Add and Append starting from nothing.
 //
 // Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
-func (c *Current) Login(ctx context.Context, user string) error { return c.impl().Login(ctx, user) }
+func (c *Current) Login(ctx context.Context, user string) error {
+	if user == "" {
+		return fmt.Errorf("%w: login requires a user name", ErrInvalid)
+	}
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
+	if err := c.edit(func(*sessiondb.Session) {}); err != nil {
+		return err
+	}
+	if err := c.rotate(sessiondb.Login{User: user}); err != nil {
+		return err
+	}
+	return c.Save(ctx)
+}
 
 // Logout deletes the session on all nodes and clears the cookie. If the request carries several session cookies, all of
 // their sessions are deleted. Setting a value afterwards starts a new session.
-func (c *Current) Logout(ctx context.Context) error { return c.impl().Logout(ctx) }
+func (c *Current) Logout(ctx context.Context) error {
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
+	gone := false
+	err := c.beforeResponse(func() {
+		gone = c.visited == nil
+		c.end()
+	})
+	if err == nil && gone { // possibly a retry of a logout with an unknown outcome
+		err = c.deleteCookies(ctx, "")
+	}
+	if err != nil {
+		return err
+	}
+	return c.Save(ctx)
+}
 
 // LogoutEverywhere is like [Current.Logout], but also deletes the user's sessions on all other devices.
-func (c *Current) LogoutEverywhere(ctx context.Context) error { return c.impl().LogoutEverywhere(ctx) }
-
-// User returns the user passed to [Current.Login], or "" if the visitor is not logged in.
-func (c *Current) User() string { return c.impl().User() }
-
-// Remember sets whether the cookie outlives the browser session, as for a "Remember me" checkbox. By default it does
-// not. A persistent cookie lasts until the absolute timeout, and at most 400 days. Remember does not extend the session
-// itself; use [Current.SetTimeouts] for that. Call both before [Current.Login].
-func (c *Current) Remember(persistent bool) error { return c.impl().Remember(persistent) }
-
-// SetTimeouts sets the idle and absolute timeouts of this session. Zero leaves a timeout unchanged, and [Never]
-// disables it. Any other value must be between one second and 100 years, or SetTimeouts returns [ErrInvalid].
-func (c *Current) SetTimeouts(idle, absolute time.Duration) error {
-	return c.impl().SetTimeouts(idle, absolute)
+func (c *Current) LogoutEverywhere(ctx context.Context) error {
+	if user := c.User(); user != "" && !c.readOnly {
+		if err := c.edit(func(*sessiondb.Session) {}); err != nil {
+			return err
+		}
+		// Unconfirmed nodes can be ignored: within three seconds they validate every read against the store.
+		if _, err := c.db.Users().RevokeAll(ctx, user); err != nil {
+			return err
+		}
+	}
+	return c.Logout(ctx) // last, because a retry after a RevokeAll error needs the user
 }
 
 // Lock acquires the session's cluster-wide lock, waiting if another request holds it. The session then shows the latest
@@ -137,43 +197,124 @@ func (c *Current) SetTimeouts(idle, absolute time.Duration) error {
 // Lock does nothing if the request already holds the lock, or if the session has never been saved, because no other
 // request can know it yet. It fails with [ErrLocked], [ErrGone], [ErrConflict], [ErrReadOnly], [ErrLate],
 // [ErrNoMiddleware] or a store error.
-func (c *Current) Lock(ctx context.Context) error { return c.impl().Lock(ctx) }
+func (c *Current) Lock(ctx context.Context) (err error) {
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.over:
+		return ErrLate
+	case c.readOnly:
+		return ErrReadOnly
+	case c.lease != nil, c.session == nil, !c.session.Saved():
+		return nil
+	}
+	if c.lease, err = c.db.Locker().Lock(ctx, c.session); err != nil {
+		return fmt.Errorf("locking the session: %w", err)
+	}
+	return nil
+}
 
 // Save saves the session now and releases its lock. Calling it is optional: the middleware saves before the response
 // starts, and sends an error page if that fails. Call Save to handle the error yourself; [Status] maps it to an HTTP
 // status code. After an error, the unsaved changes are discarded.
 //
 // Canceling ctx does not abort the save, so a client that disconnects loses no change.
-func (c *Current) Save(ctx context.Context) error { return c.impl().Save(ctx) }
-
-// Watch returns a copy of ctx for a long-lived connection, such as a WebSocket or an event stream. While that context
-// is live, the session does not idle out. Call cancel when the connection closes. When the context ends,
-// [context.Cause] returns the cause of ctx or one of:
-//
-//   - [ErrGone]: the session has ended on any node, by a logout, a revocation, a login of another user or its absolute
-//     timeout.
-//   - [ErrReplaced], which wraps ErrGone: a login has replaced the secret, even if the user is the same. The browser
-//     can reconnect with its new cookie. A handler that logs in should do so before it calls Watch.
-//   - [ErrClosed]: the node is draining or closing. The client can reconnect to another one.
-//   - A store error: the session could not be loaded, or has been unreadable for a minute.
-//
-// The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
-//
-// Watch may be called before or after the response starts, and after the handler has returned. To outlive the handler,
-// ctx must not be the request's context; use [context.WithoutCancel]. Watch does not authenticate: if the visitor has
-// no session when the response starts, the context ends only with ctx or the node. It does not refresh the session's
-// values either; use [Manager.Load] for that.
-func (c *Current) Watch(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
-	return c.impl().Watch(ctx)
+func (c *Current) Save(ctx context.Context) error {
+	if c.db == nil {
+		return ErrNoMiddleware
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.loadErr != nil {
+		c.loadReported = true
+		return c.loadErr
+	}
+	if c.over && (c.unsaved() || c.late.Load()) {
+		return ErrLate
+	}
+	err := c.save(ctx)
+	c.unlock()
+	return err
 }
 
-// ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
-// is not a secret. It changes at login.
-func (c *Current) ID() string { return c.impl().ID() }
+// use returns the session, or nil if the visitor has none, and marks the response as personalized.
+func (c *Current) use() *sessiondb.Session {
+	s, _ := c.loaded()
+	return s
+}
 
-// Version returns the version of the session as last loaded or saved, or zero if it has never been saved. Pass it as
-// [Options.After], or to the HTTP API, to read your writes on any node.
-func (c *Current) Version() proto.Version { return c.impl().Version() }
+// loaded is like use, but also returns the error if the session could not be loaded.
+func (c *Current) loaded() (*sessiondb.Session, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.access(c.context())
+	return c.session, c.loadErr
+}
 
-// Tenant returns the name of the tenant that the request belongs to.
-func (c *Current) Tenant() string { return c.impl().Tenant() }
+// edit applies change to the session, starting one if necessary.
+func (c *Current) edit(change func(*sessiondb.Session)) error {
+	if c.db == nil {
+		return ErrNoMiddleware
+	}
+	c.mu.Lock()
+	c.access(c.context())
+	err := c.loadErr // a new session would replace the visitor's cookie
+	if c.session == nil && !c.over && err == nil {
+		c.session, err = c.db.StartVisit(sessiondb.Draft{})
+	}
+	s, over := c.session, c.over
+	c.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if s != nil {
+		change(s)
+	}
+	if over {
+		c.reportLate()
+		return ErrLate
+	}
+	return nil
+}
+
+// rotate schedules a rotation of the secret for the next save.
+func (c *Current) rotate(login sessiondb.Login) error {
+	return c.beforeResponse(func() {
+		if c.session != nil {
+			c.login = &login
+		}
+	})
+}
+
+// end schedules the session for deletion by the next save. The caller must hold c.mu.
+func (c *Current) end() {
+	if c.session != nil && c.session.Saved() {
+		c.ended = c.session
+	}
+	c.session, c.login = nil, nil
+}
+
+// beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.
+func (c *Current) beforeResponse(do func()) error {
+	c.mu.Lock()
+	c.access(c.context())
+	over := c.over
+	if !over {
+		do()
+	}
+	c.mu.Unlock()
+	if over {
+		c.reportLate()
+		return ErrLate
+	}
+	return nil
+}
+
+func (c *Current) reportLate() {
+	if !c.late.Swap(true) && c.policy.OnLate != nil {
+		c.policy.OnLate(c.request)
+	}
+}

@@ -1,60 +1,104 @@
 package session
 
-import "klatch/internal/sessiondb"
+import (
+	"errors"
+	"net/http"
+
+	"klatch/internal/sessiondb"
+)
 
 // The errors of this package may be wrapped; test for them with [errors.Is]. A write that fails with any of them,
 // except ErrOutcomeUnknown, has not been applied.
 var (
 	// ErrNotFound means that no session has the given ID, or that it has expired.
-	ErrNotFound = sessiondb.ErrNotFound
+	ErrNotFound = errNotFound()
 
 	// ErrGone means that the session expired or was deleted after it was loaded.
-	ErrGone = sessiondb.ErrGone
+	ErrGone = errGone()
 
 	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
 	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
-	ErrReplaced = sessiondb.ErrReplaced
+	ErrReplaced = errReplaced()
 
 	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
 	// setting session.conflict=strict.
-	ErrConflict = sessiondb.ErrConflict
+	ErrConflict = errConflict()
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
 	// that too many requests are already waiting for it.
-	ErrLocked = sessiondb.ErrLocked
+	ErrLocked = errLocked()
 
 	// ErrLockLost means that the caller's lock expired, for example during a network partition. Another request may
 	// have changed the session since.
-	ErrLockLost = sessiondb.ErrLockLost
+	ErrLockLost = errLockLost()
 
 	// ErrTooLarge means that the session would exceed the setting session.max-bytes.
-	ErrTooLarge = sessiondb.ErrTooLarge
+	ErrTooLarge = errTooLarge()
 
 	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.
-	ErrTooMany = sessiondb.ErrTooMany
+	ErrTooMany = errTooMany()
 
 	// ErrInvalid means that an argument is out of range, or that a value cannot be encoded or decoded.
-	ErrInvalid = sessiondb.ErrInvalid
+	ErrInvalid = errInvalid()
 
 	// ErrReadOnly means that a request matching the setting session.read-only tried to change or lock its session.
-	ErrReadOnly = sessiondb.ErrReadOnly
+	ErrReadOnly = errors.New("session modified in a read-only request")
 
 	// ErrLate means that a handler changed its session after the response had started, or that one of its goroutines
 	// wrote to the response after the handler had returned.
-	ErrLate = sessiondb.ErrLate
+	ErrLate = errors.New("response already started")
 
 	// ErrClosed is the cause with which [Current.Watch] ends when the node drains or closes. The session is still
 	// valid.
-	ErrClosed = sessiondb.ErrClosed
+	ErrClosed = errors.New("node is shutting down")
 
 	// ErrNoMiddleware means that the request did not pass through the session middleware.
-	ErrNoMiddleware = sessiondb.ErrNoMiddleware
+	ErrNoMiddleware = errors.New("handler is not wrapped in the session middleware")
 
 	// ErrOutcomeUnknown means that the store's reply was lost, so the write may or may not have been applied. Load the
 	// session again to find out.
-	ErrOutcomeUnknown = sessiondb.ErrOutcomeUnknown
+	ErrOutcomeUnknown = errOutcomeUnknown()
 )
+
+// The storage layer returns these errors too, and cannot import this package. They are declared as in io/fs.
+
+func errNotFound() error       { return sessiondb.ErrNotFound }
+func errGone() error           { return sessiondb.ErrGone }
+func errReplaced() error       { return sessiondb.ErrReplaced }
+func errConflict() error       { return sessiondb.ErrConflict }
+func errLocked() error         { return sessiondb.ErrLocked }
+func errLockLost() error       { return sessiondb.ErrLockLost }
+func errTooLarge() error       { return sessiondb.ErrTooLarge }
+func errTooMany() error        { return sessiondb.ErrTooMany }
+func errInvalid() error        { return sessiondb.ErrInvalid }
+func errOutcomeUnknown() error { return sessiondb.ErrOutcomeUnknown }
 
 // Status returns the HTTP status code that suits an error from this package, such as 423 for [ErrLocked]. For any other
 // error, including a store failure, it returns 503.
-func Status(err error) int { return sessiondb.Status(err) }
+func Status(err error) int {
+	switch {
+	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate):
+		return http.StatusInternalServerError
+	case errors.Is(err, ErrReplaced):
+		return http.StatusConflict
+	case errors.Is(err, ErrNotFound), errors.Is(err, ErrGone):
+		return http.StatusNotFound
+	case errors.Is(err, ErrTooLarge):
+		return http.StatusRequestEntityTooLarge
+	case errors.Is(err, ErrInvalid):
+		return http.StatusBadRequest
+	case errors.Is(err, ErrLocked):
+		return http.StatusLocked
+	case errors.Is(err, ErrReadOnly):
+		return http.StatusForbidden
+	case errors.Is(err, ErrLockLost), errors.Is(err, ErrTooMany):
+		return http.StatusConflict
+	}
+	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
+		if conflict.Precondition {
+			return http.StatusPreconditionFailed
+		}
+		return http.StatusConflict
+	}
+	return http.StatusServiceUnavailable
+}

@@ -5,15 +5,19 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
 
 // Manager gives access to sessions by ID or by user, outside of a request. Get one from klatch.Node.Sessions. A
 // Manager is safe for concurrent use.
-type Manager sessiondb.Manager
+type Manager struct{ binding }
 
-func (m *Manager) impl() *sessiondb.Manager { return (*sessiondb.Manager)(m) }
+type binding = opaque.Ref[sessionhttp.Binding]
+
+func (m *Manager) db() *sessiondb.Manager { return opaque.Get(m).DB }
 
 // Options control how a [Manager] accesses a session. With the zero value, a read may be served from the node's cache,
 // and the access resets the idle timeout.
@@ -50,33 +54,39 @@ type Draft struct {
 func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie string, err error) {
 	values := make(map[string]sessiondb.Value, len(draft.Values))
 	for key, value := range draft.Values {
-		if values[key], err = sessiondb.Encode(key, value); err != nil {
+		if values[key], err = encodeValue(key, value); err != nil {
 			return nil, "", err
 		}
 	}
-	created, err := m.impl().Create(ctx, sessiondb.Draft{
+	created, err := m.db().Create(ctx, sessiondb.Draft{
 		Attributes: values, User: draft.User, Label: draft.Label,
 		Idle: draft.IdleTimeout, Absolute: draft.AbsoluteTimeout,
 	})
 	if err != nil {
 		return nil, "", err
 	}
-	return (*Session)(created), created.Token().Cookie(), nil
+	return &Session{created}, created.Token().Cookie(), nil
 }
 
 // Load returns the session with the given ID. It fails with [ErrNotFound] or a store error.
 func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, error) {
-	s, err := m.impl().Load(ctx, id, opts.load())
-	return (*Session)(s), err
+	s, err := m.db().Load(ctx, id, opts.load())
+	if err != nil {
+		return nil, err
+	}
+	return &Session{s}, nil
 }
 
 // Update atomically applies change to the session with the given ID and returns the result. If a concurrent write gets
 // in first, Update calls change again with the newer state, so change must have no side effects. If change returns an
 // error, nothing is written and Update returns that error, wrapped.
 func (m *Manager) Update(ctx context.Context, id string, opts Options, change func(*Session) error) (*Session, error) {
-	s, err := m.impl().Update(ctx, id, opts.load(), sessiondb.CommitOptions{Passive: opts.Passive},
-		func(s *sessiondb.Session) error { return change((*Session)(s)) })
-	return (*Session)(s), err
+	s, err := m.db().Update(ctx, id, opts.load(), sessiondb.CommitOptions{Passive: opts.Passive},
+		func(s *sessiondb.Session) error { return change(&Session{s}) })
+	if err != nil {
+		return nil, err
+	}
+	return &Session{s}, nil
 }
 
 // UpdateLocked is like [Manager.Update], but calls change at most once, while holding the session's cluster-wide lock.
@@ -87,7 +97,7 @@ func (m *Manager) Update(ctx context.Context, id string, opts Options, change fu
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
 ) (*Session, error) {
-	lease, err := m.impl().Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
+	lease, err := m.db().Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
 	if err != nil {
 		return nil, err
 	}
@@ -103,13 +113,13 @@ func (m *Manager) UpdateLocked(
 		}
 	}()
 	s := lease.Session()
-	if err := change(locked, (*Session)(s)); err != nil {
+	if err := change(locked, &Session{s}); err != nil {
 		return nil, err
 	}
-	if err := m.impl().Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
+	if err := m.db().Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
 		return nil, err
 	}
-	return (*Session)(s), nil
+	return &Session{s}, nil
 }
 
 // Delete deletes the session with the given ID. It is not an error if there is none.
@@ -118,7 +128,7 @@ func (m *Manager) UpdateLocked(
 // because it has just crashed, Delete waits up to four seconds, until that node can no longer use its cache. If ctx
 // ends during that wait, Delete returns its error although the session is deleted.
 func (m *Manager) Delete(ctx context.Context, id string) error {
-	unconfirmed, err := m.impl().Delete(ctx, id)
+	unconfirmed, err := m.db().Delete(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -128,7 +138,7 @@ func (m *Manager) Delete(ctx context.Context, id string) error {
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
 // so keep it off the request path. It returns [errors.ErrUnsupported] if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	return m.impl().List(ctx, func(s *sessiondb.Session) error { return visit((*Session)(s)) })
+	return m.db().List(ctx, func(s *sessiondb.Session) error { return visit(&Session{s}) })
 }
 
 // Device describes one session of a user, as shown on a "Your devices" page.
@@ -142,7 +152,7 @@ type Device struct {
 
 // Devices returns the live sessions of user, oldest first.
 func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
-	listed, err := m.impl().Users().Devices(ctx, user)
+	listed, err := m.db().Users().Devices(ctx, user)
 	devices := make([]Device, len(listed))
 	for i, device := range listed {
 		devices[i] = Device(device)
@@ -153,7 +163,7 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 // RevokeAll atomically ends all sessions of user, for example after a password change. Later logins are not affected.
 // Like [Manager.Delete], it returns once no node can serve them.
 func (m *Manager) RevokeAll(ctx context.Context, user string) error {
-	unconfirmed, err := m.impl().Users().RevokeAll(ctx, user)
+	unconfirmed, err := m.db().Users().RevokeAll(ctx, user)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
 )
@@ -45,7 +44,7 @@ func TestCreateReturnsWorkingCookie(t *testing.T) {
 		n, err := session.Get[int](c, "n")
 		fmt.Fprintln(w, c.User(), n, err)
 	})
-	got, _ := get(withSession(nodes.Internal(1), handler), "klatch="+cookie)
+	got, _ := get(withSession(nodes[1], handler), "klatch="+cookie)
 	if want := "ann 1 <nil>\n"; got != want {
 		t.Errorf("GET with the cookie = %q, want %q", got, want)
 	}
@@ -153,7 +152,6 @@ func TestUpdateLockedCancelsWhenLeaseIsLost(t *testing.T) {
 	})
 }
 
-func withSession(m *sessiondb.Manager, next http.Handler) http.Handler {
-	mw := sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{})
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
+func withSession(m *session.Manager, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.Serve(w, r, next) })
 }

@@ -78,9 +78,8 @@ type OpenOptions struct {
 	// the store's directory.
 	SecretFile string
 
-	// Peering is for drivers that store data on the nodes themselves. It is nil when a command, rather than a node,
-	// opens the store.
-	Peering *Peering
+	// Peering connects the embedded store to its node. Its type is private to klatch, and other drivers ignore it.
+	Peering any
 }
 
 var (

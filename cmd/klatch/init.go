@@ -57,7 +57,7 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if err != nil {
 				return err
 			}
-			created, err := embedded.Bootstrap(dir, secret.File(config.SecretFile), args[1:]...)
+			created, err := embedded.Bootstrap(dir, config.SecretFile, args[1:]...)
 			if err != nil {
 				return err
 			}

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/cli"
-	"klatch/internal/secret"
 	"klatch/internal/shell"
 	"klatch/proto"
 	"klatch/store/embedded"
@@ -39,9 +38,9 @@ If the command fails or is interrupted, run it again.`,
 			}
 			dir := strings.TrimPrefix(args[0], "cluster:")
 			if empty {
-				return recoverEmpty(cmd, dir, secret.File(config.SecretFile))
+				return recoverEmpty(cmd, dir, config.SecretFile)
 			}
-			recovery, err := embedded.PlanRecovery(cmd.Context(), dir, secret.File(config.SecretFile))
+			recovery, err := embedded.PlanRecovery(cmd.Context(), dir, config.SecretFile)
 			if err != nil {
 				return err
 			}
@@ -64,7 +63,7 @@ If the command fails or is interrupted, run it again.`,
 	return cmd
 }
 
-func recoverEmpty(cmd *cobra.Command, dir string, file secret.File) error {
+func recoverEmpty(cmd *cobra.Command, dir string, file string) error {
 	old, err := embedded.RecoverEmpty(cmd.Context(), dir, file)
 	if err != nil {
 		return err

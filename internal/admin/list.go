@@ -23,7 +23,9 @@ type Session struct {
 }
 
 // ListSessions returns a page of a tenant's live sessions.
-func ListSessions(ctx context.Context, t *node.Tenant, f sessiondb.Filter, p pager.Paging) (pager.Page[Session], error) {
+func ListSessions(
+	ctx context.Context, t *node.Tenant, f sessiondb.Filter, p pager.Paging,
+) (pager.Page[Session], error) {
 	page, err := t.Sessions.Browse(ctx, f, p)
 	return convert(page, func(s sessiondb.Summary) Session {
 		return Session{

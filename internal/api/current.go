@@ -67,5 +67,5 @@ func (c Call) renewCookie(s *sessiondb.Session) {
 
 // setCookie sends the cookie for s, or a deletion cookie if s is nil.
 func (c Call) setCookie(s *sessiondb.Session) {
-	c.SetHeader(setCookieHeader, c.Middleware.Cookie(c.Request, s).String())
+	c.SetHeader(setCookieHeader, c.Policy.Cookie(c.Request, s).String())
 }

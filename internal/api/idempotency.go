@@ -176,7 +176,8 @@ func (c Call) replayHeader(done *proto.Operation) {
 // replaySession responds with the ETag of the original write and the session as it is now. It reads the store, so that
 // it reveals nothing after a logout.
 func (c Call) replaySession(done *proto.Operation) error {
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), sessiondb.LoadOptions{Level: record.Latest, Passive: true})
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"),
+		sessiondb.LoadOptions{Level: record.Latest, Passive: true})
 	if errors.Is(err, store.ErrUnavailable) {
 		return store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
 	} else if err != nil {

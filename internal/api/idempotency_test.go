@@ -15,6 +15,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/store"
 )
 
@@ -416,6 +417,6 @@ func TestIdempotencyReplayWithUnreadableSession(t *testing.T) {
 		}
 		return op.Apply()
 	})
-	r.expectProblem(sessiondb.Status(store.ErrAmbiguous), "outcome-unknown", http.MethodPost, path+"/add", `{"n":1}`,
+	r.expectProblem(session.Status(store.ErrAmbiguous), "outcome-unknown", http.MethodPost, path+"/add", `{"n":1}`,
 		opKey)
 }

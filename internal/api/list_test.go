@@ -35,7 +35,7 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 	r := newRigOn(t, backing, 1)
 	tenants, first := sites{}, r.api.Tenants.(only)
 	for _, name := range []string{"shop", "shop2"} {
-		tenants[name] = &Tenant{Name: name, Space: name, Middleware: first.Middleware,
+		tenants[name] = &Tenant{Name: name, Space: name, Policy: first.Policy,
 			Sessions: *r.manager.Tenant(name, sessiondb.Settings{}), Documents: first.Documents.Tenant(name, 0)}
 	}
 	r.api.Tenants = tenants

@@ -21,6 +21,7 @@ import (
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/fake"
@@ -119,7 +120,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(documents.Close)
-	served := only{&Tenant{Middleware: sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{}), Space: proto.DefaultTenant,
+	served := only{&Tenant{Policy: sessionhttp.WithDefaults(sessionhttp.Policy{}), Space: proto.DefaultTenant,
 		Sessions: *r.manager, Documents: documents}}
 	registry := tenant.New(tenant.Options[Tenant]{
 		Records: record.Options{Store: r.store, Publisher: fake.Publisher{}, Writer: 1},

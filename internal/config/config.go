@@ -24,6 +24,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
@@ -67,7 +68,7 @@ type Config struct {
 	Insecure    []string
 
 	Session SessionConfig
-	Cookie  sessiondb.MiddlewareOptions // cookie attributes and a program's OnError; the node sets the other fields
+	Cookie  sessionhttp.Policy // cookie attributes and a program's OnError; the node sets the other fields
 	Hosts   tenant.Hosts
 	Limits  tenant.Limits
 	Quota   quota.Limits
@@ -99,8 +100,8 @@ type Config struct {
 // SessionConfig configures sessions.
 type SessionConfig struct {
 	sessiondb.Settings
-	Exclusive   sessiondb.Patterns
-	ReadOnly    sessiondb.Patterns
+	Exclusive   sessionhttp.Patterns
+	ReadOnly    sessionhttp.Patterns
 	Consistency record.Level
 }
 

@@ -11,6 +11,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 )
 
@@ -160,8 +161,9 @@ func (c *Config) coreGroups() []Group {
 			{Key: "cookie.domain", PerTenant: true, MustAgree: true, Value: Text(&cookie.Domain),
 				Help: "session cookie `domain` (default: host-only)"},
 			{Key: "cookie.secure", Default: "auto", PerTenant: true, MustAgree: true,
-				Value: Choice(&cookie.Secure, map[string]sessiondb.Secure{
-					"auto": sessiondb.SecureAuto, "always": sessiondb.SecureAlways, "never": sessiondb.SecureNever}),
+				Value: Choice(&cookie.Secure, map[string]sessionhttp.Secure{
+					"auto": sessionhttp.SecureAuto, "always": sessionhttp.SecureAlways,
+					"never": sessionhttp.SecureNever}),
 				Help: "`mode` of the Secure attribute: auto (if the client uses TLS), always or never"},
 			{Key: "cookie.same-site", Default: "lax", PerTenant: true, MustAgree: true,
 				Value: Choice(&cookie.SameSite, map[string]http.SameSite{

@@ -17,6 +17,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // ValueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
@@ -139,10 +140,10 @@ func isText(text string) bool { return text != "" }
 func isWord(text string) bool { return text != "" && !strings.ContainsAny(text, " \t\r\n") }
 
 // patterns accepts request patterns.
-func patterns(field *sessiondb.Patterns) Value {
+func patterns(field *sessionhttp.Patterns) Value {
 	return list(field, "patterns of requests such as /cart/ or POST /order/{id}",
-		func(texts []string) (sessiondb.Patterns, error) {
-			return sessiondb.ParsePatterns(texts...)
+		func(texts []string) (sessionhttp.Patterns, error) {
+			return sessionhttp.ParsePatterns(texts...)
 		})
 }
 

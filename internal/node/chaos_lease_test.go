@@ -102,7 +102,8 @@ func (t *turn) save(release bool) (saved bool) {
 	}
 	save := func(ctx context.Context, m *sessiondb.Manager) (s *sessiondb.Session, err error) {
 		if t.lease == nil {
-			return m.Update(ctx, t.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{Lease: t.token, Release: release},
+			return m.Update(ctx, t.id, sessiondb.LoadOptions{},
+				sessiondb.CommitOptions{Lease: t.token, Release: release},
 				change)
 		}
 		s = t.lease.Session()

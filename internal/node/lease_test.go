@@ -48,7 +48,8 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 		holder.crash()
 		holder.start()
 		r.awaitWhole(time.Second)
-		next, err := other.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{Wait: -1})
+		next, err := other.running().sessions.Locker().Acquire(context.Background(), id,
+			sessiondb.LeaseOptions{Wait: -1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -170,7 +170,7 @@ func writeClusterMetrics(c *cluster.Cluster, out metrics.Writer) {
 		bus.Bypassed)
 	out.Histogram("klatch_bus_propagation_seconds",
 		"One-way latency to peers, estimated as half the round-trip time. Excludes up to 20 ms of batching delay.",
-		bus.Propagation)
+		metrics.Distribution(bus.Propagation))
 	writeStreamMetrics(out, bus.Streams)
 }
 

@@ -11,6 +11,7 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/platform"
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 )
 
@@ -80,11 +81,11 @@ func (m Membership) RemoveMember(ctx context.Context, name string) error {
 }
 
 // peering returns the embedded store's peer configuration, or nil for any other store.
-func (n *Node) peering() *store.Peering {
+func (n *Node) peering() *embedding.Peering {
 	if !n.config.Peered() {
 		return nil
 	}
-	return &store.Peering{
+	return &embedding.Peering{
 		Node:     n.config.Name,
 		Listener: n.socket.TLS(),
 		Address:  n.socket.Address(),

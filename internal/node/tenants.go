@@ -16,22 +16,25 @@ import (
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
+	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/store"
 )
 
 // Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
 // cache locality; see tenant.Site.
 type Tenant struct {
-	Middleware  *sessiondb.Middleware // issues the cookies
-	Limiter     *tenant.Limiter       // nil if unlimited
-	Sessions    sessiondb.Manager     // held by value for cache locality
-	Consistency record.Level          // default for reads that specify none
+	Policy      *sessionhttp.Policy // issues the cookies
+	Limiter     *tenant.Limiter     // nil if unlimited
+	Sessions    sessiondb.Manager   // held by value for cache locality
+	Consistency record.Level        // default for reads that specify none
 	Documents   *document.Manager
 	Name        string
 	Space       string          // prefix of the tenant's keys, purges and events
@@ -167,8 +170,8 @@ func (e *engine) startTenants(context.Context) (err error) {
 		onPlainHTTP: warnOnce(logger), requestLog: requestLog,
 	}
 	e.tenants.defaultTenant = &Tenant{
-		Middleware: e.tenants.sessionMiddleware(config),
-		Name:       proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
+		Policy: e.tenants.sessionPolicy(config),
+		Name:   proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 	}
@@ -207,17 +210,17 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
 	made := Tenant{
-		Middleware: e.tenants.defaultTenant.Middleware, // shared by all tenants without settings
-		Name:       t.Name,
-		Space:      space,
-		Sessions:   *e.sessions.Tenant(space, config.Session.Settings),
-		Documents:  e.documents.Tenant(space, config.Session.MaxBytes),
-		Limiter:    t.Limiter, Consistency: config.Session.Consistency,
+		Policy:    e.tenants.defaultTenant.Policy, // shared by all tenants without settings
+		Name:      t.Name,
+		Space:     space,
+		Sessions:  *e.sessions.Tenant(space, config.Session.Settings),
+		Documents: e.documents.Tenant(space, config.Session.MaxBytes),
+		Limiter:   t.Limiter, Consistency: config.Session.Consistency,
 		Traffic: e.tenants.traffic.Tenant(space, t.Name),
 	}
 	e.offered.fillSlots(&made, &config, t.Tenant)
 	if len(t.Settings) > 0 {
-		made.Middleware = e.tenants.sessionMiddleware(&config)
+		made.Policy = e.tenants.sessionPolicy(&config)
 		// The node's settings may have changed since the tenant was created.
 		if err := config.Cookie.CheckCookie(); err != nil {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
@@ -265,15 +268,29 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			t = n.tenants.defaultTenant
-			t.Middleware.ServeWithoutTenant(&t.Sessions, err, next, w, r)
+			n.tenants.defaultTenant.serve(w, r, next, err)
 		case err != nil:
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):
 			defer t.Limiter.Release()
-			t.Middleware.Serve(&t.Sessions, next, w, r)
+			t.serve(w, r, next, nil)
 		}
 	})
+}
+
+// SessionManager returns the public API of the default tenant's sessions.
+func (n *Node) SessionManager() *session.Manager {
+	t := n.tenants.Default()
+	sessions := new(session.Manager)
+	opaque.Set(sessions, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy})
+	return sessions
+}
+
+// serve runs the session middleware. See [sessionhttp.Binding] for tenantErr.
+func (t *Tenant) serve(w http.ResponseWriter, r *http.Request, next http.Handler, tenantErr error) {
+	var sessions session.Manager
+	opaque.Set(&sessions, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy, TenantErr: tenantErr})
+	sessions.Serve(w, r, next)
 }
 
 // tenantOf returns the tenant of the request's host. While the store is unavailable, it also sets
@@ -300,8 +317,8 @@ func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request))
 	})
 }
 
-// sessionMiddleware returns the session middleware for a tenant's configuration.
-func (s *Tenants) sessionMiddleware(c *config.Config) *sessiondb.Middleware {
+// sessionPolicy returns the session policy for a tenant's configuration.
+func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, s.onPlainHTTP
 	if c.Session.Locking != sessiondb.Exclusive && len(c.Session.Exclusive) > 0 {
@@ -314,7 +331,7 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *sessiondb.Middleware {
 			zap.String("path", redact.URL(r.URL.Path)), zap.Error(err))
 	}
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
-		if errors.Is(err, sessiondb.ErrTooLarge) || errors.Is(err, sessiondb.ErrReadOnly) ||
+		if errors.Is(err, sessiondb.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
 			errors.Is(err, sessiondb.ErrInvalid) {
 			opts.OnInvalid(r, err)
 		}
@@ -328,7 +345,7 @@ func (s *Tenants) sessionMiddleware(c *config.Config) *sessiondb.Middleware {
 		s.requestLog.Warn("a handler changed the session after the response had begun; the change is lost",
 			zap.String("path", redact.URL(r.URL.Path)))
 	}
-	return sessiondb.NewMiddleware(opts)
+	return sessionhttp.WithDefaults(opts)
 }
 
 // warnOnce returns a function that logs a warning only the first time it is called.

@@ -1,8 +1,6 @@
 package sessiondb
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -33,30 +31,6 @@ func BenchmarkLoadFromNearCache(b *testing.B) {
 		}
 	})
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "loads/s")
-}
-
-// The handler reads two attributes and sets one to its current value, so nothing is written.
-func BenchmarkRequest(b *testing.B) {
-	m := benchManager(b, memory.New(memory.Options{}))
-	cookie := "klatch=" + benchSession(b, m).Token().Cookie()
-	handler := m.Middleware(MiddlewareOptions{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s := From(r).use()
-		s.Get("y")
-		x, _ := s.Get("x")
-		s.Set("x", x)
-		w.WriteHeader(http.StatusNoContent)
-	}))
-	b.ReportAllocs()
-	b.RunParallel(func(pb *testing.PB) {
-		request := httptest.NewRequest(http.MethodGet, "/", nil)
-		request.Header.Set("Cookie", cookie)
-		for pb.Next() {
-			resp := httptest.NewRecorder()
-			if handler.ServeHTTP(resp, request); resp.Code != http.StatusNoContent {
-				b.Fatal(resp.Code)
-			}
-		}
-	})
 }
 
 // Each of 64 writers updates its own session, and every save is synced to disk.

@@ -141,7 +141,7 @@ func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOption
 	if err := m.checkConflict(s, seen, next, opts); err != nil {
 		return false, err
 	}
-	if opts.visited {
+	if opts.Visited {
 		next.FirstIdle = 0
 	}
 	changed = s.timeouts.applyTo(next)

@@ -24,7 +24,7 @@ func (m *Manager) scheduleExpiry(r *revision) {
 
 // expire deletes the session if its deadline has passed, and otherwise rearms the timer.
 func (m *Manager) expire(key proto.Key) {
-	m.background(expireWithin, func(ctx context.Context) {
+	m.Background(expireWithin, func(ctx context.Context) {
 		entry, err := m.read(ctx, key, record.Session)
 		if err == nil && entry.Value.Writer == m.records.Writer { // otherwise the last writer owns the timer
 			m.scheduleExpiry(entry.Value)

@@ -87,8 +87,8 @@ func (l *Lease) Release(ctx context.Context) error {
 	release := func(ctx context.Context) { released <- l.release(ctx) }
 	// Release synchronously if ctx cannot be canceled, or if no background task can start because the manager is closed
 	// or the store is very slow.
-	if ctx.Done() == nil || !l.locker.m.background(saveTimeout, release) {
-		limited, cancel := context.WithTimeout(ctx, saveTimeout)
+	if ctx.Done() == nil || !l.locker.m.Background(SaveTimeout, release) {
+		limited, cancel := context.WithTimeout(ctx, SaveTimeout)
 		defer cancel()
 		release(limited)
 	}
@@ -193,7 +193,7 @@ func (l *Lease) moveTo(key proto.Key) {
 
 // renew renews the lease in the store and schedules the next renewal.
 func (l *Lease) renew() {
-	l.locker.m.background(renewEvery, func(ctx context.Context) {
+	l.locker.m.Background(renewEvery, func(ctx context.Context) {
 		if !l.begin() {
 			return
 		}

@@ -78,8 +78,8 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	return l, nil
 }
 
-// lock locks the session behind s and rebases s onto the latest revision.
-func (k Locker) lock(ctx context.Context, s *Session) (*Lease, error) {
+// Lock locks the session behind s and rebases s onto the latest revision.
+func (k Locker) Lock(ctx context.Context, s *Session) (*Lease, error) {
 	before := s.fork()
 	// The view was loaded by a pre-login ID, which must not grant access to the post-login session.
 	if before.record.Successor != nil {

@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"fmt"
+	"time"
 
 	"klatch/proto"
 )
@@ -42,3 +43,12 @@ func (m *Manager) corruptSession(err error) (*revision, error) {
 	m.corrupt.Add(1)
 	return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
+
+// TenantName returns the name of the manager's tenant.
+func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }
+
+// Locking returns the tenant's default for requests.
+func (m *Manager) Locking() Locking { return m.settings.Locking }
+
+// Now returns the node's time.
+func (m *Manager) Now() time.Time { return m.records.Now() }

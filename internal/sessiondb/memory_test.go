@@ -2,8 +2,6 @@ package sessiondb
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"strings"
 	"testing"
@@ -55,34 +53,5 @@ func TestCachedSessionMemory(t *testing.T) {
 			t.Errorf("a session uses %d bytes and is counted as %d, want within 10%% and at most %d",
 				used, counted, 2*payload)
 		}
-	}
-}
-
-// headerOnly is a ResponseWriter that does not allocate.
-type headerOnly http.Header
-
-func (h headerOnly) Header() http.Header       { return http.Header(h) }
-func (headerOnly) Write(p []byte) (int, error) { return len(p), nil }
-func (headerOnly) WriteHeader(int)             {}
-
-func TestMiddlewareReadAllocations(t *testing.T) {
-	records := memory.New(memory.Options{})
-	defer records.Close()
-	m := benchManager(t, records)
-	request, w := httptest.NewRequest(http.MethodGet, "/", nil), headerOnly{}
-	request.Header.Set("Cookie", "theme=dark; klatch="+benchSession(t, m).Token().Cookie())
-	handler := m.Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if !From(r).Has("y") {
-			t.Fatal("the session is missing")
-		}
-	}))
-
-	allocations := testing.AllocsPerRun(1000, func() {
-		clear(w)
-		handler.ServeHTTP(w, request)
-	})
-
-	if allocations > 2 {
-		t.Errorf("got %v allocations, want 2 (the exchange and the ID)", allocations)
 	}
 }

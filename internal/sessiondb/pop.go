@@ -1,7 +1,6 @@
 package sessiondb
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,51 +8,13 @@ import (
 	"klatch/proto"
 )
 
-// Pop removes the named value and decodes it into a T. Of all requests on all nodes, at most one gets a stored value,
-// because Pop commits the removal before it returns. It returns the zero value if the value is missing, and with every
-// error. A value that cannot be decoded is not removed.
-func Pop[T any](c *Current, name string) (T, error) {
-	var value, zero T
-	found, err := c.pop(name, func(v Value) (err error) {
-		value, err = decodeValue[T](name, v)
-		return err
-	})
-	if !found || err != nil {
-		return zero, err
-	}
-	return value, nil
-}
-
-// pop removes the named value unless accept returns an error for it. accept may be called several times; the last call
-// is for the value that was removed.
-func (c *Current) pop(name string, accept func(Value) error) (found bool, err error) {
-	if s, err := c.loaded(); s == nil || !c.Has(name) {
-		return false, err
-	}
-	late := c.beforeResponse(func() {
-		switch s := c.session; {
-		case s == nil: // another goroutine has logged out
-		case c.readOnly:
-			err = ErrReadOnly
-		case c.lockErr != nil:
-			err = c.lockErr
-		default:
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.request.Context()), saveTimeout)
-			defer cancel()
-			before := s.Version()
-			found, err = c.manager.pop(ctx, s, name, accept)
-			c.wrote = c.wrote || s.Version() != before
-		}
-	})
-	return found, cmp.Or(late, err)
-}
-
-// pop is [Current.pop] for a view. It saves none of the view's other changes, and keeps its lease.
-func (m *Manager) pop(ctx context.Context, s *Session, name string, accept func(Value) error) (found bool, err error) {
+// Pop removes the named value and commits the removal, unless accept returns an error for it. accept is called once per
+// attempt. Pop saves none of the view's other changes, and keeps its lease.
+func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(Value) error) (found bool, err error) {
 	fork := s.fork()
 	own, changed := fork.changes[name]
 	if fork.base == nil || changed && !own.isDelta() { // no other request can see the value
-		if v, ok := fork.find(name); ok {
+		if v, ok := fork.Peek(name); ok {
 			if err = accept(v); err == nil {
 				found = true
 				s.Delete(name)

@@ -3,13 +3,10 @@ package sessiondb
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
 
-	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -191,63 +188,6 @@ func TestRotateKeepsLease(t *testing.T) {
 	})
 }
 
-// The login response sets a cookie with the new secret. A concurrent request must not overwrite it with the old one.
-func TestRotateSetsCookieOnlyOnce(t *testing.T) {
-	arrived, rotated := make(chan struct{}), make(chan struct{})
-	n := newNodes(t, nil)
-	t.Cleanup(n.close)
-	middleware := n.all[0].Middleware(MiddlewareOptions{})
-	server := httptest.NewServer(middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		current := From(r)
-		current.use().Set(r.URL.Path, Bytes([]byte("1")))
-		if r.URL.Path == "/login" {
-			_ = current.rotate(Login{})
-			return
-		}
-		close(arrived)
-		<-rotated
-	})))
-	t.Cleanup(server.Close)
-	old := n.create(0, nil)
-	post := func(path string) []*http.Cookie {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL+path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		request.AddCookie(&http.Cookie{Name: "klatch", Value: old.Token().Cookie()})
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Error(err)
-			return nil
-		}
-		response.Body.Close()
-		if response.StatusCode != http.StatusOK {
-			t.Errorf("%s: status = %d, want 200", path, response.StatusCode)
-		}
-		return response.Cookies()
-	}
-	slow := make(chan []*http.Cookie)
-	go func() { slow <- post("/slow") }()
-	<-arrived
-	cookies := post("/login")
-	close(rotated)
-	if late := <-slow; len(late) != 0 {
-		t.Errorf("the slow response set cookies %v, want none", late)
-	}
-	if len(cookies) != 1 {
-		t.Fatalf("the login set cookies %v, want one", cookies)
-	}
-	token, ok := ParseToken(cookies[0].Value)
-	if !ok || token.Secret == old.Token().Secret {
-		t.Fatalf("the login set cookies %v, want a new secret", cookies)
-	}
-	s, err := n.all[1].Load(t.Context(), token.Secret.ID(), LoadOptions{Level: record.Latest})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.expectContent(s, map[string]string{"/login": "1", "/slow": "1"})
-}
-
 func TestRotateFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -349,21 +289,6 @@ func TestRotateIsNotStarved(t *testing.T) {
 	})
 }
 
-func TestMiddlewareSetsNoCookieForRotatedID(t *testing.T) {
-	n := newNodes(t, func(o *Options) { o.Sticky = true })
-	defer n.close()
-	s := n.create(0, nil)
-	old := Token{Secret: s.secret, Version: s.Version(), Route: "n2"}
-	n.rotate(0, s)
-	request := httptest.NewRequest(http.MethodGet, "/", nil)
-	request.AddCookie(&http.Cookie{Name: "klatch", Value: old.Cookie()})
-	resp := httptest.NewRecorder()
-	n.all[0].Middleware(MiddlewareOptions{})(http.NotFoundHandler()).ServeHTTP(resp, request)
-	if cookies := resp.Result().Cookies(); len(cookies) > 0 {
-		t.Errorf("got cookies %v for the rotated ID, want none", cookies)
-	}
-}
-
 func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
@@ -435,41 +360,4 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 		}
 		n.expectGone(2, old)
 	})
-}
-
-func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
-	for name, test := range map[string]struct {
-		again bool
-		node  int // the node that handles the login
-	}{
-		"saved before the login":                    {},
-		"saved before and after it":                 {again: true},
-		"saved before the login on another node":    {node: 1},
-		"saved before and after it on another node": {again: true, node: 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			n := newNodes(t, nil)
-			defer n.close()
-			s := n.create(0, nil)
-			request := httptest.NewRequest(http.MethodGet, "/", nil)
-			request.AddCookie(&http.Cookie{Name: "klatch", Value: s.Token().Cookie()})
-			resp, want := httptest.NewRecorder(), "1"
-			n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				current := From(r)
-				current.use().Set("x", Bytes([]byte("1")))
-				if err := current.Save(r.Context()); err != nil {
-					t.Error(err)
-				}
-				n.rotate(test.node, s) // another request logs in
-				if test.again {
-					want = "2"
-					current.use().Set("x", Bytes([]byte(want)))
-				}
-			})).ServeHTTP(resp, request)
-			if cookies := resp.Result().Cookies(); len(cookies) > 0 {
-				t.Errorf("got cookies %v with the old secret, want none", cookies)
-			}
-			n.expectContent(n.load(1, s.ID()), map[string]string{"x": want})
-		})
-	}
 }

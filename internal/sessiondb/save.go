@@ -13,6 +13,9 @@ import (
 	"klatch/store"
 )
 
+// SaveTimeout bounds the duration of a save.
+const SaveTimeout = 10 * time.Second
+
 // CommitOptions configure a save.
 type CommitOptions struct {
 	// IfMatch is the required session version. Zero matches any version.
@@ -28,10 +31,11 @@ type CommitOptions struct {
 	Lease proto.Version
 	// Release releases the lease in the same write.
 	Release bool
+	// Visited means that the request's cookie identifies this session.
+	Visited bool
 
-	behind  bool // as in LeaseOptions
-	visited bool // the request's cookie identifies this session
-	sameID  bool // fail with ErrReplaced instead of following a rotation
+	behind bool // as in LeaseOptions
+	sameID bool // fail with ErrReplaced instead of following a rotation
 
 	once idempotency
 }
@@ -79,7 +83,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 		id: fork.id, secret: fork.secret, record: fork.recordAfter(saved), base: saved, lease: fork.lease,
 	}
 	if opts.Release {
-		fork.dropLease()
+		fork.DropLease()
 	}
 	return nil
 }

@@ -4,26 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 
 	"klatch/proto"
 )
-
-func TestSessionIDGrantsNoAccess(t *testing.T) {
-	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, From(r).use() != nil)
-	})
-	made := s.session(t)
-	for cookie, want := range map[string]string{
-		made.Token().Cookie(): "true", made.ID(): "false", made.ID() + "~1.n1": "false",
-	} {
-		if _, got := s.get(t, cookie); got != want {
-			t.Errorf("cookie %q: logged in %s, want %s", cookie, got, want)
-		}
-	}
-}
 
 func TestSecretPrintsMasked(t *testing.T) {
 	n := newNodes(t, nil)

@@ -26,7 +26,7 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is safe for concurrent use, even during a save.
 type Session struct {
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
-	late *Current   // set after the request's final save, to report late changes
+	late Request    // set after the request's final save, to report late changes
 	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.
 	remember bool
 	state
@@ -93,17 +93,17 @@ func (s *Session) loginBeforeSave(login Login) bool {
 	return true
 }
 
-// seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
-// seal reports whether the view already has unsaved changes.
-func (s *Session) seal(late *Current) (unsaved bool) {
+// Seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
+// Seal reports whether the view already has unsaved changes.
+func (s *Session) Seal(late Request) (unsaved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = late
 	return s.needsSave()
 }
 
-// pending reports whether the view should be saved.
-func (s *Session) pending() bool {
+// Pending reports whether the view should be saved.
+func (s *Session) Pending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.needsSave()
@@ -118,8 +118,8 @@ func (s *Session) needsSave() bool {
 	return s.hasChanges()
 }
 
-// discard drops the unsaved changes. It returns false if the session was never saved.
-func (s *Session) discard() (stored bool) {
+// Discard drops the unsaved changes. It returns false if the session was never saved.
+func (s *Session) Discard() (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes, s.timeouts = nil, timeouts{}
@@ -133,9 +133,9 @@ func (s *Session) stored() *storedRevision {
 	return s.base
 }
 
-// dropLease detaches a released lease from the view. A request that waited for the lease across a rotation may still
+// DropLease detaches a released lease from the view. A request that waited for the lease across a rotation may still
 // save without it.
-func (s *Session) dropLease() {
+func (s *Session) DropLease() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lease != nil && s.record.Successor != nil {
@@ -153,7 +153,7 @@ func (s *Session) modify(change func()) {
 	late := s.late
 	s.mu.Unlock()
 	if late != nil {
-		late.reportLate()
+		late.LateChange()
 	}
 }
 
@@ -271,11 +271,12 @@ func (s *Session) baseRecord() *proto.Session {
 
 // Get returns the named attribute and whether it exists. The caller may modify the returned Data.
 func (s *Session) Get(name string) (Value, bool) {
-	v, ok := s.find(name)
+	v, ok := s.Peek(name)
 	return clone(v), ok
 }
 
-func (s *Session) find(name string) (Value, bool) {
+// Peek is like Get, but the returned Data is shared and must not be modified.
+func (s *Session) Peek(name string) (Value, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v, ok := s.record.Attributes.Get(name)
@@ -377,8 +378,7 @@ func (s *Session) All() iter.Seq2[string, Value] {
 	}
 }
 
-// AttributesOf is like [Session.All] for encoders: it does not copy the values, which must not be modified. It is not a
-// method, because those are public.
+// AttributesOf is like [Session.All] for encoders: it does not copy the values, which must not be modified.
 func AttributesOf(s *Session) proto.Attributes { return s.attributes() }
 
 // attributes returns all attributes with the unsaved changes applied.
@@ -405,4 +405,14 @@ func effectiveTimeout(recorded, requested time.Duration) time.Duration {
 		return recorded
 	}
 	return max(requested, 0)
+}
+
+// Keys returns the names of all attributes, sorted.
+func (s *Session) Keys() []string {
+	all := s.attributes()
+	names := make([]string, 0, all.Len())
+	for name := range all.All() {
+		names = append(names, name)
+	}
+	return names
 }

@@ -50,16 +50,6 @@ func (n *nodes) authenticate(s *Session) {
 	}
 }
 
-// cookie returns a session's secret, for use as a cookie value.
-func (n *nodes) cookie(id string) string {
-	n.t.Helper()
-	made, ok := n.secrets.byID.Load(id)
-	if !ok {
-		n.t.Fatalf("no secret was made for session %s", id)
-	}
-	return string(made.(Secret))
-}
-
 // publisher returns the publisher for node self, which delivers synchronously.
 func (n *nodes) publisher(self int) fake.Publisher {
 	return fake.Publisher{Deliver: func(item proto.Notification) {

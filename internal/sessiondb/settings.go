@@ -65,3 +65,13 @@ const (
 	// Strict returns a ConflictError and writes nothing.
 	Strict
 )
+
+// Locking controls whether requests that modify the same session run concurrently.
+type Locking uint8
+
+const (
+	// Optimistic runs requests concurrently and merges their changes on save.
+	Optimistic Locking = iota + 1
+	// Exclusive serializes a session's requests across all nodes. See [Lease].
+	Exclusive
+)

@@ -349,7 +349,7 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
 		return
 	}
-	k.m.background(ownLease, func(ctx context.Context) {
+	k.m.Background(ownLease, func(ctx context.Context) {
 		w := k.queues.enqueue(key)
 		if w == nil || k.queues.await(ctx, w, pollEvery, nil) != nil {
 			return

@@ -27,7 +27,7 @@ func (m *Manager) switchUser(ctx context.Context, s *Session, login Login) (unco
 	}
 	if unconfirmed, err = m.DeleteLoaded(ctx, s); err != nil {
 		// If this delete fails too, the session lingers until it expires. No client has its secret.
-		m.background(saveTimeout, func(ctx context.Context) { _, _ = m.Delete(ctx, next.id) })
+		m.Background(SaveTimeout, func(ctx context.Context) { _, _ = m.Delete(ctx, next.id) })
 		return nil, fmt.Errorf("logging out the previous user: %w", err)
 	}
 	s.state = next.state

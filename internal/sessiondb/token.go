@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"strings"
+	"time"
 
 	"klatch/proto"
 )
@@ -40,4 +41,22 @@ func ParseToken(s string) (Token, bool) {
 	version, t.Remember = strings.CutSuffix(version, persistent)
 	t.Version, _ = proto.ParseVersion(version)
 	return t, true
+}
+
+// maxCookieAge is the cap that browsers put on a cookie's lifetime.
+const maxCookieAge = 400 * 24 * time.Hour
+
+// MaxAge returns the cookie's Max-Age in seconds, or zero for a non-persistent cookie. It is derived from the absolute
+// timeout only, because requests reset the idle timeout without reissuing the cookie.
+func (s *Session) MaxAge(now time.Time) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.remember {
+		return 0
+	}
+	age := maxCookieAge
+	if absolute := s.record.Absolute; absolute > 0 {
+		age = min(age, s.record.Created.Add(absolute).Sub(now))
+	}
+	return max(int(age/time.Second), 1)
 }

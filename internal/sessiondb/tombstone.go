@@ -33,7 +33,7 @@ func (m *Manager) writeTombstone(ctx context.Context, key proto.Key) error {
 
 // abandon retires an ID whose first write may still be applied.
 func (m *Manager) abandon(key proto.Key) {
-	m.background(tombstoneTTL, func(ctx context.Context) {
+	m.Background(tombstoneTTL, func(ctx context.Context) {
 		for m.writeTombstone(ctx, key) != nil && clock.Sleep(ctx, time.Second) == nil {
 		}
 	})

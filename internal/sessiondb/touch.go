@@ -24,7 +24,7 @@ func (m *Manager) touch(entry *storedRevision, now time.Time) {
 		return
 	}
 	key := entry.Value.key
-	if !m.background(touchTimeout, func(ctx context.Context) {
+	if !m.Background(touchTimeout, func(ctx context.Context) {
 		// On failure, the next read or Close retries.
 		if m.writeTouch(ctx, key, entry, unclaim, now) == nil {
 			m.Users().repair(ctx, entry.Value)
@@ -35,8 +35,8 @@ func (m *Manager) touch(entry *storedRevision, now time.Time) {
 	}
 }
 
-// background runs do asynchronously. It returns false if too many tasks are running or the manager is closed.
-func (m *Manager) background(within time.Duration, do func(context.Context)) bool {
+// Background runs do asynchronously. It returns false if too many tasks are running or the manager is closed.
+func (m *Manager) Background(within time.Duration, do func(context.Context)) bool {
 	return m.tasks.Try(m.working, within, do)
 }
 

@@ -145,7 +145,7 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 		return nil, err
 	}
 	u.m.watches.wake(u.key(name))
-	u.m.background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
+	u.m.Background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
 	return u.m.records.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }
 
@@ -278,7 +278,7 @@ func (u UserIndex) unbind(b *binding, err error) {
 // back unless they have since been revoked. It runs in the background; wait for b.relisting if the result matters.
 func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) {
 	b.relisting.Add(1)
-	if !u.m.background(record.WriteTimeout, func(ctx context.Context) {
+	if !u.m.Background(record.WriteTimeout, func(ctx context.Context) {
 		defer b.relisting.Done()
 		// On failure, the list may omit a live session, or keep a dead one until it is next pruned.
 		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
@@ -310,7 +310,7 @@ func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error
 // unlistLater asynchronously removes a dead session from its user's list. On failure, the session is pruned later.
 func (u UserIndex) unlistLater(ended *revision) {
 	if name := ended.User; name != "" {
-		u.m.background(record.WriteTimeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
+		u.m.Background(record.WriteTimeout, func(ctx context.Context) { _ = u.unlist(ctx, name, ended.key.ID) })
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/proto"
 )
@@ -21,58 +20,22 @@ const (
 	watchGrace = time.Minute
 )
 
-// Watch returns a copy of ctx that is canceled when the session's ID stops being valid or the node closes. Until then,
-// it keeps the session from idling out. Package klatch/session documents the causes.
-func (c *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := func() { cancel(nil) }
-	if c.manager == nil {
-		cancel(ErrNoMiddleware)
-		return ctx, stop
-	}
-	s, err := c.loaded()
-	if err != nil {
-		cancel(err)
-		return ctx, stop
-	}
-	var id string
-	if s != nil && s.stored() != nil {
-		id = s.ID()
-	}
-	m := c.manager
-	detach := context.AfterFunc(m.watches.closing, func() { cancel(ErrClosed) })
-	if m.watches.closing.Err() != nil || !m.tasks.Go(func() {
+// GoWatch runs watch in a goroutine that Close waits for. [Manager.StopWatches] calls stop, which must make watch
+// return. If the watches have already been stopped, GoWatch only calls stop.
+func (m *Manager) GoWatch(stop, watch func()) {
+	detach := context.AfterFunc(m.watches.closing, stop)
+	started := m.watches.closing.Err() == nil && m.tasks.Go(func() {
 		defer detach()
-		if id == "" {
-			s, id = c.awaitSession(ctx)
-		}
-		if id != "" {
-			cancel(m.watchSession(ctx, id, s.baseRecord()))
-		}
-		<-ctx.Done()
-	}) {
-		cancel(ErrClosed)
-	}
-	return ctx, stop
-}
-
-// awaitSession waits for the response to start, and returns the session that the request has created by then, if any.
-func (c *Current) awaitSession(ctx context.Context) (s *Session, id string) {
-	for {
-		c.mu.Lock()
-		s, over := c.session, c.over
-		c.mu.Unlock()
-		if s != nil && s.stored() != nil {
-			return s, s.ID()
-		}
-		if over || clock.Sleep(ctx, checkEvery) != nil {
-			return nil, ""
-		}
+		watch()
+	})
+	if !started {
+		stop()
 	}
 }
 
-// watchSession keeps a session alive until it ends or ctx is done, and returns the reason. known is a recent record.
-func (m *Manager) watchSession(ctx context.Context, id string, known *proto.Session) error {
+// Watch keeps a session alive until it ends or ctx is done, and returns the reason. s is a recent view of it.
+func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
+	known := s.baseRecord()
 	keys := []proto.Key{m.key(id)}
 	if known.User != "" {
 		keys = append(keys, m.Users().key(known.User)) // for RevokeAll
@@ -124,7 +87,7 @@ func watchPause(s *proto.Session, now time.Time) time.Duration {
 	return pause
 }
 
-// StopWatches ends all current and future watches of all tenants with ErrClosed, so that streaming handlers return. The
+// StopWatches ends all current and future watches of all tenants, so that streaming handlers return. The
 // node calls it before it waits for requests in flight.
 func (m *Manager) StopWatches() { m.watches.close() }
 

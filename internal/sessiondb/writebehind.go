@@ -278,7 +278,7 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 // shutdown, because the change was acknowledged and the lock may be held for minutes. The lock stays in place, and its
 // holder's next save merges both changes.
 func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutation) (saved proto.Version, err error) {
-	within := saveTimeout
+	within := SaveTimeout
 	if m.writeBehind.closing.Err() != nil {
 		within = flushTimeout
 	}

@@ -32,7 +32,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/clock"
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/session"
 )
 
 const (
@@ -76,7 +76,7 @@ func New(opts Options) http.Handler {
 }
 
 // operation serves one method of /app.
-type operation func(r *http.Request, s *sessiondb.Current) (response, error)
+type operation func(r *http.Request, s *session.Current) (response, error)
 
 // response holds the fields of a JSON response.
 type response map[string]any
@@ -84,7 +84,7 @@ type response map[string]any
 // handle responds with the result of op, to which it adds the node and the times.
 func (a app) handle(status int, op operation) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s := sessiondb.From(r)
+		s := session.From(r)
 		if err := s.Load(r.Context()); err != nil {
 			problem.Of(err).Write(w)
 			return
@@ -110,9 +110,9 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 
 // withSession runs op after the requested sleep, provided that the request has a session.
 func withSession(op operation) operation {
-	return func(r *http.Request, s *sessiondb.Current) (response, error) {
+	return func(r *http.Request, s *session.Current) (response, error) {
 		if s.ID() == "" {
-			return nil, sessiondb.ErrNotFound
+			return nil, session.ErrNotFound
 		}
 		if err := sleep(r); err != nil {
 			return nil, err
@@ -121,7 +121,7 @@ func withSession(op operation) operation {
 	}
 }
 
-func (a app) create(r *http.Request, s *sessiondb.Current) (response, error) {
+func (a app) create(r *http.Request, s *session.Current) (response, error) {
 	query := r.URL.Query()
 	count, countErr := number(query, "attributes", 10, maxAttributes)
 	size, sizeErr := number(query, "size", 100, maxBytes)
@@ -129,7 +129,7 @@ func (a app) create(r *http.Request, s *sessiondb.Current) (response, error) {
 		return nil, err
 	}
 	if count*size > maxBytes {
-		return nil, fmt.Errorf("%w: %d attributes of %d bytes", sessiondb.ErrTooLarge, count, size)
+		return nil, fmt.Errorf("%w: %d attributes of %d bytes", session.ErrTooLarge, count, size)
 	}
 	if err := sleep(r); err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (a app) create(r *http.Request, s *sessiondb.Current) (response, error) {
 	return save(r, s)
 }
 
-func update(r *http.Request, s *sessiondb.Current) (response, error) {
+func update(r *http.Request, s *session.Current) (response, error) {
 	query := r.URL.Query()
 	name := query.Get("name")
 	if name == "" {
@@ -176,13 +176,13 @@ func update(r *http.Request, s *sessiondb.Current) (response, error) {
 	return save(r, s)
 }
 
-func destroy(r *http.Request, s *sessiondb.Current) (response, error) {
+func destroy(r *http.Request, s *session.Current) (response, error) {
 	body := response{"session": s.ID(), "version": s.Version().String(), "attributes": 0}
 	return body, s.Logout(r.Context())
 }
 
 // save saves the session and describes it.
-func save(r *http.Request, s *sessiondb.Current) (response, error) {
+func save(r *http.Request, s *session.Current) (response, error) {
 	if err := s.Save(r.Context()); err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func number(query url.Values, name string, fallback, most int) (int, error) {
 	return n, nil
 }
 
-func anyName(s *sessiondb.Current) string {
+func anyName(s *session.Current) string {
 	names := s.Keys()
 	if len(names) == 0 {
 		return "a0"
@@ -227,11 +227,11 @@ func anyName(s *sessiondb.Current) string {
 }
 
 // text formats an attribute for the response: strings verbatim, other values as JSON.
-func text(s *sessiondb.Current, name string) string {
-	if text, err := sessiondb.Get[string](s, name); err == nil {
+func text(s *session.Current, name string) string {
+	if text, err := session.Get[string](s, name); err == nil {
 		return text
 	}
-	other, _ := sessiondb.Get[json.RawMessage](s, name)
+	other, _ := session.Get[json.RawMessage](s, name)
 	return string(other)
 }
 

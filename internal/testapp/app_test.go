@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"klatch/internal/http/problem"
+	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/store/memory"
 )
 
@@ -43,11 +46,13 @@ func newClient(t *testing.T) *client {
 			t.Error(err)
 		}
 	})
-	mw := sessiondb.NewMiddleware(sessiondb.MiddlewareOptions{
+	policy := sessionhttp.WithDefaults(sessionhttp.Policy{
 		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
 	})
+	sessions := new(session.Manager)
+	opaque.Set(sessions, sessionhttp.Binding{DB: m, Policy: policy})
 	middleware := func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { sessions.Serve(w, r, next) })
 	}
 	return &client{t: t, sessions: m, handler: New(Options{Middleware: middleware, Node: "n1"})}
 }

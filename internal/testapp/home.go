@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/session"
 )
 
 const (
@@ -46,8 +46,8 @@ var homeTemplate = sync.OnceValue(func() *template.Template {
 
 // home counts a visit, and shows the session and the nodes that served it.
 func (a app) home(w http.ResponseWriter, r *http.Request) {
-	s := sessiondb.From(r)
-	recent, _ := sessiondb.Get[[]visit](s, "recent") // start over if PUT /app stored another type
+	s := session.From(r)
+	recent, _ := session.Get[[]visit](s, "recent") // start over if PUT /app stored another type
 	now := visit{Number: s.Add("visits", 1), Node: a.Node, Host: r.Host[:min(len(r.Host), maxHost)]}
 	recent = slices.Insert(recent[:min(len(recent), maxRecent-1)], 0, now)
 	if err := errors.Join(s.Set("recent", recent), s.Save(r.Context())); err != nil {

@@ -17,7 +17,8 @@ import (
 func (f *fakeCluster) logInAnn(t *testing.T) *sessiondb.Session {
 	t.Helper()
 	s, err := f.sessions.Create(t.Context(),
-		sessiondb.Draft{User: "ann", Attributes: map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(`"<oolong>"`))}})
+		sessiondb.Draft{User: "ann",
+			Attributes: map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(`"<oolong>"`))}})
 	if err != nil {
 		t.Fatal(err)
 	}

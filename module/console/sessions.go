@@ -175,7 +175,8 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 		Subject: "session " + id,
 		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Delete(r.Context(), id)) },
 	}
-	switch s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true}); {
+	s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
+	switch {
 	case errors.Is(err, sessiondb.ErrCorrupt):
 	case errors.Is(err, sessiondb.ErrNotFound):
 		return page.Plan{}, errors.New("this tenant has no session with this ID: it may have ended, or have a new ID")

@@ -10,7 +10,9 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
+	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
 
@@ -43,7 +45,7 @@ func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
 		Codecs:   securecookie.CodecsFromPairs(keyPairs...),
 		Options:  &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
-		sessions: (*sessiondb.Manager)(m),
+		sessions: opaque.Get(m).DB,
 	}
 	s.MaxAge(30 * 24 * 60 * 60)
 	return s
@@ -246,6 +248,6 @@ func (s *Store) cookie(ctx context.Context, name string, current *sessiondb.Sess
 
 func setCookie(w http.ResponseWriter, r *http.Request, saved *sessions.Session, value string) {
 	options := *saved.Options
-	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || sessiondb.OverTLS(r)
+	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || sessionhttp.OverTLS(r)
 	http.SetCookie(w, sessions.NewCookie(saved.Name(), value, &options))
 }

@@ -12,6 +12,7 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
+	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
 	"klatch/session"
 )
@@ -57,7 +58,7 @@ func idOf(token string) string {
 
 // New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{sessions: (*sessiondb.Manager)(m), codec: opts.Codec}
+	s := &Store{sessions: opaque.Get(m).DB, codec: opts.Codec}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}

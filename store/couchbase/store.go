@@ -28,9 +28,11 @@ import (
 	"klatch/store/couchbase/internal/rangescan"
 )
 
+type transactional = intent.Store
+
 // Store is the connection to a cluster. It is safe for concurrent use.
 type Store struct {
-	*intent.Store // provides Get, GetMany, Put, Delete and Transact
+	*transactional // provides Get, GetMany, Put, Delete and Transact
 
 	opts    Options
 	logger  *zap.Logger // names the store in each message
@@ -65,7 +67,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
 	})
-	s.Store = intent.New(documents{s})
+	s.transactional = intent.New(documents{s})
 	s.connectErr.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())
@@ -142,7 +144,7 @@ func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
 	s.scanner.Close()
-	s.Store.Close()
+	s.transactional.Close()
 	s.stop()
 	s.running.Close()
 	c := s.client.Load()

@@ -20,7 +20,7 @@ import (
 //
 // given is the cluster secret file, which Bootstrap creates if it does not exist. If given is empty, the secret is
 // created in dir.
-func Bootstrap(dir string, given secret.File, others ...string) (created bool, err error) {
+func Bootstrap(dir, given string, others ...string) (created bool, err error) {
 	file := secretFile(dir, given)
 	_, err = os.Stat(string(file))
 	missing := errors.Is(err, fs.ErrNotExist)
@@ -59,8 +59,8 @@ func Bootstrap(dir string, given secret.File, others ...string) (created bool, e
 }
 
 // secretFile returns the cluster secret file for the node in dir.
-func secretFile(dir string, given secret.File) secret.File {
-	return cmp.Or(given, secret.File(filepath.Join(dir, secret.FileName)))
+func secretFile(dir, given string) secret.File {
+	return secret.File(cmp.Or(given, filepath.Join(dir, secret.FileName)))
 }
 
 // isUsed reports whether the node in dir has ever been part of a cluster.

@@ -64,7 +64,8 @@ func TestBootstrapWithExistingSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{true, false} {
-		if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created != want || !isMarked(dirs[0]) {
+		created, err := Bootstrap(dirs[0], string(given), dirs[1])
+		if err != nil || created != want || !isMarked(dirs[0]) {
 			t.Fatalf("Bootstrap call %d = %v, %v, want %v and a marker", i+1, created, err, want)
 		}
 	}
@@ -77,7 +78,7 @@ func TestBootstrapWithExistingSecret(t *testing.T) {
 	if err := errors.Join(unmark(dirs[0]), os.WriteFile(members, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if created, err := Bootstrap(dirs[0], given, dirs[1]); err != nil || created || isMarked(dirs[0]) {
+	if created, err := Bootstrap(dirs[0], string(given), dirs[1]); err != nil || created || isMarked(dirs[0]) {
 		t.Errorf("Bootstrap = %v, %v, want false and no marker", created, err)
 	}
 }

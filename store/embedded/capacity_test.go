@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -96,7 +97,7 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 }
 
 func TestObserveWarnsBeforeFull(t *testing.T) {
-	s := newStore(t.TempDir(), &store.Peering{Problems: health.New(zap.NewNop())}, store.OpenOptions{})
+	s := newStore(t.TempDir(), &embedding.Peering{Problems: health.New(zap.NewNop())}, store.OpenOptions{})
 	defer s.Store.Close()
 	for _, step := range []struct {
 		percent       int64

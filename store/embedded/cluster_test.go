@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -38,7 +39,7 @@ type testCluster struct {
 // testNode is one node. It keeps its directory and address across restarts.
 type testNode struct {
 	cluster *testCluster
-	peering store.Peering
+	peering embedding.Peering
 	dir     string
 	store.Conn
 }
@@ -58,7 +59,7 @@ func (c *testCluster) reserveAddress() string {
 func (c *testCluster) node(name string) *testNode {
 	socket := listen(c.t, c.reserveAddress())
 	address := socket.Addr().String()
-	n := &testNode{cluster: c, dir: c.t.TempDir(), peering: store.Peering{
+	n := &testNode{cluster: c, dir: c.t.TempDir(), peering: embedding.Peering{
 		Node: name, Listener: socket, Address: address, Secrets: func() []secret.Secret { return c.secrets },
 		Voters: c.voters, ReplaceAfter: c.replaceAfter, Problems: health.New(zap.NewNop()),
 	}}
@@ -257,7 +258,7 @@ func TestWaitingNodesDetectBootstrap(t *testing.T) {
 	if !errors.Is(err, store.ErrUnavailable) {
 		t.Fatalf("Put without a cluster = %v, want ErrUnavailable", err)
 	}
-	if created, err := embedded.Bootstrap(first.dir, secret.File(filepath.Join(t.TempDir(), "secret"))); err != nil ||
+	if created, err := embedded.Bootstrap(first.dir, filepath.Join(t.TempDir(), "secret")); err != nil ||
 		!created {
 		t.Fatalf("Bootstrap = %v, %v, want true, nil", created, err)
 	}

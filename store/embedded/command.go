@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -19,7 +20,7 @@ const commandTimeout = 10 * time.Second
 
 // openForCommand connects a CLI command to the running members, using the addresses saved in dir.
 func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
-	file := secretFile(dir, secret.File(opts.SecretFile))
+	file := secretFile(dir, opts.SecretFile)
 	secrets, err := file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("%w: read the cluster secret (use --secret-file for another path): %w",
@@ -31,7 +32,7 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*S
 			"or copy the file %s from a node that runs: %w", store.ErrInvalid, remote.MembersFile, err)
 	}
 	seeds := strings.Fields(string(text))
-	s := newStore(dir, &store.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
+	s := newStore(dir, &embedding.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
 	if !s.start(ctx, nil, commandTimeout) {
 		return nil, errors.Join(fmt.Errorf("%w: none of the nodes that hold the data responds (%s): start them, "+
 			"or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file),

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -33,7 +34,7 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 		t.Fatal(err)
 	}
 	secrets := []secret.Secret{secret.New()}
-	s, err := open(t.Context(), dir, store.OpenOptions{Logger: logger, Peering: &store.Peering{
+	s, err := open(t.Context(), dir, store.OpenOptions{Logger: logger, Peering: &embedding.Peering{
 		Node: "n1", Listener: socket, Address: socket.Addr().String(),
 		Secrets: func() []secret.Secret { return secrets }, Voters: 3,
 		Problems: health.New(logger),

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -48,7 +49,7 @@ func TestOpenDoesNotTakeUnreadableDataForNone(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	_ = unix.Setfsuid(otherUser) // root could read the directory; for other users the call does nothing
-	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Voters: 3}})
+	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &embedding.Peering{Voters: 3}})
 	_ = unix.Setfsuid(os.Geteuid())
 	if err == nil || !strings.Contains(err.Error(), "chown -R") {
 		t.Errorf("open() = %v, want an error that names chown -R", err)

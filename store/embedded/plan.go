@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/store"
+	"klatch/internal/storage/embedding"
 	"klatch/store/internal/remote"
 )
 
@@ -28,7 +28,7 @@ type step struct {
 
 // plan returns the leader's next membership change. Every step leaves the store operational, so the leader may crash
 // after any of them. even is how long the voter count has been even.
-func plan(peers []peer, leader uint64, want *store.Peering, even time.Duration) step {
+func plan(peers []peer, leader uint64, want *embedding.Peering, even time.Duration) step {
 	gone := func(p peer) bool { return isGone(p, want) }
 	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
@@ -72,10 +72,10 @@ func leastNeeded(peers []peer, leader uint64) uint64 {
 }
 
 // maxMembers returns how many nodes hold the data: the voters, and spare learners that can replace them at once.
-func maxMembers(want *store.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
+func maxMembers(want *embedding.Peering) int { return want.Voters + min(want.Voters, maxSpares) }
 
 // vacant reports whether the store needs another member.
-func vacant(peers []peer, want *store.Peering) bool {
+func vacant(peers []peer, want *embedding.Peering) bool {
 	if count(peers, isLearner) >= maxLearners {
 		return false
 	}
@@ -179,7 +179,7 @@ func isExpected(p peer) bool { return !p.Leaving && !isMissing(p) }
 func isSuccessor(p peer) bool { return isActive(p) && p.InStep }
 
 // isGone reports whether a member has been unreachable long enough to be replaced.
-func isGone(p peer, want *store.Peering) bool {
+func isGone(p peer, want *embedding.Peering) bool {
 	return p.Away > 0 && (p.Away >= want.ReplaceAfter || p.Departed && p.Away >= restartGrace)
 }
 

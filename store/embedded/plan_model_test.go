@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/store"
+	"klatch/internal/storage/embedding"
 )
 
 // modelNode is a process in the model.
@@ -24,7 +24,7 @@ type modelNode struct {
 type model struct {
 	t      *testing.T
 	random *rand.Rand
-	want   store.Peering
+	want   embedding.Peering
 	nodes  []*modelNode
 	peers  []peer
 	leader uint64
@@ -35,7 +35,7 @@ type model struct {
 func newModel(t *testing.T, seed uint64, voters int) *model {
 	return &model{
 		t: t, random: rand.New(rand.NewPCG(seed, 0)),
-		want:  store.Peering{Voters: voters, ReplaceAfter: 10 * time.Minute},
+		want:  embedding.Peering{Voters: voters, ReplaceAfter: 10 * time.Minute},
 		nodes: []*modelNode{{member: 1, running: true}}, peers: []peer{{ID: 1, InStep: true}}, leader: 1, lastID: 1,
 		trace: []string{fmt.Sprintf("seed %d, store.voters %d", seed, voters)},
 	}

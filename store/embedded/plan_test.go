@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/store"
+	"klatch/internal/storage/embedding"
 )
 
 func TestPlan(t *testing.T) {
@@ -101,7 +101,7 @@ func TestPlan(t *testing.T) {
 			if test.voters == 0 {
 				test.voters = 3
 			}
-			if got := plan(test.peers, 1, &store.Peering{Voters: test.voters, ReplaceAfter: 10 * time.Minute},
+			if got := plan(test.peers, 1, &embedding.Peering{Voters: test.voters, ReplaceAfter: 10 * time.Minute},
 				test.even); got != test.want {
 				t.Errorf("plan() = %+v, want %+v", got, test.want)
 			}

@@ -38,7 +38,7 @@ func recoveringDir(dir string) string { return memberDir(dir) + ".recovering" }
 
 // PlanRecovery inspects the data of a stopped node without modifying it. It returns an error if recovery is unsafe, for
 // example because another voter is still running. given is the cluster secret file, if it is not in dir.
-func PlanRecovery(ctx context.Context, dir string, given secret.File) (*Recovery, error) {
+func PlanRecovery(ctx context.Context, dir, given string) (*Recovery, error) {
 	if err := checkOwner(dir, os.Geteuid()); err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func exists(path string) bool {
 
 // RecoverEmpty moves a node's corrupt data aside, and makes the node bootstrap an empty store at its next start. It
 // returns the data's new path. It fails if the data is intact, or if another node that holds data responds.
-func RecoverEmpty(ctx context.Context, dir string, given secret.File) (old string, err error) {
+func RecoverEmpty(ctx context.Context, dir, given string) (old string, err error) {
 	if err := checkOwner(dir, os.Geteuid()); err != nil {
 		return "", err
 	}

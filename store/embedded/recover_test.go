@@ -11,7 +11,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/secret"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -136,7 +135,7 @@ func TestRecoveryFromLastOfThreeVoters(t *testing.T) {
 	if err := os.Rename(filepath.Join(all[0].dir, "secret"), elsewhere); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, secret.File(elsewhere)); err == nil ||
+	if _, err := embedded.PlanRecovery(t.Context(), all[0].dir, elsewhere); err == nil ||
 		!strings.Contains(err.Error(), "still runs") {
 		t.Errorf("PlanRecovery while other voters run = %v, want a refusal", err)
 	}

@@ -18,16 +18,17 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
 
 // Store is one node's handle on the embedded store.
 type Store struct {
-	*remote.Client
+	*remoteClient
 	dir      string
 	used     bool // dir was part of a cluster before Open
-	peering  *store.Peering
+	peering  *embedding.Peering
 	logger   *zap.Logger
 	listener *remote.Listener       // nil if opened by a CLI command
 	member   atomic.Pointer[member] // nil unless the local member has caught up
@@ -67,12 +68,14 @@ func (r *storageState) memberOff() bool {
 	return r.suspended.Load() || r.lost.Load() || r.corrupt.Load() != nil
 }
 
-func newStore(dir string, peering *store.Peering, opts store.OpenOptions) *Store {
-	return &Store{Client: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
+type remoteClient = remote.Client
+
+func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *Store {
+	return &Store{remoteClient: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
 }
 
 func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
-	p := opts.Peering
+	p := embedding.PeeringOf(opts)
 	if p == nil {
 		return openForCommand(ctx, dir, opts)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -18,7 +19,7 @@ func TestOpenRefusesZeroVotersWithData(t *testing.T) {
 	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &store.Peering{Voters: 0}})
+	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &embedding.Peering{Voters: 0}})
 	if !errors.Is(err, store.ErrInvalid) {
 		t.Errorf("open = %v, want %v", err, store.ErrInvalid)
 	}
@@ -35,7 +36,7 @@ func TestOpenAdvisesACommandThatWorksAfterAllDataIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := open(t.Context(), dir, store.OpenOptions{
-		Logger: zap.NewNop(), Peering: &store.Peering{Address: self, Voters: 3},
+		Logger: zap.NewNop(), Peering: &embedding.Peering{Address: self, Voters: 3},
 	})
 	if want := "klatch store recover --empty " + dir; err == nil || !strings.Contains(err.Error(), want) {
 		t.Fatalf("open = %v, want an error that names %s", err, want)

@@ -30,7 +30,7 @@ var layers = [][]string{
 	{
 		"session", "internal/sessiondb", "internal/document", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/bulk", "internal/storage/keyregistry",
-		"internal/purge", "internal/storage/identity",
+		"internal/purge", "internal/sessionhttp", "internal/storage/identity",
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
@@ -39,7 +39,7 @@ var layers = [][]string{
 		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
 		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",
 		"internal/preauth", "internal/reserve", "internal/secret", "internal/shell", "internal/singleflight",
-		"internal/task", "internal/terminal", "internal/manual",
+		"internal/task", "internal/terminal", "internal/manual", "internal/opaque",
 	},
 }
 

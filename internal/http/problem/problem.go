@@ -14,6 +14,7 @@ import (
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
+	"klatch/session"
 	"klatch/store"
 )
 
@@ -129,7 +130,7 @@ func Of(err error) Problem {
 	if p, ok := err.(Problem); ok {
 		return p
 	}
-	status := sessiondb.Status(err)
+	status := session.Status(err)
 	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
 		p := New(status, "conflict", "The session has changed",
 			"Another request changed attribute %.64q. No changes were made. Read the session and try again.",
@@ -165,7 +166,7 @@ func Of(err error) Problem {
 	case errors.Is(err, sessiondb.ErrTooMany):
 		return New(status, "too-many-sessions", "The user has too many sessions",
 			"%v. No changes were made. End one of them, or raise session.per-user.", err)
-	case errors.Is(err, sessiondb.ErrReadOnly):
+	case errors.Is(err, session.ErrReadOnly):
 		return New(status, "read-only", "A read-only request has changed its session",
 			"The request is marked read-only, either by session.read-only or by the request itself. "+
 				"No changes were made.")

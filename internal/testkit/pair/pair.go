@@ -12,8 +12,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"
@@ -25,7 +27,7 @@ import (
 type Nodes [2]*session.Manager
 
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
-func (n *Nodes) Internal(i int) *sessiondb.Manager { return (*sessiondb.Manager)(n[i]) }
+func (n *Nodes) Internal(i int) *sessiondb.Manager { return opaque.Get(n[i]).DB }
 
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
 func New(t testing.TB, on store.Store) *Nodes {
@@ -44,7 +46,9 @@ func New(t testing.TB, on store.Store) *Nodes {
 		if err != nil {
 			t.Fatal(err)
 		}
-		engines[i], nodes[i] = engine, (*session.Manager)(m)
+		engines[i] = engine
+		nodes[i] = new(session.Manager)
+		opaque.Set(nodes[i], sessionhttp.Binding{DB: m, Policy: sessionhttp.WithDefaults(sessionhttp.Policy{})})
 		t.Cleanup(engine.Close)
 		t.Cleanup(func() { m.Close() })
 	}

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/atomicfile"
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 	"klatch/store/etcd"
@@ -54,7 +55,7 @@ type Client struct {
 	Network *Network
 
 	dir     string
-	peering *store.Peering
+	peering *embedding.Peering
 	logger  *zap.Logger
 	peers   atomic.Pointer[[]Peer] // last known membership
 	used    atomic.Int64           // see State.Used
@@ -72,7 +73,7 @@ type Client struct {
 }
 
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
-func NewClient(dir string, peering *store.Peering, opts store.OpenOptions) *Client {
+func NewClient(dir string, peering *embedding.Peering, opts store.OpenOptions) *Client {
 	return &Client{
 		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
 		dir: dir, peering: peering, logger: opts.Logger, saved: ReadMembers(dir),

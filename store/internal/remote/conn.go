@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
 )
@@ -45,11 +46,12 @@ func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.
 				store.ErrInvalid, dir, name, optIn)
 		}
 	}
-	if opts.Peering == nil || len(opts.Peering.Seeds) == 0 {
+	peering := embedding.PeeringOf(opts)
+	if peering == nil || len(peering.Seeds) == 0 {
 		return nil, fmt.Errorf("%w: this program is a client of the store: "+
 			"name the nodes that hold the data in --join; %s", store.ErrInvalid, optIn)
 	}
-	c := &conn{Client: NewClient(dir, opts.Peering, opts)}
+	c := &conn{Client: NewClient(dir, peering, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
 		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers(), Seen: c.Seen()}
 	})

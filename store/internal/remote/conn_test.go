@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -26,7 +27,7 @@ func TestOpenClientRefusesMisconfiguration(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(dir, entry), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		_, err := OpenClient(t.Context(), dir, store.OpenOptions{Peering: &store.Peering{}})
+		_, err := OpenClient(t.Context(), dir, store.OpenOptions{Peering: &embedding.Peering{}})
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), optIn) {
 			t.Errorf("directory with %s: got %v, want ErrInvalid with %q and %q", entry, err, want, optIn)
@@ -51,7 +52,7 @@ func TestClientFindsReplacedServers(t *testing.T) {
 	green, stopGreen := serve(2)
 	defer stopGreen()
 	var gossiped []string
-	dir, peering := t.TempDir(), &store.Peering{
+	dir, peering := t.TempDir(), &embedding.Peering{
 		Listener: &net.TCPListener{}, Seeds: []string{blue},
 		Secrets: func() []secret.Secret { return secrets }, Gossiped: func() []string { return gossiped },
 	}
@@ -85,7 +86,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 	}
 	defer Listen(socket, func() []secret.Secret { return theirs }, func() State { return State{} }).Close()
 	for seed, want := range map[string]string{"127.0.0.1:1": "connection refused", socket.Addr().String(): "secret"} {
-		peering := &store.Peering{Seeds: []string{seed}, Secrets: func() []secret.Secret { return ours }}
+		peering := &embedding.Peering{Seeds: []string{seed}, Secrets: func() []secret.Secret { return ours }}
 		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})
 		t.Cleanup(func() { c.Network.Close(); c.Close() })
 		c.Find(t.Context())

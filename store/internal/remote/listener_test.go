@@ -17,6 +17,7 @@ import (
 
 	"klatch/internal/connqueue"
 	"klatch/internal/secret"
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 )
 
@@ -33,7 +34,7 @@ func TestListenerServesOnlyHoldersOfTheSecret(t *testing.T) {
 	}).Close()
 	// The unauthenticated client trusts the server, but presents a certificate from its own secret.
 	for want, secrets := range [][]secret.Secret{{secret.New(), ours[0]}, ours} {
-		peering := &store.Peering{Seeds: []string{address}, Secrets: func() []secret.Secret { return secrets }}
+		peering := &embedding.Peering{Seeds: []string{address}, Secrets: func() []secret.Secret { return secrets }}
 		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})
 		if voters, _ := c.Find(t.Context()); len(voters) != want {
 			t.Errorf("voters = %v, want %d", voters, want)

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"bytes"
@@ -108,7 +108,7 @@ func (u *lockedUpload) lockAgain() (err error) {
 	if c.over || c.session == nil {
 		return nil
 	}
-	if c.lease, err = c.manager.Locker().lock(u.ctx, c.session); err != nil {
+	if c.lease, err = c.db.Locker().Lock(u.ctx, c.session); err != nil {
 		return fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
 	}
 	if c.used && c.session.Version() != u.yielded {

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -182,7 +183,7 @@ func TestPopAdvancesCookie(t *testing.T) {
 }
 
 func TestPopKeepsStrictConflicts(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict }, func(t *testing.T, n *nodes) {
 		cookie := n.flashed()
 		n.request(1, cookie, func(s *Current) error {
 			x := s.Int("x")

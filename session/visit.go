@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"cmp"
@@ -8,8 +8,9 @@ import (
 	"net/http"
 	"net/textproto"
 	"strings"
+	"time"
 
-	"klatch/proto"
+	"klatch/internal/sessiondb"
 )
 
 // This file finds the session of a request.
@@ -18,10 +19,14 @@ import (
 // the site set them for different paths or domains.
 const maxCookies = 4
 
-// Load loads the session unless that has already happened, and returns the error, if any. The caller then has to handle
-// that error: the middleware no longer replaces the response with an error page.
+// Load loads the session now, unless it is already loaded, and resets its idle timeout. Calling it is optional. Having
+// no session is not an error. Canceling ctx does not abort the load.
+//
+// Once Load, or any other method that takes a context, has returned a load error, the handler is responsible for the
+// response: it can serve a page for anonymous visitors, for example. The visitor's cookie is left unchanged. A
+// streaming handler should call Load before it writes, since an error page cannot replace a response that has started.
 func (c *Current) Load(ctx context.Context) error {
-	if c.manager == nil {
+	if c.db == nil {
 		return ErrNoMiddleware
 	}
 	c.mu.Lock()
@@ -36,15 +41,15 @@ func (c *Current) Load(ctx context.Context) error {
 func (c *Current) arrive() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tenantErr != nil && c.mw.exclusive(c.manager, c.request, c.readOnly) {
+	if c.tenantErr != nil && c.exclusive(c.request, c.readOnly) {
 		return c.tenantErr
 	}
 	if c.tenantErr != nil || len(c.cookies) == 0 {
 		c.spare = nil
 		return nil
 	}
-	c.lastUse = c.manager.records.Now()
-	if c.mw.exclusive(c.manager, c.request, c.readOnly) {
+	c.lastUse = c.db.Now()
+	if c.exclusive(c.request, c.readOnly) {
 		s, outdated, err := c.load(c.request.Context(), c.spare, true)
 		if err != nil {
 			return err
@@ -52,16 +57,17 @@ func (c *Current) arrive() error {
 		c.attach(s, outdated)
 		c.active = true
 	}
-	c.manager.inFlight.add(c)
+	c.keepAlive(c.lastUse)
+	c.db.Track(callbacks{c}, &c.tracking)
 	return nil
 }
 
 // exclusive reports whether r locks its session.
-func (mw *Middleware) exclusive(m *Manager, r *http.Request, readOnly bool) bool {
-	if readOnly || mw.Exclusive == nil {
-		return !readOnly && m.settings.Locking == Exclusive
+func (c *Current) exclusive(r *http.Request, readOnly bool) bool {
+	if readOnly || c.policy.Exclusive == nil {
+		return !readOnly && c.db.Locking() == sessiondb.Exclusive
 	}
-	return mw.Exclusive(r)
+	return c.policy.Exclusive(r)
 }
 
 // access marks the response as personalized, and loads the session on first use. A failed load is final, so that the
@@ -74,7 +80,7 @@ func (c *Current) access(ctx context.Context) {
 	if c.spare != nil {
 		s, outdated, err := c.load(ctx, c.spare, false)
 		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
-			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTimeout)
+			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
 			defer cancel()
 			s, outdated, err = c.load(detached, c.spare, false)
 		}
@@ -86,8 +92,8 @@ func (c *Current) access(ctx context.Context) {
 	switch {
 	case c.visited == nil:
 	case c.over:
-		c.manager.touch(c.visited.stored(), c.manager.records.Now())
-		c.visited.seal(c)
+		c.db.Touch(c.visited, c.db.Now())
+		c.visited.Seal(callbacks{c})
 	default:
 		c.keepAlive(c.lastUse)
 	}
@@ -97,8 +103,8 @@ func (c *Current) access(ctx context.Context) {
 // in another tab or the idle timeout could invalidate the cookie in the meantime; the handler would then start a new
 // session, whose cookie logs the user out. The caller must hold c.mu.
 func (c *Current) preload() {
-	c.preloaded = c.manager.background(saveTimeout, func(ctx context.Context) {
-		s, outdated, err := c.load(ctx, new(Session), false)
+	c.preloaded = c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
+		s, outdated, err := c.load(ctx, new(sessiondb.Session), false)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if err == nil && c.spare != nil && !c.over { // after an error, the first use tries again
@@ -108,24 +114,24 @@ func (c *Current) preload() {
 }
 
 // attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
-func (c *Current) attach(s *Session, outdated bool) {
+func (c *Current) attach(s *sessiondb.Session, outdated bool) {
 	c.spare, c.session, c.visited, c.wrote = nil, s, s, outdated
-	if s != nil && s.lease != nil {
-		c.lease = s.lease
+	if s != nil && s.Held() != nil {
+		c.lease = s.Held()
 		c.watchUpload(c.request)
 	}
 }
 
-// Tenant returns the name of the request's tenant.
+// Tenant returns the name of the tenant that the request belongs to.
 func (c *Current) Tenant() string {
-	if c.manager == nil {
+	if c.db == nil {
 		return ""
 	}
 	if c.tenantErr != nil {
 		c.use() // fails the request, whose response depends on the tenant
 		return ""
 	}
-	return proto.TenantName(c.manager.tenant)
+	return c.db.TenantName()
 }
 
 // context returns the request's context.
@@ -145,14 +151,14 @@ func (c *Current) wasUsed() bool {
 
 // tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
 // allocate.
-func (c *Current) tokens(found []Token) []Token {
+func (c *Current) tokens(found []sessiondb.Token) []sessiondb.Token {
 	for _, line := range c.cookies {
 		for pair := range strings.SplitSeq(line, ";") {
 			name, value, _ := strings.Cut(textproto.TrimString(pair), "=")
-			if textproto.TrimString(name) != c.mw.CookieName {
+			if textproto.TrimString(name) != c.policy.CookieName {
 				continue
 			}
-			if token, ok := ParseToken(strings.Trim(value, `"`)); ok && len(found) < maxCookies {
+			if token, ok := sessiondb.ParseToken(strings.Trim(value, `"`)); ok && len(found) < maxCookies {
 				found = append(found, token)
 			}
 		}
@@ -163,68 +169,70 @@ func (c *Current) tokens(found []Token) []Token {
 // load returns the first live session among the request's cookies, or nil, and whether its cookie needs an update. A
 // rotated ID is used only as a last resort: the login may have set its cookie for another path, in which case the
 // browser sends both. spare is an empty Session that load may use. load does not need c.mu.
-func (c *Current) load(ctx context.Context, spare *Session, exclusive bool) (_ *Session, outdated bool, _ error) {
-	var replaced *Session
-	for _, token := range c.tokens(make([]Token, 0, maxCookies)) {
+func (c *Current) load(
+	ctx context.Context, spare *sessiondb.Session, exclusive bool,
+) (_ *sessiondb.Session, outdated bool, _ error) {
+	var replaced *sessiondb.Session
+	for _, token := range c.tokens(make([]sessiondb.Token, 0, maxCookies)) {
 		s, err := c.visit(ctx, spare, token, exclusive)
 		switch {
 		case errors.Is(err, ErrNotFound):
 		case err != nil:
 			return nil, false, err
-		case s.record.Successor != nil && s.lease == nil:
+		case s.UnderOldID() && s.Held() == nil:
 			replaced = cmp.Or(replaced, s)
-			spare = new(Session)
+			spare = new(sessiondb.Session)
 		default:
-			c.manager.adopt(ctx, s)
+			c.db.Adopt(ctx, s)
 			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
 			// read per change of owner.
-			return s, c.manager.outdated(s, token, c.mw.Level), nil
+			return s, c.db.Outdated(s, token, c.policy.Level), nil
 		}
 	}
 	return replaced, false, nil
 }
 
 // visit loads the session of one cookie, and locks it if the request is exclusive.
-func (c *Current) visit(ctx context.Context, spare *Session, token Token, exclusive bool) (s *Session, err error) {
-	m, id := c.manager, token.Secret.ID()
+func (c *Current) visit(
+	ctx context.Context, spare *sessiondb.Session, token sessiondb.Token, exclusive bool,
+) (*sessiondb.Session, error) {
 	if exclusive {
 		readEarly(c.request)
-		lease, err := m.Locker().Acquire(ctx, id, LeaseOptions{After: token.Version})
-		if err == nil {
-			lease.session.secret, lease.session.remember = token.Secret, token.Remember
-			return lease.session, nil
-		}
+		s, err := c.db.Locker().AcquireCookie(ctx, token)
 		if !errors.Is(err, ErrGone) { // on ErrGone the ID was rotated, and grants only read access
-			return nil, err
+			return s, err
 		}
 	}
-	// Load passively; Current.finish records the access.
-	opts := LoadOptions{Level: c.mw.Level, After: token.Version, Passive: true}
-	if s, err = m.loadInto(ctx, spare, id, opts); err != nil {
-		return nil, err
-	}
-	s.secret, s.remember = token.Secret, token.Remember
-	return s, nil
+	return c.db.LoadCookie(ctx, spare, token, c.policy.Level) // finish records the access
 }
 
-// adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
-// further requests to this node. On failure, the next request tries again.
-func (m *Manager) adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil ||
-		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
+// keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu.
+func (c *Current) keepAlive(now time.Time) {
+	if c.visited == nil || c.session != c.visited {
 		return
 	}
-	next := m.nextRecord(s.base)
-	next.Route, next.FirstIdle = m.records.Node, 0
-	next.LastAccess = later(next.LastAccess, m.records.Now())
-	if adopted, err := m.rewrite(ctx, s.base, next, proto.Touched{Key: s.base.Value.key}); err == nil {
-		s.base, s.record = adopted, adopted.Value.Session
+	c.lastUse = now
+	c.db.KeepAlive(c.session, now)
+}
+
+// callbacks implements [sessiondb.Request], which keeps these methods out of the API of Current.
+type callbacks struct{ current *Current }
+
+// Tick keeps the session of a slow request alive, so that the request can outlast the idle timeout.
+func (b callbacks) Tick() {
+	c := b.current
+	if !c.mu.TryLock() { // the request is saving or waiting for a lock
+		return
+	}
+	defer c.mu.Unlock()
+	now := c.db.Now()
+	switch {
+	case c.spare == nil:
+		c.keepAlive(now)
+	case !c.preloaded && now.Sub(c.lastUse) >= sessiondb.TickEvery:
+		c.preload()
 	}
 }
 
-// outdated reports whether the client needs a new cookie: either the cookie names another node as the session's owner,
-// or its version is ahead of the store's and would force a store read on every request.
-func (m *Manager) outdated(s *Session, token Token, level Level) bool {
-	moved := m.settings.Sticky && s.Route() == m.records.Node && token.Route != m.records.Node
-	return moved || level != Local && token.Version > s.Version()
-}
+// LateChange reports a change that will not be saved.
+func (b callbacks) LateChange() { b.current.reportLate() }

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"bytes"
@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+
+	"klatch/internal/sessionhttp"
 )
 
 // The module test/routers compares whole responses on real routers. These tests cover what it cannot observe.
@@ -35,7 +37,7 @@ func serveOnce(n *nodes, w http.ResponseWriter, r *http.Request, handler http.Ha
 			panic(p)
 		}
 	}()
-	NewMiddleware(MiddlewareOptions{}).Serve(n.all[0], handler, w, r)
+	middleware(n.all[0], sessionhttp.Policy{})(handler).ServeHTTP(w, r)
 }
 
 func TestWriterStaysOpenOnlyForFrameworks(t *testing.T) {

@@ -1,18 +1,10 @@
-package sessiondb
+package sessionhttp
 
 import (
 	"fmt"
 	"net/http"
-)
 
-// Locking controls whether requests that modify the same session run concurrently.
-type Locking uint8
-
-const (
-	// Optimistic runs requests concurrently and merges their changes on save.
-	Optimistic Locking = iota + 1
-	// Exclusive serializes a session's requests across all nodes. See [Lease].
-	Exclusive
+	"klatch/internal/sessiondb"
 )
 
 // Patterns match requests using [http.ServeMux] syntax: "/cart/", "GET /", "POST /checkout/{step}".
@@ -34,12 +26,12 @@ func ParsePatterns(patterns ...string) (Patterns, error) {
 	return muxes, nil
 }
 
-// MayMatch reports whether the raw or the decoded path matches. Use it for [MiddlewareOptions.Exclusive].
+// MayMatch reports whether the raw or the decoded path matches. Use it for [Policy.Exclusive].
 func (p Patterns) MayMatch(r *http.Request) bool {
 	return p.match(r) || r.URL.RawPath != "" && p.match(decoded(r))
 }
 
-// MustMatch reports whether both the raw and the decoded path match. Use it for [MiddlewareOptions.ReadOnly].
+// MustMatch reports whether both the raw and the decoded path match. Use it for [Policy.ReadOnly].
 func (p Patterns) MustMatch(r *http.Request) bool {
 	return p.match(r) && (r.URL.RawPath == "" || p.match(decoded(r)))
 }
@@ -65,7 +57,8 @@ func decoded(r *http.Request) *http.Request {
 func handle(mux *http.ServeMux, pattern string) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: request pattern %.100q (examples: /cart/, GET /): %v", ErrInvalid, pattern, p)
+			err = fmt.Errorf("%w: request pattern %.100q (examples: /cart/, GET /): %v", sessiondb.ErrInvalid,
+				pattern, p)
 		}
 	}()
 	mux.Handle(pattern, http.NotFoundHandler())

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"bufio"
@@ -99,7 +99,7 @@ func (w *responseWriter) prepare() {
 func (w *responseWriter) settle(o outcome) {
 	w.settled = true
 	if c := w.current; o.setCookie {
-		w.Header().Add("Set-Cookie", c.mw.Cookie(c.request, o.session).String())
+		w.Header().Add("Set-Cookie", c.policy.Cookie(c.request, o.session).String())
 	}
 }
 

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"errors"
@@ -11,6 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -18,24 +20,24 @@ import (
 )
 
 // visit sends a request to handler through the middleware, with the cookie if it is not empty.
-func visit(m *Manager, cookie string, handler http.HandlerFunc) *http.Response {
+func visit(m *sessiondb.Manager, cookie string, handler http.HandlerFunc) *http.Response {
 	request := httptest.NewRequest(http.MethodGet, "/", nil)
 	if cookie != "" {
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
 	}
 	resp := httptest.NewRecorder()
-	m.Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	middleware(m, sessionhttp.Policy{})(handler).ServeHTTP(resp, request)
 	return resp.Result()
 }
 
-func begin(draft Draft) http.HandlerFunc {
+func begin(draft sessiondb.Draft) http.HandlerFunc {
 	return func(_ http.ResponseWriter, r *http.Request) { _, _ = From(r).start(draft) }
 }
 
 func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 10 {
-			if set := visit(n.all[0], "", begin(Draft{})).Cookies(); len(set) != 0 {
+			if set := visit(n.all[0], "", begin(sessiondb.Draft{})).Cookies(); len(set) != 0 {
 				t.Errorf("got cookies %v, want none", set)
 			}
 		}
@@ -43,7 +45,7 @@ func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 			t.Errorf("got %d writes, want 0", writes)
 		}
 		replaced := n.create(0, map[string]string{"x": "0"})
-		if set := visit(n.all[0], replaced.Token().Cookie(), begin(Draft{})).Cookies(); len(set) != 1 ||
+		if set := visit(n.all[0], replaced.Token().Cookie(), begin(sessiondb.Draft{})).Cookies(); len(set) != 1 ||
 			set[0].MaxAge >= 0 {
 			t.Errorf("after replacing the session with an empty one: got cookies %v, want it cleared", set)
 		}
@@ -54,7 +56,7 @@ func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
 // Bots ignore cookies, so each of their requests starts a new session. These must expire quickly to keep the store from
 // filling up.
 func TestFirstIdleTimeout(t *testing.T) {
-	content := Draft{Attributes: map[string]Value{"x": Bytes([]byte("0"))}}
+	content := sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes([]byte("0"))}}
 	user := content
 	user.User = "ann"
 	look := func(_ http.ResponseWriter, r *http.Request) { From(r).use() }
@@ -81,20 +83,21 @@ func TestFirstIdleTimeout(t *testing.T) {
 		"logged in": {begin(user), none, true},
 		"logged in without a name": {func(w http.ResponseWriter, r *http.Request) {
 			begin(content)(w, r)
-			_ = From(r).rotate(Login{})
+			_ = From(r).rotate(sessiondb.Login{})
 		}, none, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.FirstIdle = 10 * time.Minute }, func(t *testing.T, n *nodes) {
+			configure := func(o *sessiondb.Options) { o.FirstIdle = 10 * time.Minute }
+			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 				set := visit(n.all[0], "", test.first).Cookies()
 				if len(set) != 1 {
 					t.Fatalf("got cookies %v, want one", set)
 				}
-				token, _ := ParseToken(set[0].Value)
+				token, _ := sessiondb.ParseToken(set[0].Value)
 				time.Sleep(9 * time.Minute)
 				test.then(n, set[0].Value)
 				time.Sleep(20 * time.Minute)
-				_, err := n.all[2].Load(t.Context(), token.Secret.ID(), LoadOptions{Passive: true})
+				_, err := n.all[2].Load(t.Context(), token.Secret.ID(), sessiondb.LoadOptions{Passive: true})
 				if test.remain && err != nil || !test.remain && !errors.Is(err, ErrNotFound) {
 					t.Errorf("Load() after 29 minutes = %v, want alive = %t", err, test.remain)
 				}
@@ -108,7 +111,7 @@ func TestFirstVisitLastsForIdleTimeout(t *testing.T) {
 	for idle, lasts := range map[time.Duration]time.Duration{
 		0: 30 * time.Minute, 8 * time.Hour: 8 * time.Hour, Never: 24 * time.Hour,
 	} {
-		onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
+		onVirtualTime(t, func(o *sessiondb.Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 			returning, crawler := n.flashed(), n.flashed()
 			time.Sleep(lasts)
 			n.load(1, idOf(returning))
@@ -120,14 +123,13 @@ func TestFirstVisitLastsForIdleTimeout(t *testing.T) {
 
 // The quota holds about 100 sessions, and a crawler starts 300 within an idle timeout.
 func TestFirstVisitsOfCrawlerLeaveRoomForLogins(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
-		m := n.all[0]
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
 		meter := quota.New(quota.Options{
 			Store: n.store, Problems: health.New(zap.NewNop()),
 		})
 		defer meter.Close()
-		meter.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 120 << 10})
-		m.records.Quotas = meter
+		meter.SetLimits(proto.DefaultTenant, proto.DefaultTenant, quota.Limits{Sessions: 120 << 10})
+		n.engines[0].Quotas = meter
 		for i := 0; i < 300 && !t.Failed(); i++ {
 			n.request(0, "", func(s *Current) error { return s.Set("token", strings.Repeat("t", 1000)) })
 			time.Sleep(time.Minute)
@@ -187,8 +189,9 @@ func TestMiddlewareCacheHeaders(t *testing.T) {
 
 // The error page concerns one visitor's session, so shared caches must not store it.
 func TestMiddlewareErrorPageIsPrivate(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.MaxBytes = 1 << 10 }, func(t *testing.T, n *nodes) {
-		resp := visit(n.all[0], "", begin(Draft{Attributes: map[string]Value{"x": Bytes(make([]byte, 2000))}}))
+	onVirtualTime(t, func(o *sessiondb.Options) { o.MaxBytes = 1 << 10 }, func(t *testing.T, n *nodes) {
+		resp := visit(n.all[0], "",
+			begin(sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes(make([]byte, 2000))}}))
 		if resp.StatusCode != http.StatusRequestEntityTooLarge || resp.Header.Get("Cache-Control") != "private" ||
 			resp.Header.Get("Vary") != "Cookie" {
 			t.Errorf("got status %d and headers %v, want a private 413 that varies on Cookie", resp.StatusCode,
@@ -218,11 +221,11 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 }
 
 func TestMiddlewareReplacesCorruptSession(t *testing.T) {
-	for name, opts := range map[string]MiddlewareOptions{"shared": {}, "exclusive": {Exclusive: always}} {
+	for name, opts := range map[string]sessionhttp.Policy{"shared": {}, "exclusive": {Exclusive: always}} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				corrupt := n.create(0, map[string]string{"x": "0"})
-				_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
+				_, err := n.store.Store.Put(t.Context(), sessionKey(corrupt.ID()), []byte("junk"),
 					store.PutOptions{TTL: time.Hour})
 				if err != nil {
 					t.Fatal(err)
@@ -230,16 +233,78 @@ func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 				request := httptest.NewRequest(http.MethodGet, "/", nil)
 				request.AddCookie(&http.Cookie{Name: "klatch", Value: corrupt.Token().Cookie()})
 				resp := httptest.NewRecorder()
-				draft := Draft{Attributes: map[string]Value{"x": Bytes([]byte("1"))}}
-				n.all[1].Middleware(opts)(begin(draft)).ServeHTTP(resp, request)
+				draft := sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes([]byte("1"))}}
+				middleware(n.all[1], opts)(begin(draft)).ServeHTTP(resp, request)
 				if got := resp.Result(); got.StatusCode != http.StatusOK || len(got.Cookies()) != 1 ||
 					got.Cookies()[0].MaxAge < 0 {
 					t.Errorf("got status %d and cookies %v, want 200 and a new cookie", got.StatusCode, got.Cookies())
 				}
-				if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
+				_, err = n.all[1].Load(t.Context(), corrupt.ID(), sessiondb.LoadOptions{})
+				if !errors.Is(err, sessiondb.ErrCorrupt) {
 					t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
 				}
 			})
 		})
+	}
+}
+
+func TestLogoutRetryInvalidatesOnAllNodes(t *testing.T) {
+	s := serveSite(t, func(_ http.ResponseWriter, r *http.Request) {
+		if err := From(r).Logout(r.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, others := range []string{"", "; klatch=" + s.session(t).Token().Cookie()} {
+		login := s.nodes.create(1, nil)
+		// Simulate a first attempt that deleted the record but whose invalidation was lost.
+		if err := s.nodes.store.Delete(t.Context(), sessionKey(login.ID()), store.Any); err != nil {
+			t.Fatal(err)
+		}
+		s.get(t, login.Token().Cookie()+others)
+		s.nodes.expectGone(1, login.ID())
+	}
+}
+
+// Once a session's owner has stopped, the cookie must route to the node that adopted it.
+func TestMiddlewareAdoptsSessionOfStoppedOwner(t *testing.T) {
+	gone := false
+	n := newNodes(t, func(o *sessiondb.Options) {
+		o.Sticky = true
+		o.Serving = func(node string) bool { return node != "n1" || !gone }
+	})
+	t.Cleanup(n.close)
+	middleware := middleware(n.all[1], sessionhttp.Policy{})
+	server := httptest.NewServer(middleware(http.HandlerFunc(readSession)))
+	t.Cleanup(server.Close)
+	owned := n.create(0, map[string]string{"x": "0"})
+	read := func(cookie string) (set []*http.Cookie) {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		return response.Cookies()
+	}
+	if set := read(owned.Token().Cookie()); len(set) != 0 {
+		t.Errorf("a misrouted request set cookies %v, want none", set)
+	}
+	gone = true
+	set := read(owned.Token().Cookie())
+	if len(set) != 1 {
+		t.Fatalf("got cookies %v, want one", set)
+	}
+	want := sessiondb.Token{Secret: owned.Token().Secret, Version: owned.Version(), Route: "n2"}
+	if token, _ := sessiondb.ParseToken(set[0].Value); token != want {
+		t.Errorf("the cookie is %v, want %v", token, want)
+	}
+	writes := n.store.Succeeded(fake.Put)
+	if set := read(set[0].Value); len(set) != 0 || n.store.Succeeded(fake.Put) != writes {
+		t.Errorf("the next request set cookies %v and made %d writes, want none", set,
+			n.store.Succeeded(fake.Put)-writes)
 	}
 }

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"net/http"

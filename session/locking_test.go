@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"errors"
@@ -12,12 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 )
 
 func TestPatternsMatchRequests(t *testing.T) {
-	patterns, err := ParsePatterns("/cart/", "POST /order/{id}", "GET /", "/exact")
+	patterns, err := sessionhttp.ParsePatterns("/cart/", "POST /order/{id}", "GET /", "/exact")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +35,8 @@ func TestPatternsMatchRequests(t *testing.T) {
 		}
 	}
 	for _, pattern := range []string{"cart", "", "GET cart", "/{"} {
-		if _, err := ParsePatterns(pattern); err == nil || !strings.Contains(err.Error(), strconv.Quote(pattern)) {
+		_, err := sessionhttp.ParsePatterns(pattern)
+		if err == nil || !strings.Contains(err.Error(), strconv.Quote(pattern)) {
 			t.Errorf("ParsePatterns(%q) = %v, want an error quoting the pattern", pattern, err)
 		}
 	}
@@ -42,11 +45,11 @@ func TestPatternsMatchRequests(t *testing.T) {
 // Applications differ in how they decode an escaped slash or dot. A client must not be able to bypass the lock that
 // way.
 func TestPatternsResistPathEncoding(t *testing.T) {
-	exclusive, err := ParsePatterns("POST /order/{id}", "/pay/")
+	exclusive, err := sessionhttp.ParsePatterns("POST /order/{id}", "/pay/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	readOnly, err := ParsePatterns("/static/")
+	readOnly, err := sessionhttp.ParsePatterns("/static/")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,21 +71,21 @@ func TestPatternsResistPathEncoding(t *testing.T) {
 // lockedSite serves a handler on two nodes with exclusive locking. Paths under /read/ are read-only.
 func lockedSite(t *testing.T, handler http.HandlerFunc) (n *nodes, urls []string, client *http.Client) {
 	t.Helper()
-	n = newNodes(t, func(o *Options) { o.Locking = Exclusive })
+	n = newNodes(t, func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive })
 	t.Cleanup(n.close)
 	readOnly := func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/read/") }
-	urls, client = serveSimulated(t, n, MiddlewareOptions{ReadOnly: readOnly}, handler)
+	urls, client = serveSimulated(t, n, sessionhttp.Policy{ReadOnly: readOnly}, handler)
 	return n, urls[:2], client
 }
 
 // serveSimulated serves handler behind the middleware of each node, on a simulated network. The URLs differ only in
 // their ports, so they share cookies. Call it in a synctest bubble: in real time, leases and lock waits may time out.
-func serveSimulated(t *testing.T, n *nodes, opts MiddlewareOptions, handler http.Handler) ([]string, *http.Client) {
+func serveSimulated(t *testing.T, n *nodes, opts sessionhttp.Policy, handler http.Handler) ([]string, *http.Client) {
 	var urls []string
 	hosts := map[string]http.Handler{}
 	for i, m := range n.all {
 		host := "127.0.0.1:" + strconv.Itoa(i+1)
-		hosts[host], urls = m.Middleware(opts)(handler), append(urls, "http://"+host)
+		hosts[host], urls = middleware(m, opts)(handler), append(urls, "http://"+host)
 	}
 	route := func(w http.ResponseWriter, r *http.Request) { hosts[r.Host].ServeHTTP(w, r) }
 	return urls, netsim.NewServer(t, http.HandlerFunc(route)).Client()
@@ -121,7 +124,7 @@ func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 			s := From(r).use()
 			v, _ := s.Get("n")
 			count, _ := strconv.Atoi(string(v.Data))
-			s.Set("n", Bytes([]byte(strconv.Itoa(count+1))))
+			s.Set("n", sessiondb.Bytes([]byte(strconv.Itoa(count+1))))
 		})
 		const requests = 60
 		id := n.create(0, map[string]string{"n": "0"}).ID()
@@ -146,7 +149,7 @@ func TestMiddlewareReadOnlyRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/read/change" {
-				From(r).use().Set("x", Bytes([]byte("1")))
+				From(r).use().Set("x", sessiondb.Bytes([]byte("1")))
 			}
 		})
 		id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -178,7 +181,7 @@ func TestMiddlewareReleasesLeaseOnPanic(t *testing.T) {
 			t.Error("got a response, want an aborted connection")
 		}
 		// The wait is shorter than the TTL, so Acquire succeeds only if the panic released the lease.
-		l, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: ownLease / 2})
+		l, err := n.all[1].Locker().Acquire(t.Context(), id, sessiondb.LeaseOptions{Wait: ownLease / 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,11 +222,11 @@ func TestMiddlewareReleasesLeaseWhenStreaming(t *testing.T) {
 
 // Each request does a slow read-modify-write. Without the lock, most updates would be lost.
 func TestLockLosesNoUpdates(t *testing.T) {
-	for name, configure := range map[string]func(*Options){
+	for name, configure := range map[string]func(*sessiondb.Options){
 		"optimistic":   nil,
-		"strict":       func(o *Options) { o.Conflict = Strict },
-		"write-behind": func(o *Options) { o.WriteBehind = true },
-		"sticky":       func(o *Options) { o.Sticky = true },
+		"strict":       func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
+		"write-behind": func(o *sessiondb.Options) { o.WriteBehind = true },
+		"sticky":       func(o *sessiondb.Options) { o.Sticky = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
@@ -253,7 +256,7 @@ func TestLockLosesNoUpdates(t *testing.T) {
 					})
 				}
 				running.Wait()
-				token, _ := ParseToken(cookie)
+				token, _ := sessiondb.ParseToken(cookie)
 				if got := n.value(token.Secret.ID(), "n"); got != strconv.Itoa(requests) {
 					t.Errorf("counter = %s, want %d", got, requests)
 				}
@@ -268,7 +271,8 @@ func TestLockLastsUntilSave(t *testing.T) {
 		free := func() bool {
 			// The previous call may have timed out before the lease reached its node, which then needs a moment to
 			// release it.
-			l, err := n.all[1].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 100 * time.Millisecond})
+			l, err := n.all[1].Locker().Acquire(t.Context(), s.ID(),
+				sessiondb.LeaseOptions{Wait: 100 * time.Millisecond})
 			if err == nil {
 				n.release(l)
 			}
@@ -316,16 +320,16 @@ func TestLockErrors(t *testing.T) {
 		t.Errorf("Lock() without the middleware = %v, want ErrNoMiddleware", err)
 	}
 	for name, test := range map[string]struct {
-		before func(n *nodes, s *Session, w http.ResponseWriter, r *http.Request)
+		before func(n *nodes, s *sessiondb.Session, w http.ResponseWriter, r *http.Request)
 		want   error
 	}{
-		"held by another request": {func(n *nodes, s *Session, _ http.ResponseWriter, _ *http.Request) {
+		"held by another request": {func(n *nodes, s *sessiondb.Session, _ http.ResponseWriter, _ *http.Request) {
 			n.acquire(1, s.ID())
 		}, ErrLocked},
-		"session deleted": {func(n *nodes, _ *Session, _ http.ResponseWriter, r *http.Request) {
+		"session deleted": {func(n *nodes, _ *sessiondb.Session, _ http.ResponseWriter, r *http.Request) {
 			_, _ = n.all[1].Delete(r.Context(), From(r).ID())
 		}, ErrGone},
-		"response started": {func(_ *nodes, _ *Session, w http.ResponseWriter, _ *http.Request) {
+		"response started": {func(_ *nodes, _ *sessiondb.Session, w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusOK)
 		}, ErrLate},
 	} {

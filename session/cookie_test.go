@@ -1,20 +1,24 @@
-package sessiondb
+package session
 
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 func TestCookieSecureAuto(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
-	set := begin(Draft{Attributes: map[string]Value{"x": Bytes(nil)}})
+	set := begin(sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes(nil)}})
 	for name, test := range map[string]struct {
-		opts      MiddlewareOptions
+		opts      sessionhttp.Policy
 		tls       bool
 		forwarded string
 		from      string
@@ -27,12 +31,13 @@ func TestCookieSecureAuto(t *testing.T) {
 		"plain HTTP to a proxy":  {forwarded: "http, https", from: "10.0.0.1:1", warned: 1},
 		"plain HTTP":             {from: "10.0.0.1:1", warned: 1},
 		"plain HTTP on loopback": {from: "[::1]:1"},
-		"always":                 {opts: MiddlewareOptions{Secure: SecureAlways}, from: "10.0.0.1:1", want: true},
-		"never":                  {opts: MiddlewareOptions{Secure: SecureNever}, tls: true},
-		"__Host- prefix":         {opts: MiddlewareOptions{CookieName: "__Host-id"}, from: "10.0.0.1:1", want: true},
-		"SameSite=None": {opts: MiddlewareOptions{SameSite: http.SameSiteNoneMode}, from: "10.0.0.1:1",
+		"always": {opts: sessionhttp.Policy{Secure: sessionhttp.SecureAlways},
+			from: "10.0.0.1:1", want: true},
+		"never":          {opts: sessionhttp.Policy{Secure: sessionhttp.SecureNever}, tls: true},
+		"__Host- prefix": {opts: sessionhttp.Policy{CookieName: "__Host-id"}, from: "10.0.0.1:1", want: true},
+		"SameSite=None": {opts: sessionhttp.Policy{SameSite: http.SameSiteNoneMode}, from: "10.0.0.1:1",
 			want: true},
-		"__Secure- prefix": {opts: MiddlewareOptions{CookieName: "__secure-id"}, from: "10.0.0.1:1", want: true},
+		"__Secure- prefix": {opts: sessionhttp.Policy{CookieName: "__secure-id"}, from: "10.0.0.1:1", want: true},
 	} {
 		warned := 0
 		test.opts.OnPlainHTTP = func(*http.Request) { warned++ }
@@ -43,7 +48,7 @@ func TestCookieSecureAuto(t *testing.T) {
 			request.TLS = &tls.ConnectionState{}
 		}
 		resp := httptest.NewRecorder()
-		n.all[0].Middleware(test.opts)(set).ServeHTTP(resp, request)
+		middleware(n.all[0], test.opts)(set).ServeHTTP(resp, request)
 		if cookies := resp.Result().Cookies(); len(cookies) != 1 || cookies[0].Secure != test.want ||
 			warned != test.warned {
 			t.Errorf("%s: got cookies %v and %d warnings, want Secure = %t and %d",
@@ -54,20 +59,22 @@ func TestCookieSecureAuto(t *testing.T) {
 
 func TestCheckCookieRejectsInvalid(t *testing.T) {
 	for name, test := range map[string]struct {
-		opts MiddlewareOptions
+		opts sessionhttp.Policy
 		good bool
 	}{
-		"the default":            {MiddlewareOptions{}, true},
-		"__Host-":                {MiddlewareOptions{CookieName: "__Host-id"}, true},
-		"__Host- with a path":    {MiddlewareOptions{CookieName: "__Host-id", Path: "/shop"}, false},
-		"__Host- with a domain":  {MiddlewareOptions{CookieName: "__host-id", Domain: "shop.example"}, false},
-		"__Host- without Secure": {MiddlewareOptions{CookieName: "__Host-id", Secure: SecureNever}, false},
-		"__Secure-": {MiddlewareOptions{CookieName: "__Secure-id", Path: "/shop",
+		"the default":            {sessionhttp.Policy{}, true},
+		"__Host-":                {sessionhttp.Policy{CookieName: "__Host-id"}, true},
+		"__Host- with a path":    {sessionhttp.Policy{CookieName: "__Host-id", Path: "/shop"}, false},
+		"__Host- with a domain":  {sessionhttp.Policy{CookieName: "__host-id", Domain: "shop.example"}, false},
+		"__Host- without Secure": {sessionhttp.Policy{CookieName: "__Host-id", Secure: sessionhttp.SecureNever}, false},
+		"__Secure-": {sessionhttp.Policy{CookieName: "__Secure-id", Path: "/shop",
 			Domain: "shop.example"}, true},
-		"__Secure- without Secure": {MiddlewareOptions{CookieName: "__Secure-id", Secure: SecureNever}, false},
-		"SameSite=None without Secure": {MiddlewareOptions{SameSite: http.SameSiteNoneMode, Secure: SecureNever},
+		"__Secure- without Secure": {sessionhttp.Policy{CookieName: "__Secure-id",
+			Secure: sessionhttp.SecureNever}, false},
+		"SameSite=None without Secure": {sessionhttp.Policy{SameSite: http.SameSiteNoneMode,
+			Secure: sessionhttp.SecureNever},
 			false},
-		"invalid name": {MiddlewareOptions{CookieName: "a b"}, false},
+		"invalid name": {sessionhttp.Policy{CookieName: "a b"}, false},
 	} {
 		if err := test.opts.CheckCookie(); (err == nil) != test.good || err != nil && !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: CheckCookie() = %v, want valid = %t", name, err, test.good)
@@ -93,7 +100,8 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 				if cookie != nil {
 					request.AddCookie(&http.Cookie{Name: cookie.Name, Value: cookie.Value})
 				}
-				n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				wrap := middleware(n.all[0], sessionhttp.Policy{})
+				wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 					if err := do(From(r), r); err != nil {
 						t.Error(err)
 					}
@@ -125,5 +133,19 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 				t.Errorf("%s: Max-Age after Remember(false) = %d, want 0", name, forgotten.MaxAge)
 			}
 		})
+	}
+}
+
+func TestSessionIDGrantsNoAccess(t *testing.T) {
+	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, From(r).use() != nil)
+	})
+	made := s.session(t)
+	for cookie, want := range map[string]string{
+		made.Token().Cookie(): "true", made.ID(): "false", made.ID() + "~1.n1": "false",
+	} {
+		if _, got := s.get(t, cookie); got != want {
+			t.Errorf("cookie %q: logged in %s, want %s", cookie, got, want)
+		}
 	}
 }

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"errors"
@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/opaque"
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"
@@ -25,7 +28,7 @@ func serveSite(t *testing.T, handler http.HandlerFunc) *site {
 	t.Helper()
 	n := newNodes(t, nil)
 	s := &site{nodes: n}
-	s.Server = httptest.NewServer(n.all[0].Middleware(MiddlewareOptions{
+	s.Server = httptest.NewServer(middleware(n.all[0], sessionhttp.Policy{
 		OnLate: func(*http.Request) { s.late++ },
 	})(handler))
 	t.Cleanup(func() {
@@ -57,7 +60,7 @@ func (s *site) get(t *testing.T, cookie string) (response *http.Response, body s
 	return response, string(text)
 }
 
-func (s *site) session(t *testing.T) *Session {
+func (s *site) session(t *testing.T) *sessiondb.Session {
 	t.Helper()
 	return s.nodes.create(0, map[string]string{"x": "0"})
 }
@@ -65,12 +68,13 @@ func (s *site) session(t *testing.T) *Session {
 func readSession(_ http.ResponseWriter, r *http.Request) { From(r).User() }
 
 func setX(value string) func(r *http.Request) {
-	return func(r *http.Request) { From(r).use().Set("x", Bytes([]byte(value))) }
+	return func(r *http.Request) { From(r).use().Set("x", sessiondb.Bytes([]byte(value))) }
 }
 
 func TestMiddlewareCookieFormat(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		if _, err := From(r).start(Draft{Attributes: map[string]Value{"x": Bytes(nil)}}); err != nil {
+		_, err := From(r).start(sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes(nil)}})
+		if err != nil {
 			t.Error(err)
 		}
 	})
@@ -79,7 +83,7 @@ func TestMiddlewareCookieFormat(t *testing.T) {
 	if len(cookies) != 1 {
 		t.Fatalf("got cookies %v, want one", cookies)
 	}
-	token, ok := ParseToken(cookies[0].Value)
+	token, ok := sessiondb.ParseToken(cookies[0].Value)
 	if !ok || token.Route != "n1" || token.Version == 0 || strings.Count(cookies[0].Value, ".") != 1 {
 		t.Errorf("cookie = %q, want secret~version.n1", cookies[0].Value)
 	}
@@ -184,7 +188,8 @@ func TestMiddlewareDoesNotSaveOnPanic(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
 	before := n.create(0, map[string]string{"x": "0"})
-	handler := n.all[0].Middleware(MiddlewareOptions{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	wrap := middleware(n.all[0], sessionhttp.Policy{})
+	handler := wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		setX("1")(r)
 		panic(http.ErrAbortHandler)
 	}))
@@ -230,7 +235,7 @@ func TestMiddlewarePrefersRotatedCookie(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { user = From(r).User() })
 	login := s.session(t)
 	old := login.Token().Cookie()
-	if _, err := s.nodes.all[0].Rotate(t.Context(), login, Login{User: "ann"}); err != nil {
+	if _, err := s.nodes.all[0].Rotate(t.Context(), login, sessiondb.Login{User: "ann"}); err != nil {
 		t.Fatal(err)
 	}
 	if s.get(t, old+"; klatch="+login.Token().Cookie()); user != "ann" {
@@ -285,12 +290,12 @@ func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for cookie, want := range map[string]bool{
-		"":                                    false,
-		"garbage":                             false,
-		ended.Token().Cookie():                false,
-		string(live.secret):                   true,
-		string(live.secret) + "~1.elsewhere":  true,
-		string(live.secret) + "~999999999999": true,
+		"":                          false,
+		"garbage":                   false,
+		ended.Token().Cookie():      false,
+		string(live.Token().Secret): true,
+		string(live.Token().Secret) + "~1.elsewhere":  true,
+		string(live.Token().Secret) + "~999999999999": true,
 	} {
 		response, _ := s.get(t, cookie)
 		if has != want || response.StatusCode != http.StatusOK {
@@ -301,7 +306,7 @@ func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 
 func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 	current := FromContext(t.Context())
-	if _, err := current.start(Draft{}); !errors.Is(err, ErrNoMiddleware) || current.use() != nil {
+	if _, err := current.start(sessiondb.Draft{}); !errors.Is(err, ErrNoMiddleware) || current.use() != nil {
 		t.Errorf("start() = %v, want ErrNoMiddleware and no session", err)
 	}
 }
@@ -337,7 +342,7 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 		"Cache-Control": func(c *Current) { c.User() },
 	} {
 		sent := httptest.NewRecorder()
-		middleware := benchManager(t, records).Middleware(MiddlewareOptions{})
+		middleware := middleware(benchManager(t, records), sessionhttp.Policy{})
 		middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			use(From(r))
 			w.WriteHeader(http.StatusOK)
@@ -348,11 +353,12 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 	}
 }
 
-// Middleware binds a middleware with the given options to m.
-func (m *Manager) Middleware(opts MiddlewareOptions) func(http.Handler) http.Handler {
-	mw := NewMiddleware(opts)
+// middleware binds a middleware with the given options to m.
+func middleware(db *sessiondb.Manager, opts sessionhttp.Policy) func(http.Handler) http.Handler {
+	m := new(Manager)
+	opaque.Set(m, sessionhttp.Binding{DB: db, Policy: sessionhttp.WithDefaults(opts)})
 	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mw.Serve(m, next, w, r) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.Serve(w, r, next) })
 	}
 }
 

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"encoding/json"
@@ -14,19 +14,20 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
 // serveNodes serves handler on every node. It returns their URLs and a client that shares its cookies among them.
 func serveNodes(
-	t *testing.T, opts MiddlewareOptions, handler http.HandlerFunc,
+	t *testing.T, opts sessionhttp.Policy, handler http.HandlerFunc,
 ) (urls []string, browser *http.Client, n *nodes) {
 	t.Helper()
 	n = newNodes(t, nil)
 	t.Cleanup(n.close)
 	for _, m := range n.all {
-		server := httptest.NewServer(m.Middleware(opts)(handler))
+		server := httptest.NewServer(middleware(m, opts)(handler))
 		t.Cleanup(server.Close)
 		urls = append(urls, server.URL)
 	}
@@ -58,7 +59,7 @@ func TestCurrentTypedValues(t *testing.T) {
 	type cart struct{ Items []string }
 	now := time.Now()
 	step := 0
-	urls, browser, _ := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
+	urls, browser, _ := serveNodes(t, sessionhttp.Policy{}, func(w http.ResponseWriter, r *http.Request) {
 		s := From(r)
 		if step++; step == 1 {
 			err := errors.Join(s.Set("name", "ann"), s.Set("age", 42), s.Set("member", true), s.Set("since", now),
@@ -99,7 +100,7 @@ func TestCurrentTypedValues(t *testing.T) {
 }
 
 func TestCurrentReadCreatesNoSession(t *testing.T) {
-	urls, browser, n := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
+	urls, browser, n := serveNodes(t, sessionhttp.Policy{}, func(w http.ResponseWriter, r *http.Request) {
 		s := From(r)
 		s.Delete("visits")
 		fmt.Fprint(w, s.Int("visits"), s.Has("visits"), s.Keys(), popString(t, s, "flash"))
@@ -114,7 +115,7 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 
 // Each request also modifies and saves its session from several goroutines. No addition may be lost.
 func TestCurrentAddIsAtomic(t *testing.T) {
-	for name, opts := range map[string]MiddlewareOptions{"optimistic": {}, "exclusive": {Exclusive: always}} {
+	for name, opts := range map[string]sessionhttp.Policy{"optimistic": {}, "exclusive": {Exclusive: always}} {
 		t.Run(name, func(t *testing.T) {
 			const requests, goroutines = 40, 4
 			urls, browser, _ := serveNodes(t, opts, func(w http.ResponseWriter, r *http.Request) {
@@ -161,7 +162,7 @@ func TestCurrentAddIsAtomic(t *testing.T) {
 }
 
 func TestLoginAndLogout(t *testing.T) {
-	urls, phone, _ := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
+	urls, phone, _ := serveNodes(t, sessionhttp.Policy{}, func(w http.ResponseWriter, r *http.Request) {
 		s, err := From(r), error(nil)
 		switch r.URL.Path {
 		case "/cart":
@@ -218,7 +219,7 @@ func TestCurrentWithoutMiddlewareKeepsNothing(t *testing.T) {
 }
 
 func TestSaveFailureKeepsSession(t *testing.T) {
-	urls, browser, n := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
+	urls, browser, n := serveNodes(t, sessionhttp.Policy{}, func(w http.ResponseWriter, r *http.Request) {
 		s, ctx := From(r), r.Context()
 		switch r.URL.Path {
 		case "/login":
@@ -263,7 +264,7 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 
 func TestPopKeepsConcurrentSet(t *testing.T) {
 	var set func()
-	urls, browser, _ := serveNodes(t, MiddlewareOptions{}, func(w http.ResponseWriter, r *http.Request) {
+	urls, browser, _ := serveNodes(t, sessionhttp.Policy{}, func(w http.ResponseWriter, r *http.Request) {
 		switch s := From(r); r.URL.Path {
 		case "/set":
 			_ = s.Set("flash", "saved")

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"errors"
@@ -9,6 +9,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // upload sends node 0 a request with a body of length bytes, pausing for stall after the first byte.
@@ -23,7 +26,7 @@ func (n *nodes) upload(cookie string, length int, stall time.Duration, handler h
 	request, resp := httptest.NewRequest(http.MethodPost, "/", body), httptest.NewRecorder()
 	request.ContentLength = int64(length)
 	request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
-	n.all[0].Middleware(MiddlewareOptions{})(handler).ServeHTTP(resp, request)
+	middleware(n.all[0], sessionhttp.Policy{})(handler).ServeHTTP(resp, request)
 	return resp.Code
 }
 
@@ -43,7 +46,8 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 		"a small body read after the session ": {length: 1000, before: true, want: http.StatusOK, n: 11},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.Locking = Exclusive }, func(t *testing.T, n *nodes) {
+			configure := func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }
+			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"n": "0"})
 				cookie := s.Token().Cookie()
 				increment := func(_ http.ResponseWriter, r *http.Request) {

@@ -1,4 +1,4 @@
-package sessiondb
+package session
 
 import (
 	"context"
@@ -12,25 +12,33 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
+)
+
+type (
+	manager = sessiondb.Manager
+	view    = sessiondb.Session
 )
 
 // misuses are ways to misuse a request. A handler runs them on several goroutines, before and after it returns.
-var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request, s *Session){
-	"changes its session": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
-		s.Set("x", Bytes([]byte("stray")))
+var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request, s *view){
+	"changes its session": func(_ *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
+		s.Set("x", sessiondb.Bytes([]byte("stray")))
 		s.Delete("y")
-		s.Replace(map[string]Value{"x": Bytes(nil)})
+		s.Replace(map[string]sessiondb.Value{"x": sessiondb.Bytes(nil)})
 		_ = s.SetTimeouts(time.Hour, Never)
 	},
-	"reads its session": func(_ *Manager, _ http.ResponseWriter, r *http.Request, s *Session) {
+	"reads its session": func(_ *manager, _ http.ResponseWriter, r *http.Request, s *view) {
 		for range s.All() {
 			s.Len()
 		}
 		_ = fmt.Sprint(s.Token(), s.Created(), s.LastAccess(), s.Idle(), s.Absolute(), s.User(), s)
 	},
-	"writes over what it has read and set": func(_ *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
+	"writes over what it has read and set": func(_ *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		mine := []byte("0")
-		s.Set("x", Bytes(mine))
+		s.Set("x", sessiondb.Bytes(mine))
 		mine[0]++
 		for _, v := range s.All() {
 			v.Data[0]++
@@ -39,40 +47,40 @@ var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request
 			v.Data[0]++
 		}
 	},
-	"begins and ends sessions": func(_ *Manager, _ http.ResponseWriter, r *http.Request, _ *Session) {
+	"begins and ends sessions": func(_ *manager, _ http.ResponseWriter, r *http.Request, _ *view) {
 		c := From(r)
-		_, _ = c.start(Draft{})
-		_ = c.rotate(Login{User: "ann"})
+		_, _ = c.start(sessiondb.Draft{})
+		_ = c.rotate(sessiondb.Login{User: "ann"})
 		_ = c.Save(r.Context())
 		_ = c.beforeResponse(c.end)
 		_ = c.Save(r.Context())
 	},
-	"goes past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
-		s.Set("z", Bytes([]byte("1")))
-		_ = m.Commit(context.Background(), s, CommitOptions{Wait: -1})
-		noWait := CommitOptions{Wait: -1}
-		_, _ = m.Update(context.Background(), s.ID(), LoadOptions{}, noWait, func(other *Session) error {
-			go other.Set("x", Bytes(nil))
+	"goes past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
+		s.Set("z", sessiondb.Bytes([]byte("1")))
+		_ = m.Commit(context.Background(), s, sessiondb.CommitOptions{Wait: -1})
+		noWait := sessiondb.CommitOptions{Wait: -1}
+		_, _ = m.Update(context.Background(), s.ID(), sessiondb.LoadOptions{}, noWait, func(other *view) error {
+			go other.Set("x", sessiondb.Bytes(nil))
 			go other.Len()
-			other.Set("z", Bytes([]byte("2")))
+			other.Set("z", sessiondb.Bytes([]byte("2")))
 			return nil
 		})
 	},
-	"rotates and ends past the middleware": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
-		_, _ = m.Rotate(context.Background(), s, Login{})
+	"rotates and ends past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
+		_, _ = m.Rotate(context.Background(), s, sessiondb.Login{})
 		_, _ = m.DeleteLoaded(context.Background(), s)
 	},
-	"releases a lease again and again": func(m *Manager, _ http.ResponseWriter, _ *http.Request, s *Session) {
-		lease, err := m.Locker().Acquire(context.Background(), s.ID(), LeaseOptions{Wait: -1})
+	"releases a lease again and again": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
+		lease, err := m.Locker().Acquire(context.Background(), s.ID(), sessiondb.LeaseOptions{Wait: -1})
 		if err != nil {
 			return
 		}
-		go lease.Session().Set("x", Bytes(nil))
+		go lease.Session().Set("x", sessiondb.Bytes(nil))
 		go func() { _ = lease.Release(context.Background()) }()
-		_ = m.Commit(context.Background(), lease.Session(), CommitOptions{Release: true})
+		_ = m.Commit(context.Background(), lease.Session(), sessiondb.CommitOptions{Release: true})
 		_ = lease.Release(context.Background())
 	},
-	"writes its response": func(_ *Manager, w http.ResponseWriter, _ *http.Request, _ *Session) {
+	"writes its response": func(_ *manager, w http.ResponseWriter, _ *http.Request, _ *view) {
 		fmt.Fprint(w, "stray")
 		w.WriteHeader(http.StatusEarlyHints)
 		_ = http.NewResponseController(w).Flush()
@@ -83,7 +91,7 @@ var misuses = map[string]func(m *Manager, w http.ResponseWriter, r *http.Request
 // A misbehaving handler may harm only its own request: the process must survive, and the next response on the
 // connection must be intact.
 func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
-	for _, locking := range []Locking{Optimistic, Exclusive} {
+	for _, locking := range []sessiondb.Locking{sessiondb.Optimistic, sessiondb.Exclusive} {
 		for _, version := range []string{"HTTP/1.1", "HTTP/2.0"} {
 			for name, do := range misuses {
 				t.Run(fmt.Sprintf("%s %d/%s", version, locking, name), func(t *testing.T) {
@@ -95,14 +103,15 @@ func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
 }
 
 func misbehave(
-	t *testing.T, locking Locking, version string, do func(*Manager, http.ResponseWriter, *http.Request, *Session),
+	t *testing.T, locking sessiondb.Locking, version string,
+	do func(*manager, http.ResponseWriter, *http.Request, *view),
 ) {
-	n := newNodes(t, func(o *Options) { o.Locking = locking })
+	n := newNodes(t, func(o *sessiondb.Options) { o.Locking = locking })
 	defer n.close()
 	m := n.all[0]
 	returned := make(chan struct{})
 	var strays sync.WaitGroup
-	middleware := m.Middleware(MiddlewareOptions{OnLate: func(*http.Request) {}})
+	middleware := middleware(m, sessionhttp.Policy{OnLate: func(*http.Request) {}})
 	handler := middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s := From(r).use()
 		if r.URL.Path == "/good" {
@@ -126,7 +135,7 @@ func misbehave(
 				}
 			})
 		}
-		s.Set("x", Bytes([]byte("1")))
+		s.Set("x", sessiondb.Bytes([]byte("1")))
 		fmt.Fprint(w, "resp")
 	}))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -139,7 +148,7 @@ func misbehave(
 	server.StartTLS()
 	defer server.Close()
 
-	get := func(path string, s *Session) string {
+	get := func(path string, s *view) string {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -174,19 +183,19 @@ func misbehave(
 func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late atomic.Int32
-		middleware := n.all[0].Middleware(MiddlewareOptions{OnLate: func(*http.Request) { late.Add(1) }})
+		middleware := middleware(n.all[0], sessionhttp.Policy{OnLate: func(*http.Request) { late.Add(1) }})
 		slow := middleware(http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			current := From(r)
 			s := current.use()
-			s.Set("x", Bytes([]byte("1")))
+			s.Set("x", sessiondb.Bytes([]byte("1")))
 			time.Sleep(time.Second)
 			for range 3 {
-				s.Set("x", Bytes([]byte("late")))
+				s.Set("x", sessiondb.Bytes([]byte("late")))
 			}
 			if err := current.Save(r.Context()); Status(err) != http.StatusInternalServerError {
 				t.Errorf("late Save() = %v, want an error with status 500", err)
 			}
-			if _, err := current.start(Draft{}); err == nil {
+			if _, err := current.start(sessiondb.Draft{}); err == nil {
 				t.Error("late start() = nil, want an error")
 			}
 		}), 200*time.Millisecond, "slow"))

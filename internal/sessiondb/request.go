@@ -1,0 +1,91 @@
+package sessiondb
+
+import (
+	"context"
+	"time"
+
+	"klatch/proto"
+)
+
+// This file holds the operations on behalf of a visitor's request, which package session builds on.
+
+// Request receives the callbacks for an HTTP request that has a session.
+type Request interface {
+	// Tick is called periodically while the request is tracked; see [Manager.Track]. It must not block.
+	Tick()
+	// LateChange is called for each change to a sealed view; see [Session.Seal].
+	LateChange()
+}
+
+// StartVisit is like Start, but caps the idle timeout until the visitor returns with the cookie.
+func (m *Manager) StartVisit(draft Draft) (*Session, error) {
+	s, err := m.Start(draft)
+	if err == nil {
+		s.record.FirstIdle = m.firstIdle()
+	}
+	return s, err
+}
+
+// LoadCookie loads the session of a cookie into spare, which must be empty, and returns it. It does not record the
+// access; see [Manager.Touch].
+func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, level Level) (*Session, error) {
+	s, err := m.loadInto(ctx, spare, token.Secret.ID(), LoadOptions{Level: level, After: token.Version, Passive: true})
+	if err != nil {
+		return nil, err
+	}
+	s.secret, s.remember = token.Secret, token.Remember
+	return s, nil
+}
+
+// AcquireCookie is like Acquire for the session of a cookie. [Session.Held] returns the lease.
+func (k Locker) AcquireCookie(ctx context.Context, token Token) (*Session, error) {
+	lease, err := k.Acquire(ctx, token.Secret.ID(), LeaseOptions{After: token.Version})
+	if err != nil {
+		return nil, err
+	}
+	s := lease.session
+	s.secret, s.remember = token.Secret, token.Remember
+	return s, nil
+}
+
+// Held returns the lease under which the view was loaded, or nil. Call it before the view is shared.
+func (s *Session) Held() *Lease { return s.lease }
+
+// UnderOldID reports whether the view was loaded by an ID that a login has rotated. Call it before the view is shared.
+func (s *Session) UnderOldID() bool { return s.record.Successor != nil }
+
+// Saved reports whether the session has ever been saved.
+func (s *Session) Saved() bool { return s.stored() != nil }
+
+// Touch records an access to a saved session at now.
+func (m *Manager) Touch(s *Session, now time.Time) { m.touch(s.stored(), now) }
+
+// KeepAlive is like Touch, but only if the session is about to expire.
+func (m *Manager) KeepAlive(s *Session, now time.Time) {
+	entry := s.stored()
+	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*TickEvery {
+		m.touch(entry, now)
+	}
+}
+
+// Adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
+// further requests to this node. On failure, the next request tries again.
+func (m *Manager) Adopt(ctx context.Context, s *Session) {
+	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil ||
+		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
+		return
+	}
+	next := m.nextRecord(s.base)
+	next.Route, next.FirstIdle = m.records.Node, 0
+	next.LastAccess = later(next.LastAccess, m.records.Now())
+	if adopted, err := m.rewrite(ctx, s.base, next, proto.Touched{Key: s.base.Value.key}); err == nil {
+		s.base, s.record = adopted, adopted.Value.Session
+	}
+}
+
+// Outdated reports whether the client needs a new cookie: either the cookie names another node as the session's owner,
+// or its version is ahead of the store's and would force a store read on every request.
+func (m *Manager) Outdated(s *Session, token Token, level Level) bool {
+	moved := m.settings.Sticky && s.Route() == m.records.Node && token.Route != m.records.Node
+	return moved || level != Local && token.Version > s.Version()
+}

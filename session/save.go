@@ -1,0 +1,160 @@
+package session
+
+import (
+	"context"
+	"errors"
+
+	"klatch/internal/sessiondb"
+)
+
+// This file ends a request: it saves the session, releases the lock and decides on the cookie.
+
+// outcome determines the response's cookie.
+type outcome struct {
+	setCookie bool
+	session   *sessiondb.Session // nil clears the cookie
+}
+
+// saveLast performs the request's final save when the response starts.
+func (c *Current) saveLast(ctx context.Context) (outcome, error) {
+	c.mu.Lock()
+	err := c.save(ctx)
+	if c.loadErr != nil && !c.loadReported { // the handler took the visitor for one without a session
+		err = c.loadErr
+	}
+	missed := c.finish() && err == nil
+	c.mu.Unlock()
+	if missed {
+		c.reportLate()
+	}
+	return c.outcome(ctx), err
+}
+
+// abandon ends the request without a final save.
+func (c *Current) abandon() outcome {
+	c.mu.Lock()
+	if !c.over {
+		c.finish()
+	}
+	c.mu.Unlock()
+	return c.outcome(c.request.Context())
+}
+
+// outcome is valid once the request is over.
+func (c *Current) outcome(ctx context.Context) outcome {
+	c.mu.Lock()
+	o := outcome{setCookie: c.wrote}
+	if c.session != nil && c.session.Saved() {
+		o.session = c.session
+	}
+	c.mu.Unlock()
+	o.setCookie = o.setCookie && (o.session == nil || !c.db.Rotated(ctx, o.session))
+	return o
+}
+
+// finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether
+// another goroutine has modified the session since the last save.
+func (c *Current) finish() (missed bool) {
+	c.over = true
+	c.tracking.Stop()
+	c.unlock()
+	if c.active && c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
+		c.db.Touch(c.session, c.lastUse)
+	}
+	return c.session != nil && c.session.Seal(callbacks{c})
+}
+
+func (c *Current) save(ctx context.Context) error {
+	if !c.unsaved() {
+		return nil
+	}
+	if c.readOnly {
+		c.discard(ErrReadOnly)
+		return ErrReadOnly
+	}
+	if err := c.lockErr; err != nil {
+		c.lockErr = nil
+		c.discard(err)
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
+	defer cancel()
+	if s := c.session; c.sessionUnsaved() {
+		before := s.Version()
+		if err := c.commit(ctx, s); err != nil {
+			c.discard(err)
+			return err
+		}
+		c.wrote = c.wrote || s.Version() != before
+	}
+	if ended := c.ended; ended != nil {
+		if err := c.deleteAll(ctx, ended); err != nil {
+			c.discard(err)
+			return err
+		}
+		c.ended, c.wrote = nil, true
+	}
+	return nil
+}
+
+// deleteAll deletes the logged-out session and the sessions of any other cookies in the request, which would otherwise
+// log the next request back in. A browser sends several cookies if the site set them for different paths or domains.
+func (c *Current) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
+	if _, err := c.db.DeleteLoaded(ctx, ended); err != nil {
+		return err
+	}
+	return c.deleteCookies(ctx, ended.ID())
+}
+
+// deleteCookies deletes the sessions of all cookies in the request, except the one with the given ID.
+func (c *Current) deleteCookies(ctx context.Context, except string) error {
+	for _, token := range c.tokens(nil) {
+		if token.Secret.ID() == except {
+			continue
+		}
+		if _, err := c.db.DeleteCookie(ctx, token); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// discard drops the changes that could not be saved. The visitor keeps the stored session, unless err is ErrGone.
+func (c *Current) discard(err error) {
+	if c.ended != nil {
+		c.session, c.ended = c.ended, nil
+	}
+	c.login = nil
+	if c.session != nil && (errors.Is(err, ErrGone) || !c.session.Discard()) {
+		c.session = nil
+	}
+}
+
+func (c *Current) commit(ctx context.Context, s *sessiondb.Session) error {
+	if login := c.login; login != nil {
+		c.login, login.Remember = nil, c.persist
+		_, err := c.db.Rotate(ctx, s, *login)
+		return err
+	}
+	return c.db.Commit(ctx, s, sessiondb.CommitOptions{Release: true, Visited: s == c.visited})
+}
+
+// unlock releases the lock unless the save already did.
+func (c *Current) unlock() {
+	if c.lease == nil {
+		return
+	}
+	_ = c.lease.Release(context.Background()) // on failure the lease expires
+	if c.session != nil {
+		c.session.DropLease()
+	}
+	c.lease = nil
+}
+
+// unsaved reports whether there is anything to save.
+func (c *Current) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
+
+func (c *Current) sessionUnsaved() bool {
+	s := c.session
+	return s != nil && (s.Pending() || c.login != nil && (c.login.User != "" || s.Saved()))
+}

@@ -1,0 +1,68 @@
+package session
+
+import (
+	"context"
+
+	"klatch/internal/clock"
+	"klatch/internal/sessiondb"
+)
+
+// Watch returns a copy of ctx for a long-lived connection, such as a WebSocket or an event stream. While that context
+// is live, the session does not idle out. Call cancel when the connection closes. When the context ends,
+// [context.Cause] returns the cause of ctx or one of:
+//
+//   - [ErrGone]: the session has ended on any node, by a logout, a revocation, a login of another user or its absolute
+//     timeout.
+//   - [ErrReplaced], which wraps ErrGone: a login has replaced the secret, even if the user is the same. The browser
+//     can reconnect with its new cookie. A handler that logs in should do so before it calls Watch.
+//   - [ErrClosed]: the node is draining or closing. The client can reconnect to another one.
+//   - A store error: the session could not be loaded, or has been unreadable for a minute.
+//
+// The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
+//
+// Watch may be called before or after the response starts, and after the handler has returned. To outlive the handler,
+// ctx must not be the request's context; use [context.WithoutCancel]. Watch does not authenticate: if the visitor has
+// no session when the response starts, the context ends only with ctx or the node. It does not refresh the session's
+// values either; use [Manager.Load] for that.
+func (c *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := func() { cancel(nil) }
+	if c.db == nil {
+		cancel(ErrNoMiddleware)
+		return ctx, stop
+	}
+	s, err := c.loaded()
+	if err != nil {
+		cancel(err)
+		return ctx, stop
+	}
+	var id string
+	if s != nil && s.Saved() {
+		id = s.ID()
+	}
+	c.db.GoWatch(func() { cancel(ErrClosed) }, func() {
+		if id == "" {
+			s, id = c.awaitSession(ctx)
+		}
+		if id != "" {
+			cancel(c.db.Watch(ctx, id, s))
+		}
+		<-ctx.Done()
+	})
+	return ctx, stop
+}
+
+// awaitSession waits for the response to start, and returns the session that the request has created by then, if any.
+func (c *Current) awaitSession(ctx context.Context) (s *sessiondb.Session, id string) {
+	for {
+		c.mu.Lock()
+		s, over := c.session, c.over
+		c.mu.Unlock()
+		if s != nil && s.Saved() {
+			return s, s.ID()
+		}
+		if over || clock.Sleep(ctx, sessiondb.TickEvery) != nil {
+			return nil, ""
+		}
+	}
+}
