@@ -1,4 +1,5 @@
-# Three klatch nodes with embedded storage behind HAProxy. See docs/how-to/docker.md; .env.example lists the variables.
+# Three klatch nodes with the embedded store behind HAProxy. See docs/how-to/docker.md; .env.example lists the
+# variables.
 #
 #   docker compose up                                                        a demo page at http://127.0.0.1:8080
 #   ORIGIN=http://host.docker.internal:3000 docker compose up                your server behind the caching proxy

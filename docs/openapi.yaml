@@ -137,7 +137,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/After"
-        - $ref: "#/components/parameters/Lease"
+        - $ref: "#/components/parameters/Lock"
         - $ref: "#/components/parameters/Release"
         - $ref: "#/components/parameters/Wait"
       requestBody:
@@ -280,8 +280,8 @@ paths:
   /v1/sessions/{id}/lease:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
-    post: &acquireLease
-      operationId: acquireLease
+    post: &acquireLock
+      operationId: acquireLock
       security: [{ token: [write] }]
       summary: Acquire a session's write lock
       description: |
@@ -296,7 +296,7 @@ paths:
               properties:
                 ttl:
                   $ref: "#/components/schemas/Duration"
-                  description: "Lease duration, from 100ms to 10m. Default: 30s."
+                  description: "Lock duration, from 100ms to 10m. Default: 30s."
                 wait:
                   $ref: "#/components/schemas/Duration"
                   description: "Lock wait timeout, at most 1m; 0 fails immediately. Default: `session.lock-wait`."
@@ -306,17 +306,17 @@ paths:
           headers:
             ETag: { schema: { type: string } }
             Klatch-Lease: { description: The lock's fencing token., schema: { $ref: "#/components/schemas/Version" } }
-          content: { application/json: { schema: { $ref: "#/components/schemas/Lease" } } }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Lock" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "423": { $ref: "#/components/responses/Locked" }
         "503": { $ref: "#/components/responses/Problem" }
-    put: &renewLease
-      operationId: renewLease
+    put: &renewLock
+      operationId: renewLock
       security: [{ token: [write] }]
       summary: Renew a lock on any node
       parameters:
-        - $ref: "#/components/parameters/HeldLease"
+        - $ref: "#/components/parameters/HeldLock"
       requestBody:
         content:
           application/json:
@@ -326,22 +326,22 @@ paths:
               properties:
                 ttl:
                   $ref: "#/components/schemas/Duration"
-                  description: "New lease duration, measured from now. Default: 30s."
+                  description: "New lock duration, measured from now. Default: 30s."
       responses:
         "200":
           description: The lock was renewed. Its token is unchanged.
           headers: { Klatch-Lease: { schema: { $ref: "#/components/schemas/Version" } } }
-          content: { application/json: { schema: { $ref: "#/components/schemas/Lease" } } }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Lock" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-    delete: &releaseLease
-      operationId: releaseLease
+    delete: &releaseLock
+      operationId: releaseLock
       security: [{ token: [write] }]
       summary: Release a lock on any node
       parameters:
-        - $ref: "#/components/parameters/HeldLease"
+        - $ref: "#/components/parameters/HeldLock"
       responses:
         "204": { description: The lock was released. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -366,9 +366,9 @@ paths:
     post: { <<: *appendToSession, operationId: appendToCurrentSession }
   /v1/session/lease:
     parameters: [{ $ref: "#/components/parameters/Session" }]
-    post: { <<: *acquireLease, operationId: acquireCurrentLease }
-    put: { <<: *renewLease, operationId: renewCurrentLease }
-    delete: { <<: *releaseLease, operationId: releaseCurrentLease }
+    post: { <<: *acquireLock, operationId: acquireCurrentLock }
+    put: { <<: *renewLock, operationId: renewCurrentLock }
+    delete: { <<: *releaseLock, operationId: releaseCurrentLock }
   /v1/session/rotate:
     parameters: [{ $ref: "#/components/parameters/Session" }]
     post:
@@ -1227,7 +1227,7 @@ components:
         How to handle a concurrent write to the same attribute. With `merge` (default), this request wins. With
         `strict`, it fails with 409 and has no effect.
       schema: { enum: [merge, strict] }
-    Lease:
+    Lock:
       name: Klatch-Lease
       in: header
       description: The lock's fencing token. If the lock has been lost, the request fails with 409 and has no effect.
@@ -1238,7 +1238,7 @@ components:
       required: true
       description: The value of the browser's session cookie.
       schema: { type: string }
-    HeldLease:
+    HeldLock:
       name: Klatch-Lease
       in: header
       required: true
@@ -1329,7 +1329,7 @@ components:
                     restarting:
                       type: boolean
                       description: |
-                        With embedded storage, whether the node's member has yet to restart with these secrets. `use` is
+                        With the embedded store, whether the node's member has yet to restart with these secrets. `use` is
                         rejected until it has.
     Problem:
       description: An error. `detail` suggests a remedy.
@@ -1500,7 +1500,7 @@ components:
         user: { type: string }
         route: { type: string }
         attributes: { $ref: "#/components/schemas/Attributes" }
-    Lease:
+    Lock:
       type: object
       required: [token]
       properties:

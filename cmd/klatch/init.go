@@ -16,8 +16,8 @@ func newInit() *cobra.Command {
 	var secretsDir string
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
-		Short: "Bootstrap a cluster with embedded storage",
-		Long: `Bootstrap a cluster with embedded storage, which needs no database. Run the command once, on one
+		Short: "Bootstrap a cluster with the embedded store",
+		Long: `Bootstrap a cluster with the embedded store, which needs no database. Run the command once, on one
 machine. It creates the cluster secret in DIR and prints the commands for the other machines. The first node that
 starts with DIR creates the store.
 

@@ -29,7 +29,7 @@ func newKeyring() *cobra.Command {
 
 A rotation has three steps: install the new secret, use it, and remove the old one. Each node records every step in
 its secret file. A step that would lock a node out, now or after a restart, is rejected.
-On a cluster: store, install and remove wait until each member has restarted, about 5 s per member.`,
+On the embedded store, install and remove wait until each member has restarted, about 5 s per member.`,
 		Example: `  klatch keyring list
   head -c 32 /dev/urandom | base64 | klatch keyring install -
   klatch keyring use 1f0c9a

@@ -44,7 +44,7 @@ func newMembersRemove() *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a failed node from the cluster permanently",
 		Long: `Remove a failed node that will not return. Otherwise its peers keep trying to reach it for a day, and
-the cluster secret cannot be rotated during that time. If the node held data of a cluster: store, another
+the cluster secret cannot be rotated during that time. If the node held data of the embedded store, another
 node replaces it immediately. A node that was stopped with SIGTERM or klatch drain removes itself.`,
 		Example: "  klatch members remove n3",
 		Args:    cli.Arguments(1, 1),

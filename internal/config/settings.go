@@ -67,7 +67,7 @@ func (c *Config) coreGroups() []Group {
 					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
-				Help: "maximum `number` of Raft voters in embedded storage (1, 3 or 5). The same number of " +
+				Help: "maximum `number` of Raft voters in the embedded store (1, 3 or 5). The same number of " +
 					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Value: gossipAddress(&c.Gossip),
 				Help: "listen `address` for peer traffic, TCP and UDP, or off. With PostgreSQL, etcd or Couchbase " +

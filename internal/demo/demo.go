@@ -28,7 +28,7 @@ type Options struct {
 	Redis    bool   // open a Redis port on each node; Binary must have that module
 	Console  bool   // point the user to the console; Binary must have that module
 
-	Store    string   // store URL; defaults to a SQLite file in Dir; "cluster:" is embedded storage in Dir
+	Store    string   // store URL; defaults to a SQLite file in Dir; "cluster:" is the embedded store in Dir
 	Settings []string // extra klatch serve flags for every node; nodes also inherit KLATCH_* variables
 
 	Stdout io.Writer // receives the addresses and, unless JSON is set, status messages; nil discards them

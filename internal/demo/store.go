@@ -10,7 +10,7 @@ import (
 	"klatch/store/embedded"
 )
 
-// peered is the store URL that selects embedded storage, with a separate directory per node.
+// peered is the store URL that selects the embedded store, with a separate directory per node.
 const peered = "cluster:"
 
 // nodeDir returns the directory that holds a node's store and secret.

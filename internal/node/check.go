@@ -30,7 +30,7 @@ func checkSecretFile(c *config.Config) error {
 		!slices.ContainsFunc(others, config.IsLoopback) {
 		err = missingSecret(file, others, "start the first one without --join")
 	}
-	// A missing file is fine: the first node creates it, and nodes on the same host or with embedded storage wait for
+	// A missing file is fine: the first node creates it, and nodes on the same host or with the embedded store wait for
 	// it. For ENOTDIR, the store reports a clearer error.
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil

@@ -18,8 +18,8 @@ import (
 	"klatch/store/embedded"
 )
 
-// TestStoreMigrationGuide follows docs/how-to/store-migration.md with encrypted records, from SQLite to embedded
-// storage and on to another SQLite file.
+// TestStoreMigrationGuide follows docs/how-to/store-migration.md with encrypted records, from SQLite to the embedded
+// store and on to another SQLite file.
 func TestStoreMigrationGuide(t *testing.T) {
 	testkit.Integration(t)
 	guide, err := os.ReadFile("../../docs/how-to/store-migration.md")

@@ -11,7 +11,7 @@ import (
 
 var (
 	before = flag.String("before", "", "absolute `path` of another klatch binary, for Speed and RedisCommands")
-	nodes  = flag.Int("nodes", 1, "cluster size for Speed and Sizes: 1 on SQLite, or at least 3 on embedded storage")
+	nodes  = flag.Int("nodes", 1, "cluster size for Speed and Sizes: 1 on SQLite, or at least 3 on the embedded store")
 )
 
 // build is a klatch binary.
@@ -26,10 +26,10 @@ func builds(b *testing.B) []build {
 	return []build{{"before", *before}, current}
 }
 
-// embedded selects embedded storage in place of a store URL.
+// embedded selects the embedded store in place of a store URL.
 const embedded = "cluster:"
 
-// defaultStore returns SQLite for a single node, and embedded storage for several.
+// defaultStore returns SQLite for a single node, and the embedded store for several.
 func defaultStore(b *testing.B, size int) string {
 	if size == 1 {
 		return testcluster.SQLite(b)

@@ -36,7 +36,7 @@ type image struct {
 	dirs   []string
 }
 
-// agedCluster ages a cluster: store. Aging is slow, so all seeds start from copies of the result.
+// agedCluster ages the embedded store. Aging is slow, so all seeds start from copies of the result.
 func agedCluster(t *testing.T) *image {
 	dir, aged := t.TempDir(), &image{}
 	ok := t.Run("aging", func(t *testing.T) {

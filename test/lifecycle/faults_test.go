@@ -166,7 +166,7 @@ func (s *site) anyVictim() *machine {
 	return victim
 }
 
-// anyButFirst picks a server other than the first, once the cluster: store can tolerate its failure.
+// anyButFirst picks a server other than the first, once the embedded store can tolerate its failure.
 func (s *site) anyButFirst() *machine {
 	s.awaitTolerance()
 	return pick(s, s.servers()[1:]...)

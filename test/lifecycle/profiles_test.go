@@ -74,7 +74,7 @@ func TestChaos(t *testing.T) {
 	}.run(t)
 }
 
-// TestSoak runs clients of every service on embedded storage, with a fault about once a minute. The use of each
+// TestSoak runs clients of every service on the embedded store, with a fault about once a minute. The use of each
 // resource must level off. Restarts hide leaks, so the first node is only paused and partitioned.
 func TestSoak(t *testing.T) {
 	if *soakDuration < 3*soakWarmUp {

@@ -59,7 +59,7 @@ func startDatabase(s *site) database {
 	return embedded{}
 }
 
-// embedded is the cluster: store, which keeps its data on the servers' disks.
+// embedded is the embedded store, which keeps its data on the servers' disks.
 type embedded struct{}
 
 func (embedded) connect(*machine)          {}
@@ -89,7 +89,7 @@ func (s *site) raftState(m *machine) (state raftState, err error) {
 	return state, json.NewDecoder(got.Body).Decode(&state)
 }
 
-// awaitTolerance waits until the cluster: store can tolerate the loss of any one node, a state that it must reach
+// awaitTolerance waits until the embedded store can tolerate the loss of any one node, a state that it must reach
 // unaided with three or more servers. It returns the running voters, leader first.
 func (s *site) awaitTolerance() (voters []*machine) {
 	s.t.Helper()

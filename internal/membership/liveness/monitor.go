@@ -166,7 +166,7 @@ func (m *Monitor) Leave(ctx context.Context) error {
 // awaitInterval is the polling interval of AwaitLeaving.
 const awaitInterval = 20 * time.Millisecond
 
-// AwaitLeaving blocks until all other departing nodes have deregistered, or ctx is done. With embedded storage, they
+// AwaitLeaving blocks until all other departing nodes have deregistered, or ctx is done. With the embedded store, they
 // need this node until then. Call it after Leave.
 func (m *Monitor) AwaitLeaving(ctx context.Context, isLeaving func(node string) bool) {
 	for {

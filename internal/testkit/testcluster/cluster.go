@@ -53,8 +53,8 @@ func (c Cluster) Start(flags ...string) {
 	}
 }
 
-// InitEmbedded initializes embedded storage on the first node, and returns the store URL for all nodes. Each keeps its
-// data in the folder "data" of its working directory.
+// InitEmbedded initializes the embedded store on the first node, and returns the store URL for all nodes. Each keeps
+// its data in the folder "data" of its working directory.
 func (c Cluster) InitEmbedded() string {
 	c[0].t.Helper()
 	c[0].Run("init", "data")
@@ -71,7 +71,7 @@ func (c Cluster) WaitHealthy() {
 	}
 }
 
-// WaitThreeVoters waits until embedded storage tolerates the failure of a node.
+// WaitThreeVoters waits until the embedded store tolerates the failure of a node.
 func (c Cluster) WaitThreeVoters() {
 	n := c[0]
 	n.t.Helper()

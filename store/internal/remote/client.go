@@ -1,4 +1,4 @@
-// Package remote is the client half of the store cluster:DIR. It finds the etcd members that run in other nodes and
+// Package remote is the client half of the embedded store. It finds the etcd members that run in other nodes and
 // follows them as they change. It also has what clients and members share: the state protocol, and TLS on the gossip
 // port. It must not import the etcd server, which package embedded adds.
 package remote
