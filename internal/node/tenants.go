@@ -31,6 +31,7 @@ import (
 // Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
 // cache locality; see tenant.Site.
 type Tenant struct {
+	middleware  session.Manager     // bound to Sessions and Policy
 	Policy      *sessionhttp.Policy // issues the cookies
 	Limiter     *tenant.Limiter     // nil if unlimited
 	Sessions    sessiondb.Manager   // held by value for cache locality
@@ -175,7 +176,9 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 	}
-	e.offered.fillSlots(e.tenants.defaultTenant, config, nil)
+	made := e.tenants.defaultTenant
+	opaque.Set(&made.middleware, sessionhttp.Binding{DB: &made.Sessions, Policy: made.Policy})
+	e.offered.fillSlots(made, config, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Logger: logger.Named("tenants"),
 		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
@@ -226,6 +229,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
+	opaque.Set(&made.middleware, sessionhttp.Binding{DB: &t.ValueAddr().Sessions, Policy: made.Policy})
 	e.records.Quotas.SetLimits(space, t.Name, config.Quotas())
 	return made
 }
@@ -268,30 +272,21 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			n.tenants.defaultTenant.serve(w, r, next, err)
+			t = n.tenants.defaultTenant
+			failing := new(session.Manager)
+			opaque.Set(failing, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy, TenantErr: err})
+			failing.Serve(w, r, next)
 		case err != nil:
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):
 			defer t.Limiter.Release()
-			t.serve(w, r, next, nil)
+			t.middleware.Serve(w, r, next)
 		}
 	})
 }
 
 // SessionManager returns the public API of the default tenant's sessions.
-func (n *Node) SessionManager() *session.Manager {
-	t := n.tenants.Default()
-	sessions := new(session.Manager)
-	opaque.Set(sessions, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy})
-	return sessions
-}
-
-// serve runs the session middleware. See [sessionhttp.Binding] for tenantErr.
-func (t *Tenant) serve(w http.ResponseWriter, r *http.Request, next http.Handler, tenantErr error) {
-	var sessions session.Manager
-	opaque.Set(&sessions, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy, TenantErr: tenantErr})
-	sessions.Serve(w, r, next)
-}
+func (n *Node) SessionManager() *session.Manager { return &n.tenants.defaultTenant.middleware }
 
 // tenantOf returns the tenant of the request's host. While the store is unavailable, it also sets
 // "Klatch-Degraded: store" on the response.

@@ -22,6 +22,9 @@ type Site[T any] struct {
 	build   func(*Site[T]) T
 }
 
+// ValueAddr returns where the value will be stored, without building it, so that Options.Make can point into it.
+func (s *Site[T]) ValueAddr() *T { return &s.value }
+
 // Value returns the per-tenant value. It is built lazily, because most tenants are rarely used.
 func (s *Site[T]) Value() *T {
 	s.once.Do(func() { s.value = s.build(s) })
