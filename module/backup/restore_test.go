@@ -108,12 +108,12 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 
 func TestRestoreNeedsTheKeyOfTheBackup(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const user = "a-private-name"
+	const cart = "a-private-cart"
 	_, err := secret.File("store.key").Make()
 	noError(t, err)
 	encrypted := map[string]string{"store.key-file": "store.key"}
 	first := start(t, klatch.Config{Store: "sqlite:first/klatch.db", Settings: encrypted})
-	cookies := visit(first.Node, nil, func(s *session.Current) { noError(t, s.Login(t.Context(), user)) })
+	cookies := visit(first.Node, nil, func(s *session.Current) { noError(t, s.Set("cart", cart)) })
 	_, err = first.Run("store", "backup", "klatch.backup")
 	noError(t, err)
 
@@ -124,14 +124,14 @@ func TestRestoreNeedsTheKeyOfTheBackup(t *testing.T) {
 	}
 	_, err = moduletest.Run(t, New(), append(restore, "--store.key-file", "store.key")...)
 	noError(t, err)
-	if file, err := os.ReadFile("second/klatch.db"); err != nil || bytes.Contains(file, []byte(user)) {
+	if file, err := os.ReadFile("second/klatch.db"); err != nil || bytes.Contains(file, []byte(cart)) {
 		t.Errorf("the restored store is missing or has plaintext (%v), want it encrypted", err)
 	}
 	var got string
 	second := start(t, klatch.Config{Store: target, Settings: encrypted})
-	visit(second.Node, cookies, func(s *session.Current) { got = s.User() })
-	if got != user {
-		t.Errorf("user after the restore = %q, want %q", got, user)
+	visit(second.Node, cookies, func(s *session.Current) { got = s.String("cart") })
+	if got != cart {
+		t.Errorf("cart after the restore = %q, want %q", got, cart)
 	}
 }
 

@@ -66,6 +66,8 @@ func serveWithKlatch(flags []string) {
 	for pair := range slices.Chunk(flags, 2) {
 		settings[strings.TrimPrefix(pair[0], "--")] = pair[1]
 	}
+	settings["store.url"] = settings["store"]
+	delete(settings, "store")
 	address := settings["app"]
 	delete(settings, "app")
 	node, err := klatch.Open(klatch.Config{Settings: settings, Servers: server.New(server.Options{})})
