@@ -73,9 +73,6 @@ type Group struct {
 	Settings []Setting
 }
 
-// Groups returns the core's settings by group, in help order.
-func Groups() []Group { return Schema{}.Groups() }
-
 // Settings returns the core's settings in help order.
 func Settings() []Setting { return Schema{}.Settings() }
 

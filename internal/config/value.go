@@ -137,8 +137,6 @@ func Words(field *[]string, accepts string, valid func(text string) bool) Value 
 
 func isText(text string) bool { return text != "" }
 
-func isWord(text string) bool { return text != "" && !strings.ContainsAny(text, " \t\r\n") }
-
 // patterns accepts request patterns.
 func patterns(field *sessionhttp.Patterns) Value {
 	return list(field, "patterns of requests such as /cart/ or POST /order/{id}",
