@@ -31,7 +31,7 @@ func newRollbacks(e *engine, observed *monitor.Store) *rollbacks {
 	r := &rollbacks{engine: e}
 	r.monitor = rollback.New(rollback.Options{
 		Store: e.nodeStore, Tenant: proto.DefaultTenant, Incarnation: e.incarnation, Now: e.now,
-		Paused: observed.Refuses, Handle: r.handle,
+		Paused: observed.Refuses, Heartbeat: observed.Heartbeat, Handle: r.handle,
 	})
 	return r
 }

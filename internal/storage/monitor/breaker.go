@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,9 @@ import (
 const (
 	// checkInterval is how often a closed breaker checks that the store is responding.
 	checkInterval = time.Second
+	// HeartbeatInterval is how often to call [Store.Heartbeat]. It leaves a healthy store time to respond before a
+	// probe is due, so a failing store is probed no later than it would be without heartbeats.
+	HeartbeatInterval = checkInterval * 9 / 10
 	// retryInterval is the probe interval for a failing store, and thus the recovery delay.
 	retryInterval = 250 * time.Millisecond
 	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
@@ -38,6 +42,7 @@ type breaker struct {
 	// lastSuccess is the start time of the last operation that got a response, in Unix nanoseconds. The response time
 	// would be misleading: a store with 5 s of latency may still respond continuously.
 	lastSuccess atomic.Int64
+	heartbeat   atomic.Int64 // start time of the last successful heartbeat, in Unix nanoseconds
 	recovered   atomic.Int64 // when the last fault ended, in Unix nanoseconds
 	failed      chan error   // receives the error of an operation; watch then probes the store
 
@@ -135,14 +140,21 @@ func (b *breaker) watch(ctx context.Context) {
 // probeDue reports whether no operation has succeeded for too long.
 func (b *breaker) probeDue(now time.Time) bool {
 	since := now.UnixNano() - b.lastSuccess.Load()
-	return since >= int64(b.idle) || since >= int64(checkInterval) && b.admission.busy()
+	idle := since >= int64(b.idle) && b.heartbeatLeft(now) == 0
+	return idle || since >= int64(checkInterval) && b.admission.busy()
 }
 
-// await waits for checkInterval or for a failed operation, whose error it returns.
+// heartbeatLeft returns for how much longer the last heartbeat stands in for a probe.
+func (b *breaker) heartbeatLeft(now time.Time) time.Duration {
+	age := time.Duration(now.UnixNano() - b.heartbeat.Load())
+	return max(checkInterval-age.Abs(), 0) // the clock may have been set back
+}
+
+// await waits until the next check is due or for a failed operation, whose error it returns.
 func (b *breaker) await(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
-	case <-time.After(checkInterval):
+	case <-time.After(cmp.Or(b.heartbeatLeft(b.now()), checkInterval)):
 	case err := <-b.failed:
 		return err
 	}

@@ -21,8 +21,8 @@ import (
 const (
 	// slow is the latency at which an operation triggers a trial, and at which a probe can count against this node.
 	slow = 500 * time.Millisecond
-	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds checkInterval, so the
-	// circuit breaker's probes suffice on an idle node.
+	// maxUnproven is how long a node may go without a fast write before it probes. It exceeds checkInterval, so
+	// heartbeats or the circuit breaker's probes suffice on an idle node.
 	maxUnproven = checkInterval + outlier.Interval
 	// trialTime is how long a node keeps probing after a slow or failed operation, or after a peer's request.
 	trialTime = 3 * time.Second

@@ -109,6 +109,16 @@ func (n *simNode) cross(op *fake.Op) (err error) {
 	return op.Apply()
 }
 
+// beat sends heartbeats until ctx is done.
+func (n *simNode) beat(ctx context.Context) {
+	for clock.Sleep(ctx, HeartbeatInterval) == nil {
+		began := time.Now()
+		if n.observed.probeWrite(ctx, n.observed.opts.Probe) == nil {
+			n.observed.Heartbeat(began)
+		}
+	}
+}
+
 func (n *simNode) Names() (names []string) {
 	for i, peer := range n.all {
 		if peer != n {
@@ -148,6 +158,7 @@ func simulate(
 		defer cancel()
 		for _, n := range nodes {
 			running.Go(func() { n.observed.Compare(ctx, n) })
+			running.Go(func() { n.beat(ctx) })
 			time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
 		}
 		value := make([]byte, 2<<10)
@@ -311,10 +322,40 @@ func TestCompareIgnoresLatencyWhileShortOfCPU(t *testing.T) {
 
 func TestCompareAddsNoWritesWhileHealthy(t *testing.T) {
 	simulate(t, 1, 3, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+		time.Sleep(checkInterval) // for the first heartbeat
 		before := nodes[0].link.Calls(fake.Put)
 		time.Sleep(time.Minute)
-		if got, want := nodes[0].link.Calls(fake.Put)-before, int64(61*probeWidth); got > want {
-			t.Errorf("writes in a minute = %d, want at most the %d of the circuit breaker", got, want)
+		if got, want := nodes[0].link.Calls(fake.Put)-before, int64(time.Minute/HeartbeatInterval+1); got > want {
+			t.Errorf("writes in a minute = %d, want at most the %d heartbeats", got, want)
+		}
+	})
+}
+
+// shardedLink is a link to a store with several servers.
+type shardedLink struct{ *fake.Store }
+
+func (shardedLink) Writable(proto.Key) error  { return nil }
+func (shardedLink) Diagnose() store.Diagnosis { return store.Diagnosis{} }
+
+func TestCompareMarksAnIdleNodeThatCannotReachOneShard(t *testing.T) {
+	simulate(t, 1, 2, func(t *testing.T, peers []*simNode, _ func(*simNode, time.Duration)) {
+		n := newSimNode(peers[0].link.Store, peers, nil)
+		n.observed = New(Options{Store: shardedLink{n.link}, Probe: key, Problems: health.New(zap.NewNop())})
+		defer n.observed.Close()
+		go n.observed.Compare(t.Context(), n)
+		go n.beat(t.Context())
+		time.Sleep(2 * time.Second)
+		n.link.Inject(fake.Get|fake.Put, func(op *fake.Op) error {
+			if strings.ContainsAny(op.Key.ID[len(op.Key.ID)-1:], "0369") { // not the shard of the heartbeat
+				return errors.Join(store.ErrUnavailable, store.ErrPartial)
+			}
+			return n.cross(op)
+		})
+		if !during(5*time.Second, func() bool { return n.observed.writes.check(verbPut) == nil }) {
+			t.Error("the circuit breaker is open, want it closed")
+		}
+		if !n.degraded() {
+			t.Error("the node is ready, want it degraded")
 		}
 	})
 }

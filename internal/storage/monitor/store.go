@@ -1,6 +1,7 @@
 // Package monitor wraps a store with metrics, health probes, a circuit breaker and admission control.
 //
-// It judges the store by the operations of the node, and by small probe records that it writes and reads back.
+// It judges the store by the operations of the node and by its heartbeat. If they fail or are overdue, it writes small
+// probe records and reads them back.
 // [Store.Compare] detects gray failures: a store that works worse for this node than for its peers.
 package monitor
 
@@ -90,6 +91,20 @@ func New(opts Options) *Store {
 func (s *Store) Close() {
 	s.stop()
 	s.watching.Wait()
+}
+
+// Heartbeat records that the caller has read its periodic record from the wrapped store, and then rewritten it with
+// relaxed durability, beginning at the given time. While that happens every [HeartbeatInterval], neither the circuit
+// breakers nor [Store.Compare] send probes of their own.
+//
+// A sharded store is still probed, because one record tests only one of its servers.
+func (s *Store) Heartbeat(began time.Time) {
+	if _, sharded := s.opts.Store.(store.Sharded); sharded {
+		return
+	}
+	s.reads.heartbeat.Store(began.UnixNano())
+	s.writes.heartbeat.Store(began.UnixNano())
+	s.trial.observe(true, began, s.opts.Now(), false)
 }
 
 // Down reports whether the store is unavailable or has not responded yet.

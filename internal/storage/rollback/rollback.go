@@ -17,13 +17,16 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
 
 const (
 	// interval is the check interval. Detection takes one interval, and notification another.
-	interval = time.Second
+	interval = monitor.HeartbeatInterval
+	// timeout bounds each read, and the writes of a check.
+	timeout = time.Second
 	// markerTTL is how long a marker outlives its node. After a longer outage, a rollback cannot be proven.
 	markerTTL = 24 * time.Hour
 )
@@ -38,6 +41,9 @@ type Options struct {
 	Paused func() bool
 	// Handle is called for each event, never concurrently. It must not block or call the Monitor.
 	Handle func(Event)
+	// Heartbeat is called after each acknowledged marker, which doubles as the health probe of the store. See
+	// [monitor.Store.Heartbeat].
+	Heartbeat func(began time.Time)
 }
 
 // Event is a failover or a rollback.
@@ -126,7 +132,7 @@ func (m *Monitor) check(ctx context.Context) {
 	m.acknowledged = min(m.acknowledged, count)
 	known := m.merge(stored, failedOver, lost)
 
-	ctx, cancel := context.WithTimeout(ctx, interval)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if known != stored {
 		value := fmt.Appendf(nil, noticeFormat, known.failover, known.loss)
@@ -134,16 +140,17 @@ func (m *Monitor) check(ctx context.Context) {
 		opts := store.PutOptions{CAS: shared.CAS, TTL: store.Forever, Durability: store.Relaxed}
 		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, opts)
 	}
-	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as the least durable write.
-	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Volatile}
+	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as a client's update.
+	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Relaxed}
 	if _, err := m.opts.Store.Put(ctx, m.markerKey, strconv.AppendUint(nil, count+1, 10), opts); err == nil {
 		m.acknowledged, m.written = count+1, began
+		m.opts.Heartbeat(began)
 	}
 }
 
 // read returns a record. Missing and corrupt records are empty, and a missing one has the CAS store.Absent.
 func (m *Monitor) read(ctx context.Context, key proto.Key) (store.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, interval)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	record, err := m.opts.Store.Get(ctx, key)
 	if errors.Is(err, store.ErrNotFound) {

@@ -9,7 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
+	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
 )
@@ -48,7 +53,8 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 			join := func() {
 				n := &flaky{Store: fake.NewStore(shared), random: rand.New(rand.NewPCG(seed, 1))}
 				m := New(Options{Store: n, Tenant: "t", Incarnation: random.Uint64(), Now: time.Now,
-					Paused: func() bool { return false }, Handle: func(e Event) {
+					Heartbeat: func(time.Time) {},
+					Paused:    func() bool { return false }, Handle: func(e Event) {
 						if e.Lost.IsZero() {
 							n.failedOver.Add(1)
 						} else if !e.Past {
@@ -91,6 +97,44 @@ func TestMonitorNotifiesAllNodes(t *testing.T) {
 							seed, step, i, lost, failedOver, wantLost, wantFailedOver)
 					}
 				}
+			}
+		})
+	}
+}
+
+func TestMarkerIsTheOnlyProbeOfAHealthyStore(t *testing.T) {
+	// The fault begins at each phase of the heartbeat.
+	for offset := time.Duration(0); offset < interval; offset += 50 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			conn := fake.NewStore(memory.New(memory.Options{}))
+			problems := health.New(zap.NewNop())
+			observed := monitor.New(monitor.Options{Store: conn, Probe: proto.NodeKey("t", "#p"), Problems: problems})
+			defer observed.Close()
+			m := New(Options{
+				Store: conn, Tenant: "t", Now: time.Now, Paused: observed.Refuses, Heartbeat: observed.Heartbeat,
+				Handle: func(e Event) { t.Errorf("got the event %v, want none", e) },
+			})
+			time.Sleep(time.Second / 3)
+			go m.Run(t.Context())
+			time.Sleep(offset)
+			synctest.Wait()
+
+			const beats = 20
+			before := conn.Calls(fake.Put)
+			time.Sleep(beats * interval)
+			synctest.Wait()
+			if got := conn.Calls(fake.Put) - before; got != beats {
+				t.Errorf("got %d writes, want only the %d markers", got, beats)
+			}
+
+			conn.Inject(fake.Put, func(op *fake.Op) error {
+				<-op.Context.Done()
+				return store.ErrAmbiguous
+			})
+			time.Sleep(3*time.Second - offset) // one check and one probe timeout after the last marker
+			synctest.Wait()
+			if !problems.Has(health.StoreReadOnly) {
+				t.Errorf("offset %v: problems = %v, want store-read-only", offset, problems.Now())
 			}
 		})
 	}
