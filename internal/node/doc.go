@@ -4,7 +4,7 @@
 // [Start] proceeds in this order. If a step fails, it undoes the earlier ones.
 //
 //  1. Validate the configuration, and let the servers bind their addresses.
-//  2. Open the store, and load or create the cluster secret (store.go, clustersecret.go).
+//  2. Open and identify the store, and load or create the cluster secret (storage.go, clustersecret.go).
 //  3. Start the services, join the cluster, and register the node in the store (engine.go).
 //  4. Let the servers accept requests. The node becomes ready in the background.
 //
