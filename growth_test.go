@@ -109,7 +109,9 @@ var uses = map[string]use{
 	"Current.String Current.Int Current.Bool Current.Time Current.Has": perKey(func(s *session.Current, key string) {
 		_, _, _, _, _ = s.String(key), s.Int(key), s.Bool(key), s.Time(key), s.Has(key)
 	}),
-	"Node.Middleware Current.Set Current.Save": perKey(func(s *session.Current, key string) { _ = s.Set(key, 2) }),
+	"Node.Middleware Manager.Serve Current.Set Current.Save": perKey(func(s *session.Current, key string) {
+		_ = s.Set(key, 2)
+	}),
 
 	"Current.Delete": perKey(func(s *session.Current, key string) { s.Delete(key) }),
 	"Current.Add":    perKey(func(s *session.Current, key string) { s.Add(key, s.Add("sum", 1)) }),
