@@ -98,7 +98,7 @@ spec:
         app.kubernetes.io/instance: klatch
         app.kubernetes.io/version: "dev"
       annotations:
-        checksum/settings: 2480fac9be2b6682eade2483ce07a48fbdcb3803c1383a5bdff1125bafd7ea17
+        checksum/settings: 560116a1e818551dd520320d26d86844a7072c43435c044f35df13e16dbc5e8a
     spec:
       automountServiceAccountToken: false
       securityContext:
