@@ -75,7 +75,7 @@ func TestExemptLockCannotBecomeASession(t *testing.T) {
 		c, meter := withQuota(t, quota.NoEviction)
 		meter.SetLimits("t", "t", quota.Limits{Sessions: 500})
 		full := "-OOM command not allowed when used memory > 'maxmemory': " +
-			"the tenant is over its quota for redis.sessions: delete some data, or raise quota.sessions"
+			"the tenant is over its quota for redis-sessions: delete some data, or raise quota.sessions"
 		for i := range 5 {
 			c.expect(fmt.Sprintf("set sess:%d x nx ex 60", i), "+OK")
 			synctest.Wait()
