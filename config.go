@@ -19,6 +19,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/node"
+	"klatch/internal/sessiondb"
 )
 
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.
@@ -172,7 +173,7 @@ func durationText(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
-	return config.FormatLifetime(d)
+	return sessiondb.FormatLifetime(d)
 }
 
 // splitUser extracts the credentials from a store URL, since the node takes them separately. A malformed URL is

@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/config"
+	"klatch/internal/setting"
 )
 
 func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {
-	settings := map[string]config.Setting{}
+	settings := map[string]setting.Setting{}
 	for _, s := range schema().Settings() {
 		settings[s.Flag()] = s
 	}

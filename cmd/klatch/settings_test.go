@@ -13,6 +13,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/membership/drift"
+	"klatch/internal/setting"
 )
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update
@@ -193,7 +194,7 @@ func TestEverySettingThatMustAgreeIsCompared(t *testing.T) {
 
 // withOtherValue adds a valid value of s other than its default to texts, and parses them. It tries common values and
 // the words of the help.
-func withOtherValue(t *testing.T, s config.Setting, texts map[string]string) *config.Config {
+func withOtherValue(t *testing.T, s setting.Setting, texts map[string]string) *config.Config {
 	t.Helper()
 	for word := range strings.FieldsSeq("2h 2MiB 2 true /a " + s.Help) {
 		texts[s.Key] = strings.TrimRight(word, ",")

@@ -13,7 +13,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/config"
+	"klatch/internal/setting"
 )
 
 func newTenant() *cobra.Command {
@@ -176,7 +176,7 @@ func writeTenant(w io.Writer, t admin.Tenant) {
 func tenantSettings(t admin.Tenant, separator string) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.Settings)) {
 		value := t.Settings[key]
-		if slices.ContainsFunc(schema().Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML }) {
+		if slices.ContainsFunc(schema().Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML }) {
 			value = "(a document; see -o json)"
 		}
 		list = append(list, key+separator+value)

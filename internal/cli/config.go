@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/config"
+	"klatch/internal/setting"
 )
 
 const (
@@ -153,7 +154,7 @@ func readFile(schema config.Schema, path string) (map[string]string, error) {
 
 // flatten adds the settings under n to texts and their line numbers to lines, joining nested keys with dots.
 func flatten(schema config.Schema, n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
-	nested := slices.ContainsFunc(schema.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsYAML })
+	nested := slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML })
 	if n.Kind == yaml.MappingNode && len(n.Content) > 0 && !nested {
 		for i := 0; i < len(n.Content); i += 2 {
 			if err := flatten(schema, n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,

@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/config"
+	"klatch/internal/setting"
 )
 
 // settingFlag holds a setting's raw value. Validation is deferred to config.Parse, so that one error can list all
 // invalid settings.
 type settingFlag struct {
-	setting config.Setting
+	setting setting.Setting
 	text    string
 	given   []string // the text of each occurrence
 }
@@ -41,7 +42,7 @@ func (f *settingFlag) Type() string {
 }
 
 // addSettings adds a flag for each setting. A flag with a short name also accepts the full one.
-func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
+func addSettings(flags *pflag.FlagSet, settings []setting.Setting) {
 	short := map[string]string{} // by key
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(short[name], name))
@@ -60,7 +61,7 @@ func addSettings(flags *pflag.FlagSet, settings []config.Setting) {
 
 // AddSomeSettings adds flags for the given settings of the core.
 func AddSomeSettings(cmd *cobra.Command, keys ...string) {
-	addSettings(cmd.Flags(), slices.DeleteFunc(config.Settings(), func(s config.Setting) bool {
+	addSettings(cmd.Flags(), slices.DeleteFunc(config.Settings(), func(s setting.Setting) bool {
 		return !slices.Contains(keys, s.Key)
 	}))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/config"
+	"klatch/internal/setting"
 )
 
 // A value that is given twice is never dropped silently: lists accumulate, and for anything else a different value is
@@ -71,7 +72,7 @@ func differ(texts []string) bool {
 
 // isListSetting reports whether key is a setting that takes a list.
 func isListSetting(schema config.Schema, key string) bool {
-	return slices.ContainsFunc(schema.Settings(), func(s config.Setting) bool { return s.Key == key && s.IsList })
+	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsList })
 }
 
 // joinLists concatenates two comma-separated lists, either of which may be empty.

@@ -139,7 +139,7 @@ func (l *problemList) addf(format string, args ...any) { *l = append(*l, fmt.Err
 func (c *Config) Problems() []error {
 	var all problemList
 	for _, s := range c.settings() {
-		if err := s.check(); err != nil {
+		if err := s.Check(); err != nil {
 			all.addf("--%s %w", s.Flag(), err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 
+	"klatch/internal/setting"
 	"klatch/store"
 )
 
@@ -12,14 +13,14 @@ import (
 const AutoGossip = "auto"
 
 // gossipAddress accepts a listen address, [AutoGossip], or "off", which is stored as "".
-func gossipAddress(field *string) Value {
-	return ValueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
+func gossipAddress(field *string) setting.Value {
+	return setting.ValueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
 		func(text string) (string, error) {
 			if text == "off" {
 				text = ""
 			}
 			return text, nil
-		}, func(text string) bool { return text == AutoGossip || isListenAddress(text) })
+		}, func(text string) bool { return text == AutoGossip || setting.IsAddress(text) })
 }
 
 // StoreServers returns the hosts of a network store, and nil for any other store.

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"klatch/internal/platform"
+	"klatch/internal/setting"
 )
 
 // minMemory is the lowest value of the memory setting.
@@ -22,10 +23,10 @@ const (
 const timerBytes = 400
 
 // memory accepts a size, or an empty value for [defaultMemory].
-func memory(field *uint64) Value {
-	v := Size(field, minMemory, Unbounded)
-	set := v.set
-	v.set = func(text string) error {
+func memory(field *uint64) setting.Value {
+	v := setting.Size(field, minMemory, setting.Unbounded)
+	set := v.Set
+	v.Set = func(text string) error {
 		if text != "" {
 			return set(text)
 		}

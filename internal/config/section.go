@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 )
 
 // Section holds the settings of a module. It is a pointer to a struct, and may also implement [Deriver], [Checker],
 // [TenantChecker], [Listening] and [Limiting]. Each tenant gets a shallow copy of it.
 type Section interface {
 	// Groups declares the settings, with values that point into the receiver.
-	Groups() []Group
+	Groups() []setting.Group
 }
 
 // Deriver is a [Section] with defaults that depend on other settings, such as a share of Config.Memory.
@@ -59,10 +60,10 @@ func (c *Config) Quotas() quota.Limits {
 type Schema []Section
 
 // Groups returns all settings by group, in help order.
-func (s Schema) Groups() []Group { return (&Config{sections: cloneSections(s)}).groups() }
+func (s Schema) Groups() []setting.Group { return (&Config{sections: cloneSections(s)}).groups() }
 
 // Settings returns all settings in help order.
-func (s Schema) Settings() []Setting { return (&Config{sections: cloneSections(s)}).settings() }
+func (s Schema) Settings() []setting.Setting { return (&Config{sections: cloneSections(s)}).settings() }
 
 // Of returns the section of type *S, or nil if the schema of c has none. Plain copies of c share it.
 func Of[S any](c *Config) *S {
@@ -97,7 +98,7 @@ func cloneSections(sections []Section) (clones []Section) {
 	return clones
 }
 
-func (c *Config) groups() []Group {
+func (c *Config) groups() []setting.Group {
 	groups := c.coreGroups()
 	for _, section := range c.sections {
 		groups = append(groups, section.Groups()...)
@@ -105,7 +106,7 @@ func (c *Config) groups() []Group {
 	return groups
 }
 
-func (c *Config) settings() (all []Setting) {
+func (c *Config) settings() (all []setting.Setting) {
 	for _, g := range c.groups() {
 		all = append(all, g.Settings...)
 	}
@@ -113,8 +114,8 @@ func (c *Config) settings() (all []Setting) {
 }
 
 // isForeign reports whether key is outside all groups of settings, as the keys of an absent module are.
-func isForeign(settings []Setting, key string) bool {
-	return !slices.ContainsFunc(settings, func(s Setting) bool { return groupOf(s.Key) == groupOf(key) })
+func isForeign(settings []setting.Setting, key string) bool {
+	return !slices.ContainsFunc(settings, func(s setting.Setting) bool { return groupOf(s.Key) == groupOf(key) })
 }
 
 // groupOf returns the part of key before the dot, or all of it.

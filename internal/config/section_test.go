@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"klatch/internal/setting"
 )
 
 // mail is the section of an imaginary module.
@@ -16,12 +18,13 @@ type mail struct {
 
 var withMail = Schema{nil, new(mail)}
 
-func (m *mail) Groups() []Group {
-	return []Group{{"Mail", []Setting{
-		{Key: "mail.listen", Short: "mail", Value: Address(&m.Listen)},
-		{Key: "mail.from", Needs: []string{"mail.listen"}, PerTenant: true, MustAgree: true, Value: Text(&m.From)},
-		{Key: "mail.to", PerTenant: true, NotInherited: true, Value: Text(&m.To)},
-		{Key: "mail.buffer", Default: "0", Value: Size(&m.Buffer, 0, Unbounded)},
+func (m *mail) Groups() []setting.Group {
+	return []setting.Group{{Title: "Mail", Settings: []setting.Setting{
+		{Key: "mail.listen", Short: "mail", Value: setting.Address(&m.Listen)},
+		{Key: "mail.from", Needs: []string{"mail.listen"}, PerTenant: true, MustAgree: true,
+			Value: setting.Text(&m.From)},
+		{Key: "mail.to", PerTenant: true, NotInherited: true, Value: setting.Text(&m.To)},
+		{Key: "mail.buffer", Default: "0", Value: setting.Size(&m.Buffer, 0, setting.Unbounded)},
 	}}}
 }
 

@@ -1,80 +1,18 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"klatch/internal/setting"
 	"klatch/proto"
 )
 
-// Setting describes one node setting. Each is declared once, in settings.go or a module's [Section]; flags,
-// environment variables, the configuration file, tenant overrides, validation and docs/reference/settings.md are all
-// derived from that declaration.
-type Setting struct {
-	Key     string // NAME or GROUP.NAME; no key is also a group, so that YAML can nest all of them
-	Short   string // a short name for the flag and the environment variable, such as store for store.url; optional
-	Default string
-	Help    string // one line; the `backquoted` word names the value
-
-	Needs        []string // the setting is rejected unless one of these keys is also set
-	PerTenant    bool     // tenants may override it at run time
-	NotInherited bool     // the node's value applies only to the default tenant
-	MustAgree    bool     // status reports nodes that have different values
-	Reloaded     bool     // names files that are reloaded when they change
-
-	Value
-}
-
-// Flag returns the name of the setting's flag in help and error messages, without the dashes.
-func (s Setting) Flag() string { return cmp.Or(s.Short, s.Key) }
-
-// Value parses and validates a setting and stores it in a [Config] field.
-type Value struct {
-	Bounds   string // the valid range, if any
-	IsList   bool   // a comma-separated list
-	IsSwitch bool   // a boolean
-	IsYAML   bool   // a YAML document, which the configuration file contains as a nested value
-
-	set    func(text string) error // parses text into the field; no effect on error
-	check  func() error            // validates the field's current value
-	format func() string           // returns the canonical text of the field's current value, if it is a scalar
-}
-
-// clean trims whitespace from text, or from each element if it is a list.
-func (v Value) clean(text string) string {
-	if v.IsYAML && strings.TrimSpace(text) != "" {
-		return text // the first line's indentation is significant
-	}
-	if !v.IsList {
-		return strings.TrimSpace(text)
-	}
-	values := strings.Split(text, ",")
-	for i := range values {
-		values[i] = strings.TrimSpace(values[i])
-	}
-	return strings.Join(values, ",")
-}
-
-// Text returns the setting's raw value in texts without surrounding whitespace, or its default if texts lacks the key.
-func (s Setting) Text(texts map[string]string) string {
-	if text, given := texts[s.Key]; given {
-		return s.clean(text)
-	}
-	return s.Default
-}
-
-// Group is a section of the help.
-type Group struct {
-	Title    string
-	Settings []Setting
-}
-
 // Settings returns the core's settings in help order.
-func Settings() []Setting { return Schema{}.Settings() }
+func Settings() []setting.Setting { return Schema{}.Settings() }
 
 // Default returns the default configuration of a node without modules.
 func Default() Config { return Schema{}.Default() }
@@ -100,7 +38,7 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 	config := Config{sections: cloneSections(s), given: map[string]string{}}
 	settings, on := config.settings(), map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
-		if !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
+		if !slices.ContainsFunc(settings, func(s setting.Setting) bool { return s.Key == key }) {
 			problems = append(problems, unknownSetting(settings, key))
 		}
 	}
@@ -110,9 +48,9 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 		if _, given := texts[s.Key]; given && (s.PerTenant || s.MustAgree) {
 			config.given[s.Key] = text
 		}
-		if err := s.set(text); err != nil {
+		if err := s.Set(text); err != nil {
 			problems.addf("--%s %w", s.Flag(), err)
-			_ = s.set(s.Default) // the checks below need a value
+			_ = s.Set(s.Default) // the checks below need a value
 		}
 	}
 	config.divideMemory()
@@ -144,8 +82,8 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 }
 
 // unknownSetting returns the error for a key that is not among settings.
-func unknownSetting(settings []Setting, key string) error {
-	if i := slices.IndexFunc(settings, func(s Setting) bool { return s.Flag() == key }); i >= 0 {
+func unknownSetting(settings []setting.Setting, key string) error {
+	if i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Flag() == key }); i >= 0 {
 		return fmt.Errorf("%q is a group of settings: use %q", key, settings[i].Key)
 	}
 	if isForeign(settings, key) {
@@ -156,10 +94,10 @@ func unknownSetting(settings []Setting, key string) error {
 }
 
 // flagsOf lists the flags of the settings with the given keys as alternatives.
-func flagsOf(settings []Setting, keys []string) string {
+func flagsOf(settings []setting.Setting, keys []string) string {
 	var flags []string
 	for _, key := range keys {
-		i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key })
+		i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Key == key })
 		flags = append(flags, "--"+settings[i].Flag())
 	}
 	return strings.Join(flags, " or ")
@@ -194,14 +132,14 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 	var problems problemList
 	for _, s := range settings {
 		if s.NotInherited {
-			_ = s.set(s.Default) // defaults are valid
+			_ = s.Set(s.Default) // defaults are valid
 		}
 		text, given := rest[s.Key]
 		if !given || !s.PerTenant {
 			continue
 		}
 		delete(rest, s.Key)
-		if err := s.set(s.clean(text)); err != nil {
+		if err := s.Set(s.Clean(text)); err != nil {
 			problems.addf("%s %w", s.Key, err)
 		}
 	}
@@ -251,7 +189,7 @@ func (c *Config) ClusterWide() map[string]string {
 		case s.IsList || s.IsYAML:
 			values[s.Key] = s.Text(c.given)
 		default:
-			values[s.Key] = s.format() // so that 60m equals 1h
+			values[s.Key] = s.Format() // so that 60m equals 1h
 		}
 	}
 	return values
@@ -278,7 +216,7 @@ func (c *Config) Explain(t *proto.Tenant) (all []Effective) {
 		if text, given := c.given[s.Key]; given && (t == nil || !s.NotInherited) {
 			found.Value, found.Source = text, "node "+c.Name
 		}
-		if text, given := overrides[s.Key]; given && s.set(s.clean(text)) == nil {
+		if text, given := overrides[s.Key]; given && s.Set(s.Clean(text)) == nil {
 			found.Value, found.Source = text, "the tenant"
 		}
 		all = append(all, found)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,62 +11,63 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/record"
-	"klatch/internal/sessiondb"
 	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 	"klatch/internal/tenant"
 )
 
 const defaultHTTPPort = "7070"
 
 // coreGroups declares the core's settings. To add one, add a field to [Config] and an entry here, and run
-// go generate ./cmd/klatch.
-func (c *Config) coreGroups() []Group {
+// go generate ./cmd/klatch. Package sessiondb declares its own.
+func (c *Config) coreGroups() []setting.Group {
 	const year = 365 * 24 * time.Hour
 	sessions, cookie := &c.Session, &c.Cookie
-	return []Group{
-		{"Node", []Setting{
+	return []setting.Group{
+		{Title: "Node", Settings: []setting.Setting{
 			{Key: "name", Value: nodeName(&c.Name),
 				Help: "`name` of this node, unique in the cluster (default: the host name; if gossip is auto, " +
 					"followed by the HTTP port unless that is 7070)"},
-			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: Address(&c.HTTP),
+			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: setting.Address(&c.HTTP),
 				Help: "listen `address` of the application API"},
-			{Key: "admin", Default: "127.0.0.1:7071", Value: Address(&c.Admin),
+			{Key: "admin", Default: "127.0.0.1:7071", Value: setting.Address(&c.Admin),
 				Help: "listen `address` of the admin API, the console and the metrics"},
-			{Key: "app", Value: Address(&c.App),
+			{Key: "app", Value: setting.Address(&c.App),
 				Help: "listen `address` of the test application (default: none)"},
 			{Key: "memory", Value: memory(&c.Memory),
 				Help: "memory of this node in `bytes`, from which all caches and buffers are sized (default: 75 % of " +
 					"the cgroup limit, or else half of the machine's memory)"},
-			{Key: "drain-grace", Default: "3s", Value: Duration(&c.DrainGrace, 0, 10*time.Minute),
+			{Key: "drain-grace", Default: "3s", Value: setting.Duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
-			{Key: "log.level", Default: "info", Value: Choice(&c.LogLevel, map[string]zapcore.Level{
+			{Key: "log.level", Default: "info", Value: setting.Choice(&c.LogLevel, map[string]zapcore.Level{
 				"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel,
 				"error": zapcore.ErrorLevel}),
 				Help: "minimum log `level`: debug, info, warn or error"},
 			{Key: "log.format", Default: "console",
-				Value: Choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
+				Value: setting.Choice(&c.LogFormat, map[string]string{"console": "console", "json": "json"}),
 				Help:  "log `format`: console or json"},
 			{Key: "log.access", Default: "none",
-				Value: Choice(&c.AccessLog, map[string]string{"none": "none", "combined": "combined", "json": "json"}),
+				Value: setting.Choice(&c.AccessLog, map[string]string{
+					"none": "none", "combined": "combined", "json": "json"}),
 				Help: "`format` of the access log on standard output: " +
 					"combined (as in Apache and nginx), json or none"},
 		}},
-		{"Cluster and store", []Setting{
-			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: Text(&c.Store),
+		{Title: "Cluster and store", Settings: []setting.Setting{
+			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: setting.Text(&c.Store),
 				Help: "store `URL`, the same on all nodes: sqlite:PATH (one machine), cluster:DIR (embedded in the " +
 					"nodes), postgres://HOST,…/DATABASE, etcd://HOST,… (etcds:// for TLS), " +
 					"couchbase://HOST,…/BUCKET (couchbases:// for TLS), or memory: (for tests)"},
-			{Key: "store.user", Value: Text(&c.StoreUser),
+			{Key: "store.user", Value: setting.Text(&c.StoreUser),
 				Help: "store `user`. The password comes from KLATCH_STORE_PASSWORD or --store.password-file, never " +
 					"from the URL"},
-			{Key: "store.password-file", Value: Text(&c.StorePasswordFile),
+			{Key: "store.password-file", Value: setting.Text(&c.StorePasswordFile),
 				Help: "`file` containing the store password"},
-			{Key: "store.key-file", Value: Text(&c.StoreKeyFile),
+			{Key: "store.key-file", Value: setting.Text(&c.StoreKeyFile),
 				Help: "`file` containing the keys for encryption at rest. The first key encrypts; all keys decrypt"},
-			{Key: "store.min-free", Default: "0", Value: Size(&c.StoreMinFree, 0, Unbounded),
+			{Key: "store.min-free", Default: "0", Value: setting.Size(&c.StoreMinFree, 0, setting.Unbounded),
 				Help: "warn in /readyz and the log when free space on the SQLite volume drops below this many " +
 					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
-			{Key: "store.voters", Default: "5", Value: ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
+			{Key: "store.voters", Default: "5", Value: setting.ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
 				Help: "maximum `number` of Raft voters in the embedded store (1, 3 or 5). The same number of " +
 					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
@@ -77,142 +79,107 @@ func (c *Config) coreGroups() []Group {
 				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
 					"--gossip)"},
 			{Key: "join", Needs: []string{"gossip"},
-				Value: ListOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
+				Value: setting.ListOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
 					"or their gossip addresses as host:port", cluster.SeedAddress),
 				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
 					"web1:7900. Not needed with PostgreSQL, etcd or Couchbase"},
-			{Key: "cluster", Default: "klatch", Value: ValueOf(&c.Cluster, "a name", asIs, isText),
+			{Key: "cluster", Default: "klatch", Value: setting.ValidText(&c.Cluster, "a name", isText),
 				Help: "cluster `name`. Nodes of other clusters are rejected"},
-			{Key: "secret-file", Value: Text(&c.SecretFile),
+			{Key: "secret-file", Value: setting.Text(&c.SecretFile),
 				Help: "`file` containing the cluster secret, the same on all nodes; the first node creates it " +
 					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
 					"themselves)"},
 		}},
-		{"Security", []Setting{
-			{Key: "tls.cert", Reloaded: true, Value: Words(&c.TLSCert, "paths of files", isText),
+		{Title: "Security", Settings: []setting.Setting{
+			{Key: "tls.cert", Reloaded: true, Value: setting.Words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},
-			{Key: "tls.key", Reloaded: true, Value: Words(&c.TLSKey, "paths of files", isText),
+			{Key: "tls.key", Reloaded: true, Value: setting.Words(&c.TLSKey, "paths of files", isText),
 				Help: "PEM private key `files`, in the order of the certificates"},
-			{Key: "api-tokens", Reloaded: true, Value: Text(&c.APITokens),
+			{Key: "api-tokens", Reloaded: true, Value: setting.Text(&c.APITokens),
 				Help: "token `file` with one line per API client; see klatch token new"},
-			{Key: "tls.client-ca", Reloaded: true, Value: Text(&c.TLSClientCA),
+			{Key: "tls.client-ca", Reloaded: true, Value: setting.Text(&c.TLSClientCA),
 				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
 			{Key: "insecure",
-				Value: Words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
+				Value: setting.Words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
 					func(what string) bool { return InsecureRisk(what) != "" }),
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
-		{"Sessions", []Setting{
-			{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Value: lifetime(&sessions.Idle),
-				Help: "idle `timeout` of a session, or never"},
-			{Key: "session.first-idle", Default: "24h", PerTenant: true, MustAgree: true,
-				Value: lifetime(&sessions.FirstIdle),
-				Help: "cap on the idle `timeout` until the client's second request, so that crawler sessions expire; " +
-					"at most 10m while the store or quota.sessions is 70 % full, unless never"},
-			{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
-				Value: lifetime(&sessions.Absolute),
-				Help:  "absolute `timeout` of a session, regardless of activity, or never"},
-			{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
-				Value: Size(&sessions.MaxBytes, 1<<10, 16<<20),
-				Help:  "maximum size of a session in `bytes`"},
-			{Key: "session.per-user", Default: "1000", PerTenant: true, MustAgree: true,
-				Value: Number(&sessions.MaxSessions, 1, 10_000),
-				Help:  "maximum `number` of sessions per user"},
-			{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.OverLimit, map[string]sessiondb.OverLimit{
-					"drop-oldest": sessiondb.DropOldest, "refuse": sessiondb.Refuse}),
-				Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
-					"refuse fails the login"},
+		{Title: "Sessions", Settings: slices.Concat(sessions.Table(), []setting.Setting{
 			{Key: "session.consistency", Default: "session", PerTenant: true,
-				Value: Choice(&sessions.Consistency, map[string]record.Level{
+				Value: setting.Choice(&sessions.Consistency, map[string]record.Level{
 					"local": record.Local, "session": record.Session, "latest": record.Latest}),
 				Help: "default consistency `level` of reads: local, session or latest"},
-			{Key: "session.write-behind", Default: "false", PerTenant: true, MustAgree: true,
-				Value: Bool(&sessions.WriteBehind),
-				Help:  "acknowledge session writes before the store has them; a crash may lose them"},
-			{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.Conflict, map[string]sessiondb.Conflict{
-					"merge": sessiondb.Merge, "strict": sessiondb.Strict}),
-				Help: "`policy` for concurrent writes to one attribute: merge (the last write wins) or strict (the " +
-					"second write fails)"},
-			{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.Locking, map[string]sessiondb.Locking{
-					"optimistic": sessiondb.Optimistic, "exclusive": sessiondb.Exclusive}),
-				Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
-					"(serialized)"},
 			{Key: "session.exclusive", PerTenant: true, MustAgree: true, Value: patterns(&sessions.Exclusive),
 				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST /order/{id}"},
 			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
-			{Key: "session.lock-wait", Default: "5s", PerTenant: true,
-				Value: Duration(&sessions.LeaseWait, 0, sessiondb.MaxLeaseWait),
-				Help:  "maximum `time` that a request waits for a session lock"},
-			{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true,
-				Value: Choice(&sessions.Sticky, map[string]bool{
-					"non-sticky": false, "sticky": true}),
-				Help: "load balancing `mode`: non-sticky (any node) or sticky (session affinity)"},
-			{Key: "cookie.name", Default: "klatch", PerTenant: true, MustAgree: true, Value: Text(&cookie.CookieName),
-				Help: "session cookie `name`"},
+			{Key: "cookie.name", Default: "klatch", PerTenant: true, MustAgree: true,
+				Value: setting.Text(&cookie.CookieName),
+				Help:  "session cookie `name`"},
 			{Key: "cookie.path", Default: "/", PerTenant: true, MustAgree: true,
-				Value: ValueOf(&cookie.Path, "a path that begins with /", asIs, func(path string) bool {
+				Value: setting.ValidText(&cookie.Path, "a path that begins with /", func(path string) bool {
 					return strings.HasPrefix(path, "/")
 				}),
 				Help: "session cookie `path`"},
-			{Key: "cookie.domain", PerTenant: true, MustAgree: true, Value: Text(&cookie.Domain),
+			{Key: "cookie.domain", PerTenant: true, MustAgree: true, Value: setting.Text(&cookie.Domain),
 				Help: "session cookie `domain` (default: host-only)"},
 			{Key: "cookie.secure", Default: "auto", PerTenant: true, MustAgree: true,
-				Value: Choice(&cookie.Secure, map[string]sessionhttp.Secure{
+				Value: setting.Choice(&cookie.Secure, map[string]sessionhttp.Secure{
 					"auto": sessionhttp.SecureAuto, "always": sessionhttp.SecureAlways,
 					"never": sessionhttp.SecureNever}),
 				Help: "`mode` of the Secure attribute: auto (if the client uses TLS), always or never"},
 			{Key: "cookie.same-site", Default: "lax", PerTenant: true, MustAgree: true,
-				Value: Choice(&cookie.SameSite, map[string]http.SameSite{
+				Value: setting.Choice(&cookie.SameSite, map[string]http.SameSite{
 					"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode}),
 				Help: "`value` of the SameSite attribute: lax, strict or none"},
-		}},
-		{"Sites", []Setting{
-			{Key: "trusted-proxies", Value: Networks(&c.TrustedProxies),
+		})},
+		{Title: "Sites", Settings: []setting.Setting{
+			{Key: "trusted-proxies", Value: setting.Networks(&c.TrustedProxies),
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
 			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
 				Help: "`path` under which the proxy and app listeners serve /healthz and /readyz, so that the " +
 					"site can have its own (default: none)"},
-			{Key: "client.min-rate", Default: "500", Value: Number(&c.ClientMinRate, 0, Unbounded),
+			{Key: "client.min-rate", Default: "500", Value: setting.Number(&c.ClientMinRate, 0, setting.Unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
 		}},
-		{"Tenants and limits", []Setting{
-			{Key: "host", Value: list(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
+		{Title: "Tenants and limits", Settings: []setting.Setting{
+			{Key: "host",
+				Value: setting.List(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
 			{Key: "quota.sessions", Default: "0", PerTenant: true, MustAgree: true,
-				Value: Size(&c.Quota.Sessions, 0, Unbounded),
+				Value: setting.Size(&c.Quota.Sessions, 0, setting.Unbounded),
 				Help: "store space for a tenant's sessions, and as much again for its protected Redis keys, in " +
 					"`bytes`; 0 means unlimited"},
 			{Key: "quota.documents", Default: "0", PerTenant: true, MustAgree: true,
-				Value: Size(&c.Quota.Documents, 0, Unbounded),
+				Value: setting.Size(&c.Quota.Documents, 0, setting.Unbounded),
 				Help:  "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
 			{Key: "quota.idempotency", Default: "0", PerTenant: true, MustAgree: true,
-				Value: Size(&c.Quota.Idempotency, 0, Unbounded),
+				Value: setting.Size(&c.Quota.Idempotency, 0, setting.Unbounded),
 				Help:  "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node, and the largest burst; 0 means unlimited"},
-			{Key: "limits.concurrent", Default: "0", PerTenant: true, Value: Number(&c.Limits.Concurrent, 0, Unbounded),
-				Help: "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
+			{Key: "limits.concurrent", Default: "0", PerTenant: true,
+				Value: setting.Number(&c.Limits.Concurrent, 0, setting.Unbounded),
+				Help:  "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
-		{"Near cache", []Setting{
-			{Key: "near.max-age", Default: "1m", Value: Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
+		{Title: "Near cache", Settings: []setting.Setting{
+			{Key: "near.max-age", Default: "1m", Value: setting.Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
-			{Key: "near.stale-if-error", Default: "5m", Value: Duration(&c.Near.StaleIfError, 0, 24*time.Hour),
+			{Key: "near.stale-if-error", Default: "5m", Value: setting.Duration(&c.Near.StaleIfError, 0, 24*time.Hour),
 				Help: "additional `time` for which entries are served during a store outage"},
-			{Key: "near.prefer", Default: "consistency", Value: Choice(&c.Near.PreferAvailability, map[string]bool{
-				"consistency": false, "availability": true}),
+			{Key: "near.prefer", Default: "consistency",
+				Value: setting.Choice(&c.Near.PreferAvailability, map[string]bool{
+					"consistency": false, "availability": true}),
 				Help: "`priority` when this node cannot reach the store but its peers may: consistency (fail with " +
 					"503) or availability (serve from memory, possibly including revoked sessions)"},
-			{Key: "replication", Default: "auto", MustAgree: true, Value: Choice(&c.Replication, replicationNames),
+			{Key: "replication", Default: "auto", MustAgree: true,
+				Value: setting.Choice(&c.Replication, replicationNames),
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
-			{Key: "near.confirm-writes", Default: "false", MustAgree: true, Value: Bool(&c.Near.ConfirmWrites),
+			{Key: "near.confirm-writes", Default: "false", MustAgree: true, Value: setting.Bool(&c.Near.ConfirmWrites),
 				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation, so that " +
 					"every later read sees it; costs a network round trip"},
 		}},

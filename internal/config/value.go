@@ -2,91 +2,21 @@ package config
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"klatch/internal/clock"
-	"klatch/internal/sessiondb"
 	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 )
 
-// ValueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
-// the valid input in error messages.
-func ValueOf[V any](field *V, accepts string, parse func(text string) (V, error), valid func(V) bool) Value {
-	return Value{
-		set: func(text string) error {
-			v, err := parse(text)
-			if err != nil || !valid(v) {
-				return fmt.Errorf("%.200q: use %s", text, accepts)
-			}
-			*field = v
-			return nil
-		},
-		format: func() string { return fmt.Sprint(*field) },
-		check: func() error {
-			if !valid(*field) {
-				return fmt.Errorf("%.200q: use %s", fmt.Sprint(*field), accepts)
-			}
-			return nil
-		},
-	}
-}
-
-// Parsed accepts what parse accepts, and reports its error. Unlike [ValueOf], it does not echo the input, which may be
-// long or contain a password.
-func Parsed[V any](field *V, parse func(text string) (V, error)) Value {
-	v := ValueOf(field, "", parse, all)
-	v.set = func(text string) error {
-		value, err := parse(text)
-		if err != nil {
-			return fmt.Errorf("is invalid: %w", err)
-		}
-		*field = value
-		return nil
-	}
-	return v
-}
-
-// Structured accepts a YAML or JSON document.
-func Structured[V any](field *V, parse func([]byte) (V, error)) Value {
-	v := Parsed(field, func(text string) (V, error) { return parse([]byte(text)) })
-	v.IsYAML = true
-	return v
-}
-
-func asIs(text string) (string, error) { return text, nil }
-
-func all[V any](V) bool { return true }
-
-// Text accepts any string.
-func Text(field *string) Value { return ValueOf(field, "", asIs, all) }
-
-// Address accepts a listen address. An empty value disables the listener.
-func Address(field *string) Value {
-	return ValueOf(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070",
-		asIs, isListenAddress)
-}
-
-func isListenAddress(text string) bool {
-	_, port, err := net.SplitHostPort(text)
-	_, notPort := strconv.ParseUint(port, 10, 16)
-	return text == "" || err == nil && notPort == nil
-}
-
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.
-func advertised(field *string) Value {
+func advertised(field *string) setting.Value {
 	const accepts = "the IP address at which the other nodes reach this one, such as 10.0.0.2 or [fd00::2]:7946"
-	return ValueOf(field, accepts, asIs, func(text string) bool {
+	return setting.ValidText(field, accepts, func(text string) bool {
 		ip, err := netip.ParseAddr(text)
 		if address, noPort := netip.ParseAddrPort(text); noPort == nil {
 			ip = address.Addr()
@@ -96,190 +26,30 @@ func advertised(field *string) Value {
 	})
 }
 
-// list accepts a comma-separated list and passes all its elements to parse.
-func list[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
-	v := ValueOf(field, accepts, func(text string) (L, error) {
-		if text == "" {
-			return parse(nil)
-		}
-		return parse(strings.Split(text, ","))
-	}, all)
-	v.IsList = true
-	return v
-}
-
-// errSyntax is returned by parsers that have no more specific error. ValueOf replaces it with the accepted syntax.
-var errSyntax = errors.New("invalid syntax")
-
-// ListOf accepts a comma-separated list and parses each element.
-func ListOf[E any](field *[]E, accepts string, parse func(text string) (E, error)) Value {
-	return list(field, accepts, func(texts []string) (elements []E, err error) {
-		for _, text := range texts {
-			element, err := parse(text)
-			if err != nil {
-				return nil, err
-			}
-			elements = append(elements, element)
-		}
-		return elements, nil
-	})
-}
-
-// Words accepts a comma-separated list of valid strings.
-func Words(field *[]string, accepts string, valid func(text string) bool) Value {
-	return ListOf(field, accepts, func(text string) (string, error) {
-		if !valid(text) {
-			return "", errSyntax
-		}
-		return text, nil
-	})
-}
-
 func isText(text string) bool { return text != "" }
 
 // patterns accepts request patterns.
-func patterns(field *sessionhttp.Patterns) Value {
-	return list(field, "patterns of requests such as /cart/ or POST /order/{id}",
+func patterns(field *sessionhttp.Patterns) setting.Value {
+	return setting.List(field, "patterns of requests such as /cart/ or POST /order/{id}",
 		func(texts []string) (sessionhttp.Patterns, error) {
 			return sessionhttp.ParsePatterns(texts...)
 		})
 }
 
-// Networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
-func Networks(field *[]netip.Prefix) Value {
-	return ListOf(field, "addresses or networks such as 10.0.0.0/8", func(text string) (netip.Prefix, error) {
-		if address, err := netip.ParseAddr(text); err == nil {
-			return address.Prefix(address.BitLen())
-		}
-		return netip.ParsePrefix(text)
-	})
-}
-
-// Bool accepts true or false.
-func Bool(field *bool) Value {
-	v := ValueOf(field, "true or false", strconv.ParseBool, all)
-	v.IsSwitch = true
-	return v
-}
-
-// Choice accepts the names in values.
-func Choice[V comparable](field *V, values map[string]V) Value {
-	names := slices.Sorted(maps.Keys(values))
-	last := len(names) - 1
-	value := ValueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
-		v, known := values[text]
-		if !known {
-			return v, errSyntax
-		}
-		return v, nil
-	}, all)
-	value.format = func() string {
-		for _, name := range names {
-			if values[name] == *field {
-				return name
-			}
-		}
-		return ""
-	}
-	return value
-}
-
 // requestRate accepts a number of requests per second.
-func requestRate(field *float64) Value {
+func requestRate(field *float64) setting.Value {
 	const most = 1e9 // far more than a node can serve
-	return ValueOf(field, "a number of requests per second, or 0 for no limit", func(text string) (float64, error) {
+	const accepts = "a number of requests per second, or 0 for no limit"
+	return setting.ValueOf(field, accepts, func(text string) (float64, error) {
 		return strconv.ParseFloat(text, 64)
 	}, func(n float64) bool { return n >= 0 && n <= most })
-}
-
-// integer is the constraint for numeric fields.
-type integer interface{ ~int | ~int64 | ~uint64 }
-
-// Unbounded, passed as the maximum, means no upper bound.
-const Unbounded = 1 << 50
-
-// bounded accepts values from least to most, inclusive. format renders the bounds for errors and
-// docs/reference/settings.md.
-func bounded[N integer](
-	field *N, kind string, least, most N, parse func(string) (N, error), format func(N) string,
-) Value {
-	bounds := "from " + format(least) + " to " + format(most)
-	if most == Unbounded {
-		bounds = "no less than " + format(least)
-	}
-	v := ValueOf(field, kind+" "+bounds, parse, func(n N) bool {
-		return n >= least && (n <= most || most == Unbounded)
-	})
-	v.Bounds = bounds
-	v.format = func() string { return format(*field) }
-	return v
-}
-
-// Number accepts a whole number from least to most.
-func Number(field *int, least, most int) Value {
-	return bounded(field, "a whole number", least, most, strconv.Atoi, strconv.Itoa)
-}
-
-// Duration accepts a duration from least to most.
-func Duration(field *time.Duration, least, most time.Duration) Value {
-	return bounded(field, "a duration such as 90s", least, most, clock.ParseDuration, clock.FormatDuration)
-}
-
-// units lists the size suffixes, largest first.
-var units = []struct {
-	name  string
-	bytes int64
-}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
-
-// Size accepts a number of bytes, with or without a unit.
-func Size[N integer](field *N, least, most N) Value {
-	return bounded(field, "bytes, such as 1048576 or 1MiB,", least, most, func(text string) (N, error) {
-		unit := int64(1)
-		for _, u := range units {
-			if number, found := strings.CutSuffix(text, u.name); found {
-				text, unit = number, u.bytes
-			}
-		}
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err == nil && (n < 0 || n > Unbounded/unit) {
-			err = errSyntax
-		}
-		return N(n * unit), err
-	}, func(n N) string {
-		for _, u := range units {
-			if int64(n) >= u.bytes && int64(n)%u.bytes == 0 {
-				return strconv.FormatInt(int64(n)/u.bytes, 10) + u.name
-			}
-		}
-		return strconv.FormatInt(int64(n), 10)
-	})
-}
-
-// lifetime accepts a session timeout or "never".
-func lifetime(field *time.Duration) Value {
-	v := ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
-		if text == "never" {
-			return sessiondb.Never, nil
-		}
-		return clock.ParseDuration(text)
-	}, func(d time.Duration) bool { return sessiondb.CheckTimeout("", d) == nil })
-	v.format = func() string { return FormatLifetime(*field) }
-	return v
-}
-
-// FormatLifetime formats a session timeout as the value of a setting.
-func FormatLifetime(d time.Duration) string {
-	if d == sessiondb.Never {
-		return "never"
-	}
-	return clock.FormatDuration(d)
 }
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 
 // nodeName accepts a node name. An empty value selects the host name.
-func nodeName(field *string) Value {
-	return ValueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
+func nodeName(field *string) setting.Value {
+	return setting.ValueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
 		return cmp.Or(text, hostName()), nil
 	}, nodeNamePattern.MatchString)
 }
@@ -292,8 +62,8 @@ func hostName() string {
 }
 
 // pathPrefix is a clean URL path without a trailing slash, or empty.
-func pathPrefix(field *string) Value {
-	return ValueOf(field, "a path such as /.klatch", asIs, func(text string) bool {
+func pathPrefix(field *string) setting.Value {
+	return setting.ValidText(field, "a path such as /.klatch", func(text string) bool {
 		return text == "" || len(text) > 1 && path.Clean("/"+text) == text && !strings.ContainsAny(text, "?#% ")
 	})
 }

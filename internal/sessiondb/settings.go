@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 )
 
 // Never disables a timeout. A session without timeouts lives until it is deleted.
@@ -28,6 +30,72 @@ type Settings struct {
 	MaxSessions int           // maximum sessions per user. Default 1000, at most 10,000
 	LeaseWait   time.Duration // how long a request waits for a lease. Default 5 s
 	MaxBytes    int           // maximum size of a stored session. Default 1 MiB
+}
+
+// Table declares the settings, with values that point into s. After changing it, run go generate ./cmd/klatch.
+func (s *Settings) Table() []setting.Setting {
+	return []setting.Setting{
+		{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Value: lifetime(&s.Idle),
+			Help: "idle `timeout` of a session, or never"},
+		{Key: "session.first-idle", Default: "24h", PerTenant: true, MustAgree: true,
+			Value: lifetime(&s.FirstIdle),
+			Help: "cap on the idle `timeout` until the client's second request, so that crawler sessions expire; " +
+				"at most 10m while the store or quota.sessions is 70 % full, unless never"},
+		{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
+			Value: lifetime(&s.Absolute),
+			Help:  "absolute `timeout` of a session, regardless of activity, or never"},
+		{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
+			Value: setting.Size(&s.MaxBytes, 1<<10, 16<<20),
+			Help:  "maximum size of a session in `bytes`"},
+		{Key: "session.per-user", Default: "1000", PerTenant: true, MustAgree: true,
+			Value: setting.Number(&s.MaxSessions, 1, 10_000),
+			Help:  "maximum `number` of sessions per user"},
+		{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
+			Value: setting.Choice(&s.OverLimit, map[string]OverLimit{
+				"drop-oldest": DropOldest, "refuse": Refuse}),
+			Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
+				"refuse fails the login"},
+		{Key: "session.write-behind", Default: "false", PerTenant: true, MustAgree: true,
+			Value: setting.Bool(&s.WriteBehind),
+			Help:  "acknowledge session writes before the store has them; a crash may lose them"},
+		{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
+			Value: setting.Choice(&s.Conflict, map[string]Conflict{
+				"merge": Merge, "strict": Strict}),
+			Help: "`policy` for concurrent writes to one attribute: merge (the last write wins) or strict (the " +
+				"second write fails)"},
+		{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
+			Value: setting.Choice(&s.Locking, map[string]Locking{
+				"optimistic": Optimistic, "exclusive": Exclusive}),
+			Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
+				"(serialized)"},
+		{Key: "session.lock-wait", Default: "5s", PerTenant: true,
+			Value: setting.Duration(&s.LeaseWait, 0, MaxLeaseWait),
+			Help:  "maximum `time` that a request waits for a session lock"},
+		{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true,
+			Value: setting.Choice(&s.Sticky, map[string]bool{
+				"non-sticky": false, "sticky": true}),
+			Help: "load balancing `mode`: non-sticky (any node) or sticky (session affinity)"},
+	}
+}
+
+// lifetime accepts a session timeout or "never".
+func lifetime(field *time.Duration) setting.Value {
+	v := setting.ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
+		if text == "never" {
+			return Never, nil
+		}
+		return clock.ParseDuration(text)
+	}, func(d time.Duration) bool { return CheckTimeout("", d) == nil })
+	v.Format = func() string { return FormatLifetime(*field) }
+	return v
+}
+
+// FormatLifetime formats a session timeout as the value of a setting.
+func FormatLifetime(d time.Duration) string {
+	if d == Never {
+		return "never"
+	}
+	return clock.FormatDuration(d)
 }
 
 func (s Settings) withDefaults() Settings {

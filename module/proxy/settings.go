@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/config"
+	"klatch/internal/setting"
 	"klatch/module/proxy/internal/changefeed"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/origins"
@@ -57,14 +58,14 @@ type feedSettings struct {
 }
 
 // Groups implements config.Section.
-func (s *settings) Groups() []config.Group {
+func (s *settings) Groups() []setting.Group {
 	const year = 365 * 24 * time.Hour
 	cache, changes := &s.Cache, &s.Changes
 	proxy := []string{"proxy.listen"}
-	return []config.Group{
-		{Title: "Caching proxy", Settings: []config.Setting{
+	return []setting.Group{
+		{Title: "Caching proxy", Settings: []setting.Setting{
 			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"},
-				Value: config.Address(&s.Listen),
+				Value: setting.Address(&s.Listen),
 				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
 					"have origins"},
 			{Key: "origin.url", Short: "origin", Default: s.defaultOrigin, Needs: proxy, PerTenant: true,
@@ -75,56 +76,56 @@ func (s *settings) Groups() []config.Group {
 				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
 					"mark an origin as down)"},
 			{Key: "origin.timeout", Default: "1m", Needs: proxy,
-				Value: config.Duration(&s.OriginTimeout, time.Millisecond, time.Hour),
+				Value: setting.Duration(&s.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
 			{Key: "origin.connections", Default: "4096", Needs: proxy,
-				Value: config.Number(&s.OriginConnections, 1, config.Unbounded),
+				Value: setting.Number(&s.OriginConnections, 1, setting.Unbounded),
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
 			{Key: rulesKey, Needs: proxy, PerTenant: true, NotInherited: true,
-				Value: config.Structured(&s.Rules, rules.Parse),
+				Value: setting.Structured(&s.Rules, rules.Parse),
 				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
-			{Key: "tenant-rules", Needs: proxy, Value: config.Structured(&s.TenantRules, parseTenantRules),
+			{Key: "tenant-rules", Needs: proxy, Value: setting.Structured(&s.TenantRules, parseTenantRules),
 				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
-			{Key: "purge-from", Needs: proxy, Value: config.Networks(&s.PurgeFrom),
+			{Key: "purge-from", Needs: proxy, Value: setting.Networks(&s.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
-				Value: config.Size(&cache.MaxBytes, 0, config.Unbounded),
+				Value: setting.Size(&cache.MaxBytes, 0, setting.Unbounded),
 				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
 			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
-				Value: config.Size(&cache.MaxObjectBytes, 1, 1<<30),
+				Value: setting.Size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a response in memory, in `bytes`; larger ones are cached only on disk"},
-			{Key: "cache.disk", Needs: proxy, Value: config.Text(&cache.Disk),
+			{Key: "cache.disk", Needs: proxy, Value: setting.Text(&cache.Disk),
 				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
 					"second request, or its first if it is too large for memory (default: none)"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
-				Value: config.Size(&cache.DiskBytes, 1<<20, config.Unbounded),
+				Value: setting.Size(&cache.DiskBytes, 1<<20, setting.Unbounded),
 				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
 			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
-				Value: config.Duration(&cache.Policy.ErrorLifetime, 0, year),
+				Value: setting.Duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
 					"poisoning: an error triggered by one client is served to others"},
-			{Key: "cache.compress", Default: "true", Needs: proxy, Value: config.Bool(&cache.Policy.Compress),
+			{Key: "cache.compress", Default: "true", Needs: proxy, Value: setting.Bool(&cache.Policy.Compress),
 				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
-			{Key: "cache.surrogate", Needs: proxy, Value: config.Text(&cache.Policy.Surrogate),
+			{Key: "cache.surrogate", Needs: proxy, Value: setting.Text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
-			{Key: "cache.details", Default: "false", Needs: proxy, Value: config.Bool(&cache.Details),
+			{Key: "cache.details", Default: "false", Needs: proxy, Value: setting.Bool(&cache.Details),
 				Help: "reveal to clients which node responded and why a response was not cached"},
 		}},
-		{Title: "CouchDB change feed", Settings: []config.Setting{
-			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: config.Parsed(&changes.Feed, parseFeed),
+		{Title: "CouchDB change feed", Settings: []setting.Setting{
+			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: setting.Parsed(&changes.Feed, parseFeed),
 				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
-			{Key: "changes.credentials-file", Value: config.Text(&changes.CredentialsFile),
+			{Key: "changes.credentials-file", Value: setting.Text(&changes.CredentialsFile),
 				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
 					"USER:PASSWORD"},
 			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: config.Text(&changes.Match),
+				Value: setting.Text(&changes.Match),
 				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
 					"documents)"},
 			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: config.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
+				Value: setting.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
 			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
-				Value: config.Text(&changes.User),
+				Value: setting.Text(&changes.User),
 				Help:  "`template` for the user ID of a document's owner, such as $1"},
 		}},
 	}
@@ -198,16 +199,16 @@ func (c *feedSettings) Mapping() (*changefeed.Mapping, error) {
 }
 
 // originList accepts a comma-separated list of origins.
-func originList(field **origins.List) config.Value {
-	v := config.Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
+func originList(field **origins.List) setting.Value {
+	v := setting.Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
 	v.IsList = true
 	return v
 }
 
 // requestTarget accepts a path with an optional query, or an empty value.
-func requestTarget(field *string) config.Value {
+func requestTarget(field *string) setting.Value {
 	asIs := func(text string) (string, error) { return text, nil }
-	return config.ValueOf(field, "a path such as /healthz", asIs, func(text string) bool {
+	return setting.ValueOf(field, "a path such as /healthz", asIs, func(text string) bool {
 		_, err := url.ParseRequestURI(text)
 		return text == "" || err == nil && text[0] == '/' && !strings.Contains(text, " ")
 	})

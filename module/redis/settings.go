@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/proto"
 )
@@ -30,35 +31,35 @@ type settings struct {
 }
 
 // Groups implements config.Section.
-func (s *settings) Groups() []config.Group {
-	return []config.Group{{Title: "Redis protocol", Settings: []config.Setting{
-		{Key: "redis.listen", Short: "redis", Value: config.Address(&s.listen),
+func (s *settings) Groups() []setting.Group {
+	return []setting.Group{{Title: "Redis protocol", Settings: []setting.Setting{
+		{Key: "redis.listen", Short: "redis", Value: setting.Address(&s.listen),
 			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
 		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
 			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 				"NAT or need a host name for TLS (default: the address that the client connected to)"},
 		{Key: "redis.sessions", Needs: []string{"redis.listen"}, MustAgree: true,
-			Value: config.ListOf(&s.sessions,
+			Value: setting.ListOf(&s.sessions,
 				"patterns of keys with their form, such as sess:*=json", sessionPattern),
 			Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
 				"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
 		{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
-			Value: config.ListOf(&s.consistency,
+			Value: setting.ListOf(&s.consistency,
 				"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
 			Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
 				"peers, and cart:*=latest always reads from the store"},
 		{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
-			Value: config.Size(&s.maxMemory, 0, config.Unbounded),
+			Value: setting.Size(&s.maxMemory, 0, setting.Unbounded),
 			Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
 				"unlimited"},
 		{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,
-			Value: config.Choice(&s.policy, map[string]quota.Policy{
+			Value: setting.Choice(&s.policy, map[string]quota.Policy{
 				"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
 				"volatile-lru": quota.VolatileLRU, "volatile-ttl": quota.VolatileTTL}),
 			Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
-			Value: config.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
+			Value: setting.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
 			Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
 				"against --quota.sessions and are never evicted"},
 	}}}
@@ -76,10 +77,10 @@ func (s *settings) SetQuotas(limits *quota.Limits) {
 }
 
 // dialable accepts a host and port that clients can connect to, or an empty value.
-func dialable(field *string) config.Value {
+func dialable(field *string) setting.Value {
 	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxEndpointBytes)
 	asIs := func(text string) (string, error) { return text, nil }
-	return config.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
+	return setting.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
 }
 
 func isDialable(address string) bool {

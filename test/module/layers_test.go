@@ -39,7 +39,7 @@ var layers = [][]string{
 		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
 		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",
 		"internal/preauth", "internal/reserve", "internal/secret", "internal/shell", "internal/singleflight",
-		"internal/task", "internal/terminal", "internal/manual", "internal/opaque",
+		"internal/setting", "internal/task", "internal/terminal", "internal/manual", "internal/opaque",
 	},
 }
 
