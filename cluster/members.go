@@ -307,14 +307,6 @@ func (m *members) lost() []netip.AddrPort {
 	return slices.DeleteFunc(slices.Compact(addrs), m.hasLocked)
 }
 
-// isSelf reports whether addr is this node's advertised address.
-func (m *members) isSelf(addr netip.AddrPort) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	own := m.alive[m.self]
-	return own != nil && own.address() == addr
-}
-
 // has reports whether addr belongs to this node or to a live member that is not silent.
 func (m *members) has(addr netip.AddrPort) bool {
 	m.mu.Lock()

@@ -137,8 +137,7 @@ func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed
 	failed = !left && link.replaced.IsZero()
 	if failed {
 		h.unreachable[peer] = unreachable{now, link.knownUntil}
-	}
-	if !failed {
+	} else {
 		h.stopWaitingFor(peer)
 	}
 	if left {
@@ -214,13 +213,16 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 		h.replaceOthers(m.Sender, at)
 	}
 	if link.aliveAfter(link.replaced, m) {
-		link.replaced, first = time.Time{}, true
+		link.replaced = time.Time{}
+		first = true
 	}
 	if link.aliveAfter(link.silent, m) {
-		link.silent, first = time.Time{}, true
+		link.silent = time.Time{}
+		first = true
 	}
 	measured := link.onHeartbeat(m, at)
-	if confirms := h.noteStore(link, m, at); first || confirms {
+	confirms := h.noteStore(link, m, at)
+	if first || confirms {
 		h.refresh()
 	}
 	if len(link.incomplete) > 0 {

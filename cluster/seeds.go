@@ -158,7 +158,7 @@ func (c *Cluster) joinSeed(ctx context.Context, seed string) (int, error) {
 		switch {
 		case ctx.Err() != nil:
 			return n, ctx.Err()
-		case c.members.isSelf(addr):
+		case addr.String() == c.address:
 			failed = errors.Join(failed, fmt.Errorf("join %s: %w", addr, ErrSelf))
 		case c.members.has(addr):
 			n++

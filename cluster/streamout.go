@@ -53,7 +53,9 @@ type outbox struct {
 }
 
 func (o *outbox) init(pause time.Duration, maxPayload int) {
-	o.pause, o.maxPayload, o.filled.L, o.trimmed.L = pause, maxPayload, &o.mu, &o.mu
+	o.pause = pause
+	o.maxPayload = maxPayload
+	o.filled.L, o.trimmed.L = &o.mu, &o.mu
 }
 
 func (o *outbox) at(position uint64) *entry { return &o.ring[position%maxOutboxEntries] }

@@ -72,7 +72,9 @@ func newDecoder(p []byte) *Codec {
 
 // StartDecoding makes c a decoder of p, for callers that read only the first fields of many records.
 func (c *Codec) StartDecoding(p []byte) {
-	c.decoding, c.input, c.err = true, p, nil
+	c.decoding = true
+	c.input = p
+	c.err = nil
 	c.src.Reset(p)
 	c.dec.Reset(&c.src)
 }

@@ -70,12 +70,12 @@ const maxStoreBytes = 160
 func (m NodeMeta) Encode() []byte { return EncodeRecord(m.wire, 0) }
 
 // shortened elides the middle of a long text with "…".
-func shortened(text string, most int) string {
+func shortened(text string, limit int) string {
 	const mark = "…"
-	if len(text) <= most {
+	if len(text) <= limit {
 		return text
 	}
-	half := (most - len(mark)) / 2
+	half := (limit - len(mark)) / 2
 	return strings.ToValidUTF8(text[:half], "") + mark + strings.ToValidUTF8(text[len(text)-half:], "")
 }
 

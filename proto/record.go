@@ -72,7 +72,8 @@ func (n *NewerElements) Len() int {
 // Newer codes the end of a record that preserves the elements of newer releases.
 func (c *Codec) Newer(n **NewerElements) {
 	if c.decoding && c.extra > 0 {
-		*n, c.extra = &NewerElements{c.extra, c.trailing(c.extra)}, 0
+		*n = &NewerElements{c.extra, c.trailing(c.extra)}
+		c.extra = 0
 	} else if !c.decoding && *n != nil {
 		c.buf.Write((*n).encoded)
 	}

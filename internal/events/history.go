@@ -12,13 +12,13 @@ type Past struct {
 	Incarnation uint64 // of the publishing node
 }
 
-// History returns up to most events of a record, newest first. The log retains only the last few thousand events across
+// History returns up to limit events of a record, newest first. The log retains only the last few thousand events across
 // all records.
-func (l *Log) History(key proto.Key, most int) (past []Past) {
+func (l *Log) History(key proto.Key, limit int) (past []Past) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range slices.Backward(l.ring) {
-		if r.Event.Key == key && len(past) < most {
+		if r.Event.Key == key && len(past) < limit {
 			past = append(past, r)
 		}
 	}

@@ -99,7 +99,9 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	}
 	o := l.sender(from.Incarnation, 1) // start at 1: a new node's first events may be reordered
 	if o.disprovesNext(e.Number) {
-		o.next, o.reported, o.received, o.held = e.Number, 0, 0, nil
+		o.next = e.Number
+		o.reported, o.received = 0, 0
+		o.held = nil
 		l.reset()
 	}
 	o.received = max(o.received, e.Number)
@@ -282,7 +284,8 @@ func (l *Log) releasable(o *sender, now time.Time) bool {
 func (l *Log) release(incarnation uint64, o *sender) {
 	e := o.held[0]
 	o.held = slices.Delete(o.held, 0, 1)
-	o.next, o.since = e.Number+1, time.Time{}
+	o.next = e.Number + 1
+	o.since = time.Time{}
 	limit := proto.VersionAt(l.now().Add(maxSkew))
 	if e.OfFeed() && e.Version > limit { // a future version in the position would hide later feed events
 		l.reached[incarnation] = e.Number
@@ -366,7 +369,8 @@ func (l *Log) skipMissing() {
 		case len(o.held) > 0:
 			o.next = o.held[0].Number
 		case o.misses() && o.timedOut(l.now()): // a cursor may precede its events
-			o.next, o.since = o.reported+1, time.Time{}
+			o.next = o.reported + 1
+			o.since = time.Time{}
 		}
 	}
 	l.reset()

@@ -31,13 +31,10 @@ func (r *Registry[T]) compact(ctx context.Context, size int) {
 	switch {
 	case size < compactThreshold:
 	case r.compacting.CompareAndSwap(false, true):
-		started := r.tasks.Go(func() {
+		r.tasks.Go(func() {
 			defer r.compacting.Store(false)
 			r.compactNow(r.life)
 		})
-		if !started {
-			r.compacting.Store(false)
-		}
 	case size >= 2*compactThreshold:
 		r.compactNow(ctx)
 	}
@@ -57,7 +54,8 @@ func (r *Registry[T]) compactOnce(ctx context.Context) error {
 		return err
 	}
 	record := known.record()
-	through, parts := record.Version, make([][]*proto.Tenant, proto.TenantShards)
+	through := record.Version
+	parts := make([][]*proto.Tenant, proto.TenantShards)
 	for _, changed := range record.Recent {
 		i := shardOf(changed.Name)
 		parts[i] = append(parts[i], changed)
@@ -111,8 +109,10 @@ func (r *Registry[T]) updateShard(
 
 // merged returns shard with the changes from log version through applied. Swept tenants are dropped.
 func merged(shard *proto.TenantShard, changes []*proto.Tenant, through proto.Version) *proto.TenantShard {
-	next, changed := *shard, map[string]*proto.Tenant{}
-	next.Through, next.Tenants = through, nil
+	next := *shard
+	next.Through = through
+	next.Tenants = nil
+	changed := map[string]*proto.Tenant{}
 	for _, t := range changes {
 		if t.Version > shard.Through {
 			changed[t.Space()] = t

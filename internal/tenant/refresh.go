@@ -64,13 +64,10 @@ func (r *Registry[T]) step(entry *record.Entry[*log]) *state[T] {
 	if record.Version <= from {
 		return known
 	}
-	next := &state[T]{known.table, entry}
+	next := &state[T]{known.clone(), entry}
 	for _, changed := range record.Recent {
 		if changed.Version <= from {
 			continue
-		}
-		if next.table == known.table {
-			next.table = known.clone()
 		}
 		r.retire(next.apply(changed, r.opts.Make))
 	}

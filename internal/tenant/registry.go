@@ -142,9 +142,9 @@ func (r *Registry[T]) Get(ctx context.Context, name string) (*proto.Tenant, erro
 	return site.Tenant, nil
 }
 
-// List returns up to most tenants, sorted by name, starting after the given name (empty for the first page). more
+// List returns up to limit tenants, sorted by name, starting after the given name (empty for the first page). more
 // reports whether further tenants follow. If the store is unavailable, List falls back like Get.
-func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []*proto.Tenant, more bool, err error) {
+func (r *Registry[T]) List(ctx context.Context, after string, limit int) (page []*proto.Tenant, more bool, err error) {
 	known, err := r.newest(ctx)
 	if err != nil {
 		return nil, false, err
@@ -155,7 +155,7 @@ func (r *Registry[T]) List(ctx context.Context, after string, most int) (page []
 		}
 	}
 	slices.SortFunc(page, func(a, b *proto.Tenant) int { return strings.Compare(a.Name, b.Name) })
-	return page[:min(most, len(page))], len(page) > most, nil
+	return page[:min(limit, len(page))], len(page) > limit, nil
 }
 
 func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {

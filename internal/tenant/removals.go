@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 )
@@ -66,11 +67,7 @@ func (d *removals) confirm(read uint64) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for name, before := range d.names {
-		if before < read {
-			delete(d.names, name)
-		}
-	}
+	maps.DeleteFunc(d.names, func(_ string, before uint64) bool { return before < read })
 	for before, done := range d.done {
 		if before < read {
 			close(done)

@@ -11,11 +11,9 @@ import (
 	"klatch/store"
 )
 
-const (
-	// sweepGrace is how long after a removal requests may still write the tenant's records. By then every node knows of
-	// the removal and all its requests have finished; an earlier sweep may miss records.
-	sweepGrace = time.Minute
-)
+// sweepGrace is how long after a removal requests may still write the tenant's records. By then every node knows of
+// the removal and all its requests have finished; an earlier sweep may miss records.
+const sweepGrace = time.Minute
 
 // sweepRemoved starts a background sweep of the tenants removed more than sweepGrace ago.
 func (r *Registry[T]) sweepRemoved() {

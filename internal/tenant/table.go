@@ -100,7 +100,8 @@ func (t *table[T]) apply(definition *proto.Tenant, build func(*Site[T]) T) (ende
 		t.drop(old)
 		site := &Site[T]{Tenant: definition, build: build}
 		if old != nil && old.Made == definition.Made {
-			site.Limiter, old = old.Limiter, nil
+			site.Limiter = old.Limiter
+			old = nil
 		} else {
 			site.Limiter = &site.limiter
 		}
