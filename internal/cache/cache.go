@@ -128,7 +128,8 @@ func New[K comparable, V any](
 	opts = opts.withDefaults()
 	format := fingerprint(reflect.TypeFor[K](), reflect.TypeFor[V]())
 	if opts.Marshal == nil && portable(reflect.TypeFor[V]()) {
-		format, opts.Marshal, opts.Unmarshal = format+"msgpack", marshalValue, unmarshalValue
+		format += "msgpack"
+		opts.Marshal, opts.Unmarshal = marshalValue, unmarshalValue
 	}
 	c := &Cache[K, V]{
 		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,

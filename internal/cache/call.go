@@ -149,8 +149,8 @@ func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (resul
 	}
 	refreshAt := refreshPoint()
 	for _, key := range keys {
-		e, found := &entry[V]{result: result[V]{epoch: j.epoch, asOf: clock.At(began)}}, false
-		e.value, found = values[key]
+		value, found := values[key]
+		e := &entry[V]{result: result[V]{value: value, epoch: j.epoch, asOf: clock.At(began)}}
 		if !found {
 			e.err = ErrNotFound
 		}
@@ -186,7 +186,8 @@ func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
 			j.stalled.Store(errors.Is(e.err, context.DeadlineExceeded))
 		}
 		if wanted && e.failed() || crashed(e.err) {
-			failed, errs = append(failed, keys[i]), append(errs, e.err)
+			failed = append(failed, keys[i])
+			errs = append(errs, e.err)
 		}
 	}
 	j.record("load", errs) // before the readers wake up

@@ -49,7 +49,11 @@ func (c *Cache[K, V]) notify(keys []K, errs []error) {
 	go func() {
 		defer func() { <-c.reporting }()
 		for i, key := range keys {
-			if err := <-isolate(func() error { c.opts.OnError(key, errs[i]); return nil }); err != nil {
+			err := <-isolate(func() error {
+				c.opts.OnError(key, errs[i])
+				return nil
+			})
+			if err != nil {
 				c.log("OnError", err)
 			}
 		}

@@ -76,7 +76,8 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results [
 	for i, load := range c.begin(ctx, keys, need) {
 		switch found := c.wait(ctx, keys[i], load, need); {
 		case found == nil:
-			if err = context.Cause(ctx); errors.Is(err, errPending) { // keep the flight for the peer's next request
+			err = context.Cause(ctx)
+			if errors.Is(err, errPending) { // keep the flight for the peer's next request
 				time.AfterFunc(hintTimeout, func() { c.leave(keys[i], load) })
 			} else {
 				c.leave(keys[i], load)
@@ -84,7 +85,8 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results [
 		case load.serial > arrived || need.after > 0 || c.valid(ctx, found):
 			results[i] = found
 		default:
-			outdated, places = append(outdated, keys[i]), append(places, i)
+			outdated = append(outdated, keys[i])
+			places = append(places, i)
 		}
 	}
 	if err != nil || len(outdated) == 0 {

@@ -91,7 +91,8 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 // loadRemote gets values from their owner. So that a slow key does not hold up the others, the owner replies with what
 // it has after a wait, which doubles with each request for the rest.
 func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string, keys []K) {
-	for wait, again := firstWait, j.again; len(keys) > 0; wait, again = min(2*wait, j.opts.LoadTimeout), false {
+	again := j.again
+	for wait := firstWait; len(keys) > 0; wait = min(2*wait, j.opts.LoadTimeout) {
 		req := j.request(keys...)
 		req.Refresh, req.Again = j.refresh, again
 		if len(keys) > 1 {
@@ -106,6 +107,7 @@ func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string
 			go j.loadLocal(ctx, missing)
 		}
 		keys = pending
+		again = false
 	}
 }
 
@@ -113,7 +115,10 @@ func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string
 func (j *job[K, V]) withTimeout(ctx context.Context, timeout time.Duration, cause error) (context.Context, func()) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, cause)
 	stop := context.AfterFunc(j.hub.life, cancel)
-	return ctx, func() { stop(); cancel() }
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // whileWanted returns a context that also ends when the flights of all keys have finished. ctx must end eventually.

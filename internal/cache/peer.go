@@ -149,7 +149,8 @@ func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error
 			return nil
 		})
 		if err != nil {
-			failed, errs = append(failed, keys[i]), append(errs, err)
+			failed = append(failed, keys[i])
+			errs = append(errs, err)
 		}
 	}
 	c.report(callback, failed, errs)
@@ -243,14 +244,15 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 
 // reply encodes entries for a peer request received at arrived. Those that are nil get the kind unfinished.
 func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind, arrived time.Time) loadReply {
-	reply, size := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}, 0
+	reply := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}
+	size := 0
 	c.runCodec("Marshal", keys, func(i int) error {
 		e, v := entries[i], &reply.Values[i]
 		if e == nil {
 			v.Kind = unfinished
 			return nil
 		}
-		*v = (peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh})
+		*v = peerValue{Epoch: e.epoch, Age: e.age(), TTL: e.ttl, Refresh: e.refresh}
 		switch {
 		case errors.Is(e.err, ErrNotFound):
 			v.Kind = kindAbsent

@@ -4,12 +4,13 @@ import "klatch/internal/admin/agent"
 
 // newAgent returns the agent that reports on n. The node's services and its cluster must exist.
 func newAgent(n *Node) *agent.Agent {
+	e := &n.engine
 	return agent.New(agent.Options{
-		Node: n, Incarnation: n.incarnation, Cluster: n.cluster, Store: n.storage.observed, Records: n.records,
-		Caches: n.caches, Traffic: n.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
-		Sources: n.sources, Now: now,
+		Node: n, Incarnation: e.incarnation, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
+		Caches: e.caches, Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
+		Sources: e.sources, Now: now,
 		Tenant: func(name string) (agent.Tenant, error) {
-			t, err := n.tenants.ByName(name)
+			t, err := e.tenants.ByName(name)
 			if err != nil {
 				return agent.Tenant{}, err
 			}

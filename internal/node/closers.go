@@ -17,7 +17,10 @@ func (c *closers) pushCloser(step func() error) {
 }
 
 func (c *closers) pushFunc(step func()) {
-	c.push(func(context.Context) error { step(); return nil })
+	c.push(func(context.Context) error {
+		step()
+		return nil
+	})
 }
 
 // close runs the steps in reverse order and empties the stack. It continues past failed steps.

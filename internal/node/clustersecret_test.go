@@ -50,11 +50,12 @@ func TestSecretIsGeneratedByFirstNode(t *testing.T) {
 	}
 	// A second node on the same host finds the secret file without configuration.
 	if _, err := startAt(t, "n2", dir, zap.New(core), func(c *Config) {
-		c.Join = []string{first.cluster.Address()}
+		c.Join = []string{first.engine.cluster.Address()}
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(30 * time.Second); len(first.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
+	deadline := time.Now().Add(30 * time.Second)
+	for ; len(first.engine.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the second node to join")
 		}
@@ -135,7 +136,7 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 		t.Fatal(err)
 	}
 	outsider, err := startAt(t, "n2", dir, zap.NewNop(), func(c *Config) {
-		c.Join = []string{member.cluster.Address()}
+		c.Join = []string{member.engine.cluster.Address()}
 	})
 	if err != nil {
 		t.Fatal(err)

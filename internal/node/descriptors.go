@@ -37,7 +37,8 @@ func checkDescriptors() error {
 func watchDescriptors(ctx context.Context, problems *health.Problems) {
 	for {
 		if limit, err := platform.DescriptorLimit(); err == nil {
-			open, percent := openDescriptors(limit), 85
+			open := openDescriptors(limit)
+			percent := 85
 			if problems.Has(health.FilesLow) {
 				percent = 75
 			}

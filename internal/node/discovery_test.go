@@ -119,22 +119,24 @@ func (s *site) wantWhole(limit time.Duration, nodes ...*Node) {
 	for deadline := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
 		i := slices.IndexFunc(nodes, func(n *Node) bool {
 			ready, _ := n.Ready()
-			alive := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return !m.Alive })
-			return !ready || len(alive) != len(nodes) || !n.cluster.InSync(time.Now()) ||
+			alive := slices.DeleteFunc(n.engine.cluster.Members(), func(m cluster.Member) bool { return !m.Alive })
+			return !ready || len(alive) != len(nodes) || !n.engine.cluster.InSync(time.Now()) ||
 				len(n.problems.Now()) > 0 && !n.problems.Has(health.StoreRolledBack) ||
-				!slices.Equal(n.keys.Secrets(), nodes[0].keys.Secrets())
+				!slices.Equal(n.engine.keys.Secrets(), nodes[0].engine.keys.Secrets())
 		})
 		if i < 0 {
 			break
 		}
 		if n := nodes[i]; time.Now().After(deadline) {
 			s.t.Fatalf("after %s, %s has members %v, secrets %v and problems %v, want a whole cluster of %d",
-				limit, n.Name(), n.cluster.Members(), n.keys.Secrets(), n.problems.Now(), len(nodes))
+				limit, n.Name(), n.engine.cluster.Members(), n.engine.keys.Secrets(), n.problems.Now(), len(nodes))
 		}
 	}
 	// Gossip is probabilistic: a peer that misses a change of state learns it only from a later push/pull sync.
 	testkit.WaitFor(s.t, time.Minute, "all nodes to know that all are ready", func() bool {
-		return !slices.ContainsFunc(nodes, func(n *Node) bool { return len(cluster.Ready(n.cluster)) != len(nodes) })
+		return !slices.ContainsFunc(nodes, func(n *Node) bool {
+			return len(cluster.Ready(n.engine.cluster)) != len(nodes)
+		})
 	})
 }
 
@@ -172,13 +174,14 @@ func (s *site) wantProblem(n *Node, parts ...string) {
 func (s *site) wantLogoutSeen(on, by *Node) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	created, err := by.sessions.Create(ctx, sessiondb.Draft{User: "ann"})
+	created, err := by.engine.sessions.Create(ctx, sessiondb.Draft{User: "ann"})
 	noError(s.t, err)
-	_, err = by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
+	_, err = by.engine.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
 	noError(s.t, err)
-	_, err = on.sessions.Delete(ctx, created.ID())
+	_, err = on.engine.sessions.Delete(ctx, created.ID())
 	noError(s.t, err)
-	if _, err := by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{}); !errors.Is(err, sessiondb.ErrNotFound) {
+	_, err = by.engine.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
+	if !errors.Is(err, sessiondb.ErrNotFound) {
 		s.t.Errorf("Load() on %s after a logout on %s = %v, want ErrNotFound", by.Name(), on.Name(), err)
 	}
 }
@@ -224,7 +227,7 @@ func TestDiscoveryPrecedesReadinessDespiteDeadEntries(t *testing.T) {
 		s.put(proto.NodeIndexKey(proto.DefaultTenant), index.Encode(), store.Forever)
 		began := time.Now()
 		second := s.start(nil, 2)[0]
-		if _, met := second.cluster.Incarnation("n1"); !met {
+		if _, met := second.engine.cluster.Incarnation("n1"); !met {
 			t.Error("Start returned before the node had joined its live peer")
 		}
 		awaitState(t, second, "ready")
@@ -301,13 +304,13 @@ func TestStoredSecretRotates(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes := s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
-		old, fresh := nodes[0].keys.Secrets()[0], secret.New()
+		old, fresh := nodes[0].engine.keys.Secrets()[0], secret.New()
 		for i, change := range []keyring.Change{
 			{Step: keyring.Install, Secret: fresh.Encode()},
 			{Step: keyring.Use, Fingerprint: fresh.Fingerprint()},
 			{Step: keyring.Remove, Fingerprint: old.Fingerprint()},
 		} {
-			reports, err := nodes[1].keys.Change(t.Context(), change)
+			reports, err := nodes[1].engine.keys.Change(t.Context(), change)
 			if err != nil || slices.ContainsFunc(reports, func(n keyring.Node) bool { return n.Problem != "" }) {
 				t.Fatalf("%s = %v, %v, want no problems", change.Step, reports, err)
 			}
@@ -315,7 +318,7 @@ func TestStoredSecretRotates(t *testing.T) {
 			time.Sleep(identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
 		}
-		if got := nodes[4].keys.Secrets(); !slices.Equal(got, []secret.Secret{fresh}) {
+		if got := nodes[4].engine.keys.Secrets(); !slices.Equal(got, []secret.Secret{fresh}) {
 			t.Errorf("secrets = %v, want only %v", got, fresh)
 		}
 	})
@@ -355,7 +358,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		previous := "none"
 		setKeys(previous)
 		nodes := s.start(withKeys, 1, 2)
-		shared := nodes[0].keys.Secrets()[0]
+		shared := nodes[0].engine.keys.Secrets()[0]
 		readable := func() (secret, address bool) {
 			return strings.Contains(s.dump(), shared.Encode()), strings.Contains(s.dump(), netsim.Addr(1).String())
 		}
@@ -379,7 +382,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		}
 		s.put(secretsKey, []byte(secret.New().Encode()), store.Forever) // forged without the key
 		time.Sleep(2 * identity.CheckInterval)
-		if s.wantWhole(0, nodes...); nodes[0].keys.Secrets()[0] != shared {
+		if s.wantWhole(0, nodes...); nodes[0].engine.keys.Secrets()[0] != shared {
 			t.Error("the nodes adopted a forged secret")
 		}
 	})
@@ -392,7 +395,7 @@ func TestStoredSecretAndAddressesAreOnlyInNodeRecords(t *testing.T) {
 		s.wantWhole(2*time.Second, nodes...)
 		s.wantLogoutSeen(nodes[0], nodes[1])
 		s.wantStreams(nodes...)
-		shared, publicKey := nodes[0].keys.Secrets()[0], string(nodes[0].cluster.PublicKey())
+		shared, publicKey := nodes[0].engine.keys.Secrets()[0], string(nodes[0].engine.cluster.PublicKey())
 		var data strings.Builder
 		noError(t, s.db.Snapshot(ctx, func(key proto.Key, value []byte, _ time.Time) error {
 			if key.Kind != proto.KindNode {
@@ -415,7 +418,7 @@ func TestStoredSecretAndAddressesAreOnlyInNodeRecords(t *testing.T) {
 		mark(identity.Restored)
 		nodes = append(nodes, s.start(nil, 3)...)
 		s.wantWhole(5*time.Second, nodes...)
-		if got := nodes[0].keys.Secrets()[0]; got != shared {
+		if got := nodes[0].engine.keys.Secrets()[0]; got != shared {
 			t.Errorf("secret after a restore = %v, want %v", got, shared)
 		}
 		time.Sleep(2 * identity.CheckInterval)
@@ -494,10 +497,10 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes := s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
-		old, fresh := nodes[0].keys.Secrets()[0], secret.New()
+		old, fresh := nodes[0].engine.keys.Secrets()[0], secret.New()
 		change := func(changes ...keyring.Change) {
 			for _, c := range changes {
-				_, err := nodes[0].keys.Change(t.Context(), c)
+				_, err := nodes[0].engine.keys.Change(t.Context(), c)
 				noError(t, err)
 			}
 		}
@@ -505,8 +508,8 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 			t.Helper()
 			time.Sleep(2 * identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
-			saved, err := nodes[0].keeper.Load()
-			if got := nodes[0].keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
+			saved, err := nodes[0].engine.keeper.Load()
+			if got := nodes[0].engine.keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
 				t.Fatalf("secrets = %v, and in the store %v, %v, want %v", got, saved, err, want)
 			}
 		}
@@ -547,7 +550,7 @@ func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
 			currentSite.Store(&clone)
 			staging := clone.start(nil, 2)[0]
 			time.Sleep(15 * time.Second)
-			_, joined := production.cluster.Incarnation("n2")
+			_, joined := production.engine.cluster.Incarnation("n2")
 			reports := s.logs.FilterMessageSnippet("clone of the database").Len()
 			if joined == prepared || (reports == 1) == prepared {
 				t.Errorf("secret deleted: %v; joined: %v, with %d reports", prepared, joined, reports)
@@ -563,7 +566,8 @@ func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
 func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		n := s.start(nil, 1)[0]
-		got := reachability{cluster: n.cluster}.diagnose(liveness.Node{Name: "n2", Address: n.cluster.Address()})
+		twin := liveness.Node{Name: "n2", Address: n.engine.cluster.Address()}
+		got := reachability{cluster: n.engine.cluster}.diagnose(twin)
 		if !strings.Contains(got, "--advertise") {
 			t.Errorf("diagnose() = %q, want --advertise in it", got)
 		}

@@ -65,7 +65,7 @@ func startPair(t *testing.T, config Config) (nodes []*Node) {
 		noError(t, err)
 		t.Cleanup(func() { _ = n.stop(t.Context()) })
 		awaitState(t, n, "ready")
-		nodes, config.Join = append(nodes, n), []string{n.cluster.Address()}
+		nodes, config.Join = append(nodes, n), []string{n.engine.cluster.Address()}
 	}
 	return nodes
 }
@@ -106,11 +106,11 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"tenant": func(ctx context.Context, n *Node) error {
-			_, err := n.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"})
+			_, err := n.engine.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"})
 			return err
 		},
 		"purge": func(ctx context.Context, n *Node) error {
-			_, err := n.purges.Purge(ctx, proto.DefaultTenant, "tag")
+			_, err := n.engine.purges.Purge(ctx, proto.DefaultTenant, "tag")
 			return err
 		},
 		"Idempotency-Key": func(ctx context.Context, n *Node) error {

@@ -29,7 +29,7 @@ import (
 	"klatch/store"
 )
 
-// engine is a node without its listeners: the sessions, documents, tenants, cached responses and cluster membership.
+// engine runs the services of a node on an open store: sessions, documents, tenants, purges and cluster membership.
 type engine struct {
 	// The caller sets these fields before it calls start.
 	config      *config.Config

@@ -70,7 +70,7 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
+	if _, _, err := n.engine.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
 		sessiondb.LeaseOptions{TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 		}
 		answered <- err
 	}()
-	for n.sessions.Stats().LeaseWaits == 0 {
+	for n.engine.sessions.Stats().LeaseWaits == 0 {
 		time.Sleep(time.Millisecond)
 	}
 	n.Drain(false)

@@ -23,16 +23,17 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 			"Whether the current contents of a setting's files were rejected: 1 or 0. See the log.",
 			oneIf(refused), "setting", setting)
 	}
-	out.Gauge("klatch_tenants", "Tenants known to this node, excluding the default tenant.", float64(n.tenants.Len()))
+	out.Gauge("klatch_tenants", "Tenants known to this node, excluding the default tenant.",
+		float64(n.engine.tenants.Len()))
 	writeStoreMetrics(n, out)
-	writeUsage(n.records.Quotas.Tenants(), out)
-	near := n.records.Stats()
-	near.ReplicasDropped += n.unusableReplicas.Load()
-	writeCacheMetrics(near, n.purges.Stats(), out)
-	n.caches.WriteMetrics(out)
-	writeSessionMetrics(n.sessions.Stats(), out)
-	writeClusterMetrics(n.cluster, out)
-	writeTraffic(n.tenants.traffic, out)
+	writeUsage(n.engine.records.Quotas.Tenants(), out)
+	near := n.engine.records.Stats()
+	near.ReplicasDropped += n.engine.unusableReplicas.Load()
+	writeCacheMetrics(near, n.engine.purges.Stats(), out)
+	n.engine.caches.WriteMetrics(out)
+	writeSessionMetrics(n.engine.sessions.Stats(), out)
+	writeClusterMetrics(n.engine.cluster, out)
+	writeTraffic(n.engine.tenants.traffic, out)
 }
 
 func writeStoreMetrics(n *Node, out metrics.Writer) {

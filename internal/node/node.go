@@ -29,9 +29,13 @@ const shutdownTimeout = 10 * time.Second
 // lock time to finish within shutdownTimeout.
 const lockTimeout = shutdownTimeout / 2
 
-// Node is one running member of a cluster.
+// Node is one running member of a cluster. It opens and watches the store, and runs an engine and its servers on it.
 type Node struct {
-	engine
+	config   *config.Config
+	logger   *zap.Logger
+	problems *health.Problems
+	servers  Servers
+	engine   engine
 
 	// The store, its wrappers, and the components that watch it.
 	store     store.Conn
@@ -68,16 +72,18 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
+	problems := health.New(logger)
 	n := &Node{
+		config: &cfg, logger: logger, problems: problems, servers: servers,
 		engine: engine{
-			config: &cfg, logger: logger, now: now, servers: servers, problems: health.New(logger),
+			config: &cfg, logger: logger, now: now, servers: servers, problems: problems,
 			incarnation: rand.Uint64() | 1, // never zero
 			refused:     make(chan error, 1),
 		},
 		storeKeys: storeKeys{node: cfg.Name},
+		storeDisk: storeDisk{config: &cfg, problems: problems},
 		leaving:   make(chan bool, 1), reload: make(chan struct{}, 1), warm: make(chan struct{}),
 	}
-	n.storeDisk = storeDisk{config: &cfg, problems: n.problems}
 	n.setState(proto.Joining)
 	if err := n.start(ctx, release); err != nil {
 		if ctx.Err() != nil && cfg.Peered() { // a requested shutdown; the store may already depend on this node
@@ -98,7 +104,7 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	// The embedded store needs the secret, and waiting for it after binding would leave clients hanging. Other stores
 	// are opened first, because their errors are clearer.
 	if n.config.Peered() {
-		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
+		if n.engine.secrets, n.engine.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
 			return err
 		}
 	}
@@ -123,79 +129,81 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	n.store = conn
 	n.storeKeys.store = conn
 	n.resources.pushCloser(n.store.Close)
-	if n.secrets == nil {
-		if n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
+	if n.engine.secrets == nil {
+		if n.engine.secrets, n.engine.keeper, err = loadSecrets(ctx, n.config, n.logger); err != nil {
 			return err
 		}
 	}
 	n.storage = newStorage(n.config, conn, placeholder, &n.storeKeys, n.problems, n.logger)
 	n.resources.pushFunc(n.storage.close)
-	if err := n.storage.identify(ctx, &n.meta); err != nil {
+	if err := n.storage.identify(ctx, &n.engine.meta); err != nil {
 		return err
 	}
 	n.discovery = newDiscovery(n.config, n.storage, n.logger)
 	if n.config.SecretInStore() {
-		n.keeper = n.discovery.stored
-		n.secrets = n.discovery.firstSecrets(ctx, n.secrets)
+		n.engine.keeper = n.discovery.stored
+		n.engine.secrets = n.discovery.firstSecrets(ctx, n.engine.secrets)
 	}
 	if err := n.startEngine(ctx, release); err != nil {
 		return err
 	}
 	n.intake.push(n.interruptWaiters)
-	n.discovery.awaitRegistration(ctx, n.liveness.Ready())
+	n.discovery.awaitRegistration(ctx, n.engine.liveness.Ready())
 	n.rollbacks = newRollbacks(&n.engine, n.storage.observed)
-	members := Membership{Cluster: n.cluster, Keys: n.keys, store: n.store}
+	members := Membership{Cluster: n.engine.cluster, Keys: n.engine.keys, store: n.store}
 	if err := n.servers.Serve(members); err != nil {
 		return err
 	}
 	n.logServing()
 	n.startTasks(background, &tasks)
-	n.discovery.awaitPeers(ctx, n.liveness.Ready())
+	n.discovery.awaitPeers(ctx, n.engine.liveness.Ready())
 	return nil
 }
 
 // startEngine starts the engine on the node's store.
 func (n *Node) startEngine(ctx context.Context, release string) error {
+	e := &n.engine
 	settings := drift.Settings(n.config.ClusterWide())
-	n.meta = proto.NodeMeta{
+	e.meta = proto.NodeMeta{
 		Application: n.config.Application, Release: release, State: proto.Joining,
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
-		StoreID: n.meta.StoreID, Store: n.meta.Store, Settings: settings.Digest(),
+		StoreID: e.meta.StoreID, Store: e.meta.Store, Settings: settings.Digest(),
 	}
-	n.dataStore = n.storage.data
-	n.scanStore = n.storage.scans
-	n.nodeStore = n.store
-	n.down = n.storage.observed.Down
-	n.paused = n.storage.observed.Refuses
-	n.sameStore = n.storage.identity.Holds
+	e.dataStore = n.storage.data
+	e.scanStore = n.storage.scans
+	e.nodeStore = n.store
+	e.down = n.storage.observed.Down
+	e.paused = n.storage.observed.Refuses
+	e.sameStore = n.storage.identity.Holds
 	if peered, ok := n.store.(store.Peered); ok {
-		n.voters, n.restarting = peered.Voters, peered.Restarting
+		e.voters, e.restarting = peered.Voters, peered.Restarting
 	}
-	n.register = func(mux *cluster.Mux) {
+	e.register = func(mux *cluster.Mux) {
 		settings.Register(mux)
 		cluster.Handle(mux, storeReportMethod, n.storeReport)
 		n.agent = newAgent(n)
 		n.agent.Register(mux)
 	}
-	return n.engine.start(ctx)
+	return e.start(ctx)
 }
 
 // startTasks starts the background tasks, which run until ctx is done.
 func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
+	e := &n.engine
 	for _, task := range []func(context.Context){
 		func(ctx context.Context) { n.files.watch(ctx, n.reload, n.logger) },
-		func(ctx context.Context) { n.discovery.followSecrets(ctx, n.keys) },
-		func(ctx context.Context) { n.discovery.tryRegisteredNodes(ctx, n.cluster, n.liveness.Ready()) },
+		func(ctx context.Context) { n.discovery.followSecrets(ctx, e.keys) },
+		func(ctx context.Context) { n.discovery.tryRegisteredNodes(ctx, e.cluster, e.liveness.Ready()) },
 		func(ctx context.Context) { watchDescriptors(ctx, n.problems) },
 		n.agent.Run,
-		func(ctx context.Context) { watchDurability(ctx, n.store, n.problems, n.receiver().RaiseBarrier) },
+		func(ctx context.Context) { watchDurability(ctx, n.store, n.problems, e.receiver().RaiseBarrier) },
 		n.rollbacks.monitor.Run,
 		n.rollbacks.expireWarning,
 		n.storeDisk.watch,
 		n.watchStore,
 		n.watchCluster,
-		func(ctx context.Context) { drift.Settings(n.config.ClusterWide()).Watch(ctx, n.cluster, n.problems) },
-		func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{n.cluster}) },
+		func(ctx context.Context) { drift.Settings(n.config.ClusterWide()).Watch(ctx, e.cluster, n.problems) },
+		func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{e.cluster}) },
 		n.warmUp,
 		n.becomeReady,
 	} {
@@ -205,16 +213,16 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 
 // watchStore checks the identity of the store, once the store and the peers can be asked.
 func (n *Node) watchStore(ctx context.Context) {
-	if await(ctx, n.storage.observed.Up()) && await(ctx, n.cluster.Searched()) {
-		n.storage.identity.Run(ctx, n.cluster, n.rollbacks)
+	if await(ctx, n.storage.observed.Up()) && await(ctx, n.engine.cluster.Searched()) {
+		n.storage.identity.Run(ctx, n.engine.cluster, n.rollbacks)
 	}
 }
 
 // warmUp fills the near cache once the peers are known, and then closes n.warm.
 func (n *Node) warmUp(ctx context.Context) {
 	defer close(n.warm)
-	if n.replicates() && await(ctx, n.cluster.Searched()) && await(ctx, n.discovery.tried) {
-		n.warmer.run(ctx)
+	if n.engine.replicates() && await(ctx, n.engine.cluster.Searched()) && await(ctx, n.discovery.tried) {
+		n.engine.warmer.run(ctx)
 	}
 }
 
@@ -222,29 +230,30 @@ func (n *Node) warmUp(ctx context.Context) {
 // the tenants, confirmed that its peers use the same store, and warmed up. If the cluster rejects the node, Run returns
 // an error.
 func (n *Node) becomeReady(ctx context.Context) {
+	e := &n.engine
 	for _, done := range []<-chan struct{}{
-		n.cluster.Searched(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
+		e.cluster.Searched(), n.storage.observed.Up(), e.liveness.Ready(), e.tenants.Loaded(),
 		n.storage.identity.Agreed(), n.discovery.tried, n.warm,
 	} {
 		if !await(ctx, done) {
 			return
 		}
 		// A stored secret may differ for a moment: the seed may not have read it yet, or still use the previous store.
-		if file, err := n.config.SecretPath(), n.cluster.Refused(); err != nil && file != "" {
-			n.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster. "+
+		if file, err := n.config.SecretPath(), e.cluster.Refused(); err != nil && file != "" {
+			e.refuse(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster. "+
 				"If that node has no secret file, omit --secret-file", err, file))
 			return
 		}
 	}
 	networked := n.config.Gossip != "" && config.StoreServers(n.config.Store) != nil
-	if networked && !n.storage.identity.AwaitFormerNodes(ctx, n.roster) {
+	if networked && !n.storage.identity.AwaitFormerNodes(ctx, e.roster) {
 		return
 	}
 	n.checkCluster()
 	if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
-		n.cluster.SetState(proto.Ready)
+		e.cluster.SetState(proto.Ready)
 		if n.Draining() { // draining began concurrently
-			n.cluster.SetState(proto.Draining)
+			e.cluster.SetState(proto.Draining)
 			return
 		}
 		n.logger.Info("ready")
@@ -277,14 +286,14 @@ func (n *Node) StoreReplaced() <-chan struct{} { return n.storage.identity.Repla
 // Address returns the bound host:port for a setting, either gossip or an HTTP listener such as admin. Port 0 is
 // resolved to the actual port. It returns "" if there is no such listener.
 func (n *Node) Address(setting string) string {
-	if setting == "gossip" && n.socket != nil {
-		return n.socket.Address()
+	if setting == "gossip" && n.engine.socket != nil {
+		return n.engine.socket.Address()
 	}
 	return n.servers.Address(setting)
 }
 
 // Sessions returns the sessions of the default tenant.
-func (n *Node) Sessions() *sessiondb.Manager { return n.sessions }
+func (n *Node) Sessions() *sessiondb.Manager { return n.engine.sessions }
 
 // StoreLost reports whether the cluster's store is missing or empty.
 func (n *Node) StoreLost() bool { return n.storage.identity.Lost() }
@@ -315,7 +324,7 @@ func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case waitForBalancers = <-n.leaving:
-	case err := <-n.refused:
+	case err := <-n.engine.refused:
 		return errors.Join(err, n.stop(context.WithoutCancel(ctx)))
 	}
 	n.BeginDrain()
@@ -359,7 +368,7 @@ func (n *Node) stop(ctx context.Context) error {
 		}
 		err := errors.Join(
 			n.intake.close(ctx),
-			n.leave(logger),
+			n.engine.leave(logger),
 			n.handOver(ctx),
 			n.engine.close(),
 			n.resources.close(ctx),
@@ -374,8 +383,8 @@ func (n *Node) stop(ctx context.Context) error {
 // interruptWaiters cancels requests that would delay shutdown: event streams immediately, and session lock
 // waits after lockTimeout.
 func (n *Node) interruptWaiters(ctx context.Context) error {
-	n.events.Close()
-	timer := time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting)
+	n.engine.events.Close()
+	timer := time.AfterFunc(lockTimeout, n.engine.sessions.Locker().StopWaiting)
 	context.AfterFunc(ctx, func() { timer.Stop() })
 	return nil
 }

@@ -47,17 +47,17 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 
 	first := startWithStore(t, secretFile, "n1", shared)
 	awaitState(t, first, "ready")
-	second := startWithStore(t, secretFile, "n2", shared, first.cluster.Address())
+	second := startWithStore(t, secretFile, "n2", shared, first.engine.cluster.Address())
 	awaitState(t, second, "ready")
 	for name, file := range map[string]string{"n3": own, "n4": copied} {
-		n := startWithStore(t, secretFile, name, file, first.cluster.Address())
+		n := startWithStore(t, secretFile, name, file, first.engine.cluster.Address())
 		awaitState(t, n, "other-store")
 		if proto.NodeState(n.state.Load()) != proto.Joining {
 			t.Errorf("%s left the joining state, want it to stay there", name)
 		}
 		text := n.problems.Now()[0].Text
 		for _, part := range []string{
-			name, file, "n1", first.cluster.Address(), shared, "--store=cluster:", "--store=sqlite:" + shared,
+			name, file, "n1", first.engine.cluster.Address(), shared, "--store=cluster:", "--store=sqlite:" + shared,
 			"without --join",
 		} {
 			if !strings.Contains(text, part) {

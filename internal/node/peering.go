@@ -20,10 +20,12 @@ func (n *Node) openSocket() (err error) {
 	if n.config.Gossip == "" || n.config.Transport != nil {
 		return nil
 	}
-	if cfg, logger := n.config, n.logger.Named("cluster"); cfg.Gossip == config.AutoGossip {
-		n.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
+	cfg := n.config
+	logger := n.logger.Named("cluster")
+	if cfg.Gossip == config.AutoGossip {
+		n.engine.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
 	} else {
-		n.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
+		n.engine.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
 	}
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
@@ -33,9 +35,9 @@ func (n *Node) openSocket() (err error) {
 	case err != nil:
 		return err
 	}
-	n.resources.pushCloser(n.socket.Close)
+	n.resources.pushCloser(n.engine.socket.Close)
 	if !n.config.Peered() {
-		return n.socket.TLS().Close() // only the embedded store uses TLS on this address
+		return n.engine.socket.TLS().Close() // only the embedded store uses TLS on this address
 	}
 	return nil
 }
@@ -87,15 +89,15 @@ func (n *Node) peering() *embedding.Peering {
 	}
 	return &embedding.Peering{
 		Node:     n.config.Name,
-		Listener: n.socket.TLS(),
-		Address:  n.socket.Address(),
+		Listener: n.engine.socket.TLS(),
+		Address:  n.engine.socket.Address(),
 		Seeds:    n.config.Join,
 		Gossiped: n.gossiped,
 		Secrets: func() []secret.Secret {
-			if n.joined.Load() {
-				return n.keys.Secrets()
+			if n.engine.joined.Load() {
+				return n.engine.keys.Secrets()
 			}
-			return n.secrets // the node is still starting
+			return n.engine.secrets // the node is still starting
 		},
 		Voters:       n.config.StoreVoters,
 		ReplaceAfter: replaceVoterAfter,
@@ -105,10 +107,10 @@ func (n *Node) peering() *embedding.Peering {
 
 // gossiped returns the gossip addresses of the other live nodes.
 func (n *Node) gossiped() (addresses []string) {
-	if !n.joined.Load() { // the store opens before the engine, and n.cluster is not set yet
+	if !n.engine.joined.Load() { // the store opens before the engine, which has no cluster yet
 		return nil
 	}
-	for _, member := range n.cluster.Members() {
+	for _, member := range n.engine.cluster.Members() {
 		if member.Alive && !member.Self {
 			addresses = append(addresses, member.Address)
 		}

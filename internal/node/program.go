@@ -37,7 +37,7 @@ func (n *Node) RunInBackground() {
 		result <- err
 	}()
 	n.program.close = sync.OnceValue(func() error {
-		n.sessions.StopWatches()
+		n.engine.sessions.StopWatches()
 		for end := time.Now().Add(maxRequestWait); n.program.requests.Load() > 0 && time.Now().Before(end); {
 			time.Sleep(5 * time.Millisecond)
 		}
@@ -50,7 +50,7 @@ func (n *Node) RunInBackground() {
 func (n *Node) Close() error { return n.program.close() }
 
 // Documents returns the documents of the default tenant.
-func (n *Node) Documents() *document.Manager { return n.documents }
+func (n *Node) Documents() *document.Manager { return n.engine.documents }
 
 // Subscribe subscribes to topics of the default tenant. See events.ParseTopic for the syntax.
 func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
@@ -61,22 +61,22 @@ func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
 			return nil, err
 		}
 	}
-	return n.events.Subscribe(parsed, "")
+	return n.engine.events.Subscribe(parsed, "")
 }
 
 // BeginDrain marks the node not ready and notifies its peers. The node keeps serving requests until Run stops it.
 // It ends session watches, whose streams would otherwise block the shutdown of a program's HTTP server.
 func (n *Node) BeginDrain() {
-	n.sessions.StopWatches()
+	n.engine.sessions.StopWatches()
 	n.setState(proto.Draining)
-	n.cluster.SetState(proto.Draining)
+	n.engine.cluster.SetState(proto.Draining)
 	if leaver, ok := n.store.(store.Leaver); ok {
 		leaver.BeginLeave()
 	}
 }
 
 // Caches returns the hub of the program's caches.
-func (n *Node) Caches() *cache.Hub { return n.caches }
+func (n *Node) Caches() *cache.Hub { return n.engine.caches }
 
 // Peers returns the cluster's members and RPC transport.
-func (n *Node) Peers() cluster.Peers { return n.publisher }
+func (n *Node) Peers() cluster.Peers { return n.engine.publisher }

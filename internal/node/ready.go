@@ -41,10 +41,10 @@ func (n *Node) watchCluster(ctx context.Context) {
 
 // checkCluster updates the peer-related problems.
 func (n *Node) checkCluster() {
-	n.problems.SetIf(n.cluster.NameTaken(), health.NameTaken, // by an older node
+	n.problems.SetIf(n.engine.cluster.NameTaken(), health.NameTaken, // by an older node
 		"another live node is also named %s: start this node with another --name", n.config.Name)
 
-	ahead, clocks := n.cluster.Clock()
+	ahead, clocks := n.engine.cluster.Clock()
 	skew := ahead.Abs().Round(time.Millisecond)
 	n.problems.SetIf(skew > maxClockError && clocks > 2, health.ClockOff,
 		"the clock of this node differs by %s from the clocks of the other nodes: synchronize it with NTP", skew)
@@ -53,14 +53,14 @@ func (n *Node) checkCluster() {
 
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
 	// deployment, so reachability reports it and the node stays ready.
-	triedBy := n.cluster.Unreached()
+	triedBy := n.engine.cluster.Unreached()
 	n.problems.SetIf(len(triedBy) > 0 && !n.config.SeedsInStore(), health.Unreachable,
 		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+
 			"the address at which they reach it, and let them connect by TCP and UDP",
-		n.cluster.Address(), strings.Join(triedBy, ", "))
+		n.engine.cluster.Address(), strings.Join(triedBy, ", "))
 
 	// An isolated node stays so until its writes recover, or it would be ready and refuse them all.
 	if !n.problems.Has(health.Isolated) || !n.storage.observed.Recovering() {
-		n.checkIsolation()
+		n.engine.checkIsolation()
 	}
 }

@@ -25,7 +25,7 @@ func TestNameConflictKeepsNodeUnreadyUntilResolved(t *testing.T) {
 	first := start()
 	awaitState(t, first, "ready")
 	time.Sleep(2 * time.Millisecond) // start times are compared in milliseconds
-	second := start(first.cluster.Address())
+	second := start(first.engine.cluster.Address())
 	awaitState(t, second, "name-taken")
 	awaitState(t, first, "ready")
 	if err := first.stop(t.Context()); err != nil {
@@ -51,13 +51,13 @@ func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 	}
 	awaitState(t, first, "ready")
 	if _, err := start(); err == nil || !strings.Contains(err.Error(), "name-taken") ||
-		!strings.Contains(err.Error(), first.cluster.Address()) {
+		!strings.Contains(err.Error(), first.engine.cluster.Address()) {
 		t.Fatalf("got %v, want an error that says where the other node is", err)
 	}
 	awaitState(t, first, "ready")
 
-	first.liveness.Close() // simulate a crash: the record stays, but the node stops responding
-	if err := first.cluster.Close(); err != nil {
+	first.engine.liveness.Close() // simulate a crash: the record stays, but the node stops responding
+	if err := first.engine.cluster.Close(); err != nil {
 		t.Fatal(err)
 	}
 	second, err := start()

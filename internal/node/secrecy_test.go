@@ -184,7 +184,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
-	b.records.RaiseBarrier()                                    // b may have a replica of the intact record
+	b.engine.records.RaiseBarrier()                             // b may have a replica of the intact record
 	s.expect(404, b, "app", "GET", "/app", "")                  // the visitor can start a new session
 	s.send(b, "http", "POST", "/v1/sessions", `{"user":"ann"}`) // this session lives until the test ends
 	alive, _ := sessiondb.ParseToken(s.cookie)
@@ -197,7 +197,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	if unread := listener.unread.Load(); unread > 0 {
 		t.Errorf("%d messages of the gossip could not be decrypted", unread)
 	}
-	if _, err := a.sessions.Load(t.Context(), alive.Secret.ID(), sessiondb.LoadOptions{}); err != nil {
+	if _, err := a.engine.sessions.Load(t.Context(), alive.Secret.ID(), sessiondb.LoadOptions{}); err != nil {
 		t.Fatalf("Load(live session) = %v, want nil", err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "klatch.db*"))
@@ -263,7 +263,7 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[sessiondb.Secret]bo
 			}
 		}
 		for text := range tried {
-			if _, err := n.sessions.Load(t.Context(), sessiondb.Secret(text).ID(),
+			if _, err := n.engine.sessions.Load(t.Context(), sessiondb.Secret(text).ID(),
 				sessiondb.LoadOptions{Passive: true}); err == nil {
 				t.Errorf("the %s show %s, which logs in", where, text)
 			}
@@ -297,8 +297,8 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 		return n
 	}
 	a = start(configure("a"))
-	b = start(configure("b", a.cluster.Address()))
-	config := configure("c", a.cluster.Address(), b.cluster.Address())
+	b = start(configure("b", a.engine.cluster.Address()))
+	config := configure("c", a.engine.cluster.Address(), b.engine.cluster.Address())
 	opened, err := openStore(t.Context(), &config, store.OpenOptions{Now: time.Now, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
@@ -331,7 +331,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	<-c.cluster.Searched()
 	for _, n := range []*Node{a, b} { // nodes only notify members that they know
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-			if _, ok := n.cluster.Incarnation("c"); ok {
+			if _, ok := n.engine.cluster.Incarnation("c"); ok {
 				break
 			}
 			if time.Now().After(deadline) {

@@ -272,7 +272,7 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			t = n.tenants.defaultTenant
+			t = n.engine.tenants.defaultTenant
 			failing := new(session.Manager)
 			opaque.Set(failing, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy, TenantErr: err})
 			failing.Serve(w, r, next)
@@ -286,7 +286,7 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 }
 
 // SessionManager returns the public API of the default tenant's sessions.
-func (n *Node) SessionManager() *session.Manager { return &n.tenants.defaultTenant.middleware }
+func (n *Node) SessionManager() *session.Manager { return &n.engine.tenants.defaultTenant.middleware }
 
 // tenantOf returns the tenant of the request's host. While the store is unavailable, it also sets
 // "Klatch-Degraded: store" on the response.
@@ -294,7 +294,7 @@ func (n *Node) tenantOf(w http.ResponseWriter, r *http.Request) (*Tenant, error)
 	if n.problems.Has(health.StoreDown) {
 		w.Header().Set("Klatch-Degraded", "store")
 	}
-	return n.tenants.ByHost(r.Host)
+	return n.engine.tenants.ByHost(r.Host)
 }
 
 // ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.

@@ -19,7 +19,7 @@ import (
 
 func TestNodeAppliesQuotas(t *testing.T) {
 	n := startWithQuota(t, quota.Limits{Sessions: 1})
-	if _, err := n.sessions.Create(t.Context(), sessiondb.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
+	if _, err := n.Sessions().Create(t.Context(), sessiondb.Draft{User: "ann"}); problem.Of(err).Name != "over-quota" {
 		t.Errorf("Create() = %v, want over-quota", err)
 	}
 }
@@ -40,18 +40,19 @@ func startWithQuota(t *testing.T, limits quota.Limits) *Node {
 func TestIdempotencyQuotaSparesDeletes(t *testing.T) {
 	n := startWithQuota(t, quota.Limits{Idempotency: 1})
 	once := func(key string) context.Context {
-		return record.WithOperation(t.Context(), n.documents.Operation(nil, key))
+		return record.WithOperation(t.Context(), n.Documents().Operation(nil, key))
 	}
-	if _, _, err := n.documents.Put(once("a"), "d", document.Draft{}, document.Condition{}); !quota.Refused(err) {
+	if _, _, err := n.Documents().Put(once("a"), "d", document.Draft{}, document.Condition{}); !quota.Refused(err) {
 		t.Errorf("Put() with an idempotency key = %v, want it refused", err)
 	}
-	if err := n.documents.Operation(nil, "b").Keep(t.Context(), &proto.Operation{}); !quota.Refused(err) {
+	if err := n.Documents().Operation(nil, "b").Keep(t.Context(), &proto.Operation{}); !quota.Refused(err) {
 		t.Errorf("Keep() = %v, want it refused", err)
 	}
-	if _, _, err := n.documents.Put(t.Context(), "d", document.Draft{}, document.Condition{Absent: true}); err != nil {
+	absent := document.Condition{Absent: true}
+	if _, _, err := n.Documents().Put(t.Context(), "d", document.Draft{}, absent); err != nil {
 		t.Errorf("Put() = %v, want nil", err)
 	}
-	if _, _, err := n.documents.Delete(once("c"), "d", document.Condition{}); err != nil {
+	if _, _, err := n.Documents().Delete(once("c"), "d", document.Condition{}); err != nil {
 		t.Errorf("Delete() with an idempotency key = %v, want nil", err)
 	}
 }
@@ -69,7 +70,7 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 			proto.KindSession:  expiredSession.Encode(),
 		} {
 			key := proto.NewKey(proto.DefaultTenant, kind, strconv.Itoa(i))
-			if _, err := n.scanStore.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
+			if _, err := n.engine.scanStore.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -78,12 +79,12 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 		// The second charge does not fit the node's estimate, so it waits for a measurement.
 		for _, bytes := range []int64{4000, 4000} {
 			c := quota.Charge{Tenant: proto.DefaultTenant, Class: class, New: bytes}
-			if err := n.records.Quotas.Admit(t.Context(), c); err != nil {
+			if err := n.engine.records.Quotas.Admit(t.Context(), c); err != nil {
 				t.Errorf("Admit(%v) = %v, want nil", c, err)
 			}
-			n.records.Quotas.Settle(true, c)
-			n.records.Quotas.Invalidate(c.Tenant, proto.KindSession)
-			n.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
+			n.engine.records.Quotas.Settle(true, c)
+			n.engine.records.Quotas.Invalidate(c.Tenant, proto.KindSession)
+			n.engine.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
 		}
 	}
 }

@@ -317,9 +317,13 @@ func (r *Register) adopt(t *tenant, next proto.PurgeRecord, from *read) {
 // load returns a tenant's head with the levels that this node has not seen, or an empty record if there is none. It
 // replaces a corrupt head.
 func (r *Register) load(ctx context.Context, t *tenant) (proto.PurgeRecord, error) {
-	key, corrupt := proto.PurgesKey(t.name), false
+	key := proto.PurgesKey(t.name)
+	corrupt := false
 	records := r.records
-	records.Corrupt = func() proto.PurgeRecord { corrupt = true; return r.all() }
+	records.Corrupt = func() proto.PurgeRecord {
+		corrupt = true
+		return r.all()
+	}
 	entry, err := records.Get(ctx, key, record.Want{})
 	if corrupt {
 		entry, err = records.Put(ctx, newWrite(key, entry, entry.Value))

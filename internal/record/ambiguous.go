@@ -217,9 +217,9 @@ func Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), WriteTimeout)
 }
 
-// detach is like Detach, but caps the timeout at most.
-func detach(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
-	end := time.Now().Add(most)
+// detach is like Detach, but also ends after limit.
+func detach(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	end := time.Now().Add(limit)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
 		end = deadline
 	}

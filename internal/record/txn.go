@@ -91,7 +91,8 @@ func (tx *Txn) commit(ctx context.Context) error {
 	for _, w := range tx.writes {
 		pending, version := w.track()
 		defer pending.end(version)
-		changes, notifications = append(changes, w.change()), append(notifications, w.notifications()...)
+		changes = append(changes, w.change())
+		notifications = append(notifications, w.notifications()...)
 	}
 	changes = append(changes, tx.others...)
 	// All writes are applied or none, so one record shows the outcome. It must list a new write.

@@ -30,7 +30,8 @@ func Encrypt(ctx context.Context, s store.Store, keys encryption.Keys, read func
 	}
 	var count atomic.Int64
 	for range encryptPasses {
-		w, found := NewWriters(ctx), false
+		w := NewWriters(ctx)
+		found := false
 		var corrupt Corruption
 		_, err := Split(store.Scan(ctx, s, func(key proto.Key, stored []byte, expires time.Time) error {
 			read()
