@@ -12,8 +12,8 @@ type Past struct {
 	Incarnation uint64 // of the publishing node
 }
 
-// History returns up to limit events of a record, newest first. The log retains only the last few thousand events across
-// all records.
+// History returns up to limit events of a record, newest first. The log retains only the last few thousand events
+// across all records.
 func (l *Log) History(key proto.Key, limit int) (past []Past) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
