@@ -144,7 +144,8 @@ func (n *Node) Events(ctx context.Context, topics ...string) (iter.Seq[Event], e
 			if errors.Is(err, events.ErrSlow) { // resubscribe, and report the gap as a reset
 				var again *events.Subscriber
 				if again, err = n.node().Subscribe(topics...); err == nil {
-					subscriber, e = again, events.Event{Reset: true}
+					subscriber = again
+					e = events.Event{Reset: true}
 				}
 			}
 			if err != nil || !yield(newEvent(e)) {
@@ -333,7 +334,8 @@ func (tx *Tx) Put(id string, doc *Document) {
 // Delete deletes the document, if it exists, when the transaction commits.
 func (tx *Tx) Delete(id string) {
 	d := tx.use(id)
-	d.current, d.written = nil, true
+	d.current = nil
+	d.written = true
 }
 
 func (tx *Tx) use(id string) *txDocument {
@@ -376,7 +378,8 @@ func (d *Documents) Transact(ctx context.Context, change func(*Tx) error) error 
 func (d *Documents) transact(ctx context.Context, operation *record.Operation, change func(*Tx) error) error {
 	for {
 		tx := &Tx{ctx: ctx, documents: d, used: map[string]*txDocument{}}
-		abort, commit := change(tx), ctx
+		abort := change(tx)
+		commit := ctx
 		if abort == nil {
 			commit = record.WithOperation(ctx, operation)
 		}

@@ -118,14 +118,10 @@ func copyBack(r, inner *http.Request) {
 // fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.
 func (c *Current) fail(w http.ResponseWriter, err error) {
 	limitCaches(w.Header(), true, new([2]string))
-	if c.policy.OnError == nil {
-		plainError(w, err)
+	if c.policy.OnError != nil {
+		c.policy.OnError(w, c.request, err)
 		return
 	}
-	c.policy.OnError(w, c.request, err)
-}
-
-func plainError(w http.ResponseWriter, err error) {
 	status := Status(err)
 	if status == http.StatusServiceUnavailable || status == http.StatusLocked {
 		w.Header().Set("Retry-After", "1")

@@ -48,7 +48,9 @@ func (w *responseWriter) open(to http.ResponseWriter, current *Current) {
 		w.header = maps.Clone(header)
 	}
 	if inFramework(to) { // its handlers also reach the headers through the framework's own writer
-		w.outer, w.header, w.shared = w.header, header, true
+		w.outer = w.header
+		w.header = header
+		w.shared = true
 	}
 }
 
@@ -105,7 +107,9 @@ func (w *responseWriter) settle(o outcome) {
 
 // fail replaces the handler's response, including its headers, with an error page.
 func (w *responseWriter) fail(err error) {
-	w.settled, w.begun, w.err = true, true, err
+	w.settled = true
+	w.begun = true
+	w.err = err
 	w.mu.Lock()
 	if w.shared {
 		w.header = maps.Clone(w.header)

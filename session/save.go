@@ -92,7 +92,8 @@ func (c *Current) save(ctx context.Context) error {
 			c.discard(err)
 			return err
 		}
-		c.ended, c.wrote = nil, true
+		c.ended = nil
+		c.wrote = true
 	}
 	return nil
 }
@@ -132,7 +133,8 @@ func (c *Current) discard(err error) {
 
 func (c *Current) commit(ctx context.Context, s *sessiondb.Session) error {
 	if login := c.login; login != nil {
-		c.login, login.Remember = nil, c.persist
+		c.login = nil
+		login.Remember = c.persist
 		_, err := c.db.Rotate(ctx, s, *login)
 		return err
 	}

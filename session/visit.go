@@ -76,7 +76,9 @@ func (c *Current) access(ctx context.Context) {
 	if c.used {
 		return
 	}
-	c.used, c.active, c.loadErr = true, true, c.tenantErr
+	c.used = true
+	c.active = true
+	c.loadErr = c.tenantErr
 	if c.spare != nil {
 		s, outdated, err := c.load(ctx, c.spare, false)
 		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
@@ -115,7 +117,10 @@ func (c *Current) preload() {
 
 // attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
 func (c *Current) attach(s *sessiondb.Session, outdated bool) {
-	c.spare, c.session, c.visited, c.wrote = nil, s, s, outdated
+	c.spare = nil
+	c.session = s
+	c.visited = s
+	c.wrote = outdated
 	if s != nil && s.Held() != nil {
 		c.lease = s.Held()
 		c.watchUpload(c.request)

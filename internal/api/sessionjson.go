@@ -17,7 +17,7 @@ import (
 // It is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
 // request time, mostly in validating the attributes.
 func sessionJSON(s *sessiondb.Session, secret sessiondb.Secret) []byte {
-	attributes := sessiondb.AttributesOf(s)
+	attributes := s.Attributes()
 	text := append(make([]byte, 0, attributes.Size()+320), '{') // usually enough for the other fields
 	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
 	date := func(name string, t time.Time) {

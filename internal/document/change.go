@@ -171,7 +171,11 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 		addEvent(proto.Expired) // the previous document's expiry has not been published yet
 	}
 	addEvent(cause)
-	next.ID, next.Deleted, next.ContentType, next.Body, next.Expires = id, draft == nil, "", nil, time.Time{}
+	next.ID = id
+	next.Deleted = draft == nil
+	next.ContentType = ""
+	next.Body = nil
+	next.Expires = time.Time{}
 	if draft != nil {
 		next.ContentType, next.Body = draft.ContentType, draft.Body
 		if draft.TTL > 0 { // round up to the record's millisecond precision, to avoid expiring early
@@ -188,7 +192,8 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 
 // newWrite returns the write that stores d, without Key and Base.
 func (m *Manager) newWrite(d *proto.Document) *revisionWrite {
-	encoded, ttl := d.Encode(), store.Forever
+	encoded := d.Encode()
+	ttl := store.Forever
 	if d.Deleted || !d.Expires.IsZero() {
 		ttl = m.records.Retention(d.Expires, d.Version)
 	}

@@ -79,7 +79,8 @@ func (m *Manager) grants(r *revision, now time.Time) bool {
 
 // becomeReader adds this node to the readers of a record.
 func (m *Manager) becomeReader(ctx context.Context, key proto.Key, base *storedRevision) {
-	now, next := m.records.Now(), base.Value.Clone()
+	now := m.records.Now()
+	next := base.Value.Clone()
 	if base.Value.corrupt != nil || !base.Value.exists(now.Add(expiryMargin)) || m.grants(base.Value, now) ||
 		len(next.Readers) >= maxReaders || now.Sub(next.Revoked) < abandonedAfter {
 		return

@@ -159,7 +159,8 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		write := m.revise(c.ID, old, exists, c.Draft)
 		write.Key, write.Base = key, base
 		t.writes = append(t.writes, *write)
-		t.written[i].Version, t.written[i].Created = write.Value.Version, !exists && !c.Delete
+		t.written[i].Version = write.Value.Version
+		t.written[i].Created = !exists && !c.Delete
 	}
 	return t, nil
 }

@@ -49,7 +49,8 @@ type Summary struct {
 // Browse returns a page of the live sessions that match filter, ordered by ID. It does not count as an access. With
 // Filter.User it reads only that user's sessions, on any store. See [pager.List] for the guarantees and errors.
 func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging) (pager.Page[Summary], error) {
-	now, labels := m.records.Now(), map[string]string{}
+	now := m.records.Now()
+	labels := map[string]string{}
 	pick := func(found pager.Listed[*revision]) (Summary, bool) {
 		r := found.Value
 		expires, _ := r.deadline()

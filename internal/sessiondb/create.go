@@ -41,7 +41,8 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 // Do not expose the ID or the secret before the first Commit: after an ambiguous write, Commit retries with a new ID
 // and secret. If the draft has a Secret, Commit returns ErrOutcomeUnknown instead.
 func (m *Manager) Start(draft Draft) (*Session, error) {
-	idle, absolute := cmp.Or(draft.Idle, m.settings.Idle), cmp.Or(draft.Absolute, m.settings.Absolute)
+	idle := cmp.Or(draft.Idle, m.settings.Idle)
+	absolute := cmp.Or(draft.Absolute, m.settings.Absolute)
 	if err := cmp.Or(checkTimeouts(idle, absolute), checkUser(draft.User, draft.Label)); err != nil {
 		return nil, err
 	}

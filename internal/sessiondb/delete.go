@@ -62,7 +62,8 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 func (m *Manager) DeleteCookie(ctx context.Context, cookie Token) (unconfirmed []string, err error) {
 	ctx, cancel := record.Detach(monitor.WithLane(ctx, monitor.ReleaseLane))
 	defer cancel()
-	id, barrier := cookie.Secret.ID(), store.NewBarrier(m.records.Store)
+	id := cookie.Secret.ID()
+	barrier := store.NewBarrier(m.records.Store)
 	s, err := m.Load(ctx, id, LoadOptions{Passive: true})
 	if err == nil {
 		unconfirmed, err = m.DeleteLoaded(ctx, s)
@@ -87,7 +88,8 @@ func (m *Manager) delete(ctx context.Context, id string, ifMatch proto.Version) 
 	}
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
-	key, cas := m.key(id), store.Any
+	key := m.key(id)
+	cas := store.Any
 	var known *revision // nil if the record is unreadable; it is deleted regardless
 	if ifMatch == 0 {
 		if entry, err := m.table.Get(ctx, key, record.Want{Level: Local}); err == nil {

@@ -141,7 +141,8 @@ func (l *Lease) beginSave(release bool) (heldLease, error) {
 	held := heldLease{token: l.token}
 	if release {
 		keep, next := l.handOver()
-		held.release, held.nextHolder = !keep, next
+		held.release = !keep
+		held.nextHolder = next
 	}
 	return held, nil
 }

@@ -96,7 +96,9 @@ func (k Locker) Lock(ctx context.Context, s *Session) (*Lease, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.base, s.record, s.lease = locked.base, locked.record, lease
+	s.base = locked.base
+	s.record = locked.record
+	s.lease = lease
 	return lease, nil
 }
 

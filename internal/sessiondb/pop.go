@@ -56,6 +56,7 @@ func (s *Session) popped(name string, before changes, saved *storedRevision) {
 	if own, changed := before[name]; changed {
 		s.changes = s.changes.beyond(changes{name: own})
 	}
-	s.base, s.record = saved, s.record.Clone()
+	s.base = saved
+	s.record = s.record.Clone()
 	changes{name: {kind: deleteValue}}.applyTo(s.record)
 }

@@ -76,7 +76,8 @@ func (m *Manager) Adopt(ctx context.Context, s *Session) {
 		return
 	}
 	next := m.nextRecord(s.base)
-	next.Route, next.FirstIdle = m.records.Node, 0
+	next.Route = m.records.Node
+	next.FirstIdle = 0
 	next.LastAccess = later(next.LastAccess, m.records.Now())
 	if adopted, err := m.rewrite(ctx, s.base, next, proto.Touched{Key: s.base.Value.key}); err == nil {
 		s.base, s.record = adopted, adopted.Value.Session

@@ -257,7 +257,9 @@ func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error
 		return err
 	}
 	seed := old.Value
-	again.record.Idle, again.record.Absolute, again.record.Attributes = seed.Idle, seed.Absolute, seed.Attributes
+	again.record.Idle = seed.Idle
+	again.record.Absolute = seed.Absolute
+	again.record.Attributes = seed.Attributes
 	if err := m.createWithChanges(ctx, again, s); err != nil {
 		return err
 	}

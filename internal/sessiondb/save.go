@@ -164,7 +164,8 @@ func (m *Manager) save(
 			if base, err = m.newest(ctx, key); err != nil || refusal != nil && base.CAS == before.CAS {
 				return err
 			}
-			refusal, key = nil, base.Value.key
+			refusal = nil
+			key = base.Value.key
 		}
 		if opts.sameID && key.ID != s.id {
 			return ErrReplaced
@@ -267,7 +268,8 @@ func (m *Manager) stampChange(key proto.Key, record *proto.Session, isNew bool) 
 		event.Cause, event.Previous = proto.Created, 0
 	}
 	m.stamp(record)
-	record.Changed, record.Route = record.Version, m.records.Node
+	record.Changed = record.Version
+	record.Route = m.records.Node
 	event.Version = record.Version
 	return event
 }

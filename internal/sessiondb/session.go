@@ -88,7 +88,8 @@ func (s *Session) loginBeforeSave(login Login) bool {
 	s.record = s.record.Clone()
 	s.record.FirstIdle = 0
 	if login.User != "" {
-		s.record.User, s.label = login.User, login.Label
+		s.record.User = login.User
+		s.label = login.Label
 	}
 	return true
 }
@@ -370,7 +371,7 @@ func (s *Session) count() int {
 // All iterates over a snapshot of the attributes, sorted by name. The caller may modify each value's Data.
 func (s *Session) All() iter.Seq2[string, Value] {
 	return func(yield func(string, Value) bool) {
-		for name, v := range s.attributes().All() {
+		for name, v := range s.Attributes().All() {
 			if !yield(name, clone(v)) {
 				return
 			}
@@ -378,11 +379,9 @@ func (s *Session) All() iter.Seq2[string, Value] {
 	}
 }
 
-// AttributesOf is like [Session.All] for encoders: it does not copy the values, which must not be modified.
-func AttributesOf(s *Session) proto.Attributes { return s.attributes() }
-
-// attributes returns all attributes with the unsaved changes applied.
-func (s *Session) attributes() proto.Attributes {
+// Attributes returns all attributes with the unsaved changes applied. Unlike [Session.All], it does not copy the
+// values, which must not be modified.
+func (s *Session) Attributes() proto.Attributes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changes.over(s.record.Attributes)
@@ -390,7 +389,8 @@ func (s *Session) attributes() proto.Attributes {
 
 // applyTo sets the record's timeouts and reports whether they changed.
 func (t timeouts) applyTo(record *proto.Session) bool {
-	idle, absolute := effectiveTimeout(record.Idle, t.idle), effectiveTimeout(record.Absolute, t.absolute)
+	idle := effectiveTimeout(record.Idle, t.idle)
+	absolute := effectiveTimeout(record.Absolute, t.absolute)
 	if idle == record.Idle && absolute == record.Absolute {
 		return false
 	}
@@ -409,7 +409,7 @@ func effectiveTimeout(recorded, requested time.Duration) time.Duration {
 
 // Keys returns the names of all attributes, sorted.
 func (s *Session) Keys() []string {
-	all := s.attributes()
+	all := s.Attributes()
 	names := make([]string, 0, all.Len())
 	for name := range all.All() {
 		names = append(names, name)

@@ -53,7 +53,8 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		case err == nil && entry.Value.Successor != nil:
 			return ErrReplaced
 		case err == nil:
-			known, failing = entry.Value.Session, time.Time{}
+			known = entry.Value.Session
+			failing = time.Time{}
 			m.touch(entry, now)
 		case failing.IsZero():
 			failing = now

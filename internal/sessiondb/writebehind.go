@@ -103,7 +103,8 @@ func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, er
 	if err := m.checkSize(len(next.Encode())); err != nil {
 		return false, err
 	}
-	w, key := &m.writeBehind, s.base.Value.key
+	w := &m.writeBehind
+	key := s.base.Value.key
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	b := w.sessions[key]
@@ -116,7 +117,8 @@ func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, er
 	}
 	b.waiting.changes.add(s.changes)
 	b.waiting.extends = b.waiting.extends || !opts.Passive
-	s.record, s.changes = next, nil
+	s.record = next
+	s.changes = nil
 	return true, nil
 }
 
@@ -248,7 +250,8 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 				return false, nil // an earlier attempt was applied; do not repeat additions
 			}
 		}
-		attempt, base = next, next.Version
+		attempt = next
+		base = next.Version
 		return made.changes.applyTo(next), nil
 	}
 	for evenLocked, repinned := false, false; ; {

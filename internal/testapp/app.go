@@ -205,15 +205,15 @@ func sleep(r *http.Request) error {
 	return err
 }
 
-// number parses an integer query parameter in [0, most], returning fallback if it is missing.
-func number(query url.Values, name string, fallback, most int) (int, error) {
+// number parses an integer query parameter in [0, limit], returning fallback if it is missing.
+func number(query url.Values, name string, fallback, limit int) (int, error) {
 	text := query.Get(name)
 	if text == "" {
 		return fallback, nil
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 0 || n > most {
-		return 0, problem.BadRequest("query parameter %s: use a whole number from 0 to %d.", name, most)
+	if err != nil || n < 0 || n > limit {
+		return 0, problem.BadRequest("query parameter %s: use a whole number from 0 to %d.", name, limit)
 	}
 	return n, nil
 }

@@ -33,7 +33,8 @@ func Middleware(node *klatch.Node) gin.HandlerFunc {
 		admitted := false
 		node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			admitted = true
-			c.Request, c.Writer = r, &writer{ResponseWriter: c.Writer, session: w}
+			c.Request = r
+			c.Writer = &writer{ResponseWriter: c.Writer, session: w}
 			// Later middleware may copy the request. The node removes the temporary files of r's form.
 			defer func() { r.MultipartForm = c.Request.MultipartForm }()
 			c.Next()
