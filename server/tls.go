@@ -22,7 +22,7 @@ type transport struct {
 
 // transportFiles holds the TLS configurations built from one snapshot of the files.
 type transportFiles struct {
-	sites   *tls.Config          // for the app and proxy listeners, which serve browsers
+	sites   *tls.Config          // for the listeners that serve browsers
 	callers *tls.Config          // for the API, which accepts client certificates
 	expiry  map[string]time.Time // certificate expiry by file path
 }

@@ -65,7 +65,7 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}
 	if commands := summary.UnsupportedCommands(); commands != "" {
-		lines = append(lines, terminal.Line{Text: "Clients have sent unsupported Redis commands: " + commands})
+		lines = append(lines, terminal.Line{Text: "Clients have sent unsupported commands: " + commands})
 	}
 	return lines
 }

@@ -40,7 +40,7 @@ type Config struct {
 	App        string
 	DrainGrace time.Duration
 	LogLevel   zapcore.Level    // minimum log level; the caller of Start applies it to the logger
-	LogLevels  *zap.AtomicLevel // lets the console change the level at run time; optional
+	LogLevels  *zap.AtomicLevel // lets operators change the level at run time; optional
 	LogFormat  string
 	AccessLog  string // none, combined or json
 

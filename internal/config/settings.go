@@ -31,7 +31,7 @@ func (c *Config) coreGroups() []setting.Group {
 			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: setting.Address(&c.HTTP),
 				Help: "listen `address` of the application API"},
 			{Key: "admin", Default: "127.0.0.1:7071", Value: setting.Address(&c.Admin),
-				Help: "listen `address` of the admin API, the console and the metrics"},
+				Help: "listen `address` of the admin API, its web pages and the metrics"},
 			{Key: "app", Value: setting.Address(&c.App),
 				Help: "listen `address` of the test application (default: none)"},
 			{Key: "memory", Value: memory(&c.Memory),
@@ -138,8 +138,8 @@ func (c *Config) coreGroups() []setting.Group {
 				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
 					"(default: none)"},
 			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
-				Help: "`path` under which the proxy and app listeners serve /healthz and /readyz, so that the " +
-					"site can have its own (default: none)"},
+				Help: "`path` under which the listeners for a site's visitors serve /healthz and /readyz, " +
+					"so that the site can have its own (default: none)"},
 			{Key: "client.min-rate", Default: "500", Value: setting.Number(&c.ClientMinRate, 0, setting.Unbounded),
 				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
 					"the check"},
@@ -151,7 +151,7 @@ func (c *Config) coreGroups() []setting.Group {
 					"no tenant claims)"},
 			{Key: "quota.sessions", Default: "0", PerTenant: true, MustAgree: true,
 				Value: setting.Size(&c.Quota.Sessions, 0, setting.Unbounded),
-				Help: "store space for a tenant's sessions, and as much again for its protected Redis keys, in " +
+				Help: "store space for a tenant's sessions, and as much again for those that a module keeps, in " +
 					"`bytes`; 0 means unlimited"},
 			{Key: "quota.documents", Default: "0", PerTenant: true, MustAgree: true,
 				Value: setting.Size(&c.Quota.Documents, 0, setting.Unbounded),

@@ -50,7 +50,7 @@ func (a *Agent) counts() vitals.Counts {
 		c.Store = c.Store.With(times)
 	}
 	for _, t := range a.Traffic.Counts() {
-		if t.Tenant != traffic.NoTenant { // skip health checks and console pages
+		if t.Tenant != traffic.NoTenant { // skip health checks and admin requests
 			c.Requests = c.Requests.With(t.Latency)
 			c.Errors += t.Classes[5]
 		}

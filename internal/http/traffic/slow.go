@@ -39,7 +39,7 @@ func (s *slowRequests) add(a *recorder, r *http.Request, listener string) {
 	slow := SlowRequest{
 		Finished: a.began.Add(a.took), Space: a.space, Line: fmt.Sprintf("%.16s %.80s%.160s", r.Method, r.Host, path),
 		Status: a.status, Took: a.took,
-		Lock: part(tracing.Lock), Store: part(tracing.Store), Origin: part(tracing.Origin),
+		Lock: part(tracing.Lock), Store: part(tracing.Store), Upstream: part(tracing.Upstream),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,16 +70,16 @@ type SlowRequest struct {
 	Took     time.Duration `json:"took"` // time to first byte
 
 	// Portions of Took spent waiting.
-	Lock   time.Duration `json:"lock"`
-	Store  time.Duration `json:"store"`
-	Origin time.Duration `json:"origin"`
+	Lock     time.Duration `json:"lock"`
+	Store    time.Duration `json:"store"`
+	Upstream time.Duration `json:"upstream"`
 }
 
 // Failed reports whether the request failed.
 func (r SlowRequest) Failed() bool { return isFailure(r.Status) }
 
 // Rest returns the portion of Took not spent waiting, such as time reading the request body.
-func (r SlowRequest) Rest() time.Duration { return max(r.Took-r.Lock-r.Store-r.Origin, 0) }
+func (r SlowRequest) Rest() time.Duration { return max(r.Took-r.Lock-r.Store-r.Upstream, 0) }
 
 // isFailure reports whether a response status puts a request on the list of slow and failed requests. Client errors,
 // including 429, do not, because a single client could flood the list with them.

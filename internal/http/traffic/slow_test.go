@@ -24,7 +24,7 @@ func TestMeterRecordsSlowAndFailedRequests(t *testing.T) {
 			fail := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
 			var background tracing.Wait
 			send("/fast", func(_ http.ResponseWriter, r *http.Request) {
-				background = tracing.WaitFor(r.Context(), tracing.Origin)
+				background = tracing.WaitFor(r.Context(), tracing.Upstream)
 				defer tracing.WaitFor(r.Context(), tracing.Store).End()
 				time.Sleep(time.Millisecond)
 			})

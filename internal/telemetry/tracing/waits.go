@@ -13,7 +13,7 @@ type Cause int
 const (
 	Lock Cause = iota
 	Store
-	Origin
+	Upstream // a server to which a module forwards the request
 	causes
 )
 

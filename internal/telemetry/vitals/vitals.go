@@ -1,5 +1,5 @@
-// Package vitals keeps a node's metrics for the web console's charts: the last 15 minutes in detail, and the last 24
-// hours in summary.
+// Package vitals keeps the history of a node's main metrics: the last 15 minutes in detail, and the last 24 hours
+// in summary.
 package vitals
 
 import (

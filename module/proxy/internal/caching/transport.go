@@ -63,7 +63,7 @@ func awaitFirstBytes(response *http.Response) error {
 	if stored || response.ContentLength <= 0 || response.Request.Method == http.MethodHead {
 		return nil // bodies of unknown length are flushed immediately
 	}
-	defer tracing.WaitFor(response.Request.Context(), tracing.Origin).End()
+	defer tracing.WaitFor(response.Request.Context(), tracing.Upstream).End()
 	beginning := make([]byte, min(response.ContentLength, heldBytes))
 	if _, err := io.ReadFull(response.Body, beginning); err != nil {
 		response.Body.Close()
@@ -124,7 +124,7 @@ func worthRetry(err error) bool {
 
 // passThrough forwards an uncacheable request, such as a write.
 func (t *transport) passThrough(m *miss, out *http.Request) (*http.Response, error) {
-	waiting := tracing.WaitFor(out.Context(), tracing.Origin)
+	waiting := tracing.WaitFor(out.Context(), tracing.Upstream)
 	response, exchange, err := t.origin.call(m, out)
 	waiting.End()
 	if err != nil {
@@ -169,7 +169,7 @@ func (t *transport) startFlight(m *miss, f *flight, out *http.Request) (*http.Re
 
 // awaitResult waits for f's result. The time is attributed to the origin even if the result comes from disk or a peer.
 func awaitResult(ctx context.Context, f *flight) error {
-	defer tracing.WaitFor(ctx, tracing.Origin).End()
+	defer tracing.WaitFor(ctx, tracing.Upstream).End()
 	return f.Wait(ctx)
 }
 
