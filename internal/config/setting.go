@@ -122,13 +122,12 @@ func Invalid(problems ...error) error {
 }
 
 // ForTenant returns c with a tenant's overrides applied. Invalid overrides are skipped and reported in err. unknown
-// lists the keys that tenants cannot set in this release. The keys of absent modules are ignored.
+// lists the keys that tenants cannot set on this node: they are of another release, or of a module that it lacks.
 func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []string, err error) {
 	config = *c
 	config.sections = cloneSections(c.sections)
 	settings := config.settings()
 	rest := maps.Clone(texts)
-	maps.DeleteFunc(rest, func(key, _ string) bool { return isForeign(settings, key) })
 	var problems problemList
 	for _, s := range settings {
 		if s.NotInherited {
@@ -165,14 +164,14 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 			problems = append(problems, section.TenantProblems()...)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(texts)) {
+	for _, key := range unknown {
 		if text, had := before[key]; had && text == texts[key] {
 			continue
 		}
 		if isForeign(settings, key) {
 			problems.addf("%.80q is not a tenant setting, or this node lacks its module; "+
 				"docs/reference/settings.md lists them", key)
-		} else if slices.Contains(unknown, key) {
+		} else {
 			problems.addf("%.80q is not a tenant setting; docs/reference/settings.md lists them", key)
 		}
 	}

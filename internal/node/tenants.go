@@ -202,13 +202,14 @@ func (s *Tenants) Spaces(yield func(string) bool) {
 }
 
 func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
-	if t.Name == proto.DefaultTenant {
-		return e.overriddenDefault(t)
-	}
 	logger := e.logger.With(zap.String("tenant", t.Name))
 	config, unknown, err := e.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
-		logger.Warn("ignoring invalid or unknown tenant settings", zap.Strings("unknown", unknown), zap.Error(err))
+		logger.Warn("ignoring tenant settings that are invalid, unknown, or of a module that this node lacks",
+			zap.Strings("unknown", unknown), zap.Error(err))
+	}
+	if t.Name == proto.DefaultTenant {
+		return e.overriddenDefault(t)
 	}
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
