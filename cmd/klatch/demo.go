@@ -90,7 +90,9 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 		if opts.Binary, err = os.Executable(); err != nil {
 			return err
 		}
-		opts.BasePort, opts.JSON, opts.Stdout = client.BasePort, out.Format == "json", out.Out
+		opts.BasePort = client.BasePort
+		opts.JSON = out.Format == "json"
+		opts.Stdout = out.Out
 		return demo.Run(ctx, opts)
 	})
 }
@@ -100,7 +102,9 @@ func newDemoNode(client *demo.Client) *cobra.Command {
 	cmd := newServe(server.Options{Site: func(n *klatch.Node) http.Handler {
 		return web.Handler(n, demo.ControlURL(client.BasePort))
 	}})
-	cmd.Use, cmd.Short, cmd.Hidden = "node", "Run one node of the demo", true
+	cmd.Use = "node"
+	cmd.Short = "Run one node of the demo"
+	cmd.Hidden = true
 	return cmd
 }
 

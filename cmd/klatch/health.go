@@ -82,8 +82,8 @@ func health(ctx context.Context, c *cli.Client, path string, timeout time.Durati
 		return c.TLS.Explain(c.Base, err)
 	}
 	defer response.Body.Close()
-	const most = 64 << 10
-	text, err := io.ReadAll(io.LimitReader(response.Body, most))
+	const maxBody = 64 << 10
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
 	if err != nil {
 		return err
 	}

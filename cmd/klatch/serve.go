@@ -50,7 +50,9 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 				return err
 			}
 			if printConfig {
-				texts["name"], texts["store.url"], texts["gossip"] = cfg.Name, store.Redact(cfg.Store), cfg.Gossip
+				texts["name"] = cfg.Name
+				texts["store.url"] = store.Redact(cfg.Store)
+				texts["gossip"] = cfg.Gossip
 				return cli.WriteConfig(schema(), cmd.OutOrStdout(), texts)
 			}
 			if cfg.Peered() {

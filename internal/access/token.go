@@ -145,7 +145,8 @@ func NewToken(name string, scopes ...string) (secret, line string, err error) {
 
 // TokenLine returns the token file line for the given secret.
 func TokenLine(name, secret string, scopes ...string) (string, error) {
-	hash, granted := fmt.Sprintf("%x", sha256.Sum256([]byte(secret))), strings.Join(scopes, ",")
+	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(secret)))
+	granted := strings.Join(scopes, ",")
 	_, err := parseToken(name, hash, granted)
 	return name + " " + hash + " " + granted, err
 }

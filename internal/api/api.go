@@ -66,7 +66,8 @@ func (a *API) Admin() http.Handler {
 
 // front returns a listener's handler, which validates each request and routes it to its operation.
 func (a *API) front(hosts func(string) bool, find finder, served Routes) http.Handler {
-	mux, resources := http.NewServeMux(), served.byPath()
+	mux := http.NewServeMux()
+	resources := served.byPath()
 	for path, m := range resources {
 		mux.Handle(path, a.handle(func(c Call) error { return c.dispatch(m, find) }))
 	}

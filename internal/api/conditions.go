@@ -12,6 +12,7 @@ import (
 
 func etag(v proto.Version) string { return `"` + v.String() + `"` }
 
+// SetETag sets the ETag header to a version.
 func (c Call) SetETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
 
 // notModified sets the ETag. If it matches If-None-Match by weak comparison (RFC 9110, 13.1.2), notModified also

@@ -24,6 +24,7 @@ import (
 // errEncoding reports that a response body cannot be encoded, which is a bug.
 var errEncoding = errors.New("cannot encode the response as JSON")
 
+// WriteJSON responds with a status and a JSON body.
 func (c Call) WriteJSON(status int, body any) error {
 	text, err := encodeJSON(body)
 	if err != nil {

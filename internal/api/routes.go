@@ -50,7 +50,7 @@ func tenantRoutes() Routes {
 
 // adminRoutes returns the operations that only the admin listener serves.
 func adminRoutes() Routes {
-	all := Routes{
+	return Routes{
 		"GET /v1/sessions":  Listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
 		"GET /v1/users":     Listing(Call.listUsers, "prefix"),
 		"GET /v1/documents": Listing(Call.listDocuments, "prefix"),
@@ -78,7 +78,6 @@ func adminRoutes() Routes {
 		"GET /debug/pprof/{name}": OfNode(access.Admin, Call.getProfile, anyQuery),
 		"GET /metrics":            OfNode(access.Metrics, Call.getMetrics, anyQuery),
 	}
-	return all
 }
 
 // healthRoutes returns the health checks, which every listener serves.

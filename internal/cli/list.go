@@ -57,7 +57,8 @@ func (l Listing[T]) Command(cmd *cobra.Command) *cobra.Command {
 func (l Listing[T]) fetch(
 	ctx context.Context, c *Client, query url.Values, cursor string, limit int,
 ) (items []json.RawMessage, end listPosition, err error) {
-	items, end.Next = []json.RawMessage{}, cursor
+	items = []json.RawMessage{}
+	end.Next = cursor
 	for more := true; more; more = end.Next != "" && len(items) < limit {
 		query.Set("cursor", end.Next)
 		query.Set("limit", strconv.Itoa(min(limit-len(items), pager.MaxLimit)))

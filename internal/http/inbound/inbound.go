@@ -38,7 +38,8 @@ func CheckHost(next http.Handler) http.Handler {
 		}
 		if r.Host != host {
 			clean := *r
-			clean.Host, r = host, &clean
+			clean.Host = host
+			r = &clean
 		}
 		next.ServeHTTP(w, r)
 	})
