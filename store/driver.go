@@ -77,9 +77,6 @@ type OpenOptions struct {
 	// SecretFile is the path of the cluster secret, for commands that open an embedded store. It defaults to a file in
 	// the store's directory.
 	SecretFile string
-
-	// Peering connects the embedded store to its node. Its type is private to klatch, and other drivers ignore it.
-	Peering any
 }
 
 var (

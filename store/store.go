@@ -2,8 +2,8 @@
 // caches may lag behind it.
 //
 // A store has five operations: Get, GetMany, Put, Delete and Transact. Writes use compare-and-swap, so any database
-// that supports it can back a driver. Package intent adds transactions to databases without multi-key atomicity. A
-// program registers a driver by importing its package, and selects the store by URL:
+// that supports it can back a driver. A program registers a driver by importing its package, and selects the store by
+// URL:
 //
 //	import _ "klatch/store/couchbase" // for couchbase://HOST/BUCKET
 //

@@ -42,7 +42,8 @@ func CheckTransaction(changes []Change) error {
 		return fmt.Errorf("%w: a transaction of %d records, at most %d are allowed",
 			ErrTooLarge, len(changes), MaxChanges)
 	}
-	bytes, keys := 0, make(map[proto.Key]bool, len(changes))
+	bytes := 0
+	keys := make(map[proto.Key]bool, len(changes))
 	for _, c := range changes {
 		var err error
 		switch c.Verb {

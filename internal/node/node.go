@@ -121,8 +121,8 @@ func (n *Node) start(ctx context.Context, release string) (err error) {
 	if err := n.openSocket(); err != nil {
 		return err
 	}
-	opts := store.OpenOptions{Now: now, Logger: n.logger, Peering: n.peering()}
-	conn, placeholder, err := openKnownStore(ctx, n.config, opts)
+	opts := store.OpenOptions{Now: now, Logger: n.logger}
+	conn, placeholder, err := openKnownStore(ctx, n.config, n.peering(), opts)
 	if err != nil {
 		return err
 	}

@@ -299,7 +299,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	a = start(configure("a"))
 	b = start(configure("b", a.engine.cluster.Address()))
 	config := configure("c", a.engine.cluster.Address(), b.engine.cluster.Address())
-	opened, err := openStore(t.Context(), &config, store.OpenOptions{Now: time.Now, Logger: logger})
+	opened, err := openStore(t.Context(), &config, nil, store.OpenOptions{Now: time.Now, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}

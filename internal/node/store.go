@@ -13,6 +13,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/shell"
+	"klatch/internal/storage/embedding"
 	"klatch/internal/storage/identity"
 	"klatch/store"
 	"klatch/store/memory"
@@ -21,16 +22,19 @@ import (
 
 // OpenStore opens the configured store without starting a node, creating the store if necessary.
 func OpenStore(ctx context.Context, cfg config.Config, logger *zap.Logger) (store.Conn, error) {
-	return openStore(ctx, &cfg, store.OpenOptions{Now: now, Logger: logger})
+	return openStore(ctx, &cfg, nil, store.OpenOptions{Now: now, Logger: logger})
 }
 
 // OpenExistingStore is like [OpenStore] but fails if the store does not exist.
 func OpenExistingStore(ctx context.Context, cfg config.Config, logger *zap.Logger) (store.Conn, error) {
-	return openStore(ctx, &cfg, store.OpenOptions{Now: now, Logger: logger, MustExist: true})
+	return openStore(ctx, &cfg, nil, store.OpenOptions{Now: now, Logger: logger, MustExist: true})
 }
 
 // openStore opens the configured store, adding the credentials to opts. The URL scheme selects the driver.
-func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) (store.Conn, error) {
+// peering is nil unless a node opens the embedded store.
+func openStore(
+	ctx context.Context, cfg *config.Config, peering *embedding.Peering, opts store.OpenOptions,
+) (store.Conn, error) {
 	connector, err := store.Parse(cfg.Store)
 	if err != nil {
 		return nil, fmt.Errorf("%w: store: %w", config.ErrInvalid, err)
@@ -40,7 +44,12 @@ func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) 
 		return nil, config.Invalid(err)
 	}
 	opts.User, opts.Password, opts.SecretFile = cfg.StoreUser, password, cfg.SecretFile
-	opened, err := connector.Open(ctx, opts)
+	var opened store.Conn
+	if embedded, ok := connector.(embedding.Connector); ok && peering != nil {
+		opened, err = embedded.OpenNode(ctx, peering, opts)
+	} else {
+		opened, err = connector.Open(ctx, opts)
+	}
 	if errors.Is(err, store.ErrInvalid) {
 		err = config.Invalid(err)
 	}
@@ -50,10 +59,10 @@ func openStore(ctx context.Context, cfg *config.Config, opts store.OpenOptions) 
 // openKnownStore opens a node's store. If the file of a store that the node has used is missing, it returns a
 // placeholder instead of creating a new file, so that the node can start, report the problem and wait for the file.
 func openKnownStore(
-	ctx context.Context, cfg *config.Config, opts store.OpenOptions,
+	ctx context.Context, cfg *config.Config, peering *embedding.Peering, opts store.OpenOptions,
 ) (conn store.Conn, placeholder bool, err error) {
 	opts.MustExist = fileStore(cfg) && identity.History(historyFile(cfg)).Exists()
-	conn, err = openStore(ctx, cfg, opts)
+	conn, err = openStore(ctx, cfg, peering, opts)
 	if opts.MustExist && errors.Is(err, fs.ErrNotExist) {
 		return memory.New(memory.Options{Now: now}), true, nil
 	}

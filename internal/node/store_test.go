@@ -48,7 +48,8 @@ func TestCouchbaseRejectsInvalidSettings(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			opened, err := openStore(t.Context(), &c.config, store.OpenOptions{Now: time.Now, Logger: zap.NewNop()})
+			opts := store.OpenOptions{Now: time.Now, Logger: zap.NewNop()}
+			opened, err := openStore(t.Context(), &c.config, nil, opts)
 			if !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), c.says) || opened != nil {
 				t.Errorf("openStore() = %v, want %q", err, c.says)
 			}

@@ -25,7 +25,9 @@ type connector struct{ Options }
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	options := c.Options
-	options.User, options.Password, options.Logger = opts.User, opts.Password, opts.Logger
+	options.User = opts.User
+	options.Password = opts.Password
+	options.Logger = opts.Logger
 	opened, err := Open(ctx, options)
 	if err != nil {
 		return nil, err // avoid returning a typed nil *Store as a non-nil Conn

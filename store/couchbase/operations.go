@@ -14,6 +14,31 @@ import (
 	"klatch/store"
 )
 
+// Get implements store.Store.
+func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
+	return s.records.Get(ctx, key)
+}
+
+// GetMany implements store.Store.
+func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
+	return s.records.GetMany(ctx, keys)
+}
+
+// Put implements store.Store.
+func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	return s.records.Put(ctx, key, value, opts)
+}
+
+// Delete implements store.Store.
+func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
+	return s.records.Delete(ctx, key, cas)
+}
+
+// Transact implements store.Store.
+func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	return s.records.Transact(ctx, changes)
+}
+
 // documents provides single-document operations on the collection. [intent.Store] builds transactions on top of them.
 type documents struct{ *Store }
 

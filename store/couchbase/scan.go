@@ -80,7 +80,7 @@ func (s *Store) eachRecord(ctx context.Context, from, to string, visit func(scan
 		var reads sync.WaitGroup
 		for i, key := range keys {
 			reads.Go(func() {
-				record, expires, err := s.GetExpiry(ctx, key)
+				record, expires, err := s.records.GetExpiry(ctx, key)
 				batch[i] = scanned{record, key, expires, err}
 			})
 		}

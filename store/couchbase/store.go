@@ -28,12 +28,9 @@ import (
 	"klatch/store/couchbase/internal/rangescan"
 )
 
-type transactional = intent.Store
-
 // Store is the connection to a cluster. It is safe for concurrent use.
 type Store struct {
-	*transactional // provides Get, GetMany, Put, Delete and Transact
-
+	records *intent.Store // on top of documents
 	opts    Options
 	logger  *zap.Logger // names the store in each message
 	dialer  direct.Dialer
@@ -67,7 +64,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
 	})
-	s.transactional = intent.New(documents{s})
+	s.records = intent.New(documents{s})
 	s.connectErr.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())
@@ -144,7 +141,7 @@ func (s *Store) Close() error { return s.shutDown() }
 
 func (s *Store) end() error {
 	s.scanner.Close()
-	s.transactional.Close()
+	s.records.Close()
 	s.stop()
 	s.running.Close()
 	c := s.client.Load()

@@ -142,7 +142,7 @@ func TestStorageUsed(t *testing.T) {
 
 // Rewriting records that fit must trigger a compaction before the old revisions stop cache writes.
 func TestMaintenanceCompactsBeforeCrowded(t *testing.T) {
-	u, percent := maintenance{store: &Store{}, minGrowth: minGrowth, pause: 1}, remote.Capacity/100
+	u, percent := maintenance{store: &nodeStore{}, minGrowth: minGrowth, pause: 1}, remote.Capacity/100
 	for live := int64(1); live <= 65; live++ {
 		u.store.storage.compacted.Store(live * percent)
 		if u.isDue(live*percent+minGrowth-1) || !u.isDue((crowdedPercent-1)*percent) {

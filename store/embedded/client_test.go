@@ -16,9 +16,7 @@ func (n *testNode) openClient(seeds ...string) {
 	peering := n.peering
 	peering.Seeds = seeds
 	var err error
-	n.Conn, err = remote.OpenClient(t.Context(), n.dir, store.OpenOptions{
-		Logger: logger(t, peering.Node), Peering: &peering,
-	})
+	n.Conn, err = remote.OpenClient(t.Context(), n.dir, &peering, store.OpenOptions{Logger: logger(t, peering.Node)})
 	if err != nil {
 		t.Fatal(err)
 	}

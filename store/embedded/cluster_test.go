@@ -93,8 +93,8 @@ func (n *testNode) open() {
 	}
 	peering := n.peering
 	peering.Seeds = n.cluster.seeds
-	if n.Conn, err = connector.Open(t.Context(),
-		store.OpenOptions{Logger: logger(t, n.peering.Node), Peering: &peering}); err != nil {
+	if n.Conn, err = connector.(embedding.Connector).OpenNode(t.Context(),
+		&peering, store.OpenOptions{Logger: logger(t, n.peering.Node)}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.close)

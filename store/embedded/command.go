@@ -19,7 +19,7 @@ import (
 const commandTimeout = 10 * time.Second
 
 // openForCommand connects a CLI command to the running members, using the addresses saved in dir.
-func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
+func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*nodeStore, error) {
 	file := secretFile(dir, opts.SecretFile)
 	secrets, err := file.Load()
 	if err != nil {

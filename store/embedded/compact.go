@@ -29,7 +29,7 @@ var prefetchValue = disk.Prefetch
 // not in the page cache 4 KiB at a time. With large records, one batch took over five seconds. Smaller batches are no
 // remedy: each one commits, so compaction would fall behind small writes. Instead, all members first load the revisions
 // without holding a lock. The peers may take twice as long for that as m, plus timeout.
-func (s *Store) compact(ctx context.Context, m *member, revision int64, timeout time.Duration) error {
+func (s *nodeStore) compact(ctx context.Context, m *member, revision int64, timeout time.Duration) error {
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var peers sync.WaitGroup

@@ -128,12 +128,13 @@ const (
 )
 
 // compare compares the records of m with those of the other members. If they are corrupt, it calls setCorrupt.
-func (s *Store) compare(ctx context.Context, m *member) comparison {
+func (s *nodeStore) compare(ctx context.Context, m *member) comparison {
 	others := s.Others(m.peers(nil))
 	if len(others) == 0 {
 		return uncompared
 	}
-	began, revision := time.Now(), m.revision(0)
+	began := time.Now()
+	revision := m.revision(0)
 	own, err := m.digest(ctx, revision)
 	if errors.Is(err, errCorrupt) {
 		s.setCorrupt(err)
@@ -155,7 +156,8 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 			replies <- reply
 		})
 	}
-	result, sums := uncompared, map[uint64]bool{}
+	result := uncompared
+	sums := map[uint64]bool{}
 	for range others {
 		reply := <-replies
 		if reply == nil {
@@ -173,13 +175,14 @@ func (s *Store) compare(ctx context.Context, m *member) comparison {
 				revision)))
 			return outvoted
 		}
-		result, sums[reply.Sum] = disputed, true
+		result = disputed
+		sums[reply.Sum] = true
 	}
 	return result
 }
 
 // compareAtStart runs compare before the member starts serving. It gives a third member time to break a tie.
-func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
+func (s *nodeStore) compareAtStart(ctx context.Context, m *member) comparison {
 	for began := time.Now(); ; {
 		result := s.compare(ctx, m)
 		if result != disputed || len(m.peers(nil)) < 3 || time.Since(began) > aloneTimeout ||
@@ -191,7 +194,7 @@ func (s *Store) compareAtStart(ctx context.Context, m *member) comparison {
 
 // comparePeriodically repeats the comparison until ctx is done or m turns out to be corrupt. last is the previous
 // result.
-func (s *Store) comparePeriodically(ctx context.Context, m *member, last comparison) {
+func (s *nodeStore) comparePeriodically(ctx context.Context, m *member, last comparison) {
 	for ; last != outvoted; last = s.compare(ctx, m) {
 		interval := recompareInterval
 		switch {

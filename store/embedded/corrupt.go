@@ -109,7 +109,7 @@ func lostWAL(dir string) bool {
 }
 
 // setCorrupt stops this node from using its data. cause wraps errCorrupt.
-func (s *Store) setCorrupt(cause error) {
+func (s *nodeStore) setCorrupt(cause error) {
 	text := fmt.Sprintf("%v. The node moves the data aside and rejoins as soon as the other nodes have a quorum: "+
 		"start them. If they cannot, stop all nodes and run klatch store recover %s on a node with intact data, "+
 		"or else here. If no data is intact, that command explains how to restore a backup", cause, s.dir)
@@ -119,7 +119,7 @@ func (s *Store) setCorrupt(cause error) {
 }
 
 // discardData makes this node report that it has no data.
-func (s *Store) discardData() {
+func (s *nodeStore) discardData() {
 	s.revision.Store(0)
 	s.saved.Store(0)
 	s.served.Store(0)
@@ -128,7 +128,7 @@ func (s *Store) discardData() {
 
 // memberFailed handles a fatal error of etcd. The goroutines of that member stay blocked until the process exits, so
 // only one such member is replaced.
-func (s *Store) memberFailed(reason string) {
+func (s *nodeStore) memberFailed(reason string) {
 	defer s.storage.lost.Store(true)
 	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) ||
 		s.storage.abandoned.Swap(true) {
@@ -142,7 +142,7 @@ func (s *Store) memberFailed(reason string) {
 
 // replaceCorrupt moves the corrupt data aside if the other members have a quorum. The node then rejoins as a new
 // member.
-func (s *Store) replaceCorrupt(ctx context.Context) {
+func (s *nodeStore) replaceCorrupt(ctx context.Context) {
 	if s.Remote() == nil {
 		return
 	}

@@ -11,10 +11,10 @@ import (
 	"klatch/store/internal/remote"
 )
 
-var _ store.Describer = (*Store)(nil)
+var _ store.Describer = (*nodeStore)(nil)
 
 // Describe implements store.Describer.
-func (s *Store) Describe(context.Context) string {
+func (s *nodeStore) Describe(context.Context) string {
 	if !s.Connected() {
 		text := s.waitsFor()
 		return strings.ToUpper(text[:1]) + text[1:] + "."
@@ -23,7 +23,7 @@ func (s *Store) Describe(context.Context) string {
 }
 
 // waitsFor describes what this node is waiting for before it can use the store.
-func (s *Store) waitsFor() string {
+func (s *nodeStore) waitsFor() string {
 	if text := s.storage.corrupt.Load(); text != nil {
 		return *text
 	}
@@ -56,7 +56,8 @@ func describe(peers []peer, limit int) string {
 	}
 	// A learner is named once it has started.
 	hasData := func(p peer) bool { return !p.Learner || isUp(p) && p.Name != "" }
-	all, voters := remote.Names(peers, hasData), remote.Names(peers, isVoter)
+	all := remote.Names(peers, hasData)
+	voters := remote.Names(peers, isVoter)
 	away := remote.Names(peers, isVoter, not(isUp))
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
@@ -100,7 +101,8 @@ func isMissing(p peer) bool { return p.Departed || p.Away > electionGrace }
 
 // missing describes the unreachable members if the store still has a quorum but, because of them, no fault tolerance.
 func missing(peers []peer) string {
-	voters, absent := count(peers, isVoter), count(peers, isVoter, isMissing)
+	voters := count(peers, isVoter)
+	absent := count(peers, isVoter, isMissing)
 	away := remote.Names(peers, func(p peer) bool { return isMissing(p) && (!p.Learner || voters == 1 && !p.Departed) })
 	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
@@ -126,7 +128,7 @@ func explainNoQuorum(absent []string, dir string) string {
 }
 
 // reportNoQuorum reports a loss of quorum caused by the absent voters, or clears the problem if there are none.
-func (s *Store) reportNoQuorum(absent []string) {
+func (s *nodeStore) reportNoQuorum(absent []string) {
 	text := ""
 	if len(absent) > 0 {
 		text = explainNoQuorum(absent, s.dir)

@@ -50,7 +50,7 @@ func (d *diskWatch) latency() (median, worst time.Duration) {
 }
 
 // watchDisk probes the node's disk and maintains health.DiskSlow until ctx is done.
-func (s *Store) watchDisk(ctx context.Context) {
+func (s *nodeStore) watchDisk(ctx context.Context) {
 	s.running.Go(func() { s.disk.probe(ctx, s.dir) })
 	var history outlier.History
 	for clock.Sleep(ctx, outlier.Interval) == nil {
@@ -91,7 +91,7 @@ func (d *diskWatch) probe(ctx context.Context, dir string) {
 
 // unlessHung calls wait, which may block on the disk, and returns early with an error if the disk hangs. A system call
 // on a hung disk cannot be interrupted, so wait keeps running until the disk recovers.
-func (s *Store) unlessHung(wait func()) error {
+func (s *nodeStore) unlessHung(wait func()) error {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -3,15 +3,18 @@ package embedded
 import (
 	"context"
 
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
 
 func init() {
-	remote.RegisterOpener(func(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error) {
-		opened, err := open(ctx, dir, opts)
+	remote.RegisterOpener(func(
+		ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions,
+	) (store.Conn, error) {
+		opened, err := open(ctx, dir, p, opts)
 		if err != nil {
-			return nil, err // avoid wrapping a nil *Store in a non-nil Conn
+			return nil, err // avoid wrapping a nil *nodeStore in a non-nil Conn
 		}
 		return opened, nil
 	})

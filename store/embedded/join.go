@@ -17,7 +17,7 @@ import (
 )
 
 // join adds this node as a learner and waits until it has caught up. It returns nil if the store has enough members.
-func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *member, err error) {
+func (s *nodeStore) join(ctx context.Context, client *clientv3.Client) (joined *member, err error) {
 	err = exclusively(ctx, client, func(ctx context.Context) error {
 		if err := s.removeOldSelf(ctx, client); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (s *Store) join(ctx context.Context, client *clientv3.Client) (joined *memb
 }
 
 // catchUp waits until a new member has replicated the data. Meanwhile the node acts as a client of the current voters.
-func (s *Store) catchUp(ctx context.Context, m *member) error {
+func (s *nodeStore) catchUp(ctx context.Context, m *member) error {
 	defer s.reportCatchingUp(m)()
 	for {
 		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+checkInterval/2)
@@ -94,7 +94,7 @@ func (s *Store) catchUp(ctx context.Context, m *member) error {
 
 // reportCatchingUp tells the other members that m is alive although it does not serve yet, until stop is called or
 // catchUpGrace has passed. The limit lets the leader replace a learner that never receives the data.
-func (s *Store) reportCatchingUp(m *member) (stop func()) {
+func (s *nodeStore) reportCatchingUp(m *member) (stop func()) {
 	s.catchingUp.Store(m.id())
 	timer := time.AfterFunc(catchUpGrace, func() { s.catchingUp.Store(0) })
 	return func() {
@@ -104,7 +104,7 @@ func (s *Store) reportCatchingUp(m *member) (stop func()) {
 }
 
 // removeOldSelf removes the stale member left over from before this node lost its directory.
-func (s *Store) removeOldSelf(ctx context.Context, client *clientv3.Client) error {
+func (s *nodeStore) removeOldSelf(ctx context.Context, client *clientv3.Client) error {
 	listed, err := client.MemberList(ctx)
 	if err != nil {
 		return err

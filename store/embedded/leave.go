@@ -31,16 +31,16 @@ const (
 	absenceTimeout = 3 * time.Second
 )
 
-var _ store.Leaver = (*Store)(nil)
+var _ store.Leaver = (*nodeStore)(nil)
 
 // BeginLeave implements store.Leaver.
-func (s *Store) BeginLeave() { s.leaving.CompareAndSwap(nil, new(time.Now())) }
+func (s *nodeStore) BeginLeave() { s.leaving.CompareAndSwap(nil, new(time.Now())) }
 
 // Leave implements store.Leaver. The rules are in departure.next.
-func (s *Store) Leave(ctx context.Context) error {
+func (s *nodeStore) Leave(ctx context.Context) error {
 	s.BeginLeave()
 	s.stopping.Store(true)
-	h := handover{Store: s, began: time.Now(), nodes: map[string]bool{}}
+	h := handover{nodeStore: s, began: time.Now(), nodes: map[string]bool{}}
 	h.voters = s.peering.Voters
 	h.peers = s.KnownPeers()
 	if err := h.awaitStart(ctx); err != nil || h.self == 0 {
@@ -51,7 +51,7 @@ func (s *Store) Leave(ctx context.Context) error {
 
 // handover is the state of one call of Leave.
 type handover struct {
-	*Store
+	*nodeStore
 	departure
 	began  time.Time
 	nodes  map[string]bool  // every node polled so far, by address; true once it has drained
@@ -109,7 +109,8 @@ func (h *handover) run(ctx context.Context) error {
 				h.logger.Info("waiting for the nodes that stay to copy the data")
 			}
 		}
-		learner, late := find(h.peers, h.self).Learner, time.Since(since) > absenceTimeout
+		learner := find(h.peers, h.self).Learner
+		late := time.Since(since) > absenceTimeout
 		switch {
 		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
 		case blocked == fullShutdown && !h.othersDrain():
@@ -154,7 +155,8 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 			listed = slices.Clone(h.peers)
 		}
 	}
-	h.leader, h.joining = 0, false
+	h.leader = 0
+	h.joining = false
 	if led {
 		h.leader = newest.Member
 	}
@@ -171,13 +173,17 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 	}
 	// Shuffle, so that a retry picks another successor if one refuses promotion or leadership.
 	rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
-	h.peers, h.states, h.overdue = listed, states, time.Since(h.began) > successorTimeout
+	h.peers = listed
+	h.states = states
+	h.overdue = time.Since(h.began) > successorTimeout
 }
 
 // poll returns the states of all nodes known to this node or to any node that responds.
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
-	own, members := h.state(), slices.Concat(listed, h.peers) // listed knows which members have returned
-	states, polled := map[string]state{own.Address: own}, map[string]bool{own.Address: true}
+	own := h.state()
+	members := slices.Concat(listed, h.peers) // listed knows which members have returned
+	states := map[string]state{own.Address: own}
+	polled := map[string]bool{own.Address: true}
 	for range 2 { // the second round queries the nodes that only others know
 		known := slices.Concat(h.Others(members), slices.Collect(maps.Keys(h.nodes)))
 		for _, other := range states {
@@ -258,7 +264,10 @@ func (h *handover) finish(ctx context.Context, last step) error {
 	}
 	if m := h.member.Load(); m != nil { // etcd would accept requests for another second, and never respond to them
 		_ = h.unlessHung(func() { // Close reports a hung disk
-			_ = m.do(func() error { m.etcd.Server.HardStop(); return nil }) // a failed member has stopped already
+			_ = m.do(func() error { // a failed member has stopped already
+				m.etcd.Server.HardStop()
+				return nil
+			})
 		})
 	}
 	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
@@ -336,7 +345,7 @@ func (h *handover) atRisk(reason string) error {
 }
 
 // logStep logs a completed membership change.
-func (s *Store) logStep(peers []peer, taken step) {
+func (s *nodeStore) logStep(peers []peer, taken step) {
 	for text, id := range map[string]uint64{
 		"promoted a learner to a voter":                          taken.promote,
 		"removed a member from the store":                        taken.remove,

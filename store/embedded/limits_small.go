@@ -14,7 +14,11 @@ import (
 // seconds. Releases never set it.
 func init() {
 	wal.SegmentSizeBytes = 512 << 10
-	snapshotEntries, keptIntervals = 100, 6
-	maintenanceInterval, minGrowth, defragThreshold = 250*time.Millisecond, 1<<19, 2<<20
-	remote.Capacity, quota = 16<<20, 24<<20
+	snapshotEntries = 100
+	keptIntervals = 6
+	maintenanceInterval = 250 * time.Millisecond
+	minGrowth = 1 << 19
+	defragThreshold = 2 << 20
+	remote.Capacity = 16 << 20
+	quota = 24 << 20
 }

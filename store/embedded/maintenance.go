@@ -56,7 +56,7 @@ var (
 
 // maintenance bounds the database size. etcd retains every revision of a record until it is compacted.
 type maintenance struct {
-	store      *Store
+	store      *nodeStore
 	member     *member
 	minGrowth  int64
 	revisions  []int64 // store revision at each recent interval, oldest first
@@ -66,7 +66,7 @@ type maintenance struct {
 }
 
 // maintain runs maintenance on m until ctx is done or the member must be suspended.
-func (s *Store) maintain(ctx context.Context, m *member) {
+func (s *nodeStore) maintain(ctx context.Context, m *member) {
 	u := maintenance{store: s, member: m, minGrowth: minGrowth}
 	defer s.storage.compacted.Store(0)
 	defer s.storage.noDisk.Store(false)
@@ -95,7 +95,8 @@ func (s *Store) maintain(ctx context.Context, m *member) {
 func (u *maintenance) work(ctx context.Context) error {
 	server := u.member.etcd.Server // not its Status RPC, which panics once the member has applied its own removal
 	size, inUse := server.Backend().Size(), server.Backend().SizeInUse()
-	leads, timeout := server.Leader() == server.MemberID(), defragIntervals
+	leads := server.Leader() == server.MemberID()
+	timeout := defragIntervals
 	if leads {
 		timeout = leaderDefragIntervals
 	}
@@ -123,7 +124,8 @@ func (u *maintenance) work(ctx context.Context) error {
 	if !u.isDue(inUse) {
 		return nil
 	}
-	revision, began := u.revisions[0], time.Now()
+	revision := u.revisions[0]
+	began := time.Now()
 	if inUse < quota/2 {
 		var err error
 		if revision, err = etcd.Removable(ctx, u.member.client, "", revision); err != nil {
@@ -143,7 +145,8 @@ func (u *maintenance) work(ctx context.Context) error {
 
 // isDue reports whether a database with this many bytes in use needs a compaction.
 func (u *maintenance) isDue(inUse int64) bool {
-	compacted, crowded := u.store.storage.compacted.Load(), remote.Capacity*crowdedPercent/100
+	compacted := u.store.storage.compacted.Load()
+	crowded := remote.Capacity * crowdedPercent / 100
 	if inUse >= crowded && u.pause == 0 {
 		return true // the database may have stopped growing, and deletes free no space without a compaction
 	}
@@ -157,7 +160,8 @@ func (u *maintenance) isDue(inUse int64) bool {
 // used returns how much of a database with this many bytes in use counts toward the capacity, or 0 if that is unknown.
 // Growth since the last compaction may be nothing but old revisions, so it can stop cache writes, but never logins.
 func (r *storageState) used(inUse int64) int64 {
-	compacted, limit := r.compacted.Load(), remote.Capacity*uncompactedPercent/100
+	compacted := r.compacted.Load()
+	limit := remote.Capacity * uncompactedPercent / 100
 	if compacted == 0 && inUse > limit {
 		return 0
 	}
@@ -208,7 +212,7 @@ func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.A
 }
 
 // Measure implements store.Peered.
-func (s *Store) Measure() (store.Measures, bool) {
+func (s *nodeStore) Measure() (store.Measures, bool) {
 	m := s.member.Load()
 	if m == nil {
 		return store.Measures{}, false

@@ -24,7 +24,7 @@ import (
 )
 
 // openAlone opens a single-node store, and waits until its member serves. On a slow disk, open returns before that.
-func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
+func openAlone(t *testing.T, dir string, logger *zap.Logger) *nodeStore {
 	t.Helper()
 	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
@@ -34,11 +34,11 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger) *Store {
 		t.Fatal(err)
 	}
 	secrets := []secret.Secret{secret.New()}
-	s, err := open(t.Context(), dir, store.OpenOptions{Logger: logger, Peering: &embedding.Peering{
+	s, err := open(t.Context(), dir, &embedding.Peering{
 		Node: "n1", Listener: socket, Address: socket.Addr().String(),
 		Secrets: func() []secret.Secret { return secrets }, Voters: 3,
 		Problems: health.New(logger),
-	}})
+	}, store.OpenOptions{Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}

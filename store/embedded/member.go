@@ -47,7 +47,7 @@ type member struct {
 // startMember starts the local member and exposes it to other nodes. peers is in the format of etcd's InitialCluster,
 // and is used only if there is no data yet. state is embed.ClusterStateFlagNew for the first member and
 // ClusterStateFlagExisting otherwise.
-func (s *Store) startMember(peers, token, state string) (*member, error) {
+func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	if s.storage.lost.Load() { // the failed member still locks the files
 		return nil, errMemberFailed
 	}
@@ -68,11 +68,14 @@ func (s *Store) startMember(peers, token, state string) (*member, error) {
 	config.Name = s.peering.Node
 	self := url.URL{Scheme: "https", Host: s.peering.Address}
 	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}
-	config.InitialCluster, config.InitialClusterToken, config.ClusterState = peers, token, state
+	config.InitialCluster = peers
+	config.InitialClusterToken = token
+	config.ClusterState = state
 	config.StrictReconfigCheck = false       // plan is safe, and can replace a dead member sooner
 	config.MaxTxnOps += 2 * store.MaxChanges // the driver uses two operations per change
 	// etcd keeps this many proposals in memory, even if they are large.
-	config.SnapshotCount, config.SnapshotCatchUpEntries = snapshotEntries, snapshotEntries/5
+	config.SnapshotCount = snapshotEntries
+	config.SnapshotCatchUpEntries = snapshotEntries / 5
 	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
 	config.QuotaBackendBytes = quota
 	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
@@ -115,9 +118,11 @@ func removeSpareSegments(memberDir string) {
 // newConfig returns the etcd settings that a serving member and a recovery have in common.
 func newConfig(dir string, certificates transport.TLSInfo, logger *zap.Logger) *embed.Config {
 	config := embed.NewConfig()
-	config.Dir, config.PeerTLSInfo = dir, certificates
+	config.Dir = dir
+	config.PeerTLSInfo = certificates
 	config.ListenPeerUrls, config.ListenClientUrls = nil, nil // the node's listener serves both
-	config.MaxLearners, config.MaxRequestBytes = maxLearners, remote.MaxRequestBytes
+	config.MaxLearners = maxLearners
+	config.MaxRequestBytes = remote.MaxRequestBytes
 	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
 	return config
 }
@@ -166,7 +171,9 @@ func (m *member) peers(known []peer) []peer {
 	var peers []peer
 	for _, listed := range members {
 		p := find(known, uint64(listed.ID))
-		p.ID, p.Name, p.Learner = uint64(listed.ID), listed.Name, listed.IsLearner
+		p.ID = uint64(listed.ID)
+		p.Name = listed.Name
+		p.Learner = listed.IsLearner
 		p.Address = addressOf(listed.PeerURLs)
 		peers = append(peers, p)
 	}

@@ -16,7 +16,7 @@ import (
 
 // moved returns the new addresses of members whose nodes have moved. The membership cannot be updated without a leader,
 // and no leader can be elected until the members find each other.
-func (s *Store) moved(ctx context.Context, m *member) map[uint64]string {
+func (s *nodeStore) moved(ctx context.Context, m *member) map[uint64]string {
 	current := map[string]string{s.peering.Node: s.peering.Address}
 	for _, reply := range s.Network.States(ctx, remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)) {
 		current[reply.Node] = reply.Address
@@ -46,9 +46,10 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 }
 
 // announce registers this node's address if any member still lists a different one.
-func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client, replies map[string]state) {
+func (s *nodeStore) announce(ctx context.Context, m *member, client *clientv3.Client, replies map[string]state) {
 	for _, reply := range replies {
-		listed, address := find(reply.Peers, m.id()), s.peering.Address
+		listed := find(reply.Peers, m.id())
+		address := s.peering.Address
 		if listed.ID == 0 || listed.Address == address || reply.Member == 0 {
 			continue
 		}
@@ -73,7 +74,7 @@ func (s *Store) announce(ctx context.Context, m *member, client *clientv3.Client
 
 // announceThrough is announce for a member that has not caught up. It may need a snapshot, which the leader sends to
 // the listed address, so it must update that address through the other voters.
-func (s *Store) announceThrough(ctx context.Context, m *member, voters []string, leader state) {
+func (s *nodeStore) announceThrough(ctx context.Context, m *member, voters []string, leader state) {
 	listed := find(leader.Peers, m.id())
 	if !leader.Leads() || len(voters) == 0 || listed.ID == 0 || listed.Address == s.peering.Address {
 		return

@@ -26,7 +26,7 @@ const (
 // polls the others first. If none responds, it proceeds alone: one machine must work while the other is down.
 //
 // awaitOthers returns errCorrupt if another node can prove that the data was rolled back.
-func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) error {
+func (s *nodeStore) awaitOthers(ctx context.Context, found saved, log *raftLog) error {
 	end := remote.Log{Term: log.term, Index: log.last, Committed: max(found.applied, log.state.GetCommit())}
 	waiting := end
 	waiting.Waiting = true
@@ -70,7 +70,7 @@ func (s *Store) awaitOthers(ctx context.Context, found saved, log *raftLog) erro
 }
 
 // findNewer returns a message naming a node with a newer store, or "" if there is none.
-func (s *Store) findNewer(replies map[string]state) string {
+func (s *nodeStore) findNewer(replies map[string]state) string {
 	own := s.state()
 	for address, other := range replies {
 		if own.Revision > 0 && other.NewerThan(own) {
@@ -83,7 +83,7 @@ func (s *Store) findNewer(replies map[string]state) string {
 // findOriginal returns a message naming the node that this node's data was cloned from, or "". An operator may copy the
 // whole directory to another machine. Both nodes would then act as the same voter, and acknowledged writes could be
 // lost.
-func (s *Store) findOriginal(self peer, replies map[string]state) string {
+func (s *nodeStore) findOriginal(self peer, replies map[string]state) string {
 	if self.ID == 0 {
 		return ""
 	}
@@ -102,18 +102,19 @@ func (s *Store) findOriginal(self peer, replies map[string]state) string {
 }
 
 // findSame reports whether another node has data of the same store, and whether any such node is serving.
-func (s *Store) findSame(replies map[string]state) (same, serving bool) {
+func (s *nodeStore) findSame(replies map[string]state) (same, serving bool) {
 	own := s.state()
 	for _, other := range replies {
 		if other.Node != own.Node && other.Revision > 0 && !own.NewerThan(other) && !other.NewerThan(own) {
-			same, serving = true, serving || other.Member != 0
+			same = true
+			serving = serving || other.Member != 0
 		}
 	}
 	return same, serving
 }
 
 // reportAlone maintains health.StoreUnconfirmed, which warns that this node may be serving stale data.
-func (s *Store) reportAlone(replies map[string]state) {
+func (s *nodeStore) reportAlone(replies map[string]state) {
 	if same, _ := s.findSame(replies); same {
 		s.alone = false
 	}

@@ -49,7 +49,7 @@ func TestOpenDoesNotTakeUnreadableDataForNone(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	_ = unix.Setfsuid(otherUser) // root could read the directory; for other users the call does nothing
-	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &embedding.Peering{Voters: 3}})
+	_, err := open(t.Context(), dir, &embedding.Peering{Voters: 3}, store.OpenOptions{Logger: zap.NewNop()})
 	_ = unix.Setfsuid(os.Geteuid())
 	if err == nil || !strings.Contains(err.Error(), "chown -R") {
 		t.Errorf("open() = %v, want an error that names chown -R", err)

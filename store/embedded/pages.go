@@ -71,7 +71,8 @@ func (c *pageChecker) page(id uint64, t *tree, depth int) error {
 }
 
 func (c *pageChecker) elements(page []byte, t *tree, depth int) error {
-	flags, count := binary.NativeEndian.Uint16(page[8:]), uint64(binary.NativeEndian.Uint16(page[10:]))
+	flags := binary.NativeEndian.Uint16(page[8:])
+	count := uint64(binary.NativeEndian.Uint16(page[10:]))
 	next := pageHeaderBytes + count*elementBytes // bbolt writes keys and values after the elements, without gaps
 	if flags != leafPage && (flags != branchPage || count == 0) || next > uint64(len(page)) {
 		return errors.New("invalid type or element count")
@@ -83,7 +84,9 @@ func (c *pageChecker) elements(page []byte, t *tree, depth int) error {
 		keySize := field(1)
 		valueSize := uint64(0)
 		if flags == leafPage {
-			position, keySize, valueSize = field(1), field(2), field(3)
+			position = field(1)
+			keySize = field(2)
+			valueSize = field(3)
 		}
 		end := next + keySize + valueSize
 		if at+position != next || keySize == 0 || end > uint64(len(page)) {

@@ -32,7 +32,8 @@ func plan(peers []peer, leader uint64, want *embedding.Peering, even time.Durati
 	gone := func(p peer) bool { return isGone(p, want) }
 	voters, learners := ids(peers, isVoter), ids(peers, isLearner)
 	goneVoters, goneLearners := ids(peers, isVoter, gone), ids(peers, isLearner, gone)
-	ready, absentLearners := ids(peers, isLearner, isSuccessor), ids(peers, isLearner, not(isUp))
+	ready := ids(peers, isLearner, isSuccessor)
+	absentLearners := ids(peers, isLearner, not(isUp))
 	timeout := pairGrace
 	if count(peers, isLearner, isExpected) > len(ready) { // one will soon be the third voter
 		timeout = catchUpGrace
@@ -114,8 +115,10 @@ const (
 func (d departure) next() (step, obstacle) {
 	self := find(d.peers, d.self)
 	others := remote.Filter(d.peers, not(hasID(d.self)))
-	voters, up := count(d.peers, isVoter), count(others, isVoter, isUp)
-	successors, spares := ids(others, isVoter, isSuccessor), ids(others, isLearner, isSuccessor)
+	voters := count(d.peers, isVoter)
+	up := count(others, isVoter, isUp)
+	successors := ids(others, isVoter, isSuccessor)
+	spares := ids(others, isLearner, isSuccessor)
 	replicas := len(successors) + len(spares)
 	switch {
 	case replicas == 0 && !d.joining:
@@ -130,7 +133,8 @@ func (d departure) next() (step, obstacle) {
 		return step{depart: d.self}, noObstacle
 	}
 	removable := not(hasID(d.leader))
-	departed, absent := ids(others, isVoter, isDeparted, removable), ids(others, isVoter, not(isUp), removable)
+	departed := ids(others, isVoter, isDeparted, removable)
+	absent := ids(others, isVoter, not(isUp), removable)
 	remainsVoter := !d.begun && voters%2 == 1 && up > voters/2 && len(successors) > 0 && len(departed) == 0
 	remaining := count(others, isVoter, func(p peer) bool { return !p.Leaving && !p.Departed })
 	target := min(d.voters, remaining+len(spares))

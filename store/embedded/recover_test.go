@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -174,7 +175,7 @@ func TestRecoveryResumesAfterInterruption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = connector.Open(t.Context(), store.OpenOptions{Logger: zap.NewNop(), Peering: &n.peering})
+	_, err = connector.(embedding.Connector).OpenNode(t.Context(), &n.peering, store.OpenOptions{Logger: zap.NewNop()})
 	if err == nil || !strings.Contains(err.Error(), "klatch store recover") {
 		t.Errorf("Open during a recovery = %v, want an error that names klatch store recover", err)
 	}

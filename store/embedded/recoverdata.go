@@ -91,7 +91,8 @@ type raftLog struct {
 func openLog(
 	open func(*zap.Logger, string, *walpb.Snapshot) (*wal.WAL, error), data string, logger *zap.Logger,
 ) (*raftLog, error) {
-	dir, begin := walDir(data), &walpb.Snapshot{}
+	dir := walDir(data)
+	begin := &walpb.Snapshot{}
 	snapshots, err := wal.ValidSnapshotEntries(logger, dir)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", dir, err)

@@ -15,7 +15,7 @@ const removedName = "removed"
 
 // markRemoved records that the local member was removed from the store. If a crash loses the marker, the member finds
 // no quorum at its next start, and the other nodes notify it again.
-func (s *Store) markRemoved() error {
+func (s *nodeStore) markRemoved() error {
 	s.discardData()
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
 		zap.String("dir", memberDir(s.dir)))
@@ -53,7 +53,7 @@ func (m *member) removedFrom(other state) bool {
 
 // recallPeers loads the last known membership from the data of a removed member, so that the node can contact those
 // peers and name them while it waits.
-func (s *Store) recallPeers() {
+func (s *nodeStore) recallPeers() {
 	if isRemoved(s.dir) && s.listener != nil {
 		// If the data is unreadable, the node still has the seeds and the saved addresses.
 		if found, err := readMember(memberDir(s.dir)); err == nil {

@@ -9,10 +9,10 @@ import (
 	"klatch/store/internal/remote"
 )
 
-var _ store.Peered = (*Store)(nil)
+var _ store.Peered = (*nodeStore)(nil)
 
 // RemoveMember implements store.Peered. The leader then promotes a spare without waiting for Peering.ReplaceAfter.
-func (s *Store) RemoveMember(ctx context.Context, node string) (bool, error) {
+func (s *nodeStore) RemoveMember(ctx context.Context, node string) (bool, error) {
 	peers := s.KnownPeers()
 	replies := s.Network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
 	replies[s.peering.Address] = s.state()

@@ -31,7 +31,7 @@ const (
 
 // run alternates between the member and client roles until ctx is done. m is the local member, if any. ready is called
 // when the store becomes usable.
-func (s *Store) run(ctx context.Context, m *member, ready func()) {
+func (s *nodeStore) run(ctx context.Context, m *member, ready func()) {
 	defer s.Disconnect()
 	s.recallPeers()
 	for ctx.Err() == nil {
@@ -58,7 +58,7 @@ func (s *Store) run(ctx context.Context, m *member, ready func()) {
 }
 
 // resume restarts the local member. It returns nil on failure, or if another node has a newer store.
-func (s *Store) resume(ctx context.Context) *member {
+func (s *nodeStore) resume(ctx context.Context) *member {
 	found, log, err := inspect(memberDir(s.dir))
 	if err == nil && s.revision.Load() == 0 { // otherwise the peers were already polled since startup
 		err = s.awaitOthers(ctx, found, log)
@@ -86,7 +86,7 @@ func (s *Store) resume(ctx context.Context) *member {
 }
 
 // dropMember moves the local data aside, so that the node rejoins as a new member.
-func (s *Store) dropMember(reason string) error {
+func (s *nodeStore) dropMember(reason string) error {
 	s.logger.Warn("moving the old data aside and rejoining the store: "+reason, zap.String("old_data", oldDir(s.dir)))
 	s.discardData()
 	return moveAside(s.dir, memberDir(s.dir))
@@ -94,7 +94,7 @@ func (s *Store) dropMember(reason string) error {
 
 // runMember serves from the local member until ctx is done, the member is removed, or a newer store appears. It returns
 // a function that must be run on the stopped member's data before the node continues.
-func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair func() error) {
+func (s *nodeStore) runMember(ctx context.Context, m *member, ready func()) (repair func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stopped := m.etcd.Server.StopNotify()
@@ -111,7 +111,8 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 	var moved map[uint64]string
 	var newer string // names a node with a newer store
 	var removed bool
-	began, stopReporting := time.Now(), s.reportCatchingUp(m)
+	began := time.Now()
+	stopReporting := s.reportCatchingUp(m)
 	err := m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.Network.States(ctx, s.Others(m.peers(nil))))
@@ -164,7 +165,7 @@ func (s *Store) runMember(ctx context.Context, m *member, ready func()) (repair 
 
 // serve runs the background work of a serving member until ctx is done or the member must stop. It calls cancel, which
 // must cancel ctx. If another node has a newer store, it returns a message naming that node.
-func (s *Store) serve(ctx context.Context, cancel func(), m *member, compared comparison) (newer string) {
+func (s *nodeStore) serve(ctx context.Context, cancel func(), m *member, compared comparison) (newer string) {
 	var maintenance sync.WaitGroup
 	maintenance.Go(func() {
 		defer cancel()
@@ -188,12 +189,13 @@ func (s *Store) serve(ctx context.Context, cancel func(), m *member, compared co
 }
 
 // reportWaiting reports what this node is waiting for as a health problem.
-func (s *Store) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
+func (s *nodeStore) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
 
 // monitorMembers polls the other members until ctx is done or the local member must restart. On the leader, it also
 // promotes and replaces members. If another node has a newer store, it returns a message naming that node.
-func (s *Store) monitorMembers(ctx context.Context, m *member) (newer string) {
-	lastContact, odd := map[uint64]time.Time{}, time.Now()
+func (s *nodeStore) monitorMembers(ctx context.Context, m *member) (newer string) {
+	lastContact := map[uint64]time.Time{}
+	odd := time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
 		peers, newer := s.pollMembers(ctx, m, lastContact)
 		if newer != "" || s.storage.lost.Load() {
@@ -216,7 +218,7 @@ func (s *Store) monitorMembers(ctx context.Context, m *member) (newer string) {
 
 // pollMembers polls all other members. lastContact holds the time of each member's last response. If one of them has a
 // newer store, newer names it.
-func (s *Store) pollMembers(
+func (s *nodeStore) pollMembers(
 	ctx context.Context, m *member, lastContact map[uint64]time.Time,
 ) (peers []peer, newer string) {
 	self := m.id()
@@ -275,7 +277,7 @@ func (s *Store) pollMembers(
 }
 
 // plan returns the next change if this node is the leader. odd is when the number of voters was last odd.
-func (s *Store) plan(peers []peer, odd time.Time) step {
+func (s *nodeStore) plan(peers []peer, odd time.Time) step {
 	if own := s.state(); own.Leads() {
 		return plan(peers, own.Member, s.peering, time.Since(odd))
 	}
@@ -284,7 +286,7 @@ func (s *Store) plan(peers []peer, odd time.Time) step {
 
 // change makes the next membership change. It replans under the lock, because the previous holder may have changed the
 // membership or departed.
-func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]time.Time, odd time.Time) error {
+func (s *nodeStore) change(ctx context.Context, m *member, lastContact map[uint64]time.Time, odd time.Time) error {
 	return exclusively(ctx, m.client, func(ctx context.Context) error {
 		peers, _ := s.pollMembers(ctx, m, lastContact)
 		next := s.plan(peers, odd)
@@ -298,7 +300,7 @@ func (s *Store) change(ctx context.Context, m *member, lastContact map[uint64]ti
 
 // runClient uses the members on other nodes, and joins them as soon as they need another member. It returns the new
 // local member, or nil once ctx is done.
-func (s *Store) runClient(ctx context.Context, ready func()) *member {
+func (s *nodeStore) runClient(ctx context.Context, ready func()) *member {
 	began := time.Now()
 	s.restarting.Store(false)
 	for ctx.Err() == nil {
@@ -337,7 +339,7 @@ func (s *Store) runClient(ctx context.Context, ready func()) *member {
 }
 
 // find discovers the members. It returns the reachable voters, and whether this node should join.
-func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
+func (s *nodeStore) find(ctx context.Context) (voters []string, wanted bool) {
 	voters, newest := s.Find(ctx)
 	if newest.Member == 0 {
 		peers := slices.Clone(s.KnownPeers())
@@ -354,7 +356,7 @@ func (s *Store) find(ctx context.Context) (voters []string, wanted bool) {
 }
 
 // report publishes health problems for missing members. led indicates whether a leader has responded.
-func (s *Store) report(peers []peer, led bool) {
+func (s *nodeStore) report(peers []peer, led bool) {
 	var lost []string
 	if !led {
 		lost = lostQuorum(peers)
@@ -364,6 +366,6 @@ func (s *Store) report(peers []peer, led bool) {
 }
 
 // wasSelf reports whether p is this node's stale member from before it lost its directory.
-func (s *Store) wasSelf(p peer) bool {
+func (s *nodeStore) wasSelf(p peer) bool {
 	return p.Address == s.peering.Address || p.Name == s.peering.Node && p.Away > 0
 }

@@ -11,19 +11,19 @@ import (
 )
 
 // trusted returns the sorted fingerprints of the currently accepted secrets.
-func (s *Store) trusted() []string {
+func (s *nodeStore) trusted() []string {
 	return slices.Sorted(slices.Values(secret.Fingerprints(s.peering.Secrets())))
 }
 
 // Restarting implements store.Peered.
-func (s *Store) Restarting() bool {
+func (s *nodeStore) Restarting() bool {
 	m := s.member.Load()
 	return s.restarting.Load() || m != nil && !slices.Equal(m.trusted, s.trusted())
 }
 
 // mustRestart reports whether the member must restart because the cluster secrets have changed. etcd reads its peer CAs
 // only at startup. Members restart one at a time: mustRestart takes the membership lock and lets it expire.
-func (s *Store) mustRestart(ctx context.Context, m *member) bool {
+func (s *nodeStore) mustRestart(ctx context.Context, m *member) bool {
 	// A new certificate needs no restart: etcd reloads it for each connection.
 	if first := s.peering.Secrets()[0].Fingerprint(); first != m.shown {
 		if _, err := writeCertificate(s.dir, s.peering.Secrets()); err != nil {
@@ -54,7 +54,7 @@ func (s *Store) mustRestart(ctx context.Context, m *member) bool {
 
 // awaitsAbsentVoter reports whether the other voters would lack a quorum without m only because one of them is absent.
 // With fewer than three voters, waiting would not help.
-func (s *Store) awaitsAbsentVoter(ctx context.Context, m *member) bool {
+func (s *nodeStore) awaitsAbsentVoter(ctx context.Context, m *member) bool {
 	peers := m.peers(nil)
 	votes := isVoter(find(peers, m.id()))
 	return votes && count(peers, isVoter) >= 3 && !s.canStop(ctx, m, false)

@@ -96,7 +96,8 @@ func (s *saved) read(tx *bbolt.Tx) error {
 			return err
 		}
 	}
-	s.revision, s.broken = revisions.revision, revisions.broken
+	s.revision = revisions.revision
+	s.broken = revisions.broken
 	if s.applied == 0 && s.revision > 1 || s.applied > 0 && (records == nil || members == nil) {
 		return errors.New("a bucket or the index of the last applied entry is missing")
 	}

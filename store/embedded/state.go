@@ -12,7 +12,7 @@ type (
 )
 
 // state returns what this node reports to other nodes.
-func (s *Store) state() state {
+func (s *nodeStore) state() state {
 	now := state{
 		Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(),
 		Peers: s.KnownPeers(),
@@ -43,7 +43,8 @@ func (s *Store) state() state {
 		now.Member = m.id()
 		now.Leader = server.Lead()
 		now.Applied = server.AppliedIndex()
-		now.Revision, now.Saved = revision, now.Member
+		now.Revision = revision
+		now.Saved = now.Member
 		now.Cluster = uint64(server.Cluster().ID())
 		now.Peers = m.peers(now.Peers)
 		now.Used = s.storage.used(inUse)
@@ -57,7 +58,7 @@ func (s *Store) state() state {
 }
 
 // eligible reports whether this node may become a member of the store.
-func (s *Store) eligible() bool {
+func (s *nodeStore) eligible() bool {
 	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.storage.memberOff() && s.leaving.Load() == nil
 }
 

@@ -23,9 +23,9 @@ import (
 	"klatch/store/internal/remote"
 )
 
-// Store is one node's handle on the embedded store.
-type Store struct {
-	*remoteClient
+// nodeStore is one node's handle on the embedded store.
+type nodeStore struct {
+	*remote.Client
 	dir      string
 	used     bool // dir was part of a cluster before Open
 	peering  *embedding.Peering
@@ -68,14 +68,11 @@ func (r *storageState) memberOff() bool {
 	return r.suspended.Load() || r.lost.Load() || r.corrupt.Load() != nil
 }
 
-type remoteClient = remote.Client
-
-func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *Store {
-	return &Store{remoteClient: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
+func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *nodeStore {
+	return &nodeStore{Client: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
 }
 
-func open(ctx context.Context, dir string, opts store.OpenOptions) (*Store, error) {
-	p := embedding.PeeringOf(opts)
+func open(ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions) (*nodeStore, error) {
 	if p == nil {
 		return openForCommand(ctx, dir, opts)
 	}
@@ -128,7 +125,7 @@ func knowsOthers(dir, self string) bool {
 }
 
 // start launches the node's background goroutines, and reports whether the store became usable within timeout.
-func (s *Store) start(ctx context.Context, first *member, timeout time.Duration) bool {
+func (s *nodeStore) start(ctx context.Context, first *member, timeout time.Duration) bool {
 	running, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	if s.listener != nil && s.peering.Voters > 0 {
@@ -147,7 +144,7 @@ func (s *Store) start(ctx context.Context, first *member, timeout time.Duration)
 
 // bootstrap starts the first member of a new store if klatch init has marked the directory. It returns nil if there is
 // no marker, or if this or another node already has a member.
-func (s *Store) bootstrap(ctx context.Context) (first *member, err error) {
+func (s *nodeStore) bootstrap(ctx context.Context) (first *member, err error) {
 	if !isMarked(s.dir) || s.peering.Voters == 0 {
 		return nil, nil
 	}
@@ -194,7 +191,7 @@ func writeCertificate(dir string, secrets []secret.Secret) (authorities []byte, 
 }
 
 // Close implements store.Conn.
-func (s *Store) Close() error {
+func (s *nodeStore) Close() error {
 	err := s.Store.Close()
 	s.stop()
 	err = errors.Join(err, s.unlessHung(s.running.Wait))

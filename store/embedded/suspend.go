@@ -11,7 +11,7 @@ import (
 
 // suspend stops the local member if the others have a quorum without it, in which case the node becomes their client.
 // If all is set, every other voter must also be healthy. suspend reports whether the member must stop.
-func (s *Store) suspend(ctx context.Context, m *member, all bool, why string) bool {
+func (s *nodeStore) suspend(ctx context.Context, m *member, all bool, why string) bool {
 	if !s.canStop(ctx, m, all) {
 		return false
 	}
@@ -30,7 +30,7 @@ func (s *Store) suspend(ctx context.Context, m *member, all bool, why string) bo
 }
 
 // canStop reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
-func (s *Store) canStop(ctx context.Context, m *member, all bool) bool {
+func (s *nodeStore) canStop(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
 	own := state{Member: m.id()}
 	own.DiskLatency, _ = s.disk.latency()
@@ -51,7 +51,7 @@ func canStop(peers []peer, own state, replies map[string]state, all bool) bool {
 }
 
 // resumeSuspended restarts a suspended member once its disk has free space. The restart also defragments its file.
-func (s *Store) resumeSuspended(ctx context.Context) *member {
+func (s *nodeStore) resumeSuspended(ctx context.Context) *member {
 	if s.storage.corrupt.Load() != nil {
 		s.replaceCorrupt(ctx)
 		return nil
@@ -76,7 +76,7 @@ func (s *Store) resumeSuspended(ctx context.Context) *member {
 
 // lacksDisk reports whether the member must stop because its disk is nearly full. If it is needed for quorum, it keeps
 // running and all nodes reject writes.
-func (s *Store) lacksDisk(ctx context.Context, m *member) bool {
+func (s *nodeStore) lacksDisk(ctx context.Context, m *member) bool {
 	space, err := disk.SpaceAt(s.dir)
 	if err != nil {
 		return false

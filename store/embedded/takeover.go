@@ -52,7 +52,7 @@ type leaderWatch struct {
 //
 // Raft replaces only an unresponsive leader. One with a slow disk or a lossy link keeps sending heartbeats while
 // delaying every write. The followers decide, because such a leader may be unable to.
-func (s *Store) watchLeader(ctx context.Context, m *member) {
+func (s *nodeStore) watchLeader(ctx context.Context, m *member) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer s.distrusts.Store(0)
@@ -104,7 +104,7 @@ func (w *leaderWatch) link(id uint64) *voterLink {
 }
 
 // ping measures one round trip to a voter.
-func (s *Store) ping(ctx context.Context, p peer, link *voterLink) {
+func (s *nodeStore) ping(ctx context.Context, p peer, link *voterLink) {
 	end := link.meter.Begin()
 	reply := s.Network.StatesWithin(ctx, pingTimeout, []string{p.Address})[p.Address]
 	link.state.Store(&reply)
@@ -128,7 +128,8 @@ func (w *leaderWatch) measure(late bool) {
 // judge returns the leader's ID if this follower distrusts it, and whether the follower should take over. disk is the
 // local disk latency.
 func (w *leaderWatch) judge(now time.Time, self uint64, voters int, disk time.Duration) (distrusts uint64, due bool) {
-	leader, limit := &w.link(w.leader).history, max(slowLeader, outlier.Ratio*disk)
+	leader := &w.link(w.leader).history
+	limit := max(slowLeader, outlier.Ratio*disk)
 	if leader.Peak() < slowLeader {
 		w.agreed = time.Time{}
 	}

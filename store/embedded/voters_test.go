@@ -19,7 +19,7 @@ func TestOpenRefusesZeroVotersWithData(t *testing.T) {
 	if _, err := Bootstrap(dir, ""); err != nil {
 		t.Fatal(err)
 	}
-	_, err := open(t.Context(), dir, store.OpenOptions{Logger: zap.NewNop(), Peering: &embedding.Peering{Voters: 0}})
+	_, err := open(t.Context(), dir, &embedding.Peering{Voters: 0}, store.OpenOptions{Logger: zap.NewNop()})
 	if !errors.Is(err, store.ErrInvalid) {
 		t.Errorf("open = %v, want %v", err, store.ErrInvalid)
 	}
@@ -35,9 +35,8 @@ func TestOpenAdvisesACommandThatWorksAfterAllDataIsLost(t *testing.T) {
 	if err := errors.Join(unmark(dir), os.WriteFile(members, []byte(self), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	_, err := open(t.Context(), dir, store.OpenOptions{
-		Logger: zap.NewNop(), Peering: &embedding.Peering{Address: self, Voters: 3},
-	})
+	peering := &embedding.Peering{Address: self, Voters: 3}
+	_, err := open(t.Context(), dir, peering, store.OpenOptions{Logger: zap.NewNop()})
 	if want := "klatch store recover --empty " + dir; err == nil || !strings.Contains(err.Error(), want) {
 		t.Fatalf("open = %v, want an error that names %s", err, want)
 	}

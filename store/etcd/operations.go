@@ -56,7 +56,8 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 		return nil, err
 	}
 	found := make([]store.Record, 0, len(keys))
-	now, revision := s.opts.Now().UnixMilli(), int64(0)
+	now := s.opts.Now().UnixMilli()
+	revision := int64(0)
 	for chunk := range slices.Chunk(keys, 2*store.PortableChanges) {
 		gets := make([]clientv3.Op, len(chunk))
 		for i, key := range chunk {
@@ -209,7 +210,8 @@ func (s *Store) pages(
 ) error {
 	start := s.opts.Prefix + records
 	now := s.opts.Now().UnixMilli()
-	limit, listed := 64, 0
+	limit := 64
+	listed := 0
 	for more := true; more; {
 		page, err := s.get(ctx, w.from, clientv3.WithRange(w.end()),
 			clientv3.WithLimit(int64(driver.PageLimit(expect, listed, limit))), clientv3.WithRev(revision))

@@ -90,7 +90,8 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		err = a.err
 		switch {
 		case err == nil && a.Succeeded:
-			p.last, p.ambiguous = a.Header.Revision, false
+			p.last = a.Header.Revision
+			p.ambiguous = false
 			return result{p.last, a.Responses}, nil
 		case err == nil:
 			p.ambiguous = false // every earlier attempt has been applied or never will be

@@ -51,7 +51,8 @@ func (w *window) advance(page *clientv3.GetResponse) bool {
 		return true
 	}
 	first, last := page.Kvs[0].Key, string(page.Kvs[len(page.Kvs)-1].Key)
-	w.from, w.step = last+"\x00", 1 // the next possible key
+	w.from = last + "\x00"
+	w.step = 1 // the next possible key
 	if len(page.Kvs) > 1 && page.Count > int64(maxPagesAhead*len(page.Kvs)) {
 		shared := 0
 		for shared < len(first) && first[shared] == last[shared] {

@@ -22,10 +22,10 @@ const (
 type writer struct {
 	proposer
 
-	batch []*write
-	keys  map[string]*write // the batch's writes, by record key
-	bytes int
-	most  int // operation count of the largest write in the batch
+	batch  []*write
+	keys   map[string]*write // the batch's writes, by record key
+	bytes  int
+	widest int // operation count of the largest write in the batch
 	// held contains the writes deferred from the last batch. etcd rejects a proposal that writes a key twice.
 	held []*write
 }
@@ -54,7 +54,9 @@ func (w *writer) run() {
 func (w *writer) gather() bool {
 	clear(w.keys)
 	clear(w.batch)
-	w.batch, w.bytes, w.most = w.batch[:0], 0, 0
+	w.batch = w.batch[:0]
+	w.bytes = 0
+	w.widest = 0
 	held := w.held
 	w.held = nil
 	for _, next := range held {
@@ -81,8 +83,8 @@ func (w *writer) gather() bool {
 // add adds a write to the batch, unless it was withdrawn. If it does not fit or has another pin, it is held for the
 // next batch.
 func (w *writer) add(next *write) {
-	most := max(w.most, next.ops)
-	ops := len(w.batch) + 1 + most + 2 // the last two are the receipt and the transaction that checks the pin
+	widest := max(w.widest, next.ops)
+	ops := len(w.batch) + 1 + widest + 2 // the last two are the receipt and the transaction that checks the pin
 	wait := len(w.batch) > 0 && (w.bytes+next.bytes > maxBytes || ops > maxOps || next.pin != w.batch[0].pin)
 	if wait || slices.ContainsFunc(next.changes, func(c change) bool { return w.keys[c.key] != nil }) {
 		w.held = append(w.held, next)
@@ -96,7 +98,7 @@ func (w *writer) add(next *write) {
 	}
 	w.batch = append(w.batch, next)
 	w.bytes += next.bytes
-	w.most = most
+	w.widest = widest
 }
 
 // dropOvertaken fails the held writes whose preconditions the last batch has invalidated. As a result, only one of many

@@ -70,7 +70,10 @@ func New(opts Options) *Store {
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closed, s.records, s.ordered, s.expiries = true, nil, nil, nil
+	s.closed = true
+	s.records = nil
+	s.ordered = nil
+	s.expiries = nil
 	return nil
 }
 
@@ -139,7 +142,7 @@ func (s *Store) cas(key proto.Key) store.CAS {
 
 // write replaces the record of key, or creates it. The caller holds mu.
 func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.Time) store.CAS {
-	e := s.stored(key)
+	e := s.records[key]
 	if e == nil {
 		// Clone the key's strings, which might otherwise pin a much larger buffer.
 		key := proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}
@@ -203,7 +206,11 @@ func (s *Store) List(ctx context.Context, r store.Range, visit func(proto.Key, s
 
 // Count implements store.Counter.
 func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err error) {
-	if err := s.each(ctx, prefix, "", func(*entry) bool { count++; return true }); err != nil {
+	err = s.each(ctx, prefix, "", func(*entry) bool {
+		count++
+		return true
+	})
+	if err != nil {
 		return 0, fmt.Errorf("count %s: %w", prefix, err)
 	}
 	return count, nil
@@ -212,7 +219,10 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (count int, err err
 // Snapshot implements store.Snapshotter.
 func (s *Store) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
 	var found []entry
-	err := s.each(ctx, proto.Key{}, "", func(e *entry) bool { found = append(found, *e); return true })
+	err := s.each(ctx, proto.Key{}, "", func(e *entry) bool {
+		found = append(found, *e)
+		return true
+	})
 	if err != nil {
 		return err
 	}
@@ -232,7 +242,8 @@ func (s *Store) each(ctx context.Context, prefix proto.Key, from string, visit f
 	if err := s.usable(ctx); err != nil {
 		return err
 	}
-	now, first := s.now(), &entry{key: prefix}
+	now := s.now()
+	first := &entry{key: prefix}
 	first.key.ID = max(prefix.ID, from)
 	s.ordered.AscendGreaterOrEqual(first, func(e *entry) bool {
 		under := e.key.Tenant == prefix.Tenant && e.key.Kind == prefix.Kind && strings.HasPrefix(e.key.ID, prefix.ID)
@@ -265,12 +276,9 @@ func (s *Store) writable(ctx context.Context) error {
 	return nil
 }
 
-// stored returns the entry of key, which may have expired, or nil. The caller holds mu.
-func (s *Store) stored(key proto.Key) *entry { return s.records[key] }
-
 // find returns the live entry of key or nil. The caller holds mu.
 func (s *Store) find(key proto.Key) *entry {
-	if e := s.stored(key); e != nil && e.live(s.now()) {
+	if e := s.records[key]; e != nil && e.live(s.now()) {
 		return e
 	}
 	return nil

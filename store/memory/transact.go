@@ -23,14 +23,15 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 			return nil, fmt.Errorf("transact: %s: %w", c.Key, store.ErrConflict)
 		}
 	}
-	now, written := s.now(), make([]store.CAS, len(changes))
+	now := s.now()
+	written := make([]store.CAS, len(changes))
 	for i, c := range changes {
 		s.collect(now)
 		switch c.Verb {
 		case store.Put:
 			written[i] = s.write(c.Key, c.Value, c.TTL, now)
 		case store.Delete:
-			if e := s.stored(c.Key); e != nil {
+			if e := s.records[c.Key]; e != nil {
 				s.remove(e)
 			}
 		}

@@ -71,7 +71,8 @@ func parse(url string) (store.Connector, error) {
 func (c *connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	config := c.config.Copy()
 	login := config.ConnConfig
-	login.User, login.Password = cmp.Or(opts.User, login.User), cmp.Or(opts.Password, login.Password)
+	login.User = cmp.Or(opts.User, login.User)
+	login.Password = cmp.Or(opts.Password, login.Password)
 	login.Database = cmp.Or(login.Database, login.User) // as PostgreSQL does
 	s, err := open(ctx, config, c.timeout, opts.Logger)
 	if err != nil {

@@ -79,7 +79,9 @@ func (l *lineage) observe(at position, committed bool) {
 		if at.recovered != 0 && at.recovered < l.acknowledged {
 			l.counts.Losses++
 		}
-		l.current, l.previous, l.acknowledged = at.incarnation, l.current, 0
+		l.previous = l.current
+		l.current = at.incarnation
+		l.acknowledged = 0
 	}
 	if committed {
 		l.acknowledged = max(l.acknowledged, at.lsn)

@@ -34,7 +34,8 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	if err := store.CheckKeys(keys); err != nil {
 		return nil, err
 	}
-	wires, records := make([][]byte, len(keys)), make([]store.Record, len(keys))
+	wires := make([][]byte, len(keys))
+	records := make([]store.Record, len(keys))
 	for i, key := range keys {
 		wires[i] = []byte(key.Wire())
 		records[i].CAS = store.Absent

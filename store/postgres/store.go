@@ -62,7 +62,9 @@ func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, lo
 	}
 	s.dialer.configure(config)
 	writes := config.Copy()
-	writes.MaxConns, writes.MinConns, writes.MinIdleConns = 1, 0, 0
+	writes.MaxConns = 1
+	writes.MinConns = 0
+	writes.MinIdleConns = 0
 	var err error
 	if s.reads, err = pgxpool.NewWithConfig(ctx, config); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)

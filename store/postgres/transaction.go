@@ -16,7 +16,8 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 	if err := store.CheckTransaction(changes); err != nil {
 		return nil, err
 	}
-	tokens, size := make([]store.CAS, len(changes)), 0
+	tokens := make([]store.CAS, len(changes))
+	size := 0
 	var writes []*write
 	for i, c := range changes {
 		steps := newSteps(c)

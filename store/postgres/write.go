@@ -35,7 +35,8 @@ func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 	case store.Any:
 		w.sql = putAny
 	case store.Absent:
-		w.sql, w.lost = putAbsent, store.ErrConflict
+		w.sql = putAbsent
+		w.lost = store.ErrConflict
 	default:
 		w.sql = putExact
 		w.args = append(w.args, int64(opts.CAS))
@@ -47,9 +48,12 @@ func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
 func newDelete(key proto.Key, cas store.CAS) *write {
 	w := &write{key: []byte(key.Wire()), durable: true}
 	if cas == store.Any {
-		w.sql, w.args, w.lost = deleteAny, []any{w.key}, store.ErrNotFound
+		w.sql = deleteAny
+		w.args = []any{w.key}
+		w.lost = store.ErrNotFound
 	} else {
-		w.sql, w.args = deleteExact, []any{w.key, int64(cas)}
+		w.sql = deleteExact
+		w.args = []any{w.key, int64(cas)}
 	}
 	return w
 }

@@ -122,7 +122,8 @@ func scanLog(file *os.File, db database) (logScan, error) {
 	if _, err := file.ReadAt(header[:], 0); err != nil {
 		return logScan{}, ignoreEOF(err)
 	}
-	pageSize, salt := int64(binary.BigEndian.Uint32(header[8:])), header[16:24]
+	pageSize := int64(binary.BigEndian.Uint32(header[8:]))
+	salt := header[16:24]
 	if pageSize < 512 || pageSize > 1<<16 {
 		return logScan{}, nil
 	}
@@ -190,7 +191,8 @@ func indexMatches(index, log *os.File, pageSize int64) (bool, error) {
 	if _, err := index.ReadAt(header[:], 0); err != nil {
 		return false, ignoreEOF(err)
 	}
-	frames, salt := int64(binary.NativeEndian.Uint32(header[16:])), header[32:40]
+	frames := int64(binary.NativeEndian.Uint32(header[16:]))
+	salt := header[32:40]
 	// The index is memory-mapped, so an access past the end of a truncated file would crash the process.
 	const regionSize, regionFrames, headerFrames = 32 << 10, 4096, 34
 	if _, err := index.ReadAt(header[:1], ((frames+headerFrames-1)/regionFrames+1)*regionSize-1); err != nil {

@@ -56,8 +56,12 @@ func logOf(c *sqlite3.Conn) (*logFile, error) {
 // commit calls do, which must execute COMMIT, with buffering enabled. It discards what a failed commit leaves in the
 // buffer: once the lock is released, that part of the file belongs to the next writer.
 func (f *logFile) commit(do func() error) error {
-	f.buffering, f.lastFrame = true, false
-	defer func() { f.buffering, f.buffer = false, f.buffer[:0] }()
+	f.buffering = true
+	f.lastFrame = false
+	defer func() {
+		f.buffering = false
+		f.buffer = f.buffer[:0]
+	}()
 	return do()
 }
 

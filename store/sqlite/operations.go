@@ -51,7 +51,8 @@ func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store
 		return 0, err
 	}
 	w := s.newWrite(verbPut, key, value, opts.CAS)
-	w.ttl, w.volatile = opts.TTL, opts.Durability == store.Volatile
+	w.ttl = opts.TTL
+	w.volatile = opts.Durability == store.Volatile
 	cas, err := s.submit(ctx, w)
 	return cas, driver.Wrap(err, "put", key)
 }

@@ -87,7 +87,9 @@ func inspect(c *sqlite3.Conn) (fresh bool, err error) {
 	var application, version, objects int64
 	err = query(c, `SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
 		FROM pragma_application_id, pragma_user_version`, func(row *sqlite3.Stmt) {
-		application, version, objects = row.ColumnInt64(0), row.ColumnInt64(1), row.ColumnInt64(2)
+		application = row.ColumnInt64(0)
+		version = row.ColumnInt64(1)
+		objects = row.ColumnInt64(2)
 	})
 	switch {
 	case err != nil:

@@ -67,7 +67,8 @@ type snapshot struct {
 // readAll visits all readable records. A corrupt page hides an unknown number of rows, so readAll skips ahead one row
 // at a time at first, then in exponentially growing strides.
 func (c *snapshot) readAll() error {
-	skips, unreadable := 0, false
+	skips := 0
+	unreadable := false
 	for {
 		before := c.after
 		err := c.readOn()
@@ -75,7 +76,8 @@ func (c *snapshot) readAll() error {
 			return err
 		}
 		if c.after > before || !unreadable {
-			skips, unreadable = 0, true
+			skips = 0
+			unreadable = true
 			c.corrupt++
 		}
 		step := int64(1) << min(skips/skipsPerStep, 62)

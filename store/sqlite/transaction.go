@@ -104,9 +104,11 @@ func (tx *transaction) start(volatile bool) error {
 	if err := tx.begin.Exec(); err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
-	tx.changed, tx.pin = false, store.Pin{}
+	tx.changed = false
+	tx.pin = store.Pin{}
 	if tx.readLast.Step() {
-		tx.last, tx.mark = tx.readLast.ColumnInt64(0), decodeMark(tx.readLast.ColumnRawBlob(1))
+		tx.last = tx.readLast.ColumnInt64(0)
+		tx.mark = decodeMark(tx.readLast.ColumnRawBlob(1))
 	}
 	if err := tx.readLast.Reset(); err != nil {
 		return fmt.Errorf("read the sequence: %w", err)
@@ -187,14 +189,16 @@ func (tx *transaction) change(w *write) error {
 }
 
 func (tx *transaction) put(w *write) error {
-	stmt, match := tx.replace, int64(w.cas)
+	stmt := tx.replace
+	match := int64(w.cas)
 	switch {
 	case w.cas == store.Any:
 		stmt = tx.upsert
 	case w.cas == store.Absent:
 		stmt = tx.insert
 	case w.row != 0:
-		stmt, match = tx.replaceRow, w.row
+		stmt = tx.replaceRow
+		match = w.row
 	}
 	err := errors.Join(
 		stmt.BindRawText(1, w.key),

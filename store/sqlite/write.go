@@ -51,10 +51,21 @@ func newWrite() *write {
 
 // prepare resets w for a new write. It keeps the buffers.
 func (w *write) prepare(verb verb, cas store.CAS) {
-	w.verb, w.cas, w.ttl, w.rows, w.volatile = verb, cas, 0, nil, false
-	w.key, w.value, w.pin = w.key[:0], w.value[:0], store.Pin{}
+	w.verb = verb
+	w.cas = cas
+	w.ttl = 0
+	w.rows = nil
+	w.volatile = false
+	w.key = w.key[:0]
+	w.value = w.value[:0]
+	w.pin = store.Pin{}
 	w.reset()
 }
 
 // reset clears the result of an earlier attempt.
-func (w *write) reset() { w.row, w.newCAS, w.deleted, w.err = 0, 0, 0, nil }
+func (w *write) reset() {
+	w.row = 0
+	w.newCAS = 0
+	w.deleted = 0
+	w.err = nil
+}

@@ -86,7 +86,8 @@ func (w *writer) claim(volatile bool) {
 		if writes >= maxWrites || bytes >= maxBytes || volatile && !next.volatile {
 			return false
 		}
-		writes, bytes = writes+1+len(next.parts), bytes+len(next.value)
+		writes = writes + 1 + len(next.parts)
+		bytes = bytes + len(next.value)
 		for _, part := range next.parts {
 			bytes += len(part.value)
 		}
@@ -153,7 +154,8 @@ func (w *writer) apply() error {
 // committed verifies that a commit went to the store's current files, and runs a checkpoint if one is due.
 func (w *writer) committed() error {
 	first := !w.wrote
-	w.last, w.wrote = w.tx.mark, true
+	w.last = w.tx.mark
+	w.wrote = true
 	if err := w.file.check(); err != nil {
 		return fmt.Errorf("%w: %v", store.ErrAmbiguous, err) // not %w: the cause would mean "not applied"
 	}

@@ -2,6 +2,7 @@
 package embedding
 
 import (
+	"context"
 	"net"
 	"time"
 
@@ -36,8 +37,9 @@ type Peering struct {
 	Problems *health.Problems
 }
 
-// PeeringOf returns the node's Peering, or nil if a command, rather than a node, opens the store.
-func PeeringOf(opts store.OpenOptions) *Peering {
-	peering, _ := opts.Peering.(*Peering)
-	return peering
+// Connector is the connector of the embedded store. Its Open method is for commands.
+type Connector interface {
+	store.Connector
+	// OpenNode is like Open, for a node.
+	OpenNode(ctx context.Context, peering *Peering, opts store.OpenOptions) (store.Conn, error)
 }

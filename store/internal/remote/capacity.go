@@ -41,7 +41,8 @@ func (c *Client) Observe(replies map[string]State) {
 		return
 	}
 	c.used.Store(leader.Used)
-	percent, text := leader.Used*100/Capacity, ""
+	percent := leader.Used * 100 / Capacity
+	text := ""
 	full := percent >= 100 || percent >= 95 && c.full.Load()
 	c.full.Store(full)
 	if full {

@@ -186,7 +186,8 @@ func (c *Client) Learn(peers []Peer) {
 		return
 	}
 	c.saved = addresses
-	path, text := filepath.Join(c.dir, MembersFile), []byte(strings.Join(addresses, "\n")+"\n")
+	path := filepath.Join(c.dir, MembersFile)
+	text := []byte(strings.Join(addresses, "\n") + "\n")
 	err := errors.Join(os.MkdirAll(c.dir, 0o700), atomicfile.WriteFile(path, text, 0o600))
 	if err != nil && !c.unsaved {
 		c.logger.Warn("cannot save the addresses of the members: commands on this machine may not find the store",
@@ -205,7 +206,8 @@ func (c *Client) Seen() map[uint64]uint64 {
 
 // observeProgress records how far the members have applied the log. It drops those that have left the store.
 func (c *Client) observeProgress(states map[string]State) {
-	before, seen := c.Seen(), map[uint64]uint64{}
+	before := c.Seen()
+	seen := map[uint64]uint64{}
 	for _, p := range c.KnownPeers() {
 		seen[p.ID] = before[p.ID]
 	}

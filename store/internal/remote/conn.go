@@ -38,7 +38,7 @@ const optIn = `to hold data in this program, add import _ "klatch/store/embedded
 
 // OpenClient is the Opener of a program without package embedded. It returns store.ErrInvalid if dir belongs to a
 // member, or if there are no seeds.
-func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error) {
+func OpenClient(ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions) (store.Conn, error) {
 	for _, name := range []string{MemberName, MemberName + ".recovering", MarkName} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return nil, fmt.Errorf("%w: this program is a client of the store, but %s belongs to a node that holds "+
@@ -46,12 +46,11 @@ func OpenClient(ctx context.Context, dir string, opts store.OpenOptions) (store.
 				store.ErrInvalid, dir, name, optIn)
 		}
 	}
-	peering := embedding.PeeringOf(opts)
-	if peering == nil || len(peering.Seeds) == 0 {
+	if p == nil || len(p.Seeds) == 0 {
 		return nil, fmt.Errorf("%w: this program is a client of the store: "+
 			"name the nodes that hold the data in --join; %s", store.ErrInvalid, optIn)
 	}
-	c := &conn{Client: NewClient(dir, peering, opts)}
+	c := &conn{Client: NewClient(dir, p, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
 		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers(), Seen: c.Seen()}
 	})

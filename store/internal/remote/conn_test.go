@@ -27,7 +27,7 @@ func TestOpenClientRefusesMisconfiguration(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(dir, entry), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		_, err := OpenClient(t.Context(), dir, store.OpenOptions{Peering: &embedding.Peering{}})
+		_, err := OpenClient(t.Context(), dir, &embedding.Peering{}, store.OpenOptions{})
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), optIn) {
 			t.Errorf("directory with %s: got %v, want ErrInvalid with %q and %q", entry, err, want, optIn)

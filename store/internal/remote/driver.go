@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"strings"
 
+	"klatch/internal/storage/embedding"
 	"klatch/store"
 )
 
 func init() { store.Register("cluster", parse) }
 
-// Opener opens the store for the node or CLI command that uses dir.
-type Opener func(ctx context.Context, dir string, opts store.OpenOptions) (store.Conn, error)
+// Opener opens the store for the node or CLI command that uses dir. p is nil for a command.
+type Opener func(ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions) (store.Conn, error)
 
 // open is the Opener of cluster:DIR in this program. It changes only during package initialization.
 var open Opener = OpenClient
@@ -30,7 +31,10 @@ func parse(url string) (store.Connector, error) {
 
 type connector struct{ dir string }
 
-var _ store.LocalConnector = connector{}
+var (
+	_ store.LocalConnector = connector{}
+	_ embedding.Connector  = connector{}
+)
 
 // Dir implements store.LocalConnector.
 func (c connector) Dir() string { return c.dir }
@@ -40,5 +44,10 @@ func (c connector) String() string { return "cluster:" + c.dir }
 
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
-	return open(ctx, c.dir, opts)
+	return open(ctx, c.dir, nil, opts)
+}
+
+// OpenNode implements embedding.Connector.
+func (c connector) OpenNode(ctx context.Context, p *embedding.Peering, opts store.OpenOptions) (store.Conn, error) {
+	return open(ctx, c.dir, p, opts)
 }

@@ -89,7 +89,9 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 		}
 		http.Error(w, "this node has no member of the store", http.StatusServiceUnavailable)
 	})
-	l.http.Handler, l.http.ConnContext, l.http.IdleTimeout = mux, withConn, idleTimeout
+	l.http.Handler = mux
+	l.http.ConnContext = withConn
+	l.http.IdleTimeout = idleTimeout
 	l.serving.Go(l.accept)
 	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close
 	return l

@@ -74,7 +74,8 @@ func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { c.steer(ctx, &route{client: client, leaderChanged: leaderChanged}) })
-	c.routing.client, c.routing.stop = client, func() {
+	c.routing.client = client
+	c.routing.stop = func() {
 		cancel()
 		running.Wait()
 	}
@@ -87,7 +88,8 @@ func (c *Client) Bypassed() bool { return c.routing.bypassed.Load() }
 func (c *Client) stopRouting() {
 	if c.routing.stop != nil {
 		c.routing.stop()
-		c.routing.client, c.routing.stop = nil, nil
+		c.routing.client = nil
+		c.routing.stop = nil
 	}
 }
 
@@ -132,7 +134,8 @@ func (s *steering) take(next *route) {
 // steerClient runs one round on a node without a member.
 func (s *steering) steerClient(ctx context.Context) {
 	voters := s.home.client.Endpoints() // excludes departing voters
-	cost, listed := outlier.Failure, slices.Contains(voters, s.current.via.Address)
+	cost := outlier.Failure
+	listed := slices.Contains(voters, s.current.via.Address)
 	if listed {
 		cost = s.current.probe(ctx, routeTimeout)
 	}
@@ -201,7 +204,8 @@ func (s *steering) search(ctx context.Context, addresses []string, cost time.Dur
 			if err != nil {
 				return
 			}
-			next, chosen := &route{client: client, via: p}, false
+			next := &route{client: client, via: p}
+			chosen := false
 			if next.probe(ctx, searchTimeout) < outlier.Failure && next.probe(ctx, routeTimeout) <= limit {
 				first.Do(func() { found, chosen = next, true })
 				finish()
