@@ -111,3 +111,10 @@ func TestClusterWideIgnoresSpellingAndInactiveSettings(t *testing.T) {
 		t.Errorf("ClusterWide() = %v, want %v", got, want)
 	}
 }
+
+func TestClusterWideIgnoresTheOrderOfLists(t *testing.T) {
+	got := parseWithMail(t, "host=b.example,a.example").ClusterWide()["host"]
+	if want := "a.example,b.example"; got != want {
+		t.Errorf("host = %q, want %q", got, want)
+	}
+}

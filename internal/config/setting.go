@@ -185,7 +185,10 @@ func (c *Config) ClusterWide() map[string]string {
 	for _, s := range c.settings() {
 		switch {
 		case !s.MustAgree || slices.Contains(c.inactive, s.Key):
-		case s.IsList || s.IsYAML:
+		case s.IsList:
+			elements := slices.Sorted(strings.SplitSeq(s.Text(c.given), ",")) // their order has no effect
+			values[s.Key] = strings.Join(elements, ",")
+		case s.IsYAML:
 			values[s.Key] = s.Text(c.given)
 		default:
 			values[s.Key] = s.Format() // so that 60m equals 1h

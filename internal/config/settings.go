@@ -111,7 +111,7 @@ func (c *Config) coreGroups() []setting.Group {
 				Help: "default consistency `level` of reads: local, session or latest"},
 			{Key: "session.exclusive", PerTenant: true, MustAgree: true, Value: patterns(&sessions.Exclusive),
 				Help: "`patterns` of requests that lock the session even in optimistic mode: /cart/,POST /order/{id}"},
-			{Key: "session.read-only", PerTenant: true, Value: patterns(&sessions.ReadOnly),
+			{Key: "session.read-only", PerTenant: true, MustAgree: true, Value: patterns(&sessions.ReadOnly),
 				Help: "`patterns` of requests that neither write nor lock the session: GET /,/static/"},
 			{Key: "cookie.name", Default: "klatch", PerTenant: true, MustAgree: true,
 				Value: setting.Text(&cookie.CookieName),
@@ -145,7 +145,7 @@ func (c *Config) coreGroups() []setting.Group {
 					"the check"},
 		}},
 		{Title: "Tenants and limits", Settings: []setting.Setting{
-			{Key: "host",
+			{Key: "host", MustAgree: true,
 				Value: setting.List(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
 				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
 					"no tenant claims)"},
