@@ -241,29 +241,28 @@ func TestCheckRefusesOtherFormats(t *testing.T) {
 	}
 }
 
-func TestRestoreCopiesUnknownKindsAndLeavesNodeRecords(t *testing.T) {
-	unknown := proto.NewKey("shop", 'q', "a")
+func TestRestoreRefusesUnknownKindsAndLeavesNodeRecords(t *testing.T) {
 	ofNode := proto.NodeKey(proto.DefaultTenant, "#example")
-	from, to := openFile(t), openFile(t)
-	for _, key := range []proto.Key{unknown, ofNode} {
-		put(t, from, key, []byte("source"), store.Forever)
-		put(t, to, key, []byte("target"), store.Forever)
-	}
-	var notices string
-	restorer := archive.Restorer{
-		Open: func(context.Context) (store.Conn, error) { return kept{to}, nil },
-		Keys: encryption.Off(), Replace: true, SaveTo: filepath.Join(t.TempDir(), "replaced"),
-		Say: func(text string) { notices += text },
-	}
-	if _, err := restorer.Restore(t.Context(), bytes.NewReader(taken(t, from))); err != nil {
-		t.Fatal(err)
-	}
-	for key, want := range map[proto.Key]string{unknown: "source", ofNode: "target"} {
-		if got := get(t, to, key); string(got) != want {
-			t.Errorf("%s = %q, want %q", key, got, want)
+	for kind, want := range map[proto.Kind]string{'q': "target", proto.KindQuarantine: "source"} {
+		data := proto.NewKey("shop", kind, "a")
+		from, to := openFile(t), openFile(t)
+		for _, key := range []proto.Key{data, ofNode} {
+			put(t, from, key, []byte("source"), store.Forever)
+			put(t, to, key, []byte("target"), store.Forever)
 		}
-	}
-	if want := "a module that this binary lacks"; !strings.Contains(notices, want) {
-		t.Errorf("notices = %q, want %q in them", notices, want)
+		restorer := archive.Restorer{
+			Open: func(context.Context) (store.Conn, error) { return kept{to}, nil },
+			Keys: encryption.Off(), Replace: true, SaveTo: filepath.Join(t.TempDir(), "replaced"),
+		}
+		_, err := restorer.Restore(t.Context(), bytes.NewReader(taken(t, from)))
+		if refuse := want == "target"; (err != nil) != refuse ||
+			refuse && !strings.Contains(err.Error(), "restore with the binary of the nodes") {
+			t.Errorf("Restore(kind %s) = %v, want a refusal with advice: %t", kind, err, refuse)
+		}
+		for key, want := range map[proto.Key]string{data: want, ofNode: "target"} {
+			if got := get(t, to, key); string(got) != want {
+				t.Errorf("%s = %q, want %q", key, got, want)
+			}
+		}
 	}
 }

@@ -68,6 +68,9 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		return content, err
 	case invalid != nil:
 		return content, invalid
+	case unknown > 0:
+		return content, fmt.Errorf("%d records belong to a module that this binary lacks, so it cannot give them "+
+			"new versions: restore with the binary of the nodes that wrote them", unknown)
 	case plain > 0:
 		return content, fmt.Errorf("%w: %d of the %d records are not encrypted, so they cannot be authenticated. "+
 			"If the backup is older than the encryption of the store, restore it with a copy of the key file "+
@@ -77,10 +80,6 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		return content, fmt.Errorf("%w: use another backup, or add --skip-corrupt to skip them", corrupt.Err())
 	case corrupt.Records > 0:
 		r.Say(fmt.Sprintf("warning: %v: skipping them", corrupt.Err()))
-	}
-	if unknown > 0 {
-		r.Say(fmt.Sprintf("warning: %d records belong to a module that this binary lacks, so they keep their "+
-			"versions: if nodes run with that module, restore with their binary", unknown))
 	}
 	if summary.Corruption != "" {
 		r.Say("warning: the backup lacks some records: " + summary.Corruption)

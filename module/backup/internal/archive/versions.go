@@ -91,8 +91,8 @@ func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 	return proto.PurgeRecord{Epoch: epoch + 1, Floor: epoch + 1}.Encode(), true
 }
 
-// renew returns the record with a new version. Leases are dropped, because their holders have lost them. A record of
-// an unknown kind is restored as is. So is an undecodable one; nodes quarantine it when they read it.
+// renew returns the record with a new version. Leases are dropped, because their holders have lost them. An
+// undecodable record is restored as is; nodes quarantine it when they read it.
 //
 // The tenant shards and the tenant log advance together, as if the log had just been compacted and then modified. A
 // node with an older log therefore reloads all tenants.
