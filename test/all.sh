@@ -28,7 +28,7 @@ all)
 
 	run ./store/... ./test/... ./test/couchbase/... ./examples/... $(printf './%s\n' $integration)
 	race -short $product | grep --line-buffered -Ev '^$|^=== (SKIP|Skipped)|NOT TESTED: integration' # they ran above
-	race -run "^($sample)\$" -skip 'TestChaos/.*/seed_[^1]' ./store/embedded ./internal/node
+	race -run "^($sample)\$" -skip 'TestChaos/.*/seed_[^1]' ./store/embedded ./internal/node ./module/redis
 	;;
 *)
 	echo "RACE must be all, or empty." >&2

@@ -85,6 +85,8 @@ type Config struct {
 	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
 	// with the embedded store.
 	Transport cluster.Transport
+	// Now replaces the clock of the node's services, so that tests can skew it.
+	Now func() time.Time
 
 	Near        NearConfig
 	Replication Replication

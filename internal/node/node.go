@@ -72,11 +72,14 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
+	if cfg.Now == nil {
+		cfg.Now = now
+	}
 	problems := health.New(logger)
 	n := &Node{
 		config: &cfg, logger: logger, problems: problems, servers: servers,
 		engine: engine{
-			config: &cfg, logger: logger, now: now, servers: servers, problems: problems,
+			config: &cfg, logger: logger, now: cfg.Now, servers: servers, problems: problems,
 			incarnation: rand.Uint64() | 1, // never zero
 			refused:     make(chan error, 1),
 		},

@@ -33,10 +33,10 @@ func (e *engine) replicator() func(proto.Replica, time.Time) {
 // channels returns the value of cluster.Options.Channels.
 func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
 	channels := map[proto.Channel]cluster.ChannelHandler{}
-	maps.Copy(channels, e.offered.Channels)
 	if e.replicates() {
 		channels[proto.ChannelReplicas] = e.receiveReplica
 	}
+	maps.Copy(channels, e.offered.Channels)
 	return channels
 }
 

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/config"
+	"klatch/internal/module"
 	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -35,6 +37,8 @@ const (
 	chaosKeys = 6
 	// chaosPorts nodes have the module, and one more does not.
 	chaosPorts = 3
+	// chaosSkew is how far apart two clocks can be. A node whose clock is a second off is not ready.
+	chaosSkew = 900 * time.Millisecond
 )
 
 // TestChaos reads and writes keys under random faults, and checks the history. The test of the same name in
@@ -71,6 +75,8 @@ type victim struct {
 }
 
 func (c *chaos) run() {
+	replicas := new(replicaFaults)
+	c.modules = append(c.modules, module.Factory(func() module.Module { return replicas }))
 	for i := range c.nodes {
 		c.startNode(i)
 	}
@@ -92,6 +98,31 @@ func (c *chaos) run() {
 	clients.Wait()
 	c.heal()
 	c.check(c.recorder.History())
+	if replicas.received.Load() == 0 {
+		c.t.Error("no replica was disturbed")
+	}
+}
+
+// replicaFaults is a module that delays, duplicates and reorders the replicas that the streams have delivered.
+type replicaFaults struct{ received atomic.Int64 }
+
+func (*replicaFaults) Name() string             { return "replica-faults" }
+func (*replicaFaults) Settings() config.Section { return nil }
+
+func (f *replicaFaults) Start(h *module.Host) error {
+	delays := []time.Duration{1, 1, 100 * time.Millisecond, 2 * cluster.MaxLag}
+	h.Channels[proto.ChannelReplicas] = func(from proto.Sender, payload []byte, began time.Time) {
+		replica, err := proto.DecodeReplica(payload)
+		if err != nil || began.IsZero() {
+			return
+		}
+		f.received.Add(1)
+		for again := true; again; again = rand.IntN(5) == 0 {
+			delay := rand.N(delays[rand.IntN(len(delays))])
+			time.AfterFunc(delay, func() { h.Records.ApplyReplica(from, replica, began) })
+		}
+	}
+	return nil
 }
 
 func upTo(random *rand.Rand, limit time.Duration) time.Duration {
@@ -103,6 +134,7 @@ func (c *chaos) startNode(i int) {
 	if i == chaosPorts {
 		r = plain
 	}
+	c.skew = upTo(c.random, chaosSkew) - chaosSkew/2
 	m := c.start(i+1, r, "replication=always")
 	m.Inject(anyMethod, c.apply)
 	c.nodes[i].Store(&victim{member: m})

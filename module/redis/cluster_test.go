@@ -2,6 +2,7 @@ package redis
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -147,5 +148,51 @@ func TestIsolatedNodeStopsServingKeysAndInvalidatesTrackers(t *testing.T) {
 			t.Error("got no invalidation within the staleness bound, want one")
 		}
 		reader.expect("GET cached", "-TRYAGAIN")
+	})
+}
+
+// records returns the contents of the site's store.
+func (s *site) records() map[proto.Key][]byte {
+	all := map[proto.Key][]byte{}
+	must(s.t, s.store.Snapshot(s.t.Context(), func(key proto.Key, value []byte, _ time.Time) error {
+		all[key] = slices.Clone(value)
+		return nil
+	}))
+	return all
+}
+
+func TestRollbackUndoesCachedWrites(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		a, b := s.start(1, serving), s.start(2, serving)
+		s.await(a, b)
+		writer, reader := a.connect(), b.connect()
+		writer.expect("MSET changed old deleted old flushed old", "OK")
+		before := s.records()
+		time.Sleep(5 * time.Second)
+
+		writer.expect("DEL deleted", "1")
+		writer.expect("FLUSHDB", "OK")
+		writer.expect("MSET changed new created new", "OK")
+		expectAll := func(want map[string]string) {
+			t.Helper()
+			for key, value := range want {
+				writer.expect("GET "+key, value)
+				reader.expect("GET "+key, value)
+			}
+		}
+		expectAll(map[string]string{"changed": "new", "created": "new", "deleted": "<nil>", "flushed": "<nil>"})
+
+		synctest.Wait()
+		for key := range s.records() {
+			if before[key] == nil {
+				must(t, s.store.Delete(t.Context(), key, store.Any))
+			}
+		}
+		for key, value := range before {
+			_, err := s.store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour})
+			must(t, err)
+		}
+		time.Sleep(cluster.MaxLag)
+		expectAll(map[string]string{"changed": "old", "created": "<nil>", "deleted": "old", "flushed": "old"})
 	})
 }

@@ -34,6 +34,10 @@ type site struct {
 	store   *memory.Store
 	logger  *zap.Logger
 	logs    *observer.ObservedLogs
+
+	// These apply to the nodes that start next.
+	skew    time.Duration // positive is ahead
+	modules []server.Module
 }
 
 // oneWay is the latency of a healthy network.
@@ -110,7 +114,7 @@ func (s *site) start(number int, r role, assignments ...string) *member {
 		key, value, _ := strings.Cut(assignment, "=")
 		texts[key] = value
 	}
-	var modules []server.Module
+	modules := slices.Clone(s.modules)
 	if r == serving {
 		texts["redis.listen"] = "127.0.0.1:0" // other settings need it
 		modules = append(modules, m.pipes.Module())
@@ -122,6 +126,8 @@ func (s *site) start(number int, r role, assignments ...string) *member {
 	servers := node.ServersOf(m.server)
 	cfg, err := servers.Schema().Parse(texts)
 	must(s.t, err)
+	skew := s.skew
+	cfg.Now = func() time.Time { return time.Now().Add(skew) }
 	cfg.Transport, err = s.network.Transport(netsim.Addr(number))
 	must(s.t, err)
 	m.Node, err = node.Start(s.t.Context(), cfg, servers, "test", s.logger)

@@ -258,6 +258,12 @@ func browseKeys(o *operator) {
 	o.page("GET /keys", ">greeting<", "in 10 minutes")
 	o.page("GET /keys?prefix=sess:" + cookie)
 	o.page("GET /keys?prefix=sess:k", "matches only a whole name")
+	for _, path := range []string{"/keys/find", "/cache?url=http://shop.test/"} {
+		got := o.send("POST "+path+" prefix="+strings.Repeat("a", 4096), 400, "text/html").Body.String()
+		if !strings.Contains(got, "exceeds 4096 bytes") {
+			o.t.Errorf("POST %s with an oversized form = %s, want the limit", path, got)
+		}
+	}
 	detail := o.send("POST /keys/find prefix="+cookie+":lock", 303, "text/html").Header().Get("Location")
 	remove := o.link(o.page("GET "+detail), "/keys/delete")
 	o.page("POST "+detail, "hidden value")

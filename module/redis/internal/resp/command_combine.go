@@ -115,7 +115,10 @@ func (c *call) unite(m *combination) (result []element) {
 			e.score = unlessNaN(e.score*in.weight, 0)
 			if i, seen := positions[string(e.text)]; seen {
 				result[i].score = m.aggregate(result[i].score, e.score)
-			} else if size += elementBytes + len(e.text); c.holds(size) {
+				continue
+			}
+			size += elementBytes + len(e.text)
+			if c.holds(size) {
 				positions[string(e.text)] = len(result)
 				result = append(result, e)
 			}

@@ -77,7 +77,10 @@ func (s sequence) find(text []byte, p interval, skip, count int64) (ranks []int)
 		}
 		if skip > 0 {
 			skip--
-		} else if ranks = append(ranks, rank); int64(len(ranks)) == count || !s.call.holds(len(ranks)*elementBytes) {
+			continue
+		}
+		ranks = append(ranks, rank)
+		if int64(len(ranks)) == count || !s.call.holds(len(ranks)*elementBytes) {
 			break
 		}
 	}
