@@ -190,7 +190,9 @@ func (u *Txn) claimGarbage(tree uint64, deleted []span) (garbage []span, err err
 		if owned, err := u.manager.owns(u.ctx, l, tree); err != nil {
 			return nil, err
 		} else if !owned {
-			l.owner, l.spans, changed = "", []span{{from: 1, to: l.next}}, true
+			l.owner = ""
+			l.spans = []span{{from: 1, to: l.next}}
+			changed = true
 		}
 	}
 	if l.owner == "" && len(l.spans) == 0 {
@@ -201,7 +203,7 @@ func (u *Txn) claimGarbage(tree uint64, deleted []span) (garbage []span, err err
 		if s.reserved == 0 && room > 0 {
 			s.to = min(s.to, s.from+room)
 			garbage = append(garbage, s)
-			room = room - (s.to - s.from)
+			room -= s.to - s.from
 		}
 	}
 	if changed {

@@ -50,7 +50,7 @@ func (e Events) String() string {
 	var text []byte
 	if e&allEvents == allEvents {
 		text = append(text, 'A')
-		e = e &^ allEvents
+		e &^= allEvents
 	}
 	for i := range eventLetters {
 		if e&(1<<i) != 0 {

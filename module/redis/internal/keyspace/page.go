@@ -145,7 +145,9 @@ func (c *Collection) load(parent *node, i int) *node {
 		c.err = errBrokenTree
 		return nil
 	}
-	n.page, n.base, ref.node = ref.page, entry, n
+	n.page = ref.page
+	n.base = entry
+	ref.node = n
 	return n
 }
 

@@ -180,7 +180,9 @@ func (u *Txn) numberPages(w *treeWrite, ahead bool) error {
 	if len(freed) > 0 {
 		u.garbage = append(u.garbage, w.tree.id)
 	}
-	l.database, l.owner, w.tree.next = w.value.database, w.value.key.ID, l.next
+	l.database = w.value.database
+	l.owner = w.value.key.ID
+	w.tree.next = l.next
 	return u.setLedger(w.tree.id, l)
 }
 

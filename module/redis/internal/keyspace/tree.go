@@ -145,7 +145,9 @@ func (c *Collection) plantTree() {
 func (c *Collection) editTree() {
 	if u := c.txn; c.tree.epoch != u.epoch() {
 		draft := *c.tree
-		draft.draft, draft.epoch, draft.freed = len(u.drafts)+1, u.epoch(), slices.Clip(draft.freed)
+		draft.draft = len(u.drafts) + 1
+		draft.epoch = u.epoch()
+		draft.freed = slices.Clip(draft.freed)
 		c.tree = &draft
 		u.drafts = append(u.drafts, &draft)
 	}
@@ -206,7 +208,9 @@ func (c *Collection) splice(dst []child, n *node, from, to int, added [][]byte) 
 		} else if below := c.load(n, end); below != nil {
 			replaced = c.splice(replaced, below, from, min(to, count), added)
 		}
-		from, to, added = 0, to-count, nil
+		from = 0
+		to -= count
+		added = nil
 	}
 	if c.err != nil {
 		return dst

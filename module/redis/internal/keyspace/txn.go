@@ -104,13 +104,17 @@ func (u *Txn) set(database int, name []byte, value *Value) error {
 	case value == nil && v.now == nil:
 	case value == nil:
 		u.noteDelete(v)
-		v.now, v.written, v.touched = nil, true, false
+		v.now = nil
+		v.written = true
+		v.touched = false
 	case v.now != nil && v.base != nil && !v.events.has(expiredEvents) && movesDeadline(v.now, value, u.Now):
 		v.touched = true
 		record := &v.base.Value.record
 		v.now, v.written = value, v.written || value.Expires.After(record.Expires.Add(record.Slack))
 	default:
-		v.now, v.written, v.touched = value, true, false
+		v.now = value
+		v.written = true
+		v.touched = false
 	}
 	return u.weigh(v)
 }
@@ -168,7 +172,10 @@ func (u *Txn) Release(database int, name []byte) error {
 	v, err := u.use(database, name)
 	if err == nil && v.now != nil {
 		u.noteDelete(v)
-		v.now, v.written, v.touched, v.release = nil, true, false, true
+		v.now = nil
+		v.written = true
+		v.touched = false
+		v.release = true
 	}
 	return err
 }
@@ -318,7 +325,10 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	}
 	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
 	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
-	next.Name, next.Type, next.Members, next.Lock = v.name, value.Type, value.Members, value.Lock
+	next.Name = v.name
+	next.Type = value.Type
+	next.Members = value.Members
+	next.Lock = value.Lock
 	next.Paged = value.Paged
 	if next.Type == 0 {
 		next.Name = ""

@@ -108,7 +108,9 @@ func (c *call) login(name string, password []byte) {
 				c.endPushes()
 				c.change(func(i *clientInfo) { *i = i.withoutPushes() })
 			}
-			c.values, c.grant, c.reader.known = values, grant, true
+			c.values = values
+			c.grant = grant
+			c.reader.known = true
 			c.change(func(i *clientInfo) { i.space = values.Space() })
 			c.server.unauthenticated.Remove(c.net)
 			return
@@ -131,8 +133,13 @@ func reset(c *call) {
 // initialize puts the connection into the state of a new client.
 func (c *connection) initialize() {
 	c.endPushes()
-	c.multi, c.watched, c.database, c.out.resp3 = nil, nil, 0, false
-	c.values, c.grant, c.reader.known = c.server.Values, nil, c.server.Values != nil
+	c.multi = nil
+	c.watched = nil
+	c.database = 0
+	c.out.resp3 = false
+	c.values = c.server.Values
+	c.grant = nil
+	c.reader.known = c.server.Values != nil
 	c.info.Store(&clientInfo{space: c.values.Space(), protocol: 2})
 }
 

@@ -76,7 +76,10 @@ func (c *connection) writePushes() {
 	m := &c.mailbox
 	m.mu.Lock()
 	pushes, held := m.pushes, m.held
-	m.pushes, m.bytes, m.held, m.parked = nil, 0, budget.Reservation{}, false
+	m.pushes = nil
+	m.bytes = 0
+	m.held = budget.Reservation{}
+	m.parked = false
 	m.mu.Unlock()
 	defer held.Release()
 	for _, write := range pushes {
@@ -111,7 +114,9 @@ func (c *connection) park() {
 func (m *mailbox) discard(final bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pushes, m.bytes, m.closed = nil, 0, m.closed || final
+	m.pushes = nil
+	m.bytes = 0
+	m.closed = m.closed || final
 	m.held.Release()
 }
 

@@ -98,7 +98,9 @@ func (c *call) startTracking(o trackingOptions) {
 func (c *connection) endTracking() {
 	if t := &c.tracking; t.tracker != nil {
 		t.tracker.Close()
-		t.tracker, t.trackingOptions, t.caching = nil, trackingOptions{}, false
+		t.tracker = nil
+		t.trackingOptions = trackingOptions{}
+		t.caching = false
 		t.target.Store(nil)
 		t.broken.Store(false)
 	}
