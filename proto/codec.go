@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -226,7 +228,8 @@ func (c *Codec) Duration(d *time.Duration) {
 	set(c, d, time.Duration(c.millis(d.Milliseconds()))*time.Millisecond)
 }
 
-func (c *Codec) time(t *time.Time) { set(c, t, time.UnixMilli(c.millis(t.UnixMilli()))) }
+// Time codes a time, with millisecond precision.
+func (c *Codec) Time(t *time.Time) { set(c, t, time.UnixMilli(c.millis(t.UnixMilli()))) }
 
 // Deadline codes an expiry time. The zero time means never, and is encoded as 0.
 func (c *Codec) Deadline(t *time.Time) {
@@ -294,9 +297,9 @@ func List[T any](c *Codec, all *[]T, width int, item func(*Codec, *T)) {
 	}
 }
 
-// tuples codes a slice as an array of arrays, each with the given number of elements. Extra elements from newer
+// Tuples codes a slice as an array of arrays, each with the given number of elements. Extra elements from newer
 // releases are skipped.
-func tuples[T any](c *Codec, all *[]T, elements int, item func(*Codec, *T)) {
+func Tuples[T any](c *Codec, all *[]T, elements int, item func(*Codec, *T)) {
 	List(c, all, 1, func(c *Codec, one *T) {
 		found := c.array(elements, elements)
 		item(c, one)
@@ -319,4 +322,24 @@ func optional[T any](c *Codec, field **T, elements int) bool {
 		*field = new(T)
 	}
 	return true
+}
+
+// Header codes h as an array of arrays, each holding a field name followed by its values.
+func (c *Codec) Header(h *map[string][]string) {
+	var fields [][]string
+	for _, name := range slices.Sorted(maps.Keys(*h)) {
+		fields = append(fields, append([]string{name}, (*h)[name]...))
+	}
+	List(c, &fields, 1, (*Codec).strings)
+	if !c.decoding {
+		return
+	}
+	*h = make(map[string][]string, len(fields))
+	for _, field := range fields {
+		if len(field) == 0 {
+			c.corrupt("header field without a name")
+			return
+		}
+		(*h)[field[0]] = field[1:]
+	}
 }

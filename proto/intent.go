@@ -81,7 +81,7 @@ func DecodeCommit(p []byte) (Commit, error) {
 func (r *Commit) wire(c *Codec) {
 	c.Record(commitSchema, commitFields, 0)
 	c.Bool(&r.Done)
-	tuples(c, &r.Changes, commitChangeFields, func(c *Codec, change *CommitChange) {
+	Tuples(c, &r.Changes, commitChangeFields, func(c *Codec, change *CommitChange) {
 		c.key(&change.Key)
 		Clamped(c, &change.Verb, math.MaxUint8)
 		c.Deadline(&change.Expires)

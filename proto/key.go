@@ -56,7 +56,7 @@ func (k Key) String() string {
 	return string(append(k.AppendPrefix(nil), shortHash(k.ID)...))
 }
 
-// shortHash returns the first eight hex digits of id's SHA-256. [ChangeKey] makes it part of the storage format.
+// shortHash returns the first eight hex digits of id's SHA-256.
 func shortHash(id string) string {
 	sum := sha256.Sum256([]byte(id))
 	return hex.EncodeToString(sum[:4])

@@ -13,7 +13,7 @@ const (
 	KindUser       Kind = 'p'
 	KindPurges     Kind = 'x'
 	KindNode       Kind = 'n'
-	KindOrigin     Kind = 'o' // change feed checkpoint of the proxy's origin database
+	KindPage       Kind = 'o' // only in events: cached HTTP responses have been purged
 	KindOperation  Kind = 'i' // an idempotency record
 	KindQuarantine Kind = 'z' // the quarantined bytes of a corrupt record
 	KindCommit     Kind = 'w' // a commit record, for stores without native transactions
@@ -101,7 +101,6 @@ var kinds = [256]KindInfo{
 	},
 	KindUser:   {Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser)},
 	KindPurges: {Name: "stamps", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
-	KindOrigin: {Name: "origin", Class: TenantMetadata, Decode: decoding(DecodeChangeRecord)},
 	KindOperation: {
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),
 		Quota: Quota{IdempotencyQuota, "idempotency", "quota.idempotency"},

@@ -63,5 +63,5 @@ func (i *NodeIndex) wire(c *Codec) {
 	c.Record(nodeSchema, nodeIndexFields, 0)
 	c.strings(&i.Names)
 	c.Uint(&i.Registrations)
-	tuples(c, &i.Recent, 2, (*Codec).sender)
+	Tuples(c, &i.Recent, 2, (*Codec).sender)
 }

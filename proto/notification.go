@@ -146,7 +146,7 @@ type Event struct {
 }
 
 // Urgent implements [Notification].
-func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindOrigin }
+func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindPage }
 
 func (Event) kind() (number, fields int) { return 6, 7 }
 
@@ -166,7 +166,7 @@ func (e Event) Dead() bool { return (e.Cause == Destroyed || e.Cause == Expired)
 
 // OfFeed reports whether the event comes from the origin database's change feed. Feed events have strictly increasing
 // versions, so a single version describes a client's position in the feed.
-func (e Event) OfFeed() bool { return e.Key.Kind == KindOrigin && !strings.HasPrefix(e.Key.ID, "#") }
+func (e Event) OfFeed() bool { return e.Key.Kind == KindPage && !strings.HasPrefix(e.Key.ID, "#") }
 
 // Invalidate returns the same change as an [Invalidate] for near caches.
 func (e Event) Invalidate() Invalidate {
@@ -208,7 +208,7 @@ func (EventCursor) kind() (number, fields int) { return 7, 3 }
 func (e EventCursor) wire(c *Codec) Notification {
 	c.Uint(&e.Incarnation)
 	c.Uint(&e.Number)
-	c.time(&e.LastSeen)
+	c.Time(&e.LastSeen)
 	return result[Notification](c, e)
 }
 

@@ -62,10 +62,10 @@ func (r *PurgeRecord) wire(c *Codec) {
 	c.Record(purgeSchema, purgeRecordFields, 0)
 	c.Uint(&r.Epoch)
 	c.Uint(&r.Floor)
-	tuples(c, &r.Generations, generationFields, func(c *Codec, g *Generation) {
+	Tuples(c, &r.Generations, generationFields, func(c *Codec, g *Generation) {
 		c.String(&g.Scope)
 		c.Uint(&g.Epoch)
-		c.time(&g.Time)
+		c.Time(&g.Time)
 	})
 	Clamped(c, &r.Older.Level, math.MaxInt)
 	c.Uint(&r.Older.Epoch)

@@ -39,7 +39,7 @@ func (r RepairReply) wire(c *Codec) Message {
 }
 
 func (c *Codec) ranges(all *[]Range) {
-	tuples(c, all, 2, func(c *Codec, r *Range) {
+	Tuples(c, all, 2, func(c *Codec, r *Range) {
 		c.Uint(&r.First)
 		c.Uint(&r.Last)
 	})

@@ -83,8 +83,8 @@ func (s *Session) wire(c *Codec) {
 	c.Uint(&s.Writer)
 	c.Version(&s.Changed)
 	c.Writes(&s.Writes)
-	c.time(&s.Created)
-	c.time(&s.LastAccess)
+	c.Time(&s.Created)
+	c.Time(&s.LastAccess)
 	c.Duration(&s.Idle)
 	c.Duration(&s.Absolute)
 	c.String(&s.User)
@@ -100,7 +100,7 @@ func (s *Session) wire(c *Codec) {
 	c.attributes(&s.Attributes)
 	if optional(c, &s.Successor, successorFields) {
 		c.String(&s.Successor.ID)
-		c.time(&s.Successor.Until)
+		c.Time(&s.Successor.Until)
 	}
 	c.Duration(&s.FirstIdle)
 	c.Newer(&s.newer)

@@ -49,10 +49,10 @@ func (u *User) wire(c *Codec) {
 	c.Record(userSchema, userFields, u.newer.Len())
 	c.Version(&u.Version)
 	c.Uint(&u.Epoch)
-	tuples(c, &u.Sessions, memberFields, func(c *Codec, s *UserSession) {
+	Tuples(c, &u.Sessions, memberFields, func(c *Codec, s *UserSession) {
 		c.String(&s.ID)
 		c.String(&s.Label)
-		c.time(&s.Bound)
+		c.Time(&s.Bound)
 	})
 	c.Newer(&u.newer)
 }

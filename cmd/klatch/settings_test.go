@@ -169,13 +169,11 @@ func TestEnvironmentVariables(t *testing.T) {
 
 func TestEverySettingThatMustAgreeIsCompared(t *testing.T) {
 	for _, s := range schema().Settings() {
-		if !s.MustAgree {
+		if !s.MustAgree || s.IsYAML { // only its module can write a valid document
 			continue
 		}
 		texts := map[string]string{}
-		for _, listener := range s.Needs {
-			texts[listener] = "127.0.0.1:0"
-		}
+		meetNeeds(s, texts)
 		standard, err := schema().Parse(texts)
 		if err != nil {
 			t.Fatal(err)
@@ -189,6 +187,20 @@ func TestEverySettingThatMustAgreeIsCompared(t *testing.T) {
 			t.Errorf("%s=%s is reported as %q with digest %s, want that value and a digest other than %s",
 				s.Key, texts[s.Key], peer[s.Key], peer.Digest(), own.Digest())
 		}
+	}
+}
+
+// meetNeeds adds the settings that s needs to texts. Each is a listen address or a URL.
+func meetNeeds(s setting.Setting, texts map[string]string) {
+	for _, other := range schema().Settings() {
+		if len(s.Needs) == 0 || other.Key != s.Needs[0] || texts[other.Key] != "" {
+			continue
+		}
+		texts[other.Key] = "http://127.0.0.1:1/a"
+		if strings.HasSuffix(other.Key, ".listen") {
+			texts[other.Key] = "127.0.0.1:0"
+		}
+		meetNeeds(other, texts)
 	}
 }
 

@@ -84,11 +84,11 @@ func nextEvent(ctx context.Context, subscriber *events.Subscriber) (string, erro
 		return fmt.Sprintf("event: reset\nid: %s\ndata: {}\n\n", e.ID), nil
 	}
 	body := eventBody{User: e.User, URLs: e.URLs}
-	if e.Version != 0 && e.Key.Kind != proto.KindOrigin { // origin page events have no version
+	if e.Version != 0 && e.Key.Kind != proto.KindPage { // page events have no version
 		body.Version = e.Version.String()
 	}
 	switch e.Key.Kind {
-	case proto.KindOrigin:
+	case proto.KindPage:
 	case proto.KindDocument:
 		body.Document = e.Key.ID
 	default:

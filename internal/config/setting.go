@@ -188,8 +188,6 @@ func (c *Config) ClusterWide() map[string]string {
 		case s.IsList:
 			elements := slices.Sorted(strings.SplitSeq(s.Text(c.given), ",")) // their order has no effect
 			values[s.Key] = strings.Join(elements, ",")
-		case s.IsYAML:
-			values[s.Key] = s.Text(c.given)
 		default:
 			values[s.Key] = s.Format() // so that 60m equals 1h
 		}

@@ -59,7 +59,7 @@ func TestReceiveToleratesBogusEvents(t *testing.T) {
 		"a far one before":   {Number: 1, Key: key, Cause: proto.Changed, Version: 5, Previous: proto.MaxVersion},
 		"a false end":        {Number: 1, Key: key, Cause: proto.Destroyed, User: "ann"},
 		"nothing at all":     {Number: 1},
-		"a far feed": {Number: 1, Key: proto.NewKey("default", proto.KindOrigin, "x"), Cause: proto.Changed,
+		"a far feed": {Number: 1, Key: proto.NewKey("default", proto.KindPage, "x"), Cause: proto.Changed,
 			Version: proto.MaxVersion},
 	} {
 		t.Run(name, func(t *testing.T) {

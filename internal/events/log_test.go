@@ -200,7 +200,7 @@ func TestLogDeduplicatesFeedReplay(t *testing.T) {
 		c.deliver()
 		change := func(id string) proto.Event {
 			return proto.Event{
-				Key: proto.NewKey("default", proto.KindOrigin, id), Cause: proto.Changed, Version: c.clock.Next(0),
+				Key: proto.NewKey("default", proto.KindPage, id), Cause: proto.Changed, Version: c.clock.Next(0),
 				User: "ann",
 			}
 		}
@@ -255,7 +255,7 @@ func TestTopicMatchesURLs(t *testing.T) {
 		"both with all below": {"url:/a/*", "/a/b/*", true},
 	} {
 		topic, err := ParseTopic("default", c.topic)
-		e := proto.Event{Key: proto.NewKey("default", proto.KindOrigin, "x"), URLs: []string{"/other", c.changed}}
+		e := proto.Event{Key: proto.NewKey("default", proto.KindPage, "x"), URLs: []string{"/other", c.changed}}
 		if err != nil || topic.covers(e) != c.want {
 			t.Errorf("%s: covers() = %v, %v, want %v", name, topic.covers(e), err, c.want)
 		}
@@ -276,7 +276,7 @@ func TestTopicNormalizesURLEscaping(t *testing.T) {
 			}
 			for i, changed := range []string{"/shop/ann:it's", "/shop/ann%3Ait%27s", "/shop/ann%2Fit%27s"} {
 				c.logs[0].Publish(proto.Event{
-					Key: proto.NewKey("default", proto.KindOrigin, followed+changed), Cause: proto.Changed, Version: 1,
+					Key: proto.NewKey("default", proto.KindPage, followed+changed), Cause: proto.Changed, Version: 1,
 					URLs: []string{changed},
 				}, func(proto.Event) {})
 				if received := len(f.events) == 1; received != (i < 2) {

@@ -113,7 +113,7 @@ func lieToNodes(r *rig, seed uint64) {
 			proto.NewKey("default", proto.KindDocument, "doc"),
 			proto.PurgesKey("shop"), proto.TenantLogKey("default"), proto.NodeKey("default", "n1"),
 			proto.NewKey(forged, proto.KindSession, free),
-			proto.NewKey("default", proto.KindUser, forged), proto.NewKey("default", proto.KindOrigin, "/"+forged),
+			proto.NewKey("default", proto.KindUser, forged), proto.NewKey("default", proto.KindPage, "/"+forged),
 		},
 		names: []string{
 			"", "default", "shop", made[0].Space(), "n1", "n2", "tag:red", forged, strings.Repeat(forged, 30),
@@ -161,7 +161,7 @@ func lieToNodes(r *rig, seed uint64) {
 	for _, name := range l.names {
 		for _, kind := range []proto.Kind{
 			proto.KindSession, proto.KindUser, proto.KindDocument, 'k', proto.KindPurges, proto.KindTenant,
-			proto.KindNode, proto.KindOrigin,
+			proto.KindNode, proto.KindPage,
 		} {
 			if name == "" {
 				continue

@@ -12,7 +12,7 @@ func Event(tenant string, versions *proto.Clock, urls []string, user string) pro
 	version := versions.Next(0)
 	return proto.Event{
 		// The ID cannot collide with a document ID.
-		Key:   proto.Key{Tenant: tenant, Kind: proto.KindOrigin, ID: "#" + version.String()},
+		Key:   proto.Key{Tenant: tenant, Kind: proto.KindPage, ID: "#" + version.String()},
 		Cause: proto.Changed, Version: version, User: user, URLs: EventURLs(urls),
 	}
 }

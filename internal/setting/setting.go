@@ -36,7 +36,7 @@ type Value struct {
 
 	Set    func(text string) error // parses text into the field; no effect on error
 	Check  func() error            // validates the field's current value
-	Format func() string           // returns the canonical text of the field's current value, if it is a scalar
+	Format func() string           // returns the canonical text of the field's current value, if it is not a list
 }
 
 // Clean trims whitespace from text, or from each element if it is a list.

@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -51,10 +52,14 @@ func Parsed[V any](field *V, parse func(text string) (V, error)) Value {
 	return v
 }
 
-// Structured accepts a YAML or JSON document.
+// Structured accepts a YAML or JSON document. If the setting must agree across nodes, fmt must print V canonically.
 func Structured[V any](field *V, parse func([]byte) (V, error)) Value {
 	v := Parsed(field, func(text string) (V, error) { return parse([]byte(text)) })
 	v.IsYAML = true
+	v.Format = func() string { // a digest, because a document is long and may contain credentials
+		sum := sha256.Sum256(fmt.Append(nil, *field))
+		return fmt.Sprintf("#%x", sum[:4])
+	}
 	return v
 }
 

@@ -160,7 +160,7 @@ func TestSweepDeletesRecords(t *testing.T) {
 		keys := []proto.Key{
 			proto.NewKey(made.Space(), proto.KindSession, "a"), proto.NewKey(made.Space(), proto.KindDocument, "b"),
 			proto.NewKey("default", proto.KindDocument, "b"),
-			proto.ChangeKey(made.Space(), "http://couch/shop"),
+			proto.NewKey(made.Space(), proto.KindQuarantine, "metadata"),
 			proto.NewKey(made.Space(), 'k', "of an unknown kind"),
 		}
 		write := func(key proto.Key) {

@@ -16,6 +16,8 @@ type tenantsPage struct {
 	One         *tenantDetails
 	List        []admin.Tenant
 	After, Next string // pagination cursors; Next is empty on the last page
+	// Shown holds the keys whose values the list shows. YAML documents are long, and may contain credentials.
+	Shown map[string]bool
 }
 
 type tenantDetails struct {
@@ -34,7 +36,11 @@ func (c *console) showTenants(r page.Request) (any, error) {
 	}
 	after := r.Query.Get("after")
 	list, err := r.Admin.ListTenants(r.Context(), after, tenantsPerPage)
-	return tenantsPage{List: list.Items, After: after, Next: list.Next}, err
+	shown := map[string]bool{}
+	for _, s := range c.host.Config.Explain(nil) {
+		shown[s.Key] = true
+	}
+	return tenantsPage{List: list.Items, After: after, Next: list.Next, Shown: shown}, err
 }
 
 func (c *console) describeTenant(r page.Request, name string) (_ *tenantDetails, err error) {

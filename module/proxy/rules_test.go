@@ -181,3 +181,21 @@ func TestRulesForUnknownTenantAreReported(t *testing.T) {
 		t.Error("got no warning about the tenant blgo")
 	}
 }
+
+func TestNodesCompareRulesWithoutRevealingThem(t *testing.T) {
+	for key, prefix := range (texts{"rules": "", "tenant-rules": "shop: "}) {
+		reported := func(list string) string {
+			c, err := parse(texts{"proxy.listen": "127.0.0.1:0", "origin.url": "http://a", key: prefix + list})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return c.ClusterWide()[key]
+		}
+		own := reported("[{name: secret, ttl: 1s}]")
+		same := reported(`[ {"name": "secret", "ttl": "1s"} ]`)
+		other := reported("[{name: secret, ttl: 2s}]")
+		if own != same || own == other || strings.Contains(own, "secret") {
+			t.Errorf("%s: got %q, %q and %q, want digests of which only the last differs", key, own, same, other)
+		}
+	}
+}

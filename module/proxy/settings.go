@@ -62,6 +62,7 @@ func (s *settings) Groups() []setting.Group {
 	const year = 365 * 24 * time.Hour
 	cache, changes := &s.Cache, &s.Changes
 	proxy := []string{"proxy.listen"}
+	feed := []string{"changes.feed"}
 	return []setting.Group{
 		{Title: "Caching proxy", Settings: []setting.Setting{
 			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"},
@@ -81,11 +82,12 @@ func (s *settings) Groups() []setting.Group {
 			{Key: "origin.connections", Default: "4096", Needs: proxy,
 				Value: setting.Number(&s.OriginConnections, 1, setting.Unbounded),
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
-			{Key: rulesKey, Needs: proxy, PerTenant: true, NotInherited: true,
+			{Key: rulesKey, Needs: proxy, PerTenant: true, NotInherited: true, MustAgree: true,
 				Value: setting.Structured(&s.Rules, rules.Parse),
 				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
-			{Key: "tenant-rules", Needs: proxy, Value: setting.Structured(&s.TenantRules, parseTenantRules),
-				Help: "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
+			{Key: "tenant-rules", Needs: proxy, MustAgree: true,
+				Value: setting.Structured(&s.TenantRules, parseTenantRules),
+				Help:  "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
 			{Key: "purge-from", Needs: proxy, Value: setting.Networks(&s.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
@@ -100,13 +102,13 @@ func (s *settings) Groups() []setting.Group {
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: setting.Size(&cache.DiskBytes, 1<<20, setting.Unbounded),
 				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
-			{Key: "cache.error-ttl", Default: "0s", Needs: proxy,
+			{Key: "cache.error-ttl", Default: "0s", Needs: proxy, MustAgree: true,
 				Value: setting.Duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
 					"poisoning: an error triggered by one client is served to others"},
 			{Key: "cache.compress", Default: "true", Needs: proxy, Value: setting.Bool(&cache.Policy.Compress),
 				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
-			{Key: "cache.surrogate", Needs: proxy, Value: setting.Text(&cache.Policy.Surrogate),
+			{Key: "cache.surrogate", Needs: proxy, MustAgree: true, Value: setting.Text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
 			{Key: "cache.details", Default: "false", Needs: proxy, Value: setting.Bool(&cache.Details),
 				Help: "reveal to clients which node responded and why a response was not cached"},
@@ -117,14 +119,14 @@ func (s *settings) Groups() []setting.Group {
 			{Key: "changes.credentials-file", Value: setting.Text(&changes.CredentialsFile),
 				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
 					"USER:PASSWORD"},
-			{Key: "changes.match", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+			{Key: "changes.match", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Text(&changes.Match),
 				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
 					"documents)"},
-			{Key: "changes.urls", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+			{Key: "changes.urls", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
-			{Key: "changes.user", PerTenant: true, Needs: []string{"changes.feed"}, NotInherited: true,
+			{Key: "changes.user", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Text(&changes.User),
 				Help:  "`template` for the user ID of a document's owner, such as $1"},
 		}},

@@ -4,7 +4,8 @@ package admin
 
 import (
 	"context"
-	"log/slog"
+	"iter"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -54,13 +55,13 @@ var operatorSamples = []routeSample{
 	{`DELETE /v1/tenants/default/rules`, 200, growth.Linear},
 }
 
+// consoleSamples refines [defaultSamples], so a new page needs no entry.
 var consoleSamples = []routeSample{
 	{`GET /assets/<#/>`, 404, growth.Constant},
 	{`GET /login?to=</#>`, 200, growth.Constant},
 	{`POST /login to=</#>&token=<#>`, 303, growth.Constant},
 	{`POST /logout`, 303, growth.Constant},
 	{`GET /?<a#&>`, 200, growth.Constant},
-	{`GET /nodes`, 200, growth.Constant},
 	{`GET /nodes/drain?node=n1`, 200, growth.Constant},
 	{`POST /nodes/drain?node=<#>`, 400, growth.Constant},
 	{`GET /nodes/remove?node=n1`, 400, growth.Constant},
@@ -99,36 +100,57 @@ var consoleSamples = []routeSample{
 	{`GET /go-caches`, 200, growth.Constant},
 	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
-	{`GET /requests`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
 }
 
+// withoutSample returns the patterns that no sample matches.
+func withoutSample(t *testing.T, patterns iter.Seq[string], samples []routeSample) []string {
+	missing := slices.Sorted(patterns)
+	mux := http.NewServeMux()
+	for _, pattern := range missing {
+		mux.Handle(pattern, http.NotFoundHandler())
+	}
+	for _, sample := range samples {
+		_, matched := mux.Handler(sample.expand(t.Context(), "", 1))
+		missing = slices.DeleteFunc(missing, func(pattern string) bool { return pattern == matched })
+	}
+	return missing
+}
+
 func TestRouteGrowthCoversTheModules(t *testing.T) {
 	servers, _ := openNode(t, "memory:")
-	type console interface {
-		Handlers() map[string]http.Handler
+	for _, pattern := range withoutSample(t, maps.Keys(routesOf(servers.modules)), operatorSamples) {
+		t.Errorf("%s has no entry in operatorSamples", pattern)
 	}
-	missing := slices.Collect(module.Each[console](servers.modules))[0].Handlers()
-	for pattern := range routesOf(servers.modules) {
-		missing[pattern] = http.NotFoundHandler()
-	}
-	mux := http.NewServeMux()
-	for pattern, handler := range missing {
-		mux.Handle(pattern, handler)
-	}
-	for _, sample := range slices.Concat(operatorSamples, consoleSamples) {
-		_, pattern := mux.Handler(sample.expand(t.Context(), "", 1))
-		delete(missing, pattern)
-	}
-	for pattern := range missing {
-		t.Errorf("%s has no entry in operatorSamples or consoleSamples", pattern)
-	}
+}
+
+// defaultSamples returns a request without parameters for each page and action that is not in consoleSamples.
+func defaultSamples(t *testing.T) (samples []routeSample) {
+	// A subtest closes its node before the measurements begin.
+	t.Run("list the pages", func(t *testing.T) {
+		servers, _ := openNode(t, "memory:")
+		type console interface {
+			Handlers() map[string]http.Handler
+		}
+		handlers := slices.Collect(module.Each[console](servers.modules))[0].Handlers()
+		for _, pattern := range withoutSample(t, maps.Keys(handlers), consoleSamples) {
+			sample := routeSample{request: pattern, records: growth.Constant}
+			w := httptest.NewRecorder()
+			servers.admin().ServeHTTP(w, sample.expand(t.Context(), "", 1))
+			if w.Code >= http.StatusInternalServerError {
+				t.Errorf("%s = %d %s, want no server error", pattern, w.Code, w.Body)
+			}
+			sample.status = w.Code
+			samples = append(samples, sample)
+		}
+	})
+	return samples
 }
 
 // Every route is linear in its input and in the user and session that it shows.
 func TestRouteGrowth(t *testing.T) {
-	for _, sample := range slices.Concat(operatorSamples, consoleSamples) {
+	for _, sample := range slices.Concat(operatorSamples, consoleSamples, defaultSamples(t)) {
 		check := func(what string, n int, want growth.Order, at func(n int) (records, size int)) {
 			growth.Check(t, growth.Case{
 				Name: sample.request + " " + what, N: n, Want: want,
@@ -149,7 +171,7 @@ func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request
 	parts := strings.Split(strings.ReplaceAll(growth.Expand(s.request, "", n), "=ID", "="+id)+" ", " ")
 	r := httptest.NewRequestWithContext(ctx, parts[0], "http://localhost"+parts[1], strings.NewReader(parts[2]))
 	r.RemoteAddr = "127.0.0.1:1"
-	if slices.Contains(consoleSamples, s) {
+	if !strings.HasPrefix(r.URL.Path, "/v1/") && !slices.Contains(operatorSamples, s) {
 		r.Header.Set("Accept", "text/html")
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
@@ -215,17 +237,6 @@ func addKeys(t *testing.T, servers *servers, node *klatch.Node, names []string) 
 }
 
 func openNode(t *testing.T, store string) (*servers, *klatch.Node) {
-	servers := newServers("http://127.0.0.1:1")
-	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: store, Servers: servers, Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return servers, node
+	servers := newServers(noOrigin)
+	return servers, servers.open(t, store)
 }

@@ -2,9 +2,12 @@
 package admin
 
 import (
+	"log/slog"
 	"maps"
 	"net/http"
+	"testing"
 
+	"klatch"
 	"klatch/internal/api"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
@@ -15,7 +18,11 @@ import (
 	"klatch/module/proxy"
 	"klatch/module/redis"
 	"klatch/server"
+	_ "klatch/store/sqlite"
 )
+
+// noOrigin refuses connections.
+const noOrigin = "http://127.0.0.1:1"
 
 func modules(origin string) []server.Module {
 	return []server.Module{console.New(), redis.New(), proxy.ForOrigin(origin), backup.New()}
@@ -74,4 +81,20 @@ func (s *servers) admin() http.Handler {
 		handler = m.Handler("admin", handler)
 	}
 	return s.host.Tenants.Traffic().Handler("admin", inbound.Check(handler))
+}
+
+// open starts a node with the servers, and closes it when the test ends.
+func (s *servers) open(t *testing.T, store string) *klatch.Node {
+	node, err := klatch.Open(klatch.Config{
+		Name: "n1", Store: store, Servers: s, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return node
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/secret"
+	_ "klatch/module/proxy"
 	_ "klatch/module/redis"
 	"klatch/proto"
 )
@@ -37,7 +38,7 @@ func formats() map[string]format {
 		"record Value":        recordOfModule('c'),
 		"record User":         record(proto.DecodeUser),
 		"record PurgeRecord":  record(proto.DecodePurgeRecord),
-		"record ChangeRecord": record(proto.DecodeChangeRecord),
+		"record ChangeRecord": recordOfModule('o'),
 		"record Operation":    record(proto.DecodeOperation),
 		"record TenantLog":    record(proto.DecodeTenantLog),
 		"record TenantShard":  record(proto.DecodeTenantShard),
@@ -47,7 +48,6 @@ func formats() map[string]format {
 		"record Commit":       record(proto.DecodeCommit),
 		"peer NodeMeta":       record(proto.DecodeNodeMeta),
 		"peer Replica":        record(proto.DecodeReplica),
-		"peer HTTPObject":     record(proto.DecodeHTTPObject),
 		"cluster secret":      {func() []byte { return []byte(strings.Repeat("A", 43) + "=") }, deriveKeys},
 	}
 	decode := func(p []byte) (any, error) { return proto.DecodeMessage(p) }
@@ -77,7 +77,7 @@ func record[T interface{ Encode() []byte }](decode func([]byte) (T, error)) form
 // recordOfModule is like record for a kind whose type is internal to its module.
 func recordOfModule(kind proto.Kind) format {
 	decode := func(p []byte) (any, error) { return proto.Decode(proto.Key{Kind: kind}, p) }
-	none, _ := decode(nil) // a nil pointer of the type
+	none, _ := decode(nil) // only its type matters
 	return format{
 		func() []byte {
 			return filled(reflect.TypeOf(none), new(0)).Interface().(interface{ Encode() []byte }).Encode()

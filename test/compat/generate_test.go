@@ -151,7 +151,7 @@ func addLastingRecords(t *testing.T, url string) {
 	s, err := connector.Open(t.Context(), store.OpenOptions{Now: time.Now, MustExist: true})
 	check(t, err)
 	records := map[proto.Key][]byte{
-		proto.ChangeKey(proto.DefaultTenant, "shop"):                     formats()["record ChangeRecord"].example(),
+		proto.NewKey(proto.DefaultTenant, 'o', "shop"):                   formats()["record ChangeRecord"].example(),
 		proto.NewKey(proto.DefaultTenant, proto.KindCommit, "commit"):    formats()["record Commit"].example(),
 		proto.NewKey(proto.DefaultTenant, proto.KindQuarantine, "s/a/0"): []byte("corrupt"),
 	}

@@ -30,7 +30,7 @@ type versions struct {
 	rules  restoreRules
 	clock  *proto.Clock
 	writer uint64
-	// replaced holds the version, epoch or term of each replaced record. The clock alone is not enough, because a
+	// replaced holds the version or epoch of each replaced record. The clock alone is not enough, because a
 	// node's clock may be ahead of this machine's.
 	replaced map[proto.Key]uint64
 	// tenants returns the single version shared by all tenant records, whose versions are interdependent.
@@ -69,8 +69,6 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 		version = r.Version
 	case proto.PurgeRecord:
 		v.replaced[key] = r.Epoch
-	case proto.ChangeRecord:
-		v.replaced[key] = r.Term
 	}
 	if version != 0 {
 		v.replaced[key] = uint64(version)
@@ -133,10 +131,6 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 	case proto.PurgeRecord:
 		epoch := max(r.Epoch, v.replaced[key]) + 1
 		return proto.PurgeRecord{Epoch: epoch, Floor: epoch}.Encode()
-	case proto.ChangeRecord:
-		r.Holder = proto.Sender{}
-		r.Term = max(r.Term, v.replaced[key])
-		return r.Encode()
 	}
 	return value
 }

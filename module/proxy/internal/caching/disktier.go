@@ -12,7 +12,6 @@ import (
 
 	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
-	"klatch/proto"
 )
 
 // diskTier persists objects on the local disk so that they survive restarts and eviction from memory. Writes are
@@ -203,7 +202,7 @@ func (c *cache) loadFromDisk(
 	if !ok || record.Status == 0 || record.Epoch > epoch {
 		return nil
 	}
-	if o := c.restore(key, record.HTTPObject); o != nil && c.alive(o) {
+	if o := c.restore(key, record.objectRecord); o != nil && c.alive(o) {
 		o.file = record.file
 		if o.hasBody() {
 			return o
@@ -214,7 +213,7 @@ func (c *cache) loadFromDisk(
 
 // diskRecord is a record and, for a large object, the file with its body.
 type diskRecord struct {
-	proto.HTTPObject
+	objectRecord
 	file *filecache.Blob
 }
 
@@ -232,7 +231,7 @@ func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (reco
 		record.file = d.files.Blob([filecache.RefBytes]byte(value[1:]))
 		value = value[1+filecache.RefBytes:]
 	}
-	record.HTTPObject, err = proto.DecodeHTTPObject(value)
+	record.objectRecord, err = decodeRecord(value)
 	return record, err == nil
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"klatch/cluster"
 	"klatch/module/proxy/internal/httpcache"
-	"klatch/proto"
 )
 
 // Nodes share their fetches, so that the origin sees one request for a cold object:
@@ -51,7 +50,7 @@ type peers struct {
 // peerReply is the reply to fetchMethod.
 type peerReply struct {
 	Kind   replyKind
-	Record []byte // an encoded proto.HTTPObject
+	Record []byte // an encoded objectRecord
 }
 
 type replyKind uint8
@@ -139,13 +138,13 @@ func (p *peers) objectFrom(
 // call calls method and returns the reply's kind and record, if any.
 func (p *peers) call(
 	ctx context.Context, peer string, method objectMethod, q peerRequest,
-) (replyKind, proto.HTTPObject) {
+) (replyKind, objectRecord) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	var record proto.HTTPObject
+	var record objectRecord
 	reply, err := cluster.Call(ctx, p.opts.Peers, peer, method, q)
 	if reply.Kind == replyObject || reply.Kind == replyVaries {
-		record, err = proto.DecodeHTTPObject(reply.Record)
+		record, err = decodeRecord(reply.Record)
 	}
 	if err != nil {
 		return replyNothing, record

@@ -26,7 +26,7 @@ const beginning = "0"
 type term struct {
 	*Watcher
 	key    proto.Key
-	record proto.ChangeRecord
+	record checkpoint
 	cas    store.CAS
 }
 
@@ -38,20 +38,20 @@ func (t *term) load() error {
 			return nil
 		}
 		if err == nil {
-			t.record, err = proto.DecodeChangeRecord(found.Value)
+			t.record, err = decodeCheckpoint(found.Value)
 		}
 		t.cas = found.CAS
 		// Treat a corrupt record as missing, which purges everything.
 		if errors.Is(err, store.ErrCorrupt) || errors.Is(err, proto.ErrCorrupt) {
 			corruption.Report(t.opts.Store, t.key, found.Value, err)
-			t.record, err = proto.ChangeRecord{}, nil
+			t.record, err = checkpoint{}, nil
 		}
 		return err
 	})
 }
 
 // write replaces the record with a CAS. It returns errTaken if another node has modified it.
-func (t *term) write(next proto.ChangeRecord) error {
+func (t *term) write(next checkpoint) error {
 	return t.inStore("write", func(ctx context.Context) error {
 		// The write must be durable, or a store failover could roll back the position.
 		cas, err := t.opts.Store.Put(ctx, t.key, next.Encode(),
@@ -171,7 +171,7 @@ func (t *term) checkpoint(first row, more <-chan row) error {
 	next.Pending = nil
 	for r := first; ; r = <-more {
 		next.Last = t.opts.Clock.Next(next.Last)
-		next.Pending = append(next.Pending, proto.OriginChange{ID: r.ID, Deleted: r.Deleted, Version: next.Last})
+		next.Pending = append(next.Pending, pendingChange{ID: r.ID, Deleted: r.Deleted, Version: next.Last})
 		next.Sequence = string(r.Sequence)
 		if len(next.Pending) == maxBatch || len(more) == 0 { // no other goroutine receives from more
 			break
@@ -198,7 +198,7 @@ func (t *term) publish() error {
 			cause = proto.Destroyed
 		}
 		events = append(events, proto.Event{
-			Key:   proto.NewKey(t.opts.Tenant, proto.KindOrigin, c.ID),
+			Key:   proto.NewKey(t.opts.Tenant, proto.KindPage, c.ID),
 			Cause: cause, Version: c.Version, User: user, URLs: purge.EventURLs(urls),
 		})
 	}

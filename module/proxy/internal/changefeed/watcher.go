@@ -136,7 +136,7 @@ func (w *Watcher) report(err error) {
 
 // take acquires the record. It returns nil if another node holds it.
 func (w *Watcher) take() (*term, error) {
-	t := &term{Watcher: w, key: proto.ChangeKey(w.opts.Tenant, w.name())}
+	t := &term{Watcher: w, key: checkpointKey(w.opts.Tenant, w.name())}
 	if err := t.load(); err != nil {
 		return nil, err
 	}
