@@ -157,7 +157,9 @@ func (t *total) add(s vitals.Sample) {
 	t.cores += s.CPU.Seconds() / s.Seconds()
 	t.requests.Add(s.Requests)
 	t.store.Add(s.Store)
-	t.reads, t.hits, t.memory = t.reads+s.Reads, t.hits+s.Hits, t.memory+s.Memory
+	t.reads += s.Reads
+	t.hits += s.Hits
+	t.memory += s.Memory
 	if s.Sessions != nil { // a single node reports the cluster-wide count
 		t.sessions = s.Sessions
 	}

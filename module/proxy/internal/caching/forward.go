@@ -107,7 +107,7 @@ func (fw *forwarder) writeOriginError(w http.ResponseWriter, r *http.Request, er
 	if errors.Is(err, upstream.ErrBusy) {
 		failed, advice = originBusy, "check whether the server is slow, or raise --origin.connections"
 	} else if errors.Is(err, errMustValidate) || isTimeout(err) {
-		failed.Name, failed.Status = "origin.timeout", http.StatusGatewayTimeout
+		failed.Name, failed.Status = "origin-timeout", http.StatusGatewayTimeout
 		failed.Title = "The origin timed out"
 		advice = "check that the server is reachable and not overloaded, or raise --origin.timeout"
 	} else if isMalformed(err) {

@@ -50,3 +50,13 @@ func TestBusyOriginWaitIsBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentOriginTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSimulatedProxy(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		got := send(p, http.MethodGet, "http://shop.example/")
+		if got.Code != http.StatusGatewayTimeout || !strings.Contains(got.Body.String(), "origin-timeout") {
+			t.Errorf("got %d %s, want 504 origin-timeout", got.Code, got.Body)
+		}
+	})
+}

@@ -46,7 +46,9 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 // the refusal may be specific to this request, for example because of its credentials, it returns the old response,
 // which remains valid for other requests.
 func (p *Policy) permitted(stored, updated *Response, x Exchange) *Response {
-	x.Method, x.Status, x.Header = http.MethodGet, updated.Status, updated.Header
+	x.Method = http.MethodGet
+	x.Status = updated.Status
+	x.Header = updated.Header
 	storage := p.Store(x)
 	if storage.Response == nil && (!storage.HitForMiss || p.Credentials(x.Request) != Anonymous) {
 		return stored

@@ -57,7 +57,9 @@ func Parse(texts ...string) (*List, error) {
 		case len(l.urls) == Max:
 			return nil, fmt.Errorf("use at most %d URLs", Max)
 		}
-		l.urls, canonical, servers = append(l.urls, u), append(canonical, u.String()), append(servers, Server(u))
+		l.urls = append(l.urls, u)
+		canonical = append(canonical, u.String())
+		servers = append(servers, Server(u))
 	}
 	if l.urls == nil {
 		return nil, nil

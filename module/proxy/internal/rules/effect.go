@@ -159,7 +159,9 @@ func (e *Effect) Explain(status int, response http.Header) Explanation {
 	if e == nil {
 		return Explanation{}
 	}
-	x, matched, combined := Explanation{Ambiguous: e.ambiguous}, e.matched, e.actions
+	x := Explanation{Ambiguous: e.ambiguous}
+	matched := e.matched
+	combined := e.actions
 	if status != 0 {
 		matched = e.matchResponse(status, response)
 		combined = e.list.combine(&matched)

@@ -210,8 +210,13 @@ type attempt struct {
 
 // send sends c's request to b, on which the caller has acquired a slot.
 func (a *attempt) send(c *call, b *backend) (err error) {
-	a.call, a.backend, a.request, a.url = c, b, *c.request, *c.request.URL
-	a.url.Scheme, a.url.Host, a.request.URL = b.scheme, b.host, &a.url
+	a.call = c
+	a.backend = b
+	a.request = *c.request
+	a.url = *c.request.URL
+	a.url.Scheme = b.scheme
+	a.url.Host = b.host
+	a.request.URL = &a.url
 	if a.request.Header["Upgrade"] != nil {
 		a.url.Host += http1Only
 	}

@@ -75,7 +75,9 @@ func (p *pool) newBackend(origin *url.URL, ip netip.Addr) *backend {
 		r.serverName = origin.Hostname()
 		r.address = net.JoinHostPort(ip.String(), cmp.Or(origin.Port(), "443"))
 	case origins.Unix:
-		r, b.scheme, b.authority = route{network: "unix", address: origin.Path}, "http", "localhost"
+		r = route{network: "unix", address: origin.Path}
+		b.scheme = "http"
+		b.authority = "localhost"
 	}
 	b.host = r.host()
 	if hasName(origin) {
