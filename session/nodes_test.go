@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -176,16 +175,6 @@ func (n *nodes) expectContent(s *sessiondb.Session, want map[string]string) {
 	}
 }
 
-func increment(s *sessiondb.Session) error {
-	v, _ := s.Get("n")
-	n, err := strconv.Atoi(string(v.Data))
-	if err != nil {
-		return err
-	}
-	s.Set("n", sessiondb.Bytes([]byte(strconv.Itoa(n+1))))
-	return nil
-}
-
 func (n *nodes) acquire(node int, id string) *sessiondb.Lease {
 	n.t.Helper()
 	l, err := n.all[node].Locker().Acquire(n.t.Context(), id, sessiondb.LeaseOptions{})
@@ -233,10 +222,6 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 		ids = append(ids, d.ID)
 	}
 	return ids
-}
-
-func set(value string) func(s *sessiondb.Session) {
-	return func(s *sessiondb.Session) { s.Set("x", sessiondb.Bytes([]byte(value))) }
 }
 
 func withWriteBehind(o *sessiondb.Options) { o.WriteBehind = true }

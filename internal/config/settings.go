@@ -21,7 +21,6 @@ const defaultHTTPPort = "7070"
 // coreGroups declares the core's settings. To add one, add a field to [Config] and an entry here, and run
 // go generate ./cmd/klatch. Package sessiondb declares its own.
 func (c *Config) coreGroups() []setting.Group {
-	const year = 365 * 24 * time.Hour
 	sessions, cookie := &c.Session, &c.Cookie
 	return []setting.Group{
 		{Title: "Node", Settings: []setting.Setting{

@@ -14,7 +14,6 @@ import (
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
-	"klatch/store/memory"
 )
 
 func (r *rig) must(err error) {
@@ -23,11 +22,6 @@ func (r *rig) must(err error) {
 		r.t.Fatal(err)
 	}
 }
-
-// unclosed keeps a memory store readable after its user has closed it.
-type unclosed struct{ *memory.Store }
-
-func (unclosed) Close() error { return nil }
 
 func TestNewKindNeedsNoWiring(t *testing.T) {
 	t.Parallel()
