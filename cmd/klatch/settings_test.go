@@ -180,8 +180,9 @@ func TestEverySettingThatMustAgreeIsCompared(t *testing.T) {
 		}
 		own := drift.Settings(standard.ClusterWide())
 		peer := drift.Settings(withOtherValue(t, s, texts).ClusterWide())
-		if value, has := own[s.Key]; !has || value != s.Default {
-			t.Errorf("%s is reported as %q, %t; want its default, %q", s.Key, value, has, s.Default)
+		want := strings.Join(slices.Sorted(strings.SplitSeq(s.Default, ",")), ",") // lists are reported in order
+		if value, has := own[s.Key]; !has || value != want {
+			t.Errorf("%s is reported as %q, %t; want its default, %q", s.Key, value, has, want)
 		}
 		if peer[s.Key] != texts[s.Key] || peer.Digest() == own.Digest() {
 			t.Errorf("%s=%s is reported as %q with digest %s, want that value and a digest other than %s",
