@@ -12,6 +12,7 @@ import (
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
+	"klatch/test/etcdtest"
 )
 
 // Nodes that have only a store URL and their own client ports form a cluster, and replace a crashed member.
@@ -20,7 +21,7 @@ func TestStoreURLIsAWholeCluster(t *testing.T) {
 	for name, start := range map[string]func(t *testing.T) (url string){
 		"etcd": func(t *testing.T) string {
 			address := testkit.ReserveAddress(t)
-			etcdAt(t, address)(t.TempDir())
+			etcdtest.At(t, address)(t.TempDir())
 			return "etcd://" + address
 		},
 		"couchbase": func(t *testing.T) string {

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/bench"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
+	"klatch/test/etcdtest"
 )
 
 // restorable has an entry for each store that supports backups. Each starts three nodes and returns them with the flags
@@ -32,7 +33,7 @@ var restorable = map[string]func(t *testing.T) (nodes, []string){
 	},
 	"etcd": func(t *testing.T) (nodes, []string) {
 		address := testkit.ReserveAddress(t)
-		etcdAt(t, address)(t.TempDir())
+		etcdtest.At(t, address)(t.TempDir())
 		store := "etcd://" + address
 		return launchNodes(t, 3, store), []string{"--store", store}
 	},

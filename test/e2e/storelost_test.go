@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,12 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"go.etcd.io/etcd/server/v3/embed"
-	"go.uber.org/zap"
-
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
+	"klatch/test/etcdtest"
 )
 
 // losable is a store that a test can swap for an empty one and then put back.
@@ -56,23 +53,6 @@ func losablePostgres(lose, putBack string) func(*testing.T, nodes) losable {
 	}
 }
 
-// etcdAt returns a function that starts an etcd server on the given directory, replacing the previous server.
-func etcdAt(t *testing.T, address string) func(dir string) {
-	stop := func() {}
-	t.Cleanup(func() { stop() })
-	return func(dir string) {
-		stop()
-		config := embed.NewConfig()
-		config.Dir, config.UnsafeNoFsync = dir, true
-		config.ListenPeerUrls, config.ListenClientUrls = nil, []url.URL{{Scheme: "http", Host: address}}
-		config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-		server, err := embed.StartEtcd(config)
-		check(t, err)
-		stop = server.Close
-		<-server.Server.ReadyNotify()
-	}
-}
-
 var losables = map[string]func(t *testing.T, all nodes) losable{
 	"sqlite": func(t *testing.T, all nodes) losable {
 		file, away := filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(t.TempDir(), "klatch.db")
@@ -100,7 +80,7 @@ var losables = map[string]func(t *testing.T, all nodes) losable{
 		"DROP SCHEMA IF EXISTS klatch CASCADE; ALTER SCHEMA saved RENAME TO klatch"),
 	"etcd": func(t *testing.T, all nodes) losable {
 		address, first := testkit.ReserveAddress(t), t.TempDir()
-		run := etcdAt(t, address)
+		run := etcdtest.At(t, address)
 		run(first)
 		return losable{
 			start: startOn("etcd://" + address), lose: func() { run(t.TempDir()) }, putBack: func() { run(first) },

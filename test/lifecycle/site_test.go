@@ -42,6 +42,7 @@ type site struct {
 
 	realSizes     bool          // see the flag -real-sizes
 	faultDuration time.Duration // how long endure waits
+	storeDelay    time.Duration // round trip to a database server; set it before the first node starts
 
 	flags    []string // common to all nodes
 	secret   secret.Secret

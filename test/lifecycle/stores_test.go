@@ -3,21 +3,20 @@
 package lifecycle
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"klatch/internal/secret"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
 )
@@ -244,29 +243,5 @@ func relay(s *site, m *machine, address string, dial func() (net.Conn, error)) {
 		listener, err = net.Listen("tcp", address)
 		return err
 	}))
-	var running sync.WaitGroup
-	s.t.Cleanup(func() {
-		listener.Close()
-		running.Wait()
-	})
-	forward := func(to, from net.Conn) {
-		defer to.Close()
-		defer context.AfterFunc(s.t.Context(), func() { from.Close() })()
-		_, _ = io.Copy(to, from) // an error ends the connection, as it would without the relay
-	}
-	running.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := dial()
-			if err != nil {
-				client.Close()
-				continue
-			}
-			running.Go(func() { forward(server, client) })
-			running.Go(func() { forward(client, server) })
-		}
-	})
+	testkit.Relay(s.t, listener, dial, func() time.Duration { return s.storeDelay })
 }
