@@ -32,7 +32,7 @@ func (s *Store) withCause(err error) error {
 	if cause == nil || !isAny(err, context.DeadlineExceeded, errUnreachable, store.ErrAmbiguous) {
 		return err
 	}
-	if strings.HasSuffix(err.Error(), *cause) { // a write has failed with the error of a read
+	if strings.HasSuffix(err.Error(), *cause) { // it is the error of a batch of reads
 		return err
 	}
 	return fmt.Errorf("%w: %s", err, *cause)

@@ -10,7 +10,7 @@
 //	sweep                    the claim of the active sweeper
 //
 // Writes use group commit. A single goroutine sends them; those that arrive while a proposal is in flight are queued
-// and form the next proposal.
+// and form the next proposal. Concurrent reads share a read-only transaction.
 //
 // A proposal that gets no response is resent. Each proposal replaces its writer's receipt and is conditional on the
 // previous one, so it is applied at most once, however late or often duplicates arrive.

@@ -29,58 +29,49 @@ func (s *Store) recordKey(key proto.Key) string { return s.opts.Prefix + records
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if err := store.CheckKey(key); err != nil {
-		return store.Record{}, err
-	}
-	stored := s.recordKey(key)
-	found, err := s.get(ctx, stored)
-	var rec store.Record
-	switch {
-	case err != nil:
-	case !live(first(found.Kvs), s.opts.Now().UnixMilli()):
-		err = store.ErrNotFound
-	default:
-		rec, err = decode(found.Kvs[0])
-	}
-	if err != nil {
-		return rec, fmt.Errorf("get %s: %w", key, err)
-	}
-	s.deadlines.add(stored, rec.CAS, timeOf(found.Kvs[0].Value))
-	return rec, nil
+	record, err := s.reader.Get(ctx, key)
+	return record, s.withCause(err)
 }
 
-// GetMany implements store.Store. etcd limits the size of a transaction, so GetMany may send several. They all read
-// the revision of the first.
+// GetMany implements store.Store.
 func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
-	if err := store.CheckKeys(keys); err != nil {
-		return nil, err
-	}
-	found := make([]store.Record, 0, len(keys))
+	records, err := s.reader.GetMany(ctx, keys)
+	return records, s.withCause(err)
+}
+
+// fetch implements driver.Fetch. etcd limits the size of a transaction, so fetch may send several. They all read the
+// revision of the first.
+func (s *Store) fetch(ctx context.Context, keys []proto.Key) ([]driver.Result, error) {
+	results := make([]driver.Result, 0, len(keys))
 	now := s.opts.Now().UnixMilli()
-	revision := int64(0)
-	for chunk := range slices.Chunk(keys, 2*store.PortableChanges) {
+	var revision int64
+	for chunk := range slices.Chunk(keys, driver.MaxBatchKeys) {
 		gets := make([]clientv3.Op, len(chunk))
 		for i, key := range chunk {
 			gets[i] = clientv3.OpGet(s.recordKey(key), clientv3.WithRev(revision))
 		}
 		reply, err := s.txn(ctx, nil, gets...)
 		if err != nil {
-			return nil, fmt.Errorf("get %d records: %w", len(keys), err)
+			return nil, err
 		}
 		revision = cmp.Or(revision, reply.Header.Revision)
-		for i, response := range reply.Responses {
-			rec := store.Record{CAS: store.Absent}
-			if kv := first(response.GetResponseRange().Kvs); live(kv, now) {
-				if rec, err = decode(kv); errors.Is(err, store.ErrCorrupt) {
-					rec.Value = nil
-				} else if err != nil {
-					return nil, fmt.Errorf("get %s: %w", chunk[i], err)
-				}
-			}
-			found = append(found, rec)
+		for _, response := range reply.Responses {
+			results = append(results, s.resultOf(first(response.GetResponseRange().Kvs), now))
 		}
 	}
-	return found, nil
+	return results, nil
+}
+
+// resultOf decodes a record, which is nil if it is missing, and caches its deadline.
+func (s *Store) resultOf(kv *mvccpb.KeyValue, now int64) driver.Result {
+	if !live(kv, now) {
+		return driver.Result{Err: store.ErrNotFound}
+	}
+	record, err := decode(kv)
+	if err == nil {
+		s.deadlines.add(string(kv.Key), record.CAS, timeOf(kv.Value))
+	}
+	return driver.Result{Record: record, Err: err}
 }
 
 // Put implements store.Store. PutOptions.Durability has no effect, because etcd acknowledges a write only once a quorum

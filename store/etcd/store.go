@@ -49,6 +49,7 @@ type Store struct {
 
 	deadlines deadlines
 
+	reader     *driver.Reader
 	queue      *batch.Queue[*write]
 	closing    context.Context // canceled when Close is called
 	close      context.CancelFunc
@@ -83,6 +84,8 @@ func New(opts Options) *Store {
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	s := &Store{opts: opts, queue: driver.NewQueue[*write]()}
 	s.closing, s.close = context.WithCancel(context.Background())
+	s.reader = driver.NewReader(s.closing, s.fetch)
+	s.background.Go(s.reader.Run)
 	s.background.Go(newWriter(s).run)
 	s.background.Go(s.sweep)
 	return s

@@ -82,7 +82,7 @@ func sessionOf(conn *pgconn.PgConn) *session {
 	return s
 }
 
-// errPooler fails the first connection made through a pooler. Later connections are configured to cope with it.
+// errPooler fails the first connections made through a pooler. Later connections are configured to cope with it.
 var errPooler = errors.New("a connection pooler was found")
 
 const inspect = `SELECT pg_backend_pid(), clock_timestamp(),
@@ -100,7 +100,8 @@ func (d *dialer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	if err := conn.QueryRow(ctx, inspect, pgx.QueryExecModeExec).Scan(&pid, &clock, &allowed); err != nil {
 		return err
 	}
-	if pid != conn.PgConn().PID() && !d.pooler.Swap(true) {
+	if pid != conn.PgConn().PID() && conn.Config().DefaultQueryExecMode != pgx.QueryExecModeCacheDescribe {
+		d.pooler.Store(true)
 		return errPooler
 	}
 	server := sessionOf(conn.PgConn())
@@ -126,18 +127,6 @@ func noticed(conn *pgconn.PgConn, notice *pgconn.Notice) {
 	if s := sessionOf(conn); s != nil && notice.Routine == "SyncRepWaitForLSN" {
 		s.unconfirmed = true
 	}
-}
-
-// acquire takes a connection from the pool. An error means that nothing was sent.
-func (d *dialer) acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
-	conn, err := pool.Acquire(ctx)
-	if errors.Is(err, errPooler) {
-		conn, err = pool.Acquire(ctx)
-	}
-	if err != nil {
-		return nil, notConnected(d.config, err)
-	}
-	return conn, nil
 }
 
 // connect opens an unpooled connection.

@@ -60,7 +60,7 @@ func (s *Store) checkStandby(ctx context.Context, conn *pgxpool.Conn, durable bo
 	var stalled, relaxed bool
 	row := conn.QueryRow(ctx, `SELECT `+isStalled+`, `+isRelaxed, microseconds(s.timeout/2))
 	if err := row.Scan(&stalled, &relaxed); err != nil {
-		return unavailable(err)
+		return queryFailed(err)
 	}
 	if !stalled {
 		s.maybeStalled.Store(false)

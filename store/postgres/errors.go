@@ -47,11 +47,16 @@ func unavailable(err error) error {
 	if ok && (refusal.Code == codeNoTable || refusal.Code == codeNoDatabase) {
 		err = fmt.Errorf("%w: %w", store.ErrMissing, err)
 	}
-	if pgconn.Timeout(err) && !errors.Is(err, context.Canceled) && !errors.As(err, new(*pgconn.ConnectError)) {
+	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+}
+
+// queryFailed is unavailable for a statement on an open connection.
+func queryFailed(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no reply on an open connection: if the server is up, "+
 			"look in pg_stat_activity for a session that has locked klatch.records: %w", err)
 	}
-	return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	return unavailable(err)
 }
 
 // code returns the SQLSTATE of a server error, or "". FATAL errors also yield "", because the server then closes the
@@ -67,12 +72,12 @@ func code(err error) string {
 // writeFailed maps the error of a batch that was sent to a store error.
 func writeFailed(err error) error {
 	switch {
-	case errors.Is(err, errUnconfirmed), errors.Is(err, store.ErrReplaced):
+	case errors.Is(err, errUnconfirmed), errors.Is(err, store.ErrReplaced), errors.Is(err, store.ErrConflict):
 		return err
 	case code(err) == codeDiskFull:
 		return driver.NoSpace("the disk of the database is full", err)
 	case code(err) != "", pgconn.SafeToRetry(err), errors.As(err, new(pgx.ErrPreprocessingBatch)):
-		return unavailable(err)
+		return queryFailed(err)
 	}
 	return fmt.Errorf("%w: %w", store.ErrAmbiguous, err)
 }

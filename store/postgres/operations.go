@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,46 +15,38 @@ import (
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	if err := store.CheckKey(key); err != nil {
-		return store.Record{}, err
-	}
-	rec := store.Record{CAS: store.Absent}
-	err := s.query(ctx, 0, func(rows pgx.Rows) error { return scan(rows, &rec) },
-		`SELECT cas, value FROM klatch.records WHERE key = $1 AND `+live, []byte(key.Wire()))
-	if err == nil && rec.CAS == store.Absent {
-		err = store.ErrNotFound
-	}
-	if err != nil {
-		return store.Record{}, fmt.Errorf("get %s: %w", key, err)
-	}
-	return rec, nil
+	return s.reader.Get(ctx, key)
 }
 
-// GetMany implements store.Store. A single statement reads one snapshot.
+// GetMany implements store.Store.
 func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
-	if err := store.CheckKeys(keys); err != nil {
-		return nil, err
-	}
+	return s.reader.GetMany(ctx, keys)
+}
+
+// selectBatch reads a batch. The inner SELECT hides the number of keys, for which the server would plan the statement
+// anew each time. LIMIT makes it look up each key, even if the table was tiny when it made the plan.
+const selectBatch = `SELECT position, cas, value
+	FROM unnest((SELECT $1::bytea[])) WITH ORDINALITY AS wanted (key, position),
+	LATERAL (SELECT cas, value FROM klatch.records WHERE key = wanted.key AND ` + live + ` LIMIT 1) found`
+
+// fetch implements driver.Fetch. A single statement reads one snapshot.
+func (s *Store) fetch(ctx context.Context, keys []proto.Key) ([]driver.Result, error) {
 	wires := make([][]byte, len(keys))
-	records := make([]store.Record, len(keys))
+	results := make([]driver.Result, len(keys))
 	for i, key := range keys {
 		wires[i] = []byte(key.Wire())
-		records[i].CAS = store.Absent
+		results[i].Err = store.ErrNotFound
 	}
-	err := s.query(ctx, store.MaxValueBytes, func(rows pgx.Rows) error {
+	err := s.query(ctx, 0, func(rows pgx.Rows) error {
 		var position int
 		var record store.Record
 		if err := scan(rows, &record, &position); err != nil {
 			return err
 		}
-		records[position-1] = record
+		results[position-1] = driver.Result{Record: record}
 		return nil
-	}, `SELECT position, cas, value FROM unnest($1::bytea[]) WITH ORDINALITY AS wanted (key, position)
-		JOIN klatch.records USING (key) WHERE `+live, wires)
-	if err != nil {
-		return nil, fmt.Errorf("get %d records: %w", len(keys), err)
-	}
-	return records, nil
+	}, selectBatch, wires)
+	return results, err
 }
 
 // scan reads the cas and value columns, which follow the others.
@@ -84,28 +77,29 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	return driver.Wrap(s.submit(ctx, newDelete(key, cas)), "delete", key)
 }
 
-// query calls visit for each result row. size is the maximum result size in bytes, which extends the timeout.
+// query calls visit for each result row. The timeout starts anew with each row, because the size of a batch is not
+// known in advance. size extends it by the time for that many bytes.
 func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error, sql string, args ...any) error {
 	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
-	ctx, cancel := s.limit(ctx, size)
-	defer cancel()
-	conn, err := s.dialer.acquire(ctx, s.reads)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(s.timeoutFor(size), func() { cancel(context.DeadlineExceeded) })
+	defer silence.Stop()
+	conn, release, err := s.pool.acquireForRead(ctx)
 	if err != nil {
 		return err
 	}
-	defer conn.Release()
+	defer release()
 	rows, err := conn.Query(ctx, sql, args...)
-	if err != nil {
-		return unavailable(err)
-	}
 	defer rows.Close()
 	for err == nil && rows.Next() {
+		silence.Reset(s.timeoutFor(size))
 		err = visit(rows)
 	}
 	if err := cmp.Or(err, rows.Err()); err != nil {
-		return unavailable(err)
+		return queryFailed(cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }

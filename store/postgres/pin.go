@@ -58,11 +58,5 @@ func readPins(results pgx.BatchResults, checks []store.Pin) error {
 
 // refusePinned fails the writes that carry pin and returns the rest.
 func refusePinned(writes []*write, pin store.Pin) []*write {
-	return slices.DeleteFunc(writes, func(w *write) bool {
-		if w.pin != pin {
-			return false
-		}
-		w.Finish(store.ErrReplaced)
-		return true
-	})
+	return refuse(writes, store.ErrReplaced, func(w *write) bool { return w.pin == pin })
 }

@@ -1,8 +1,8 @@
 // Package postgres is the store driver for postgres: URLs. It requires PostgreSQL 14 or later and stores records in the
 // table klatch.records, which it creates if permitted.
 //
-// Writes use group commit. A single goroutine sends them on a dedicated connection; those that arrive during a commit
-// are queued and form the next batch.
+// Writes use group commit: those that arrive during a commit are queued and form the next batch. Transactions have a
+// queue of their own, because a conflict makes their batch start over. Concurrent reads share a statement.
 //
 // While the server is down, whether at Open or later, operations fail, and each one tries to reconnect. A failed write
 // returns store.ErrAmbiguous unless it is known not to have been applied. See errors.go for the error mapping.
@@ -39,12 +39,14 @@ type Store struct {
 	timeout time.Duration
 	logger  *zap.Logger
 	dialer  *dialer
-	reads   *pgxpool.Pool // for everything except the writer
-	writes  *pgxpool.Pool // one connection, so that the writer never waits for reads
+	pool    *pool
 
 	maybeStalled atomic.Bool // a write was ambiguous, so its commit may still be waiting for a standby
 
-	queue      *batch.Queue[*write]
+	reader       *driver.Reader
+	writes       *batch.Queue[*write]
+	transactions *batch.Queue[*write]
+
 	open       context.Context    // canceled when Close begins
 	stop       context.CancelFunc // cancels open
 	background sync.WaitGroup
@@ -55,26 +57,21 @@ var _ store.Describer = (*Store)(nil)
 // open opens a store. It fails on misconfiguration, but succeeds if the server is merely unreachable.
 func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, logger *zap.Logger) (*Store, error) {
 	s := &Store{
-		timeout: timeout,
-		logger:  cmp.Or(logger, zap.NewNop()).Named("postgres"),
-		dialer:  &dialer{config: config.ConnConfig},
-		queue:   driver.NewQueue[*write](),
+		timeout:      timeout,
+		logger:       cmp.Or(logger, zap.NewNop()).Named("postgres"),
+		dialer:       &dialer{config: config.ConnConfig},
+		writes:       driver.NewQueue[*write](),
+		transactions: driver.NewQueue[*write](),
 	}
-	s.dialer.configure(config)
-	writes := config.Copy()
-	writes.MaxConns = 1
-	writes.MinConns = 0
-	writes.MinIdleConns = 0
 	var err error
-	if s.reads, err = pgxpool.NewWithConfig(ctx, config); err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
-	}
-	if s.writes, err = pgxpool.NewWithConfig(ctx, writes); err != nil {
-		s.reads.Close()
+	if s.pool, err = newPool(ctx, config, s.dialer); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
 	}
 	s.open, s.stop = context.WithCancel(context.Background())
-	s.background.Go(s.write)
+	s.reader = driver.NewReader(s.open, s.fetch)
+	s.background.Go(s.reader.Run)
+	s.background.Go(func() { s.runWriter(s.writes, s.commitWrites) })
+	s.background.Go(func() { s.runWriter(s.transactions, s.commitTransactions) })
 	s.background.Go(func() { driver.Sweep(s.open, sweepEvery, s.logger, s.sweepOnce) })
 	if err := s.tryConnection(ctx); err != nil {
 		_ = s.Close() // never fails
@@ -87,9 +84,9 @@ func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, lo
 func (s *Store) tryConnection(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	conn, err := s.dialer.acquire(limited, s.reads)
+	conn, err := s.pool.acquire(limited)
 	if err == nil {
-		conn.Release()
+		s.pool.release(conn)
 		return nil
 	}
 	if ctx.Err() != nil {
@@ -102,17 +99,16 @@ func (s *Store) tryConnection(ctx context.Context) error {
 	return nil
 }
 
-// Close waits for in-flight calls and closes the connections. Queued writes and subsequent operations fail with
+// Close waits for in-flight writes and closes the connections. All other operations fail with
 // store.ErrUnavailable.
 func (s *Store) Close() error {
 	s.stop()
 	s.background.Wait()
-	s.writes.Close()
-	s.reads.Close()
+	s.pool.conns.Close()
 	return nil
 }
 
-// limit derives a context with the timeout for an operation that transfers the given number of bytes.
-func (s *Store) limit(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.timeout+time.Duration(bytes)*time.Second/bytesPerSecond)
+// timeoutFor returns the timeout of an operation that transfers the given number of bytes.
+func (s *Store) timeoutFor(bytes int) time.Duration {
+	return s.timeout + time.Duration(bytes)*time.Second/bytesPerSecond
 }

@@ -23,14 +23,21 @@ const sweepExpired = `WITH me AS MATERIALIZED (SELECT pg_try_advisory_xact_lock(
 	DELETE FROM klatch.records r USING old WHERE r.key = old.key`
 
 func (s *Store) sweepOnce(ctx context.Context) error {
-	for deleted := int64(sweepRows); deleted == sweepRows; {
-		limited, cancel := context.WithTimeout(ctx, sweepTimeout)
-		tag, err := s.reads.Exec(limited, sweepExpired, sweepRows)
-		cancel()
-		if err != nil {
+	for {
+		if deleted, err := s.sweepBatch(ctx); err != nil || deleted < sweepRows {
 			return err
 		}
-		deleted = tag.RowsAffected()
 	}
-	return nil
+}
+
+func (s *Store) sweepBatch(ctx context.Context) (deleted int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
+	conn, release, err := s.pool.acquireForRead(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
+	tag, err := conn.Exec(ctx, sweepExpired, sweepRows)
+	return tag.RowsAffected(), err
 }

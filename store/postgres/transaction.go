@@ -1,51 +1,127 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"klatch/internal/batch"
 	"klatch/internal/storage/driver"
 	"klatch/store"
 )
 
-// Transact implements store.Store. The changes are sent as one batch. A failed precondition triggers a division by
-// zero, which rolls the batch back.
+// Transact implements store.Store. Concurrent transactions share a commit.
 func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
-	if err := store.CheckTransaction(changes); err != nil {
+	if err := store.CheckTransaction(changes); err != nil || len(changes) == 0 {
 		return nil, err
 	}
 	tokens := make([]store.CAS, len(changes))
-	size := 0
-	var writes []*write
+	tx := &write{}
 	for i, c := range changes {
 		steps := newSteps(c)
 		if c.Verb == store.Put {
 			tokens[i] = steps[0].token
 		}
 		steps[0].pin = store.PinOf(ctx)
-		size += len(c.Value)
-		writes = append(writes, steps...)
+		steps[0].condition = c.CAS
+		for _, step := range steps {
+			step.checks = c.Verb == store.Check
+		}
+		tx.size += len(c.Value)
+		tx.steps = append(tx.steps, steps...)
 	}
-	if err := driver.Usable(ctx, s.open); err != nil {
-		return nil, err
-	}
-	ctx, cancel := s.limit(ctx, size)
-	defer cancel()
-	conn, err := s.dialer.acquire(ctx, s.reads)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Release()
-	_, err = s.commit(ctx, conn, writes)
-	if code(err) == codeDivisionByZero && !errors.Is(err, errLate) {
-		err = store.ErrConflict
-	}
-	if err != nil {
+	if err := s.submit(ctx, tx); err != nil {
 		return nil, fmt.Errorf("transaction of %d records: %w", len(changes), err)
 	}
 	return tokens, nil
+}
+
+// conflictError identifies the step whose precondition has rolled a batch back.
+type conflictError struct{ step *write }
+
+func (conflictError) Error() string { return store.ErrConflict.Error() }
+func (conflictError) Unwrap() error { return store.ErrConflict }
+
+// commitTransactions is the commitFunc for transactions. A failed precondition triggers a division by zero, which rolls
+// back all of them, so the others are sent again. Every round finishes at least one.
+func (s *Store) commitTransactions(ctx context.Context, conn *pgxpool.Conn, pending []*write) {
+	for round := 0; len(pending) > 0; round++ {
+		if round >= 2 && len(pending) > 1 { // conflicts are frequent, and each would take a round
+			pending = refuseOutdated(ctx, conn, pending)
+		}
+		group, rest := splitIndependent(pending)
+		_, err := s.commit(ctx, conn, stepsOf(group))
+		var conflict conflictError
+		var refused pinError
+		switch {
+		case err == nil:
+			batch.Finish(group, nil)
+			pending = rest
+		case errors.As(err, &conflict):
+			pending = refuse(pending, err, func(tx *write) bool { return slices.Contains(tx.steps, conflict.step) })
+		case errors.As(err, &refused):
+			pending = refusePinned(pending, refused.pin)
+		default:
+			batch.Finish(group, err)
+			batch.Finish(rest, fmt.Errorf("%w: an earlier commit has failed: %v", store.ErrUnavailable, err))
+			return
+		}
+	}
+}
+
+// splitIndependent returns transactions that can share a commit, and the rest. No precondition in the group depends on
+// a change in it, which may yet be rolled back. No shared lock is upgraded, which could deadlock with another node.
+func splitIndependent(pending []*write) (group, rest []*write) {
+	last := map[string]*write{} // the group's last step on each key
+	depends := func(step *write) bool {
+		switch before := last[string(step.key)]; {
+		case before == nil:
+			return false
+		case before.checks:
+			return !step.checks
+		default:
+			return step.condition != store.Any
+		}
+	}
+	for _, tx := range pending {
+		if slices.ContainsFunc(tx.steps, depends) {
+			rest = append(rest, tx)
+			continue
+		}
+		group = append(group, tx)
+		for _, step := range tx.steps {
+			last[string(step.key)] = step
+		}
+	}
+	return group, rest
+}
+
+// refuseOutdated fails the transactions whose preconditions do not hold now, and returns the rest.
+func refuseOutdated(ctx context.Context, conn *pgxpool.Conn, pending []*write) []*write {
+	current := revisions{}
+	rows, err := conn.Query(ctx, selectRevisions, keysOf(stepsOf(pending)))
+	defer rows.Close()
+	for err == nil && rows.Next() {
+		err = current.add(rows)
+	}
+	if err := cmp.Or(err, rows.Err()); err != nil {
+		batch.Finish(pending, queryFailed(err))
+		return nil
+	}
+	outdated := func(step *write) bool { return driver.Check(step.condition, current.of(step)) != nil }
+	return refuse(pending, store.ErrConflict, func(tx *write) bool { return slices.ContainsFunc(tx.steps, outdated) })
+}
+
+func stepsOf(transactions []*write) (steps []*write) {
+	for _, tx := range transactions {
+		steps = append(steps, tx.steps...)
+	}
+	return steps
 }
 
 // newSteps returns the statements for one change.

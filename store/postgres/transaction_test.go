@@ -1,12 +1,15 @@
 package postgres
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -95,5 +98,82 @@ func TestTransactionsAreSerializable(t *testing.T) {
 		if winners.Load() != 1 {
 			t.Fatalf("round %d: %d transactions succeeded, want one", round, winners.Load())
 		}
+	}
+}
+
+// transactTogether runs transactions as one batch, and returns their errors.
+func transactTogether(t *testing.T, s *Store, transactions [][]store.Change) []error {
+	t.Helper()
+	errs := make([]error, len(transactions))
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer occupy(t, s)()
+	for i, changes := range transactions {
+		running.Go(func() { _, errs[i] = s.Transact(t.Context(), changes) })
+	}
+	testkit.WaitFor(t, maxWait, "queued transactions", func() bool { return s.transactions.Len() == len(errs) })
+	return errs
+}
+
+// TestBatchedTransactionsConflictOnlyWithCommittedOnes generates batches in which transactions compete to create pairs
+// of records. Some are bound to fail at their last step, after they have written both.
+func TestBatchedTransactionsConflictOnlyWithCommittedOnes(t *testing.T) {
+	t.Parallel()
+	url, user := database(t)
+	s := connect(t, url+slowMachine+"&pool_max_conns=1", user)
+	for seed := range uint64(30) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		transactions := make([][]store.Change, 2+random.IntN(20))
+		for i := range transactions {
+			for _, n := range random.Perm(12)[:2] {
+				transactions[i] = append(transactions[i], store.Change{
+					Verb: store.Put, Key: key(fmt.Sprint(seed, n)), Value: []byte{byte(i)},
+					PutOptions: hourly(store.Absent),
+				})
+			}
+			condition := []store.CAS{store.Absent, 12345}[random.IntN(2)]
+			check := store.Change{Verb: store.Check, Key: key("missing"), PutOptions: hourly(condition)}
+			transactions[i] = append(transactions[i], check)
+		}
+		for i, got := range transactTogether(t, s, transactions) {
+			changes := transactions[i]
+			records, err := s.GetMany(t.Context(), []proto.Key{changes[0].Key, changes[1].Key})
+			if err != nil {
+				t.Fatal(err)
+			}
+			written := 0
+			mustFail := changes[2].CAS != store.Absent
+			for _, record := range records {
+				if bytes.Equal(record.Value, changes[0].Value) {
+					written++
+				} else if record.CAS != store.Absent {
+					mustFail = true
+				}
+			}
+			want, wantWritten := error(nil), 2
+			if mustFail {
+				want, wantWritten = store.ErrConflict, 0
+			}
+			if !errors.Is(got, want) || written != wantWritten {
+				t.Errorf("seed %d: Transact = %v and wrote %d, want %v and %d", seed, got, written, want, wantWritten)
+			}
+		}
+	}
+}
+
+func TestTransactionsShareACommit(t *testing.T) {
+	t.Parallel()
+	url, user := database(t)
+	s := connect(t, url+slowMachine+"&pool_max_conns=1", user)
+	var transactions [][]store.Change
+	for i := range 64 {
+		condition := []store.CAS{store.Absent, 12345}[i%2]
+		change := store.Change{Verb: store.Put, Key: key(fmt.Sprint(i)), PutOptions: hourly(condition)}
+		transactions = append(transactions, []store.Change{change})
+	}
+	transactTogether(t, s, transactions)
+	got := must(t, server, user, "SELECT count(*) || ' in ' || count(DISTINCT xmin::text) FROM klatch.records")
+	if got != "32 in 1" {
+		t.Errorf("records in commits = %s, want 32 in 1", got)
 	}
 }

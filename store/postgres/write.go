@@ -1,8 +1,11 @@
 package postgres
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"klatch/internal/batch"
 	"klatch/proto"
@@ -24,6 +27,10 @@ type write struct {
 
 	pin       store.Pin
 	changesID bool // the record is a store ID
+
+	steps     []*write  // of a transaction, which has no statement of its own
+	condition store.CAS // of a step
+	checks    bool      // the step leaves its record as it is
 }
 
 func newPut(key proto.Key, value []byte, opts store.PutOptions) *write {
@@ -88,4 +95,27 @@ func microseconds(ttl time.Duration) *int64 {
 	}
 	n := int64((ttl + time.Microsecond - 1) / time.Microsecond)
 	return &n
+}
+
+const selectRevisions = `SELECT key, cas FROM klatch.records WHERE key = ANY($1) AND ` + live
+
+// revisions is the result of selectRevisions.
+type revisions map[string]store.CAS
+
+func (r revisions) add(row pgx.Rows) error {
+	var key []byte
+	var cas int64
+	err := row.Scan(&key, &cas)
+	r[string(key)] = store.CAS(cas)
+	return err
+}
+
+// of returns the CAS of the record that w changes, or store.Absent.
+func (r revisions) of(w *write) store.CAS { return cmp.Or(r[string(w.key)], store.Absent) }
+
+func keysOf(writes []*write) (keys [][]byte) {
+	for _, w := range writes {
+		keys = append(keys, w.key)
+	}
+	return keys
 }

@@ -24,41 +24,50 @@ const (
 	maxBytes  = 8 << 20
 )
 
-// write is the writer loop. It runs until the store is closed.
-func (s *Store) write() {
-	defer s.queue.Close(driver.ErrClosed)
+// commitFunc commits a batch and finishes its writes.
+type commitFunc func(ctx context.Context, conn *pgxpool.Conn, writes []*write)
+
+// runWriter commits the writes of a queue until the store is closed.
+func (s *Store) runWriter(queue *batch.Queue[*write], commit commitFunc) {
+	defer queue.Close(driver.ErrClosed)
 	for {
 		select {
-		case <-s.queue.Ready():
-			s.writeBatch()
+		case <-queue.Ready():
+			s.writeBatch(queue, commit)
 		case <-s.open.Done():
 			return
 		}
 	}
 }
 
-// writeBatch commits the queued writes in one transaction.
-func (s *Store) writeBatch() {
-	s.queue.Gather(maxWrites)
-	connecting, cancel := s.limit(context.Background(), 0)
+// writeBatch commits the next batch of a queue.
+func (s *Store) writeBatch(queue *batch.Queue[*write], commit commitFunc) {
+	queue.Gather(maxWrites)
+	connecting, cancel := context.WithTimeout(context.Background(), s.timeout)
 	defer cancel()
-	conn, err := s.dialer.acquire(connecting, s.writes)
+	conn, err := s.pool.acquire(connecting)
 	// Claim the writes only now, so that callers can withdraw them while the server is unreachable.
 	count, size := 0, 0
-	writes := s.queue.Take(nil, func(w *write) bool {
+	writes := queue.Take(nil, func(w *write) bool {
 		if count >= maxWrites || size >= maxBytes {
 			return false
 		}
-		count, size = count+1, size+w.size
+		count += max(1, len(w.steps))
+		size += w.size
 		return true
 	})
 	if err != nil {
 		batch.Finish(writes, err)
 		return
 	}
-	defer conn.Release()
-	ctx, cancel := s.limit(context.Background(), size)
+	defer s.pool.release(conn)
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeoutFor(size))
 	defer cancel()
+	commit(ctx, conn, writes)
+}
+
+// commitWrites is the commitFunc for single writes and barriers.
+func (s *Store) commitWrites(ctx context.Context, conn *pgxpool.Conn, writes []*write) {
 	changed, err := s.commit(ctx, conn, writes)
 	for refused := (pinError{}); errors.As(err, &refused); {
 		writes = refusePinned(writes, refused.pin)
@@ -90,8 +99,7 @@ func (s *Store) commit(ctx context.Context, conn *pgxpool.Conn, writes []*write)
 	}
 	if code(err) == codeReadOnly || errors.Is(err, errLate) || errors.Is(err, context.DeadlineExceeded) {
 		// Reconnect to find the new primary after a failover and to reread the server's clock.
-		s.writes.Reset()
-		s.reads.Reset()
+		s.pool.conns.Reset()
 	}
 	if err = writeFailed(err); errors.Is(err, store.ErrAmbiguous) {
 		s.maybeStalled.Store(true)
@@ -127,6 +135,10 @@ func (s *Store) send(
 		var tag pgconn.CommandTag
 		if err == nil && w.sql != "" {
 			tag, err = results.Exec()
+			if code(err) == codeDivisionByZero {
+				err = conflictError{w}
+				pipeline.QueuedQueries = nil // or pgx would prepare them again, which takes two round trips
+			}
 		}
 		changed = append(changed, w.sql == "" || tag.RowsAffected() > 0)
 		wrote = wrote || tag.RowsAffected() > 0
@@ -189,22 +201,13 @@ func (s *Store) finishEach(writes []*write, changed []bool) {
 
 // explainLosses fails each write with ErrNotFound or ErrConflict, depending on whether its record exists.
 func (s *Store) explainLosses(losers []*write) {
-	keys := make([][]byte, len(losers))
-	for i, w := range losers {
-		keys[i] = w.key
-	}
-	exists := map[string]bool{}
-	err := s.query(context.Background(), 0, func(rows pgx.Rows) error {
-		var key []byte
-		err := rows.Scan(&key)
-		exists[string(key)] = true
-		return err
-	}, `SELECT key FROM klatch.records WHERE key = ANY($1) AND `+live, keys)
+	current := revisions{}
+	err := s.query(context.Background(), 0, current.add, selectRevisions, keysOf(losers))
 	for _, w := range losers {
 		switch {
 		case err != nil:
 			w.Finish(err)
-		case exists[string(w.key)]:
+		case current.of(w) != store.Absent:
 			w.Finish(store.ErrConflict)
 		default:
 			w.Finish(store.ErrNotFound)
@@ -218,5 +221,19 @@ func (s *Store) submit(ctx context.Context, w *write) error {
 		return err
 	}
 	w.pin = store.PinOf(ctx)
-	return s.queue.Submit(ctx, w)
+	if w.steps != nil {
+		return s.transactions.Submit(ctx, w)
+	}
+	return s.writes.Submit(ctx, w)
+}
+
+// refuse fails the writes that match with err, and returns the rest.
+func refuse(writes []*write, err error, match func(*write) bool) []*write {
+	return slices.DeleteFunc(writes, func(w *write) bool {
+		if !match(w) {
+			return false
+		}
+		w.Finish(err)
+		return true
+	})
 }

@@ -91,3 +91,28 @@ func (s *suite) getManyIsSnapshot() {
 		}
 	}
 }
+
+// readsSeeEarlierWrites has clients read their own writes, while the reads of the others cover the same records.
+func (s *suite) readsSeeEarlierWrites() {
+	keys := s.manyKeys()[:8]
+	var clients sync.WaitGroup
+	for i, key := range keys {
+		clients.Go(func() {
+			for round := range 10 {
+				want := strconv.Itoa(round)
+				if _, err := s.store.Put(s.ctx, key, []byte(want), hourly(store.Any)); err != nil {
+					s.Errorf("Put: %v", err)
+					return
+				}
+				got, err := s.store.GetMany(store.WithoutSnapshot(s.ctx), keys)
+				if err != nil || string(got[i].Value) != want {
+					s.Errorf("GetMany = %v, %v, want %q at index %d", got, err, want, i)
+				}
+				for _, record := range got {
+					clear(record.Value) // no other reader may share it
+				}
+			}
+		})
+	}
+	clients.Wait()
+}

@@ -56,6 +56,7 @@ func Run(t *testing.T, h Harness) {
 		{"Get", (*suite).get},
 		{"GetMany", (*suite).getMany},
 		{"GetManyIsSnapshot", (*suite).getManyIsSnapshot},
+		{"ReadsSeeEarlierWrites", (*suite).readsSeeEarlierWrites},
 		{"PutAny", (*suite).putAny},
 		{"PutAbsent", (*suite).putAbsent},
 		{"PutExact", (*suite).putExact},

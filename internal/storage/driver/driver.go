@@ -33,7 +33,7 @@ func NoSpace(reason string, cause error) *store.RefusedError {
 	return &store.RefusedError{Reason: reason, Cause: fmt.Errorf("%w: %w", store.ErrNoSpace, cause)}
 }
 
-// queueLength is how many writes may wait for a driver's writer.
+// queueLength is how many reads or writes may wait for their batch.
 const queueLength = 1024
 
 // NewQueue returns the queue of a driver that uses group commit.

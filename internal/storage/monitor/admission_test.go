@@ -287,3 +287,38 @@ func TestAdmissionBoundsWaiters(t *testing.T) {
 		}
 	})
 }
+
+// distant is a store of unlimited capacity behind a network.
+type distant struct {
+	saturable
+	roundTrip time.Duration
+}
+
+func (d *distant) Get(ctx context.Context, _ proto.Key) (store.Record, error) {
+	return store.Record{}, clock.Sleep(ctx, d.roundTrip)
+}
+
+// The reads begin all at once, as when a peer has crashed.
+func TestAdmissionDoesNotLimitReadsByRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients, rounds, roundTrip = 512, 20, 5 * time.Millisecond
+		backing := &distant{roundTrip: roundTrip}
+		s := New(Options{Store: backing, Probe: proto.NodeKey("t", "#probe"), Problems: health.New(zap.NewNop())})
+		defer s.Close()
+		began := time.Now()
+		var running sync.WaitGroup
+		for range clients {
+			running.Go(func() {
+				for range rounds {
+					if _, err := s.Get(t.Context(), proto.NewKey("t", proto.KindSession, "a")); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		running.Wait()
+		if got := int(time.Since(began) / roundTrip); got > rounds+6 { // the window doubles with each round trip
+			t.Errorf("%d reads in a row took %d round trips, want at most %d", rounds, got, rounds+6)
+		}
+	})
+}
