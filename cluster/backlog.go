@@ -1,6 +1,10 @@
 package cluster
 
 import (
+	"io"
+	"net"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,25 +18,64 @@ const (
 	catchUpPause = 100 * time.Millisecond
 )
 
-// CatchUp waits until the datagrams that have reached this host are applied, for at most 5 ms. Call it before reading a
+// CatchUp waits until the messages that have reached this host are applied, for at most 5 ms. Call it before reading a
 // cache. On a busy node, an invalidation and the request that follows it are often found by the same network poll, and
 // the request may then be scheduled first.
 //
 // CatchUp costs a system call, so it does nothing unless [Cluster.Expedite] was called in the minute before now.
 func (c *Cluster) CatchUp(now time.Time) {
-	if c.transport != nil && now.UnixNano() < c.catchUpUntil.Load() {
-		c.receiver.backlog.await(c.transport.hasDatagram)
+	if c.opts.Socket != nil && now.UnixNano() < c.catchUpUntil.Load() {
+		c.receiver.backlog.await(c.receiver.backlog.inSocket)
 	}
 }
 
-// hasDatagram reports whether a datagram is waiting in the socket.
-func (t *netTransport) hasDatagram() bool { return platform.Readable(t.socket.udpHandle) }
-
-// backlog counts the messages between the socket and the Handler.
+// backlog counts the messages between the sockets and the Handler.
 type backlog struct {
 	messages atomic.Int32
 	drained  atomic.Pointer[chan struct{}] // closed when messages next reaches zero; nil if there is no waiter
 	paused   atomic.Bool
+
+	mu      sync.Mutex // guards sockets
+	sockets []uintptr  // of the inbound bus connections; elements are never overwritten
+}
+
+// watch makes await cover a connection, until release is called. The caller must read from the returned reader, and
+// counts as one message except while it does.
+func (b *backlog) watch(conn net.Conn) (_ io.Reader, release func()) {
+	accepted, ok := conn.(*inbound)
+	if !ok { // simulated
+		return conn, func() {}
+	}
+	socket := accepted.descriptor()
+	b.add()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sockets = append(b.sockets, socket)
+	return watchedReader{conn, b}, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.sockets = slices.DeleteFunc(slices.Clone(b.sockets), func(s uintptr) bool { return s == socket })
+		b.done()
+	}
+}
+
+type watchedReader struct {
+	conn    net.Conn
+	backlog *backlog
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	r.backlog.done()
+	defer r.backlog.add()
+	return r.conn.Read(p)
+}
+
+// inSocket reports whether a watched connection has unread data.
+func (b *backlog) inSocket() bool {
+	b.mu.Lock()
+	sockets := b.sockets
+	b.mu.Unlock()
+	return platform.Readable(sockets)
 }
 
 func (b *backlog) add() { b.messages.Add(1) }

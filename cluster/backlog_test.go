@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"io"
 	"net"
 	"runtime"
 	"sync/atomic"
@@ -46,20 +47,33 @@ func TestBacklogAwaitsEveryStageOfAMessage(t *testing.T) {
 	})
 }
 
-func TestHasDatagram(t *testing.T) {
+func TestBacklogSeesUnreadData(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("NOT TESTED: platform.Readable is not implemented on Windows")
 	}
-	transport := &netTransport{socket: listenOnLoopback(t)}
-	udp := transport.socket.udp
-	if _, err := udp.WriteToUDP([]byte("x"), udp.LocalAddr().(*net.UDPAddr)); err != nil {
+	socket := listenOnLoopback(t)
+	var b backlog
+	var client net.Conn
+	var reader io.Reader
+	for range 3 {
+		client = dial(t, socket, kindLabelled)
+		conn, err := socket.streams.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		var release func()
+		reader, release = b.watch(conn)
+		defer release()
+	}
+	if _, err := client.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	testkit.WaitFor(t, maxWait, "the datagram arrives", transport.hasDatagram)
-	if _, err := udp.Read(make([]byte, 1)); err != nil || transport.hasDatagram() {
-		t.Errorf("after Read() = %v, hasDatagram() = %t, want false", err, transport.hasDatagram())
+	testkit.WaitFor(t, maxWait, "the byte arrives", b.inSocket)
+	if _, err := io.ReadFull(reader, make([]byte, 2)); err != nil || b.inSocket() {
+		t.Errorf("after Read() = %v, inSocket() = %t, want false", err, b.inSocket())
 	}
-	if n := testing.AllocsPerRun(10, func() { transport.hasDatagram() }); n != 0 {
-		t.Errorf("hasDatagram makes %v allocations, want none", n)
+	if n := testing.AllocsPerRun(10, func() { b.inSocket() }); n != 0 {
+		t.Errorf("inSocket makes %v allocations, want none", n)
 	}
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"syscall"
 	"testing"
@@ -24,17 +23,12 @@ func (a arrivals) Apply(_ proto.Sender, item proto.Notification) {
 }
 func (a arrivals) RaiseBarrier(string) {}
 
-// benchCluster starts a publisher and its peers on loopback. loss is the fraction of packets dropped.
-func benchCluster(b *testing.B, peers int, loss float64) (publisher *testNode, applied arrivals) {
+// benchCluster starts a publisher and its peers on loopback.
+func benchCluster(b *testing.B, peers int) (publisher *testNode, applied arrivals) {
 	b.Helper()
 	applied = make(arrivals, 1<<16)
 	options := func(o *Options) {
 		o.probeInterval, o.syncInterval = time.Second, 5*time.Second // the defaults
-		if loss > 0 {
-			transport := newFaultyTransport(b)
-			transport.lose = func([]byte) bool { return rand.Float64() < loss }
-			o.Transport = transport
-		}
 	}
 	publisher = startNode(b, "n0", options)
 	all := []*testNode{publisher}
@@ -60,27 +54,25 @@ func urgent(version proto.Version) proto.Notification {
 // that take over a second count as missed.
 func BenchmarkPropagation(b *testing.B) {
 	for _, peers := range []int{2, 9, 29} {
-		for _, loss := range []float64{0, 0.2} {
-			b.Run(fmt.Sprintf("peers=%d/loss=%.0f%%", peers, 100*loss), func(b *testing.B) {
-				publisher, applied := benchCluster(b, peers, loss)
-				var each, last []time.Duration
-				missed := 0
-				var version proto.Version
-				for b.Loop() {
-					version++
-					begun := time.Now()
-					publisher.Publish(urgent(version))
-					delays := applied.await(version, peers, begun)
-					each = append(each, delays...)
-					if missed += peers - len(delays); len(delays) == peers {
-						last = append(last, slices.Max(delays))
-					}
+		b.Run(fmt.Sprintf("peers=%d", peers), func(b *testing.B) {
+			publisher, applied := benchCluster(b, peers)
+			var each, last []time.Duration
+			missed := 0
+			var version proto.Version
+			for b.Loop() {
+				version++
+				begun := time.Now()
+				publisher.Publish(urgent(version))
+				delays := applied.await(version, peers, begun)
+				each = append(each, delays...)
+				if missed += peers - len(delays); len(delays) == peers {
+					last = append(last, slices.Max(delays))
 				}
-				report(b, "each", each)
-				report(b, "last", last)
-				b.ReportMetric(float64(missed), "missed")
-			})
-		}
+			}
+			report(b, "each", each)
+			report(b, "last", last)
+			b.ReportMetric(float64(missed), "missed")
+		})
 	}
 }
 
@@ -116,7 +108,7 @@ func BenchmarkNotificationCPU(b *testing.B) {
 	for _, peers := range []int{2, 9} {
 		for _, batch := range []int{1, 10, 100} {
 			b.Run(fmt.Sprintf("peers=%d/batch=%d", peers, batch), func(b *testing.B) {
-				publisher, applied := benchCluster(b, peers, 0)
+				publisher, applied := benchCluster(b, peers)
 				items := make([]proto.Notification, batch)
 				var version proto.Version
 				begun := cpuTime(b)
@@ -154,31 +146,16 @@ func BenchmarkPublishAlone(b *testing.B) {
 	}
 }
 
-func BenchmarkTrackerInOrder(b *testing.B) {
-	tr := trackerFrom(0)
-	seq := uint64(0)
-	now := time.Now()
-	b.ReportAllocs()
-	for b.Loop() {
-		seq++
-		tr.observe(seq, now)
-	}
-}
-
-// BenchmarkCall measures a request and its reply, over TCP and over UDP.
+// BenchmarkCall measures a request and its reply.
 func BenchmarkCall(b *testing.B) {
 	client, mux := startNode(b, "a", nil), new(Mux)
-	Handle(mux, echoOverTCP, echo)
+	Handle(mux, echoMethod, echo)
 	introduced(b, client, startNode(b, "b", func(o *Options) { seeds(client)(o); o.Mux = mux }))
 	text := string(make([]byte, 100))
-	for name, method := range map[string]Method[string, string]{"stream": echoOverTCP, "datagram": echoOverUDP} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := Call(b.Context(), client, "b", method, text); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := Call(b.Context(), client, "b", echoMethod, text); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -10,18 +9,22 @@ import (
 	"klatch/proto"
 )
 
-// maxQueued bounds the send queue, in notifications. A full queue takes a few megabytes.
-const maxQueued = 16 << 10
+const (
+	// maxQueued bounds the send queue, in notifications. A full queue takes a few megabytes.
+	maxQueued = 16 << 10
+	// maxBatchBytes is the size at which a batch is split.
+	maxBatchBytes = 16 << 10
+)
 
-// heartbeatAfter schedules the first heartbeats after a batch, relative to that batch. The short delays let peers
-// detect a lost batch quickly. After that, heartbeats go out every heartbeatEvery, so in a healthy cluster a loss is
-// detected within heartbeatEvery plus one round trip.
+// heartbeatAfter schedules the first heartbeats after a batch, relative to that batch. If the batch's packet was lost,
+// they make TCP retransmit it without waiting 200 ms for a timeout (RFC 8985). After that, heartbeats go out every
+// heartbeatEvery.
 var heartbeatAfter = [...]time.Duration{25 * time.Millisecond, 100 * time.Millisecond, 400 * time.Millisecond}
 
 const heartbeatEvery = time.Second
 
 // linger is the minimum interval between batches, unless a notification is urgent or a writer calls Flush. Coalescing
-// saves CPU under load: a datagram costs about 50 µs per peer, regardless of its contents. After an idle period, the
+// saves CPU under load: a frame costs about 50 µs per peer, regardless of its contents. After an idle period, the
 // first notification is sent immediately.
 const linger = 20 * time.Millisecond
 
@@ -29,25 +32,22 @@ const linger = 20 * time.Millisecond
 // live peer. A single goroutine sends; notifications published in the meantime share the next batch.
 type broadcaster struct {
 	*shared
-	seal     func(message []byte) (packet []byte, err error)
-	transmit func(packet []byte, address string) (time.Time, error)
-
 	silent func(proto.Sender) // called when a peer has become unresponsive
 
 	wake chan struct{} // signals pending work
 
-	mu         sync.Mutex                       // guards the fields below
-	queue      [][]byte                         // encoded notifications
-	overflowed bool                             // the queue has dropped notifications since the last round
-	urgent     bool                             // a client may be waiting on a queued notification
-	lingering  bool                             // run has seen the queue and is waiting for more
-	flushing   pendingFlush                     // Flush calls waiting on queued notifications
-	overdue    bool                             // Flush was over the limit, so send as soon as that allows
-	limit      flushLimit                       // rate limit of Flush
-	waiters    []*waiter                        // Confirm calls waiting on queued notifications
-	heartbeats map[proto.Sender]proto.ReplyPath // peers due an immediate heartbeat, and its transport
-	acks       map[proto.Sender]bool            // peers awaiting an acknowledgement
-	leaving    []chan<- struct{}                // closed once proto.Leave has been sent
+	mu         sync.Mutex            // guards the fields below
+	queue      [][]byte              // encoded notifications
+	overflowed bool                  // the queue has dropped notifications since the last round
+	urgent     bool                  // a client may be waiting on a queued notification
+	lingering  bool                  // run has seen the queue and is waiting for more
+	flushed    chan struct{}         // closed after the next round; nil unless Flush is waiting
+	overdue    bool                  // Flush was over the limit, so send as soon as that allows
+	limit      flushLimit            // rate limit of Flush
+	waiters    []*waiter             // Confirm calls waiting on queued notifications
+	heartbeats map[proto.Sender]bool // peers due an immediate heartbeat
+	acks       map[proto.Sender]bool // peers awaiting an acknowledgement
+	leaving    bool                  // the next round sends proto.Leave
 
 	// Owned by the run goroutine.
 	spare          [][]byte // the previous queue, for reuse
@@ -66,7 +66,7 @@ func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 	if len(s.members.live()) == 0 {
 		// There are no peers, but one may be joining and may already know the last sequence number. Skip a number so
 		// that it detects a gap. If it is live by the second check, send the items as usual.
-		s.ring.skip()
+		s.seq.Add(1)
 		if len(s.members.live()) == 0 && w == nil {
 			return
 		}
@@ -94,9 +94,9 @@ func (s *broadcaster) publish(items []proto.Notification, w *waiter) {
 }
 
 // queueHeartbeat schedules an immediate heartbeat to a peer that requested one or has just joined. It never blocks.
-func (s *broadcaster) queueHeartbeat(peer proto.Sender, path proto.ReplyPath) {
+func (s *broadcaster) queueHeartbeat(peer proto.Sender) {
 	s.mu.Lock()
-	s.heartbeats[peer] = max(s.heartbeats[peer], path)
+	s.heartbeats[peer] = true
 	s.mu.Unlock()
 	signal(s.wake)
 }
@@ -123,19 +123,14 @@ func (s *broadcaster) sendAcks() {
 	}
 }
 
-// sendLeave flushes the queue, sends proto.Leave, and waits for both to go out.
-func (s *broadcaster) sendLeave(ctx context.Context) error {
-	sent := make(chan struct{})
+// queueLeave schedules proto.Leave, after the queued notifications. w.done is closed once the peers have acknowledged.
+func (s *broadcaster) queueLeave(w *waiter) {
 	s.mu.Lock()
-	s.leaving = append(s.leaving, sent)
+	s.leaving = true
+	s.urgent = true
+	s.waiters = append(s.waiters, w)
 	s.mu.Unlock()
 	signal(s.wake)
-	select {
-	case <-sent:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // signal wakes the goroutine that receives from wake, a channel with capacity 1. It never blocks.
@@ -171,7 +166,7 @@ func (s *broadcaster) run(stop <-chan struct{}) {
 func (s *broadcaster) lingers() (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.urgent && len(s.heartbeats) == 0 && len(s.leaving) == 0 {
+	if !s.urgent && len(s.heartbeats) == 0 {
 		now, interval := s.now(), linger
 		if s.overdue {
 			interval = s.limit.interval(now, len(s.members.live()))
@@ -201,17 +196,21 @@ func (s *broadcaster) round() {
 	now := s.now()
 	s.health.account(now)
 	s.mu.Lock()
-	var requested map[proto.Sender]proto.ReplyPath
+	var requested map[proto.Sender]bool
 	if len(s.heartbeats) > 0 {
-		requested, s.heartbeats = s.heartbeats, map[proto.Sender]proto.ReplyPath{}
+		requested, s.heartbeats = s.heartbeats, map[proto.Sender]bool{}
 	}
 	s.mu.Unlock()
 	// Draft the heartbeats before taking the queue, so that their batch number covers everything published so far.
 	heartbeats := s.draft(requested, now)
 
 	s.mu.Lock()
-	items, overflowed, flushing, waiters, leaving := s.queue, s.overflowed, s.flushing, s.waiters, s.leaving
-	s.queue, s.overflowed, s.flushing, s.waiters, s.leaving = s.spare[:0], false, pendingFlush{}, nil, nil
+	items, overflowed := s.queue, s.overflowed
+	flushed, waiters := s.flushed, s.waiters
+	leaving := s.leaving
+	s.queue = s.spare[:0]
+	s.flushed, s.waiters = nil, nil
+	s.overflowed, s.leaving = false, false
 	s.urgent, s.lingering, s.overdue = false, false, false
 	if len(items) > 0 {
 		s.limit.spend(now, len(s.members.live()))
@@ -219,23 +218,20 @@ func (s *broadcaster) round() {
 	s.mu.Unlock()
 
 	if overflowed {
-		s.ring.skip() // skip a number for the dropped items, so that peers notice a gap
+		s.seq.Add(1) // skip a number for the dropped items, so that peers notice a gap
 	}
 	s.sendBatches(items, len(waiters) > 0)
-	if flushing.done != nil {
-		flushing.finish()
+	if flushed != nil {
+		close(flushed)
+	}
+	if leaving {
+		s.sendAll(proto.EncodeMessage(proto.Leave{Sender: s.self, Last: s.seq.Add(1)}))
 	}
 	for _, w := range waiters {
-		s.health.addWaiter(w, s.ring.number(), now)
+		s.health.addWaiter(w, s.seq.Load(), now)
 	}
 	for _, m := range heartbeats {
 		s.sendHeartbeat(m)
-	}
-	if len(leaving) > 0 {
-		s.sendAll(proto.EncodeMessage(proto.Leave{Sender: s.self, Last: s.ring.number()}))
-	}
-	for _, sent := range leaving {
-		close(sent)
 	}
 
 	clear(items)
@@ -244,7 +240,7 @@ func (s *broadcaster) round() {
 
 // draft prepares the heartbeats that are due: to peers that requested one or need polling and, on the nextHeartbeats
 // schedule, to all peers.
-func (s *broadcaster) draft(requested map[proto.Sender]proto.ReplyPath, now time.Time) []outgoing {
+func (s *broadcaster) draft(requested map[proto.Sender]bool, now time.Time) []outgoing {
 	all := !now.Before(s.nextHeartbeats())
 	waiting := all && s.health.hasWaiters()
 	if all {
@@ -253,44 +249,34 @@ func (s *broadcaster) draft(requested map[proto.Sender]proto.ReplyPath, now time
 	}
 	var heartbeats []outgoing
 	for _, peer := range s.members.live() {
-		path, silent := s.health.wants(peer.sender, now)
+		poll, silent := s.health.wants(peer.sender, now)
 		if silent {
 			s.silent(peer.sender)
 		}
-		if waiting {
-			path = max(path, proto.ReplyDatagram)
+		if poll && s.health.isSilent(peer.sender) && s.conns.reconnect(peer.sender) {
+			signal(s.members.search) // the peer may be silent because it has removed this node
 		}
-		reply, ok := requested[peer.sender]
-		if !ok && !all && path == proto.NoReply {
-			continue
+		if all || poll || requested[peer.sender] {
+			heartbeats = append(heartbeats, s.health.draft(peer, poll || waiting))
 		}
-		m := s.health.draft(peer, path)
-		m.stream = m.stream || reply == proto.ReplyStream
-		heartbeats = append(heartbeats, m)
 	}
 	return heartbeats
 }
 
 func (s *broadcaster) sendHeartbeat(m outgoing) {
 	m.heartbeat.Sender = s.self
-	m.heartbeat.Last = s.ring.number()
-	m.heartbeat.Applied = s.senders.contiguous(m.to.sender)
-	if !s.health.complete(&m, s.now()) {
-		return
+	m.heartbeat.Last = s.seq.Load()
+	m.heartbeat.Applied = s.senders.applied(m.to.sender)
+	if s.health.complete(&m, s.now()) {
+		s.conns.send(proto.EncodeMessage(m.heartbeat), m.to)
 	}
-	message := proto.EncodeMessage(m.heartbeat)
-	if m.stream {
-		s.streams.send(m.to, message, nil)
-		return
-	}
-	s.send(message, m.to)
 }
 
 // sendBatches sends items. With confirm, it makes sure that the last batch sent has requested an acknowledgement, which
 // takes an empty batch if the items to confirm have left already.
 func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
-	for ask := confirm && s.lastConfirm < s.ring.number(); ask || len(items) > 0; ask = false {
-		message, packed := s.ring.pack(items, confirm)
+	for ask := confirm && s.lastConfirm < s.seq.Load(); ask || len(items) > 0; ask = false {
+		message, packed := proto.PackBatch(s.self, s.seq.Add(1), items, confirm, maxBatchBytes)
 		items = items[packed:]
 		s.sendAll(message)
 		s.stats.add(&s.stats.BatchesSent, 1)
@@ -298,23 +284,9 @@ func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 		s.lastBatch = s.now()
 		s.step = 0
 		if confirm {
-			s.lastConfirm = s.ring.number()
+			s.lastConfirm = s.seq.Load()
 		}
 	}
 }
 
-// send sends a datagram to peers. It encrypts the message once, whereas memberlist would encrypt it per peer.
-func (s *broadcaster) send(message []byte, peers ...*peer) {
-	packet, err := s.seal(message)
-	if err != nil {
-		s.stats.add(&s.stats.SendErrors, len(peers))
-		return
-	}
-	for _, to := range peers {
-		if _, err := s.transmit(packet, to.node.Address()); err != nil {
-			s.stats.add(&s.stats.SendErrors, 1)
-		}
-	}
-}
-
-func (s *broadcaster) sendAll(message []byte) { s.send(message, s.members.live()...) }
+func (s *broadcaster) sendAll(message []byte) { s.conns.send(message, s.members.live()...) }

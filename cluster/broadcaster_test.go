@@ -16,13 +16,10 @@ func TestQueueHeartbeatConcurrentWithRound(t *testing.T) {
 	s := quietReceiver(discard{}).broadcaster
 	s.now = time.Now
 	s.members.put(&peer{sender: other, node: &memberlist.Node{}})
-	// On a slow machine, the peer may stay silent long enough for heartbeats to fall back to TCP.
-	s.streams.transmit = func(*memberlist.Node, []byte) error { return nil }
-	defer s.streams.tasks.Close()
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		for range 2000 {
-			s.queueHeartbeat(other, proto.ReplyDatagram)
+			s.queueHeartbeat(other)
 		}
 	})
 	for range 2000 {

@@ -22,11 +22,13 @@ const (
 	maxLongCalls = 4096
 	// maxRequestBytes is the largest encoded request.
 	maxRequestBytes = 256 << 10
-	// maxInLane limits the messages in flight in one lane, well below maxStreams.
+	// maxReplyBytes is the largest reply that fits in a frame.
+	maxReplyBytes = maxStreamBytes - sealOverhead - 1
+	// smallReplyBytes is the largest reply that is queued like a batch. Those of all long calls fill half the queue.
+	smallReplyBytes = maxUnsentBytes / maxLongCalls / 2
+	// maxInLane limits the requests in flight in one lane.
 	maxInLane = 3
 
-	// retryOverTCP is how long a request sent by UDP waits for its reply before it is sent again over TCP.
-	retryOverTCP = 10 * time.Millisecond
 	// busyBackoff is the pause before a request to a busy member is repeated.
 	busyBackoff = 3 * time.Millisecond
 	// pollLongCall is how often the request of a long call is repeated, to detect a failed member or a lost reply.
@@ -38,8 +40,7 @@ const (
 // calls is the client and the server side of RPC.
 type calls struct {
 	*shared
-	mux         *Mux
-	broadcaster *broadcaster
+	mux *Mux
 
 	ctx      context.Context // ends when the cluster closes
 	cancel   context.CancelFunc
@@ -53,7 +54,7 @@ type calls struct {
 }
 
 // A lane paces the traffic of one service to one peer. Without it, a burst of cache misses would overflow the peer's
-// inbox and the TCP streams, which also carry heartbeats.
+// inbox and occupy all its handlers.
 type lane struct {
 	slots    chan struct{}             // one element for each message in flight
 	failedAt atomic.Pointer[time.Time] // when the peer last missed an AckTimeout
@@ -61,21 +62,21 @@ type lane struct {
 
 type laneKey struct {
 	peer    proto.Sender
-	service string // empty for the replies to long calls
+	service string
 }
 
 // call is an outgoing call.
 type call struct {
 	to      *peer
 	method  MethodSpec
-	request proto.Request
+	request []byte // an encoded proto.Request
 	replies chan proto.Reply
 }
 
-func newCalls(parts *shared, mux *Mux, broadcaster *broadcaster) *calls {
+func newCalls(parts *shared, mux *Mux) *calls {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &calls{
-		shared: parts, mux: mux, broadcaster: broadcaster, ctx: ctx, cancel: cancel,
+		shared: parts, mux: mux, ctx: ctx, cancel: cancel,
 		pending: map[uint64]chan proto.Reply{}, detached: map[uint64]bool{}, lanes: map[laneKey]*lane{},
 	}
 }
@@ -115,7 +116,8 @@ func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, 
 func (c *calls) invoke(ctx context.Context, to *peer, method MethodSpec, body []byte) (proto.Reply, error) {
 	id := rand.Uint64() // random, so that no other node can forge the reply
 	call := &call{
-		to: to, method: method, request: proto.Request{From: c.self, ID: id, Method: method.Name, Body: body},
+		to: to, method: method,
+		request: proto.EncodeMessage(proto.Request{From: c.self, ID: id, Method: method.Name, Body: body}),
 		replies: make(chan proto.Reply, 4), // an acknowledgement and a reply, each of which may arrive twice
 	}
 	c.mu.Lock()
@@ -144,22 +146,14 @@ func (c *calls) invoke(ctx context.Context, to *peer, method MethodSpec, body []
 
 // roundTrip sends the request, and returns the first reply.
 func (c *calls) roundTrip(ctx context.Context, call *call) (proto.Reply, error) {
-	message := func(path proto.ReplyPath) []byte {
-		request := call.request
-		request.Reply = path
-		return proto.EncodeMessage(request)
-	}
-	failed := make(chan struct{})
-	overTCP := func() { c.streams.send(call.to, message(proto.ReplyStream), func() { close(failed) }) }
-	if call.method.Idempotent && c.sendDatagram(call.to, message(proto.ReplyDatagram)) {
-		defer time.AfterFunc(retryOverTCP, overTCP).Stop()
-	} else {
-		overTCP()
+	broken, err := c.conns.sendWhenIdle(ctx, call.request, call.to)
+	if err != nil {
+		return proto.Reply{}, err
 	}
 	select {
 	case reply := <-call.replies:
 		return reply, nil
-	case <-failed:
+	case <-broken:
 		return proto.Reply{}, ErrUnreachable
 	case <-ctx.Done():
 		return proto.Reply{}, ctx.Err()
@@ -283,12 +277,15 @@ func (c *calls) serve(from *peer, m proto.Request) {
 		return nil
 	}
 	body, err := c.mux.Serve(context.WithValue(c.ctx, detachKey{}, detach), m.Method, m.Body)
-	reply := proto.Reply{From: c.self, ID: m.ID, Body: body}
+	reply := proto.Reply{Body: body}
 	if err != nil {
 		reply.Error = err.Error()
 	}
 	if detached {
-		c.finishLongCall(from, reply)
+		c.reply(from, m, reply) // if it is lost, the caller's next poll runs the handler again
+		c.mu.Lock()
+		delete(c.detached, m.ID)
+		c.mu.Unlock()
 		return
 	}
 	if errors.Is(err, ErrBusy) && !errors.Is(err, ErrRefused) { // from Detach, not from a nested call
@@ -298,38 +295,23 @@ func (c *calls) serve(from *peer, m proto.Request) {
 	c.handlers.Add(-1)
 }
 
-// reply sends a reply over the transport specified in the request. It never blocks.
+// reply sends a reply. A large one waits for up to a second until the connection is idle; a small one never blocks.
 func (c *calls) reply(to *peer, m proto.Request, reply proto.Reply) {
 	reply.From, reply.ID = c.self, m.ID
 	message := proto.EncodeMessage(reply)
-	if m.Reply != proto.ReplyDatagram || !c.sendDatagram(to, message) {
-		c.streams.send(to, message, nil)
-	}
-}
-
-// sendDatagram sends a message over UDP, best effort. It returns false if the message is too large.
-func (c *calls) sendDatagram(to *peer, message []byte) bool {
-	fits := len(message) <= proto.MaxMessageBytes
-	if fits {
-		c.broadcaster.send(message, to)
-	}
-	return fits
-}
-
-// finishLongCall sends the final reply of a long call. It uses TCP, because the caller would notice a lost datagram
-// only at its next poll. If the reply is lost nevertheless, that poll runs the handler again.
-func (c *calls) finishLongCall(to *peer, reply proto.Reply) {
-	ctx, cancel := context.WithTimeout(c.ctx, pollLongCall)
-	defer cancel()
-	if lane := c.lane(to, ""); ctx.Err() == nil && lane.acquire(ctx) == nil {
-		if err := c.streams.transmit(to.node, proto.EncodeMessage(reply)); err != nil {
+	switch {
+	case len(message) <= smallReplyBytes:
+		c.conns.send(message, to)
+	case len(message) > maxReplyBytes:
+		text := fmt.Sprintf("the reply has %d bytes, at most %d are allowed", len(message), maxReplyBytes)
+		c.reply(to, m, proto.Reply{Error: text})
+	default:
+		ctx, cancel := context.WithTimeout(c.ctx, pollLongCall)
+		defer cancel()
+		if _, err := c.conns.sendWhenIdle(ctx, message, to); err != nil {
 			c.stats.add(&c.stats.SendErrors, 1)
 		}
-		lane.release()
 	}
-	c.mu.Lock()
-	delete(c.detached, reply.ID)
-	c.mu.Unlock()
 }
 
 // close cancels the handlers and waits for them. The receiver must have stopped.

@@ -23,20 +23,20 @@ import (
 // Cluster is one node's membership and bus. It is safe for concurrent use.
 type Cluster struct {
 	*shared
-	opts          Options
-	memberlist    *memberlist.Memberlist
-	address       string // cached at startup, because memberlist mutates its copy without a lock
-	broadcaster   *broadcaster
-	receiver      *receiver
-	livenessConns *livenessConns
-	peerStreams   *peerStreams
-	transport     *netTransport // nil unless Options.Socket is used
-	calls         *calls
-	keyring       *memberlist.Keyring
-	memberLog     *logWriter
+	opts        Options
+	memberlist  *memberlist.Memberlist
+	address     string // cached at startup, because memberlist mutates its copy without a lock
+	broadcaster *broadcaster
+	receiver    *receiver
+	peerStreams *peerStreams
+	transport   *guardedTransport
+	calls       *calls
+	guard       *guard
+	memberLog   *logWriter
 
 	meta atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
 
+	accepted     atomic.Int32 // inbound bus connections and streams
 	catchUpUntil atomic.Int64 // see CatchUp; in Unix nanoseconds
 
 	joins       task.Group      // runs keepJoining and the calls of Join
@@ -60,12 +60,13 @@ type shared struct {
 	self    proto.Sender
 	now     func() time.Time
 	log     *zap.Logger
-	ring    *ring
 	health  *peerHealth
 	senders *senders
 	members *members
-	streams *streamSender
+	conns   *connections
 	stats   *counters
+
+	seq atomic.Uint64 // the last batch number that this node has used
 }
 
 const (
@@ -83,10 +84,11 @@ func New(opts Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newCluster(opts)
-	if c.keyring, err = newKeyring(opts.Keys); err != nil {
+	keyring, err := newKeyring(opts.Keys)
+	if err != nil {
 		return nil, err
 	}
+	c := newCluster(opts, keyring)
 	if c.peerStreams.certificate, err = newCertificate(); err != nil {
 		return nil, err
 	}
@@ -98,9 +100,6 @@ func New(opts Options) (*Cluster, error) {
 		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
 	}
 	c.address = c.memberlist.LocalNode().Address()
-	c.broadcaster.seal = packetSealer(opts.Label, c.keyring)
-	c.broadcaster.transmit = conf.Transport.WriteTo
-	c.streams.transmit = c.memberlist.SendReliable
 	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
 	return c, nil
 }
@@ -110,29 +109,29 @@ func New(opts Options) (*Cluster, error) {
 func (c *Cluster) Start() {
 	c.opts.Mux.serving = true
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
+	c.working.Go(c.sendProbes)
 	c.joins.Go(c.keepJoining)
 	c.log.Info("cluster started", zap.String("name", c.self.Node), zap.String("label", c.opts.Label),
 		zap.String("address", c.address))
 }
 
 // newCluster creates the components and wires them together.
-func newCluster(opts Options) *Cluster {
+func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 	self := proto.Sender{Node: opts.Name, Incarnation: opts.Incarnation}
 	health, stats := newPeerHealth(self, opts.Now()), newCounters()
 	parts := &shared{
 		self:    self,
 		now:     opts.Now,
 		log:     opts.Logger,
-		ring:    &ring{sender: self},
 		health:  health,
 		senders: newSenders(),
 		members: newMembers(self, health, opts.Now),
-		streams: &streamSender{stats: stats, inFlight: map[proto.Sender]int{}},
 		stats:   stats,
 	}
 	c := &Cluster{
 		shared:      parts,
 		opts:        opts,
+		guard:       newGuard(opts.Label, keyring),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
 		update:      make(chan struct{}, 1),
@@ -142,9 +141,9 @@ func newCluster(opts Options) *Cluster {
 	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
 	c.broadcaster = &broadcaster{
 		shared: parts, silent: silent, wake: make(chan struct{}, 1),
-		heartbeats: map[proto.Sender]proto.ReplyPath{}, acks: map[proto.Sender]bool{},
+		heartbeats: map[proto.Sender]bool{}, acks: map[proto.Sender]bool{},
 	}
-	c.calls = newCalls(parts, opts.Mux, c.broadcaster)
+	c.calls = newCalls(parts, opts.Mux)
 	c.receiver = &receiver{
 		shared:      parts,
 		handler:     opts.Handler,
@@ -153,9 +152,10 @@ func newCluster(opts Options) *Cluster {
 		inbox:       make(chan arrival, maxInbox),
 		clashes:     map[proto.Sender]clash{},
 	}
-	c.livenessConns = &livenessConns{
-		stop: map[proto.Sender]context.CancelFunc{}, reached: map[proto.Sender]bool{}, ended: silent,
+	c.conns = &connections{
+		guard: c.guard, dial: opts.dial, stats: stats, ended: silent, peers: map[proto.Sender]*connection{},
 	}
+	c.conns.ctx, c.conns.cancel = context.WithCancel(context.Background())
 	c.peerStreams = c.newPeerStreams()
 	opts.Meta.Started = uint64(opts.Now().UnixMilli())
 	c.meta.Store(new(opts.Meta))
@@ -167,7 +167,7 @@ func (c *Cluster) configure(opts Options) *memberlist.Config {
 	conf, callbacks := memberlist.DefaultLANConfig(), delegate{c}
 	conf.Name = memberName(c.self)
 	conf.Label = opts.Label
-	conf.Keyring = c.keyring
+	conf.Keyring = c.guard.ring
 	conf.EnableCompression = false
 	conf.TCPTimeout = streamTimeout
 	conf.PushPullInterval = opts.syncInterval
@@ -175,26 +175,15 @@ func (c *Cluster) configure(opts Options) *memberlist.Config {
 	conf.ProbeTimeout = opts.probeInterval / 2
 	conf.Delegate, conf.Events, conf.Alive = callbacks, callbacks, callbacks
 	conf.DelegateProtocolVersion = delegateProtocolMin // all members must support it
-	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, livenessProtocol-1
+	conf.DelegateProtocolMin, conf.DelegateProtocolMax = delegateProtocolMin, delegateProtocolMax
 	conf.Logger = log.New(c.memberLog, "", 0)
-
-	switch {
-	case opts.Transport != nil:
-		conf.Transport = boundedTransport{c.guardTransport(opts.Transport)}
-	case opts.Socket != nil:
-		c.transport = c.newTransport(conf.Logger)
-		c.livenessConns.open = c.transport.dialLiveness
-		conf.DelegateProtocolMax = delegateProtocolMax
-		conf.Transport = boundedTransport{c.transport}
-		conf.BindPort = int(opts.Socket.port())
-	default:
-		conf.Transport = alone{}
-	}
+	c.transport = c.newTransport(conf.Logger)
+	conf.Transport = c.transport
 	return conf
 }
 
 // Publish sends items to all live peers without blocking. Call it only after the store has committed the write. A peer
-// that misses a batch detects the sequence gap, and either requests a retransmission or raises its staleness barrier.
+// that misses a batch detects the sequence gap, and raises its staleness barrier.
 func (c *Cluster) Publish(items ...proto.Notification) { c.broadcaster.publish(items, nil) }
 
 // UnknownNodes is the placeholder name that Confirm returns if this node has no current list of its peers.

@@ -62,18 +62,18 @@ func TestPublishSplitsLargeBatches(t *testing.T) {
 		b := network.start(t, "b", seeds(a))
 		introduced(t, a, b)
 
-		items := make([]proto.Notification, 200)
+		items := make([]proto.Notification, 800)
 		for i := range items {
-			items[i] = invalidate(fmt.Sprintf("%0100d", i))
+			items[i] = invalidate(fmt.Sprintf("%0200d", i))
 		}
 		a.Publish(items...)
 		for i := range items {
 			testkit.WaitFor(t, maxWait, "all items arrive", func() bool {
-				return b.received("a", fmt.Sprintf("%0100d", i))
+				return b.received("a", fmt.Sprintf("%0200d", i))
 			})
 		}
 		if sent := a.Stats().BatchesSent; sent < 10 {
-			t.Errorf("%d items were sent in %d datagrams, want at least 10", len(items), sent)
+			t.Errorf("%d items were sent in %d batches, want at least 10", len(items), sent)
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestJoinRaisesBarrierOnlyIfNotificationsMayBeMissing(t *testing.T) {
 		"nothing published":    {},
 		"published afterwards": {after: func(_, c *testNode) { c.say("x") }},
 		"published before":     {before: func(_, c *testNode) { c.say("x") }, barrier: true},
-		"first batch dropped":  {after: func(_, c *testNode) { c.ring.skip() }, barrier: true},
+		"first batch dropped":  {after: func(_, c *testNode) { c.seq.Add(1) }, barrier: true},
 		"predecessor failed": {barrier: true, before: func(a, _ *testNode) {
 			a.receiver.enqueueMessage(proto.EncodeMessage(proto.Heartbeat{Sender: unknown}))
 		}},

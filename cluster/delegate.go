@@ -8,10 +8,8 @@ import (
 
 // Protocol versions supported by this release. memberlist rejects a node with no version in common.
 const (
-	delegateProtocolMin = 2
-	delegateProtocolMax = 3
-	// livenessProtocol is the first version that accepts liveness connections.
-	livenessProtocol = 3
+	delegateProtocolMin = 4
+	delegateProtocolMax = 4
 )
 
 // maxStateItems caps the notifications sent in a push/pull sync.
@@ -24,23 +22,21 @@ type delegate struct{ *Cluster }
 // NodeMeta implements memberlist.Delegate.
 func (d delegate) NodeMeta(int) []byte { return d.meta.Load().Encode() }
 
-// NotifyMsg implements memberlist.Delegate. See receiver for how the message is processed.
+// NotifyMsg implements memberlist.Delegate. Nodes send only their probes this way.
 func (d delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 
 // GetBroadcasts implements memberlist.Delegate. It returns nil, because the broadcaster sends notifications directly.
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState implements memberlist.Delegate. The state for a push/pull sync consists of this node's last batch number
-// and the notifications from Options.Recent.
+// LocalState implements memberlist.Delegate. The state for a push/pull sync consists of the notifications from
+// Options.Recent.
 func (d delegate) LocalState(bool) []byte {
-	// Read the number first, so that the items cover everything up to it.
-	own := proto.Point{Sender: d.self, Last: d.ring.number()}
 	var items []proto.Notification
 	if d.opts.Recent != nil {
 		items = d.opts.Recent()
 		items = items[:min(len(items), maxStateItems)]
 	}
-	return proto.EncodeMessage(proto.State{Point: own, Items: items})
+	return proto.EncodeMessage(proto.State{Sender: d.self, Items: items})
 }
 
 // MergeRemoteState implements memberlist.Delegate.
@@ -60,12 +56,12 @@ func (d delegate) NotifyJoin(node *memberlist.Node) {
 	if !ok {
 		return
 	}
-	d.members.put(p)
-	d.broadcaster.queueHeartbeat(p.sender, proto.ReplyDatagram)
 	if p.sender != d.self {
-		d.livenessConns.track(p)
+		d.conns.track(p) // first, so that every member has a connection
 		d.peerStreams.track(p)
 	}
+	d.members.put(p)
+	d.broadcaster.queueHeartbeat(p.sender)
 }
 
 // NotifyUpdate implements memberlist.EventDelegate.
@@ -82,7 +78,7 @@ func (d delegate) NotifyLeave(node *memberlist.Node) {
 	if !ok || sender == d.self {
 		return
 	}
-	d.livenessConns.leave(sender)
+	d.conns.leave(sender)
 	d.peerStreams.leave(sender)
 	d.members.remove(sender)
 	d.receiver.enqueue(arrival{gone: &sender})

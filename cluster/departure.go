@@ -43,7 +43,7 @@ func (r *receiver) silence(peer proto.Sender, at time.Time) {
 		return
 	}
 	r.members.silence()
-	if !r.health.ended(peer) { // not superseded by a later incarnation
+	if !r.health.ended(peer) && !r.senders.left(peer) {
 		r.log.Warn("member failed without leaving", zap.String("member", peer.Node))
 	}
 }

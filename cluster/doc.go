@@ -36,39 +36,39 @@
 // A node starts as a cluster of one, and keeps trying to join its seeds and any failed members. memberlist alone would
 // never heal a network partition that lasts longer than 30 seconds.
 //
-// SWIM takes up to 14 seconds to declare a member dead, so two faster detectors run beside it. Each node keeps an idle
-// TCP connection to each peer, the liveness connection, which the peer's kernel closes when the process exits. And a
-// peer that ignores heartbeats for four seconds counts as failed. A false positive costs only store reads.
+// SWIM takes up to 14 seconds to declare a member dead, so two faster detectors run beside it. The kernel closes a
+// peer's bus connection when its process exits. And a peer that ignores heartbeats for four seconds counts as failed. A
+// false positive costs only store reads.
 //
 // # The bus
 //
-// Publish queues notifications. One goroutine packs them into batches and sends each batch as a datagram to every live
-// peer, without waiting for a gossip round. The first notification after a pause goes out at once; under load,
+// Each node keeps a TCP connection to each peer, on which it sends notifications, heartbeats and RPCs as frames. It
+// needs only the gossip keys, so it works without the store. memberlist's datagrams are copied onto it, so nothing
+// depends on UDP; [Cluster.UDPBlocked] reports where that is blocked.
+//
+// Publish queues notifications. One goroutine packs them into batches and sends each batch to every live peer, without
+// waiting for a gossip round or a slow peer. The first notification after a pause goes out at once; under load,
 // notifications that are not urgent wait up to 20 ms to share a batch.
 //
 // A writer calls [Cluster.Flush] before it responds, so that its invalidation is ahead of the client's next request.
-// The writers of one group commit share a batch. These datagrams are wasted if no peer caches the records, as with
+// The writers of one group commit share a batch. These frames are wasted if no peer caches the records, as with
 // sticky load balancing, so Flush has a low rate limit until a peer calls [Cluster.Expedite], which sets a flag in its
 // heartbeats. On that peer, [Cluster.CatchUp] keeps a request from overtaking an invalidation that has arrived.
 //
-// Notifications are idempotent and commutative, so a receiver applies them on arrival. It only has to detect loss. For
-// that, each sender numbers its batches consecutively, and heartbeats carry the last number, which reveals a lost batch
-// even if no other follows:
+// TCP repairs lost packets. A batch is lost only if a connection breaks or a queue overflows, and is not sent again. To
+// detect that, each sender numbers its batches consecutively, and heartbeats carry the last number:
 //
 //	A                              B
 //	|-- Batch 7 ------------------>|  applied
-//	|-- Batch 8 --------x          |
-//	|-- Heartbeat, Last: 8 ------->|  8 is missing; wait 10 ms in case it is only late
-//	|<----------- RepairRequest 8 -|  repeated with backoff, then also over TCP
-//	|-- Batch 8 ------------------>|  applied
+//	|-- Batch 8 --------x          |  the connection breaks, and A dials again
+//	|-- Heartbeat, Last: 8 ------->|  8 is missing: raise the staleness barrier
 //
-// A sender keeps its last 4096 batches for repairs. If it has to drop notifications, because its queue is full or it
-// has no peer yet, it skips a number, so receivers see a gap that cannot be repaired.
+// A sender that drops notifications, because its queue is full or it has no peer yet, skips a number.
 //
 // # The staleness barrier
 //
 // A receiver that may have missed notifications for good raises the staleness barrier. This happens on first contact
-// with a sender, when a gap is not repaired within 500 ms, when the inbox overflows, and when a member fails. A new
+// with a sender, at a gap in its numbers, when the inbox overflows, and when a member fails. A new
 // node that has published nothing yet raises none on the established ones, so their caches stay warm.
 //
 // One barrier covers everything that is missing at that moment, from all senders. A notification is published only
@@ -81,7 +81,7 @@
 //
 //  1. At its local time t, A sends a heartbeat to B.
 //  2. B's next heartbeat echoes it, and carries B's last batch number n. B sent it after t.
-//  3. Once A has all of B's batches up to n, it has everything that B published before t.
+//  3. If A has all of B's batches up to n, it has everything that B published before t. If not, it raises the barrier.
 //
 // A is in sync while this t is less than [MaxLag] old for every peer. Otherwise its reads go to the store. A cached
 // read is therefore never staler than MaxLag, whatever the network does.
@@ -99,13 +99,13 @@
 //
 // A service declares each [Method] once, registers a handler with [Handle], and uses [Call] or [CallAll]:
 //
-//	var sizeMethod = cluster.Method[string, int]{Name: "files.size", Idempotent: true}
+//	var sizeMethod = cluster.Method[string, int]{Name: "files.size"}
 //
 //	cluster.Handle(mux, sizeMethod, func(ctx context.Context, name string) (int, error) { ... })
 //	size, err := cluster.Call(ctx, c, "n2", sizeMethod, "a.txt")
 //
-// A request is sent once over TCP. If the method is idempotent, a small request goes by UDP instead, and again over
-// TCP if there is no reply within 10 ms.
+// A request is sent once, and the call fails if the connection breaks. Requests and large replies wait until the
+// connection is idle, so they yield to notifications.
 //
 // A handler that has to wait, for example for a database, calls [Detach]. The caller then knows that the peer is
 // working on the request, and polls once a second in case the peer fails:
@@ -115,13 +115,13 @@
 //	|<------------ Reply, pending -|  within the method's AckTimeout
 //	|-- Request, same ID --------->|  not served again
 //	|<------------ Reply, pending -|
-//	|<-------------- Reply, final -|  over TCP
+//	|<-------------- Reply, final -|
 //
 // Together with [Owner], which assigns each key to a member, this lets a cluster load a missing value once.
 //
 // # Streams
 //
-// [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps one TCP
+// [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps a second
 // connection, a stream, to every peer, if both have [Options.Channels]. Streams share nothing with the bus, so they
 // cannot delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each
 // writes whatever has queued up as one frame, and then pauses for 10 ms unless more is waiting. A peer that falls

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"runtime"
 	"time"
 
@@ -11,36 +10,36 @@ import (
 const (
 	// maxBurst is the number of batches that Flush may send in a row, whatever the rate limit.
 	maxBurst = 16
-	// datagramEvery limits expedited batches to 4000 datagrams per second, about an eighth of a core. At that rate,
-	// the ring retains the batches of at least a second, which is twice repairWithin.
-	datagramEvery = 250 * time.Microsecond
+	// frameEvery limits expedited batches to 4000 frames per second, counted over all peers.
+	frameEvery = 250 * time.Microsecond
 	// expediteFor is how long a request to expedite batches lasts after the last call of Expedite.
 	expediteFor = time.Minute
-	// flushWithin is the timeout of Flush. Sending blocks if the socket buffer is full.
-	flushWithin = 100 * time.Millisecond
-	// maxGathered is the queue length at which gather stops, because a datagram is full by then.
+	// maxGathered is the queue length at which gather stops.
 	maxGathered = 32
 )
 
-// Flush waits until everything published so far has been handed to the network, for at most 100 ms. It does not wait
-// for the peers. Concurrent calls share a batch.
+// Flush waits until everything published so far has been handed to the network. It does not wait for the peers,
+// or for a connection that is congested or not open. Concurrent calls share a batch.
 //
-// Flush is rate limited, to 4000 datagrams per second while a peer requests it (see [Cluster.Expedite]), and to 50
+// Flush is rate limited, to 4000 frames per second while a peer requests it (see [Cluster.Expedite]), and to 50
 // batches per second otherwise. Over the limit it returns at once, and the batch follows within 20 ms.
 func (c *Cluster) Flush() {
 	if sent := c.broadcaster.flush(); sent != nil {
-		<-sent
+		select {
+		case <-sent:
+		case <-c.stopWorkers:
+		}
 	}
 }
 
 // Expedite raises a peer's rate limit for [Cluster.Flush] for a minute. Call it whenever one of the peer's
 // writes supersedes an entry in this node's cache. With sticky load balancing that does not happen, and the peer saves
-// the datagrams. Expedite never blocks.
+// the frames. Expedite never blocks.
 func (c *Cluster) Expedite(peer proto.Sender) {
 	now := c.now()
 	c.catchUpUntil.Store(now.Add(expediteFor).UnixNano())
 	if c.health.expedite(peer, now) {
-		c.broadcaster.queueHeartbeat(peer, proto.NoReply)
+		c.broadcaster.queueHeartbeat(peer)
 	}
 }
 
@@ -67,7 +66,7 @@ type flushLimit struct {
 // interval returns the time in which the bucket gains a token.
 func (l *flushLimit) interval(now time.Time, peers int) time.Duration {
 	if now.Before(l.expeditedUntil) {
-		return min(time.Duration(max(peers, 1))*datagramEvery, linger)
+		return min(time.Duration(max(peers, 1))*frameEvery, linger)
 	}
 	return linger
 }
@@ -90,12 +89,6 @@ func (l *flushLimit) spend(now time.Time, peers int) {
 	l.tokens = max(l.tokens-1, 0)
 }
 
-// pendingFlush is shared by the Flush calls that wait for the next round. The zero value means that there are none.
-type pendingFlush struct {
-	done   <-chan struct{} // closed by finish, or after flushWithin
-	finish func()
-}
-
 // flush requests a round. It returns a channel that is closed after it, or nil if the caller should not wait.
 func (s *broadcaster) flush() <-chan struct{} {
 	peers := len(s.members.live())
@@ -105,10 +98,9 @@ func (s *broadcaster) flush() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch now := s.now(); {
-	case s.flushing.done != nil:
+	case s.flushed != nil:
 	case s.limit.allows(now, peers):
-		ctx, finish := context.WithTimeout(context.Background(), flushWithin)
-		s.flushing = pendingFlush{ctx.Done(), finish}
+		s.flushed = make(chan struct{})
 		s.urgent = true
 		signal(s.wake)
 	case !s.overdue && len(s.queue) > 0:
@@ -117,7 +109,7 @@ func (s *broadcaster) flush() <-chan struct{} {
 			signal(s.wake)
 		}
 	}
-	return s.flushing.done
+	return s.flushed
 }
 
 // expedite handles a peer's request to raise the rate limit. Heartbeats repeat the request, so it lapses soon.
@@ -135,7 +127,7 @@ func (s *broadcaster) expedite(now time.Time) {
 func (s *broadcaster) gather() {
 	for before := 0; ; runtime.Gosched() {
 		s.mu.Lock()
-		queued, awaited := len(s.queue), s.flushing.done != nil || len(s.waiters) > 0
+		queued, awaited := len(s.queue), s.flushed != nil || len(s.waiters) > 0
 		s.mu.Unlock()
 		if !awaited || queued == before || queued >= maxGathered {
 			return

@@ -84,14 +84,14 @@ func TestFlushIsExpeditedOnlyWhileAPeerAsks(t *testing.T) {
 		if writes, batches := a.flushFor(duration, time.Millisecond); batches != writes {
 			t.Errorf("expedited: got %d batches for %d writes, want one each", batches, writes)
 		}
-		writes, batches := a.flushFor(duration/10, datagramEvery/5)
+		writes, batches := a.flushFor(duration/10, frameEvery/5)
 		if batches < writes/5 || batches > writes/5+maxBurst+1 {
 			t.Errorf("overloaded: got %d batches for %d writes, want a burst and then one for five", batches, writes)
 		}
-		time.Sleep(datagramEvery)
+		time.Sleep(frameEvery)
 		synctest.Wait()
 		if got, want := a.Stats().ItemsSent, 2*int(duration/time.Millisecond)+writes; int(got) != want {
-			t.Errorf("overloaded: %d items have left %v after the last, want %d", got, datagramEvery, want)
+			t.Errorf("overloaded: %d items have left %v after the last, want %d", got, frameEvery, want)
 		}
 
 		time.Sleep(time.Second + MaxLag)
@@ -99,10 +99,10 @@ func TestFlushIsExpeditedOnlyWhileAPeerAsks(t *testing.T) {
 	})
 }
 
-func TestFlushLimitBoundsDatagramsAtAnyClusterSize(t *testing.T) {
+func TestFlushLimitBoundsFramesAtAnyClusterSize(t *testing.T) {
 	for peers := 1; peers <= 100; peers++ {
 		limit, batches := flushLimit{expeditedUntil: start.Add(time.Hour)}, 0
-		for elapsed := time.Duration(0); elapsed < 2*repairWithin; elapsed += 100 * time.Microsecond {
+		for elapsed := time.Duration(0); elapsed < time.Second; elapsed += 100 * time.Microsecond {
 			if now := start.Add(elapsed); limit.allows(now, peers) {
 				limit.spend(now, peers)
 				batches++
@@ -110,9 +110,6 @@ func TestFlushLimitBoundsDatagramsAtAnyClusterSize(t *testing.T) {
 		}
 		if want := max(4000/peers, 50); batches < want || batches > want+maxBurst {
 			t.Errorf("%d peers: got %d batches in a second, want %d and a burst", peers, batches, want)
-		}
-		if batches > maxRecent {
-			t.Errorf("%d peers: the ring retains %d of a second's %d batches, want all", peers, maxRecent, batches)
 		}
 	}
 }
@@ -125,9 +122,8 @@ func TestFlushGivesUpOnABlockedSocket(t *testing.T) {
 			a.say("x")
 			a.Flush()
 		}
-		// One timeout for the round that is stuck, and one for the round that cannot begin.
-		if waited := time.Since(began); waited < flushWithin || waited > 2*flushWithin {
-			t.Errorf("ten calls waited %v, want one or two times %v", waited, flushWithin)
+		if waited := time.Since(began); waited != writeWithin {
+			t.Errorf("ten calls waited %v, want one wait of %v", waited, writeWithin)
 		}
 	})
 }
@@ -136,8 +132,6 @@ func TestConfirmCoversItemsThatHaveLeft(t *testing.T) {
 	withPair(t, func(t *testing.T, a, b *testNode) {
 		a.say("earlier")
 		a.Flush()
-		// The batch is still in flight. Datagrams sent at the same instant may be reordered, which costs a heartbeat.
-		time.Sleep(time.Microsecond)
 		began := time.Now()
 		if unconfirmed := a.Confirm(t.Context()); len(unconfirmed) != 0 || !b.received("a", "earlier") {
 			t.Errorf("Confirm() = %v, received by b: %v; want none, true", unconfirmed, b.received("a", "earlier"))
@@ -159,6 +153,7 @@ func TestConfirmCanceledBeforeItsBatchHasLeft(t *testing.T) {
 			t.Errorf("Confirm() = %v, want %s", got, UnknownNodes)
 		}
 		release()
+		time.Sleep(writeWithin)
 		synctest.Wait()
 		if a.health.hasWaiters() {
 			t.Error("the abandoned waiter is still registered")

@@ -26,13 +26,15 @@ const (
 	kindLabelled   = 244
 )
 
-// The types of the greetings that open a liveness connection and a stream. memberlist never sees them.
+// The message types of this package. memberlist never sees them.
 const (
-	kindLiveness = 200
-	kindStream   = 201
+	kindBus     = 200 // the greeting of a bus connection
+	kindStream  = 201 // the greeting of a stream
+	kindMessage = 202 // a frame with a proto.Message
+	kindPacket  = 203 // a frame with one of memberlist's packets
 )
 
-// maxStreamBytes is the maximum size of an incoming TCP message. It exceeds the largest reply.
+// maxStreamBytes is the maximum size of an incoming TCP message.
 const maxStreamBytes = 1 << 20
 
 // memberlist logs these errors, and rejections matches their text to count the rejected messages.
@@ -41,38 +43,31 @@ var (
 	errTooLong    = errors.New("the message is too long for one of a node")
 )
 
-// guard rejects compressed messages before they reach memberlist, which decompresses them even with compression
-// disabled and reads no other packets meanwhile. One packet can hold many compressed messages, each expanding to 40
-// MiB. A guard is not safe for concurrent use.
+// guard encrypts and decrypts messages in memberlist's format, with the keys that are current at that moment. It is
+// safe for concurrent use.
+//
+// It also rejects compressed messages before they reach memberlist, which decompresses them even with compression
+// disabled and reads no other packets meanwhile. One packet can hold many of them, each expanding to 40 MiB.
 type guard struct {
 	label []byte
 	ring  *memberlist.Keyring
 
+	mu      sync.Mutex             // guards ciphers
 	ciphers map[string]cipher.AEAD // by key
-	plain   []byte                 // plaintext buffer
 }
 
 func newGuard(label string, ring *memberlist.Keyring) *guard {
 	return &guard{label: []byte(label), ring: ring, ciphers: map[string]cipher.AEAD{}}
 }
 
-func (c *Cluster) newGuard() *guard { return newGuard(c.opts.Label, c.keyring) }
-
-// packet returns an error if p contains a compressed message. If p is a bus message, packet returns its plaintext,
-// which is valid until the next call. Packets that fail to decrypt are left for memberlist to reject.
-func (g *guard) packet(p []byte) (busMessage []byte, err error) {
+// packet returns an error if p contains a compressed message. Packets that fail to decrypt are left for memberlist to
+// reject.
+func (g *guard) packet(p []byte) error {
 	rest, label, err := memberlist.RemoveLabelHeaderFromPacket(p)
-	if err != nil || label != string(g.label) {
-		return nil, nil
+	if err == nil && label == string(g.label) && compressed(g.open(rest, g.label)) {
+		return errCompressed
 	}
-	plain := g.open(rest, g.label)
-	if compressed(plain) {
-		return nil, errCompressed
-	}
-	if message := withoutChecksum(plain); len(message) > 1 && message[0] == kindUser {
-		return message[1:], nil
-	}
-	return nil, nil
+	return nil
 }
 
 // withoutChecksum strips the checksum header, if any. Decryption has already verified the message's integrity.
@@ -89,12 +84,7 @@ func (g *guard) open(p, authenticated []byte) []byte {
 		return nil
 	}
 	for _, key := range g.ring.GetKeys() {
-		sealed, err := g.cipher(key)
-		if err != nil {
-			continue
-		}
-		if plain, err := sealed.Open(g.plain[:0], nil, p[1:], authenticated); err == nil {
-			g.plain = plain
+		if plain, err := g.cipher(key).Open(nil, nil, p[1:], authenticated); err == nil {
 			return plain
 		}
 	}
@@ -126,51 +116,41 @@ func compressed(message []byte) bool {
 	return false
 }
 
-// cipher returns the AEAD for key. It is cached, because creating one costs more than encrypting a datagram.
-func (g *guard) cipher(key []byte) (cipher.AEAD, error) {
+// cipher returns the AEAD for a key of the ring. It is cached, because creating one costs more than encrypting a batch.
+func (g *guard) cipher(key []byte) cipher.AEAD {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if known := g.ciphers[string(key)]; known != nil {
-		return known, nil
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
+		return known
 	}
 	if len(g.ciphers) >= 2*maxKeys { // rotations have left removed keys behind
 		clear(g.ciphers)
 	}
-	g.ciphers[string(key)], err = cipher.NewGCMWithRandomNonce(block)
-	return g.ciphers[string(key)], err
+	block, _ := aes.NewCipher(key)                 // the ring has validated the key
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // cannot fail for AES
+	g.ciphers[string(key)] = aead
+	return aead
 }
 
 // sealOverhead is the encryption overhead per message: memberlist's version byte, the nonce and the tag.
 const sealOverhead = 1 + 12 + 16
 
-// appendSealed encrypts message and appends the result to dst. It is the inverse of open.
-func (g *guard) appendSealed(dst, message, authenticated []byte) ([]byte, error) {
-	sealed, err := g.cipher(g.ring.GetPrimaryKey())
-	if err != nil {
-		return nil, err
-	}
+// appendSealed encrypts a message of the given type and appends the result to dst. It is the inverse of open.
+func (g *guard) appendSealed(dst []byte, kind byte, body, authenticated []byte) []byte {
 	const version = 1
-	return sealed.Seal(append(dst, version), nil, message, authenticated), nil
+	message := append([]byte{kind}, body...)
+	return g.cipher(g.ring.GetPrimaryKey()).Seal(append(dst, version), nil, message, authenticated)
 }
 
-// seal encrypts a message for a TCP connection.
-func (g *guard) seal(message []byte) ([]byte, error) {
-	header := binary.BigEndian.AppendUint32([]byte{kindEncrypted}, uint32(sealOverhead+len(message)))
-	return g.appendSealed(append(g.labelHeader(), header...), message, slices.Concat(header, g.label))
+// seal returns a frame: a message that is encrypted for a TCP connection.
+func (g *guard) seal(kind byte, body []byte) []byte {
+	header := binary.BigEndian.AppendUint32([]byte{kindEncrypted}, uint32(sealOverhead+1+len(body)))
+	return g.appendSealed(header, kind, body, slices.Concat(header, g.label))
 }
 
-// packetSealer returns a function that encrypts a bus message into a datagram. The function is safe for concurrent use.
-func packetSealer(label string, ring *memberlist.Keyring) func(message []byte) ([]byte, error) {
-	var mu sync.Mutex // guards g
-	g := newGuard(label, ring)
-	return func(message []byte) ([]byte, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		g.plain = append(append(g.plain[:0], kindUser), message...)
-		return g.appendSealed(g.labelHeader(), g.plain, g.label)
-	}
+// sealPacket encrypts a bus message into a datagram.
+func (g *guard) sealPacket(message []byte) []byte {
+	return g.appendSealed(g.labelHeader(), kindUser, message, g.label)
 }
 
 // labelHeader returns the header that prefixes every datagram and TCP stream.
@@ -178,13 +158,15 @@ func (g *guard) labelHeader() []byte {
 	return append([]byte{kindLabelled, byte(len(g.label))}, g.label...)
 }
 
+// An acceptFunc takes over a connection after its greeting, or returns false.
+type acceptFunc func(net.Conn, greeting) bool
+
 // guardedConn is a TCP connection carrying one message, which it buffers in full before memberlist sees any of it.
 type guardedConn struct {
 	net.Conn
 	guard  *guard
-	proven func()                        // called once a message has been authenticated
-	hold   func(net.Conn, greeting) bool // takes over after a greeting; nil if outbound
-	held   atomic.Bool                   // hold has taken over the connection
+	accept acceptFunc  // nil if outbound
+	held   atomic.Bool // accept has taken over the connection
 	read   bool
 	rest   bytes.Reader
 	err    error
@@ -194,14 +176,14 @@ func (c *guardedConn) Read(p []byte) (int, error) {
 	if !c.read {
 		c.read = true
 		message, plain, err := c.guard.stream(c.Conn)
-		if plain != nil {
-			c.proven()
+		if accepted, ok := c.Conn.(*inbound); ok && plain != nil {
+			accepted.Proven()
 		}
-		if hello, ok := decodeGreeting(plain); ok && c.hold != nil {
+		if hello, ok := decodeGreeting(plain); ok && c.accept != nil {
 			// Show memberlist an EOF after the label, so that it closes the connection without logging.
 			message = c.guard.labelHeader()
 			err = io.EOF
-			c.held.Store(c.hold(c.Conn, hello))
+			c.held.Store(c.accept(c.Conn, hello))
 		}
 		c.rest.Reset(message)
 		c.err = err
@@ -223,9 +205,8 @@ func (c *guardedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// stream reads one message, including any cluster label, from a connection. plain is the plaintext, valid until the
-// next call, or nil if none of this node's keys decrypts the message. On a read error, stream returns the bytes read so
-// far.
+// stream reads one message, including any cluster label, from a connection. plain is the plaintext, or nil if none of
+// this node's keys decrypts the message. On a read error, stream returns the bytes read so far.
 func (g *guard) stream(from io.Reader) (_, plain []byte, err error) {
 	var message bytes.Buffer
 	var last []byte

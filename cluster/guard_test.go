@@ -60,7 +60,7 @@ func TestGuardRejectsCompressedMessages(t *testing.T) {
 	label := append([]byte{kindLabelled, byte(len(defaultLabel))}, defaultLabel...)
 	user := func(id string) []byte {
 		message, _ := proto.PackBatch(proto.Sender{Node: "b", Incarnation: 2}, 1,
-			[][]byte{proto.EncodeNotification(invalidate(id))}, false, proto.MaxMessageBytes)
+			[][]byte{proto.EncodeNotification(invalidate(id))}, false, maxBatchBytes)
 		return append([]byte{8}, message...)
 	}
 	udp, err := net.Dial("udp", n.address())
@@ -152,10 +152,10 @@ func BenchmarkGuard(b *testing.B) {
 	}
 	g := newGuard(defaultLabel, ring)
 	label := append([]byte{kindLabelled, byte(len(defaultLabel))}, defaultLabel...)
-	packet := append(label, sealed(b, key, make([]byte, proto.MaxMessageBytes), []byte(defaultLabel))...)
+	packet := append(label, sealed(b, key, make([]byte, probePadding), []byte(defaultLabel))...)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := g.packet(packet); err != nil {
+		if err := g.packet(packet); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -164,9 +164,7 @@ func BenchmarkGuard(b *testing.B) {
 func TestGuardBoundsCachedCiphers(t *testing.T) {
 	g := newGuard(defaultLabel, nil)
 	for i := range byte(100) {
-		if _, err := g.cipher(bytes.Repeat([]byte{i}, 32)); err != nil {
-			t.Fatal(err)
-		}
+		g.cipher(bytes.Repeat([]byte{i}, 32))
 	}
 	if got, want := len(g.ciphers), 2*maxKeys; got > want {
 		t.Errorf("cached ciphers after 100 keys = %d, want at most %d", got, want)

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -283,57 +283,51 @@ func (s *testNetwork) create(t *testing.T, name string, change func(*Options)) *
 	return n
 }
 
-// faultyTransport drops or blocks the packets that a node sends.
+// faultyTransport stalls or breaks the connections that a node dials.
 type faultyTransport struct {
 	memberlist.Transport
-	dropped atomic.Int64
-
-	mu       sync.Mutex // guards the fields below
-	lose     func(packet []byte) bool
-	released chan struct{} // if not nil, WriteTo waits until it is closed
+	held atomic.Bool
+	lose atomic.Pointer[string]
 }
 
-// newFaultyTransport returns a transport on the real network.
-func newFaultyTransport(t testing.TB) *faultyTransport {
-	t.Helper()
-	transport, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-		BindAddrs: []string{"127.0.0.1"},
-		Logger:    log.New(&bytes.Buffer{}, "", 0),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &faultyTransport{Transport: transport}
-}
+// drop breaks a bus connection instead of writing a frame that contains content.
+func (f *faultyTransport) drop(content string) { f.lose.Store(&content) }
 
-// drop drops all packets that contain content.
-func (f *faultyTransport) drop(content string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.lose = func(packet []byte) bool { return bytes.Contains(netsim.Decrypt(testKey, packet), []byte(content)) }
-}
-
-// hold blocks all packets until release is called.
+// hold makes all connections act as if their buffers were full, until release is called.
 func (f *faultyTransport) hold() (release func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	released := make(chan struct{})
-	f.released = released
-	return func() { close(released) }
+	f.held.Store(true)
+	return func() { f.held.Store(false) }
 }
 
-func (f *faultyTransport) WriteTo(p []byte, to string) (time.Time, error) {
-	f.mu.Lock()
-	lost, released := f.lose != nil && f.lose(p), f.released
-	if lost {
-		f.dropped.Add(1)
+func (f *faultyTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	conn, err := f.Transport.DialTimeout(to, timeout)
+	if err != nil {
+		return nil, err
 	}
-	f.mu.Unlock()
-	if released != nil {
-		<-released
+	return &faultyConn{conn, f}, nil
+}
+
+type faultyConn struct {
+	net.Conn
+	faults *faultyTransport
+}
+
+func (c *faultyConn) Write(p []byte) (int, error) {
+	for ; c.faults.held.Load(); time.Sleep(time.Millisecond) {
+		if _, err := c.Conn.Write(nil); err != nil { // closed, or past its deadline
+			return 0, err
+		}
 	}
-	if lost {
-		return time.Now(), nil
+	if content := c.faults.lose.Load(); content != nil {
+		_, plain, _ := newGuard(defaultLabel, testKeyring()).stream(bytes.NewReader(p))
+		if bytes.Contains(plain, []byte(*content)) {
+			return len(p), c.Close()
+		}
 	}
-	return f.Transport.WriteTo(p, to)
+	return c.Conn.Write(p)
+}
+
+func testKeyring() *memberlist.Keyring {
+	ring, _ := newKeyring([][]byte{testKey}) // the key is valid
+	return ring
 }

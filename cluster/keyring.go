@@ -40,17 +40,17 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	c.rekey.Lock()
 	defer c.rekey.Unlock()
 	for _, key := range keys {
-		if err := c.keyring.AddKey(key); err != nil {
+		if err := c.guard.ring.AddKey(key); err != nil {
 			return err
 		}
 	}
-	if err := c.keyring.UseKey(keys[0]); err != nil {
+	if err := c.guard.ring.UseKey(keys[0]); err != nil {
 		return err
 	}
 	unwanted := func(key []byte) bool {
 		return !slices.ContainsFunc(keys, func(wanted []byte) bool { return bytes.Equal(wanted, key) })
 	}
-	present := c.keyring.GetKeys()
+	present := c.guard.ring.GetKeys()
 	first := slices.IndexFunc(present, unwanted)
 	if first < 0 {
 		return nil
@@ -58,15 +58,15 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	defer c.peerStreams.restart() // a stream must not outlive the key that opened it
 	// memberlist removes a key by shifting the rest of its slice, which races with concurrent decryption unless the key
 	// is last. Pop keys off the end back to the first unwanted one, then re-add the wanted ones. A message that needs
-	// one of them in between is dropped, like any lost datagram.
+	// one of them in between is lost.
 	behind := slices.Clone(present[first:])
 	for _, key := range slices.Backward(behind) {
-		if err := c.keyring.RemoveKey(key); err != nil {
+		if err := c.guard.ring.RemoveKey(key); err != nil {
 			return err
 		}
 	}
 	for _, key := range slices.DeleteFunc(behind, unwanted) {
-		if err := c.keyring.AddKey(key); err != nil {
+		if err := c.guard.ring.AddKey(key); err != nil {
 			return err
 		}
 	}

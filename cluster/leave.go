@@ -8,18 +8,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"klatch/internal/clock"
 )
 
 const (
 	// leaveTimeout bounds the duration of Leave.
 	leaveTimeout = 3 * time.Second
-	// leaveRepeats is how many times proto.Leave is sent, in case a datagram is lost.
-	leaveRepeats = 2
-	// leavePause is the delay after each proto.Leave. It lets members request missed batches, and lets proto.Leave
-	// arrive before memberlist's own leave notice; otherwise they would treat this node as failed.
-	leavePause = 30 * time.Millisecond
 	// noticeTries is how many times memberlist's leave notice is sent to an unresponsive member.
 	noticeTries = 2
 )
@@ -43,14 +36,16 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return errors.Join(err, c.stop())
 }
 
+// announceLeave sends proto.Leave and then memberlist's own notice. A member that got the notice first would treat this
+// node as failed, so it waits for the acknowledgements in between.
 func (c *Cluster) announceLeave(ctx context.Context) error {
-	for range leaveRepeats {
-		if err := c.broadcaster.sendLeave(ctx); err != nil || len(c.members.live()) == 0 {
-			return err
-		}
-		if err := clock.Sleep(ctx, leavePause); err != nil {
-			return err
-		}
+	w := newWaiter()
+	c.broadcaster.queueLeave(w)
+	select {
+	case <-w.done:
+	case <-time.After(confirmWithin):
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	return c.endMembership(ctx)
 }
@@ -64,6 +59,9 @@ func (c *Cluster) endMembership(ctx context.Context) error {
 		var silent atomic.Bool
 		var pings sync.WaitGroup
 		for _, peer := range c.members.live() {
+			if c.senders.left(peer.sender) || c.health.isSilent(peer.sender) {
+				continue
+			}
 			pings.Go(func() {
 				if _, err := c.memberlist.Ping(peer.node.Name, net.UDPAddrFromAddrPort(peer.address())); err != nil {
 					silent.Store(true)
@@ -100,12 +98,12 @@ func (c *Cluster) endJoins() {
 }
 
 func (c *Cluster) stop() error {
-	c.livenessConns.close()
-	c.peerStreams.close()
 	close(c.stopWorkers)
 	c.working.Wait()
 	c.calls.close()
-	c.streams.tasks.Close()
+	c.conns.cancel()
+	c.peerStreams.close()
+	c.conns.tasks.Close() // includes the inbound streams
 	err := c.memberlist.Shutdown()
 	c.memberLog.closed.Store(true)
 	return err

@@ -14,33 +14,27 @@ import (
 const MaxLag = 3 * time.Second
 
 const (
-	// Once a link's knownUntil is older than pollAfter, the peer is polled for a heartbeat every pollEvery. Past
-	// streamAfter, datagrams are presumably being lost, and polling switches to TCP.
-	pollAfter   = 2 * time.Second
-	pollEvery   = 100 * time.Millisecond
-	streamAfter = 2500 * time.Millisecond
+	// Once a link's knownUntil is older than pollAfter, the peer is polled for a heartbeat every pollEvery.
+	pollAfter = 2 * time.Second
+	pollEvery = 100 * time.Millisecond
 	// A peer whose reply is overdue by suspectAfter is suspected dead, and Confirm does not wait for it.
 	suspectAfter = 500 * time.Millisecond
 	// A peer that has made no progress for silentAfter is considered failed, provided it has been polled for at least a
 	// second. That keeps a node that was itself paused from declaring all its peers dead.
 	silentAfter = 4 * time.Second
-	// introduceBy is how long a new peer is polled over UDP before falling back to TCP.
-	introduceBy = 400 * time.Millisecond
 
 	// sentHeartbeats is the number of send times kept per peer, for matching echoes.
 	sentHeartbeats = 32
 	// maxOvertaken bounds heartbeat reordering. A heartbeat that arrives this long after the newest one supersedes it,
 	// even if its Sent is lower.
 	maxOvertaken = time.Second
-	// maxIncomplete limits the entries in link.incomplete.
-	maxIncomplete = 16
 )
 
 // link is the heartbeat state between this node and one peer.
 //
 // Staleness is measured without comparing clocks. This node sends a heartbeat at time t. The peer's reply echoes it, so
-// the reply was sent after t, and carries the peer's last batch number. Once all batches up to that number have
-// arrived, this node has everything the peer published before t, and knownUntil advances to t.
+// the reply was sent after t, behind everything that the peer published before t. The receiver has applied all of
+// that or raised the staleness barrier, so knownUntil advances to t.
 type link struct {
 	since        time.Time // when the peer was first seen as a member
 	knownUntil   time.Time // see above; zero if nothing is known yet
@@ -57,11 +51,11 @@ type link struct {
 	nSent      int                           // total heartbeats sent
 	lastSent   uint64                        // highest Sent received from the peer
 	receivedAt time.Time
-	incomplete []incompleteHeartbeat
 
 	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
 	storeDownAt time.Time
 
+	lostProbes    int       // in a row; see Cluster.UDPBlocked
 	expediteUntil time.Time // see Cluster.Expedite
 
 	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
@@ -72,12 +66,6 @@ type link struct {
 type sentHeartbeat struct {
 	sent uint64 // the heartbeat's Sent field
 	at   time.Time
-}
-
-// incompleteHeartbeat is a received heartbeat that cannot advance knownUntil until all preceding batches arrive.
-type incompleteHeartbeat struct {
-	last       uint64
-	knownUntil time.Time
 }
 
 // send records an outgoing heartbeat and returns its Sent value, which is strictly increasing even if the clock is not.
@@ -137,9 +125,7 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	if !sent.Before(l.pendingSince) {
 		l.pendingSince = time.Time{}
 	}
-	if len(l.incomplete) < maxIncomplete {
-		l.incomplete = append(l.incomplete, incompleteHeartbeat{m.Last, sent})
-	}
+	l.knownUntil = later(l.knownUntil, sent)
 	rtt := at.Sub(sent) - m.Held
 	if rtt < 0 || m.Held > MaxLag {
 		return false
@@ -151,31 +137,10 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	return true
 }
 
-// progress advances knownUntil, given that all of the peer's batches up to contiguous have arrived.
-func (l *link) progress(contiguous uint64) {
-	l.incomplete = slices.DeleteFunc(l.incomplete, func(c incompleteHeartbeat) bool {
-		if c.last > contiguous {
-			return false
-		}
-		l.knownUntil = later(l.knownUntil, c.knownUntil)
-		return true
-	})
-}
-
-// wants returns the transport over which to poll the peer now, or NoReply if no poll is due.
-func (l *link) wants(now time.Time) proto.ReplyPath {
-	lag, sincePoll := clock.Elapsed(l.knownUntil, now), now.Sub(l.requested)
-	old, stream := lag > pollAfter, lag > streamAfter
-	if l.knownUntil.IsZero() {
-		old = true
-		stream = clock.Elapsed(l.since, now) > introduceBy
+// wants reports whether a poll is due.
+func (l *link) wants(now time.Time) bool {
+	if sincePoll := now.Sub(l.requested); 0 <= sincePoll && sincePoll < pollEvery {
+		return false
 	}
-	switch {
-	case !old || 0 <= sincePoll && sincePoll < pollEvery:
-		return proto.NoReply
-	case stream:
-		return proto.ReplyStream
-	default:
-		return proto.ReplyDatagram
-	}
+	return l.knownUntil.IsZero() || !l.silent.IsZero() || clock.Elapsed(l.knownUntil, now) > pollAfter
 }

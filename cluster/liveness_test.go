@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
-	"klatch/proto"
 )
 
 // withoutProbes disables memberlist's failure detector.
@@ -15,21 +14,18 @@ func withoutProbes(o *Options) { o.probeInterval = time.Hour }
 
 func TestLivenessDetectsProcessExit(t *testing.T) {
 	t.Parallel()
-	// Freeze a's clock, so that no heartbeat is ever overdue and only the liveness connection can detect the exit.
+	// Freeze a's clock, so that no heartbeat is ever overdue and only the bus connection can detect the exit.
 	now := time.Now()
 	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
 	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
-	testkit.WaitFor(t, maxWait, "both have a liveness connection", func() bool {
-		return a.livenessConnsHeld() == 1 && b.livenessConnsHeld() == 1
-	})
 
 	b.Close()
 	testkit.WaitFor(t, maxWait, "b has failed", func() bool { _, alive := a.sees("b"); return !alive })
 	if unconfirmed := a.Confirm(t.Context(), invalidate("1")); len(unconfirmed) != 1 {
 		t.Errorf("Confirm() = %v, want b", unconfirmed)
 	}
-	if _, err := Call(t.Context(), a, "b", echoOverTCP, "hello"); !errors.Is(err, ErrUnreachable) {
+	if _, err := Call(t.Context(), a, "b", echoMethod, "hello"); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Call(b) = %v, want %v", err, ErrUnreachable)
 	}
 }
@@ -49,9 +45,6 @@ func TestLivenessDetectsAddressReuse(t *testing.T) {
 	})
 }
 
-// livenessConnsHeld returns the number of inbound liveness connections.
-func (n *testNode) livenessConnsHeld() int { return int(n.transport.livenessConns.Load()) }
-
 func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
@@ -63,41 +56,27 @@ func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 		t.Errorf("a.Unreached() = %v, want none", got)
 	}
 	c := startNode(t, "c", seeds(a))
-	testkit.WaitFor(t, maxWait, "a and c reach each other", func() bool {
-		return a.livenessSays("c") && c.livenessSays("a")
-	})
+	introduced(t, a, c)
 	if got := c.Unreached(); len(got) > 0 {
 		t.Errorf("c.Unreached() = %v, want none", got)
 	}
 }
 
-// livenessSays reports whether peer has confirmed that it can reach this node.
-func (n *testNode) livenessSays(peer string) bool {
-	n.livenessConns.mu.Lock()
-	defer n.livenessConns.mu.Unlock()
-	for sender, reached := range n.livenessConns.reached {
-		if sender.Node == peer && reached {
-			return true
-		}
-	}
-	return false
-}
-
 func TestSilentPeerRecoversOnReply(t *testing.T) {
 	p := newPair()
-	late := p.send(true, 0)
+	late := p.send(true)
 	p.now = p.now.Add(10 * time.Millisecond)
 	if !p.self.silence(alice, p.now) || p.self.silence(alice, p.now) {
 		t.Fatal("want alice to fall silent once")
 	}
-	p.receive(late, 0)
-	p.receive(p.send(false, 0), 0)
+	p.receive(late)
+	p.receive(p.send(false))
 	if !p.self.isSilent(alice) {
 		t.Error("isSilent() after a reply to an old heartbeat = false, want true")
 	}
 	p.now = p.now.Add(10 * time.Millisecond)
-	p.receive(p.send(true, 0), 0)
-	if first := p.self.onHeartbeat(p.send(false, 0), p.now); !first || p.self.isSilent(alice) {
+	p.receive(p.send(true))
+	if first := p.self.onHeartbeat(p.send(false), p.now); !first || p.self.isSilent(alice) {
 		t.Error("alice is still marked as failed after a fresh reply")
 	}
 }
@@ -105,13 +84,13 @@ func TestSilentPeerRecoversOnReply(t *testing.T) {
 // After a pause, all peers appear silent. The node must poll them before declaring them dead.
 func TestPausedNodePollsBeforeFailingPeers(t *testing.T) {
 	p := newPair()
-	p.receive(p.send(true, 0), 0)
-	p.receive(p.send(false, 0), 0)
+	p.receive(p.send(true))
+	p.receive(p.send(false))
 	p.now = p.now.Add(time.Minute)
 	if _, silent := p.self.wants(alice, p.now); silent {
 		t.Error("silent before any poll = true, want false")
 	}
-	ask := p.self.draft(p.peerOf, proto.ReplyDatagram)
+	ask := p.self.draft(p.peerOf, true)
 	p.self.complete(&ask, p.now)
 	if _, silent := p.self.wants(alice, p.now.Add(time.Second)); !silent {
 		t.Error("silent a second after the poll = false, want true")

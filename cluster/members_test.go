@@ -113,7 +113,7 @@ func TestMembersDropCrashedPredecessorOnLeave(t *testing.T) {
 			r.members.put(&peer{sender: id, node: &memberlist.Node{}})
 		}
 		r.silence(c.crashes, start)
-		r.receiveLeave(proto.Leave{Sender: c.leaves}, start)
+		r.receiveLeave(proto.Leave{Sender: c.leaves, Last: 1}, start)
 		for _, id := range []proto.Sender{c.leaves, c.crashes} {
 			r.members.remove(id)
 			r.depart(id, start)

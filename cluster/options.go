@@ -95,8 +95,7 @@ const (
 	defaultLabel = "klatch"
 	defaultPort  = 7946
 
-	// maxLabelBytes caps the label so that a full batch, with label, checksum and encryption overhead, fits in one
-	// Ethernet frame.
+	// maxLabelBytes caps the label so that a probe, with label and encryption overhead, fits in one Ethernet frame.
 	maxLabelBytes = 64
 )
 

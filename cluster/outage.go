@@ -34,7 +34,7 @@ type outage struct {
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {
 		for _, peer := range c.members.live() {
-			c.broadcaster.queueHeartbeat(peer.sender, proto.ReplyDatagram)
+			c.broadcaster.queueHeartbeat(peer.sender)
 		}
 	}
 }

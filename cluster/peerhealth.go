@@ -25,9 +25,6 @@ type peerHealth struct {
 
 	mu    sync.Mutex             // guards the fields below
 	known map[proto.Sender]*link // live peers, plus removed ones that depart has not handled yet
-	// incomplete holds the links that are waiting for missing batches. It is usually empty, which keeps per-packet work
-	// independent of the cluster size.
-	incomplete map[proto.Sender]*link
 	// unreachable holds nodes that are out of contact but may still write to the store: failed members, and registered
 	// nodes that are not members.
 	unreachable map[proto.Sender]unreachable
@@ -58,8 +55,7 @@ func (t *syncState) holds(now time.Time) bool {
 func newPeerHealth(self proto.Sender, now time.Time) *peerHealth {
 	return &peerHealth{
 		self: self, accounted: now, checked: make(chan struct{}),
-		known: map[proto.Sender]*link{}, incomplete: map[proto.Sender]*link{},
-		unreachable: map[proto.Sender]unreachable{},
+		known: map[proto.Sender]*link{}, unreachable: map[proto.Sender]unreachable{},
 	}
 }
 
@@ -133,7 +129,6 @@ func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed
 		return false, false
 	}
 	delete(h.known, peer)
-	delete(h.incomplete, peer)
 	failed = !left && link.replaced.IsZero()
 	if failed {
 		h.unreachable[peer] = unreachable{now, link.knownUntil}
@@ -220,13 +215,11 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 		link.silent = time.Time{}
 		first = true
 	}
+	before := link.knownUntil
 	measured := link.onHeartbeat(m, at)
 	confirms := h.noteStore(link, m, at)
-	if first || confirms {
+	if first || confirms || link.knownUntil.After(before) && h.dependsOn(before) {
 		h.refresh()
-	}
-	if len(link.incomplete) > 0 {
-		h.incomplete[m.Sender] = link
 	}
 	if measured {
 		h.propagation.Observe(link.rtt / 2)
@@ -262,25 +255,6 @@ func (h *peerHealth) replaceOthers(peer proto.Sender, at time.Time) {
 			link.replaced = at
 			h.stopWaitingFor(other)
 		}
-	}
-}
-
-// progress advances the links after batches have arrived or the staleness barrier was raised. contiguous returns a
-// peer's highest gap-free batch number; batches covered by a barrier count as received.
-func (h *peerHealth) progress(contiguous func(proto.Sender) uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	stale := false
-	for sender, link := range h.incomplete {
-		before := link.knownUntil
-		link.progress(contiguous(sender))
-		if len(link.incomplete) == 0 {
-			delete(h.incomplete, sender)
-		}
-		stale = stale || !link.knownUntil.Equal(before) && h.dependsOn(before)
-	}
-	if stale {
-		h.refresh()
 	}
 }
 
@@ -332,18 +306,14 @@ type outgoing struct {
 	to         *peer
 	heartbeat  proto.Heartbeat
 	receivedAt time.Time // when the echoed heartbeat arrived
-	stream     bool
 }
 
 // draft starts a heartbeat that echoes the peer's latest one. Call it before draining the queue, so that the
 // heartbeat's batch number covers everything published before the echo was read.
-func (h *peerHealth) draft(to *peer, path proto.ReplyPath) outgoing {
+func (h *peerHealth) draft(to *peer, poll bool) outgoing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := outgoing{
-		to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Reply: path},
-		stream: path == proto.ReplyStream,
-	}
+	out := outgoing{to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Poll: poll}}
 	if link := h.known[to.sender]; link != nil {
 		out.heartbeat.Echo, out.receivedAt = link.lastSent, link.receivedAt
 	}
@@ -364,7 +334,7 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	if out.heartbeat.Echo != 0 {
 		out.heartbeat.Held = now.Sub(out.receivedAt)
 	}
-	if out.heartbeat.Reply != proto.NoReply {
+	if out.heartbeat.Poll {
 		link.requested = now
 		if link.pendingSince.IsZero() {
 			link.pendingSince = now
@@ -373,15 +343,14 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 	return true
 }
 
-// wants returns the transport over which to poll peer now, or NoReply if no poll is due. silent reports whether the
-// peer should now be marked as failed.
-func (h *peerHealth) wants(peer proto.Sender, now time.Time) (path proto.ReplyPath, silent bool) {
+// wants reports whether to poll peer now, and whether to mark it as failed.
+func (h *peerHealth) wants(peer proto.Sender, now time.Time) (poll, silent bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if link := h.known[peer]; link != nil && link.replaced.IsZero() {
 		return link.wants(now), link.fallsSilent(now)
 	}
-	return proto.NoReply, false
+	return false, false
 }
 
 // silence marks a peer as unresponsive. It returns false if the peer is already marked or is not a member.

@@ -37,27 +37,25 @@ func live(senders ...proto.Sender) map[proto.Sender]*peer {
 
 func (p *pair) peerNow() time.Time { return p.now.Add(p.ahead) }
 
-// send returns a heartbeat from this node if own is true, or else from the peer. last is the sender's last batch
-// number.
-func (p *pair) send(own bool, last uint64) proto.Heartbeat {
+// send returns a heartbeat from this node if own is true, or else from the peer.
+func (p *pair) send(own bool) proto.Heartbeat {
 	from, to, now, sender := p.self, p.peerOf, p.now, self
 	if !own {
 		from, to, now, sender = p.peer, p.selfOf, p.peerNow(), alice
 	}
-	out := from.draft(to, proto.NoReply)
+	out := from.draft(to, false)
 	from.complete(&out, now)
-	out.heartbeat.Sender, out.heartbeat.Last = sender, last
+	out.heartbeat.Sender = sender
 	return out.heartbeat
 }
 
-// receive delivers a heartbeat to the other node, which has all of the sender's batches up to contiguous.
-func (p *pair) receive(m proto.Heartbeat, contiguous uint64) {
+// receive delivers a heartbeat to the other node.
+func (p *pair) receive(m proto.Heartbeat) {
 	to, now := p.self, p.now
 	if m.Sender == self {
 		to, now = p.peer, p.peerNow()
 	}
 	to.onHeartbeat(m, now)
-	to.progress(func(proto.Sender) uint64 { return contiguous })
 }
 
 func TestInSyncExpiresAfterEchoedHeartbeat(t *testing.T) {
@@ -65,13 +63,13 @@ func TestInSyncExpiresAfterEchoedHeartbeat(t *testing.T) {
 	if p.self.inSync(p.now) {
 		t.Fatal("inSync() before any reply = true, want false")
 	}
-	own := p.send(true, 0)
+	own := p.send(true)
 	p.now = p.now.Add(40 * time.Millisecond)
-	p.receive(own, 0)
+	p.receive(own)
 	p.now = p.now.Add(700 * time.Millisecond)
-	onHeartbeat := p.send(false, 0)
+	onHeartbeat := p.send(false)
 	p.now = p.now.Add(40 * time.Millisecond)
-	p.receive(onHeartbeat, 0)
+	p.receive(onHeartbeat)
 
 	if !p.self.inSync(start.Add(MaxLag - 1)) {
 		t.Error("inSync() after a reply = false, want true")
@@ -83,22 +81,9 @@ func TestInSyncExpiresAfterEchoedHeartbeat(t *testing.T) {
 
 func TestInSyncRequiresEcho(t *testing.T) {
 	p := newPair()
-	p.receive(p.send(false, 0), 0)
+	p.receive(p.send(false))
 	if p.self.inSync(p.now) {
 		t.Error("inSync() after a heartbeat without an echo = true, want false")
-	}
-}
-
-func TestInSyncRequiresAllBatches(t *testing.T) {
-	p := newPair()
-	p.receive(p.send(true, 0), 0)
-	p.receive(p.send(false, 7), 6)
-	if p.self.inSync(p.now) {
-		t.Error("inSync() with batch 7 missing = true, want false")
-	}
-	p.self.progress(func(proto.Sender) uint64 { return 7 })
-	if !p.self.inSync(p.now) {
-		t.Error("inSync() after batch 7 arrived = false, want true")
 	}
 }
 
@@ -106,8 +91,8 @@ func TestInSyncExpiresAfterSuspend(t *testing.T) {
 	p := newPair()
 	p.now = time.Now()
 	p.self.present(records{at: p.now}, nil)
-	p.receive(p.send(true, 0), 0)
-	p.receive(p.send(false, 0), 0)
+	p.receive(p.send(true))
+	p.receive(p.send(false))
 	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as during system suspend
 	if p.self.inSync(slept) {
 		t.Error("inSync() after a suspend = true, want false")
@@ -121,13 +106,13 @@ func TestHeartbeatsMeasureRTTAndClockOffset(t *testing.T) {
 	p := newPair()
 	p.self.track(live(alice, bob), p.now)
 	p.ahead = 5 * time.Second
-	own := p.send(true, 0)
+	own := p.send(true)
 	p.now = p.now.Add(30 * time.Millisecond)
-	p.receive(own, 0)
+	p.receive(own)
 	p.now = p.now.Add(time.Second)
-	onHeartbeat := p.send(false, 0)
+	onHeartbeat := p.send(false)
 	p.now = p.now.Add(30 * time.Millisecond)
-	p.receive(onHeartbeat, 0)
+	p.receive(onHeartbeat)
 
 	link := p.self.known[alice]
 	if link.rtt != 60*time.Millisecond || link.offset != p.ahead {
@@ -170,25 +155,24 @@ func TestPeerHealthPollsQuietPeer(t *testing.T) {
 	p := newPair()
 	steps := []struct {
 		after time.Duration
-		want  proto.ReplyPath
+		want  bool
 	}{
-		{0, proto.NoReply},
-		{pollAfter, proto.NoReply},
-		{pollAfter + 1, proto.ReplyDatagram},
-		{streamAfter + 1, proto.ReplyStream},
+		{0, false},
+		{pollAfter, false},
+		{pollAfter + 1, true},
 	}
-	p.receive(p.send(true, 0), 0)
-	p.receive(p.send(false, 0), 0)
+	p.receive(p.send(true))
+	p.receive(p.send(false))
 	for _, step := range steps {
 		if got, _ := p.self.wants(alice, start.Add(step.after)); got != step.want {
-			t.Errorf("wants() after %v = %d, want %d", step.after, got, step.want)
+			t.Errorf("wants() after %v = %t, want %t", step.after, got, step.want)
 		}
 	}
-	p.now = start.Add(streamAfter + 1)
-	out := p.self.draft(p.peerOf, proto.ReplyStream)
+	p.now = start.Add(pollAfter + 1)
+	out := p.self.draft(p.peerOf, true)
 	p.self.complete(&out, p.now)
-	if got, _ := p.self.wants(alice, p.now.Add(pollEvery-1)); got != proto.NoReply {
-		t.Errorf("wants() within pollEvery of a poll = %d, want NoReply", got)
+	if got, _ := p.self.wants(alice, p.now.Add(pollEvery-1)); got {
+		t.Errorf("wants() within pollEvery of a poll = true, want false")
 	}
 }
 
@@ -258,7 +242,7 @@ func TestNameClashEarlierNodeKeepsName(t *testing.T) {
 	p.self.track(both, p.now)
 	touch := func(from proto.Sender) (named bool) {
 		p.now = p.now.Add(time.Second)
-		own := p.self.draft(both[from], proto.NoReply)
+		own := p.self.draft(both[from], false)
 		p.self.complete(&own, p.now)
 		return p.self.onHeartbeat(proto.Heartbeat{
 			Sender: from, Sent: uint64(p.now.UnixMicro()), Echo: own.heartbeat.Sent,
@@ -305,9 +289,9 @@ func TestWaiterCollectsAcks(t *testing.T) {
 
 func TestWaiterSkipsAndReportsSuspectedPeer(t *testing.T) {
 	p := newPair()
-	p.receive(p.send(true, 0), 0)
-	p.receive(p.send(false, 0), 0)
-	ask := p.self.draft(p.peerOf, proto.ReplyDatagram)
+	p.receive(p.send(true))
+	p.receive(p.send(false))
+	ask := p.self.draft(p.peerOf, true)
 	p.self.complete(&ask, p.now)
 	w := newWaiter()
 	p.self.addWaiter(w, 1, p.now.Add(suspectAfter))

@@ -14,7 +14,7 @@ import (
 // Reasons for raising the staleness barrier.
 const (
 	BarrierFirstContact = "first-contact" // first message from a node, whose earlier notifications are unknown
-	BarrierGap          = "gap"           // a batch was lost and could not be repaired
+	BarrierGap          = "gap"           // a batch was lost with its connection, or dropped by its sender
 	BarrierDropped      = "dropped"       // notifications arrived faster than the Handler applied them
 	BarrierNodeFailed   = "failed"        // a node failed without leaving
 )
@@ -24,12 +24,11 @@ const maxInbox = 4096
 
 // receiver processes incoming messages in these stages:
 //
-//	readPackets     receives a datagram; TCP messages arrive through delegate.NotifyMsg
-//	enqueueMessage  copies it into the inbox
-//	run             drains the inbox in order, on a single goroutine
-//	receive         decodes the message and dispatches on its type
-//	receiveBatch    passes each notification to the Handler, then records the batch number
-//	repairGaps      requests missing batches, or raises the staleness barrier
+//	Cluster.readFrames  decrypts a message and adds it to the inbox
+//	run                 drains the inbox in order, on a single goroutine
+//	receive             decodes the message and dispatches on its type
+//	expect              raises the staleness barrier if an earlier batch is missing
+//	receiveBatch        passes each notification to the Handler, then records the batch number
 type receiver struct {
 	*shared
 	handler     Handler
@@ -70,8 +69,6 @@ func (r *receiver) enqueue(a arrival) {
 }
 
 func (r *receiver) run(stop <-chan struct{}) {
-	overdue := time.NewTimer(time.Hour)
-	defer overdue.Stop()
 	for {
 		select {
 		case <-stop:
@@ -79,17 +76,9 @@ func (r *receiver) run(stop <-chan struct{}) {
 		case a := <-r.inbox:
 			r.handle(a)
 			r.backlog.done()
-		case <-overdue.C:
-			// Drain the inbox first; it may hold the missing batches.
-			if len(r.inbox) == 0 {
-				r.repairGaps(r.now())
-			}
 		}
 		if r.dropped.Swap(false) {
 			r.recoverDropped()
-		}
-		if next, ok := r.senders.next(); ok {
-			overdue.Reset(next.Sub(r.now()))
 		}
 	}
 }
@@ -107,7 +96,6 @@ func (r *receiver) handle(a arrival) {
 	default:
 		r.receive(a.message, a.at)
 	}
-	r.repairGaps(a.at)
 }
 
 func (r *receiver) receive(p []byte, at time.Time) {
@@ -127,20 +115,16 @@ func (r *receiver) receive(p []byte, at time.Time) {
 	case proto.Leave:
 		r.receiveLeave(m, at)
 	case proto.State:
-		r.receiveState(m, at)
-	case proto.RepairRequest:
-		r.serveRepair(m)
-	case proto.RepairReply:
-		r.receiveRepair(m, at)
+		r.receiveState(m)
+	case proto.Probe:
+		r.health.onProbe(m)
 	case proto.Request:
 		r.calls.receiveRequest(m)
 	case proto.Reply:
 		r.calls.receiveReply(m)
 	default: // a message type from a newer release
 		r.stats.add(&r.stats.Unknown, 1)
-		return
 	}
-	r.health.progress(r.senders.contiguous)
 }
 
 // receiveBatch applies a batch and only then records it, because heartbeats acknowledge recorded batches as applied.
@@ -148,7 +132,7 @@ func (r *receiver) receive(p []byte, at time.Time) {
 // A batch with a duplicate number is applied too, in case the earlier one came from a faulty member impersonating the
 // sender.
 func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
-	if b.Seq == 0 || b.Seq > maxNumber {
+	if b.Seq == 0 {
 		r.stats.add(&r.stats.DecodeErrors, 1)
 		return
 	}
@@ -157,64 +141,36 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 	if b.Sender == r.self {
 		return
 	}
-	if r.senders.has(b.Sender, b.Seq) {
-		r.stats.add(&r.stats.Duplicates, 1)
-	} else if r.senders.wasRequested(b.Sender, b.Seq) {
-		r.stats.add(&r.stats.Repairs, 1)
-	}
+	r.expect(b.Sender, b.Seq-1)
 	for _, item := range b.Items {
 		r.handler.Apply(b.Sender, item)
 	}
 	r.stats.add(&r.stats.ItemsReceived, len(b.Items))
-	r.barrierIfNew(r.senders.batch(b.Sender, b.Seq, at))
+	r.senders.advance(b.Sender, b.Seq, false, at)
 }
 
-// repairGaps requests missing batches, or raises the staleness barrier if they have been missing too long.
-func (r *receiver) repairGaps(now time.Time) {
-	repairs, giveUp := r.senders.due(now)
-	if giveUp {
-		r.raiseBarrier(BarrierGap)
-		return
-	}
-	for _, wanted := range repairs {
-		r.requestRepair(wanted)
-	}
-}
-
-// raiseBarrier raises the staleness barrier, which covers all batches currently missing.
+// raiseBarrier raises the staleness barrier.
 func (r *receiver) raiseBarrier(reason string) {
 	r.handler.RaiseBarrier(reason)
 	r.raised = true
-	gaps := 0
-	// On first contact, keep repairing gaps: the missing batches may hold events that clients are waiting for.
-	if reason != BarrierFirstContact {
-		gaps = r.senders.closeGaps()
-	}
-	r.health.progress(r.senders.contiguous)
 	r.stats.addReason(r.stats.Barriers, reason)
-	r.log.Debug("staleness barrier raised", zap.String("reason", reason), zap.Int("gaps", gaps))
+	r.log.Debug("staleness barrier raised", zap.String("reason", reason))
 }
 
-// barrierIfNew raises the staleness barrier on the first message from a sender, whose earlier notifications may have
-// been missed.
-func (r *receiver) barrierIfNew(first bool) {
-	if first {
-		r.raiseBarrier(BarrierFirstContact)
-	}
-}
-
-// setHighWater records a sender's last batch number.
+// expect raises the staleness barrier unless a sender's batches up to last have arrived. A connection delivers in
+// order, so a missing batch is lost.
 //
 // A new sender that has used no number needs no staleness barrier. Every notification takes a number, even a dropped
 // one, and all of them are tracked from here on, so a loss shows as a gap. There are two exceptions:
 //   - The sender replaces an incarnation that failed, whose last notifications nothing else accounts for.
 //   - This node has raised no barrier yet, from which the Handler learns that it has peers. That does not apply during
 //     a store outage, when a barrier disables the cache until the outage ends.
-func (r *receiver) setHighWater(from proto.Sender, last uint64, at time.Time) {
-	if !r.senders.setHighWater(from, last, at) {
-		return
-	}
-	if last > 0 || r.senders.replacesFailed(from) || !r.raised && !r.health.inOutage() {
+func (r *receiver) expect(from proto.Sender, last uint64) {
+	switch {
+	case r.senders.misses(from, last):
+		r.raiseBarrier(BarrierGap)
+	case r.senders.knows(from):
+	case last > 0, r.senders.replacesFailed(from), !r.raised && !r.health.inOutage():
 		r.raiseBarrier(BarrierFirstContact)
 	}
 }
@@ -224,16 +180,19 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 		return
 	}
 	// A peer cannot have applied a batch that this node has never sent.
-	if m.Last > maxNumber || m.To == r.self.Incarnation && m.Applied > r.ring.number() {
+	if m.To == r.self.Incarnation && m.Applied > r.seq.Load() {
 		r.stats.add(&r.stats.DecodeErrors, 1)
 		return
 	}
-	r.setHighWater(m.Sender, m.Last, at)
+	r.expect(m.Sender, m.Last)
+	r.senders.advance(m.Sender, m.Last, false, at)
 	if m.To != r.self.Incarnation {
 		return
 	}
 	for _, predecessor := range r.health.replacedBy(m.Sender) {
-		r.barrierIfNew(!r.senders.knows(predecessor)) // setHighWater covers those that have sent a message
+		if !r.senders.knows(predecessor) { // expect covers those that have sent a message
+			r.raiseBarrier(BarrierFirstContact)
+		}
 	}
 	if first := r.health.onHeartbeat(m, at); first {
 		r.members.claimName(m.Sender)
@@ -241,25 +200,26 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	if m.Expedite {
 		r.broadcaster.expedite(at)
 	}
-	if m.Reply != proto.NoReply {
-		r.broadcaster.queueHeartbeat(m.Sender, m.Reply)
+	if m.Poll {
+		r.broadcaster.queueHeartbeat(m.Sender)
 	}
 	r.reportNameClash(m.Sender)
 }
 
 func (r *receiver) receiveLeave(m proto.Leave, at time.Time) {
-	if m.Sender != r.self && m.Last <= maxNumber {
-		r.barrierIfNew(r.senders.leave(m.Sender, m.Last, at))
+	if m.Sender != r.self && m.Last > 0 {
+		r.expect(m.Sender, m.Last-1)
+		r.senders.advance(m.Sender, m.Last, true, at)
+		r.broadcaster.queueAck(m.Sender)
 		r.members.dropPredecessors(m.Sender)
 	}
 }
 
-func (r *receiver) receiveState(m proto.State, at time.Time) {
-	if m.Point.Sender == r.self || m.Point.Last > maxNumber {
+func (r *receiver) receiveState(m proto.State) {
+	if m.Sender == r.self {
 		return
 	}
 	for _, item := range m.Items {
-		r.handler.Apply(m.Point.Sender, item)
+		r.handler.Apply(m.Sender, item)
 	}
-	r.setHighWater(m.Point.Sender, m.Point.Last, at)
 }

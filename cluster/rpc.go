@@ -21,9 +21,6 @@ type Method[Req, Resp any] MethodSpec
 type MethodSpec struct {
 	// Name has the form "service.method".
 	Name string
-	// Idempotent means that the handler may run more than once for one call. Small requests then go by UDP, with a
-	// retry over TCP. All other requests open a TCP connection.
-	Idempotent bool
 	// AckTimeout is for calls on a request path that have a fallback. If it is set, a call fails unless the member
 	// replies or calls [Detach] within this time, and further calls from the same service to that member fail fast for
 	// a second. Such calls also wait for a busy member instead of failing with [ErrBusy].
@@ -135,7 +132,7 @@ type detachKey struct{}
 
 // Detach turns the call that a handler is serving into a long call. The caller gets an acknowledgement, which
 // satisfies its AckTimeout, and the handler no longer counts towards the limit on concurrent handlers. The method must
-// be idempotent.
+// be idempotent, because the handler runs again if its reply is lost.
 //
 // Call Detach from the handler's goroutine. It returns [ErrBusy] if the node has too many long calls; the handler
 // should then return that error. Detach does nothing if the caller is this node.

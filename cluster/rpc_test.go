@@ -10,15 +10,13 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/proto"
 )
 
 var (
-	echoOverTCP = Method[string, string]{Name: "test.echo"}
-	echoOverUDP = Method[string, string]{Name: "test.echo", Idempotent: true}
+	echoMethod = Method[string, string]{Name: "test.echo"}
 	// sleep replies after the given time. longSleep detaches first.
-	sleep     = Method[time.Duration, struct{}]{Name: "test.sleep", Idempotent: true, AckTimeout: time.Second}
-	longSleep = Method[time.Duration, struct{}]{Name: "test.long-sleep", Idempotent: true, AckTimeout: time.Second}
+	sleep     = Method[time.Duration, struct{}]{Name: "test.sleep", AckTimeout: time.Second}
+	longSleep = Method[time.Duration, struct{}]{Name: "test.long-sleep", AckTimeout: time.Second}
 )
 
 func echo(_ context.Context, text string) (string, error) {
@@ -31,7 +29,7 @@ func echo(_ context.Context, text string) (string, error) {
 // rpcPair starts client a and server b. runs counts the invocations of longSleep's handler.
 func rpcPair(t *testing.T, network *testNetwork) (a, b *testNode, runs *atomic.Int32) {
 	mux, runs := new(Mux), new(atomic.Int32)
-	Handle(mux, echoOverTCP, echo)
+	Handle(mux, echoMethod, echo)
 	Handle(mux, sleep, func(ctx context.Context, d time.Duration) (struct{}, error) {
 		return struct{}{}, clock.Sleep(ctx, d)
 	})
@@ -63,12 +61,12 @@ func TestCallErrors(t *testing.T) {
 			{b, "a", "hello", ErrUnknownMethod, `unknown method "test.echo"`},
 			{a, "c", "hello", ErrUnreachable, "call test.echo on c"},
 		} {
-			_, err := Call(t.Context(), test.from, test.to, echoOverTCP, test.text)
+			_, err := Call(t.Context(), test.from, test.to, echoMethod, test.text)
 			if !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.wantText) {
 				t.Errorf("Call(%s, %q) = %v, want %v with %q", test.to, test.text, err, test.want, test.wantText)
 			}
 		}
-		_, err := Call(t.Context(), a, "b", Method[[]int, string](echoOverTCP), []int{1})
+		_, err := Call(t.Context(), a, "b", Method[[]int, string](echoMethod), []int{1})
 		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "decode string") {
 			t.Errorf("Call with another request type = %v, want a decoding error", err)
 		}
@@ -88,15 +86,13 @@ func TestCallWaitsForStart(t *testing.T) {
 		a := network.start(t, "a", seeds(b))
 		<-a.Searched()
 		var calls sync.WaitGroup
-		for _, method := range []Method[string, string]{echoOverTCP, echoOverUDP} {
-			calls.Go(func() {
-				if got, err := Call(t.Context(), a, "b", method, "hello"); got != "hello" || err != nil {
-					t.Errorf("Call(%+v) before Start = %q, %v, want hello", method, got, err)
-				}
-			})
-		}
+		calls.Go(func() {
+			if got, err := Call(t.Context(), a, "b", echoMethod, "hello"); got != "hello" || err != nil {
+				t.Errorf("Call before Start = %q, %v, want hello", got, err)
+			}
+		})
 		time.Sleep(100 * time.Millisecond)
-		Handle(mux, echoOverTCP, echo)
+		Handle(mux, echoMethod, echo)
 		b.Start()
 		calls.Wait()
 	})
@@ -110,31 +106,32 @@ func TestHandlePanicsAfterStart(t *testing.T) {
 			t.Error("Handle after Start returned, want a panic")
 		}
 	}()
-	Handle(mux, echoOverTCP, echo)
+	Handle(mux, echoMethod, echo)
 }
 
 func TestCallAllReturnsOneResultPerMember(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a, _, _ := rpcPair(t, network)
-		got := CallAll(t.Context(), a, echoOverTCP, "hello")
+		got := CallAll(t.Context(), a, echoMethod, "hello")
 		if len(got) != 2 || !errors.Is(got[0].Err, ErrRefused) || got[1] != (Result[string]{"b", "hello", nil}) {
 			t.Errorf("CallAll = %v, want a refusal from a and hello from b", got)
 		}
 	})
 }
 
-func TestCallRetriesLostDatagram(t *testing.T) {
+func TestCallFailsWhenItsConnectionBreaks(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a, _, _ := rpcPair(t, network)
-		a.faults.drop(echoOverUDP.Name)
-		for _, size := range []int{10, proto.MaxMessageBytes, 100 << 10} {
+		a.faults.drop("lost")
+		if _, err := Call(t.Context(), a, "b", echoMethod, "lost"); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("Call = %v, want %v", err, ErrUnreachable)
+		}
+		time.Sleep(time.Millisecond)
+		for _, size := range []int{10, smallReplyBytes, 100 << 10} {
 			text := strings.Repeat("x", size)
-			if got, err := Call(t.Context(), a, "b", echoOverUDP, text); err != nil || got != text {
+			if got, err := Call(t.Context(), a, "b", echoMethod, text); err != nil || got != text {
 				t.Errorf("Call with %d bytes = %d bytes, %v, want the same text", size, len(got), err)
 			}
-		}
-		if a.faults.dropped.Load() == 0 {
-			t.Error("dropped 0 packets, want at least 1")
 		}
 	})
 }

@@ -254,5 +254,9 @@ func (c *Cluster) join(addr netip.AddrPort) error {
 
 // isSelf reports whether addr leads back to this node.
 func (c *Cluster) isSelf(ctx context.Context, addr netip.AddrPort) bool {
-	return c.transport != nil && probe(ctx, streamTimeout, c.transport.guard(), addr, c.self.Incarnation)
+	conn, err := openBus(ctx, c.conns.dial, c.guard, addr, c.self.Incarnation, streamTimeout)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }

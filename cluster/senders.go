@@ -8,46 +8,24 @@ import (
 )
 
 const (
-	// grace is how long to wait before requesting a missing batch, which may merely be reordered. Up to seven requests
-	// follow, with the delay growing by 50% each time.
-	grace = 10 * time.Millisecond
-	// repairWithin is how long a batch may be missing before the staleness barrier is raised.
-	repairWithin = 500 * time.Millisecond
 	// maxSenders caps the senders tracked, including past incarnations.
 	maxSenders = 512
-	// maxNumber exceeds any batch number a healthy node can reach. Messages with a higher number are rejected.
-	maxNumber = 1 << 56
-	// maxBehind bounds how far a heartbeat's batch number may trail the highest one seen. A small lag is normal,
-	// because batches can overtake a heartbeat.
+	// maxBehind bounds how far a message's batch number may trail the highest one seen. A small lag is normal, because
+	// a connection that was replaced may still deliver.
 	maxBehind = 1 << 16
 )
 
 // senders tracks the batches received from each sender. It does no I/O and reads no clock.
 type senders struct {
-	mu    sync.Mutex // guards the fields below
+	mu    sync.Mutex // guards known
 	known map[proto.Sender]*sender
-	// check is the time of the next call to the due method, or zero if no batch is missing.
-	check time.Time
 }
 
 type sender struct {
-	numbers   tracker
-	sentLeave bool // sent proto.Leave, and no batch since
-	departed  bool // left, failed, or was replaced by a later incarnation
+	applied   uint64 // see senders.advance
+	sentLeave bool   // sent proto.Leave, and no batch since
+	departed  bool   // left, failed, or was replaced by a later incarnation
 	lastSeen  time.Time
-
-	since     time.Time     // when the oldest gap was detected
-	request   time.Time     // when to request it next
-	pause     time.Duration // backoff after that request
-	requested int           // requests sent for it so far
-}
-
-// repair lists the batches to request from one sender.
-type repair struct {
-	of      proto.Sender
-	missing []proto.Range
-	count   uint64 // number of missing batches
-	again   bool   // this is a retry
 }
 
 func newSenders() *senders { return &senders{known: map[proto.Sender]*sender{}} }
@@ -65,79 +43,33 @@ func (o *senders) knows(from proto.Sender) bool {
 	return o.is(from, func(*sender) bool { return true })
 }
 
-// has reports whether a batch has already been received.
-func (o *senders) has(from proto.Sender, seq uint64) bool {
-	return o.is(from, func(state *sender) bool { return state.numbers.has(seq) })
+// misses reports whether any of a known sender's batches up to last may be missing. That includes an implausibly low
+// number: an earlier message, perhaps forged by a faulty node, then had a number that the sender never used.
+func (o *senders) misses(from proto.Sender, last uint64) bool {
+	return o.is(from, func(state *sender) bool { return state.misses(last) })
 }
 
-// batch records a received batch. If first is true, this is the sender's first message, and the caller must raise the
-// staleness barrier unless no notification can have been missed.
-func (o *senders) batch(from proto.Sender, seq uint64, at time.Time) (first bool) {
+func (s *sender) misses(last uint64) bool { return last > s.applied || s.applied-last > maxBehind }
+
+// advance records that a sender's batches up to last are applied or covered by a staleness barrier. leaving is set if
+// last is the number of a proto.Leave.
+func (o *senders) advance(from proto.Sender, last uint64, leaving bool, at time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	state, first := o.touch(from, seq, at)
-	if first {
-		return true
+	if state := o.touch(from, at); state.misses(last) {
+		state.applied = last
+		state.sentLeave = leaving
 	}
-	state.sentLeave = state.sentLeave && seq <= state.numbers.top
-	state.numbers.observe(seq, at)
-	o.schedule(state)
-	return false
 }
 
-// setHighWater records that a sender has used all numbers up to last. first is as for batch.
-func (o *senders) setHighWater(from proto.Sender, last uint64, at time.Time) (first bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.setHighWaterLocked(from, last, at)
-}
-
-func (o *senders) setHighWaterLocked(from proto.Sender, last uint64, at time.Time) (first bool) {
-	state, first := o.touch(from, last, at)
-	if state.numbers.top > maxBehind && last < state.numbers.top-maxBehind {
-		// The number is implausibly low. Either this heartbeat is wrong, or an earlier message, perhaps forged by a
-		// faulty node, had a number that the sender never used. Resynchronize to this heartbeat and raise the barrier.
-		state.numbers = trackerFrom(last)
-		first = true
-	}
-	state.sentLeave = state.sentLeave && last <= state.numbers.top
-	state.numbers.setHighWater(last, at)
-	o.schedule(state)
-	return first
-}
-
-// leave records that a sender is leaving, with last as its final batch number. first is as for batch.
-func (o *senders) leave(from proto.Sender, last uint64, at time.Time) (first bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	first = o.setHighWaterLocked(from, last, at)
-	state := o.known[from]
-	// A batch with a higher number means that the sender is still active.
-	state.sentLeave = last >= state.numbers.top
-	return first
-}
-
-// contiguous returns a sender's highest gap-free batch number, or 0 if the sender is unknown.
-func (o *senders) contiguous(of proto.Sender) uint64 {
+// applied returns the number to acknowledge to a sender, or 0 if the sender is unknown.
+func (o *senders) applied(of proto.Sender) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if state, ok := o.known[of]; ok {
-		return state.numbers.contiguous()
+		return state.applied
 	}
 	return 0
-}
-
-// misses reports whether a batch in the range is missing.
-func (o *senders) misses(of proto.Sender, r proto.Range) bool {
-	return o.is(of, func(state *sender) bool { return state.numbers.gapIn(r.First, r.Last) >= 0 })
-}
-
-// wasRequested reports whether the batch is missing and a repair has been requested, so that its arrival counts as a
-// repair.
-func (o *senders) wasRequested(of proto.Sender, seq uint64) bool {
-	return o.is(of, func(state *sender) bool {
-		return state.requested > 0 && seq <= state.numbers.top && !state.numbers.has(seq)
-	})
 }
 
 // leftSince reports whether a sender left gracefully, with its last message arriving at or after the given time.
@@ -165,8 +97,7 @@ func (o *senders) replacesFailed(from proto.Sender) bool {
 	return false
 }
 
-// depart records that a sender is gone. It can no longer retransmit, so due gives up on any batch still missing after
-// the grace period.
+// depart records that a sender is gone.
 func (o *senders) depart(from proto.Sender) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -175,77 +106,8 @@ func (o *senders) depart(from proto.Sender) {
 	}
 }
 
-// due returns the batches to request now. giveUp is true if a batch has been missing too long, too many are missing, or
-// the sender is gone; the caller must then raise the staleness barrier.
-func (o *senders) due(now time.Time) (request []repair, giveUp bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.check.IsZero() || now.Before(o.check) {
-		return nil, false
-	}
-	o.check = time.Time{}
-	for from, state := range o.known {
-		switch {
-		case len(state.numbers.gaps) == 0:
-			continue
-		case state.numbers.tooManyLost(), now.Sub(state.since) >= repairWithin,
-			state.departed && now.Sub(state.since) >= grace:
-			return nil, true
-		case !now.Before(state.request):
-			request = append(request, repair{from, state.numbers.missing(), state.numbers.count(), state.requested > 0})
-			state.request = now.Add(state.pause)
-			state.pause += state.pause / 2
-			state.requested++
-		}
-		o.schedule(state)
-	}
-	return request, false
-}
-
-// next returns when due should next be called, or false if no batch is missing.
-func (o *senders) next() (time.Time, bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.check, !o.check.IsZero()
-}
-
-// closeGaps abandons the missing batches of all senders and returns the number of gaps. Call it after raising the
-// staleness barrier, which covers them.
-func (o *senders) closeGaps() (gaps int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, state := range o.known {
-		gaps += state.numbers.closeGaps()
-		state.since = time.Time{}
-	}
-	o.check = time.Time{}
-	return gaps
-}
-
-// schedule ensures that due runs in time for this sender's gaps.
-func (o *senders) schedule(state *sender) {
-	if len(state.numbers.gaps) == 0 {
-		state.since = time.Time{}
-		return
-	}
-	if since := state.numbers.gaps[0].since; !since.Equal(state.since) {
-		state.since = since
-		state.request = since.Add(grace)
-		state.pause = 2 * grace
-		state.requested = 0
-	}
-	at := earlier(state.request, state.since.Add(repairWithin))
-	if state.numbers.tooManyLost() {
-		at = state.since
-	}
-	if o.check.IsZero() || at.Before(o.check) {
-		o.check = at
-	}
-}
-
-// touch returns a sender's state, creating it if needed. A new sender starts at baseline, so earlier batches are not
-// considered missing, and the node's previous incarnations are marked as departed.
-func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state *sender, first bool) {
+// touch returns a sender's state, creating it if needed. The node's previous incarnations then count as departed.
+func (o *senders) touch(from proto.Sender, at time.Time) *sender {
 	state, ok := o.known[from]
 	if !ok {
 		for other, previous := range o.known {
@@ -256,12 +118,12 @@ func (o *senders) touch(from proto.Sender, baseline uint64, at time.Time) (state
 		if len(o.known) >= maxSenders {
 			o.evictOne()
 		}
-		state = &sender{numbers: trackerFrom(baseline)}
+		state = &sender{}
 		o.known[from] = state
 	}
 	state.departed = false
 	state.lastSeen = at
-	return state, !ok
+	return state
 }
 
 // evictOne evicts the least recently seen sender, preferring departed ones.

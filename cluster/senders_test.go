@@ -15,183 +15,67 @@ var (
 	start = time.Unix(1000, 0)
 )
 
-func TestSendersReportFirstContactOnce(t *testing.T) {
-	o := newSenders()
-	if first := o.batch(alice, 17, start); !first {
-		t.Error("an unknown sender was not reported as a first contact")
-	}
-	if first := o.batch(alice, 18, start); first {
-		t.Error("a known sender was reported as a first contact")
-	}
-	if first := o.setHighWater(proto.Sender{Node: "alice", Incarnation: 2}, 0, start); !first {
-		t.Error("a new incarnation was not reported as a first contact")
-	}
-	if first := o.batch(alice, 19, start); first {
-		t.Error("a late datagram from the old incarnation was reported as a first contact")
-	}
-	if _, missing := o.next(); missing {
-		t.Error("batches are missing, but there was no gap")
-	}
-}
-
-func TestSendersRequestThenAbandonGap(t *testing.T) {
-	tests := []struct {
-		name   string
-		arrive func(o *senders)
-		want   bool
+func TestReceiverTracksBatchNumbers(t *testing.T) {
+	batch := func(n uint64) proto.Message { return proto.Batch{Sender: alice, Seq: n} }
+	heartbeat := func(n uint64) proto.Message { return proto.Heartbeat{Sender: alice, Last: n} }
+	leave := func(n uint64) proto.Message { return proto.Leave{Sender: alice, Last: n} }
+	type messages []proto.Message
+	for name, tt := range map[string]struct {
+		arrive  messages // after batch 10
+		gaps    int
+		applied uint64
+		left    bool
 	}{
-		{"nothing missing", func(o *senders) { o.batch(alice, 11, start) }, false},
-		{"batch skipped", func(o *senders) { o.batch(alice, 12, start) }, true},
-		{"batch late", func(o *senders) { o.batch(alice, 12, start); o.batch(alice, 11, start) }, false},
-		{"last batch lost, then a heartbeat", func(o *senders) { o.setHighWater(alice, 11, start) }, true},
-		{"last batch lost, then the sender left", func(o *senders) { o.leave(alice, 11, start) }, true},
-		{"covered by a barrier", func(o *senders) { o.batch(alice, 12, start); o.closeGaps() }, false},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders()
-			o.setHighWater(alice, 10, start)
-			tt.arrive(o)
-
-			if ask, giveUp := o.due(start.Add(grace - 1)); len(ask) > 0 || giveUp {
-				t.Error("due() during the grace period reported work, want none")
-			}
-			if ask, giveUp := o.due(start.Add(grace)); giveUp || len(ask) > 0 != tt.want {
-				t.Errorf("after the grace: got request %v and giveUp %v, want a request: %v", ask, giveUp, tt.want)
-			}
-			if _, giveUp := o.due(start.Add(repairWithin)); giveUp != tt.want {
-				t.Errorf("after repairWithin: got giveUp %v, want %v", giveUp, tt.want)
-			}
-		})
-	}
-}
-
-func TestSendersAbandonUnrepairableGap(t *testing.T) {
-	tests := []struct {
-		name   string
-		arrive func(o *senders)
-		after  time.Duration
-	}{
-		{"the sender is gone", func(o *senders) { o.leave(alice, 11, start); o.depart(alice) }, grace},
-		{"too many numbers", func(o *senders) { o.setHighWater(alice, 11+maxMissing, start) }, 0},
-		{"too many gaps", func(o *senders) {
-			for i := range uint64(maxGaps + 1) {
-				o.batch(alice, 12+2*i, start)
-			}
-		}, 0},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders()
-			o.setHighWater(alice, 10, start)
-			tt.arrive(o)
-			if _, giveUp := o.due(start.Add(tt.after)); !giveUp {
-				t.Errorf("not given up after %v", tt.after)
-			}
-		})
-	}
-}
-
-func TestSendersBackOffRepairRequests(t *testing.T) {
-	o := newSenders()
-	o.setHighWater(alice, 10, start)
-	o.setHighWater(alice, 12, start)
-	var requested []time.Duration
-	for after := time.Duration(0); after < repairWithin; after += time.Millisecond {
-		if ask, _ := o.due(start.Add(after)); len(ask) > 0 {
-			requested = append(requested, after)
+		"nothing missing":           {messages{batch(11), heartbeat(11)}, 0, 11, false},
+		"batch skipped":             {messages{batch(12), heartbeat(12)}, 1, 12, false},
+		"last batch lost":           {messages{heartbeat(11), batch(12)}, 1, 12, false},
+		"old connection delivers":   {messages{batch(12), batch(11), heartbeat(11), batch(13)}, 1, 13, false},
+		"left":                      {messages{leave(11), heartbeat(11)}, 0, 11, true},
+		"left after a loss":         {messages{leave(12), batch(11)}, 1, 12, true},
+		"batch after leaving":       {messages{leave(11), batch(12)}, 0, 12, false},
+		"batch overtook the leave":  {messages{batch(12), leave(11)}, 1, 12, false},
+		"gap after a forged number": {messages{heartbeat(1 << 20), heartbeat(11), batch(13)}, 3, 13, false},
+		"gap after the last number": {messages{heartbeat(1<<64 - 1), batch(11), batch(13)}, 3, 13, false},
+	} {
+		rec := new(recorder)
+		r := quietReceiver(rec)
+		for _, m := range append(messages{batch(10)}, tt.arrive...) {
+			r.receive(proto.EncodeMessage(m), start)
 		}
-	}
-	if len(requested) != 7 || requested[0] != grace {
-		t.Fatalf("requested after %v, want seven requests, the first after %v", requested, grace)
-	}
-	for i := 2; i < len(requested); i++ {
-		if before, pause := requested[i-1]-requested[i-2], requested[i]-requested[i-1]; pause <= before {
-			t.Errorf("requested after %v: the pause of %v is not longer than the one before, %v",
-				requested, pause, before)
+		if rec.barrierCount(BarrierFirstContact) != 1 || rec.barrierCount(BarrierGap) != tt.gaps {
+			t.Errorf("%s: barriers = %v, want a first contact and %d gaps", name, rec.allBarriers(), tt.gaps)
 		}
-	}
-}
-
-func TestDepart(t *testing.T) {
-	tests := []struct {
-		name   string
-		arrive func(o *senders)
-		polite bool
-	}{
-		{"never seen", func(o *senders) {}, false},
-		{"did not leave", func(o *senders) { o.batch(alice, 1, start) }, false},
-		{"left", func(o *senders) { o.batch(alice, 1, start); o.leave(alice, 1, start) }, true},
-		{"leave message overtook the last batch", func(o *senders) {
-			o.batch(alice, 1, start)
-			o.leave(alice, 2, start)
-			o.batch(alice, 2, start)
-		}, true},
-		{"batch after the leave message", func(o *senders) {
-			o.batch(alice, 1, start)
-			o.leave(alice, 1, start)
-			o.batch(alice, 2, start)
-		}, false},
-		{"batch after the leave message overtook it", func(o *senders) {
-			o.batch(alice, 2, start)
-			o.leave(alice, 1, start)
-		}, false},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			o := newSenders()
-			tt.arrive(o)
-			if got := o.left(alice); got != tt.polite {
-				t.Errorf("left: got %v, want %v", got, tt.polite)
-			}
-		})
+		if applied, left := r.senders.applied(alice), r.senders.left(alice); applied != tt.applied || left != tt.left {
+			t.Errorf("%s: applied %d, left: %t; want %d, %t", name, applied, left, tt.applied, tt.left)
+		}
 	}
 }
 
 func TestSendersResumeAfterRejoin(t *testing.T) {
 	o := newSenders()
-	o.batch(alice, 1, start)
+	o.advance(alice, 1, false, start)
 	o.depart(alice)
-	if o.batch(alice, 2, start) {
-		t.Error("a known sender was reported as a first contact")
+	if !o.knows(alice) || o.misses(alice, 1) {
+		t.Error("the departed sender's number is lost")
 	}
-	if last := o.contiguous(alice); last != 2 || o.departed(alice) {
-		t.Errorf("contiguous up to %d, want 2", last)
+	o.advance(alice, 2, false, start)
+	if last := o.applied(alice); last != 2 || o.departed(alice) {
+		t.Errorf("applied up to %d, departed: %t; want 2, false", last, o.departed(alice))
 	}
 }
 
 func TestSendersAreBounded(t *testing.T) {
 	o := newSenders()
-	o.batch(alice, 1, start)
+	o.advance(alice, 1, false, start)
 	for i := range 2 * maxSenders {
 		name := fmt.Sprintf("pod-%d", i)
-		o.batch(proto.Sender{Node: name, Incarnation: 1}, 1, start.Add(time.Duration(i)))
+		o.advance(proto.Sender{Node: name, Incarnation: 1}, 1, false, start.Add(time.Duration(i)))
 		o.depart(proto.Sender{Node: name, Incarnation: 1})
 	}
 	if len(o.known) > maxSenders {
 		t.Errorf("tracking %d senders, want at most %d", len(o.known), maxSenders)
 	}
-	if first := o.batch(alice, 2, start); first {
+	if !o.knows(alice) {
 		t.Error("a live member was evicted before the departed ones")
-	}
-}
-
-// After a faulty node forges a batch number that the sender never used, real gaps must still be detected.
-func TestSendersRecoverFromBogusNumbers(t *testing.T) {
-	for _, wild := range []uint64{1 << 20, maxNumber} {
-		o := newSenders()
-		o.setHighWater(alice, 10, start)
-		o.setHighWater(alice, wild, start)
-		if _, giveUp := o.due(start); !giveUp {
-			t.Errorf("%d: no barrier for the batches that seem to be missing", wild)
-		}
-		o.closeGaps()
-		if first := o.setHighWater(alice, 11, start); !first {
-			t.Errorf("%d: no barrier for the batches that were not tracked", wild)
-		}
-		o.batch(alice, 13, start)
-		if ask, _ := o.due(start.Add(grace)); len(ask) != 1 {
-			t.Errorf("%d: due() requests %v, want 12", wild, ask)
-		}
 	}
 }

@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	// socketBuffer is the size of the UDP receive buffer.
-	socketBuffer = 2 << 20
 	// maxUnproven caps unauthenticated connections. There is no grace period: members authenticate immediately, and
 	// must not wait in the backlog behind an attacker.
 	maxUnproven = 128
@@ -33,13 +31,12 @@ const (
 // Socket is a node's UDP and TCP port. It is opened before the [Cluster], because other components may accept TLS
 // connections on the same port.
 type Socket struct {
-	tcp       *net.TCPListener
-	udp       *net.UDPConn
-	udpHandle uintptr        // the descriptor of udp, only for polling
-	address   netip.AddrPort // advertised address
-	secured   *connqueue.Listener
-	streams   *connqueue.Listener // for the bus
-	log       *zap.Logger
+	tcp     *net.TCPListener
+	udp     *net.UDPConn
+	address netip.AddrPort // advertised address
+	secured *connqueue.Listener
+	streams *connqueue.Listener // for the bus
+	log     *zap.Logger
 
 	unproven *preauth.Limit
 
@@ -121,10 +118,6 @@ func (s *Socket) openOnce(bind netip.AddrPort) (err error) {
 	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(same)); err != nil {
 		return errors.Join(err, s.tcp.Close())
 	}
-	_ = s.udp.SetReadBuffer(socketBuffer) // best effort; the bus repairs packets lost to a small buffer
-	if raw, err := s.udp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { s.udpHandle = fd }) // both fail only if the socket is closed
-	}
 	return nil
 }
 
@@ -201,6 +194,14 @@ func (c *inbound) Read(p []byte) (int, error) {
 
 // SetLinger forwards to [net.TCPConn.SetLinger].
 func (c *inbound) SetLinger(sec int) error { return c.Conn.(*net.TCPConn).SetLinger(sec) }
+
+// descriptor returns the connection's file descriptor, only for polling.
+func (c *inbound) descriptor() (descriptor uintptr) {
+	if raw, err := c.Conn.(*net.TCPConn).SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { descriptor = fd }) // both fail only if the connection is closed
+	}
+	return descriptor
+}
 
 // Proven marks the connection as authenticated.
 func (c *inbound) Proven() { c.socket.unproven.Remove(c) }

@@ -13,16 +13,13 @@ type Stats struct {
 	BatchesSent, ItemsSent         uint64 // counted once, not per peer
 	BatchesReceived, ItemsReceived uint64
 
-	SendErrors     uint64            // failed sends
-	SendDrops      uint64            // notifications dropped from a full queue; peers detect a gap
-	ReceiveDrops   uint64            // arrivals dropped from a full inbox
-	RepairRequests uint64            // requests for missing batches
-	Repairs        uint64            // missing batches that arrived after a request
-	Duplicates     uint64            // batches received more than once
-	Unknown        uint64            // messages and notifications of unknown type
-	DecodeErrors   uint64            // malformed messages
-	Barriers       map[string]uint64 // staleness barriers, by reason
-	Rejected       map[string]uint64 // messages rejected from non-members, by reason
+	SendErrors   uint64            // messages that a congested or departed peer was not sent
+	SendDrops    uint64            // notifications dropped from a full queue; peers detect a gap
+	ReceiveDrops uint64            // arrivals dropped from a full inbox
+	Unknown      uint64            // messages and notifications of unknown type
+	DecodeErrors uint64            // malformed messages
+	Barriers     map[string]uint64 // staleness barriers, by reason
+	Rejected     map[string]uint64 // messages rejected from non-members, by reason
 
 	// Staleness is the time since this node last had every peer's notifications. InSync reports whether the cache may
 	// be used without checking the store. Bypassed is the total time spent out of sync.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
-	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,9 +14,6 @@ import (
 
 // MaxPayloadBytes is the size of the largest payload that [Cluster.Send] accepts.
 const MaxPayloadBytes = maxFrameBytes - maxEntryHeader
-
-// streamSendBuffer limits the kernel's buffer, which would otherwise grow to megabytes for each congested peer.
-const streamSendBuffer = 256 << 10
 
 // A ChannelHandler receives the payloads of one channel. Calls for one sender are sequential, and calls for different
 // senders are concurrent. It must not retain payload. While it runs, the sender queues and then drops payloads.
@@ -55,8 +50,8 @@ type peerStreams struct {
 	self     proto.Sender
 	now      func() time.Time
 	handlers map[proto.Channel]ChannelHandler
-	guard    func() *guard
-	dial     func(context.Context, netip.AddrPort) (net.Conn, error)
+	guard    *guard
+	dial     dialFunc
 
 	certificate tls.Certificate
 	storeID     func() string
@@ -67,7 +62,6 @@ type peerStreams struct {
 	messages outbox // for Broadcast and SendTo
 	tasks    task.Group
 
-	accepted                                 atomic.Int32 // inbound connections
 	sent, received, bytesSent, bytesReceived atomic.Uint64
 
 	mu      sync.Mutex // guards the fields below
@@ -89,24 +83,13 @@ type streamPeer struct {
 
 func (c *Cluster) newPeerStreams() *peerStreams {
 	s := &peerStreams{
-		self: c.self, now: c.now, handlers: c.opts.Channels, guard: c.newGuard,
+		self: c.self, now: c.now, handlers: c.opts.Channels, guard: c.guard, dial: c.conns.dial,
 		storeID: func() string { return c.meta.Load().StoreID },
 		peerKey: c.opts.PeerKey, lookingUp: make(chan struct{}, 1),
 		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
 	}
 	s.outbox.init(framePause, MaxPayloadBytes)
 	s.messages.init(0, MaxMessageBytes)
-	s.dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-		if c.opts.Transport != nil {
-			return c.opts.Transport.DialTimeout(to.String(), streamTimeout)
-		}
-		dialer := net.Dialer{Timeout: streamTimeout, KeepAlive: -1} // ticks already detect a dead host
-		conn, err := dialer.DialContext(ctx, "tcp", to.String())
-		if err == nil {
-			_ = conn.(*net.TCPConn).SetWriteBuffer(streamSendBuffer) // best effort
-		}
-		return conn, err
-	}
 	return s
 }
 

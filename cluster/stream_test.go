@@ -420,7 +420,7 @@ func TestStreamResistsAStolenGossipKey(t *testing.T) {
 		b, box := network.subscriber(t, "b", a, nil)
 		a.awaitStreams(t, 1)
 		a.stream("a session")
-		original, recorded := tap.stream(a.newGuard())
+		original, recorded := tap.stream(a.guard)
 		if original == nil {
 			t.Fatal("the tap has recorded no stream")
 		}
@@ -428,7 +428,7 @@ func TestStreamResistsAStolenGossipKey(t *testing.T) {
 		if got := a.Stats().Streams.BytesSent; got != uint64(len(frame)) {
 			t.Errorf("BytesSent = %d, want %d", got, len(frame))
 		}
-		if bytes.Contains(frame, []byte("session")) || a.newGuard().open(frame, nil) != nil {
+		if bytes.Contains(frame, []byte("session")) || a.guard.open(frame, nil) != nil {
 			t.Error("the gossip key reveals the payload")
 		}
 		thief, err := network.Transport(netsim.Addr(99))

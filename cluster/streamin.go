@@ -18,23 +18,6 @@ type inboundStream struct {
 	done   chan struct{} // closed once it delivers no more
 }
 
-// accept takes over a connection whose greeting requests a stream. It returns false unless the greeting is from a
-// member and for this incarnation.
-func (s *peerStreams) accept(conn net.Conn, hello greeting) bool {
-	p := s.find(hello.from)
-	if p.peer == nil || hello.to != s.self.Incarnation {
-		return false
-	}
-	started := s.accepted.Add(1) <= maxHeld && s.tasks.Go(func() {
-		defer s.accepted.Add(-1)
-		s.receive(p, conn)
-	})
-	if !started {
-		s.accepted.Add(-1)
-	}
-	return started
-}
-
 // find returns the member with the given incarnation, or the zero value.
 func (s *peerStreams) find(incarnation uint64) streamPeer {
 	s.mu.Lock()
@@ -47,8 +30,12 @@ func (s *peerStreams) find(incarnation uint64) streamPeer {
 	return streamPeer{}
 }
 
-// receive runs the receiving end of a stream until it breaks, and closes conn.
-func (s *peerStreams) receive(p streamPeer, conn net.Conn) {
+// receive runs the receiving end of a stream until it breaks. It returns at once if the sender is not a member.
+func (s *peerStreams) receive(from uint64, conn net.Conn) {
+	p := s.find(from)
+	if p.peer == nil {
+		return
+	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	var ticking sync.WaitGroup
 	defer ticking.Wait()

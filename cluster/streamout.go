@@ -22,7 +22,8 @@ const (
 	// framePause follows each frame that has emptied the queue. A frame costs both nodes a system call and a wake-up,
 	// which is far more than a small payload adds to it.
 	framePause = 10 * time.Millisecond
-	// maxRedialAfter limits the backoff of a stream, which begins at reopenAfter.
+	// The backoff of a stream doubles from reopenAfter to maxRedialAfter.
+	reopenAfter    = 50 * time.Millisecond
 	maxRedialAfter = 2 * time.Second
 )
 
@@ -163,7 +164,7 @@ func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
 func (s *peerStreams) keepSending(p streamPeer) {
 	for pause := reopenAfter; p.ctx.Err() == nil; pause = min(2*pause, maxRedialAfter) {
 		if s.lookUp(p) {
-			if conn, err := s.dial(p.ctx, p.address()); err == nil && s.send(p, conn) {
+			if conn, err := s.dial(p.ctx, p.address(), streamTimeout); err == nil && s.send(p, conn) {
 				pause = reopenAfter
 			}
 		}
@@ -225,14 +226,10 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 // greet performs the sender's part of the handshake.
 func (s *peerStreams) greet(p streamPeer, conn net.Conn) (*streamConn, error) {
 	hello := greeting{kind: kindStream, to: p.sender.Incarnation, from: s.self.Incarnation}
-	message, err := s.guard().seal(hello.encode())
-	if err != nil {
-		return nil, err
-	}
 	if err := conn.SetDeadline(time.Now().Add(streamTimeout)); err != nil {
 		return nil, err
 	}
-	if _, err := conn.Write(message); err != nil {
+	if _, err := conn.Write(hello.seal(s.guard)); err != nil {
 		return nil, err
 	}
 	return s.handshake(conn, tls.Client, p.key.public)

@@ -7,7 +7,6 @@ import (
 	"log"
 	"net"
 	"net/netip"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -21,176 +20,149 @@ const (
 	maxPacket = 64 << 10
 	// packetsAhead is the capacity of the packet queue to memberlist.
 	packetsAhead = 64
+	// sendBuffer limits the kernel's buffer, which would otherwise grow to megabytes for each congested peer.
+	sendBuffer = 256 << 10
 )
 
-// netTransport carries the bus over UDP and TCP on one address. It replaces memberlist's transport, which allocates 64
-// KiB per packet regardless of size, making garbage collection cost more than the rest of the bus.
-type netTransport struct {
-	socket      *Socket
-	log         *log.Logger
-	guard       func() *guard
-	incarnation uint64
-	// deliver receives bus datagrams directly. memberlist would decrypt them again and pass them through two more
-	// goroutines.
-	deliver func(message []byte)
-	backlog *backlog
-	accept  func(net.Conn, greeting) bool // takes over a stream
+// A dialFunc opens the TCP connection of the bus or of a stream.
+type dialFunc func(ctx context.Context, to netip.AddrPort, timeout time.Duration) (net.Conn, error)
 
-	packets       chan *memberlist.Packet
-	streams       chan net.Conn
-	ctx           context.Context // canceled by Shutdown
-	cancel        context.CancelFunc
-	tasks         task.Group   // reads the socket and serves inbound liveness connections
-	livenessConns atomic.Int32 // number of inbound liveness connections
+func dialTCP(ctx context.Context, to netip.AddrPort, timeout time.Duration) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1} // heartbeats and ticks already detect a dead host
+	conn, err := dialer.DialContext(ctx, "tcp", to.String())
+	if err == nil {
+		_ = conn.(*net.TCPConn).SetWriteBuffer(sendBuffer) // best effort
+	}
+	return conn, err
 }
 
-// newTransport starts reading from the socket. If memberlist then fails to start, the caller must call Shutdown,
+// dial is the dialFunc of the configured network.
+func (o Options) dial(ctx context.Context, to netip.AddrPort, timeout time.Duration) (net.Conn, error) {
+	if o.Transport != nil {
+		return o.Transport.DialTimeout(to.String(), timeout)
+	}
+	return dialTCP(ctx, to, timeout)
+}
+
+// guardedTransport stands between memberlist and the network. It passes everything that arrives through the guard, and
+// takes out the connections that begin with a greeting.
+type guardedTransport struct {
+	memberlist.Transport
+	guard *guard
+	conns *connections
+	log   *log.Logger
+
+	packets chan *memberlist.Packet
+	streams chan net.Conn
+	ctx     context.Context // canceled by Shutdown
+	cancel  context.CancelFunc
+	tasks   task.Group
+}
+
+// newTransport starts reading from the network. If memberlist then fails to start, the caller must call Shutdown,
 // because memberlist does not.
-func (c *Cluster) newTransport(logger *log.Logger) *netTransport {
-	t := &netTransport{
-		socket:      c.opts.Socket,
-		log:         logger,
-		guard:       c.newGuard,
-		accept:      c.peerStreams.accept,
-		incarnation: c.self.Incarnation,
-		deliver:     c.receiver.enqueueMessage,
-		backlog:     &c.receiver.backlog,
-		packets:     make(chan *memberlist.Packet, packetsAhead),
-		streams:     make(chan net.Conn),
+func (c *Cluster) newTransport(logger *log.Logger) *guardedTransport {
+	t := &guardedTransport{
+		Transport: alone{}, guard: c.guard, conns: c.conns, log: logger,
+		packets: make(chan *memberlist.Packet, packetsAhead), streams: make(chan net.Conn),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.tasks.Go(t.readPackets)
-	t.tasks.Go(t.acceptStreams)
+	switch {
+	case c.opts.Transport != nil:
+		t.Transport = c.opts.Transport
+		t.tasks.Go(func() { t.forward(c.accept) })
+	case c.opts.Socket != nil:
+		t.Transport = socketTransport{socket: c.opts.Socket}
+		t.tasks.Go(func() { t.readPackets(c.opts.Socket.udp) })
+		t.tasks.Go(func() { t.acceptStreams(c.opts.Socket.streams, c.accept) })
+	}
 	return t
 }
 
-func (t *netTransport) readPackets() {
-	buffer, guard := make([]byte, maxPacket), t.guard()
-	for t.ctx.Err() == nil {
-		n, from, err := t.socket.udp.ReadFromUDPAddrPort(buffer)
-		if err != nil {
-			if t.ctx.Err() == nil {
-				t.log.Printf("[ERR] memberlist: reading a UDP packet: %v", err)
-				_ = clock.Sleep(t.ctx, listenPause)
-			}
-			continue
-		}
-		t.backlog.add()
-		t.dispatch(guard, buffer[:n], from)
-		t.backlog.done()
-	}
-}
-
-// dispatch passes a packet to the bus or to memberlist. It does not retain packet.
-func (t *netTransport) dispatch(guard *guard, packet []byte, from netip.AddrPort) {
-	switch busMessage, err := guard.packet(packet); {
-	case len(packet) == 0:
-	case err != nil:
-		t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, from)
-	case busMessage != nil:
-		t.deliver(busMessage)
-	default:
-		p := &memberlist.Packet{Buf: bytes.Clone(packet), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
-		select {
-		case t.packets <- p:
-		case <-t.ctx.Done():
-		}
-	}
-}
-
-func (t *netTransport) acceptStreams() {
+// forward reads from an [Options.Transport].
+func (t *guardedTransport) forward(accept acceptFunc) {
 	for {
-		conn, err := t.socket.streams.Accept()
+		select {
+		case p := <-t.Transport.PacketCh():
+			t.deliver(p)
+		case conn := <-t.Transport.StreamCh():
+			t.deliverStream(conn, accept)
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}
+
+func (t *guardedTransport) readPackets(udp *net.UDPConn) {
+	buffer := make([]byte, maxPacket)
+	for {
+		switch n, from, err := udp.ReadFrom(buffer); {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			t.log.Printf("[ERR] memberlist: reading a UDP packet: %v", err)
+			_ = clock.Sleep(t.ctx, listenPause)
+		case n > 0:
+			t.deliver(&memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: from, Timestamp: time.Now()})
+		}
+	}
+}
+
+func (t *guardedTransport) acceptStreams(listener net.Listener, accept acceptFunc) {
+	for {
+		conn, err := listener.Accept()
 		if err != nil {
 			return // the listener is closed
 		}
-		guarded := &guardedConn{Conn: conn, guard: t.guard(), hold: t.takeOver, proven: conn.(*inbound).Proven}
-		select {
-		case t.streams <- guarded:
-		case <-t.ctx.Done():
-			guarded.Close()
-		}
+		t.deliverStream(conn, accept)
 	}
 }
 
-func (t *netTransport) takeOver(conn net.Conn, hello greeting) bool {
-	if hello.kind == kindStream {
-		return t.accept(conn, hello)
+// deliver passes a packet to memberlist.
+func (t *guardedTransport) deliver(p *memberlist.Packet) {
+	if err := t.guard.packet(p.Buf); err != nil {
+		t.log.Printf("[WARN] memberlist: dropped a packet: %v from=%s", err, p.From)
+		return
 	}
-	return t.hold(conn, hello)
-}
-
-// FinalAdvertiseAddr implements memberlist.Transport.
-func (t *netTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return t.socket.address.Addr().Unmap().AsSlice(), int(t.socket.address.Port()), nil
-}
-
-// WriteTo implements memberlist.Transport.
-func (t *netTransport) WriteTo(packet []byte, to string) (time.Time, error) {
-	addr, err := netip.ParseAddrPort(to)
-	if err != nil {
-		return time.Time{}, err
+	select {
+	case t.packets <- p:
+	case <-t.ctx.Done():
 	}
-	_, err = t.socket.udp.WriteToUDPAddrPort(packet, addr)
-	return time.Now(), err
 }
 
-// PacketCh implements memberlist.Transport.
-func (t *netTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+// deliverStream passes a connection to memberlist.
+func (t *guardedTransport) deliverStream(conn net.Conn, accept acceptFunc) {
+	select {
+	case t.streams <- &guardedConn{Conn: conn, guard: t.guard, accept: accept}:
+	case <-t.ctx.Done():
+		conn.Close()
+	}
+}
+
+// WriteTo implements memberlist.Transport. It also sends the packet over the bus connection, so that joins, departures
+// and changes of state spread as fast where UDP is blocked. memberlist sends few packets, and tolerates duplicates.
+func (t *guardedTransport) WriteTo(packet []byte, to string) (time.Time, error) {
+	sent, err := t.Transport.WriteTo(packet, to)
+	if t.conns.sendPacket(packet, to) {
+		return sent, nil
+	}
+	return sent, err
+}
 
 // DialTimeout implements memberlist.Transport.
-func (t *netTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout("tcp", to, timeout)
+func (t *guardedTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.Transport.DialTimeout(to, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return &guardedConn{Conn: conn, guard: t.guard(), proven: func() {}}, nil
+	return &guardedConn{Conn: conn, guard: t.guard}, nil
 }
+
+// PacketCh implements memberlist.Transport.
+func (t *guardedTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 // StreamCh implements memberlist.Transport.
-func (t *netTransport) StreamCh() <-chan net.Conn { return t.streams }
-
-// Shutdown implements memberlist.Transport.
-func (t *netTransport) Shutdown() error {
-	t.cancel()
-	err := errors.Join(t.socket.streams.Close(), t.socket.udp.Close())
-	t.tasks.Close()
-	return err
-}
-
-// guardedTransport takes the streams out of the connections that an [Options.Transport] accepts.
-type guardedTransport struct {
-	memberlist.Transport
-	conns  chan net.Conn
-	cancel context.CancelFunc
-	tasks  task.Group
-}
-
-func (c *Cluster) guardTransport(inner memberlist.Transport) *guardedTransport {
-	ctx, cancel := context.WithCancel(context.Background())
-	t := &guardedTransport{Transport: inner, conns: make(chan net.Conn), cancel: cancel}
-	hold := func(conn net.Conn, hello greeting) bool {
-		return hello.kind == kindStream && c.peerStreams.accept(conn, hello)
-	}
-	t.tasks.Go(func() {
-		for {
-			select {
-			case conn := <-inner.StreamCh():
-				select {
-				case t.conns <- &guardedConn{Conn: conn, guard: c.newGuard(), hold: hold, proven: func() {}}:
-				case <-ctx.Done():
-					conn.Close()
-				}
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
-	return t
-}
-
-// StreamCh implements memberlist.Transport.
-func (t *guardedTransport) StreamCh() <-chan net.Conn { return t.conns }
+func (t *guardedTransport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown implements memberlist.Transport.
 func (t *guardedTransport) Shutdown() error {
@@ -200,18 +172,33 @@ func (t *guardedTransport) Shutdown() error {
 	return err
 }
 
-// boundedTransport sets a deadline on every TCP connection that this node opens. memberlist sets none for user
-// messages. Without a deadline, a message to a frozen peer would block until TCP gives up.
-type boundedTransport struct{ memberlist.Transport }
+// socketTransport sends through a [Socket]. Its channels are unused, because guardedTransport reads the socket.
+type socketTransport struct {
+	alone
+	socket *Socket
+}
+
+// FinalAdvertiseAddr implements memberlist.Transport.
+func (t socketTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	return t.socket.address.Addr().Unmap().AsSlice(), int(t.socket.address.Port()), nil
+}
+
+// WriteTo implements memberlist.Transport.
+func (t socketTransport) WriteTo(packet []byte, to string) (time.Time, error) {
+	addr, err := netip.ParseAddrPort(to)
+	if err != nil {
+		return time.Time{}, err
+	}
+	_, err = t.socket.udp.WriteToUDPAddrPort(packet, addr)
+	return time.Now(), err
+}
 
 // DialTimeout implements memberlist.Transport.
-func (t boundedTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	conn, err := t.Transport.DialTimeout(to, timeout)
-	if err != nil {
-		return nil, err
-	}
-	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	return conn, nil
+func (socketTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	return net.DialTimeout("tcp", to, timeout)
+}
+
+// Shutdown implements memberlist.Transport.
+func (t socketTransport) Shutdown() error {
+	return errors.Join(t.socket.streams.Close(), t.socket.udp.Close())
 }

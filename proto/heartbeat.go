@@ -18,7 +18,7 @@ type Heartbeat struct {
 	// Applied is a cumulative acknowledgement: the sender has applied all of the peer's batches up to this number, or
 	// raised its staleness barrier for those that were lost.
 	Applied uint64
-	Reply   ReplyPath
+	Poll    bool // requests an immediate heartbeat in return
 	// StoreDownFor is zero while the sender can read the store. Otherwise it is the time since its last successful read
 	// began. It is encoded in microseconds.
 	StoreDownFor time.Duration
@@ -46,18 +46,8 @@ func (h Heartbeat) wire(c *Codec) Message {
 	c.Uint(&h.Echo)
 	c.micros(&h.Held)
 	c.Uint(&h.Applied)
-	Clamped(c, &h.Reply, ReplyStream)
+	c.Bool(&h.Poll)
 	c.micros(&h.StoreDownFor)
 	c.Bool(&h.Expedite)
 	return result[Message](c, h)
 }
-
-// ReplyPath selects the transport for the reply to a [Heartbeat], [RepairRequest] or [Request].
-type ReplyPath uint8
-
-// The reply paths.
-const (
-	NoReply       ReplyPath = 0
-	ReplyDatagram ReplyPath = 1
-	ReplyStream   ReplyPath = 2 // TCP, for when datagrams are being lost
-)

@@ -6,10 +6,6 @@ import "fmt"
 // do not require a new version.
 const WireVersion = 1
 
-// MaxMessageBytes is the largest message that fits in one datagram, allowing for memberlist's label and encryption.
-// Senders must enforce it, because memberlist does not.
-const MaxMessageBytes = 1200
-
 // Message is a message between nodes, such as [Batch] or [Heartbeat].
 type Message interface {
 	kind() (number, fields int) // see tagged
@@ -18,14 +14,12 @@ type Message interface {
 
 // Messages returns the zero value of every message type, for exhaustive tests.
 func Messages() []Message {
-	return []Message{
-		Batch{}, Heartbeat{}, Leave{}, State{}, RepairRequest{}, RepairReply{}, Request{}, Reply{},
-	}
+	return []Message{Batch{}, Heartbeat{}, Leave{}, State{}, Probe{}, Request{}, Reply{}}
 }
 
 var messageTypes = Messages()
 
-// EncodeMessage encodes m without limiting its size. Use [PackBatch] for a [Batch] that must fit in a datagram.
+// EncodeMessage encodes m without limiting its size. Use [PackBatch] for a [Batch] of limited size.
 func EncodeMessage(m Message) []byte {
 	c := newFrame()
 	encodeHeader(c, m)
@@ -72,14 +66,11 @@ func (c *Codec) sender(s *Sender) {
 	c.Uint(&s.Incarnation)
 }
 
-// Point is a sender's highest batch number so far.
-type Point struct {
-	Sender Sender
-	Last   uint64
-}
-
 // Leave is the final message of a node that leaves the cluster gracefully.
-type Leave Point
+type Leave struct {
+	Sender Sender
+	Last   uint64 // the number of this message, which is counted and acknowledged like a [Batch]
+}
 
 func (Leave) kind() (number, fields int) { return 3, 3 }
 
@@ -91,16 +82,29 @@ func (l Leave) wire(c *Codec) Message {
 
 // State is the payload of a push/pull sync. It contains no records.
 type State struct {
-	Point Point
+	Sender Sender
 	// Items are notifications that every node must receive however old they are, such as purges.
 	Items []Notification
 }
 
-func (State) kind() (number, fields int) { return 4, 4 }
+func (State) kind() (number, fields int) { return 4, 3 }
 
 func (s State) wire(c *Codec) Message {
-	c.sender(&s.Point.Sender)
-	c.Uint(&s.Point.Last)
+	c.sender(&s.Sender)
 	c.items(&s.Items)
 	return result[Message](c, s)
+}
+
+// Probe tests whether datagrams arrive. It is sent twice: over TCP without padding, and as a datagram with padding.
+type Probe struct {
+	Sender  Sender
+	Padding []byte
+}
+
+func (Probe) kind() (number, fields int) { return 5, 3 }
+
+func (p Probe) wire(c *Codec) Message {
+	c.sender(&p.Sender)
+	c.Bytes(&p.Padding)
+	return result[Message](c, p)
 }

@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 )
 
+const batchLimit = 1200
+
 var sender = Sender{Node: "n1", Incarnation: 1 << 60}
 
 // filled returns a value of the given type with every encoded field set.
@@ -136,7 +138,7 @@ func TestPackBatchMatchesEncodeMessage(t *testing.T) {
 	for _, item := range items {
 		encoded = append(encoded, EncodeNotification(item))
 	}
-	message, packed := PackBatch(sender, 9, encoded, true, MaxMessageBytes)
+	message, packed := PackBatch(sender, 9, encoded, true, batchLimit)
 	want := EncodeMessage(Batch{Sender: sender, Seq: 9, Items: items, Confirm: true})
 	if packed != len(items) || !bytes.Equal(message, want) {
 		t.Errorf("packed %d of %d items into %x, want %x", packed, len(items), message, want)
@@ -151,8 +153,8 @@ func TestPackBatchRespectsLimit(t *testing.T) {
 	items := slicesRepeat(item, 100)
 	sent := 0
 	for len(items) > 0 {
-		message, packed := PackBatch(long, 1<<63, items, true, MaxMessageBytes)
-		if len(message) > MaxMessageBytes {
+		message, packed := PackBatch(long, 1<<63, items, true, batchLimit)
+		if len(message) > batchLimit {
 			t.Fatalf("a batch of %d items takes %d bytes", packed, len(message))
 		}
 		items = items[packed:]
@@ -176,7 +178,7 @@ func TestBatchSkipsUnknownNotifications(t *testing.T) {
 	unknown := []byte{0x93, 0x63, 0xa1, 'x', 0x92, 0x01, 0x02} // encodes [99, "x", [1, 2]]
 	longer := append([]byte{0x95}, EncodeNotification(known)[1:]...)
 	longer = append(longer, 0xa1, 'y') // append an unknown element to the Invalidate
-	message, _ := PackBatch(sender, 1, [][]byte{unknown, longer}, false, MaxMessageBytes)
+	message, _ := PackBatch(sender, 1, [][]byte{unknown, longer}, false, batchLimit)
 	got, err := DecodeMessage(message)
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +199,7 @@ func TestDecodeMessageReportsNewerFormats(t *testing.T) {
 }
 
 func TestHeartbeatWithoutLastFieldIsRefused(t *testing.T) {
-	encoded := EncodeMessage(Heartbeat{Sender: sender, Last: 7, Reply: ReplyStream})
+	encoded := EncodeMessage(Heartbeat{Sender: sender, Last: 7, Poll: true})
 	encoded = encoded[:len(encoded)-1] // false takes one byte
 	encoded[1]--                       // the length of the array
 	if got, err := DecodeMessage(encoded); !errors.Is(err, ErrCorrupt) {

@@ -10,7 +10,7 @@ import (
 // they are applied on arrival despite duplication and reordering.
 type Notification interface {
 	// Urgent reports whether a client on another node may be waiting for the notification. Urgent ones are sent
-	// immediately; others may wait up to 20 ms to share a datagram, unless the writer flushes them.
+	// immediately; others may wait up to 20 ms to share a batch, unless the writer flushes them.
 	Urgent() bool
 
 	kind() (number, fields int) // see tagged

@@ -6,17 +6,15 @@ type Request struct {
 	ID     uint64 // random; the Reply has the same ID
 	Method string
 	Body   []byte
-	Reply  ReplyPath // NoReply means the same as ReplyStream
 }
 
-func (Request) kind() (number, fields int) { return 7, 6 }
+func (Request) kind() (number, fields int) { return 7, 5 }
 
 func (r Request) wire(c *Codec) Message {
 	c.sender(&r.From)
 	c.Uint(&r.ID)
 	c.String(&r.Method)
 	c.Bytes(&r.Body)
-	Clamped(c, &r.Reply, ReplyStream)
 	return result[Message](c, r)
 }
 

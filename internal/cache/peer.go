@@ -15,12 +15,12 @@ var (
 	// loadMethod fetches values from the owner of their keys. It is a long call if the owner has to load any. The
 	// timeout is generous because a duplicate load costs more than waiting.
 	loadMethod = cluster.Method[loadRequest, loadReply]{
-		Name: "cache.load", Idempotent: true, AckTimeout: 3 * time.Second,
+		Name: "cache.load", AckTimeout: 3 * time.Second,
 	}
 	// leaveMethod notifies the owner that no reader waits for the loadRequest with this ID any more.
-	leaveMethod = cluster.Method[uint64, struct{}]{Name: "cache.leave", Idempotent: true}
+	leaveMethod = cluster.Method[uint64, struct{}]{Name: "cache.leave"}
 	// pullMethod makes the owner of the keys fetch them from the caller, which has just set them.
-	pullMethod = cluster.Method[loadRequest, struct{}]{Name: "cache.pull", Idempotent: true}
+	pullMethod = cluster.Method[loadRequest, struct{}]{Name: "cache.pull"}
 )
 
 const (

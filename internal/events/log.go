@@ -12,7 +12,7 @@ import (
 const (
 	// retained is how many events are kept for resuming subscribers. The ring grows to twice this before it is trimmed.
 	retained = 8192
-	// maxWait is how long an event waits for its predecessors. The bus repairs or abandons a gap in half this time.
+	// maxWait is how long an event waits for its predecessors. It allows for two TCP retransmission timeouts.
 	maxWait = time.Second
 	// maxHeld caps the events per sender that are waiting for predecessors.
 	maxHeld = 4096

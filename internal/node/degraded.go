@@ -11,7 +11,7 @@ import (
 )
 
 // storeReportMethod is the RPC that returns a node's view of the store's health.
-var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report", Idempotent: true}
+var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report"}
 
 // storeReport serves storeReportMethod.
 func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {

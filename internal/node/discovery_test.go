@@ -574,7 +574,7 @@ func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
 	})
 }
 
-// This test uses sockets, because the simulated network has no liveness connections.
+// This test uses sockets, because a node on the simulated network cannot advertise a wrong address.
 func TestNodeThatCanOnlyDialOutStaysReady(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	s := &site{

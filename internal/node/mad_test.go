@@ -217,7 +217,7 @@ func (r *rig) joinMad(to *chaosNode) (send func(message []byte) error) {
 	}
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.Label, conf.SecretKey, conf.Transport = "mad.1", valid().Cluster, simSecret.GossipKey(), transport
-	conf.DelegateProtocolMin, conf.DelegateProtocolMax, conf.DelegateProtocolVersion = 2, 2, 2
+	conf.DelegateProtocolMin, conf.DelegateProtocolMax, conf.DelegateProtocolVersion = 4, 4, 4
 	conf.LogOutput, conf.EnableCompression = io.Discard, false
 	mad, err := memberlist.Create(conf)
 	if err != nil {

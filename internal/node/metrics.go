@@ -151,11 +151,8 @@ func writeClusterMetrics(c *cluster.Cluster, out metrics.Writer) {
 		"Messages dropped from a full queue; each raises a staleness barrier.",
 		"direction", metrics.Counts{"send": bus.SendDrops, "receive": bus.ReceiveDrops})
 	out.Counters("klatch_bus_errors_total",
-		"Datagrams that could not be sent or decoded, or were of an unknown kind.",
+		"Messages that could not be sent or decoded, or were of an unknown kind.",
 		"kind", metrics.Counts{"send": bus.SendErrors, "decode": bus.DecodeErrors, "unknown": bus.Unknown})
-	out.Counters("klatch_bus_repairs_total",
-		"Retransmissions of lost batches, requested and done.",
-		"step", metrics.Counts{"requested": bus.RepairRequests, "done": bus.Repairs})
 	out.Counters("klatch_bus_barriers_total",
 		"Staleness barriers raised by the bus, by reason.",
 		"reason", bus.Barriers)

@@ -59,6 +59,12 @@ func (n *Node) checkCluster() {
 			"the address at which they reach it, and let them connect by TCP and UDP",
 		n.engine.cluster.Address(), strings.Join(triedBy, ", "))
 
+	blocked := n.engine.cluster.UDPBlocked()
+	n.problems.SetIf(len(blocked) > 0, health.UDPBlocked,
+		"UDP datagrams from %s do not reach this node at %s, so membership relies on TCP alone: "+
+			"open that port for UDP, and check that datagrams of 1400 bytes pass",
+		strings.Join(blocked, ", "), n.engine.cluster.Address())
+
 	// An isolated node stays so until its writes recover, or it would be ready and refuse them all.
 	if !n.problems.Has(health.Isolated) || !n.storage.observed.Recovering() {
 		n.engine.checkIsolation()

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/netsim"
 )
 
 func TestNameConflictKeepsNodeUnreadyUntilResolved(t *testing.T) {
@@ -97,5 +100,21 @@ func TestDifferingSettingsAreReported(t *testing.T) {
 		}
 		noError(t, odd.stop(t.Context()))
 		s.wantWhole(time.Minute, nodes...)
+	})
+}
+
+func TestBlockedUDPIsReportedByAReadyNode(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.network.SetConditions(netsim.Conditions{Delay: time.Millisecond, BlockPackets: true})
+		nodes := s.start(nil, 1, 2, 3)
+		s.wantWhole(2*time.Second, nodes...)
+		s.wantLogoutSeen(nodes[0], nodes[1])
+		time.Sleep(10 * time.Second)
+		for _, n := range nodes {
+			ready, _ := n.Ready()
+			if got := n.problems.Now(); !ready || len(got) != 1 || got[0].Kind != health.UDPBlocked {
+				t.Errorf("%s is ready: %t, and reports %v; want true, and only udp-blocked", n.Name(), ready, got)
+			}
+		}
 	})
 }

@@ -1,12 +1,9 @@
 package node
 
 import (
-	"bytes"
 	"fmt"
-	"net/netip"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +13,6 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
-	"klatch/proto"
 )
 
 // anySeed is an arbitrary fault seed, for tests that must pass with any seed.
@@ -55,15 +51,6 @@ func (r *rig) cacheEverywhere(value string) (id string) {
 	return id
 }
 
-// dropNotification drops the next packet between two nodes that mentions the session ID.
-func (r *rig) dropNotification(from, to *chaosNode, id string) {
-	var lost atomic.Bool
-	r.network.Lose(func(a, b netip.AddrPort, packet []byte) bool {
-		return a == from.addr && b == to.addr &&
-			bytes.Contains(netsim.Decrypt(simSecret.GossipKey(), packet), []byte(id)) && !lost.Swap(true)
-	})
-}
-
 // barriers returns the number of staleness barriers that the node's bus has raised.
 func (c *chaosNode) barriers() (n uint64) {
 	for _, times := range c.bus().Barriers {
@@ -85,9 +72,11 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 		}
 		before, barriers := reader.near(), reader.barriers()
 
-		r.dropNotification(writer, reader, id)
+		r.network.Cut(writer.addr, reader.addr)
 		writer.write(id, "new")
-		writer.write(next, "new") // this batch's sequence number reveals the gap
+		time.Sleep(time.Millisecond)
+		r.network.Heal()
+		writer.write(next, "new") // this segment reveals the loss to TCP
 		r.await(100*time.Millisecond, "the reader serves what was written", func() bool {
 			return reader.read(id, record.Local) == "new"
 		})
@@ -98,8 +87,8 @@ func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 		if after := reader.near(); after.Misses != before.Misses+1 {
 			t.Errorf("got %d store reads, want 1 for the lost key", after.Misses-before.Misses)
 		}
-		if stats := reader.bus(); stats.Repairs != 1 || reader.barriers() != barriers {
-			t.Errorf("got %d repairs and %d barriers, want 1 and 0", stats.Repairs, reader.barriers()-barriers)
+		if reader.barriers() != barriers {
+			t.Errorf("got %d barriers, want 0", reader.barriers()-barriers)
 		}
 	})
 }
@@ -147,7 +136,6 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 			Loss: 0.2, Duplicate: 0.1, Delay: time.Millisecond, Jitter: 30 * time.Millisecond,
 		})
 		var clients sync.WaitGroup
-		writes := 0
 		for i, writer := range r.nodes[:4] {
 			clients.Go(func() {
 				for n := range 20 * 50 {
@@ -157,7 +145,6 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 					time.Sleep(20 * time.Millisecond)
 				}
 			})
-			writes += 20 * 50
 		}
 		clients.Wait()
 		time.Sleep(2 * time.Second) // long enough for a heartbeat to get through
@@ -170,21 +157,13 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 				}
 			}
 		}
-		var repairs, duplicates, barriers uint64
-		for _, n := range r.nodes {
-			stats := n.bus()
-			repairs += stats.Repairs
-			duplicates += stats.Duplicates
-			barriers += stats.Barriers[cluster.BarrierGap]
+		if counts := r.network.Counts(); counts.PacketsLost == 0 || counts.PacketsDuplicated == 0 {
+			t.Errorf("Counts() = %+v: the network did nothing", counts)
 		}
-		if repairs == 0 || duplicates == 0 {
-			t.Errorf("%d repairs, %d duplicates: the network did nothing", repairs, duplicates)
-		}
-		t.Logf("%d writes; %d repairs, %d duplicates, %d gap barriers", writes, repairs, duplicates, barriers)
 	})
 }
 
-func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
+func TestLostConnectionRaisesStalenessBarrier(t *testing.T) {
 	t.Parallel()
 	inRigWithoutReplicas(t, 3, func(r *rig) {
 		writer, reader := r.nodes[0], r.nodes[1]
@@ -192,18 +171,12 @@ func TestRingOverrunRaisesStalenessBarrier(t *testing.T) {
 		barriers := reader.bus().Barriers[cluster.BarrierGap]
 		r.network.Freeze(reader.addr)
 		writer.write(id, "1")
-		const more = 4096 + 100 // overruns the retransmission buffer
-		for range more {
-			// Deletions are urgent, so each notification is sent immediately in its own batch.
-			writer.running().cluster.Publish(proto.Invalidate{
-				Key: proto.NewKey("default", proto.KindSession, "another"), Dead: true,
-			})
-			time.Sleep(500 * time.Microsecond)
-		}
+		r.await(5*time.Second, "the writer gives up on the reader", func() bool { return writer.alive() == 2 })
+		time.Sleep(200 * time.Millisecond)
 		r.network.Thaw(reader.addr)
 
 		r.await(1500*time.Millisecond, "the reader serves the last write", func() bool {
-			return reader.read(id, record.Local) == "1"
+			return reader.bus().InSync && reader.read(id, record.Local) == "1"
 		})
 		if got := reader.bus().Barriers[cluster.BarrierGap]; got != barriers+1 {
 			t.Errorf("got %d gap barriers, want 1", got-barriers)
@@ -363,7 +336,9 @@ func TestBlockedDatagramsServeNothingStale(t *testing.T) {
 		a.run(until, &clients)
 		r.network.SetConditions(netsim.Conditions{Delay: 200 * time.Microsecond, BlockPackets: true})
 		clients.Wait()
-		t.Logf("maximum staleness %v", a.oldest)
+		if a.oldest > time.Millisecond {
+			t.Errorf("maximum staleness = %v, want at most the network's latency", a.oldest)
+		}
 	})
 }
 

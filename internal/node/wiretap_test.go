@@ -122,7 +122,7 @@ func decrypt(key, sealed, authenticated []byte) ([]byte, error) {
 	return gcm.Open(nil, sealed[nonceAt:textAt], sealed[textAt:], authenticated)
 }
 
-// record wraps c to capture both directions, and adds the data to the evidence on Close.
+// record wraps c to capture both directions, and adds the data to the evidence.
 func (w *wiretap) record(c net.Conn) net.Conn { return &tapped{Conn: c, tap: w} }
 
 type tapped struct {
@@ -130,8 +130,9 @@ type tapped struct {
 	tap  *wiretap
 	once sync.Once
 
-	mu      sync.Mutex // guards the fields below
-	in, out bytes.Buffer
+	mu       sync.Mutex // guards the fields below
+	in, out  bytes.Buffer
+	recorded int // bytes of in, after its label
 }
 
 func (c *tapped) Read(p []byte) (int, error) {
@@ -139,6 +140,10 @@ func (c *tapped) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.in.Write(p[:n])
+	if in, label, _ := memberlist.RemoveLabelHeaderFromPacket(c.in.Bytes()); label != "" { // the bus stays open
+		rest, _ := c.tap.messages(in[c.recorded:], []byte(label))
+		c.recorded = len(in) - len(rest)
+	}
 	return n, err
 }
 
@@ -159,7 +164,8 @@ func (c *tapped) Close() error {
 		if outLabel != "" {
 			in, out = out, in // the dialer's direction first
 		}
-		if label := []byte(inLabel + outLabel); c.tap.messages(in, label) {
+		label := []byte(inLabel + outLabel)
+		if _, ok := c.tap.messages(in[c.recorded:], label); ok {
 			c.tap.messages(out, label)
 		} else {
 			c.tap.evidence.add("gossip", slices.Concat(in, out))
@@ -170,7 +176,7 @@ func (c *tapped) Close() error {
 
 // messages records all messages in a stream. Each consists of a type byte, a four-byte length and a payload. It
 // returns false at the greeting of a replica stream, after which the gossip key decrypts nothing.
-func (w *wiretap) messages(b, label []byte) bool {
+func (w *wiretap) messages(b, label []byte) (rest []byte, ok bool) {
 	const head, streamGreeting = 5, "\xc9"
 	for len(b) > head {
 		end := head + int(binary.BigEndian.Uint32(b[1:head]))
@@ -178,9 +184,9 @@ func (w *wiretap) messages(b, label []byte) bool {
 			break // truncated stream
 		}
 		if bytes.HasPrefix(w.open(b[head:end], slices.Concat(b[:head], label)), []byte(streamGreeting)) {
-			return false
+			return b, false
 		}
 		b = b[end:]
 	}
-	return true
+	return b, true
 }

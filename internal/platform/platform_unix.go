@@ -73,9 +73,13 @@ func Owner(info fs.FileInfo) (uid int, known bool) {
 	return 0, false
 }
 
-// Readable reports whether a socket has data to read. It neither blocks nor consumes anything.
-func Readable(socket uintptr) bool {
-	polled := []unix.PollFd{{Fd: int32(socket), Events: unix.POLLIN}}
+// Readable reports whether a read from any of the sockets would return at once. It neither blocks nor consumes
+// anything.
+func Readable(sockets []uintptr) bool {
+	polled := make([]unix.PollFd, 0, 64) // on the stack
+	for _, socket := range sockets {
+		polled = append(polled, unix.PollFd{Fd: int32(socket), Events: unix.POLLIN})
+	}
 	n, _ := unix.Poll(polled, 0)
-	return n > 0 && polled[0].Revents&unix.POLLIN != 0
+	return n > 0
 }

@@ -72,4 +72,4 @@ func DescriptorLimit() (int, error) { return 0, errors.ErrUnsupported }
 func Owner(fs.FileInfo) (uid int, known bool) { return 0, false }
 
 // Readable always returns false, because it is not implemented on Windows.
-func Readable(uintptr) bool { return false }
+func Readable([]uintptr) bool { return false }

@@ -17,7 +17,7 @@ func Event(tenant string, versions *proto.Clock, urls []string, user string) pro
 	}
 }
 
-// maxURLBytes limits the total size of an event's URLs, since an event must fit in one datagram.
+// maxURLBytes limits the total size of an event's URLs, since every node retains thousands of events.
 const maxURLBytes = 800
 
 // EventURLs returns the URL list for an event. If urls is too long, it is collapsed to the common prefix plus "*".

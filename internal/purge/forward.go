@@ -23,7 +23,7 @@ const (
 )
 
 var writeMethod = cluster.Method[writeRequest, outcome]{
-	Name: "purge.write", Idempotent: true, AckTimeout: 250 * time.Millisecond,
+	Name: "purge.write", AckTimeout: 250 * time.Millisecond,
 }
 
 type writeRequest struct {

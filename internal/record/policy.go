@@ -72,7 +72,7 @@ type replicaUses struct {
 }
 
 // A report that is lost or repeated only makes the policy less accurate.
-var reportUsesMethod = cluster.Method[[]replicaUses, struct{}]{Name: "record.replica-uses", Idempotent: true}
+var reportUsesMethod = cluster.Method[[]replicaUses, struct{}]{Name: "record.replica-uses"}
 
 // Register adds the engine's RPC handlers to mux.
 func (e *Engine) Register(mux *cluster.Mux) {

@@ -48,7 +48,7 @@ func forgedGossip(t *testing.T, s *site) {
 		proto.EncodeNotification(proto.TenantChanged{Name: "victim", Version: math.MaxInt64, Removed: true}),
 		proto.EncodeNotification(proto.Purge{Tenant: "default", Epoch: math.MaxUint64}),
 	}
-	batch, _ := proto.PackBatch(attacker, 1, items, true, proto.MaxMessageBytes)
+	batch, _ := proto.PackBatch(attacker, 1, items, true, 1200)
 	for _, message := range [][]byte{batch, proto.EncodeMessage(proto.Leave{Sender: attacker, Last: 1})} {
 		datagram, err := net.Dial("udp", n.Gossip)
 		if err != nil {

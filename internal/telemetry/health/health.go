@@ -30,6 +30,7 @@ var (
 	StoreReplaced   = Kind{"store-replaced", true}    // the store is no longer the one the node started with
 	ClocksDiffer    = Kind{"clocks-differ", false}    // two clocks disagree, and either may be wrong
 	SettingsDiffer  = Kind{"settings-differ", false}  // a peer has another value for a cluster-wide setting
+	UDPBlocked      = Kind{"udp-blocked", false}      // a peer reaches this node only over TCP
 	PeerUnreachable = Kind{"peer-unreachable", false} // a node uses the store but does not respond to this one
 	Unreachable     = Kind{"unreachable", true}       // peers cannot connect to this node's advertised address
 	Isolated        = Kind{"isolated", true}          // the store is unavailable here, but peers may still write
@@ -64,7 +65,7 @@ var (
 
 // coreKinds lists the kinds above. Modules declare their own.
 var coreKinds = []Kind{
-	ClockOff, ClocksDiffer, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
+	ClockOff, ClocksDiffer, UDPBlocked, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,

@@ -1,7 +1,6 @@
 package netsim_test
 
 import (
-	"bytes"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -177,88 +176,6 @@ func TestClusterDetectsPartitionWithinFiveSeconds(t *testing.T) {
 			}
 			network.Heal()
 			testkit.WaitFor(t, 2*time.Second, "all are members again", whole)
-		}
-	})
-}
-
-func TestRepairFallsBackToTCP(t *testing.T) {
-	const seed = 1
-	for _, blocked := range []bool{false, true} {
-		opts := netsim.Options{Seed: seed, Conditions: netsim.Conditions{Delay: time.Millisecond}}
-		simulate(t, opts, func(t *testing.T, network *netsim.Network) {
-			a, b := start(t, network, 1), start(t, network, 2)
-			defer stop(a, b)
-			testkit.WaitFor(t, 30*time.Second, "both are in sync", func() bool {
-				return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
-			})
-			time.Sleep(5 * time.Second)
-
-			lost := 0
-			network.Lose(func(from, _ netip.AddrPort, packet []byte) bool {
-				hit := from == a.addr && bytes.Contains(netsim.Decrypt(testKey, packet), []byte("s/lost")) &&
-					(blocked || lost == 0)
-				if hit {
-					lost++
-				}
-				return hit
-			})
-			streams := network.Counts().StreamsDialled
-			a.Publish(proto.Invalidate{Key: proto.NewKey("t", proto.KindSession, "lost"), Version: 1})
-			testkit.WaitFor(t, 100*time.Millisecond, "b receives the lost batch", func() bool {
-				return b.received("n1", "lost")
-			})
-			if used := network.Counts().StreamsDialled > streams; used != blocked {
-				t.Errorf("got blocked %v, TCP used %v; want both", blocked, used)
-			}
-			if stats := b.Stats(); stats.Repairs != 1 || stats.Barriers[cluster.BarrierGap] != 0 {
-				t.Errorf("got %d repairs and barriers %v, want 1 and none for a gap", stats.Repairs, stats.Barriers)
-			}
-		})
-	}
-}
-
-// A join raises the staleness barrier, after which near caches no longer need the missing batches. Event subscribers
-// still do, so the repair must continue.
-func TestRepairContinuesDuringJoin(t *testing.T) {
-	opts := netsim.Options{Seed: 1, Conditions: netsim.Conditions{Delay: time.Millisecond}}
-	simulate(t, opts, func(t *testing.T, network *netsim.Network) {
-		a, b := start(t, network, 1), start(t, network, 2)
-		members := []*member{a, b}
-		defer func() { stop(members...) }()
-		testkit.WaitFor(t, 30*time.Second, "both are in sync", func() bool {
-			return a.alive() == 2 && b.alive() == 2 && a.InSync(time.Now()) && b.InSync(time.Now())
-		})
-
-		seen := map[string]bool{}
-		network.Lose(func(from, to netip.AddrPort, packet []byte) bool {
-			packet = netsim.Decrypt(testKey, packet)
-			at := bytes.Index(packet, []byte("s/lost"))
-			if from != a.addr || to != b.addr || at < 0 {
-				return false
-			}
-			id := string(packet[at:][:len("s/lost000")])
-			defer func() { seen[id] = true }()
-			return !seen[id]
-		})
-		const batches = 100
-		for i := range batches {
-			if i == batches/4 {
-				members = append(members, start(t, network, 3))
-			}
-			a.Publish(proto.Invalidate{
-				Key: proto.NewKey("t", proto.KindSession, fmt.Sprintf("lost%03d", i)), Version: 1,
-			})
-			time.Sleep(25 * time.Millisecond)
-		}
-		time.Sleep(time.Second)
-		for i := range batches {
-			if id := fmt.Sprintf("lost%03d", i); !b.received("n1", id) {
-				t.Errorf("b did not receive %s", id)
-			}
-		}
-		barriers := b.Stats().Barriers
-		if barriers[cluster.BarrierFirstContact] != 1 || barriers[cluster.BarrierGap] != 0 {
-			t.Errorf("barriers = %v, want one for the first contact, and none for the join or a gap", barriers)
 		}
 	})
 }

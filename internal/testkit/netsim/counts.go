@@ -16,8 +16,8 @@ type Counts struct {
 
 	// StreamsDialled counts dial attempts.
 	StreamsDialled uint64
-	// StreamBytesSent excludes retransmissions.
-	StreamBytesSent uint64
+	// SegmentsSent and StreamBytesSent count data, without retransmissions and acknowledgements.
+	SegmentsSent, StreamBytesSent uint64
 	// StreamBytesReceived counts delivered bytes, whether or not they have been read.
 	StreamBytesReceived uint64
 }

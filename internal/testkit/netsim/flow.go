@@ -34,7 +34,7 @@ type flow struct {
 	bytes    int       // total payload of segments
 	last     time.Time // when the last segment is due
 	tries    int       // failed attempts to deliver the first segment
-	epoch    int       // incremented by clear, to cancel scheduled deliveries
+	epoch    int       // incremented to cancel scheduled deliveries
 }
 
 // sendAgain is the initial retransmission timeout, as on Linux. It doubles on each retry.
@@ -58,6 +58,14 @@ func (e *end) transmit(s segment, now time.Time) {
 	f.bytes += len(s.data)
 	if len(f.segments) == 1 {
 		e.expect(s.due)
+	}
+	// Fast retransmit (RFC 8985): until its timeout has expired, a loss is revealed by a later segment that arrives.
+	if f.tries == 1 && n.passable(e.link) && n.passable(e.peer.link) {
+		if lost, delay := e.link.drawSegment(c); !lost {
+			f.tries = 0
+			f.epoch++
+			e.expect(now.Add(3 * delay))
+		}
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 // Conditions describe one direction of a link. Probabilities are between 0 and 1.
 type Conditions struct {
-	// Loss is the probability that a packet or stream segment is lost. Segments are retransmitted after 200 ms, and
-	// SYNs after one second.
+	// Loss is the probability that a packet or stream segment is lost. Segments are retransmitted after 200 ms or
+	// when a later one arrives, and SYNs after one second.
 	Loss float64
 	// Duplicate is the probability that a packet arrives twice. Each copy has its own delay.
 	Duplicate float64

@@ -38,7 +38,7 @@ const logoutEvery = 25
 func TestScaling(t *testing.T) {
 	testkit.Integration(t)
 	rows := []string{
-		"| nodes | loss | writes/s | datagrams/s per node | KiB/s per node | to a peer: p50 | p99 | " +
+		"| nodes | loss | writes/s | packets/s per node | KiB/s per node | to a peer: p50 | p99 | " +
 			"by a barrier | bound: p50 | highest | no trust |",
 		"|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
 	}
@@ -77,7 +77,7 @@ func TestScaling(t *testing.T) {
 	}
 }
 
-// Acknowledging a logout must not flush a node's own queue, or each logout would cost a datagram per pair of nodes.
+// Acknowledging a logout must not flush a node's own queue, or each logout would cost a frame per pair of nodes.
 func TestConfirmationsDoNotBreakUpBatches(t *testing.T) {
 	simulate(t, netsim.Options{Seed: 1}, func(t *testing.T, network *netsim.Network) {
 		s := newScaled(t, network, 3)
@@ -289,21 +289,23 @@ func difference(after, before netsim.Counts) netsim.Counts {
 	return netsim.Counts{
 		PacketsSent:     after.PacketsSent - before.PacketsSent,
 		PacketBytesSent: after.PacketBytesSent - before.PacketBytesSent,
+		SegmentsSent:    after.SegmentsSent - before.SegmentsSent,
 		StreamBytesSent: after.StreamBytesSent - before.StreamBytesSent,
 	}
 }
 
-// row returns one line of the table. It adds 28 bytes of headers for each datagram.
+// row returns one line of the table. It adds 28 bytes of headers for each datagram, and 52 for each segment.
 func (m measured) row(nodes int, loss float64, rate int) string {
 	perNode := float64(m.nodes) * measureFor.Seconds()
-	bytes := float64(m.sent.PacketBytesSent + 28*m.sent.PacketsSent + m.sent.StreamBytesSent)
+	bytes := float64(m.sent.PacketBytesSent + 28*m.sent.PacketsSent + m.sent.StreamBytesSent + 52*m.sent.SegmentsSent)
+	packets := float64(m.sent.PacketsSent + m.sent.SegmentsSent)
 	p50, p99, covered := "–", "–", "–"
 	if len(m.took) > 0 {
 		p50, p99 = milliseconds(m.took[len(m.took)/2]), milliseconds(m.took[len(m.took)*99/100])
 		covered = fmt.Sprintf("%.2f %%", 100*float64(m.covered)/float64(len(m.took)))
 	}
 	return fmt.Sprintf("| %d | %.0f %% | %d | %.0f | %.1f | %s | %s | %s | %.2f s | %.2f s | %.2f %% |",
-		nodes, 100*loss, rate, float64(m.sent.PacketsSent)/perNode, bytes/1024/perNode, p50, p99, covered,
+		nodes, 100*loss, rate, packets/perNode, bytes/1024/perNode, p50, p99, covered,
 		m.bounds[len(m.bounds)/2].Seconds(), m.bounds[len(m.bounds)-1].Seconds(),
 		100*float64(m.untrusted)/float64(len(m.bounds)))
 }

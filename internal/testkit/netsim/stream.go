@@ -103,6 +103,7 @@ func (e *end) Write(p []byte) (int, error) {
 		if n := min(len(p)-written, maxSegment, room); n > 0 {
 			e.transmit(segment{kind: data, data: slices.Clone(p[written : written+n])}, time.Now())
 			e.network.counts.StreamBytesSent += uint64(n)
+			e.network.counts.SegmentsSent++
 			written += n
 			continue
 		}

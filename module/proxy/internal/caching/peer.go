@@ -17,9 +17,9 @@ import (
 //
 // A lease does not expire. It passes to the first caller that finds that the holder no longer has the object.
 var (
-	leaseMethod  = cluster.Method[peerRequest, lease]{Name: "proxy.lease", Idempotent: true, AckTimeout: ackTimeout}
-	fetchMethod  = cluster.Method[peerRequest, peerReply]{Name: "proxy.fetch", Idempotent: true, AckTimeout: ackTimeout}
-	removeMethod = cluster.Method[peerRequest, struct{}]{Name: "proxy.remove", Idempotent: true, AckTimeout: ackTimeout}
+	leaseMethod  = cluster.Method[peerRequest, lease]{Name: "proxy.lease", AckTimeout: ackTimeout}
+	fetchMethod  = cluster.Method[peerRequest, peerReply]{Name: "proxy.fetch", AckTimeout: ackTimeout}
+	removeMethod = cluster.Method[peerRequest, struct{}]{Name: "proxy.remove", AckTimeout: ackTimeout}
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 
 // searchMethod is like fetchMethod, but does not wait for a fetch, which may itself be waiting for the caller.
 var searchMethod = cluster.Method[peerRequest, peerReply]{
-	Name: "proxy.search", Idempotent: true, AckTimeout: ackTimeout,
+	Name: "proxy.search", AckTimeout: ackTimeout,
 }
 
 // maxFruitless is the number of consecutive searches without a result after which a node relies on leases alone, until

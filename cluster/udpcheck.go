@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"time"
+
+	"klatch/proto"
+)
+
+const (
+	// A node probes up to probedPeers peers every probeEvery, in turn.
+	probeEvery  = time.Second
+	probedPeers = 4
+	// probePadding makes a probe about as large as memberlist's largest packet.
+	probePadding = 1300
+	// maxLostProbes is the number of probes in a row that may be lost by chance.
+	maxLostProbes = 5
+)
+
+// UDPBlocked returns the names of the members that reach this node over TCP, but whose datagrams do not arrive, or only
+// if they are small. No guarantee depends on datagrams.
+func (c *Cluster) UDPBlocked() (names []string) {
+	blocked := func(_ proto.Sender, l *link) bool { return l.lostProbes > maxLostProbes && l.silent.IsZero() }
+	for _, peer := range c.health.peersWhere(blocked) {
+		names = append(names, peer.Node)
+	}
+	return sortedSet(names)
+}
+
+// sendProbes sends each [proto.Probe] over both TCP and UDP, until the cluster closes.
+func (c *Cluster) sendProbes() {
+	notice := proto.EncodeMessage(proto.Probe{Sender: c.self})
+	datagram := proto.EncodeMessage(proto.Probe{Sender: c.self, Padding: make([]byte, probePadding)})
+	for turn := 0; ; turn += probedPeers {
+		select {
+		case <-c.stopWorkers:
+			return
+		case <-time.After(probeEvery):
+		}
+		peers := c.members.live()
+		for i := range min(len(peers), probedPeers) {
+			to := peers[(turn+i)%len(peers)]
+			c.conns.send(notice, to)
+			_, _ = c.transport.Transport.WriteTo(c.guard.sealPacket(datagram), to.node.Address()) // the peer notices
+		}
+	}
+}
+
+func (h *peerHealth) onProbe(m proto.Probe) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch link := h.known[m.Sender]; {
+	case link == nil:
+	case len(m.Padding) > 0:
+		link.lostProbes = 0
+	default:
+		link.lostProbes++
+	}
+}
