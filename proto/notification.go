@@ -21,6 +21,7 @@ type Notification interface {
 func Notifications() []Notification {
 	return []Notification{
 		Invalidate{}, Touched{}, Purge{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
+		Unsettled{},
 	}
 }
 
@@ -61,15 +62,19 @@ func (i Invalidate) wire(c *Codec) Notification {
 }
 
 // Touched announces that a session's last access time was updated in the store. Its content is unchanged.
-type Touched struct{ Key Key }
+type Touched struct {
+	Key     Key
+	Version Version // of the write
+}
 
 // Urgent implements [Notification].
 func (Touched) Urgent() bool { return false }
 
-func (Touched) kind() (number, fields int) { return 2, 1 }
+func (Touched) kind() (number, fields int) { return 2, 2 }
 
 func (t Touched) wire(c *Codec) Notification {
 	c.key(&t.Key)
+	c.Version(&t.Version)
 	return result[Notification](c, t)
 }
 
@@ -229,4 +234,22 @@ func (t TenantChanged) wire(c *Codec) Notification {
 	c.Version(&t.Version)
 	c.Bool(&t.Removed)
 	return result[Notification](c, t)
+}
+
+// Unsettled announces a write with an unknown outcome, which may still replace any revision of Key below Version. For a
+// delete, Version is [MaxVersion].
+type Unsettled struct {
+	Key     Key
+	Version Version
+}
+
+// Urgent implements [Notification].
+func (Unsettled) Urgent() bool { return false }
+
+func (Unsettled) kind() (number, fields int) { return 9, 2 }
+
+func (u Unsettled) wire(c *Codec) Notification {
+	c.key(&u.Key)
+	c.Version(&u.Version)
+	return result[Notification](c, u)
 }

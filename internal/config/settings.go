@@ -165,10 +165,10 @@ func (c *Config) coreGroups() []setting.Group {
 				Help:  "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
 		{Title: "Near cache", Settings: []setting.Setting{
-			{Key: "near.max-age", Default: "1m", Value: setting.Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
+			{Key: "near.max-age", Default: "30m", Value: setting.Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
 			{Key: "near.stale-if-error", Default: "5m", Value: setting.Duration(&c.Near.StaleIfError, 0, 24*time.Hour),
-				Help: "additional `time` for which entries are served during a store outage"},
+				Help: "`time` for which entries are served during a store outage"},
 			{Key: "near.prefer", Default: "consistency",
 				Value: setting.Choice(&c.Near.PreferAvailability, map[string]bool{
 					"consistency": false, "availability": true}),

@@ -121,8 +121,8 @@ func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condit
 }
 
 // finalDocuments adds every document's final state to final. It fails the test if a node would serve a version that
-// differs from the store's, except for the documents in givenUp; see writesGivenUp.
-func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]bool) error {
+// differs from the store's.
+func (r *rig) finalDocuments(final map[string]history.Final) error {
 	for _, id := range chaosDocuments {
 		for _, n := range r.nodes {
 			var seen [2]history.Response
@@ -135,7 +135,7 @@ func (r *rig) finalDocuments(final map[string]history.Final, givenUp map[string]
 				seen[i] = response
 			}
 			copy, truth := seen[0], seen[1]
-			if copy.Version != truth.Version && !givenUp[id] {
+			if copy.Version != truth.Version {
 				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
 					n.name, copy.Version, id, truth.Version)
 			}

@@ -59,10 +59,10 @@ func recordWorkload(s *simulation) {
 
 // check compares the caches with the store, and the history with the guarantees.
 func (r *rig) check(h history.History, keys *keys) {
-	t, givenUp := r.t, writesGivenUp(h)
-	r.agree(keys, givenUp)
+	t := r.t
+	r.agree(keys)
 	final, err := keys.final(r.nodes[0])
-	if err := errors.Join(err, r.finalDocuments(final, givenUp), r.finalRegisters(final, givenUp)); err != nil {
+	if err := errors.Join(err, r.finalDocuments(final), r.finalRegisters(final)); err != nil {
 		t.Fatal(err)
 	}
 	var broken history.Violations
@@ -84,24 +84,10 @@ func chaosCheckers(final map[string]history.Final) []history.Checker {
 	}
 }
 
-// writesGivenUp returns the keys that had a write with an unknown outcome. If such a write lands late, no node
-// publishes an invalidation, so cache entries for these keys may be stale until they reach their maximum age.
-func writesGivenUp(h history.History) map[string]bool {
-	givenUp := map[string]bool{}
-	for _, o := range h {
-		givenUp[o.Key] = givenUp[o.Key] || o.Kind != history.Read && o.Outcome == history.Unknown && o.End > 0
-	}
-	return givenUp
-}
-
-// agree fails the test if a node would serve a session version that differs from the store's. It skips the sessions in
-// givenUp.
-func (r *rig) agree(keys *keys, givenUp map[string]bool) {
+// agree fails the test if a node would serve a session version that differs from the store's.
+func (r *rig) agree(keys *keys) {
 	r.t.Helper()
 	for key, id := range keys.ids {
-		if givenUp[key] {
-			continue
-		}
 		for _, n := range r.nodes {
 			load := func(level record.Level) (proto.Version, error) {
 				s, err := n.running().sessions.Load(context.Background(), id,

@@ -63,7 +63,7 @@ func (c *registerClient) set(at *chaosNode, key string, expect proto.Version) {
 }
 
 // finalRegisters is like finalDocuments, for the registers.
-func (r *rig) finalRegisters(final map[string]history.Final, givenUp map[string]bool) error {
+func (r *rig) finalRegisters(final map[string]history.Final) error {
 	for _, key := range chaosRegisters {
 		for _, n := range r.nodes {
 			served, err := foundValue(n.running().registers.get(context.Background(), key, record.Local))
@@ -71,7 +71,7 @@ func (r *rig) finalRegisters(final map[string]history.Final, givenUp map[string]
 			if err := errors.Join(err, err2); err != nil {
 				return fmt.Errorf("reading %s at the end: %w", key, err)
 			}
-			if served.Version != stored.Version && !givenUp[key] {
+			if served.Version != stored.Version {
 				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
 					n.name, served.Version, key, stored.Version)
 			}

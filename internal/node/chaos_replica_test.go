@@ -26,13 +26,14 @@ func (f *replicaFaults) delays() (all []time.Duration) {
 	return all
 }
 
-// disturbReplicas configures replication for a chaos run. One seed in eight runs without it, and one in three has a
-// maximum age that brings revalidation into play.
+// disturbReplicas configures replication for a chaos run. One seed in eight runs without it, and only one in three
+// has a maximum age, which makes nodes share what they read.
 func (r *rig) disturbReplicas(seed uint64) {
 	r.configure = func(c *Config) {
 		if c.Replication = config.ReplicateAlways; seed%8 == 0 {
 			c.Replication = config.ReplicateOff
 		}
+		c.Near.MaxAge = noMaxAge
 		if seed%3 == 0 {
 			c.Near.MaxAge = 2 * lag
 		}

@@ -159,6 +159,15 @@ func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]s
 // stallKey is the context key for a time.Duration by which a writer is delayed after the store has applied its write.
 type stallKey struct{}
 
+// latenessKey is the context key for a lateness.
+type latenessKey struct{}
+
+// lateness delays a write on its way to the store, and makes it ambiguous.
+type lateness struct {
+	by     time.Duration
+	silent bool // the sender waits for a reply until its context ends
+}
+
 // change sends a write to the store. The write is applied even if the caller has stopped waiting, and may be reordered
 // after later writes.
 func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(context.Context) (T, error)) (T, error) {
@@ -168,11 +177,18 @@ func change[T any](ctx context.Context, s *faultyStore, key proto.Key, do func(c
 		return none, err
 	}
 	time.Sleep(is.there)
+	forced, ok := ctx.Value(latenessKey{}).(lateness)
+	if ok {
+		is.late = forced.by
+	}
 	if is.late > 0 {
 		s.node.rig.ending.Go(func() {
 			time.Sleep(is.late)
 			_, _ = do(context.WithoutCancel(ctx)) // the caller already has an error
 		})
+		if forced.silent {
+			<-ctx.Done()
+		}
 		return none, fmt.Errorf("%w: timed out", store.ErrAmbiguous)
 	}
 	cas, err := do(context.WithoutCancel(ctx))

@@ -38,6 +38,7 @@ func TestChaos(t *testing.T) {
 	t.Parallel()
 	for name, workload := range map[string]func(*simulation){
 		"records":     recordWorkload,
+		"late-writes": lateWriteWorkload,
 		"purges":      purgeWorkload,
 		"read-leases": readLeaseWorkload,
 	} {

@@ -67,6 +67,8 @@ func (r *rig) storedVersion(key proto.Key) proto.Version {
 	switch value := decoded.(type) {
 	case *proto.Session:
 		return value.Changed
+	case *proto.User:
+		return value.Version
 	case *proto.Document:
 		return value.Version
 	}

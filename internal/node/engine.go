@@ -114,6 +114,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 	e.records = record.New(record.Options{
 		Store: e.dataStore, Publisher: e.publisher, Node: cfg.Name, Writer: e.incarnation,
 		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
+		Down: e.down, Impaired: e.isStoreImpaired,
 		InSync: e.publisher.InSync, ServeStale: e.serveStale, Clock: e.versions, Now: e.now,
 		Quotas: e.newMeter(), Replicate: e.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,
 		ConfirmWrites: near.ConfirmWrites, Superseded: e.publisher.expedite, CatchUp: e.publisher.catchUp,
@@ -140,7 +141,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 
 func (e *engine) startPurging(context.Context) error {
 	e.purges = purge.New(e.records, purge.Options{
-		Renew: e.raiseEpochs, Down: e.down, Peers: e.publisher, Node: e.config.Name,
+		Renew: e.raiseEpochs, Peers: e.publisher, Node: e.config.Name,
 	})
 	e.caches = cache.NewHub(e.config.Name, e.publisher, e.purges, e.logger.Named("cache"))
 	e.services.pushFunc(e.purges.Close)
@@ -224,6 +225,7 @@ func (e *engine) startLiveness(context.Context) error {
 		Unreachable: others.seek,
 		Listed:      e.roster.Update,
 		Paused:      e.paused,
+		Unsettled:   e.records.HasUnsettled,
 		Taken:       func(by proto.NodeRecord) { e.refuse(e.nameTaken(by)) },
 		Now:         e.now,
 		Logger:      e.logger.Named("liveness"),

@@ -129,7 +129,7 @@ func lieToNodes(r *rig, seed uint64) {
 		}
 	}
 
-	for range 2 { // once now, and once after all entries reach their maximum age
+	for range 2 { // once now, and once after the purges and tenants have been read again
 		for _, n := range r.nodes {
 			e := n.running()
 			if value := n.read(free, record.Session); value != "free" {

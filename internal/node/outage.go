@@ -32,3 +32,8 @@ func (e *engine) checkIsolation() {
 			"restore its connection to the store; to serve stale data in such an outage, "+
 			"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 }
+
+// isStoreImpaired reports whether the store fails for writes or for some keys.
+func (e *engine) isStoreImpaired() bool {
+	return e.problems.Has(health.StoreReadOnly) || e.problems.Has(health.StorePartial)
+}

@@ -222,7 +222,7 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 	}
 }
 
-// wantServing checks that n3 serves from memory continuously, even after its entries exceed near.max-age.
+// wantServing checks that n3 serves from memory continuously, and still does a minute later.
 func (r *outageRig) wantServing(happens func()) {
 	var acting sync.WaitGroup
 	defer acting.Wait()

@@ -147,43 +147,42 @@ func TestNodesStayWarmWhenAPeerFails(t *testing.T) {
 	})
 }
 
-// Logged-in visitors send each request to a random node, and one in five is a write. To save CPU time, the test runs
-// with a sixth of the default maximum age, and of a think time of one second.
+// Logged-in visitors think for a minute, send each request to a random node, and write in one of five. To save CPU
+// time, the think time, the idle timeout and the maximum age are divided by 30, except for the table.
 func TestVisitorsRarelyCauseStoreReads(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for _, nodes := range []int{3, 8} {
-		inReplicatingRig(t, nodes, func(c *Config) { c.Near.MaxAge = 10 * time.Second }, func(r *rig) {
-			if misses, revalidated := r.visit(20, time.Second/6, 0, 25*time.Second); misses+revalidated >= 0.05 {
-				r.t.Errorf("%d nodes: %.3f misses and %.3f revalidations per request, want under 0.05 in total",
-					nodes, misses, revalidated)
-			}
-		})
-		if *visitorsTable {
-			logVisitorsTable(t, nodes)
+		if got := readsPerRequest(t, nodes, config.ReplicateAuto, time.Minute, 30); got > 0.05 {
+			t.Errorf("%d nodes: %.3f records read per request, want at most 0.05", nodes, got)
 		}
+	}
+	if !*visitorsTable {
+		return
+	}
+	for _, think := range []time.Duration{10 * time.Second, time.Minute} {
+		off := readsPerRequest(t, 3, config.ReplicateOff, think, 1)
+		auto := readsPerRequest(t, 3, config.ReplicateAuto, think, 1)
+		t.Logf("think time %s: %.3f records read per request, and %.3f without replication", think, auto, off)
 	}
 }
 
-// logVisitorsTable logs the steady-state figures for docs/design/scaling.md.
-func logVisitorsTable(t *testing.T, nodes int) {
-	for _, think := range []time.Duration{time.Second, 10 * time.Second, 30 * time.Second} {
-		for _, c := range []struct {
-			policy config.Replication
-			maxAge time.Duration
-		}{
-			{config.ReplicateOff, time.Minute},
-			{config.ReplicateAuto, time.Minute},
-			{config.ReplicateAuto, 5 * time.Minute},
-		} {
-			configure := func(n *Config) { n.Replication, n.Near.MaxAge, n.Near.MaxBytes = c.policy, c.maxAge, 16<<20 }
-			inReplicatingRig(t, nodes, configure, func(r *rig) {
-				misses, revalidated := r.visit(10*int(think.Seconds())+20, think, c.maxAge, c.maxAge+250*time.Second)
-				r.t.Logf("%d nodes, think time %s, replication %t, max age %s: %.3f misses, %.3f revalidations",
-					nodes, think, c.policy != config.ReplicateOff, c.maxAge, misses, revalidated)
-			})
-		}
+// readsPerRequest returns the records read per request over two maximum ages, including those in the background. The
+// visitors arrive during an earlier one. All these times are divided by speed.
+func readsPerRequest(t *testing.T, nodes int, policy config.Replication, think, speed time.Duration) (reads float64) {
+	defaults := config.Default()
+	maxAge := defaults.Near.MaxAge / speed
+	configure := func(c *Config) {
+		c.Replication = policy
+		c.Near.MaxAge = maxAge
+		c.Near.MaxBytes = 16 << 20
+		c.Session.Idle = defaults.Session.Idle / speed
 	}
+	inReplicatingRig(t, nodes, configure, func(r *rig) {
+		misses, revalidated := r.visit(30, think/speed, maxAge, 3*maxAge)
+		reads = misses + revalidated
+	})
+	return reads
 }
 
 // visit simulates visitors with exponentially distributed think times, and returns the store reads per request after

@@ -56,6 +56,7 @@ func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirm
 // options are those of a register, and the ones that it takes from its engine.
 type options struct {
 	Options
+	Down                 func() bool
 	MaxAge, StaleIfError time.Duration
 }
 
@@ -75,7 +76,7 @@ func (p *peers) add(i int, change ...func(*options)) *Register {
 		f(&opts)
 	}
 	engine := record.New(record.Options{
-		Store: p.store, Publisher: line{p, i}, MaxAge: opts.MaxAge, StaleIfError: opts.StaleIfError,
+		Store: p.store, Publisher: line{p, i}, MaxAge: opts.MaxAge, StaleIfError: opts.StaleIfError, Down: opts.Down,
 		InSync: func(time.Time) bool { return !p.outOfSync.Load() },
 	})
 	p.t.Cleanup(engine.Close)

@@ -29,9 +29,6 @@ type Options struct {
 	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
 	// are refetched.
 	Renew func(tenant string, epoch uint64)
-	// Down reports whether the store is known to be unreachable. If so, requests use the stale generations that the
-	// engine's StaleIfError allows instead of waiting for the store. Default: always false.
-	Down func() bool
 	// Peers lets this node, named Node, forward purges to avoid write conflicts. The peers must have called
 	// [Register.Register]. Default: each node writes all of its own purges.
 	Peers cluster.Peers
@@ -72,13 +69,10 @@ type Register struct {
 // New returns an empty register. The caller must call Close.
 //
 // The register uses the store, the publisher and the clock of engine. It caches generations by the engine's rules for
-// cache entries: see MaxAge, StaleIfError, InSync and ServeStale in [record.Options].
+// cache entries: see [record.Engine.ShortAge], and StaleIfError, Down, InSync and ServeStale in [record.Options].
 func New(engine *record.Engine, opts Options) *Register {
 	opts.Lifetime = cmp.Or(opts.Lifetime, DefaultLifetime)
 	opts.MaxGenerations = cmp.Or(opts.MaxGenerations, 4096)
-	if opts.Down == nil {
-		opts.Down = func() bool { return false }
-	}
 	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}}
 	r.records = record.Uncached[proto.PurgeRecord]{Store: engine.Store, Decode: proto.DecodePurgeRecord, Corrupt: r.all}
 	r.life, r.cancel = context.WithCancel(context.Background())
@@ -137,7 +131,7 @@ func (r *Register) Holds(view *View, now clock.Instant) bool {
 	if view.usable.Covers(now) {
 		return true
 	}
-	if !r.usable(view.readAt, r.engine.Now().Add(lookAhead), r.engine.MaxAge) {
+	if !r.usable(view.readAt, r.engine.Now().Add(lookAhead), r.engine.ShortAge()) {
 		return false
 	}
 	view.usable.Renew(now, lookAhead)
@@ -164,8 +158,9 @@ func (r *Register) Current(ctx context.Context, tenant string) (epoch uint64, er
 // ensureFresh brings t up to date, reading the store only if the last read is no longer usable.
 func (r *Register) ensureFresh(ctx context.Context, t *tenant) error {
 	now, readAt := r.engine.Now(), t.view.Load().readAt
-	maxAge, maxStale := r.engine.MaxAge, r.engine.MaxAge+r.engine.StaleIfError
-	if r.usable(readAt, now, maxAge) || r.opts.Down() && r.usable(readAt, now, maxStale) ||
+	maxAge := r.engine.ShortAge()
+	maxStale := maxAge + r.engine.StaleIfError
+	if r.usable(readAt, now, maxAge) || r.engine.Down() && r.usable(readAt, now, maxStale) ||
 		r.engine.ServeStale() && clock.Elapsed(readAt, now) <= maxStale {
 		return nil
 	}

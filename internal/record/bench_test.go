@@ -3,7 +3,6 @@ package record
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -31,23 +30,4 @@ func BenchmarkGetFromMemory(b *testing.B) {
 			}
 		}
 	})
-}
-
-// BenchmarkSweep measures one search of a million entries, half of them in use, and the share of a core that it takes.
-func BenchmarkSweep(b *testing.B) {
-	e := New(Options{Publisher: fake.Publisher{}, MaxBytes: 1 << 30})
-	defer e.Close()
-	now := time.Now()
-	for i := range 1_000_000 {
-		entry := &Entry[*note]{Value: at(1, "one"), began: now}
-		if i%2 == 0 {
-			entry.set(used)
-		}
-		keep(e, proto.NewKey("t", proto.KindDocument, fmt.Sprint(i)), entry)
-	}
-	for b.Loop() {
-		e.due(now, e.MaxAge/sweepsPerAge)
-	}
-	took := b.Elapsed() / time.Duration(b.N)
-	b.ReportMetric(100*took.Seconds()/e.sweepInterval(took, e.MaxAge).Seconds(), "%core")
 }

@@ -21,9 +21,9 @@
 // Every read checks these conditions against both the monotonic and the wall clock, so they also hold after the process
 // was frozen or the machine has slept.
 //
-// While the store is unavailable, entries may exceed MaxAge by [Options.StaleIfError]. The other conditions still
-// apply, because the store may be unreachable from this node only. [Options.ServeStale] waives the last one, for
-// operators who prefer availability.
+// While the store is unavailable, entries are served for [Options.StaleIfError], even beyond MaxAge. The other
+// conditions still apply, because the store may be unreachable from this node only. [Options.ServeStale] waives the
+// last one, for operators who prefer availability.
 //
 // A fill is a store operation whose result may be cached. An invalidation marks the open fills of its key with its
 // version, and a result below that mark goes only to the readers that are already waiting. Otherwise a read that began
@@ -77,8 +77,8 @@
 // The argument makes two assumptions:
 //   - Later content has a higher version, as invalidations also assume. Each write derives its version from the one
 //     that it replaces, however slow the writer's clock. A key is reused only through a tombstone, and when that
-//     expires, every older replica has exceeded MaxAge; see [Engine.Retention]. A rewrite that keeps the version, as
-//     for read leases or a new encryption key, changes no content, and the outdated CAS costs only a conflict.
+//     expires, every older replica is refused for its age; see [Engine.Retention]. A rewrite that keeps the version,
+//     as for read leases or a new encryption key, changes no content, and the outdated CAS costs only a conflict.
 //   - All nodes use one history of the store. After a rollback, [Engine.Reset] rejects what began before it, and
 //     whatever begins later sees the new history. That holds only if a failover fences the old primary.
 //
@@ -91,15 +91,15 @@
 // Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
 // peers report that they use them; see account.
 //
-// # Revalidation
+// # Changes without an invalidation
 //
-// MaxAge is the last defense against a writer that dies before it publishes. So that requests do not wait for it, an
-// entry that has had a hit is read again in the background, in a batch, shortly before it reaches that age. The result
-// is sent to the peers as a replica, so a record in use costs one read per MaxAge in the whole cluster. After a
-// barrier, each node reads the entries that it expects to use. Both stop as soon as the store fails or is slow.
+// MaxAge is long, so events cover the ways in which the store changes unannounced:
+//   - An ambiguous write may land late. Its node publishes [proto.Unsettled], and for as long as the write can land, no
+//     node caches a revision that it would replace; see hold.
+//   - A node may die before it publishes. Its failure raises the barrier, and [Engine.NodeFailed] repeats that.
+//   - The store may go back in time, which causes [Engine.Reset]. In case that is missed, a barrier also follows every
+//     outage.
 //
-// # Listing
-//
-// [List] pages through the records of any table for operators. It reads the store directly, so browsing evicts nothing,
-// and it does a bounded amount of work per page, however selective the filter.
+// After a barrier, each node reads the entries that it expects to use, unless the store fails or is slow. An entry that
+// reaches MaxAge is read by its next request and sent to the peers, so it costs the whole cluster one read.
 package record

@@ -37,11 +37,14 @@ type Options struct {
 	// MaxTimers limits the expiry timers that a service keeps for its kind. Zero selects the default of
 	// clock.Deadlines.
 	MaxTimers int
-	// MaxAge bounds the age of a cache entry, and with it the staleness after a node crashes between a write and its
-	// invalidation. Default 1 minute.
+	// MaxAge bounds the age of a cache entry, and with it the staleness after a change that no event reveals, such as
+	// a manual edit of the database. Default 1 minute.
 	MaxAge time.Duration
-	// StaleIfError is added to MaxAge while the store is unavailable. Default 5 minutes.
+	// StaleIfError is how long entries are served after the store has become unavailable. Default 5 minutes.
 	StaleIfError time.Duration
+	// Down reports whether the store is known to be unavailable, and Impaired whether some of its operations fail or
+	// stall. Default: always false.
+	Down, Impaired func() bool
 	// InSync reports whether this node has received all invalidations from its peers. If not, reads bypass the cache.
 	// Every read calls it, so it must be fast. Default: always true.
 	InSync func(now time.Time) bool
@@ -82,6 +85,12 @@ type Engine struct {
 	memory  entryCache
 	stats   counters
 
+	unsettled    unsettledWrites
+	repeatUntil  atomic.Pointer[time.Time] // the barrier is repeated until it has passed this time
+	finalBarrier atomic.Pointer[time.Time] // one more barrier is due at this time
+	lastSync     atomic.Pointer[syncPoint] // the last one at which the store was up
+	longOutage   atomic.Bool               // the store has been down for more than StaleIfError
+
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
 	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
@@ -100,8 +109,9 @@ type anyTable interface {
 	notifyBarrier()
 	applyReplica(proto.Sender, proto.Replica, time.Time) bool
 	replicaAccount() *account
-	revalidate(ctx context.Context, keys []proto.Key, share bool, read *volume) error
+	revalidate(ctx context.Context, keys []proto.Key, read *volume) error
 	drop(proto.Key)
+	hold(proto.Unsettled)
 	dead(proto.Key, []byte) bool
 	abandonFills()
 	served(proto.Key) (proto.Version, bool)
@@ -114,6 +124,12 @@ func New(opts Options) *Engine {
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	if opts.InSync == nil {
 		opts.InSync = func(time.Time) bool { return true }
+	}
+	if opts.Down == nil {
+		opts.Down = func() bool { return false }
+	}
+	if opts.Impaired == nil {
+		opts.Impaired = func() bool { return false }
 	}
 	if opts.ServeStale == nil {
 		opts.ServeStale = func() bool { return false }
@@ -129,6 +145,7 @@ func New(opts Options) *Engine {
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
 	e := &Engine{Options: opts, created: opts.Now()}
+	e.unsettled.since = map[proto.Unsettled]time.Time{}
 	e.memory.init(opts.MaxBytes)
 	e.life, e.cancel = context.WithCancel(context.Background())
 	return e
@@ -172,8 +189,14 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 		about = n.Invalidate()
 	case proto.LeaseFreed:
 		about = proto.Invalidate{Key: n.Key, Version: n.Version}
+	case proto.Unsettled:
+		e.hold(n)
+		return
 	case proto.Touched:
 		about.Key = n.Key
+		if s, ok := e.memory.inspect(n.Key); ok && s.entry.revision().version < n.Version {
+			s.set(outdated)
+		}
 	case proto.Waiting:
 		about.Key = n.Key
 	}
@@ -241,10 +264,10 @@ const retentionMargin = 10 * time.Minute
 // Retention returns the store TTL for a record that expires at deadline, if its kind reuses keys and therefore deletes
 // by writing tombstones. For a tombstone, deadline is zero.
 //
-// The record must outlive every older cache entry, including those served during an outage. If a wrong clock has put
-// its version in the future, it must also outlive that time, so that the next record with its key gets a higher
-// version.
+// The record must outlive older replicas in flight, and entries that are served although they may have missed its
+// invalidation. If a wrong clock has put its version in the future, it must also outlive that time, so that the next
+// record with its key gets a higher version.
 func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
 	now := e.Now()
-	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.MaxAge + e.StaleIfError + retentionMargin
+	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.ShortAge() + e.StaleIfError + retentionMargin
 }

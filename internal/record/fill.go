@@ -27,8 +27,9 @@ type fills[V Value] struct {
 }
 
 type shard[V Value] struct {
-	mu    sync.Mutex // guards open, marks, each fill's mark and dead, and updates to these keys' cache entries
+	mu    sync.Mutex // guards the fields below, each fill's mark and dead, and these keys' cache entries
 	open  map[proto.Key][]*fill[V]
+	holds map[proto.Key]hold
 	marks *[marksPerShard]mark // nil until the table replicates
 	// reads holds the open reads that no invalidation has overtaken.
 	reads singleflight.Group[proto.Key, *fill[V]]
@@ -38,6 +39,7 @@ func newFills[V Value]() *fills[V] {
 	f := &fills[V]{seed: maphash.MakeSeed()}
 	for i := range f.shards {
 		f.shards[i].open = map[proto.Key][]*fill[V]{}
+		f.shards[i].holds = map[proto.Key]hold{}
 	}
 	return f
 }
@@ -69,7 +71,7 @@ func (s *shard[V]) close(key proto.Key, f *fill[V]) bool {
 		return false
 	}
 	version, _ := f.entry.Value.Versions()
-	return version >= f.mark
+	return version >= f.mark && version >= s.heldBelow(key, f.Began())
 }
 
 // note marks the open fills of a key with an invalidation, so that they do not cache an older result. A write passes

@@ -48,9 +48,12 @@ const (
 	used
 	// ahead is set if a use is expected: the entry is a replica, was prefetched, or has replaced one that was used.
 	ahead
-	// spared is set if the entry was read again after a barrier although it was never used. That is done only twice: a
-	// node that fails raises one barrier, and its replacement another.
+	// spared is set if the entry was read again after a barrier although it was never used. That is done only twice:
+	// after a node has failed, and when its last writes can no longer land.
 	spared
+	// outdated is set if a peer has rewritten the record without changing its content, as for a new access time. The
+	// entry is then served only up to [Engine.ShortAge].
+	outdated
 )
 
 // has reports whether any of the flags is set.

@@ -45,7 +45,8 @@ func (t *Table[V]) applyReplica(from proto.Sender, r proto.Replica, began time.T
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
 	now, next := t.engine.Now(), revision{r.Version, store.CAS(r.CAS), began}
-	valid := !began.After(now) && clock.Elapsed(began, now) <= t.engine.MaxAge && t.admits(r.Key, r.Version, began)
+	recent := !began.After(now) && clock.Elapsed(began, now) <= t.engine.ShortAge()
+	valid := recent && t.admits(r.Key, r.Version, began) && r.Version >= shard.heldBelow(r.Key, began)
 	t.saw(r.Key, r.Version)
 	shard.note(r.Key, r.Version, false, nil)
 	old, ok := t.engine.memory.inspect(r.Key)

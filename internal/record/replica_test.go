@@ -294,35 +294,6 @@ func TestAccountIsCreditedByReports(t *testing.T) {
 	})
 }
 
-func TestRevalidationKeepsEntriesInUseFresh(t *testing.T) {
-	runReplicated(t, func(t *testing.T, f *replicaFixture) {
-		f.engine.reads.Go(f.engine.sweepUntilClosed)
-		keys := make([]proto.Key, 200) // only the first half is used
-		for i := range keys {
-			keys[i] = proto.NewKey("t", proto.KindDocument, fmt.Sprint(i))
-			if _, err := f.cache.Put(t.Context(), at(1, "one").write(keys[i], store.Any)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		f.takeSent()
-		for range 10 {
-			time.Sleep(time.Millisecond) // not at the instant of a sweep
-			for _, key := range keys[:100] {
-				if _, ok := f.cache.Hit(key, time.Now()); !ok {
-					t.Fatalf("%s missed, although it is read once per MaxAge", key)
-				}
-			}
-			time.Sleep(f.engine.MaxAge - time.Second)
-		}
-		time.Sleep(5 * f.engine.MaxAge)
-		records, batches := f.engine.Stats().Revalidated, f.store.Calls(fake.Get)
-		if shared := len(f.takeSent()); records > 10*100 || batches > 10*2 || shared != int(records) {
-			t.Errorf("%d records read in %d batches, %d shared; want at most one read per hit, all shared",
-				records, batches, shared)
-		}
-	})
-}
-
 func TestRevalidationFindsUnannouncedChanges(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		runReplicated(t, func(t *testing.T, f *replicaFixture) {
@@ -336,7 +307,8 @@ func TestRevalidationFindsUnannouncedChanges(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(f.engine.MaxAge - time.Second)
+			f.engine.RaiseBarrier()
+			time.Sleep(time.Second)
 			if got, _ := f.engine.Served(f.key); got != want {
 				t.Errorf("deleted %t: version %d is served, want %d", deleted, got, want)
 			}
@@ -473,33 +445,6 @@ func TestPrefetchWarmsANewNode(t *testing.T) {
 			t.Errorf("version %d is served after prefetching %v, want 2", got, keys)
 		}
 		f.expectReads(1)
-	})
-}
-
-func TestSweepIntervalFollowsTheCostOfTheSearch(t *testing.T) {
-	runReplicated(t, func(t *testing.T, f *replicaFixture) {
-		interval := f.engine.MaxAge / sweepsPerAge
-		for _, c := range []struct{ search, want time.Duration }{
-			{time.Second, 20 * time.Second},
-			{time.Millisecond, 5 * time.Second},
-			{100 * time.Millisecond, 10 * time.Second},
-		} {
-			f.get(Want{Level: Latest})
-			for range 20 {
-				if _, ok := f.cache.Hit(f.key, time.Now()); !ok {
-					t.Fatalf("searches of %s: an entry in use has reached its maximum age", c.search)
-				}
-				if err := f.engine.revalidate(t.Context(), f.engine.due(time.Now(), interval), false); err != nil {
-					t.Fatal(err)
-				}
-				f.cache.Hit(f.key, time.Now())
-				interval = f.engine.sweepInterval(c.search, interval)
-				time.Sleep(interval + sweepPoll)
-			}
-			if interval != c.want {
-				t.Errorf("searches of %s: interval = %s, want %s", c.search, interval, c.want)
-			}
-		}
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -16,14 +15,11 @@ import (
 )
 
 const (
-	// sweepsPerAge is how often per MaxAge the cache is searched for entries to revalidate. A large cache is searched
-	// less often, down to minSweepsPerAge, to keep the search near one part in sweepShare of the time.
-	sweepsPerAge    = 12
-	minSweepsPerAge = 3
-	sweepShare      = 100
+	// sweepInterval is the shortest time between two sweeps.
+	sweepInterval = 5 * time.Second
 	// sweepPoll is the delay of the sweep that follows a staleness barrier.
 	sweepPoll = 250 * time.Millisecond
-	// maxSweepKeys limits the records that are read after a barrier, and per MaxAge/sweepsPerAge.
+	// maxSweepKeys limits the records that are read after a barrier.
 	maxSweepKeys = 1 << 16
 	// maxRevalidatedBytes is the size of the largest entry that is read ahead of its use.
 	maxRevalidatedBytes = 64 << 10
@@ -41,61 +37,35 @@ var (
 // volume counts the bytes that one pass of revalidation has read.
 type volume struct{ total, oversized uint64 }
 
-// Start starts the background revalidation and, if Replicate is set, the reports to peers. Close stops them.
+// Start starts the background tasks and, if Replicate is set, the reports to peers. Close stops them.
 func (e *Engine) Start(peers cluster.Peers) {
+	e.reads.Go(e.watch)
 	e.reads.Go(e.sweepUntilClosed)
 	if e.Replicate != nil {
 		e.reads.Go(func() { e.keepAccounts(peers) })
 	}
 }
 
-// sweepUntilClosed sweeps once per interval while there are hits, and once more after a staleness barrier.
+// sweepUntilClosed reads the entries in use again after each staleness barrier.
 func (e *Engine) sweepUntilClosed() {
-	interval := e.MaxAge / sweepsPerAge
-	var (
-		hits                       uint64
-		lastHit, regular, repaired time.Time
-		handled                    *time.Time // the last barrier that a sweep has covered
-	)
-	// Nodes that swept at the same moment would all read the same records, instead of sharing the results.
-	poll := min(sweepPoll, interval)
-	phase := time.Duration(rand.New(rand.NewPCG(e.Writer, 0)).Float64() * float64(poll))
-	for pause := phase; clock.Sleep(e.life, pause) == nil; pause = poll {
+	var handled *time.Time // the last barrier that a sweep has covered
+	var swept time.Time
+	for clock.Sleep(e.life, sweepPoll) == nil {
 		now := e.Now()
-		if n := e.stats.hits.Load(); n != hits {
-			hits, lastHit = n, now
-		}
-		if !e.InSync(now) { // no entry would be served
+		barrier := e.barrier.Load()
+		if barrier == handled || clock.Elapsed(swept, now) < sweepInterval {
 			continue
 		}
-		if barrier := e.barrier.Load(); barrier != handled && clock.Elapsed(repaired, now) >= e.MaxAge/sweepsPerAge {
-			handled, repaired = barrier, now
-			_ = e.Prefetch(e.life, e.collect(maxSweepKeys, func(s *slot) bool { // after an error, requests fill in
-				return s.has(used|ahead) && s.entry.Age(now) < e.MaxAge && !s.entry.revision().began.After(*barrier)
-			}))
-		} else if clock.Elapsed(regular, now) >= interval && clock.Elapsed(lastHit, now) < e.MaxAge {
-			due := e.due(now, interval)
-			regular = now
-			interval = e.sweepInterval(e.Now().Sub(now), interval)
-			_ = e.revalidate(e.life, due, true)
+		if !e.InSync(now) || e.barrierBefore(e.repeatUntil.Load()) { // the results would hardly be served
+			continue
 		}
+		handled = barrier
+		swept = now
+		keys := e.collect(maxSweepKeys, func(s *slot) bool {
+			return s.has(used|ahead) && s.entry.Age(now) < e.MaxAge && !s.entry.revision().began.After(*barrier)
+		})
+		_ = e.Prefetch(e.life, keys) // after an error, requests fill the cache
 	}
-}
-
-// sweepInterval returns the time until the next sweep, after a search that took the given time. It grows from last by
-// less than the margin in due.
-func (e *Engine) sweepInterval(took, last time.Duration) time.Duration {
-	shortest := e.MaxAge / sweepsPerAge
-	return min(max(sweepShare*took, shortest), last+shortest/2, e.MaxAge/minSweepsPerAge)
-}
-
-// due returns the keys of the entries in use that reach MaxAge before the next sweep, or have just reached it. A margin
-// of one short interval leaves time for the reads.
-func (e *Engine) due(now time.Time, interval time.Duration) []proto.Key {
-	shortest := e.MaxAge / sweepsPerAge
-	return e.collect(int(maxSweepKeys*interval.Seconds()/shortest.Seconds()), func(s *slot) bool {
-		return s.has(used) && (s.entry.Age(now)-e.MaxAge).Abs() <= interval+shortest
-	})
 }
 
 // collect returns the keys of up to limit entries. The partitions take turns, so that a large one cannot crowd out the
@@ -137,11 +107,6 @@ func (e *Engine) Hottest() []proto.Key {
 // The keys need not be trusted. Prefetch discards records over 64 KiB, and stops with an error after the batch in which
 // those exceed 4 MiB, or all records exceed [Options.MaxBytes].
 func (e *Engine) Prefetch(ctx context.Context, keys []proto.Key) error {
-	return e.revalidate(ctx, keys, false)
-}
-
-// revalidate is like Prefetch. If share is set, it also sends the results to the peers, which then need not read them.
-func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) error {
 	ctx = store.WithoutSnapshot(monitor.WithLane(ctx, monitor.BackgroundLane))
 	var read volume
 	byKind := map[proto.Kind][]proto.Key{}
@@ -155,7 +120,7 @@ func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) e
 		}
 		for batch := range slices.Chunk(keys, store.PortableChanges) {
 			began := e.Now()
-			err := t.revalidate(ctx, e.withoutFresh(batch, began), share, &read)
+			err := t.revalidate(ctx, e.withoutFresh(batch, began), &read)
 			took := e.Now().Sub(began)
 			if err == nil && took > slowBatch {
 				err = errSlowBatch
@@ -174,7 +139,7 @@ func (e *Engine) revalidate(ctx context.Context, keys []proto.Key, share bool) e
 func (e *Engine) withoutFresh(keys []proto.Key, now time.Time) (stale []proto.Key) {
 	for _, key := range keys {
 		s, ok := e.memory.inspect(key)
-		fresh := ok && s.entry.Age(now) < e.MaxAge/2 && e.afterBarrier(s.entry.revision().began)
+		fresh := ok && s.entry.Age(now) < e.MaxAge && e.afterBarrier(s.entry.revision().began)
 		if !fresh && !slices.Contains(stale, key) {
 			stale = append(stale, key)
 		}
@@ -184,7 +149,7 @@ func (e *Engine) withoutFresh(keys []proto.Key, now time.Time) (stale []proto.Ke
 
 // revalidate fills the cache with one batch of records, and adds their sizes to read. It leaves oversized and corrupt
 // ones to the next request.
-func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool, read *volume) error {
+func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, read *volume) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -209,9 +174,6 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, share bool,
 			f.entry = &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: f.Began()}
 		case record.Value != nil:
 			f.entry = t.renewed(key, record, f.Began())
-			if f.entry != nil && share {
-				t.replicate(key, f.entry, record.Value)
-			}
 		}
 	}
 	return nil

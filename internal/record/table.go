@@ -61,7 +61,7 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 	if errors.Is(f.Err(), store.ErrUnavailable) && want.Level != Latest {
 		now := t.engine.Now()
 		entry, ok := t.Peek(key)
-		if ok && (stale || t.inSync(entry, now)) && t.within(entry, want, now, t.engine.MaxAge+t.engine.StaleIfError) {
+		if ok && t.usableInOutage(entry, want, now, stale) {
 			return entry.found()
 		}
 	}
@@ -141,7 +141,18 @@ func (t *Table[V]) pending() *pendingWrites { return &t.writes }
 func (t *Table[V]) durability() store.Barrier { return store.NewBarrier(t.engine.Store) }
 
 func (t *Table[V]) usable(entry *Entry[V], want Want, now time.Time) bool {
-	return t.within(entry, want, now, t.engine.MaxAge) && t.inSync(entry, now)
+	maxAge := t.engine.maxAge()
+	if entry.has(outdated) {
+		maxAge = t.engine.ShortAge()
+	}
+	return t.within(entry, want, now, maxAge) && t.inSync(entry, now)
+}
+
+// usableInOutage is like usable, after the store has failed to respond. stale is the result of [Options.ServeStale].
+func (t *Table[V]) usableInOutage(entry *Entry[V], want Want, now time.Time, stale bool) bool {
+	e := t.engine
+	trusted := t.inSync(entry, now) || stale && e.recentlyValid(entry.began, now)
+	return trusted && t.within(entry, want, now, e.maxAge()+e.StaleIfError)
 }
 
 // inSync reports whether this node would have received an invalidation for the entry.
@@ -188,7 +199,7 @@ func (t *Table[V]) read(
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	if level == Latest {
+	if level == Latest || shard.heldBelow(key, arrived) != 0 { // a late write may have overtaken the open reads
 		shard.reads.Forget(key)
 	} else if !since.IsZero() {
 		if entry, ok := t.Inspect(key); ok && entry.began.After(since) && t.usable(entry, Want{}, arrived) {

@@ -115,6 +115,9 @@ func (e *Engine) publishOutcome(notifications []proto.Notification, err error) {
 				n = event.Invalidate() // subscribers must not see a change that may not exist
 			}
 			e.Publish(n)
+			if inv, ok := n.(proto.Invalidate); ok {
+				e.noteAmbiguous(inv)
+			}
 		}
 	}
 }
@@ -165,6 +168,9 @@ func (t *Table[V]) remove(
 	case err == nil, errors.Is(err, store.ErrAmbiguous), errors.Is(err, store.ErrNotFound):
 		gone := proto.Invalidate{Key: key, Dead: true}
 		t.Invalidate(gone)
+		if errors.Is(err, store.ErrAmbiguous) {
+			t.engine.noteAmbiguous(gone)
+		}
 		if n == nil || err != nil {
 			n = gone
 		}

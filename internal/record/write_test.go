@@ -2,6 +2,7 @@ package record
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"klatch/internal/testkit/fake"
@@ -47,8 +48,9 @@ func TestAmbiguousPutEvictsAndPublishes(t *testing.T) {
 			t.Fatalf("Put() = %v, want ErrAmbiguous", err)
 		}
 		f.expect("read", f.get(Want{Level: Local}), "two")
-		if len(f.published) != 1 {
-			t.Errorf("published %v, want one invalidation", f.published)
+		want := []proto.Notification{proto.Invalidate{Key: f.key, Version: 2}, proto.Unsettled{Key: f.key, Version: 2}}
+		if !slices.Equal(f.published, want) {
+			t.Errorf("published %v, want %v", f.published, want)
 		}
 	})
 }

@@ -124,7 +124,7 @@ func (m *Manager) onNotification(from proto.Sender, notification proto.Notificat
 		}
 	case proto.Touched:
 		m.deadlines.Yield(n.Key)
-		if entry, ok := m.table.Inspect(n.Key); ok {
+		if entry, ok := m.table.Inspect(n.Key); ok && entry.Value.Version < n.Version {
 			entry.Value.recorded.Store(true)
 		}
 	case proto.LeaseFreed:

@@ -25,7 +25,8 @@ func forgeries(key proto.Key) (items []proto.Notification) {
 			proto.LeaseFreed{Key: key, Version: version, NextHolder: rogue.Incarnation},
 		)
 	}
-	return append(items, proto.Touched{Key: key}, proto.Event{Key: key, Cause: proto.Destroyed},
+	return append(items, proto.Touched{Key: key, Version: proto.MaxVersion},
+		proto.Event{Key: key, Cause: proto.Destroyed},
 		proto.Event{Key: key, Cause: proto.Expired})
 }
 
@@ -75,7 +76,7 @@ func TestTouchIgnoresForgedMessages(t *testing.T) {
 			time.Sleep(time.Minute)
 			n.forge(n.all[0].key(id))
 			n.load(1, id)
-			n.all[1].records.Apply(rogue, proto.Touched{Key: n.all[0].key(id)})
+			n.all[1].records.Apply(rogue, proto.Touched{Key: n.all[0].key(id), Version: proto.MaxVersion})
 		}
 		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest}); err != nil {
 			t.Error(err)

@@ -30,7 +30,8 @@ func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 		}) {
 		return
 	}
-	_, _ = k.m.rewrite(ctx, entry, k.m.nextRecord(entry), proto.Touched{Key: key})
+	next := k.m.nextRecord(entry)
+	_, _ = k.m.rewrite(ctx, entry, next, proto.Touched{Key: key, Version: next.Version})
 }
 
 // requesterInStore returns the node that has requested this node's lease through the store, or the zero value if there

@@ -79,7 +79,8 @@ func (m *Manager) Adopt(ctx context.Context, s *Session) {
 	next.Route = m.records.Node
 	next.FirstIdle = 0
 	next.LastAccess = later(next.LastAccess, m.records.Now())
-	if adopted, err := m.rewrite(ctx, s.base, next, proto.Touched{Key: s.base.Value.key}); err == nil {
+	touched := proto.Touched{Key: s.base.Value.key, Version: next.Version}
+	if adopted, err := m.rewrite(ctx, s.base, next, touched); err == nil {
 		s.base, s.record = adopted, adopted.Value.Session
 	}
 }

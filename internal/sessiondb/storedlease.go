@@ -172,7 +172,7 @@ func (k Locker) writeLease(
 	if lease.Writer != 0 && k.m.settings.Sticky {
 		next.Route = k.m.records.Node
 	}
-	var notification proto.Notification = proto.Touched{Key: key}
+	var notification proto.Notification = proto.Touched{Key: key, Version: next.Version}
 	if entry.Value.Lease != nil {
 		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
 	}
@@ -336,7 +336,7 @@ func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) 
 	case lease.Token != had.Token:
 		notification.NextHolder, notification.Awaited = lease.Writer, true
 	default:
-		return proto.Touched{Key: key}
+		return proto.Touched{Key: key, Version: written.Version}
 	}
 	return notification
 }

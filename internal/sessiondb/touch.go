@@ -62,7 +62,8 @@ func (m *Manager) writeTouch(
 		next := m.nextRecord(entry)
 		next.LastAccess = later(next.LastAccess, now)
 		next.FirstIdle = 0
-		_, err = m.write(ctx, key, entry, next, idempotency{}, updateDurability(entry, next), proto.Touched{Key: key})
+		touched := proto.Touched{Key: key, Version: next.Version}
+		_, err = m.write(ctx, key, entry, next, idempotency{}, updateDurability(entry, next), touched)
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {

@@ -82,9 +82,25 @@ func (m clusterMap) vbucket(id string) uint16 {
 	return uint16(crc32.ChecksumIEEE([]byte(id)) >> 16 & 0x7fff % uint32(len(m.chains)))
 }
 
+// isActive reports whether a server has the active copy of any vBucket.
+func (m clusterMap) isActive(server int) bool {
+	return slices.ContainsFunc(m.chains, func(chain []int) bool { return chain[0] == server })
+}
+
+// retires reports whether a server that was active in old no longer is, as after its failover.
+func (m clusterMap) retires(old clusterMap) bool {
+	for server, address := range old.servers {
+		i := slices.Index(m.servers, address)
+		if old.isActive(server) && (i < 0 || !m.isActive(i)) {
+			return true
+		}
+	}
+	return false
+}
+
 // keyOn returns the ID of a nonexistent document whose vBucket is active on the server, or false if none is.
 func (m clusterMap) keyOn(server int) (string, bool) {
-	if !slices.ContainsFunc(m.chains, func(chain []int) bool { return chain[0] == server }) {
+	if !m.isActive(server) {
 		return "", false
 	}
 	for i := 0; ; i++ {

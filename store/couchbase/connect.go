@@ -85,7 +85,7 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 		_ = cluster.Close(nil) // it was never used
 		return nil, err
 	}
-	c.servers = newWatcher(c.agent, s.dialer, s.opts)
+	c.servers = newWatcher(c.agent, s.dialer, &s.lineage, s.opts)
 	return c, nil
 }
 

@@ -9,11 +9,7 @@ import (
 var _ store.LineageReporter = (*Store)(nil)
 
 // Lineage implements store.LineageReporter.
-func (s *Store) Lineage() store.Lineage {
-	s.lineage.mu.Lock()
-	defer s.lineage.mu.Unlock()
-	return s.lineage.counts
-}
+func (s *Store) Lineage() store.Lineage { return s.lineage.get() }
 
 // lineage detects failovers from the mutation tokens of writes. A vBucket gets a new UUID when a replica is promoted or
 // its server restarts after a crash, and resumes from the last sequence number it has. It is safe for concurrent use.
@@ -55,4 +51,20 @@ func (l *lineage) observe(id, uuid, sequence uint64) {
 		l.vbuckets = map[uint64]vbucket{}
 	}
 	l.vbuckets[id] = vbucket{uuid, last.previous, sequence, l.counts}
+}
+
+func (l *lineage) get() store.Lineage {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.counts
+}
+
+// noteFailover counts a restart or a failover that the watcher has seen, and so covers vBuckets without writes. It does
+// nothing if one has been counted since before.
+func (l *lineage) noteFailover(before store.Lineage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.counts.Failovers == before.Failovers {
+		l.counts.Failovers++
+	}
 }

@@ -2,6 +2,8 @@ package couchbase
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +14,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/task"
+	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
 )
 
@@ -25,9 +28,10 @@ const (
 // watcher follows gocb's cluster map, and probes each of its servers on a direct connection. It is safe for concurrent
 // use.
 type watcher struct {
-	agent  *gocbcore.Agent
-	dialer direct.Dialer
-	opts   Options
+	agent   *gocbcore.Agent
+	dialer  direct.Dialer
+	lineage *lineage
+	opts    Options
 
 	open   context.Context // canceled by close
 	cancel context.CancelFunc
@@ -37,8 +41,8 @@ type watcher struct {
 	current  atomic.Pointer[topology]
 }
 
-func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, opts Options) *watcher {
-	w := &watcher{agent: agent, dialer: dialer, opts: opts}
+func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, lineage *lineage, opts Options) *watcher {
+	w := &watcher{agent: agent, dialer: dialer, lineage: lineage, opts: opts}
 	w.open, w.cancel = context.WithCancel(context.Background())
 	w.current.Store(&topology{})
 	w.topology()
@@ -79,6 +83,9 @@ func (w *watcher) topology() *topology {
 		}
 	}
 	w.current.Store(t)
+	if m.retires(old.clusterMap) {
+		w.lineage.noteFailover(w.lineage.get())
+	}
 	return t
 }
 
@@ -134,12 +141,14 @@ func (w *watcher) watch(ctx context.Context, address string, state *serverState)
 		// A slow probe goes on, so that a server is up again the moment it responds.
 		before := state.probed.Load()
 		stalled := time.AfterFunc(2*w.opts.KVTimeout, func() { state.probed.CompareAndSwap(before, &silent) })
+		counts := w.lineage.get()
 		reused := p.conn != nil
 		err := p.probe(ctx)
 		if reused && p.conn == nil { // a lost connection says nothing about the server
 			err = p.probe(ctx)
 		}
 		stalled.Stop()
+		p.detectRestart(counts, err)
 		state.probed.Store(new(w.opts.explain(address, err)))
 		if p.conn != nil {
 			p.conn.Idle(ctx, probeInterval)
@@ -156,6 +165,23 @@ type prober struct {
 	conn         *direct.Conn // nil unless the last probe succeeded
 	state        *serverState
 	settingsRead time.Time
+	served       bool           // a probe has succeeded
+	stopped      *store.Lineage // the counts from before the server stopped; nil if it has not
+}
+
+// detectRestart counts a failover when a server is back that has refused a probe. A timeout is no sign of a restart,
+// after which a server refuses connections or is still loading. counts is from before the probe that returned err.
+func (p *prober) detectRestart(counts store.Lineage, err error) {
+	switch {
+	case err == nil && p.stopped != nil:
+		p.lineage.noteFailover(*p.stopped)
+		p.stopped = nil
+	case err == nil:
+		p.served = true
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+	case p.served:
+		p.stopped = &counts
+	}
 }
 
 // probe returns nil if the server has loaded the bucket and gives the user access to the collection.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/couchbase/gocbcore/v10/memd"
 	"go.uber.org/goleak"
 
 	"klatch/internal/testkit"
@@ -200,4 +201,31 @@ func TestLineageReportsFailovers(t *testing.T) {
 			t.Errorf("Lineage() = %+v, want %+v", got, want)
 		}
 	}
+}
+
+func TestLineageNeedsNoWrite(t *testing.T) {
+	t.Parallel()
+	node := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+	s := open(t, options(t, node, slowMachine))
+	wantFailovers := func(what string, want uint64) {
+		testkit.WaitFor(t, maxWait, what, func() bool {
+			s.Diagnose() // follows the cluster map, as a node does
+			return s.Lineage().Failovers == want
+		})
+	}
+	probes := node.Requests(memd.CmdCollectionsGetID)
+	testkit.WaitFor(t, maxWait, "several probes of each server", func() bool {
+		return node.Requests(memd.CmdCollectionsGetID) > probes+9
+	})
+	wantFailovers("no failover", 0)
+
+	node.Server(1).Crash()
+	testkit.WaitFor(t, maxWait, "the outage", func() bool { return s.Diagnose().Partial != "" })
+	if err := node.Server(1).Restart(); err != nil {
+		t.Fatal(err)
+	}
+	wantFailovers("the restart", 1)
+
+	node.Server(2).FailOver()
+	wantFailovers("the failover", 2)
 }

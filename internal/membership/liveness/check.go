@@ -66,7 +66,8 @@ func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	before, first := m.registrations, !m.checked
 	m.registrations, m.checked = index.Registrations, true
 	if first {
-		return false // the caller has not served anything from its cache yet
+		// The caller has served nothing from its cache yet, but the last writes of a dead node may still land.
+		return m.restarted.Swap(false) || len(index.Names) > len(alive)
 	}
 	if index.Registrations < before || index.Registrations-before > uint64(len(index.Recent)) {
 		return true
@@ -167,8 +168,7 @@ func (m *Monitor) edit(ctx context.Context, change func(names []string) []string
 			next.Names = change(slices.Clone(old.Names))
 			slices.Sort(next.Names)
 			if !m.listed {
-				next.Registrations++
-				next.Recent = append(slices.Clone(old.Recent[max(len(old.Recent)+1-maxRecent, 0):]), m.opts.Self)
+				next = m.register(next, slices.Contains(old.Names, m.opts.Self.Node))
 			} else if slices.Equal(next.Names, old.Names) {
 				return nil, nil
 			}
@@ -181,6 +181,23 @@ func (m *Monitor) edit(ctx context.Context, change func(names []string) []string
 		return fmt.Errorf("change the index of nodes: %w", err)
 	}
 	return nil
+}
+
+// register returns index with this node's registration. If its name was already listed at the first attempt, it also
+// registers an incarnation that never runs, so that the peers report the dead one as missed.
+func (m *Monitor) register(index proto.NodeIndex, listed bool) proto.NodeIndex {
+	if !m.attempted {
+		m.attempted = true
+		m.restarted.Store(listed)
+	}
+	added := []proto.Sender{m.opts.Self}
+	if m.restarted.Load() {
+		added = append(added, proto.Sender{Node: m.opts.Self.Node})
+	}
+	index.Registrations += uint64(len(added))
+	recent := slices.Concat(index.Recent, added)
+	index.Recent = recent[max(len(recent)-maxRecent, 0):]
+	return index
 }
 
 func without(names []string, name string) []string {

@@ -48,7 +48,7 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed and Paused are required.
+// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed, Paused and Unsettled are required.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
@@ -63,8 +63,8 @@ type Options struct {
 	Incarnation func(name string) (incarnation uint64, ok bool)
 	// Report is called after each successful check with the check's start time and the live nodes.
 	Report func(at time.Time, alive []proto.Sender)
-	// Missed is called before Report if a node has come and gone since the previous check. That node may have written
-	// to the store without sending invalidations.
+	// Missed is called before Report if a node has come and gone since the previous check, has restarted without
+	// leaving, or has failed shortly before this node started. Its writes may have no invalidations.
 	Missed func()
 	// Down is called with the start time of each check that fails or stalls. A stalled check may still succeed.
 	Down func(at time.Time)
@@ -75,6 +75,9 @@ type Options struct {
 	Listed func(names []string, unreachable []Node)
 	// Paused reports whether this node has stopped using the store, in which case its record is not renewed. Optional.
 	Paused func() bool
+	// Unsettled reports whether writes of this node may still land. If so, Leave keeps its name in the index, as after
+	// a crash, which warns the nodes that start next. Optional.
+	Unsettled func() bool
 	// Taken is called if another live node has this node's name. This node must then exit.
 	Taken func(by proto.NodeRecord)
 
@@ -104,13 +107,15 @@ type Monitor struct {
 	gone    bool
 
 	// Also guarded by writing.
-	renewed  time.Time // when this node last wrote its record
-	cas      store.CAS // CAS of that write
-	replaced uint64    // the incarnation whose record this node replaced at startup
-	listed   bool      // this node has registered in the index, and its record has not expired since
+	renewed   time.Time // when this node last wrote its record
+	cas       store.CAS // CAS of that write
+	replaced  uint64    // the incarnation whose record this node replaced at startup
+	attempted bool      // this node may have added its name to the index
+	listed    bool      // this node has registered in the index, and its record has not expired since
 
-	unlisted atomic.Bool              // a check found this node missing from the index
-	stale    atomic.Pointer[[]string] // names to prune from the index
+	restarted atomic.Bool              // an earlier incarnation had left its name in the index
+	unlisted  atomic.Bool              // a check found this node missing from the index
+	stale     atomic.Pointer[[]string] // names to prune from the index
 
 	// Owned by the watch goroutine.
 	seen          map[string]*observed // nodes that are unreachable by gossip
@@ -154,7 +159,12 @@ func (m *Monitor) Leave(ctx context.Context) error {
 	defer cancel()
 	err := m.opts.Store.Delete(ctx, nodeKey(m.opts.Self.Node), store.Any)
 	if err == nil || errors.Is(err, store.ErrNotFound) {
-		err = m.edit(ctx, func(names []string) []string { return without(names, m.opts.Self.Node) })
+		err = m.edit(ctx, func(names []string) []string {
+			if m.opts.Unsettled != nil && m.opts.Unsettled() {
+				return names
+			}
+			return without(names, m.opts.Self.Node)
+		})
 	}
 	if err != nil {
 		return fmt.Errorf("delete the record of node %s from the store: %w; the other nodes will consider it alive "+
