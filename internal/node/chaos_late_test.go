@@ -103,13 +103,14 @@ func lateWriteWorkload(s *simulation) {
 	for _, n := range s.nodes {
 		readers.Go(func() { a.keepCached(ctx, n) })
 	}
+	writers := s.nodes[1:]
 	s.clients.Go(func() {
 		for i := 0; time.Now().Before(s.until); i++ {
-			a.goWrite(s.nodes[i%len(s.nodes)], false)
+			a.goWrite(writers[i%len(writers)], false)
 			time.Sleep(3 * auditInterval)
 		}
 	})
-	s.inject(append([]fault{a.killWriter, a.killWriter, a.killWriter}, commonFaults...)...)
+	s.inject(append([]fault{a.killWriter, a.killWriter, a.killWriter, a.restartReader}, commonFaults...)...)
 	stop()
 	readers.Wait()
 	if a.landed.Load() == 0 || a.served.Load() == 0 {
@@ -124,6 +125,11 @@ func (a *audit) killWriter(s *simulation, nodes []*chaosNode, d time.Duration) {
 	}
 	time.Sleep(3 * auditInterval)
 	killNode(s, nodes, d)
+}
+
+// restartReader restarts the node that does not write. Only its peers can warn it of their ambiguous writes.
+func (a *audit) restartReader(s *simulation, _ []*chaosNode, d time.Duration) {
+	restartNode(s, s.nodes[:1], d)
 }
 
 // keepCached reads the watched records whenever the node would not serve them from memory.

@@ -183,7 +183,8 @@ func TestStaleIfErrorCountsFromTheLossOfContact(t *testing.T) {
 			for began := time.Now(); time.Since(began) < 10*time.Minute; time.Sleep(7 * time.Second) {
 				_, err := f.cache.Get(f.t.Context(), f.key, Want{})
 				if want := time.Since(began) < c.served; (err == nil) != want {
-					f.t.Fatalf("%s: Get() after %s = %v, want served = %t", name, time.Since(began), err, want)
+					f.t.Errorf("%s: Get() after %s = %v, want served = %t", name, time.Since(began), err, want)
+					return
 				}
 			}
 		})

@@ -36,8 +36,8 @@ func (t *Table[V]) Commit(
 }
 
 // Put is like Commit, but sends the write once and returns the errors of store.Put. After ErrConflict and ErrAmbiguous
-// it drops the cache entry. After ErrAmbiguous it publishes invalidations in place of events. It does not call
-// [Engine.Propagate].
+// it drops the cache entry of w.Base. After ErrAmbiguous it publishes invalidations in place of events. It does not
+// call [Engine.Propagate].
 func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	charge := t.charge(&w)
 	if err := t.engine.Quotas.Admit(ctx, charge); err != nil {
@@ -45,7 +45,11 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	}
 	f := t.beginFill(w.Key)
 	cas, err := t.engine.Store.Put(inLane(ctx, charge), w.Key, w.Encoded, w.options())
-	t.endWrite(w.Key, f, w.Value, cas, err)
+	if errors.Is(err, store.ErrConflict) && t.Newer(w.Key, w.Base) != nil {
+		t.finish(w.Key, f) // the entry explains the conflict
+	} else {
+		t.endWrite(w.Key, f, w.Value, cas, err)
+	}
 	if errors.Is(err, store.ErrNoSpace) && isDelete(charge) && !t.needsTombstone(w.Base) {
 		entry, err := t.deleteInstead(ctx, &w)
 		t.engine.Quotas.Settle(err == nil, charge)
@@ -57,6 +61,19 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 		t.replicate(w.Key, f.entry, w.Encoded)
 	}
 	return f.entry, err
+}
+
+// Newer returns the cache entry of a key if it may be served and is a later revision than base, and otherwise nil. It
+// saves a read after a conflict with another write of this node.
+func (t *Table[V]) Newer(key proto.Key, base *Entry[V]) *Entry[V] {
+	entry, ok := t.Inspect(key)
+	if !ok || base == nil || entry.CAS == base.CAS || entry.revision().version <= base.revision().version {
+		return nil
+	}
+	if !t.usable(entry, Want{}, t.engine.Now()) {
+		return nil
+	}
+	return entry
 }
 
 func notificationsOf[V Value](w *Write[V]) []proto.Notification {

@@ -134,6 +134,11 @@ func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
 	return func() { r.touched.CompareAndSwap(ms, known) }, true
 }
 
+// covers reports whether the revision has recorded a visit at the given time.
+func (r *revision) covers(visit time.Time) bool {
+	return !r.unvisited() && r.LastAccess.UnixMilli() >= visit.UnixMilli()
+}
+
 // later returns the later of two times. It keeps access times monotonic when this node's clock lags.
 func later(a, b time.Time) time.Time {
 	if a.After(b) {

@@ -159,6 +159,10 @@ func (m *Manager) save(
 	var refusal error // from mutate; may be an application error, so Retry must not interpret it
 	err = record.Retry(ctx, func(level record.Level) (err error) {
 		reload := outdated || level == Latest
+		if touched := m.touchedSince(key, base); touched != nil && !outdated && refusal == nil {
+			base = touched
+			reload = false
+		}
 		if reload {
 			before := base
 			if base, err = m.newest(ctx, key); err != nil || refusal != nil && base.CAS == before.CAS {

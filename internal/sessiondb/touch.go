@@ -35,6 +35,19 @@ func (m *Manager) touch(entry *storedRevision, now time.Time) {
 	}
 }
 
+// touchedSince returns the cached revision if only touches separate it from base, and otherwise nil. A request's save
+// often races with its own touch.
+func (m *Manager) touchedSince(key proto.Key, base *storedRevision) *storedRevision {
+	newer := m.table.Newer(key, base)
+	if newer == nil || newer.Value.Changed != base.Value.Changed {
+		return nil
+	}
+	if base.Value.Lease != nil || newer.Value.Lease != nil || newer.Value.Successor != nil {
+		return nil
+	}
+	return newer
+}
+
 // Background runs do asynchronously. It returns false if too many tasks are running or the manager is closed.
 func (m *Manager) Background(within time.Duration, do func(context.Context)) bool {
 	return m.tasks.Try(m.working, within, do)
@@ -47,6 +60,9 @@ func (m *Manager) writeTouch(
 	ctx context.Context, key proto.Key, entry *storedRevision, unclaim func(), now time.Time,
 ) error {
 	err := record.Retry(ctx, func(level record.Level) (err error) {
+		if newer := m.table.Newer(key, entry); newer != nil && newer.Value.covers(now) {
+			return nil // a save has recorded the access
+		}
 		if level == Latest || entry == nil {
 			if entry, err = m.read(ctx, key, Latest); err != nil {
 				return err
