@@ -27,13 +27,15 @@ import (
 	_ "klatch/store/postgres"
 )
 
-// TestMain lets the test binary double as the web application of the session benchmarks.
+// TestMain lets the test binary double as the web application of the session benchmarks, and as etcd.
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == "serve":
 		serveWithKlatch(os.Args[2:])
 	case len(os.Args) == 4 && os.Args[1] == "scs":
 		serveWithSCS(os.Args[2], os.Args[3])
+	case len(os.Args) == 4 && os.Args[1] == "etcd":
+		serveEtcd(os.Args[2], os.Args[3])
 	default:
 		m.Run()
 	}

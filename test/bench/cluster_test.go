@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	before = flag.String("before", "", "absolute `path` of another klatch binary, for Speed and RedisCommands")
+	before = flag.String("before", "", "absolute `path` of another klatch binary, to compare with")
 	nodes  = flag.Int("nodes", 1, "cluster size for Speed and Sizes: 1 on SQLite, or at least 3 on the embedded store")
 )
 

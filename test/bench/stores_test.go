@@ -1,0 +1,110 @@
+//go:build e2e && linux
+
+package bench
+
+import (
+	"bytes"
+	"flag"
+	"log"
+	"net"
+	"net/url"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/embed"
+
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
+)
+
+var (
+	delay     = flag.Duration("delay", 5*time.Millisecond, "round-trip `time` that Network adds to the store")
+	couchbase = flag.String("couchbase", "", "space-separated `URLs` of empty collections on single servers, one for "+
+		"each cluster that Network starts. The credentials come from the environment. Default: the simulator")
+)
+
+// remoteStore starts an empty store behind a delay. It returns the URL and the environment for a node.
+type remoteStore func(*testing.B) (address string, env []string)
+
+func startPostgres(b *testing.B) (string, []string) {
+	server, err := pgtest.Start("fsync = on", "shared_buffers = 128MB", "autovacuum_naptime = 10s")
+	check(b, err)
+	b.Cleanup(server.Close)
+	direct, name, err := server.Database()
+	check(b, err)
+	_, dir, _ := strings.Cut(direct, "host=")
+	proxy := startDelay(b, "unix", dir+"/.s.PGSQL.5432")
+	return "postgres://" + proxy + "/" + name + "?sslmode=disable&user=" + name, nil
+}
+
+func startEtcd(b *testing.B) (string, []string) {
+	address := testkit.ReserveAddress(b)
+	testcluster.Start(b, exec.Command(os.Args[0], "etcd", address, b.TempDir())).WaitListening(address)
+	return "etcd://" + startDelay(b, "tcp", address), nil
+}
+
+// serveEtcd runs a single etcd member. Unlike that of package etcdtest, it syncs its writes.
+func serveEtcd(address, dir string) {
+	config := embed.NewConfig()
+	config.Dir = dir
+	config.LogLevel = "error"
+	config.ListenClientUrls = []url.URL{{Scheme: "http", Host: address}}
+	config.AdvertiseClientUrls = config.ListenClientUrls
+	config.ListenPeerUrls = nil
+	server, err := embed.StartEtcd(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Fatal(<-server.Err())
+}
+
+// couchbaseStores returns a remoteStore that uses each URL of -couchbase once, or else starts simulators.
+func couchbaseStores() remoteStore {
+	unused := strings.Fields(*couchbase)
+	return func(b *testing.B) (direct string, env []string) {
+		switch {
+		case *couchbase == "":
+			direct = testcluster.StartCouchbase(b).URL
+			env = testcluster.CouchbaseEnv()
+		case len(unused) == 0:
+			b.Fatal("-couchbase has too few URLs")
+		default:
+			direct, unused = unused[0], unused[1:]
+		}
+		parsed, err := url.Parse(direct)
+		check(b, err)
+		parsed.Host = startDelay(b, "tcp", parsed.Host)
+		return parsed.String(), env
+	}
+}
+
+// startDelay starts a TCP proxy that delays the responses of a server, and returns its address.
+func startDelay(b *testing.B, network, address string) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(b, err)
+	dial := func() (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return serverConn{conn, listener.Addr()}, err
+	}
+	testkit.Relay(b, listener, dial, func() time.Duration { return *delay })
+	return listener.Addr().String()
+}
+
+// serverConn puts the port of the proxy into Couchbase's cluster map, which would otherwise lead the client around it.
+type serverConn struct {
+	net.Conn
+	proxy net.Addr
+}
+
+func (c serverConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if bytes.Contains(p[:n], []byte(`"nodesExt"`)) {
+		port := func(a net.Addr) []byte { return []byte(":" + testcluster.Port(a.String())) }
+		copy(p, bytes.ReplaceAll(p[:n], port(c.RemoteAddr()), port(c.proxy))) // both have five digits
+	}
+	return n, err
+}
