@@ -270,10 +270,10 @@ func TestSaveFailsAfterFirstByte(t *testing.T) {
 			if visited {
 				cookie = s.session(t).Token().Cookie()
 			}
-			puts := s.nodes.store.Succeeded(fake.Put)
-			if s.get(t, cookie); s.nodes.store.Succeeded(fake.Put) != puts || s.late != 1 {
+			puts := s.nodes.store.Succeeded(fake.Put | fake.Transact)
+			if s.get(t, cookie); s.nodes.store.Succeeded(fake.Put|fake.Transact) != puts || s.late != 1 {
 				t.Errorf("%s, existing session = %t: got %d writes and %d OnLate calls, want 0 and 1",
-					name, visited, s.nodes.store.Succeeded(fake.Put)-puts, s.late)
+					name, visited, s.nodes.store.Succeeded(fake.Put|fake.Transact)-puts, s.late)
 			}
 		}
 	}

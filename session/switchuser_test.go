@@ -109,7 +109,7 @@ func TestLoginKeepsChangesOfItsOwnRequest(t *testing.T) {
 func TestLoginByAnotherUserExcludesRequestsInFlight(t *testing.T) {
 	inEveryMode(t, func(t *testing.T, n *nodes) {
 		ann := n.admin()
-		n.store.Inject(fake.Get|fake.Put|fake.Delete, fake.Delay(time.Millisecond))
+		n.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, fake.Delay(time.Millisecond))
 		var running sync.WaitGroup
 		for i := range 30 {
 			running.Go(func() {
@@ -145,7 +145,7 @@ func TestLoginByAnotherUserWithRotatedCookie(t *testing.T) {
 }
 
 func TestLoginByAnotherUserFailsWithoutEffect(t *testing.T) {
-	for _, method := range []fake.Method{fake.Put, fake.Delete} {
+	for _, method := range []fake.Method{fake.Transact, fake.Delete} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			ann := n.admin()
 			n.store.Inject(method, func(*fake.Op) error {

@@ -17,21 +17,18 @@ import (
 // Get returns an entry that satisfies want, from the cache if possible. Concurrent misses share one store read. It
 // returns the errors of store.Get and [Table.Decode]. The caller must check whether the record has expired.
 func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V], error) {
-	arrived := want.Arrived
-	if arrived.IsZero() {
-		arrived = t.engine.Now()
+	if want.Arrived.IsZero() {
+		want.Arrived = t.engine.Now()
 	}
+	arrived := want.Arrived
 	began, since := arrived, time.Time{}
 	if want.Level != Latest {
-		t.engine.CatchUp(arrived)
-		entry, ok := t.Peek(key)
-		if ok && t.usable(entry, want, arrived) {
-			t.engine.stats.hits.Add(1)
-			entry.set(used)
+		entry, hit := t.Lookup(key, want)
+		if hit {
 			return entry.found()
 		}
 		// Only the reader's token rules the entry out.
-		if ok && entry.has(refuted) && t.usable(entry, Want{}, arrived) {
+		if entry != nil && entry.has(refuted) && t.usable(entry, Want{}, arrived) {
 			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
 				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
 			}
@@ -69,6 +66,24 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		return nil, f.Err()
 	}
 	return f.entry.found()
+}
+
+// Lookup is the part of Get that needs no store. On a miss, it returns the entry that does not satisfy want, or nil.
+// Such an entry is only a hint at what else the caller needs to read. want.Arrived is required.
+func (t *Table[V]) Lookup(key proto.Key, want Want) (entry *Entry[V], hit bool) {
+	if want.Level != Latest {
+		t.engine.CatchUp(want.Arrived)
+	}
+	entry, ok := t.Peek(key)
+	if !ok {
+		return nil, false
+	}
+	if want.Level == Latest || !t.usable(entry, want, want.Arrived) {
+		return entry, false
+	}
+	t.engine.stats.hits.Add(1)
+	entry.set(used)
+	return entry, true
 }
 
 // Hit returns the cache entry if a read at level Session may use it. Unlike Get, it does not retain key.

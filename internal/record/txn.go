@@ -57,8 +57,8 @@ func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
 	})
 }
 
-// Stage adds a write to a transaction.
-func Stage[V Tracked](tx *Txn, t *Table[V], w Write[V]) {
+// Stage adds a write to a transaction. At least one of its values must be [Tracked].
+func Stage[V Value](tx *Txn, t *Table[V], w Write[V]) {
 	tx.writes = append(tx.writes, &stagedWrite[V]{Write: w, table: t})
 }
 
@@ -89,8 +89,9 @@ func (tx *Txn) commit(ctx context.Context) error {
 	changes := make([]store.Change, 0, len(tx.writes)+len(tx.others))
 	var notifications []proto.Notification
 	for _, w := range tx.writes {
-		pending, version := w.track()
-		defer pending.end(version)
+		if pending, version := w.track(); pending != nil {
+			defer pending.end(version)
+		}
 		changes = append(changes, w.change())
 		notifications = append(notifications, w.notifications()...)
 	}
@@ -190,10 +191,13 @@ func (w *stagedWrite[V]) charge() quota.Charge { return w.table.charge(&w.Write)
 func (w *stagedWrite[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
 
 func (w *stagedWrite[V]) listsNewWrite() bool {
-	return w.Base == nil || last(w.Base.Value) != last(w.Value)
+	return isTracked(w.Value) && (w.Base == nil || last(w.Base.Value) != last(w.Value))
 }
 
 func (w *stagedWrite[V]) track() (*pendingWrites, proto.Version) {
+	if !isTracked(w.Value) {
+		return nil, 0
+	}
 	return w.table.pending(), track(w.table.pending(), &w.Write)
 }
 

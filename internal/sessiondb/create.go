@@ -102,6 +102,11 @@ func (m *Manager) saveNew(
 		name: s.record.User, secret: s.secret,
 		session: proto.UserSession{ID: s.id, Label: s.label, Bound: s.record.Created},
 	}
+	if b.name != "" && !s.given {
+		if saved, err := m.createAtomically(ctx, s, b, opts, mutate); !errors.Is(err, errStepwise) {
+			return saved, err
+		}
+	}
 	for {
 		if b.name != "" {
 			if err := m.Users().bind(ctx, b); err != nil {
@@ -130,18 +135,20 @@ func (m *Manager) saveNew(
 // tryNewID handles a failure of a session's first write, and returns nil if the caller should retry. After
 // ErrOutcomeUnknown the store may still apply the write, which could resurrect the session after a delete. The session
 // therefore gets a new secret and ID.
-//
-// tryNewID also ensures that a delayed write leaves no session under the old ID.
 func (m *Manager) tryNewID(b *binding, err error) error {
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}
-	m.abandon(m.key(b.session.ID))
-	b.abandoned = append(b.abandoned, b.session.ID)
-	b.secret = m.opts.NewSecret()
-	b.session.ID = b.secret.ID()
+	m.abandonID(b)
 	if errors.Is(err, record.ErrUnseen) && len(b.abandoned) < maxNewIDs {
 		return nil
 	}
 	return err
+}
+
+// abandonID gives b a new secret and ID, and ensures that a delayed write leaves no session under the old ID.
+func (m *Manager) abandonID(b *binding) {
+	m.abandon(m.key(b.session.ID))
+	b.abandoned = append(b.abandoned, b.session.ID)
+	b.useSecret(m.opts.NewSecret())
 }

@@ -19,6 +19,9 @@ type Options struct {
 
 	Settings // the settings of the default tenant
 
+	// NativeTransactions declares that a transaction costs the store one round trip, so that logins should use one.
+	NativeTransactions bool
+
 	// Serving reports whether a node is accepting requests. If it is not, another node may adopt its sessions. Default:
 	// always true.
 	Serving func(node string) bool

@@ -34,7 +34,7 @@ func (n *nodes) recordEvents() func() []proto.Cause {
 // Clients unsubscribe when they learn that a session was destroyed, so that event must not be published while the
 // session may still exist.
 func TestEventsOmitUncertainWrites(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		events := n.recordEvents()
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -60,7 +60,7 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 }
 
 func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		s, other := n.create(0, nil), n.create(0, nil)
 		events := n.recordEvents()
 		lost := false

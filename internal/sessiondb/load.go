@@ -1,8 +1,10 @@
 package sessiondb
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync"
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
@@ -80,7 +82,7 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 		if level == record.Latest {
 			want = record.Want{Level: Latest, Arrived: m.records.Now()}
 		}
-		entry, err := m.table.Get(ctx, key, want)
+		entry, revoked, err := m.getWithUser(ctx, key, want)
 		if errors.Is(err, store.ErrNotFound) {
 			if unpublished != nil {
 				m.records.Publish(unpublished)
@@ -92,10 +94,6 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 		}
 		if entry.Value.isTombstone() {
 			return ErrNotFound
-		}
-		revoked, err := m.Users().revoked(ctx, entry.Value, want)
-		if err != nil {
-			return err
 		}
 		if !revoked && !entry.Value.Expired(want.Arrived) {
 			live = entry
@@ -118,6 +116,43 @@ func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (liv
 		return err
 	})
 	return live, err
+}
+
+// getWithUser returns a session's record and whether its user has revoked it. Even a cache entry that may not be served
+// names the user, which is fixed for each ID. Both records are then read concurrently, in one round trip.
+func (m *Manager) getWithUser(
+	ctx context.Context, key proto.Key, want record.Want,
+) (entry *storedRevision, revoked bool, err error) {
+	cached, hit := m.table.Lookup(key, want)
+	switch {
+	case hit:
+		entry = cached
+	case cached == nil || cached.Value.User == "":
+		entry, err = m.table.Get(ctx, key, want)
+	default:
+		entry, revoked, err = m.getConcurrently(ctx, cached.Value, want)
+		if err == nil && entry.Value.User == cached.Value.User && entry.Value.UserEpoch == cached.Value.UserEpoch {
+			return entry, revoked, nil
+		}
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	revoked, err = m.Users().revoked(ctx, entry.Value, want)
+	return entry, revoked, err
+}
+
+// getConcurrently rereads a session while it checks whether its user has revoked the revision known.
+func (m *Manager) getConcurrently(
+	ctx context.Context, known *revision, want record.Want,
+) (entry *storedRevision, revoked bool, err error) {
+	var userErr error
+	var reading sync.WaitGroup
+	reading.Go(func() { revoked, userErr = m.Users().revoked(tracing.WithoutWaits(ctx), known, want) })
+	entry, err = m.table.Get(ctx, known.key, want)
+	defer tracing.WaitFor(ctx, tracing.Store).End()
+	reading.Wait()
+	return entry, revoked, cmp.Or(err, userErr)
 }
 
 // read is like get for a reader without a version token.

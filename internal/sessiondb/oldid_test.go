@@ -11,7 +11,7 @@ import (
 
 // HTTP API clients waiting for a lease must survive a rotation too, without learning the new ID.
 func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		const clients = 12
 		id := n.create(0, map[string]string{"n": "0"}).ID()
 		login := n.acquire(0, id)
@@ -51,7 +51,7 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 
 // The response to a login is lost, so the browser retries with its old cookie.
 func TestLoginRetryAfterLostResponse(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
 		first, late := n.load(0, old), n.load(1, old)
 		first.Set("account", Bytes([]byte("of ann")))
@@ -81,7 +81,7 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 
 // Each login evicts the session created by the previous one.
 func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"cart": "book"}).ID()
 		logins := []*Session{n.load(0, id), n.load(1, id), n.load(2, id), n.load(0, id)}
 		for i, s := range logins {
@@ -97,7 +97,7 @@ func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
 // rotation, but the attacker must not obtain the new secret through a login or rotation of their own.
 func TestLoginPreventsSessionFixation(t *testing.T) {
 	for _, login := range []Login{{}, {User: "mallory"}, {Unnamed: true}} {
-		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 			fixated := n.create(0, map[string]string{"x": "0"}).ID()
 			attacker, victim := n.load(1, fixated), n.load(0, fixated)
 			victim.Set("card", Bytes([]byte("4000")))

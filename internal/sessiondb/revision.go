@@ -32,6 +32,9 @@ type revision struct {
 // storedRevision is a revision together with its CAS in the store.
 type storedRevision = record.Entry[*revision]
 
+// revisionWrite is a write of a session record.
+type revisionWrite = record.Write[*revision]
+
 func newRevision(key proto.Key, record *proto.Session) *revision {
 	r := &revision{Session: record, key: key}
 	r.touched.Store(record.LastAccess.UnixMilli())

@@ -72,11 +72,15 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	}
 	secret := m.opts.NewSecret()
 	r := &rotation{session: fork, login: login, old: fork.base, lease: fork.lease, binding: &binding{
+		name:     cmp.Or(login.User, fork.base.Value.User),
 		secret:   secret,
 		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.records.Now()},
 		replaces: fork.base.Value.key.ID,
 	}}
-	err = m.moveToNewID(ctx, r)
+	err = m.rotateAtomically(ctx, r)
+	if errors.Is(err, errStepwise) {
+		err = m.moveToNewID(ctx, r)
+	}
 	if r.lease != nil && fork.lease == nil {
 		defer r.lease.Release(ctx) // on failure the lease expires
 	}
@@ -93,7 +97,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 		id: r.binding.session.ID, secret: r.binding.secret,
 		record: r.next.Value.Session, base: r.next, lease: fork.lease,
 	}
-	return m.records.Confirm(ctx, proto.Invalidate{Key: r.old.Value.key, Version: r.old.Value.Version}), nil
+	return m.records.Confirm(ctx, r.retired), nil
 }
 
 // rotation holds the state of an ID rotation in progress.
@@ -104,6 +108,8 @@ type rotation struct {
 	old     *storedRevision // the record under the old id
 	next    *storedRevision // the record under the new id; nil until it is written
 	lease   *Lease          // held by the request or acquired by the rotation; may be nil
+
+	retired proto.Invalidate // invalidates the revisions that precede the alias
 }
 
 // maxLostRotations is the number of CAS conflicts after which a rotation acquires the lease. A rotation needs more
@@ -159,35 +165,19 @@ func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) erro
 	return err
 }
 
-// writeSuccessor writes the session, including the request's changes, under the new ID.
+// writeSuccessor adds the new ID to the user's list, and writes the session under it.
 func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	for {
-		record := r.old.Value.Clone()
-		if record.Successor != nil {
-			return ErrReplaced
+		record, err := m.successor(r)
+		if err != nil {
+			return err
 		}
-		// With nothing to save, a client lease can carry over to the new record. A node's lease must be released first,
-		// or a request for the new ID on that node would use it concurrently with its holder.
-		if r.lease != nil || r.session.hasChanges() || record.Lease != nil && record.Lease.Writer != 0 {
-			var lease heldLease
-			if r.lease != nil {
-				lease.token = r.lease.token
-			}
-			if err := m.Locker().checkLease(r.old.Value.key, record, lease); err != nil {
+		if r.binding.name != "" {
+			if err := m.Users().bind(ctx, r.binding); err != nil {
 				return err
 			}
 		}
-		if err := m.Users().rebind(ctx, r.binding, record, r.login); err != nil {
-			return err
-		}
-		r.session.changes.applyTo(record)
-		r.session.timeouts.applyTo(record)
-		if err := checkAttributes(record.Attributes); err != nil {
-			return err
-		}
-		key := m.key(r.binding.session.ID)
-		event := m.stampChange(key, record, r.next == nil)
-		record.FirstIdle, record.LastAccess = 0, later(record.LastAccess, m.records.Now())
+		key, event := m.stampSuccessor(r, record)
 		next, err := m.write(ctx, key, r.next, record, idempotency{}, store.Durable, event)
 		if err == nil {
 			r.next = next
@@ -199,40 +189,62 @@ func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
 	}
 }
 
+// successor returns the content of the record under the new ID, which includes the request's changes.
+func (m *Manager) successor(r *rotation) (*proto.Session, error) {
+	record := r.old.Value.Clone()
+	if record.Successor != nil {
+		return nil, ErrReplaced
+	}
+	// With nothing to save, a client lease can carry over to the new record. A node's lease must be released first, or
+	// a request for the new ID on that node would use it concurrently with its holder.
+	if r.lease != nil || r.session.hasChanges() || record.Lease != nil && record.Lease.Writer != 0 {
+		var lease heldLease
+		if r.lease != nil {
+			lease.token = r.lease.token
+		}
+		if err := m.Locker().checkLease(r.old.Value.key, record, lease); err != nil {
+			return nil, err
+		}
+	}
+	r.session.changes.applyTo(record)
+	r.session.timeouts.applyTo(record)
+	record.FirstIdle = 0
+	record.LastAccess = later(record.LastAccess, m.records.Now())
+	return record, checkAttributes(record.Attributes)
+}
+
+// stampSuccessor is like stampChange for the record under the new ID, whose key it returns. A login adopts the user's
+// current epoch. Any other rotation keeps the old epoch, so that an earlier RevokeAll still applies.
+func (m *Manager) stampSuccessor(r *rotation, record *proto.Session) (proto.Key, proto.Event) {
+	if r.login.User != "" {
+		record.User, record.UserEpoch = r.login.User, r.binding.epoch
+	}
+	key := m.key(r.binding.session.ID)
+	return key, m.stampChange(key, record, r.next == nil)
+}
+
 // writeAlias points the old record at the new one.
 func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
-	key, alias := r.old.Value.key, m.nextRecord(r.old)
-	alias.Lease = r.next.Value.Lease
-	if alias.Lease != nil && alias.Lease.Writer != 0 {
-		alias.Lease = nil // only clients look up a lease under the old ID
-	}
-	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
-	event := proto.Event{
-		Key: key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User,
-	}
-	old, err := m.rewrite(ctx, r.old, alias, event)
-	if err != nil {
+	alias, event := m.alias(r, r.next.Value.Session)
+	if _, err := m.rewrite(ctx, r.old, alias, event); err != nil {
 		return err
 	}
-	r.old = old
 	m.Users().bound(ctx, r.binding)
 	return nil
 }
 
-// rebind adds the new ID to the user's session list. A login adopts the user's current epoch. Any other rotation keeps
-// the old epoch, so that an earlier RevokeAll still applies.
-func (u UserIndex) rebind(ctx context.Context, b *binding, record *proto.Session, login Login) error {
-	b.name = cmp.Or(login.User, record.User)
-	if b.name == "" {
-		return nil
+// alias returns the record that points the old ID at successor, and its event. It sets r.retired.
+func (m *Manager) alias(r *rotation, successor *proto.Session) (*proto.Session, proto.Event) {
+	alias := m.nextRecord(r.old)
+	alias.Lease = successor.Lease
+	if alias.Lease != nil && alias.Lease.Writer != 0 {
+		alias.Lease = nil // only clients look up a lease under the old ID
 	}
-	if err := u.bind(ctx, b); err != nil {
-		return err
+	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
+	r.retired = proto.Invalidate{Key: r.old.Value.key, Version: alias.Version}
+	return alias, proto.Event{
+		Key: r.old.Value.key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User,
 	}
-	if login.User != "" {
-		record.User, record.UserEpoch = b.name, b.epoch
-	}
-	return nil
 }
 
 // replaced reports whether s was loaded by an ID that has been rotated. This includes a view whose save followed the

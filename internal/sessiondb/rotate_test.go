@@ -21,7 +21,7 @@ func (n *nodes) rotate(node int, s *Session) {
 
 // Requests in flight during a rotation can still save their changes.
 func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		inFlight := make([]*Session, 10)
 		for i := range inFlight {
@@ -63,7 +63,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 }
 
 func TestRotateConcurrentHasOneWinner(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		all := []*Session{n.load(0, old), n.load(1, old), n.load(2, old)}
 		errs := make([]error, len(all))
@@ -96,7 +96,7 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 }
 
 func TestRotateKeepsConcurrentChanges(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		login, other := n.load(0, old), n.load(1, old)
 		other.Set("x", Bytes([]byte("1")))
@@ -109,7 +109,7 @@ func TestRotateKeepsConcurrentChanges(t *testing.T) {
 }
 
 func TestLogoutByOldID(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
@@ -127,7 +127,7 @@ func TestLogoutByOldID(t *testing.T) {
 
 // After a logout, none of the browser's earlier cookies may reveal the user on any node.
 func TestLogoutInvalidatesOldIDs(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		first := n.create(0, map[string]string{"user": "ann"}).ID()
 		s := n.load(0, first)
 		n.rotate(0, s)
@@ -149,7 +149,7 @@ func TestLogoutInvalidatesOldIDs(t *testing.T) {
 }
 
 func TestRotateReleasesLockPromptly(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		login := n.acquire(0, id)
 		waited := make(chan time.Duration)
@@ -168,7 +168,7 @@ func TestRotateReleasesLockPromptly(t *testing.T) {
 }
 
 func TestRotateKeepsLease(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		l := n.acquire(0, id)
 		n.rotate(0, l.Session())
@@ -189,7 +189,7 @@ func TestRotateKeepsLease(t *testing.T) {
 }
 
 func TestRotateFencesLateHolder(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		late := n.acquire(0, id)
 		late.renewal.Stop() // simulate a process pause on node 0
@@ -211,7 +211,7 @@ func TestRotateFencesLateHolder(t *testing.T) {
 }
 
 func TestRotateWithChangesWaitsForHolder(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		holder, login := n.acquire(0, id), n.load(1, id)
 		login.Set("x", Bytes([]byte("login")))
@@ -233,7 +233,7 @@ func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 }
 
 func TestCommitFollowsHolderRotation(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder, other := n.acquire(0, id), n.load(1, id)
 		var saving sync.WaitGroup
@@ -256,9 +256,9 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 // A rotation needs more writes than a save, so busy writers could starve it. It must lock the session after a few
 // attempts.
 func TestRotateIsNotStarved(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		n.store.Inject(fake.Put, fake.Delay(2*time.Millisecond))
+		n.store.Inject(fake.Put|fake.Transact, fake.Delay(2*time.Millisecond))
 		login := n.load(0, id)
 		var writing sync.WaitGroup
 		for node, m := range n.all {
@@ -290,7 +290,7 @@ func TestRotateIsNotStarved(t *testing.T) {
 }
 
 func TestClientLeaseCommitsAfterRotate(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
@@ -323,7 +323,7 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 
 // A client that locked the session before a login must still be able to renew and release its lease under the old ID.
 func TestClientLeaseOutlivesOldID(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})

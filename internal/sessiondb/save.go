@@ -309,23 +309,17 @@ func (m *Manager) rewrite(
 func (m *Manager) write(
 	ctx context.Context, key proto.Key, base *storedRevision, rec *proto.Session, once idempotency,
 	durability store.Durability, notifications ...proto.Notification,
-) (_ *storedRevision, err error) {
-	next := newRevision(key, rec)
+) (*storedRevision, error) {
+	write, err := m.newWrite(key, base, rec, notifications...)
+	if err != nil {
+		return nil, err
+	}
+	write.Durability = durability
 	var others []store.Change
 	if once.operation != nil {
-		if others, err = once.operation.Prepare(ctx, once.show(&storedRevision{Value: next})); err != nil {
+		if others, err = once.operation.Prepare(ctx, once.show(&storedRevision{Value: write.Value})); err != nil {
 			return nil, err
 		}
-	}
-	encoded := rec.Encode()
-	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
-		if err := m.checkSize(len(encoded)); err != nil {
-			return nil, err
-		}
-	}
-	write := record.Write[*revision]{
-		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
-		TTL: m.ttl(next), Durability: durability,
 	}
 	saved, newest, err := m.table.Commit(ctx, write, others...)
 	switch {
@@ -339,17 +333,39 @@ func (m *Manager) write(
 	}
 	once.operation.Applied()
 	if !newest {
-		saved.Value = newRevision(key, rec) // next may be in the cache
+		saved.Value = newRevision(key, rec) // write.Value may be in the cache
 		saved.Value.superseded = true
 	}
-	if base != nil && base.Value.Lease != nil && rec.Lease == nil {
-		m.locks.queues.wake(key)
-	}
-	if base != nil && (rec.Successor != nil || rec.Idle != base.Value.Idle || rec.Absolute != base.Value.Absolute) {
-		m.watches.wake(key)
-	}
-	m.scheduleExpiry(saved.Value)
+	m.afterWrite(base, saved.Value)
 	return saved, nil
+}
+
+// newWrite returns the durable write that replaces base, which may be nil, with rec. It fails with ErrTooLarge.
+func (m *Manager) newWrite(
+	key proto.Key, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
+) (revisionWrite, error) {
+	next := newRevision(key, rec)
+	encoded := rec.Encode()
+	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
+		if err := m.checkSize(len(encoded)); err != nil {
+			return revisionWrite{}, err
+		}
+	}
+	return revisionWrite{
+		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
+		TTL: m.ttl(next),
+	}, nil
+}
+
+// afterWrite updates the lock queues, watches and expiry timers once next has replaced base, which may be nil.
+func (m *Manager) afterWrite(base *storedRevision, next *revision) {
+	if base != nil && base.Value.Lease != nil && next.Lease == nil {
+		m.locks.queues.wake(next.key)
+	}
+	if base != nil && (next.Successor != nil || next.Idle != base.Value.Idle || next.Absolute != base.Value.Absolute) {
+		m.watches.wake(next.key)
+	}
+	m.scheduleExpiry(next)
 }
 
 func (m *Manager) checkSize(encoded int) error {

@@ -110,6 +110,22 @@ func (n *nodes) close() {
 	}
 }
 
+// onBothLogins is like onVirtualTime, but runs the test with and without native transactions.
+func onBothLogins(t *testing.T, configure func(*Options), test func(t *testing.T, n *nodes)) {
+	t.Helper()
+	t.Run("stepwise", func(t *testing.T) { onVirtualTime(t, configure, test) })
+	t.Run("atomic", func(t *testing.T) {
+		onVirtualTime(t, func(o *Options) {
+			nativeTransactions(o)
+			if configure != nil {
+				configure(o)
+			}
+		}, test)
+	})
+}
+
+func nativeTransactions(o *Options) { o.NativeTransactions = true }
+
 // onVirtualTime runs a three-node test in a synctest bubble, where time advances only when all goroutines are blocked.
 func onVirtualTime(t *testing.T, configure func(*Options), test func(t *testing.T, n *nodes)) {
 	t.Helper()

@@ -179,6 +179,23 @@ type binding struct {
 	relisting sync.WaitGroup // see relist
 }
 
+// useSecret changes the secret and the ID of the session.
+func (b *binding) useSecret(secret Secret) {
+	b.secret = secret
+	b.session.ID = secret.ID()
+}
+
+// without removes the session of b from listed, under all of its IDs. The session inherits its pre-login label.
+func (b *binding) without(listed []proto.UserSession) []proto.UserSession {
+	return slices.DeleteFunc(listed, func(s proto.UserSession) bool {
+		if s.ID == b.replaces {
+			b.session.Label = cmp.Or(b.session.Label, s.Label)
+			b.replaced = []proto.UserSession{s}
+		}
+		return s.ID == b.replaces || s.ID == b.session.ID || slices.Contains(b.abandoned, s.ID)
+	})
+}
+
 // bind adds a session to its user's list. The caller must then save the session, and call bound on success or unbind on
 // failure.
 func (u UserIndex) bind(ctx context.Context, b *binding) error {
@@ -187,23 +204,11 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 		return err
 	}
 	gone := map[string]bool{}
-	for _, id := range b.abandoned {
+	for _, id := range u.findDead(ctx, known.Sessions) {
 		gone[id] = true
 	}
-	for _, listed := range u.sample(known.Sessions) {
-		_, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
-		if errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
-			gone[listed.ID] = true
-		}
-	}
 	edited, err := u.update(ctx, b.name, func(p *proto.User) error {
-		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
-			if s.ID == b.replaces {
-				b.session.Label = cmp.Or(b.session.Label, s.Label)
-				b.replaced = []proto.UserSession{s}
-			}
-			return gone[s.ID] || s.ID == b.replaces || s.ID == b.session.ID
-		})
+		p.Sessions = slices.DeleteFunc(b.without(p.Sessions), func(s proto.UserSession) bool { return gone[s.ID] })
 		if over := len(p.Sessions) + 1 - u.m.settings.MaxSessions; over > 0 {
 			if u.m.settings.OverLimit == Refuse {
 				return fmt.Errorf("%w: %d are allowed", ErrTooMany, u.m.settings.MaxSessions)
@@ -221,6 +226,17 @@ func (u UserIndex) bind(ctx context.Context, b *binding) error {
 	b.epoch, b.listed = edited.Epoch, true
 	b.overLimit = slices.DeleteFunc(b.overLimit, func(s proto.UserSession) bool { return lists(edited, s.ID) })
 	return nil
+}
+
+// findDead checks a sample of a user's sessions, and returns the IDs of those that have ended.
+func (u UserIndex) findDead(ctx context.Context, all []proto.UserSession) (dead []string) {
+	for _, listed := range u.sample(all) {
+		_, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
+		if errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
+			dead = append(dead, listed.ID)
+		}
+	}
+	return dead
 }
 
 // sample picks random listed sessions for a login to check for expiry. It picks more if the list is full, and all of
@@ -349,26 +365,31 @@ func sortByLogin(p *proto.User) {
 // applied.
 func (u UserIndex) update(ctx context.Context, name string, change func(*proto.User) error) (*proto.User, error) {
 	saved, err := u.m.users.Update(ctx, u.key(name), func(old *userRecord) (*record.Write[*userRecord], error) {
-		next := &proto.User{}
-		if old != nil {
-			next = old.Clone()
-		}
-		if old != nil && old.corrupt { // the epoch is lost; a version exceeds any epoch, so this revokes all sessions
-			next.Epoch = uint64(u.m.records.Clock.Next(0))
-		}
-		if err := change(next); err != nil {
-			return nil, err
-		}
-		next.Version = u.m.records.Clock.Next(next.Version)
-		encoded := next.Encode()
-		return &record.Write[*userRecord]{
-			Value: &userRecord{User: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever,
-		}, nil
+		return u.revise(old, change)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return saved.User, nil
+}
+
+// revise returns the write, without Key and Base, that applies change to a user record. old is nil if there is none.
+func (u UserIndex) revise(old *userRecord, change func(*proto.User) error) (*record.Write[*userRecord], error) {
+	next := &proto.User{}
+	if old != nil {
+		next = old.Clone()
+	}
+	if old != nil && old.corrupt { // the epoch is lost; a version exceeds any epoch, so this revokes all sessions
+		next.Epoch = uint64(u.m.records.Clock.Next(0))
+	}
+	if err := change(next); err != nil {
+		return nil, err
+	}
+	next.Version = u.m.records.Clock.Next(next.Version)
+	encoded := next.Encode()
+	return &record.Write[*userRecord]{
+		Value: &userRecord{User: next, size: len(encoded)}, Encoded: encoded, TTL: store.Forever,
+	}, nil
 }
 
 // get returns a user's record, which is empty if the user has no sessions.

@@ -57,7 +57,7 @@ func (n *nodes) revokeAll(node int, name string) {
 
 // A single write revokes all of a user's sessions on all nodes.
 func TestRevokeAllEndsEverySession(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session
 		for i := range 50 {
 			sessions = append(sessions, n.login(i%3, "ann", ""))
@@ -100,7 +100,7 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 
 // A rotation without a new login must not escape an earlier revocation.
 func TestRevokeAllBeatsRotation(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.revokeAll(1, "ann")
 		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); err == nil {
@@ -111,7 +111,7 @@ func TestRevokeAllBeatsRotation(t *testing.T) {
 
 func TestUserIndexDropsDeadSessions(t *testing.T) {
 	const idle = 10 * time.Minute
-	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		for i := range 1000 {
 			n.login(i%3, "ann", "")
 			time.Sleep(5 * time.Second)
@@ -130,7 +130,7 @@ func TestUserIndexDropsDeadSessions(t *testing.T) {
 }
 
 func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		var mu sync.Mutex // guards living
 		var living []string
 		var users sync.WaitGroup
@@ -162,7 +162,7 @@ func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
 }
 
 func TestUserIndexEnforcesMaxSessions(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
 		var ids []string
 		for i := range 5 {
 			ids = append(ids, n.login(i%3, "ann", fmt.Sprint("device ", i)).ID())
@@ -172,7 +172,7 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 		}
 		n.expectGone(1, ids[0])
 	})
-	onVirtualTime(t, func(o *Options) {
+	onBothLogins(t, func(o *Options) {
 		o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute
 	}, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "")
@@ -186,7 +186,7 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 }
 
 func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.rotate(1, s)
 		devices, err := n.all[2].Users().Devices(t.Context(), "ann")
@@ -198,7 +198,7 @@ func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
 
 // A cached session is loaded without store reads, even if it belongs to a user.
 func TestLoadFromCacheSeesRevocation(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		id := n.login(0, "ann", "").ID()
 		n.load(0, id)
 		reads := n.store.Calls(fake.Get)
@@ -225,7 +225,7 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 func TestLoginFailureEvictsNoSession(t *testing.T) {
 	configure := func(o *Options) { o.MaxSessions, o.MaxBytes = 1, 2000 }
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
-	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
+	onBothLogins(t, configure, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		_, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch})
 		if !errors.Is(err, ErrTooLarge) {
@@ -247,7 +247,7 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 
 // A user limited to one session double-clicks the login button. The browser keeps the cookie from the second response.
 func TestLoginConcurrentKeepsLatest(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		anonymous := n.create(0, nil)
 		first, second := n.load(0, anonymous.ID()), n.load(1, anonymous.ID())
 		if _, err := n.all[0].Rotate(t.Context(), first, Login{User: "ann"}); err != nil {
@@ -266,7 +266,7 @@ func TestLoginConcurrentKeepsLatest(t *testing.T) {
 // Expired sessions remain listed because the nodes that wrote them have stopped. Logins must prune them even though the
 // first entries in the list are live.
 func TestUserIndexRepairsList(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
+	onBothLogins(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)
@@ -274,7 +274,9 @@ func TestUserIndexRepairsList(t *testing.T) {
 		}
 		for range 300 {
 			engine := record.New(record.Options{Store: n.store, Publisher: n.publisher(0), Node: "n4", Writer: 4})
-			mortal, err := New(Options{Records: engine, Settings: Settings{Idle: time.Minute}})
+			opts := n.all[0].opts
+			opts.Records = engine
+			mortal, err := New(opts)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -291,7 +293,7 @@ func TestUserIndexRepairsList(t *testing.T) {
 }
 
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
 		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
 			store.PutOptions{CAS: store.Any, TTL: store.Forever})
@@ -311,7 +313,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 		"after a revocation": func(n *nodes) { n.revokeAll(1, "ann") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 				revoked := n.login(0, "ann", "phone")
 				key := n.all[0].key(revoked.ID())
 				record, err := n.store.Store.Get(t.Context(), key)
@@ -367,7 +369,7 @@ func TestUserIndexDefaultLimit(t *testing.T) {
 }
 
 func TestRevokeAllNotifiesSubscribers(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)

@@ -65,6 +65,11 @@ func WaitFor(ctx context.Context, cause Cause) Wait {
 	return Wait{waits, waits.request.Load(), cause, time.Now()}
 }
 
+// WithoutWaits returns a context for work that overlaps a wait of its request, and so must not be added to it.
+func WithoutWaits(ctx context.Context) context.Context {
+	return context.WithValue(ctx, waitsKey{}, nil)
+}
+
 // End adds the wait to its request.
 func (w Wait) End() {
 	if w.waits != nil && w.waits.request.Load() == w.request {
