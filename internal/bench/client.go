@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -81,7 +82,7 @@ func (r *Runner) Try(ctx context.Context, q Request) (*http.Response, error) {
 type Conn struct {
 	Address string        // host:port; call Close before changing it
 	Timeout time.Duration // per request
-	Header  string        // further header lines, each ending in CRLF
+	Header  string        // lines that end in CRLF, including Host; by default, only a Host
 
 	conn   net.Conn // nil while disconnected
 	reader *bufio.Reader
@@ -96,8 +97,8 @@ func (c *Conn) Send(method, target, body string, read func(*http.Response) error
 		c.reader = bufio.NewReaderSize(c.conn, 64<<10)
 	}
 	_ = c.conn.SetDeadline(time.Now().Add(c.Timeout)) // if this fails, so does the write
-	_, err = fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\nHost: bench.test\r\n%sContent-Length: %d\r\n\r\n%s",
-		method, target, c.Header, len(body), body)
+	_, err = fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\n%sContent-Length: %d\r\n\r\n%s",
+		method, target, cmp.Or(c.Header, "Host: bench.test\r\n"), len(body), body)
 	var response *http.Response
 	if err == nil {
 		response, err = http.ReadResponse(c.reader, nil)

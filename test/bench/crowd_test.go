@@ -54,7 +54,7 @@ func (c *crowd) pick(client, count int) int { return client + count*rand.N(len(c
 // send sends a request with a cookie, and updates the cookie as a browser would.
 func (c *crowd) send(client, node int, cookie *string, method, target, body string) error {
 	conn := c.conns[client][node]
-	conn.Header = "Klatch-Session: " + *cookie + "\r\n"
+	conn.Header = "Host: localhost\r\nKlatch-Session: " + *cookie + "\r\n"
 	return conn.Send(method, target, body, func(response *http.Response) error {
 		if response.StatusCode/100 != 2 {
 			text, _ := io.ReadAll(response.Body) // the status is error enough

@@ -38,7 +38,7 @@ func startPostgres(b *testing.B) (string, []string) {
 	check(b, err)
 	_, dir, _ := strings.Cut(direct, "host=")
 	proxy := startDelay(b, "unix", dir+"/.s.PGSQL.5432")
-	return "postgres://" + proxy + "/" + name + "?sslmode=disable&user=" + name, nil
+	return "postgres://" + proxy + "/" + name + "?sslmode=disable", []string{"KLATCH_STORE_USER=" + name}
 }
 
 func startEtcd(b *testing.B) (string, []string) {
