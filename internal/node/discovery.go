@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -12,6 +13,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
+	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
 	"klatch/internal/storage/keyregistry"
 	"klatch/store"
@@ -101,14 +103,7 @@ func (d *discovery) followSecrets(ctx context.Context, keys *keyring.Rotation) {
 		return
 	}
 	d.keys = keys
-	for {
-		interval := identity.RetryInterval
-		if closed(d.keyed) {
-			interval = identity.CheckInterval
-		}
-		if clock.Sleep(ctx, interval) != nil {
-			return
-		}
+	for d.awaitOtherSecrets(ctx) {
 		err := d.keys.Follow(func(own []secret.Secret) ([]secret.Secret, error) {
 			secrets, err := d.agreeOnSecrets(ctx, own)
 			if err == nil && !slices.Equal(secrets, own) {
@@ -120,6 +115,27 @@ func (d *discovery) followSecrets(ctx context.Context, keys *keyring.Rotation) {
 		// The health probes report store failures. A full or read-only store must still serve reads.
 		if (err == nil || store.IsReadOnly(err)) && !closed(d.keyed) {
 			close(d.keyed)
+		}
+	}
+}
+
+// awaitOtherSecrets waits until the store may hold other secrets than this node, which the periodic check of the store
+// reveals without another read. It returns false if ctx is done.
+func (d *discovery) awaitOtherSecrets(ctx context.Context) bool {
+	if !closed(d.keyed) {
+		return clock.Sleep(ctx, identity.RetryInterval) == nil
+	}
+	for {
+		select {
+		case records := <-d.storage.identity.Prefetched():
+			stored := keyring.Stored{Store: encryption.Store{Store: records, Keys: d.storage.scans.Keys}}
+			if secrets, _, err := stored.Read(ctx); err != nil || !slices.Equal(secrets, d.keys.Secrets()) {
+				return true
+			}
+		case <-time.After(identity.CheckInterval + identity.RetryInterval): // the check is late or has failed
+			return true
+		case <-ctx.Done():
+			return false
 		}
 	}
 }

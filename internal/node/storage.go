@@ -41,6 +41,7 @@ func newStorage(
 		Reopen:    func(ctx context.Context) (store.Conn, error) { return OpenExistingStore(ctx, *cfg, logger) },
 		Refuse:    func(refusal *store.RefusedError) { s.observed.Refuse(refusal) },
 		CheckKeys: keys.check,
+		Prefetch:  append(keyregistry.Records(cfg.Name), proto.SecretsKey(proto.DefaultTenant)),
 		Now:       now, Problems: problems, Logger: logger,
 	})
 	s.observed = monitor.New(monitor.Options{

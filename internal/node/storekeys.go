@@ -45,11 +45,11 @@ func (k *storeKeys) load(path string, files *Reloader) error {
 
 // check returns an error if the store has records that this node cannot decrypt. It runs periodically, because
 // a peer may start using a new key. If the store fails, the previous result stands.
-func (k *storeKeys) check(ctx context.Context) error {
+func (k *storeKeys) check(ctx context.Context, records store.Store) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.CheckTimeout)
 	defer cancel()
 	keys := k.get()
-	err := keyregistry.Register(ctx, k.store, keys, k.node)
+	err := keyregistry.Register(ctx, records, keys, k.node)
 	if err == nil || errors.Is(err, encryption.ErrNoKey) {
 		k.lastCheck.Store(new(err))
 	} else if previous := k.lastCheck.Load(); previous != nil {
@@ -59,7 +59,7 @@ func (k *storeKeys) check(ctx context.Context) error {
 	}
 	// A node that waits for its peers announces too, since they may be waiting for it.
 	if err == nil || errors.Is(err, keyregistry.ErrPeerKey) {
-		_ = keyregistry.Announce(ctx, k.store, keys, k.node) // retried by the next check
+		_ = keyregistry.Announce(ctx, records, keys, k.node) // retried by the next check
 	}
 	return err
 }

@@ -165,7 +165,7 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, ctx := range []context.Context{t.Context(), canceled} { // a store failure must not lift the refusal
-		if err := k.storeKeys.check(ctx); !errors.Is(err, keyregistry.ErrPeerKey) {
+		if err := k.storeKeys.check(ctx, k.storeKeys.store); !errors.Is(err, keyregistry.ErrPeerKey) {
 			t.Fatalf("storeKeys.check() while n2 lacks the key = %v, want ErrPeerKey", err)
 		}
 	}
@@ -176,5 +176,7 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 		return nil
 	})
 	n2.storeKeys.current.Store(&keys)
-	k.until(func() error { return errors.Join(n2.storeKeys.check(t.Context()), k.storeKeys.check(t.Context())) })
+	k.until(func() error {
+		return errors.Join(n2.storeKeys.check(t.Context(), n2.store), k.storeKeys.check(t.Context(), k.storeKeys.store))
+	})
 }

@@ -149,7 +149,7 @@ func TestWarmUpDelaysReadinessLittle(t *testing.T) {
 		"idle cluster": {0, func(*site) {}, warmUpPeerTimeout / 10}, // one call, and no timeout
 		"stalled store": {1, func(s *site) {
 			s.db.Inject(fake.Get, func(op *fake.Op) error {
-				if op.Key.Kind == proto.KindSession || op.Key == (proto.Key{}) { // the latter is a batch
+				if op.Key.Kind == proto.KindSession || len(op.Keys) > 0 && op.Keys[0].Kind != proto.KindNode {
 					<-op.Context.Done()
 					return op.Context.Err()
 				}

@@ -88,7 +88,7 @@ func Update[V any](
 		}
 		write, err := change(old)
 		if err != nil || write == nil {
-			if level != Latest {
+			if _, uncached := records.(Uncached[V]); level != Latest && !uncached {
 				return ErrStale
 			}
 			if ambiguous != nil || isTracked(old) {

@@ -12,6 +12,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/atomicfile"
+	"klatch/internal/storage/prefetch"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"
@@ -22,6 +23,7 @@ var errFileChanged = errors.New("the file of the store has changed")
 
 // observe looks at the store that is at the URL now, and returns a [found] or [missing] event.
 func (w *Watcher) observe(ctx context.Context, members []cluster.Member) (event, error) {
+	w.records = w.opts.Store
 	if !w.opts.Placeholder {
 		e, err := w.identify(ctx, w.opts.Store, found{members: members})
 		if !errors.Is(err, errFileChanged) {
@@ -63,7 +65,13 @@ func (w *Watcher) identify(ctx context.Context, conn store.Conn, f found) (_ eve
 	if s.expected.id == "" && s.known.id == "" {
 		first = creation{w.opts.Now().UnixMilli(), f.place}.id(rand.Text())
 	}
-	f.id, err = Ensure(ctx, conn, first)
+	records, err := prefetch.Read(ctx, conn, append([]proto.Key{Key()}, w.opts.Prefetch...)...)
+	if err == nil {
+		f.id, err = Ensure(ctx, records, first)
+	}
+	if err == nil && !f.reopened {
+		w.records = records
+	}
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return missing{"it is empty"}, nil

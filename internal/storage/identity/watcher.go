@@ -50,7 +50,9 @@ type Options struct {
 	// because local clients may never check it.
 	Refuse func(*store.RefusedError)
 	// CheckKeys returns an error if the node lacks an encryption key that the store needs.
-	CheckKeys func(context.Context) error
+	CheckKeys func(ctx context.Context, records store.Store) error
+	// Prefetch lists the records that each check reads along with the ID, for CheckKeys and [Watcher.Prefetched].
+	Prefetch []proto.Key
 
 	Now      func() time.Time
 	Problems *health.Problems
@@ -72,6 +74,9 @@ type Watcher struct {
 	state   atomic.Pointer[state]
 	checked atomic.Pointer[time.Time] // when the last check began; nil before the first one
 
+	records    store.Store // the view of the current check; owned by Start and Run
+	prefetched chan store.Store
+
 	agreed, replaced         chan struct{}
 	markAgreed, markReplaced func() // close the channels, once
 }
@@ -79,6 +84,7 @@ type Watcher struct {
 // NewWatcher returns a watcher. Call Start, and then Run.
 func NewWatcher(opts Options) *Watcher {
 	w := &Watcher{opts: opts, url: opts.URL, agreed: make(chan struct{}), replaced: make(chan struct{})}
+	w.prefetched = make(chan store.Store)
 	w.markAgreed = sync.OnceFunc(func() { close(w.agreed) })
 	w.markReplaced = sync.OnceFunc(func() { close(w.replaced) })
 	w.state.Store(&state{expected: opts.History.read()})
@@ -96,6 +102,9 @@ func (w *Watcher) Agreed() <-chan struct{} { return w.agreed }
 
 // Replaced returns a channel that is closed when the node must restart to use a file that has replaced its own.
 func (w *Watcher) Replaced() <-chan struct{} { return w.replaced }
+
+// Prefetched returns a channel on which each successful check offers its view of Options.Prefetch, without blocking.
+func (w *Watcher) Prefetched() <-chan store.Store { return w.prefetched }
 
 // Holds reports whether cached state may be served. After a process pause it is false until the next check. Failed
 // checks count too, because store outages are handled separately.
@@ -146,6 +155,10 @@ func (w *Watcher) Run(ctx context.Context, peers *cluster.Cluster, node Memory) 
 		if e, err := w.observe(ctx, peers.Members()); err == nil { // otherwise the health probes report the cause
 			w.handle(ctx, e, peers, node)
 			interval = w.state.Load().interval()
+			select {
+			case w.prefetched <- w.records:
+			default:
+			}
 		}
 		w.checked.Store(&began)
 		if clock.Sleep(ctx, interval) != nil {
@@ -218,7 +231,7 @@ func (w *Watcher) enter(s state) state {
 
 // checkKeys blocks the store if the node lacks a key, and otherwise resumes operations.
 func (w *Watcher) checkKeys(ctx context.Context) error {
-	if err := w.opts.CheckKeys(ctx); err != nil {
+	if err := w.opts.CheckKeys(ctx, w.records); err != nil {
 		w.opts.Refuse(encryption.Refusal(err))
 		w.report(health.StoreKey, err.Error())
 		return err

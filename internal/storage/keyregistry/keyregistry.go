@@ -23,6 +23,9 @@ var inUse = proto.NodeKey(proto.DefaultTenant, "#keys")
 
 func keysOf(node string) proto.Key { return proto.NodeKey(proto.DefaultTenant, "#keys-"+node) }
 
+// Records returns the keys of the records that [Register] and [Announce] always read.
+func Records(node string) []proto.Key { return []proto.Key{inUse, keysOf(node)} }
+
 // Announce records a node's current keys in the store.
 func Announce(ctx context.Context, s store.Store, keys encryption.Keys, node string) error {
 	return updateList(ctx, s, keysOf(node), func([]string) ([]string, error) { return keys.IDs(), nil })

@@ -18,6 +18,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/storage/monitor"
+	"klatch/internal/storage/prefetch"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -110,11 +111,17 @@ func (m *Monitor) Report() {
 // check reads before it writes, because a store may reject writes after a failover. Store errors are left to the next
 // check; the node's health probes report them.
 func (m *Monitor) check(ctx context.Context) {
-	marker, markerErr := m.read(ctx, m.markerKey)
+	reading, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	records, err := prefetch.Read(reading, m.opts.Store, m.markerKey, m.noticeKey)
+	if err != nil {
+		return
+	}
+	marker, markerErr := read(ctx, records, m.markerKey)
 	if markerErr != nil && !errors.Is(markerErr, store.ErrCorrupt) {
 		return
 	}
-	shared, err := m.read(ctx, m.noticeKey)
+	shared, err := read(ctx, records, m.noticeKey)
 	if err != nil && !errors.Is(err, store.ErrCorrupt) {
 		return
 	}
@@ -132,7 +139,7 @@ func (m *Monitor) check(ctx context.Context) {
 	m.acknowledged = min(m.acknowledged, count)
 	known := m.merge(stored, failedOver, lost)
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel = context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if known != stored {
 		value := fmt.Appendf(nil, noticeFormat, known.failover, known.loss)
@@ -149,10 +156,10 @@ func (m *Monitor) check(ctx context.Context) {
 }
 
 // read returns a record. Missing and corrupt records are empty, and a missing one has the CAS store.Absent.
-func (m *Monitor) read(ctx context.Context, key proto.Key) (store.Record, error) {
+func read(ctx context.Context, records store.Store, key proto.Key) (store.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	record, err := m.opts.Store.Get(ctx, key)
+	record, err := records.Get(ctx, key)
 	if errors.Is(err, store.ErrNotFound) {
 		return store.Record{CAS: store.Absent}, nil
 	} else if err != nil {

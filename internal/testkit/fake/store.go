@@ -30,6 +30,7 @@ type Op struct {
 	Context context.Context
 	Method  Method
 	Key     proto.Key        // all methods except GetMany and Transact
+	Keys    []proto.Key      // of a GetMany
 	Value   []byte           // Put
 	Options store.PutOptions // Put
 	Changes []store.Change   // Transact
@@ -156,7 +157,7 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 
 // GetMany implements [store.Store].
 func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, error) {
-	op := &Op{Context: ctx, Method: Get}
+	op := &Op{Context: ctx, Method: Get, Keys: keys}
 	all, err := run(s, op, func(ctx context.Context) ([]store.Record, error) { return s.Store.GetMany(ctx, keys) })
 	for _, found := range all {
 		s.bytes.Add(int64(len(found.Value)))
