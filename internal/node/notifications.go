@@ -172,10 +172,10 @@ func (r receiver) Apply(from proto.Sender, item proto.Notification) {
 
 // RaiseBarrier implements cluster.Handler.
 func (r receiver) RaiseBarrier(reason string) {
-	r.records.RaiseBarrier()
 	if reason == cluster.BarrierNodeFailed {
 		r.records.NodeFailed()
 	}
+	r.records.RaiseBarrier()
 	r.tenants.RaiseBarrier()
 	r.purges.RaiseBarrier()
 	if reason != cluster.BarrierFirstContact { // on first contact, the event log detects gaps itself

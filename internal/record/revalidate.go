@@ -56,8 +56,8 @@ func (e *Engine) sweepUntilClosed() {
 		if barrier == handled || clock.Elapsed(swept, now) < sweepInterval {
 			continue
 		}
-		if !e.InSync(now) || e.barrierBefore(e.repeatUntil.Load()) { // the results would hardly be served
-			continue
+		if !e.InSync(now) || !e.afterBarrier(now) || e.barrierBefore(e.repeatUntil.Load()) {
+			continue // the results would not be served, or not for long
 		}
 		handled = barrier
 		swept = now

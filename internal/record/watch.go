@@ -14,7 +14,7 @@ const (
 	repeatInterval = 2 * time.Second
 )
 
-// NodeFailed repeats the staleness barrier that the caller has just raised, because the last writes of a failed node
+// NodeFailed repeats the staleness barrier that the caller raises next, because the last writes of a failed node
 // may land after it: every repeatInterval until their deadline has passed, and once more after lateWindow.
 func (e *Engine) NodeFailed() {
 	now := e.Now()
