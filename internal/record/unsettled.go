@@ -47,9 +47,11 @@ func (t *Table[V]) hold(write proto.Unsettled) {
 	if below == 0 {
 		maps.DeleteFunc(shard.holds, func(_ proto.Key, h hold) bool { return now.After(h.until) })
 	}
-	if below != 0 || len(shard.holds) < maxHolds {
-		shard.holds[key] = hold{below: max(below, write.Version), until: now.Add(lateWindow)}
+	if below == 0 && len(shard.holds) >= maxHolds {
+		advance(&t.engine.repeatUntil, now.Add(lateWindow)) // barriers cover every key
+		return
 	}
+	shard.holds[key] = hold{below: max(below, write.Version), until: now.Add(lateWindow)}
 }
 
 // unsettledWrites holds this node's recent ambiguous writes. It is safe for concurrent use.

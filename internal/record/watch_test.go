@@ -2,6 +2,7 @@ package record
 
 import (
 	"errors"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -108,6 +109,19 @@ func TestHoldLastsWhileTheWriteCanLand(t *testing.T) {
 			f.wantCachedForGood()
 		})
 	}
+}
+
+func TestBarriersStandInForHoldsOverTheLimit(t *testing.T) {
+	runWatched(t, func(f *watchFixture) {
+		shard := f.cache.fills.shard(f.key)
+		for i := range maxHolds {
+			shard.holds[proto.Key{ID: strconv.Itoa(i)}] = hold{below: 1, until: time.Now().Add(lateWindow)}
+		}
+		f.engine.Apply(peer, proto.Unsettled{Key: f.key, Version: 2})
+		time.Sleep(lateWindow - time.Second)
+		f.changeSilently(cluster.MaxLag)
+		f.wantCachedForGood()
+	})
 }
 
 func TestHoldCoversReplicasAndOpenReads(t *testing.T) {
