@@ -95,6 +95,7 @@ func startDelay(b *testing.B, network, address string) string {
 }
 
 // serverConn puts the port of the proxy into Couchbase's cluster map, which would otherwise lead the client around it.
+// The map must be compact, uncompressed JSON. startCrowd verifies that the delay applies.
 type serverConn struct {
 	net.Conn
 	proxy net.Addr
