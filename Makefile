@@ -129,8 +129,8 @@ endif
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults
-faults: bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|chaos|soak|scripts SEEDS=0-99 ACTIONS=15 ONLY=partition)
-	$(if $(filter-out lifecycle chaos soak scripts,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, chaos, soak or scripts))
+faults: bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|chaos|matrix|soak|scripts SEEDS=0-99 ACTIONS=15 ONLY=partition)
+	$(if $(filter-out lifecycle chaos matrix soak scripts,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, chaos, matrix, soak or scripts))
 	$(call need,haproxy curl nft ip fsfreeze mkfs.ext4 $(if $(filter soak,$(PROFILE)),gnuplot))
 	$(GO) build -C test -ldflags "-s -w" -o ../bin/lifecycle-application ./lifecycle/application
 	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 0 -v -run '(?i)^Test($(or $(PROFILE),lifecycle)|Curve)' \

@@ -207,10 +207,7 @@ type churnAPI struct {
 }
 
 var churnAPIs = []churnAPI{
-	{name: "logout", create: logIn, read: readSession, remove: func(p *process, id string) error {
-		_, session, _ := strings.Cut(id, "/")
-		return deletePath(p, "/v1/sessions/"+session)
-	}},
+	{name: "logout", create: logIn, read: readSession, remove: logOut},
 	{name: "logout everywhere", create: logIn, read: readSession, remove: func(p *process, id string) error {
 		user, _, _ := strings.Cut(id, "/")
 		return deletePath(p, "/v1/users/"+user+"/sessions")
@@ -235,6 +232,11 @@ func logIn(p *process) (string, error) {
 	user := rand.Text()
 	created, err := callJSON[sessionJSON](p, http.MethodPost, "/v1/sessions", `{"user":"`+user+`"}`)
 	return user + "/" + created.ID, err
+}
+
+func logOut(p *process, id string) error {
+	_, session, _ := strings.Cut(id, "/")
+	return deletePath(p, "/v1/sessions/"+session)
 }
 
 func readSession(p *process, id string) error {

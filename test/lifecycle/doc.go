@@ -14,6 +14,9 @@
 // The chaos profile also checks the history of concurrent clients (history_test.go), and the soak profile that resource
 // use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go).
 //
+// The matrix profile breaks one peer or link under load, with a near or distant store. The healthy nodes must fail no
+// request and keep their guarantees, and klatch status must name the cause (matrix_test.go).
+//
 // On Couchbase, the lifecycle profile also breaks the servers of a simulated cluster (couchbase_test.go). It checks
 // that no write to several keys is torn (ledger_test.go), that nodes name each outage, and that no request fails after
 // a failover with two replicas.

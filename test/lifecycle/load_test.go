@@ -131,13 +131,7 @@ func (o *origin) pages(c *clients) {
 // visit creates a session, logs in, and reads the session on random nodes, closing each connection. Half of the
 // visitors log out; the other sessions expire.
 func (c *clients) visit(p *process) error {
-	created, err := p.call(requestTimeout, http.MethodPost, appPort+"/app", "", "Connection", "close")
-	if err != nil {
-		return err
-	}
-	login := fmt.Sprintf(`{"user":%q}`, anyName("user", 100))
-	rotated, err := p.call(requestTimeout, http.MethodPost, apiPort+"/v1/session/rotate", login,
-		"Klatch-Session", strings.TrimPrefix(created.cookie(), "klatch="))
+	cookie, err := logInBrowser(p, anyName("user", 100))
 	if err != nil {
 		return err
 	}
@@ -147,7 +141,7 @@ func (c *clients) visit(p *process) error {
 	}
 	for _, method := range methods {
 		p = cmp.Or(c.readyNode(), p)
-		if err := p.send(method, appPort+"/app", "", "Cookie", rotated.cookie(), "Connection", "close"); err != nil {
+		if err := p.send(method, appPort+"/app", "", "Cookie", cookie, "Connection", "close"); err != nil {
 			return err
 		}
 	}

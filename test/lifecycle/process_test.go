@@ -43,7 +43,7 @@ const (
 	requestTimeout = 12 * time.Second
 )
 
-var httpClient = &http.Client{Transport: &http.Transport{DialContext: netns.Dial, MaxIdleConnsPerHost: 8}}
+var httpClient = &http.Client{Transport: &http.Transport{DialContext: netns.Dial, MaxIdleConnsPerHost: 1024}}
 
 // process is one run of a node. It is safe for concurrent use.
 type process struct {
@@ -92,6 +92,7 @@ func request(timeout time.Duration, method, url, body string, headers ...string)
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	got, err := httpClient.Do(r)
 	if err != nil {
 		return response{}, err

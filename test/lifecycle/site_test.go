@@ -105,14 +105,19 @@ func (s *site) configureAtRandom() {
 	s.logf("flags: %s; encrypted: %v", strings.Join(s.flags, " "), s.keyFile != "")
 }
 
-// boot starts three servers on an empty store and waits until they are healthy.
-func (s *site) boot() {
+// firstMachine creates the machine that bootstraps an embedded store.
+func (s *site) firstMachine() *machine {
 	first := s.newMachine(false)
 	if s.kind == onCluster {
 		s.write(first.secretFile(), s.secret.Encode())
 		s.klatch(first, "init", first.data(), "--secret-file="+first.secretFile())
 	}
-	s.start(first, s.newMachine(false), s.newMachine(false))
+	return first
+}
+
+// boot starts three servers on an empty store and waits until they are healthy.
+func (s *site) boot() {
+	s.start(s.firstMachine(), s.newMachine(false), s.newMachine(false))
 	s.settle()
 }
 

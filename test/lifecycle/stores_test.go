@@ -19,6 +19,7 @@ import (
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/pgtest"
+	"klatch/test/etcdtest"
 )
 
 // storeKind is a set of stores.
@@ -29,11 +30,12 @@ const (
 	onPostgres
 	onSQLite
 	onCouchbase
+	onEtcd
 )
 
 func (k storeKind) String() string {
 	names := map[storeKind]string{
-		onCluster: "cluster", onPostgres: "postgres", onSQLite: "sqlite", onCouchbase: "couchbase",
+		onCluster: "cluster", onPostgres: "postgres", onSQLite: "sqlite", onCouchbase: "couchbase", onEtcd: "etcd",
 	}
 	return names[k]
 }
@@ -54,6 +56,8 @@ func startDatabase(s *site) database {
 		return &sqlite{newDisk(s, true)}
 	case onCouchbase:
 		return startCouchbase(s)
+	case onEtcd:
+		return startEtcd(s)
 	}
 	return embedded{}
 }
@@ -132,6 +136,25 @@ func (*sqlite) connect(*machine)           {}
 func (db *sqlite) path() string            { return filepath.Join(db.disk.dir, "klatch.db") }
 func (db *sqlite) flags(*machine) []string { return []string{"--store=sqlite:" + db.path()} }
 
+// etcd is one external etcd server.
+type etcd struct {
+	site    *site
+	address string
+}
+
+func startEtcd(s *site) *etcd {
+	db := &etcd{site: s, address: testkit.ReserveAddress(s.t)}
+	dir := s.t.TempDir()
+	etcdtest.At(s.t, db.address)(dir)
+	return db
+}
+
+func (db *etcd) connect(m *machine) {
+	relay(db.site, m, "127.0.0.1:2379", func() (net.Conn, error) { return net.Dial("tcp", db.address) })
+}
+
+func (*etcd) flags(*machine) []string { return []string{"--store=etcd://127.0.0.1:2379"} }
+
 // postgres is a primary with a synchronous standby. Each machine reaches them through two loopback ports.
 type postgres struct {
 	site    *site
@@ -172,6 +195,19 @@ func (db *postgres) replaceStandby() {
 	db.site.check(err)
 	db.site.t.Cleanup(standby.Close)
 	db.servers[1-db.lead].Store(standby)
+}
+
+// copyFor returns an independent copy of the database for another site.
+func (db *postgres) copyFor(s *site) *postgres {
+	server, err := db.standby().Standby()
+	s.check(err)
+	s.t.Cleanup(server.Close)
+	copied := &postgres{site: s, name: db.name}
+	for i := range copied.servers {
+		copied.servers[i].Store(server)
+	}
+	copied.exec("SELECT pg_promote()")
+	return copied
 }
 
 // setSynchronous switches between synchronous and asynchronous replication, and waits until the standby has caught up.
@@ -227,7 +263,7 @@ func (db *postgres) flags(*machine) []string {
 
 // storePorts returns the ports of the relays through which machines reach a database, as an nftables set.
 func (s *site) storePorts() string {
-	ports := []string{"5432", "5433"}
+	ports := []string{"2379", "5432", "5433"}
 	if db, ok := s.database.(*couchbase); ok {
 		for _, address := range db.Addresses {
 			ports = append(ports, strings.TrimPrefix(address, "127.0.0.1:"))
