@@ -335,7 +335,7 @@ func (s *Store) report() {
 		toCheck = "which of the nodes that hold the data are running: klatch status names them"
 	}
 	if t := s.reads.fault.Load(); t != nil {
-		down = fmt.Sprintf("the store is unavailable, so sessions are read-only and served from memory: check %s (%v)",
+		down = fmt.Sprintf("the store is unavailable, so sessions cannot be changed: check %s (%v)",
 			toCheck, withoutKey(t.cause))
 	} else if t := s.writes.fault.Load(); t != nil {
 		if refused, ok := errors.AsType[*store.RefusedError](t.cause); ok {
