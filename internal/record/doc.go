@@ -89,7 +89,7 @@
 // records with [Kind.Replicable], as documents do for read leases.
 //
 // Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
-// peers report that they use them; see account.
+// peers report that they use them; see ledger.
 //
 // # Changes without an invalidation
 //

@@ -95,7 +95,8 @@ type Engine struct {
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
 	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
 	reset   atomic.Pointer[time.Time] // of the last Reset
-	peers   atomic.Int64              // live peers, as of the last report
+	ledger  ledger
+	peers   atomic.Int64 // live peers, as of the last report
 
 	life   context.Context // for store reads, which several callers may share; canceled by Close
 	cancel context.CancelFunc
@@ -108,7 +109,6 @@ type anyTable interface {
 	notify(proto.Sender, proto.Notification)
 	notifyBarrier()
 	applyReplica(proto.Sender, proto.Replica, time.Time) bool
-	replicaAccount() *account
 	revalidate(ctx context.Context, keys []proto.Key, read *volume) error
 	drop(proto.Key)
 	hold(proto.Unsettled)

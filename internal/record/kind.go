@@ -37,11 +37,10 @@ type Kind[V Value] struct {
 
 // Table reads and writes the records of one kind, for all tenants. It is safe for concurrent use.
 type Table[V Value] struct {
-	engine  *Engine
-	kind    Kind[V]
-	fills   *fills[V]
-	writes  pendingWrites
-	account account
+	engine *Engine
+	kind   Kind[V]
+	fills  *fills[V]
+	writes pendingWrites
 }
 
 // NewTable registers a kind with the engine. It panics if the kind is already registered.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"klatch/cluster"
@@ -21,54 +20,108 @@ const (
 	// useValue is what a replica earns when a peer uses it, which saves a store read. That read takes the CPU time of
 	// about five deliveries, and also delays a request; see docs/design/scaling.md.
 	useValue = 8
-	// allowance is what a kind may spend per reportInterval without earning it. Light traffic is therefore always
+	// allowance is what an account may spend per reportInterval without earning it. Light traffic is therefore always
 	// replicated, and a node notices when its peers begin to use replicas again.
 	allowance = 100
 	// maxDebt bridges the time between a burst of writes and the first uses of their replicas.
 	maxDebt = 1 << 15
 
 	reportInterval = time.Second
+	// maxReportAccounts keeps a report within the size of a request. The other accounts wait for the next one.
+	maxReportAccounts = 1024
 )
 
-// account limits a kind's replicas to those that pay. It is a token bucket that the peers refill by reporting their
-// uses. It is safe for concurrent use.
+// account identifies the records that share a budget, so that one tenant's traffic does not affect another's replicas.
+type account struct {
+	Tenant string
+	Kind   proto.Kind
+}
+
+func accountOf(key proto.Key) account { return account{key.Tenant, key.Kind} }
+
+// ledger limits each account's replicas to those that pay. An account is a token bucket that the peers refill by
+// reporting their uses. Idle accounts take no memory. The zero value is ready to use, and safe for concurrent use.
 //
 // While peers use at least one in useValue of their replicas, all writes are replicated. Otherwise the rate falls to
 // about the allowance, whether the cause is a sticky load balancer, keys that are only written, or the number of peers.
-type account struct {
-	debt atomic.Int64 // deliveries that have not been earned
-	uses sync.Map     // *atomic.Int64 by node name: this node's unreported uses of that node's replicas
+type ledger struct {
+	mu    sync.Mutex
+	debts map[account]int64      // deliveries that have not been earned
+	uses  map[peerAccount]uint32 // this node's unreported uses of replicas
+}
+
+// peerAccount is an account on another node.
+type peerAccount struct {
+	node string
+	account
 }
 
 // spend charges a replica, or reports that the account cannot afford it.
-func (a *account) spend(bytes int, peers int64) bool {
-	if a.debt.Load() >= maxDebt {
+func (l *ledger) spend(a account, bytes int, peers int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.debts[a] >= maxDebt {
 		return false
 	}
-	a.debt.Add(max(peers, 1) * int64(1+bytes/deliveryBytes))
+	if l.debts == nil {
+		l.debts = map[account]int64{}
+	}
+	l.debts[a] += max(peers, 1) * int64(1+bytes/deliveryBytes)
 	return true
 }
 
-func (a *account) earn(deliveries int64) {
-	if left := a.debt.Add(-deliveries); left < 0 {
-		a.debt.Store(0) // may forgive a concurrent charge
+// credit books a peer's report.
+func (l *ledger) credit(report []replicaUses) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, uses := range report {
+		l.earn(uses.Account, useValue*int64(uses.Count))
 	}
 }
 
-func (a *account) usesOf(node string) *atomic.Int64 {
-	uses, ok := a.uses.Load(node)
-	if !ok {
-		uses, _ = a.uses.LoadOrStore(node, new(atomic.Int64))
+// earn reduces an account's debt. The caller holds the lock.
+func (l *ledger) earn(a account, deliveries int64) {
+	if l.debts[a] > deliveries {
+		l.debts[a] -= deliveries
+	} else {
+		delete(l.debts, a)
 	}
-	return uses.(*atomic.Int64)
 }
 
-func (t *Table[V]) replicaAccount() *account { return &t.account }
+// use notes that this node has used a replica from the named node.
+func (l *ledger) use(node string, a account) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.uses == nil {
+		l.uses = map[peerAccount]uint32{}
+	}
+	l.uses[peerAccount{node, a}]++
+}
 
-// replicaUses is how many of the recipient's replicas of one kind the caller has used since its last report.
+// settle ends a reportInterval, and returns the reports for the given peers.
+func (l *ledger) settle(peers []string) map[string][]replicaUses {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for a := range l.debts {
+		l.earn(a, allowance)
+	}
+	reports := map[string][]replicaUses{}
+	for of, count := range l.uses {
+		if len(reports[of.node]) == maxReportAccounts {
+			continue
+		}
+		delete(l.uses, of)
+		if slices.Contains(peers, of.node) {
+			reports[of.node] = append(reports[of.node], replicaUses{of.account, count})
+		}
+	}
+	return reports
+}
+
+// replicaUses is how many of the recipient's replicas in one account the caller has used since its last report.
 type replicaUses struct {
-	Kind  proto.Kind
-	Count uint32
+	Account account
+	Count   uint32
 }
 
 // A report that is lost or repeated only makes the policy less accurate.
@@ -80,11 +133,7 @@ func (e *Engine) Register(mux *cluster.Mux) {
 }
 
 func (e *Engine) serveUses(_ context.Context, report []replicaUses) (struct{}, error) {
-	for _, uses := range report {
-		if t, ok := e.table(uses.Kind); ok {
-			t.replicaAccount().earn(useValue * int64(uses.Count))
-		}
-	}
+	e.ledger.credit(report)
 	return struct{}{}, nil
 }
 
@@ -100,30 +149,13 @@ func (e *Engine) keepAccounts(peers cluster.Peers) {
 				alive = append(alive, m.Name)
 			}
 		}
+		e.peers.Store(int64(len(alive)))
 		ctx, cancel := context.WithTimeout(e.life, reportInterval)
 		var calls sync.WaitGroup
-		for node, report := range e.settleAccounts(alive) {
+		for node, report := range e.ledger.settle(alive) {
 			calls.Go(func() { _, _ = cluster.Call(ctx, peers, node, reportUsesMethod, report) })
 		}
 		calls.Wait()
 		cancel()
 	}
-}
-
-// settleAccounts ends a reportInterval, and returns the reports for the given peers.
-func (e *Engine) settleAccounts(peers []string) map[string][]replicaUses {
-	e.peers.Store(int64(len(peers)))
-	reports := map[string][]replicaUses{}
-	for kind, t := range e.tables.Range {
-		a := t.(anyTable).replicaAccount()
-		a.earn(allowance)
-		for name, uses := range a.uses.Range {
-			if node := name.(string); !slices.Contains(peers, node) {
-				a.uses.Delete(node)
-			} else if n := uses.(*atomic.Int64).Swap(0); n > 0 {
-				reports[node] = append(reports[node], replicaUses{kind.(proto.Kind), uint32(n)})
-			}
-		}
-	}
-	return reports
 }

@@ -2,7 +2,6 @@ package record
 
 import (
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"klatch/internal/clock"
@@ -19,7 +18,7 @@ func (t *Table[V]) replicate(key proto.Key, entry *Entry[V], data []byte) {
 	if !t.replicating() || len(data) > maxReplicaBytes || !t.kind.Replicable(key, entry.Value) {
 		return
 	}
-	if !e.ReplicateAlways && !t.account.spend(len(data), e.peers.Load()) {
+	if !e.ReplicateAlways && !e.ledger.spend(accountOf(key), len(data), e.peers.Load()) {
 		e.stats.replicasWithheld.Add(1)
 		return
 	}
@@ -61,17 +60,16 @@ func (t *Table[V]) applyReplica(from proto.Sender, r proto.Replica, began time.T
 		}
 		return false
 	}
-	uses := t.account.usesOf(from.Node)
 	if value, same := sameRevision[V](old, next); same {
 		if old.has(used) { // the peer has spared this node a revalidation
-			uses.Add(1)
+			t.engine.ledger.use(from.Node, accountOf(r.Key))
 		}
 		entry := &Entry[V]{Value: value, CAS: next.cas, began: began}
 		entry.flags.Store(ahead | old.flags.Load()&refuted)
 		keep(t.engine, r.Key, entry)
 		return true
 	}
-	entry := &Entry[*encoded]{Value: &encoded{r.Key, r.Version, r.Value, uses}, CAS: next.cas, began: began}
+	entry := &Entry[*encoded]{Value: &encoded{r.Key, r.Version, r.Value, from.Node}, CAS: next.cas, began: began}
 	entry.set(ahead)
 	keep(t.engine, r.Key, entry)
 	return true
@@ -95,7 +93,7 @@ type encoded struct {
 	key     proto.Key
 	version proto.Version
 	data    []byte
-	uses    *atomic.Int64 // the sender's counter in the table's account
+	sender  string
 }
 
 // Versions implements [Value]. The version of the content is not known yet.
@@ -105,7 +103,7 @@ func (e *encoded) Versions() (version, changed proto.Version) { return e.version
 func (e *encoded) Expired(time.Time) bool { return false }
 
 // Size implements [Value].
-func (e *encoded) Size() int { return cap(e.data) + 80 }
+func (e *encoded) Size() int { return cap(e.data) + 96 }
 
 // firstUse replaces a replica with its decoded form. It drops one that cannot be decoded, without a report: the stored
 // record may well be intact.
@@ -130,7 +128,7 @@ func (t *Table[V]) firstUse(key proto.Key) (*Entry[V], bool) {
 	}
 	t.engine.Clock.Observe(replica.Value.version)
 	t.engine.stats.replicasUsed.Add(1)
-	replica.Value.uses.Add(1)
+	t.engine.ledger.use(replica.Value.sender, accountOf(key))
 	keep(t.engine, key, entry)
 	return entry, true
 }

@@ -245,16 +245,18 @@ func TestAccountFollowsTheUseOfReplicas(t *testing.T) {
 		{2, 0, 1, allowance/2 + 1},
 		{200, 4, 0, 10},
 	} {
-		var a account
+		var l ledger
+		a := account{"shop", proto.KindSession}
 		simulate := func(usesPerSend float64) (sent int) {
 			for range 30 {
 				sent = 0
 				for range writes {
-					if a.spend(100, c.peers) {
+					if l.spend(a, 100, c.peers) {
 						sent++
 					}
 				}
-				a.earn(allowance + useValue*int64(usesPerSend*float64(sent)))
+				l.credit([]replicaUses{{a, uint32(usesPerSend * float64(sent))}})
+				l.settle(nil)
 			}
 			return sent
 		}
@@ -271,12 +273,12 @@ func TestAccountIsCreditedByReports(t *testing.T) {
 		f.peerWrite(at(3, "used twice"))()
 		f.get(Want{})
 		f.get(Want{})
-		report := f.engine.settleAccounts([]string{peer.Node})[peer.Node]
-		if len(report) != 1 || report[0] != (replicaUses{proto.KindDocument, 1}) {
+		report := f.engine.ledger.settle([]string{peer.Node})[peer.Node]
+		if len(report) != 1 || report[0].Account.Kind != proto.KindDocument || report[0].Count != 1 {
 			t.Fatalf("report = %v, want one use", report)
 		}
 
-		f.cache.account.debt.Store(maxDebt)
+		f.engine.ledger.spend(report[0].Account, 1, maxDebt)
 		sends := func() int {
 			if err := f.put(at(4, "four"), store.Any); err != nil {
 				t.Fatal(err)
@@ -477,6 +479,21 @@ func TestReplicaIsDecodedOnce(t *testing.T) {
 		synctest.Wait()
 		if uses := f.engine.Stats().ReplicasUsed; hits.Load() != 8 || uses != 1 {
 			t.Errorf("%d hits and %d uses, want 8 and 1", hits.Load(), uses)
+		}
+	})
+}
+
+func TestUnusedReplicasOfOneTenantDoNotAffectAnother(t *testing.T) {
+	runReplicated(t, func(t *testing.T, f *replicaFixture) {
+		f.engine.peers.Store(maxDebt) // one replica exhausts an account
+		for i, step := range []struct {
+			tenant string
+			want   int
+		}{{"noisy", 1}, {"noisy", 0}, {"quiet", 1}} {
+			f.cache.replicate(proto.NewKey(step.tenant, proto.KindDocument, "a"), &Entry[*note]{Value: at(1, "a")}, nil)
+			if got := len(f.takeSent()); got != step.want {
+				t.Errorf("write %d, by %s, sent %d replicas, want %d", i, step.tenant, got, step.want)
+			}
 		}
 	})
 }
