@@ -53,10 +53,11 @@ func (s *nodeStore) Leave(ctx context.Context) error {
 type handover struct {
 	*nodeStore
 	departure
-	began  time.Time
-	nodes  map[string]bool  // every node polled so far, by address; true once it has drained
-	states map[string]state // the latest responses, by address
-	failed error            // error of the last step
+	began   time.Time
+	nodes   map[string]bool  // every node polled so far, by address; true once it has drained
+	states  map[string]state // the latest responses, by address
+	cluster uint64           // etcd's ID of this node's store; 0 until the member has served
+	failed  error            // error of the last step
 }
 
 // awaitStart sets h.self to the member of this node. If the member is still starting and the others have no quorum
@@ -181,6 +182,11 @@ func (h *handover) observe(ctx context.Context, listed []peer) {
 // poll returns the states of all nodes known to this node or to any node that responds.
 func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 	own := h.state()
+	h.cluster = cmp.Or(h.cluster, own.Cluster)
+	// Gossip may connect two stores that share a secret. The membership of the other would show this member as removed.
+	ofOtherStore := func(_ string, other state) bool {
+		return h.cluster != 0 && other.Cluster != 0 && other.Cluster != h.cluster
+	}
 	members := slices.Concat(listed, h.peers) // listed knows which members have returned
 	states := map[string]state{own.Address: own}
 	polled := map[string]bool{own.Address: true}
@@ -206,6 +212,7 @@ func (h *handover) poll(ctx context.Context, listed []peer) map[string]state {
 		}
 		maps.Copy(states, h.Network.States(ctx, expected))
 		maps.Copy(states, h.Network.StatesWithin(ctx, remote.StateTimeout/5, exiting))
+		maps.DeleteFunc(states, ofOtherStore)
 	}
 	for address := range polled {
 		other, responds := states[address]

@@ -222,3 +222,47 @@ func TestNodesRefuseAnEmptyStore(t *testing.T) {
 		})
 	}
 }
+
+func TestTwoBootstrappedClustersAreJoined(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, 2)
+	first, second := all[0], all[1]
+	for _, n := range all {
+		n.Run("init", "data")
+		n.Start("--store=cluster:data", "--join="+n.Gossip)
+		n.WaitReady()
+	}
+	path, _ := first.create(`{"cart":"book"}`)
+	second.Run("join", "--admin="+second.Admin, first.Gossip)
+
+	advice := regexp.MustCompile(`move everything except the file (\S+) from (\S+) to .* (--join=[^,]+)`)
+	var steps []string
+	testcluster.Eventually(t, func() error {
+		got, err := request(t.Context(), http.MethodGet, "http://"+second.Admin+"/readyz", "")
+		steps = advice.FindStringSubmatch(string(got.body))
+		if steps == nil {
+			return fmt.Errorf("/readyz = %s, %v, want advice", got.body, err)
+		}
+		return nil
+	})
+	second.do(http.MethodGet, path, "", []int{http.StatusServiceUnavailable})
+	second.do(http.MethodPost, "/v1/sessions", "{}", []int{http.StatusServiceUnavailable})
+	first.do(http.MethodGet, path, "", []int{http.StatusOK})
+
+	keep, dir, join := steps[1], steps[2], steps[3]
+	testcluster.Cluster{second.Node}.Stop()
+	if log := second.Log(); !strings.Contains(log, "needs the disk of "+second.Name) {
+		t.Errorf("want %s to keep its store, and not hand it over to the other cluster:\n%s", second.Name, log)
+	}
+	entries, err := os.ReadDir(dir)
+	check(t, err)
+	aside := t.TempDir()
+	for _, entry := range entries {
+		if entry.Name() != keep {
+			check(t, os.Rename(filepath.Join(dir, entry.Name()), filepath.Join(aside, entry.Name())))
+		}
+	}
+	second.Start("--store=cluster:data", join)
+	all.waitHealthy()
+	second.do(http.MethodGet, path, "", []int{http.StatusOK})
+}

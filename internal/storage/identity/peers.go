@@ -4,13 +4,18 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"klatch/cluster"
+	"klatch/internal/secret"
 	"klatch/proto"
 )
 
 // sharedStore is the flag that error messages suggest for a store shared across hosts.
 const sharedStore = "--store=cluster:/var/lib/klatch"
+
+// embeddedScheme begins the URL of an embedded store. The node's directory follows.
+const embeddedScheme = "cluster:"
 
 // otherStore returns a problem text if this node's store differs from the cluster's, in which case each node would see
 // only its own sessions.
@@ -36,9 +41,13 @@ func otherStore(members []cluster.Member, former instance) string {
 	if own.Meta.StoreID == first.Meta.StoreID {
 		return ""
 	}
+	advice := sameStoreAdvice(first.Meta)
+	if strings.HasPrefix(first.Meta.Store, embeddedScheme) {
+		advice = joinEmbeddedAdvice(own, first)
+	}
 	return fmt.Sprintf("this node, %s, has the store %s, and node %s at %s has another one, %s, "+
-		"so each knows only its own sessions: %s, or start this node without --join",
-		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, sameStoreAdvice(first.Meta))
+		"so this node refuses all requests: %s, or start this node without --join",
+		own.Name, own.Meta.Store, first.Name, first.Address, first.Meta.Store, advice)
 }
 
 // joinedLast is a sort key that orders ready nodes first.
@@ -61,4 +70,15 @@ func sameStoreAdvice(other proto.NodeMeta) string {
 	}
 	return fmt.Sprintf("start all nodes with one store that they all reach, such as %s (klatch init bootstraps it, "+
 		"and klatch store restore loads a backup), or on one machine with --store=%s", sharedStore, file)
+}
+
+// joinEmbeddedAdvice returns instructions for making own a member of the embedded store of other.
+func joinEmbeddedAdvice(own, other cluster.Member) string {
+	dir, embedded := strings.CutPrefix(own.Meta.Store, embeddedScheme)
+	if !embedded {
+		return "start it with --store=cluster:DIR, a new directory, and the same cluster secret"
+	}
+	return fmt.Sprintf("klatch init has bootstrapped two clusters, which cannot be merged. To continue with the data "+
+		"of %s, stop all nodes that report this. On each, move everything except the file %s from %s to a safe place, "+
+		"do not run klatch init, and start the node with --join=%s", other.Name, secret.FileName, dir, other.Address)
 }

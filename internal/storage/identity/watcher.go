@@ -32,8 +32,9 @@ var (
 	// ErrLost is the error of all operations while the store is lost.
 	ErrLost = &store.RefusedError{Reason: "the store is missing or was replaced by an empty one", Cause: errUnusable}
 
-	errRestoring = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
-	errUnusable  = errors.New("no node can use it")
+	errRestoring  = &store.RefusedError{Reason: "records are being copied into the store", Cause: errUnusable}
+	errOtherStore = &store.RefusedError{Reason: "this node has another store than its cluster", Cause: errUnusable}
+	errUnusable   = errors.New("no node can use it")
 )
 
 // Options configure a [Watcher].
@@ -144,7 +145,11 @@ func (w *Watcher) Start(ctx context.Context, meta *proto.NodeMeta) error {
 	if s.phase != serving {
 		return nil
 	}
-	return w.checkKeys(ctx)
+	if err := w.checkKeys(ctx); err != nil {
+		return err
+	}
+	w.opts.Refuse(nil)
+	return nil
 }
 
 // Run checks the store periodically until ctx is done.
@@ -193,6 +198,11 @@ func (w *Watcher) handle(ctx context.Context, e event, peers *cluster.Cluster, n
 		return
 	}
 	s = w.enter(s.step(announced{peers.Members(), w.opts.Now()}))
+	if s.problem != "" { // or it would report the cluster's sessions as missing, and create some that no peer finds
+		w.opts.Refuse(errOtherStore)
+	} else {
+		w.opts.Refuse(nil)
+	}
 	w.report(health.OtherStore, s.problem)
 	if s.agreed {
 		w.markAgreed()
@@ -202,7 +212,7 @@ func (w *Watcher) handle(ctx context.Context, e event, peers *cluster.Cluster, n
 // enter makes s the current state, and returns it. If the node must not use the store, enter blocks it and says why.
 func (w *Watcher) enter(s state) state {
 	switch s.phase {
-	case unknown, serving: // checkKeys resumes operations
+	case unknown, serving: // the caller resumes operations, after its other checks
 	case lost:
 		w.opts.Refuse(ErrLost)
 		w.report(health.StoreLost, w.describeLoss(s.problem))
@@ -229,14 +239,13 @@ func (w *Watcher) enter(s state) state {
 	return s
 }
 
-// checkKeys blocks the store if the node lacks a key, and otherwise resumes operations.
+// checkKeys blocks the store if the node lacks a key.
 func (w *Watcher) checkKeys(ctx context.Context) error {
 	if err := w.opts.CheckKeys(ctx, w.records); err != nil {
 		w.opts.Refuse(encryption.Refusal(err))
 		w.report(health.StoreKey, err.Error())
 		return err
 	}
-	w.opts.Refuse(nil)
 	return nil
 }
 
